@@ -1,4 +1,4 @@
-"""The exported script, run by the real kubectl against a toy API server."""
+"""The exported script, run by the real kubectl against a toy API server, which can fail as real ones rarely do."""
 
 import json
 import os
@@ -55,7 +55,10 @@ def test_every_pod_lands_where_the_plan_wants_it_and_all_nodes_are_open_again(tm
     assert done.stdout.endswith("All moves are made.\n")
     again = run(server, PLAN, tmp_path)
     assert server.evicted == ["web-a", "db-b"]  # and nothing more
-    # Where the successors of an earlier run are is not known from their names.
+    assert (again.returncode, again.stdout.count("there already")) == (0, 2)
+    for pod in server.pods.values():  # as if somebody else had replaced them
+        pod["tolerations"] = []
+    again = run(server, PLAN, tmp_path)
     assert (again.returncode, "All moves are made" in again.stdout) == (2, False)
     assert "Pods that are gone: 2" in again.stderr
     assert "plan vm --check" in again.stderr
@@ -167,3 +170,12 @@ def test_an_eviction_whose_answer_is_lost_counts(tmp_path: Path) -> None:
     done = run(server, PLAN, tmp_path)
     assert done.returncode == 0, done.stderr
     assert server.evicted == ["web-a", "db-b"]
+
+
+def test_a_detour_passes_the_trial_and_is_made_once(tmp_path: Path) -> None:
+    server = ToyKubernetes(["n1", "n2", "n3"], {"web-a": "n1"})
+    plan = Plan("x", "empty", (0.0,) * 3, (move(1, "web-a", "n1", "n2"), move(2, "web-a", "n2", "n3")))
+    for trial in ("1", "", ""):
+        done = run(server, plan, tmp_path, DRY_RUN=trial)
+        assert done.returncode == 0, done.stdout + done.stderr
+    assert (server.evicted, server.pods["web-new2"]["node"]) == (["web-a", "web-new1"], "n3")

@@ -44,17 +44,19 @@ _SCRIPT = r"""#
 # StatefulSet as long as the old pod takes to end. Budgets are honoured. The script stops at the first surprise, opens
 # all nodes at its end, and may be run again. After a kill -9: kubectl taint nodes --all TAINT-
 # Its exit status is 0 if all moves are made and the pods that they make room for have a node, 1 if it stopped or some
-# have none, 2 if pods of the plan are gone: then check the plan.
+# have none, 2 if pods of the plan are gone that it did not move: then check the plan.
 set -euo pipefail
 : "${CONTEXT:?name the kubectl context that the plan was made for: CONTEXT=name bash $0}"
 DRY_RUN=${DRY_RUN:-}
 READY=${READY:-300}        # seconds until a target must have room, and until a successor must be ready
-PATIENCE=${PATIENCE:-600}  # seconds to wait for a disruption budget
+PATIENCE=${PATIENCE:-600}  # seconds to wait for a disruption budget, or for earlier pods of a StatefulSet
+REFUSED=${REFUSED:-30}     # seconds that all nodes stay closed for a pod that the scheduler refuses
+PLAN=@PLAN@
 TAINT=@TAINT@
 NODES=(@NODES@)
 EMPTIED=(@EMPTIED@)  # or with room to keep: closed until the end
 TARGETS=(@TARGETS@)  # of each step below; closed until their last one
-declare -A renamed
+declare -A tried  # where pods would be in a dry run
 step=0 gone=0 refused=0 waiting=()
 
 k() { kubectl --context "$CONTEXT" --request-timeout=20s "$@"; }
@@ -64,6 +66,10 @@ nodes() {  # "name" or "name closed" of each
   local mark="{{range .spec.taints}}{{if eq .key \"$TAINT\"}} closed{{end}}{{end}}"
   k get nodes -o go-template="{{range .items}}{{.metadata.name}}$mark{{\"\\n\"}}{{end}}"
 }
+taint() {  # taint node...: ten nodes a process, since kubectl slows down to five requests a second after that
+  [ $# = 1 ] || printf '%s\n' "${@:2}" | CONTEXT=$CONTEXT xargs -n 10 -P 8 \
+    sh -c 'kubectl --context "$CONTEXT" --request-timeout=20s taint nodes --overwrite "$@" "$0"' "$1" >/dev/null
+}
 close_nodes() {  # pattern: nodes that match it take no new pods from now on, all others do
   local all name closed closing=() opening=()
   all=$(nodes) || return 1
@@ -71,8 +77,7 @@ close_nodes() {  # pattern: nodes that match it take no new pods from now on, al
     if [[ $name != $1 ]]; then [ -z "$closed" ] || opening+=("$name")
     elif [ -z "$closed" ]; then closing+=("$name"); fi
   done <<<"$all"
-  [ ${#closing[@]} = 0 ] || k taint nodes "${closing[@]}" "$TAINT=:NoSchedule" --overwrite >/dev/null || return 1
-  [ ${#opening[@]} = 0 ] || k taint nodes "${opening[@]}" "$TAINT:NoSchedule-" >/dev/null
+  taint "$TAINT=:NoSchedule" "${closing[@]}" && taint "$TAINT:NoSchedule-" "${opening[@]}"
 }
 close_needed() {  # [node]: only it, emptied nodes, and the targets of later steps stay closed
   local IFS='|'
@@ -85,7 +90,7 @@ open_all() {
   exit 1
 }
 reserve() {  # node key: close all nodes; this one takes pods that are let in with the key
-  close_nodes '*' && k taint nodes "$1" "$TAINT=$2:NoSchedule" --overwrite >/dev/null
+  close_nodes '*' && taint "$TAINT=$2:NoSchedule" "$1"
 }
 let_in() {  # namespace pod key [option]
   k patch pod -n "$1" "$2" --type=json ${4:+"$4"} -p "[{\"op\": \"add\", \"path\": \"/spec/tolerations/-\",
@@ -113,6 +118,11 @@ has_room() {  # node name=amount...: whether the requests of its pods leave that
       }
     }'
 }
+takes_pods() {  # node: whether it is neither cordoned, nor ill, nor about to be removed
+  local marks ill='node.kubernetes.io/@(not-ready|unreachable|disk-pressure|pid-pressure|network-unavailable)'
+  marks=$(k get node "$1" -o jsonpath='{.spec.unschedulable} {.spec.taints[*].key}') &&
+    [[ " $marks " != *" "@(true|$ill|karpenter.sh/disrupted|ToBeDeletedByClusterAutoscaler)" "* ]]
+}
 await_room() {  # node name=amount...
   local until=$((SECONDS + READY))
   until has_room "$@"; do [ $SECONDS -lt $until ] || return 1; sleep 2; done
@@ -134,53 +144,79 @@ family() {  # namespace owner: "uid name node ready" of each of its pods
   k get pods -n "$1" -o jsonpath="{range .items[*]}$pod|{.status.conditions[?(@.type=='Ready')].status}{'\n'}{end}" |
     awk -F'|' -v owner="$2" '$1 == owner {print $2 "|" $3 "|" $4 "|" $5}'
 }
-find_pod() {  # namespace pod: set uid, owner and node; fail if it is gone
-  local found
-  found=$(k get pod -n "$1" "$2" --ignore-not-found \
-    -o jsonpath='{.metadata.uid}|{.metadata.ownerReferences[0].uid}|{.spec.nodeName}') || stop "$1/$2 cannot be read"
-  IFS='|' read -r uid owner node <<<"$found"
+has_its_turn() {  # namespace pod owner kind: a StatefulSet replaces a pod only while all before it are ready
+  [ "$4" != StatefulSet ] || family "$1" "$3" | awk -F'|' -v own="${2##*-}" '
+    { number = $2; sub(/.*-/, "", number) }
+    number + 0 < own + 0 && $4 != "True" { print $2 " is not ready, so its StatefulSet would wait"; waits = 1 }
+    END { exit waits }'
+}
+let_in_before() {  # namespace key: "step name" of the pod that was let in with key-step, by this run or an earlier one
+  local pod="{.metadata.deletionTimestamp}{.spec.tolerations[?(@.key=='$TAINT')].value} {.metadata.name}"
+  k get pods -n "$1" -o jsonpath="{range .items[*]}$pod{'\n'}{end}" | sed -n "s/^$2-//p"
+}
+why_pending() {  # namespace pod
+  k get pod -n "$1" "$2" -o jsonpath="{.status.conditions[?(@.type=='PodScheduled')].message}"
+}
+find_pod() {  # namespace pod: set uid, owner, kind and node; fail if it is gone
+  local found owners='{.metadata.ownerReferences[0].uid}|{.metadata.ownerReferences[0].kind}'
+  found=$(k get pod -n "$1" "$2" --ignore-not-found -o jsonpath="{.metadata.uid}|$owners|{.spec.nodeName}") ||
+    stop "$1/$2 cannot be read"
+  IFS='|' read -r uid owner kind node <<<"$found"
   [ -n "$uid" ] || { echo "gone, replaced or deleted since the plan was made: $1/$2"; gone=$((gone + 1)); return 1; }
 }
 move() {  # namespace pod from to name=amount...
-  local ns=$1 pod=${renamed[$1/$2]:-$2} from=$3 to=$4 uid owner node until said before new name ready is_in= is_open=
-  step=$((step + 1))
+  local ns=$1 pod from=$3 to=$4 key made uid owner kind node until said before
+  step=$((step + 1)) key=$PLAN-$(cksum <<<"$2" | cut -d' ' -f1)
+  said=$(let_in_before "$ns" "$key") || stop "the pods of $ns cannot be read"
+  read -r made pod <<<"$said"
+  pod=${pod:-$2} key=$key-$step
+  [ "${made:-0}" -le $step ] || { echo "moved on already: $ns/$pod"; return; }
   find_pod "$ns" "$pod" || return 0
+  [ -z "$DRY_RUN" ] || node=${tried[$ns/$pod]:-$node}
   [ "$node" != "$to" ] || { echo "there already: $ns/$pod on $to"; return; }
   [ "$node" = "$from" ] || { refuse "$ns/$pod is on ${node:-no node}, not on $from; make a new plan"; return; }
-  said=$(let_in "$ns" "$pod" "$uid" --dry-run=server) || { refuse "$ns/$pod may not be patched: $said"; return; }
+  tried[$ns/$pod]=$to
+  said=$(let_in "$ns" "$pod" "$key" --dry-run=server) || { refuse "$ns/$pod may not be patched: $said"; return; }
   until=$((SECONDS + PATIENCE))
   while :; do
-    if said=$(evict "$ns" "$pod" "$uid" '?dryRun=All'); then
+    takes_pods "$to" || { refuse "$ns/$pod was not evicted: $to is cordoned or not ready; make a new plan"; return; }
+    if said=$(has_its_turn "$ns" "$pod" "$owner" "$kind" && evict "$ns" "$pod" "$uid" '?dryRun=All'); then
       [ -z "$DRY_RUN" ] || { echo "may be evicted: $ns/$pod"; return; }
       await_room "$to" "${@:5}" || stop "$ns/$pod was not evicted: $to has no room for it; make a new plan"
-      reserve "$to" "$uid" || stop "$ns/$pod was not evicted: the nodes could not be closed"
+      reserve "$to" "$key" || stop "$ns/$pod was not evicted: the nodes could not be closed"
       before=$(family "$ns" "$owner" | cut -d'|' -f1) || stop "the pods of $ns cannot be read"
       if said=$(evict "$ns" "$pod" "$uid") || was_evicted "$ns" "$pod" "$uid"; then break; fi
       close_needed "$to" || stop "the nodes could not be opened again"  # while the budget is waited for
     fi
-    [[ $said == *"disruption budget"* && $SECONDS -lt $until && -z $DRY_RUN ]] ||
+    [[ $said == *@(disruption budget|StatefulSet would wait)* && $SECONDS -lt $until && -z $DRY_RUN ]] ||
       { refuse "$ns/$pod may not be evicted: $said"; return; }
     sleep 2
   done
-  until=$((SECONDS + READY))
+  steer_successor
+}
+steer_successor() {  # with the variables of move
+  local all name ready is_in= is_open= until=$((SECONDS + READY)) since=$SECONDS
   while :; do
-    new=$(family "$ns" "$owner" | grep -vF -- "$before" || true)
-    IFS='|' read -r _ name node ready <<<"$new"
-    if [ -n "${node:-}" ]; then
+    all=$(family "$ns" "$owner" || true)
+    IFS='|' read -r _ name node ready <<<"$(grep -vF -- "$before" <<<"$all")"
+    # The old pod may be in the way until it has ended, by a quota or by its anti-affinity.
+    [[ -n $all && $all != *"$uid|"* && -n $is_in ]] || since=$SECONDS
+    if [ -n "$node" ]; then
       [ "$node" = "$to" ] || stop "the successor of $ns/$pod went to $node, not to $to; make a new plan"
       [ -n "$is_open" ] || { close_needed && is_open=1; } || stop "the nodes could not be opened again"
       [ "$ready" != True ] || break
-    elif [ -n "$name" ] && [ -z "$is_in" ] && let_in "$ns" "$name" "$uid" >/dev/null; then
-      is_in=1
+    elif [ -n "$name" ] && [ -z "$is_in" ]; then
+      ! let_in "$ns" "$name" "$key" >/dev/null || is_in=1
+    elif [ $SECONDS -gt $((since + REFUSED)) ]; then
+      stop "the scheduler keeps the successor of $ns/$pod off $to: $(why_pending "$ns" "$name")"
     fi
-    [ $SECONDS -lt $until ] || stop "the successor of $ns/$pod is not ready after $READY s: ${new:-none was made}"
+    [ $SECONDS -lt $until ] || stop "the successor of $ns/$pod is not ready after $READY s: ${name:-none was made}"
     sleep 0.5
   done
-  renamed[$1/$2]=$name
   echo "moved: $ns/$pod -> $to as $name"
 }
 place() {  # namespace pod node name=amount...: let a pod that waits onto its node
-  local ns=$1 pod=$2 to=$3 uid owner node until said
+  local ns=$1 pod=$2 to=$3 uid owner kind node until since said
   step=$((step + 1))
   find_pod "$ns" "$pod" || return 0
   [ -z "$node" ] || { echo "has a node already: $ns/$pod on $node"; return; }
@@ -189,8 +225,13 @@ place() {  # namespace pod node name=amount...: let a pod that waits onto its no
   if await_room "$to" "${@:4}"; then
     reserve "$to" "$uid" || stop "the nodes could not be closed"
     said=$(let_in "$ns" "$pod" "$uid") || stop "$ns/$pod may not be patched: $said"
-    until=$((SECONDS + READY))
-    while find_pod "$ns" "$pod" && [ -z "$node" ] && [ $SECONDS -lt $until ]; do sleep 0.5; done
+    until=$((SECONDS + READY)) since=$SECONDS
+    while find_pod "$ns" "$pod" && [ -z "$node" ] && ((SECONDS < until && SECONDS <= since + REFUSED)); do
+      said=$(k get pods -A --field-selector "spec.nodeName=$to" -o jsonpath='{..deletionTimestamp}' || true)
+      [ -z "$said" ] || since=$SECONDS  # a pod that ends there may still hold a port
+      sleep 0.5
+    done
+    [[ -n $node || -z $uid ]] || echo "the scheduler keeps $ns/$pod off $to: $(why_pending "$ns" "$pod")"
     close_needed || stop "the nodes could not be opened again"
   fi
   if [ -n "$node" ]; then echo "has a node now: $ns/$pod on $node"; elif [ -n "$uid" ]; then waiting+=("$ns/$pod"); fi
@@ -264,13 +305,18 @@ def _kubectl(plan: Plan) -> Iterator[str]:
         "EMPTIED": sorted({*plan.emptied, *(pm for _, pm in ends if plan.room)}),
         "TARGETS": targets,
     }
-    parts = {"TAINT": TAINT} | {name: " ".join(map(quote, nodes)) for name, nodes in lists.items()}
+    parts = {"TAINT": TAINT, "PLAN": _digest(plan)}
+    parts |= {name: " ".join(map(quote, nodes)) for name, nodes in lists.items()}
     yield re.sub("@([A-Z]+)@", lambda found: parts[found[1]], _SCRIPT)
     for move in plan.moves:
         yield _step("move", move.vm, (move.from_pm, move.to_pm), move.takes, move.reason)
     for one, pm in placed:
         yield _step("place", one.vm, (pm,), one.takes, one.reason)
     yield "finish"
+
+
+def _digest(plan: Plan) -> str:
+    return hashlib.sha256(repr(plan.moves).encode()).hexdigest()[:8]
 
 
 def _step(command: str, vm: str, nodes: Sequence[str], takes: Mapping[str, int], reason: str) -> str:
@@ -286,7 +332,7 @@ def _koordinator(plan: Plan) -> Iterator[str]:
     yield "# kubectl apply -f this file: wave 1 starts. When it is done, let the next one go:"
     yield "#   kubectl get podmigrationjobs -l allocenv/wave=2 -o name |"
     yield '#     xargs -I{} kubectl patch {} --type merge -p \'{"spec":{"paused":false}}\''
-    run = hashlib.sha256(repr(plan.moves).encode()).hexdigest()[:8]
+    run = _digest(plan)
     for wave, moves in _waves(plan):
         for move in moves:
             if move.from_pm == move.to_pm:

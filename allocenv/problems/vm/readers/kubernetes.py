@@ -109,6 +109,9 @@ def read_kubernetes(
     notes = _notes(items, pods, volumes)
     if soon:
         notes.append(f"Pods that are being deleted may soon leave room for {few_of(soon)}: no move may be needed.")
+    hopeful = {one.vm.id for one in waiting if not one.reason}
+    if len(hopeful) > 1 and (first := [pod.id for pod in pods if pod.id in hopeful and rules.ignores_taints(pod)]):
+        notes.append(f"Pending pods that tolerate every taint may take room that is meant for others: {few_of(first)}.")
     if lost:
         left_out = f"{len(found) - len(pods)} of {len(found)} pods are left out, also by rules between pods"
         notes.append(f"{left_out}: the file does not show their nodes ({few_of(lost)}).")
@@ -376,6 +379,9 @@ class Machines:
         self._demand = {key: _demand(pod, volumes, drivers, counts_pods, steps) for key, pod in alike.items()}
         self.alike: dict[tuple[Template, bool], VM] = {}  # a VM for all copies that may move, or that may not
         self._unready = {pod.template for pod in alike.values() if not _is_ready(pod.item)}
+        self._out_of_turn = rules.out_of_turn(
+            pods, lambda pod: pod.node != "" and not pod.ends and pod.template not in self._unready
+        )
         self.taken: dict[str, Counter[str]] = defaultdict(Counter)
         for pod in pods:
             on = self.taken[pod.node or rules.nominated(pod)]  # reserved room counts as used
@@ -407,13 +413,15 @@ class Machines:
         return self._demand[pod.template, pod.node != ""]
 
     def why_it_stays(self, pod: Pod) -> str:
-        """Return why its node or its size prevents the pod from moving; empty if neither does."""
+        """Return why its node, its state or its size prevents the pod from moving; empty if none does."""
         if pod.node in self.down:
             return NOT_READY
         if pod.node in self.kept:
             return NODE_MARKED
         if pod.template in self._unready and pod.node not in self.drain:
             return UNREADY
+        if pod.id in self._out_of_turn:
+            return rules.OUT_OF_TURN
         return RESIZED if self.demand(pod).grows else ""
 
     def narrowed(self, pod: Pod, allowed: frozenset[str] | None) -> frozenset[str] | None:

@@ -70,6 +70,7 @@ class Spread(NamedTuple):
     max_skew: int
     min_domains: int
     counted: frozenset[str]  # nodes whose pods are counted
+    honours_taints: bool
 
 
 class Neighbours:
@@ -142,6 +143,11 @@ class Neighbours:
             if term.key not in self.scopes and len({pod.id for pod in (*carriers, *matched)}) > 1:
                 self._keep([*carriers, *matched], term.key, APART)
             self._keep_apart(carriers, matched, term.key, f"anti-affinity over {term.key}")
+        for spread, carriers in spreads.items():
+            # While taints steer a pod, its target is the only domain: too few, so the skew is measured from zero.
+            if spread.honours_taints and spread.min_domains > 1:
+                members = self._select(spread.namespace, spread.selector)
+                self._keep_apart(carriers, members, NODE, f"spread over {spread.key}")
         self._ports(copies)
         for terms, carriers in beside.items():
             self._join(terms, carriers, friends[terms])
@@ -346,7 +352,8 @@ class Neighbours:
         keys = [one.id("topologyKey") for one in hard]
         nodes = [node for node in self.nodes if all(key in node.labels for key in keys)]
         affinity = found.text("nodeAffinityPolicy") in ("", "Honor")
-        counted = permitted(pod.spec, (), nodes, affinity=affinity, taints=found.text("nodeTaintsPolicy") == "Honor")
+        taints = found.text("nodeTaintsPolicy") == "Honor"
+        counted = permitted(pod.spec, (), nodes, affinity=affinity, taints=taints)
         selector = label_selector(found.find("labelSelector"))
         own = [key.text() for key in found.each("matchLabelKeys") if key.text() in pod.labels]
         if selector is not None:
@@ -358,6 +365,7 @@ class Neighbours:
             max(found.count("maxSkew", default=1), 1),
             max(found.count("minDomains", default=1), 1),
             frozenset(node.name for node in nodes) if counted is None else counted,
+            taints,
         )
 
     def _spread(self, spread: Spread, carriers: Sequence[Pod]) -> None:

@@ -13,6 +13,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import wraps
+from math import inf
 from typing import Any, NamedTuple, TypeVar
 
 from allocenv.problems.vm.readers import JOB, LOCAL, MEMORY, Field, lifted_by
@@ -30,6 +31,7 @@ GANG = "belong to a group that only runs together"
 OTHER_SCHEDULER = "are placed by another scheduler"
 DEVICES = "hold claimed devices"
 UNSTEERED = "tolerate every taint, so no successor can be steered"
+OUT_OF_TURN = "are behind a pod that is not ready in their StatefulSet, which would make no successor"
 TWO_BUDGETS = "are under two disruption budgets, which the server refuses to evict"
 UNKNOWN_VOLUME = "use volumes that the file does not show (add pvc,pv to the kubectl get)"
 NODE_DISK = "use a disk of their node"
@@ -424,13 +426,33 @@ def why_it_stays(pod: Pod, volumes: Volumes, budgets: "Budgets", allowed: frozen
     # another pod owns, may be lost for good.
     if unknown and (spec.text("restartPolicy") != "Always" or "Pod" in unknown):
         return ENDING
-    if any(_tolerates(_toleration(found), _UNKNOWN_TAINT) for found in spec.each("tolerations")):
+    if ignores_taints(pod):
         return UNSTEERED
     reasons = [volumes.why_it_stays(pod), budgets.why_it_stays(pod)]
     reasons += [JOB] if any(kind.endswith("Job") for kind in owners) else []
     if marks.get(_SAFE) != "true":
         reasons.append(_local_data(spec, marks.get(_SAFE_VOLUMES, "").split(",")))
     return next((reason for reason in reasons if reason and reason not in lifted_by(allowed)), "")
+
+
+@of_template
+def ignores_taints(pod: Pod) -> bool:
+    """Return whether the pod tolerates every taint, so that no node can be closed to it."""
+    return any(_tolerates(_toleration(found), _UNKNOWN_TAINT) for found in pod.spec.each("tolerations"))
+
+
+def out_of_turn(pods: Iterable[Pod], is_ready: Callable[[Pod], bool]) -> set[str]:
+    """Return the pods of StatefulSets that come after one that is not ready.
+
+    Such a pod is not replaced, unless its set has the policy `Parallel`, which pods do not show.
+    """
+    sets: dict[str, list[tuple[int, Pod]]] = defaultdict(list)
+    for pod in pods:
+        if "StatefulSet" in controllers(pod):
+            name, _, number = pod.id.rpartition("-")
+            sets[name].append((_integer(number) or 0, pod))
+    first = {name: min((n for n, pod in some if not is_ready(pod)), default=inf) for name, some in sets.items()}
+    return {pod.id for name, some in sets.items() for n, pod in some if n > first[name]}
 
 
 def _local_data(spec: Field, safe: Sequence[str]) -> str:
