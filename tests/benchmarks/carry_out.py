@@ -2,8 +2,8 @@
 
 python tests/benchmarks/carry_out.py FIRST LAST [FOLDER]     (half a minute a cluster; see `control_plane.py`)
 
-Kubernetes' own controllers make the pods and its scheduler places them. A plan has come out if the script succeeds, every
-node holds the pods planned for it, and `plan vm --check` agrees.
+Kubernetes' own controllers make the pods and its scheduler places them. A plan has come out if the script succeeds,
+every node holds the pods planned for it, and `plan vm --check` agrees.
 """
 
 import json

@@ -105,10 +105,13 @@ def kubernetes(n_nodes: int, seed: int = 0) -> Json:
     for name in DAEMONS:
         pod = template(rng, 0)
         pod["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "50m", "memory": "64Mi"}}
-        pod["spec"].pop("affinity", None)
         pod["metadata"] |= {"namespace": "kube-system", "labels": {"k8s-app": name}}
         pod["metadata"]["ownerReferences"] = [{"kind": "DaemonSet", "name": name, "controller": True}]
-        items += [copy(pod, f"{name}-{i}", one) for i, one in enumerate(nodes)]
+        for i, one in enumerate(nodes):  # the controller ties each pod to its node
+            own = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [one["metadata"]["name"]]}]}
+            required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [own]}}
+            pod["spec"]["affinity"] = {"nodeAffinity": required}
+            items.append(copy(pod, f"{name}-{i}", one))
     index = 1
     while taken < 7 * n_nodes:
         pod, apart = template(rng, index), set()

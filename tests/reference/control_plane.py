@@ -1,4 +1,4 @@
-"""A real Kubernetes control plane on this machine: etcd, API server, controllers and scheduler. Only kubelets are faked.
+"""A real Kubernetes control plane: etcd, API server, controllers and scheduler. Only kubelets are faked.
 
 The programs must be on PATH, for example from conda-forge: kubernetes-server, kubernetes-client and etcd.
 """
@@ -127,7 +127,8 @@ def _free_ports(n: int) -> list[int]:
 def control_plane(folder: Path) -> Iterator[ControlPlane]:
     """Start a cluster without nodes; its files and logs are in the folder."""
     port, clients, peers = _free_ports(3)
-    keys = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
+    keys = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=test"
+    keys += " -addext subjectAltName=IP:127.0.0.1"
     subprocess.run(["openssl", *keys.split()], cwd=folder, check=True, capture_output=True)
     plane, etcd, stop = ControlPlane(folder, port), f"http://127.0.0.1:{clients}", threading.Event()
     (folder / "tokens.csv").write_text(f"{plane.token},admin,admin,system:masters\n")
@@ -155,7 +156,8 @@ def control_plane(folder: Path) -> Iterator[ControlPlane]:
             "--advertise-address 127.0.0.1 --endpoint-reconciler-type none --tls-cert-file cert.pem "
             "--tls-private-key-file key.pem --token-auth-file tokens.csv --authorization-mode RBAC "
             "--service-account-key-file key.pem --service-account-signing-key-file key.pem "
-            "--service-account-issuer test --disable-admission-plugins TaintNodesByCondition,StorageObjectInUseProtection"
+            "--service-account-issuer test "
+            "--disable-admission-plugins TaintNodesByCondition,StorageObjectInUseProtection"
         )
         wait_for(lambda: plane.request("GET", "/api/v1/namespaces/default"))
         common = "--kubeconfig config --leader-elect=false --secure-port 0 --kube-api-qps 200"
@@ -170,7 +172,7 @@ def control_plane(folder: Path) -> Iterator[ControlPlane]:
 
 
 def workload(name: str, replicas: int, cpu: str, kind: str = "Deployment", memory: str = "64Mi", **spec: Any) -> Json:
-    """Return a Deployment, StatefulSet or DaemonSet with the label app=name; `spec` holds further fields of its pods."""
+    """Return a Deployment, StatefulSet or DaemonSet with the label app=name; `spec` holds fields of its pods."""
     asks = {"requests": {"cpu": cpu, "memory": memory}}
     container = {"name": "main", "image": "none", "resources": asks, "ports": spec.pop("ports", [])}
     template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container], **spec}}

@@ -7,13 +7,15 @@ import re
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
+from importlib import import_module
+from os.path import getsize, isfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import numpy as np
 import typer
 
-from allocenv.core.clock import parse_seconds, perf_counter
+from allocenv.core.clock import Background, parse_seconds, perf_counter
 from allocenv.core.files import expect_folder, one_line, write_atomically
 from allocenv.problems.vm.cluster import Cluster, cells_text, singular
 from allocenv.problems.vm.readers import SWITCHES, read_cluster
@@ -146,6 +148,7 @@ def plan_command(
 
 FALLS_SHORT = 3  # exit status
 PROVEN_GAP = 1e-6  # share of the price
+LARGE_BYTES = 30_000_000  # of a snapshot
 MOST_ROWS = 40  # per table
 _UUID = re.compile(r" \([0-9a-f-]{36}\)$")  # of OpenStack's servers: the files have it, a terminal no room for it
 
@@ -174,8 +177,6 @@ def run_plan(
     from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
     from allocenv.core.console import prepare_drawing, report_console
-    from allocenv.problems.vm.plan import LEAST_SHARE, plan_snapshot, shortfall
-    from allocenv.problems.vm.plan.steps import write_plan
 
     console = report_console()
     if export is not None:
@@ -184,10 +185,13 @@ def run_plan(
         expect_style(export)
     expect_folder(out)
     seconds, began = parse_seconds(time), perf_counter()
-    snapshot = read_cluster(input, format, allow, prices, overcommit, drain_pms)
+    snapshot = _read(input, format, allow, prices, overcommit, drain_pms)
     if export is not None:
         expect_style(export, snapshot.format)
     limit, reading = seconds, perf_counter() - began
+    from allocenv.problems.vm.plan import LEAST_SHARE, plan_snapshot, shortfall
+    from allocenv.problems.vm.plan.steps import write_plan
+
     seconds = max(limit - reading, LEAST_SHARE * limit)  # the limit is for the whole command
     size = f"{snapshot.n_pms} machines, {snapshot.n_vms} VMs: planning, at most {seconds:g} s"
     columns = (SpinnerColumn(), TextColumn("{task.description}", markup=False), TimeElapsedColumn())
@@ -234,6 +238,16 @@ def run_plan(
         console.print(line, markup=False, highlight=False, soft_wrap=True)
     lacks = len(document.room) > sum(one.pm is not None for one in document.pending)
     return not missed and not lacks and not any(document.drain.values())
+
+
+def _read(input: Path, *options: Any) -> Cluster:
+    """Read a snapshot; a large one on another core, while this one imports what planning and drawing need."""
+    if not isfile(input) or getsize(input) < LARGE_BYTES:
+        return read_cluster(input, *options)
+    with Background(lambda: read_cluster(input, *options)) as reading:
+        for module in ("allocenv.problems.vm.plan", "matplotlib.figure", "matplotlib.backends.backend_agg"):
+            import_module(module)
+        return reading.result()
 
 
 def _write_extras(planned: "Planned", cluster: Cluster, out: Path, export: str | None) -> tuple[list[Path], list[str]]:

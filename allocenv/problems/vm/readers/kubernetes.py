@@ -229,6 +229,10 @@ def _pod(item: Field, template_of: Callable[[Field], Template]) -> Pod | None:
             volume["name"] = None
         elif type(volume) is dict and "ephemeral" in volume:  # its claim is named after the pod
             metadata["name"] = name
+    if node and type(affinity := spec.get("affinity")) is dict and "topologySpreadConstraints" not in spec:
+        owners = item.each("metadata", "ownerReferences")
+        if any(owner.text("kind") == "DaemonSet" for owner in owners):  # it names the pod's own node
+            affinity["nodeAffinity"] = None
     template = template_of(item)
     return Pod(f"{template.namespace}/{name}", name, node, ends, template)
 

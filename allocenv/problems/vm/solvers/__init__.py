@@ -185,6 +185,8 @@ def is_small(cluster: Cluster, rules: Rules, most: int = FEW_PLACES) -> bool:
     """Return whether the exact model has so few places that it needs no search before it, and no kernels."""
     if cluster.n_pms > most:
         return False
+    if (cluster.allowed & cluster.active)[np.unique(cluster.class_of[cluster.can_move])].sum() > most:
+        return False  # without sorting all VMs
     cost = cluster.cost if rules.move_price else np.zeros(cluster.n_vms)
     alike = np.column_stack([cluster.class_of, cluster.shape_of, cost, cluster.group_of])[cluster.can_move]
     entered = (cluster.allowed & cluster.active).sum(1)[np.unique(alike, axis=0)[:, 0].astype(np.int64)]
