@@ -21,6 +21,7 @@ AGENTS: dict[str, str] = {
     "ppo": "allocenv.agents.sb3_agents:PPOAgent",
     "a2c": "allocenv.agents.sb3_agents:A2CAgent",
     "two_stage": "allocenv.agents.two_stage.agent:TwoStageAgent",
+    "generalist": "allocenv.agents.two_stage.generalist:GeneralistAgent",
     "maskable_ppo": "allocenv.agents.sb3_agents:MaskablePPOAgent",
     "dqn": "allocenv.agents.sb3_agents:DQNAgent",
     "preassign": "allocenv.agents.preassign:PreassignAgent",
@@ -53,7 +54,10 @@ class Phase:
 
 
 class Agent(Protocol):
-    """Agent that learns to act on a problem."""
+    """Agent that learns to act on a problem.
+
+    Its best checkpoint is that with the best validation, unless it has an attribute `latest_is_best` that is true.
+    """
 
     Params: ClassVar[type[Any]]  # a frozen dataclass: the table [agent_params] of a config
     config: "RunConfig"

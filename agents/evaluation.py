@@ -13,9 +13,9 @@ from tempfile import TemporaryDirectory
 
 import numpy as np
 
-from allocenv.agents.config import RunConfig, param_texts, read_problem
+from allocenv.agents.config import param_texts, read_problem
 from allocenv.agents.engines import Choice
-from allocenv.agents.solvers import RunFiles, are_related, learnt_solver, run_folder, shipped_solvers
+from allocenv.agents.solvers import RunFiles, are_related, config_of, learnt_solver, shipped_solvers
 from allocenv.core import ORACLE, Instance, Problem, bare_name, full_name
 from allocenv.core.clock import counted
 from allocenv.core.console import progress_bar, report_console
@@ -124,7 +124,7 @@ def _chosen(problem_name: str, options: EvaluateOptions) -> tuple[EvaluateOption
     Without a named instance set, runs are evaluated on what they were trained for: the parameters of their problem and,
     unless these share data with the training, fresh instances from the same generator. `--set` changes parameters.
     """
-    configs = [RunConfig.load(run_folder(run) / "config.toml") for run in options.agents]
+    configs = [config_of(run, PROBLEMS.find(problem_name)) for run in options.agents]
     if options.instances is None and configs and are_related(PROBLEMS[configs[0].problem], PROBLEMS[problem_name]):
         names = ", ".join(config.label(Path(run)) for config, run in zip(configs, options.agents, strict=True))
         if all(config.params == configs[0].params for config in configs):
@@ -240,7 +240,7 @@ def _trained_on_these(problem: Problem, instances: Sequence[Instance], agents: S
     """Return the runs that were trained on the instances they are now evaluated on."""
     found = []
     for run in map(Path, agents):
-        config = RunConfig.load(run / "config.toml")
+        config = config_of(run, type(problem))
         if trained_on(problem, config.make_problem(), instances, config.seed):
             found.append(config.label(run))
     return found
@@ -292,7 +292,7 @@ def run_plan(
         ValueError: an unknown problem, parameter, instance set or run, a number beyond the last instance, or no plan.
     """
     if agent is not None:
-        params = (*param_texts(RunConfig.load(run_folder(agent) / "config.toml").params), *params)
+        params = (*param_texts(config_of(agent, PROBLEMS.find(problem_name)).params), *params)
     problem = read_problem(problem_name, params)
     chosen = next(islice(instances_of(problem, instances), number, None), None)
     if chosen is None:

@@ -23,6 +23,7 @@ from allocenv.agents.pretrained import FOLDER, stored_names
 from allocenv.agents.solvers import load_agent
 from allocenv.agents.train import Validation
 from allocenv.agents.two_stage.agent import TwoStageAgent
+from allocenv.agents.two_stage.generalist import GeneralistAgent
 from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.core import Array, Problem
 from allocenv.core.files import read_text, write_atomically
@@ -54,6 +55,12 @@ def export_run(run: Path, which: str, name: str, folder: Path, only: Sequence[st
         "validation": min(results, key=lambda entry: entry["objective"], default={}),
         "reproduce": _reproduction(agent, config.make_problem()),
     }
+    if isinstance(agent, GeneralistAgent):
+        adapters = {
+            problem: _offer(each, [key for key in only if hasattr(agent.problems[problem], key)])
+            for problem, each in agent.configs.items()
+        }
+        return _write(agent.weights(), name, {**card, "validation": results[-1], "adapters": adapters}, folder)
     if isinstance(agent, TwoStageAgent) and is_visible(agent.problem):
         return export_weights(agent.network, name, card, folder)
     return _write(agent.weights(), name, {**card, "offer": _offer(config, only)}, folder)

@@ -4,8 +4,8 @@ Torch and SB3 take seconds to import, so they are imported only where needed.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
-from functools import cached_property
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
 from inspect import isabstract
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -13,7 +13,7 @@ from typing import Any
 
 from allocenv.agents import Agent, build_agent
 from allocenv.agents.config import RunConfig
-from allocenv.agents.pretrained import FOLDER, cards, stored_names
+from allocenv.agents.pretrained import FOLDER, cards, stored_names, two_stage_network
 from allocenv.core import Instance, Problem
 from allocenv.core.rollout import PolicySolver, Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems import PROBLEMS, built_in
@@ -24,12 +24,14 @@ def shipped_solvers(problem: Problem) -> dict[str, SolverSpec]:
     sizes, name_of_problem = problem.sizes._asdict(), built_in(type(problem))
     found: dict[str, SolverSpec] = {}
     for name, card in cards().items():
+        if (offer := card.get("adapters", {}).get(name_of_problem)) and _is_offered(offer, problem):
+            found[card["agent"]] = SolverSpec(partial(_generalist, name), "none")
         if card["problem"] != name_of_problem:
             continue
         widths = card.get("widths", {})
         if widths and all(sizes[key] == value for key, value in widths.items()):
             found |= _two_stage(name, problem)
-        if _is_offered(card, problem):
+        if "offer" in card and _is_offered(card["offer"], problem):
             found[card["agent"]] = SolverSpec(ShippedAgent(name, card, problem), "none")
     return found
 
@@ -56,11 +58,8 @@ class ShippedAgent:
         return self.solver(problem, instance, options)
 
 
-def _is_offered(card: Mapping[str, Any], problem: Problem) -> bool:
+def _is_offered(offer: Mapping[str, Any], problem: Problem) -> bool:
     """Return whether the weights are meant for the problem's parameters and fit its sizes."""
-    offer = card.get("offer")
-    if offer is None:
-        return False
     sizes = problem.sizes._asdict()
     return all(getattr(problem, name) == value for name, value in offer["params"].items()) and all(
         sizes[name] == value for name, value in offer["sizes"].items()
@@ -69,7 +68,6 @@ def _is_offered(card: Mapping[str, Any], problem: Problem) -> bool:
 
 def _two_stage(name: str, problem: Problem) -> dict[str, SolverSpec]:
     """Return solvers for one greedy trajectory, for the best of many, and for a search guided by the network."""
-    from allocenv.agents.pretrained import two_stage_network
     from allocenv.agents.two_stage import GuidedSolver, TwoStageSolver
 
     network = two_stage_network(name)
@@ -83,6 +81,30 @@ def _two_stage(name: str, problem: Problem) -> dict[str, SolverSpec]:
     return found
 
 
+def _generalist(name: str, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
+    """Return one greedy trajectory of a shipped generalist."""
+    from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
+    from allocenv.evaluate.leakage import is_visible
+
+    network = two_stage_network(name, built_in(type(problem)) or "")
+    if is_visible(problem):
+        return TwoStageSolver(network, 1, name)(problem, instance, options)
+    return PolicySolver(lambda *_: TwoStagePolicy(network), name)(problem, instance, options)
+
+
+def config_of(run: str | Path, kind: type[Problem]) -> RunConfig:
+    """Return the config of a run folder; that of a generalist names this kind of problem, if it was trained on it.
+
+    Raises:
+        ValueError: the folder is not a run.
+    """
+    config = RunConfig.load(run_folder(run) / "config.toml")
+    for member in config.agent_params.load(config.seed).values() if config.agent == "generalist" else ():
+        if are_related(PROBLEMS[member.problem], kind):
+            return replace(config, problem=member.problem, params=member.params)
+    return config
+
+
 def learnt_solver(run: str, problem_name: str, problem: Problem) -> tuple[str, Solver]:
     """Return the name and the solver of a run folder's best checkpoint.
 
@@ -93,16 +115,17 @@ def learnt_solver(run: str, problem_name: str, problem: Problem) -> tuple[str, S
 
     from allocenv.agents.two_stage import TwoStageSolver
     from allocenv.agents.two_stage.agent import TwoStageAgent
+    from allocenv.agents.two_stage.generalist import GeneralistAgent
     from allocenv.evaluate.leakage import is_visible
 
     folder = run_folder(run)
-    found = RunConfig.load(folder / "config.toml").problem
+    found = config_of(folder, type(problem)).problem
     if not are_related(PROBLEMS[found], type(problem)):
         raise ValueError(f"{folder}/config.toml: problem: found {found!r}, expected {problem_name!r}.")
     torch.set_num_threads(1)  # as on a cluster: more would sum in another order
     agent = load_agent(folder, problem=problem)
     name = agent.config.label(folder)
-    if isinstance(agent, TwoStageAgent) and is_visible(problem):  # best-of-many needs hindsight
+    if isinstance(agent, TwoStageAgent | GeneralistAgent) and is_visible(problem):  # best-of-many needs hindsight
         return name, TwoStageSolver(agent.network.for_decoding(), name=name)
     return name, PolicySolver(lambda problem, rng: agent.policy())  # new each time, so that sampling restarts
 
@@ -121,7 +144,7 @@ def load_agent(run: str | Path, which: str = "best", problem: Problem | None = N
     from allocenv.agents.checkpoint import check_shapes, find_checkpoint, read_checkpoint
 
     folder = Path(run)
-    config = RunConfig.load(folder / "config.toml")
+    config = RunConfig.load(folder / "config.toml") if problem is None else config_of(folder, type(problem))
     checkpoint = find_checkpoint(folder, which)
     agent = _untrained(config, problem or config.make_problem())
     weights = read_checkpoint(checkpoint, "weights")

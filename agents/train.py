@@ -13,15 +13,12 @@ their role in the portfolio (`core/rollout.py`), so every problem has such lines
 lines are the same in every run, on any machine and under any load.
 """
 
-import multiprocessing
 import signal
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
-from multiprocessing.connection import Connection
-from multiprocessing.process import BaseProcess
 from pathlib import Path
 from typing import Any
 
@@ -53,7 +50,7 @@ from allocenv.agents.checkpoint import (
 )
 from allocenv.agents.config import RunConfig
 from allocenv.core import INSTANCE_SEEDS, ORACLE, Problem
-from allocenv.core.clock import counted
+from allocenv.core.clock import Background, counted
 from allocenv.core.console import TrainingProgress
 from allocenv.core.files import InputError, code_fingerprint, fingerprint, hold_lock, one_line
 from allocenv.core.rollout import Batch, Policy, PolicySolver, Solution, SolverOptions, SolverSpec, rollout
@@ -231,9 +228,9 @@ class _Run:
         self.display.show(phase.name, self.step, rate, self.agent.figures())
         train = self.config.train
         over = current_phase(self.phases) is None
-        better = (over or _due(before, self.step, train.eval_every)) and self._judge()
+        better = (over or is_due(before, self.step, train.eval_every)) and self._judge()
         self.curves.flush(self.step)
-        if better or phase.ended or _due(before, self.step, train.checkpoint_every):
+        if better or phase.ended or is_due(before, self.step, train.checkpoint_every):
             self._save(phase.name, better)
 
     def _judge(self) -> bool:
@@ -247,7 +244,7 @@ class _Run:
                 self.curves.figure("solved/instance", solved_figure(self.problem, policy))
         self.curves.record_evaluation(figures)
         self.history.append({"step": self.step, **figures})
-        better = self.best is None or score(figures) < self.best
+        better = self.best is None or score(figures) < self.best or getattr(self.agent, "latest_is_best", False)
         if better:
             self.best = score(figures)
         found = f"{self.problem.minimises} {figures[SCORE]:.5g}{' (best)' if better else ''}"
@@ -325,7 +322,7 @@ def solved_figure(problem: Problem, policy: Policy) -> Any:
     return problem.render_figure(batch.state, 0)
 
 
-def _due(before: int, now: int, every: int) -> bool:
+def is_due(before: int, now: int, every: int) -> bool:
     """Return whether a multiple of `every` has been reached."""
     return before // every < now // every
 
@@ -376,41 +373,17 @@ def reference_lines(validation: Validation, folder: Path | None = None) -> Itera
         folder: cache of finished work, which later calls reuse.
 
     Raises:
-        RuntimeError: a solver failed, or the process died.
+        Exception: whatever a solver raises; ChildProcessError if the process died.
     """
-    if "fork" not in multiprocessing.get_all_start_methods():
-        return (_compute(validation, folder) for _ in range(1))
-    receiver, sender = multiprocessing.Pipe(duplex=False)
-    process = multiprocessing.get_context("fork").Process(target=_send, args=(validation, folder, sender), daemon=True)
-    process.start()
-    sender.close()
-    return _awaited(process, receiver)
+    return _awaited(Background(lambda: _compute(validation, folder)))
 
 
-def _awaited(process: BaseProcess, receiver: Connection) -> Iterator[Lines]:
-    try:
-        while not receiver.poll(PATIENCE):
+def _awaited(lines: Background[Lines]) -> Iterator[Lines]:
+    with lines:  # it ends with the training
+        while not lines.is_done(PATIENCE):
             yield {}
-        lines, failure = receiver.recv()
-    except EOFError:
-        lines, failure = {}, "the process of the solvers died (out of memory?)"
-    finally:  # also where the training ends before
-        process.kill()
-        process.join()
-    if failure:
-        raise RuntimeError(failure)
-    yield lines
-
-
-def _send(validation: Validation, folder: Path | None, sender: Connection) -> None:
-    """Compute the lines, and send them or why there are none."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the training, which ends this process
-    try:
-        answer: tuple[Lines, str] = _compute(validation, folder), ""
-    except Exception as error:
-        answer = {}, f"{type(error).__name__}: {error}"
-    with suppress(BrokenPipeError):  # the training was killed
-        sender.send(answer)
+        found = lines.result()
+    yield found
 
 
 def _compute(validation: Validation, folder: Path | None) -> Lines:

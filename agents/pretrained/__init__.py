@@ -22,17 +22,18 @@ def stored_names(weights: Mapping[str, Any]) -> dict[str, str]:
     return {name: first.setdefault(tensor.data_ptr(), name) for name, tensor in weights.items()}
 
 
-def two_stage_network(name: str) -> "NumpyNetwork":
-    """Return a shipped two-stage network, such as `vm_two_stage`.
+def two_stage_network(name: str, problem: str = "") -> "NumpyNetwork":
+    """Return a shipped two-stage network, such as `vm_two_stage`; of a generalist, with the adapter of `problem`.
 
     Raises:
         ValueError: there are no such weights.
     """
     from safetensors.numpy import load_file
 
-    from allocenv.agents.two_stage import NumpyNetwork
+    from allocenv.agents.two_stage import TRUNK, NumpyNetwork
 
     file = FOLDER / f"{name}.safetensors"
     if not file.exists():
         raise ValueError(f"Expected shipped weights ({', '.join(cards())}), got {name!r}.")
-    return NumpyNetwork(load_file(file))
+    parts = ((*key.rpartition("/"), weight) for key, weight in load_file(file).items())
+    return NumpyNetwork({key: weight for part, _, key, weight in parts if part in ("", TRUNK, problem)})

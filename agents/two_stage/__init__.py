@@ -21,6 +21,7 @@ FORBIDDEN = -1e9  # logit of masked options
 # Multiplications of a product that OpenBLAS still does on the calling thread. It would share larger ones between
 # threads, which takes forty times as long when the cores are busy.
 MOST_ALONE = 64**3
+TRUNK = "trunk"  # a generalist's weights are called trunk/NAME, or PROBLEM/NAME in adapters
 
 
 class Trees(NamedTuple):
@@ -37,6 +38,8 @@ class NumpyNetwork:
     """Copy of the weights of a `TwoStageNetwork`, by the names of its `state_dict`."""
 
     def __init__(self, weights: Mapping[str, Array]) -> None:
+        if "view.0.context" in weights:  # a generalist keeps these columns in its adapters
+            weights = {**weights, "view.0.weight": np.hstack([weights["view.0.weight"], weights["view.0.context"]])}
         names = [name.removesuffix(".weight") for name in weights if name.endswith(".weight")]
         self.layers = {name: (weights[f"{name}.weight"].T.copy(), weights[f"{name}.bias"].copy()) for name in names}
         self.queries = weights["queries"].copy()  # [Q, D]

@@ -17,11 +17,12 @@ from typing import Any
 import numpy as np
 import torch
 from stable_baselines3 import PPO
+from stable_baselines3.common.logger import Logger
 from torch import Tensor
 from torch.nn.functional import cross_entropy, mse_loss
 
 from allocenv.agents import Phase
-from allocenv.agents.config import ConfigError
+from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.sb3 import OnPolicyAgent, PPOParams
 from allocenv.agents.two_stage import TwoStagePolicy, placements_of
 from allocenv.agents.two_stage.network import (
@@ -293,6 +294,13 @@ class TwoStageAgent(OnPolicyAgent):
     Params = TwoStageParams
     policy_class = TwoStageActorCritic
 
+    def __init__(
+        self, config: RunConfig, problem: Problem, logger: Logger, network: TwoStageNetwork | None = None
+    ) -> None:
+        if network is not None:
+            self.network = network
+        super().__init__(config, problem, logger)
+
     @cached_property
     def network(self) -> TwoStageNetwork:
         params = self.config.agent_params
@@ -327,7 +335,7 @@ class TwoStageAgent(OnPolicyAgent):
 
     @property
     def phases(self) -> tuple[Phase, ...]:
-        a_round = self.config.agent_params.imitation_rows * self.problem.max_steps
+        a_round = self.config.agent_params.imitation_rows * self.imitator.batches[0].problem.max_steps
         total = self.config.agent_params.imitation_rounds * a_round
         imitation = Phase("imitation", self.imitate, lambda: self.imitator.done * a_round, total)
         return ((imitation,) if total else ()) + super().phases

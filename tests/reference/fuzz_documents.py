@@ -43,7 +43,7 @@ def mutated(rng: random.Random) -> tuple[str, Files]:
     files = {Path(path).name: _read(path) for path in _SAMPLES[name]}
     victim = rng.choice(list(files))
     if rng.random() < 0.9:
-        mutate = _mutated_json if victim.endswith(".json") else _mutated_csv
+        mutate = mutated_json if victim.endswith(".json") else _mutated_csv
         files[victim] = mutate(files[victim], rng)
     if rng.random() < 0.2:
         files[victim] = _mutated_bytes(files[victim], rng)
@@ -55,7 +55,7 @@ def _read(path: str) -> bytes:
     return (DATA / path).read_bytes()
 
 
-def _mutated_json(data: bytes, rng: random.Random) -> bytes:
+def mutated_json(data: bytes, rng: random.Random) -> bytes:
     document = json.loads(data)
     for _ in range(1 + (rng.random() < 0.3)):
         document = _mutate(document, rng)

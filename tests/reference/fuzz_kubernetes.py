@@ -1,20 +1,26 @@
 """Plans for random Kubernetes clusters, every step judged by the slow judge.
 
-python tests/reference/fuzz_kubernetes.py FIRST LAST     (0.05 s of one core a cluster; prints what the judge refuses)
+python tests/reference/fuzz_kubernetes.py FIRST LAST [mutated]     (0.02 s a cluster; prints what the judge refuses)
+
+`mutated`: one or two fields of each snapshot are missing, renamed or wrong; the answer may be a one-line error.
 """
 
 import json
+import random
 import sys
+import traceback
 from collections import Counter
 from pathlib import Path
 
 import numpy as np
+from fuzz_documents import mutated_json
 from kubernetes_clusters import random_cluster
 from kubernetes_scheduler import Judge
 
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import as_planned, closed, is_place, leaving, placed_last
 from allocenv.problems.vm.plan import make_plan, problem_of
+from allocenv.problems.vm.plan.steps import Plan
 from allocenv.problems.vm.problem import Placement
 from allocenv.problems.vm.readers.kubernetes import read_kubernetes
 from allocenv.problems.vm.solvers.annealing import anneal
@@ -23,18 +29,25 @@ ALLOW = ((), ("jobs",), ("memory-volumes",), ("local-volumes", "jobs"))
 STEPS = 30
 
 
-def refused_steps(seed: int, count: Counter[str]) -> list[str]:
+def refused_steps(seed: int, count: Counter[str], mutated: bool = False) -> list[str]:
     """What the judge refuses of a plan and of a random walk by the library's rules; `count` says how much it saw."""
     document = random_cluster(seed, waiting=0.15 * (seed % 2), cordoned=0.15 * (seed % 5 == 0))
     allow = ALLOW[seed // 2 % len(ALLOW)]
-    snapshot = read_kubernetes(Path("x"), json.dumps(document), allow)
+    content = json.dumps(document).encode()
+    if mutated:
+        content = mutated_json(content, random.Random(seed))
+    count["clusters"] += 1
+    try:
+        snapshot = read_kubernetes(Path("x"), content, allow)
+    except ValueError as error:
+        count["errors"] += 1
+        return [] if mutated and str(error).startswith("x: ") and "\n" not in str(error) else [repr(error)]
     objective = "empty" if snapshot.placing is None else "pending"
     cluster = searched = as_planned(snapshot, objective)
     drained = snapshot.pm_ids[:1] if seed % 3 == 0 else ()
     if drained:
         objective, cluster = "empty", closed(snapshot, drained)
         searched = leaving(cluster, drained)
-    count["clusters"] += 1
     if not searched.movable.any():
         return []
     problem = problem_of(cluster, objective, 20)
@@ -43,6 +56,18 @@ def refused_steps(seed: int, count: Counter[str]) -> list[str]:
     moves = placed_last(searched, [tuple(map(int, m)) for m in found.moves])
     plan = make_plan(cluster, problem.rules, objective, moves)
     count["pods driven out"] += sum(move.from_pm in drained for move in plan.moves)
+    try:
+        document = json.loads(content)
+        walked = _walk(cluster, Placement(cluster, problem.rules), Judge(document, allow), seed, count)
+        return [wrong for wrong in (*_judged(plan, document, allow, drained, count), *walked) if wrong]
+    except Exception as error:  # the judge expects valid objects, also where no plan depends on them
+        if not mutated or "/allocenv/problems/" in traceback.extract_tb(error.__traceback__)[-1].filename:
+            raise
+        count["not readable for the judge"] += 1
+        return []
+
+
+def _judged(plan: Plan, document: dict, allow: tuple, drained: tuple, count: Counter[str]) -> list[str | None]:
     judge, waves = Judge(document, allow), Judge(document, allow)
     refused = [judge.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves]
     refused += [judge.place(one.vm, one.pm) for one in plan.pending if one.pm is not None]
@@ -53,11 +78,7 @@ def refused_steps(seed: int, count: Counter[str]) -> list[str]:
     count["moves of plans"] += len(plan.moves)
     count["pods placed"] += len(plan.pending)
     count["nodes emptied"] += len(plan.emptied)
-    return [
-        wrong
-        for wrong in (*refused, *_walk(cluster, Placement(cluster, problem.rules), Judge(document, allow), seed, count))
-        if wrong
-    ]
+    return refused
 
 
 def _walk(cluster: Cluster, replay: Placement, judge: Judge, seed: int, count: Counter[str]) -> list[str | None]:
@@ -81,9 +102,9 @@ def _walk(cluster: Cluster, replay: Placement, judge: Judge, seed: int, count: C
 if __name__ == "__main__":
     seen: Counter[str] = Counter()
     for number in range(int(sys.argv[1]), int(sys.argv[2])):
-        for line in refused_steps(number, seen):
+        for line in refused_steps(number, seen, "mutated" in sys.argv):
             print(number, line, flush=True)
             seen["refused"] += 1
-        if number % 250 == 249:
+        if number % 1000 == 999:
             print(dict(seen), flush=True)
     print(dict(seen))

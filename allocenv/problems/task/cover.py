@@ -1,4 +1,4 @@
-"""Minimum-cost cover of a task's need: the linear relaxation, solved by the dual simplex method.
+"""Minimum-cost cover of a task's need: the linear relaxation by the dual simplex method, then branch and bound.
 
 min c.x subject to A x >= b, 0 <= x <= 1: an entity may be sent in part. The optimum is a lower bound on the
 cost of any team; the patience rule compares teams with it. There are few rows (K abilities, 1 to 8) and many entities,
@@ -11,14 +11,15 @@ from typing import Annotated, Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray, blank
-from allocenv.core.kernel import kernel
+from allocenv.core.kernel import kernel, merged
 
 _EPSILON = 1e-9
 MAX_PIVOTS = 1000
+MAX_NODES = 2000  # of branch and bound
 
 
 class Workspace(NamedTuple):
-    """Scratch arrays of `cover_cost` for B rows, allocated once so that the kernel allocates nothing."""
+    """Scratch arrays for B rows, allocated once so that the kernels allocate nothing."""
 
     cost: Annotated[Array, "B M"]
     ability: Annotated[Array, "B M K"]  # as shares of the need
@@ -30,6 +31,13 @@ class Workspace(NamedTuple):
     x: Annotated[Array, "B K"]  # basic values
     row: Annotated[Array, "B M+K"]  # pivot row
     column: Annotated[Array, "B K"]  # pivot column
+    # of `cheaper_team`
+    member: Annotated[BoolArray, "B M"]  # of the best team
+    core: Annotated[LongArray, "B M"]  # entities that may differ from the relaxation, by increasing reduced cost
+    path: Annotated[LongArray, "B M"]  # positions in `core` of those that differ at the current node, decreasing
+    surplus: Annotated[Array, "B K"]  # abilities beyond the need at the current node
+    most: Annotated[Array, "B M+1 K"]  # what the first entities of `core` can add to the surplus
+    least: Annotated[Array, "B M+1 K"]  # what they can take from it, negative
 
 
 def workspace(n: int, entities: int, abilities: int) -> Workspace:
@@ -148,3 +156,75 @@ def _pivot(w, b, m, k, leave, enter, bound):
     w.in_basis[b, out] = False
     if out < m:
         w.at_upper[b, out] = bound > 0.0
+
+
+@kernel
+def cheaper_team(w, b, m, k, gap):
+    """Write to `member` the cheapest team that costs less than `gap` above the relaxation; return whether one is found.
+
+    Call it right after `cover_cost`. A team costs more than the relaxation by the reduced costs of the entities in
+    which the two differ, plus its surplus at the dual prices. Entities with small reduced costs are branched on first,
+    so the team is nearly always optimal when MAX_NODES end the search early. Source: Pisinger, "An expanding-core
+    algorithm for the exact 0-1 knapsack problem", EJOR 1995.
+    """
+    n = _sort_core(w, b, m, k, gap)
+    found, depth, at, loss = False, 0, 0, 0.0
+    for _ in range(MAX_NODES):
+        end = w.path[b, depth - 1] if depth else n  # the entities before it are undecided
+        excess = bound = loss
+        for r in range(k):
+            surplus, price = w.surplus[b, r], w.reduced[b, m + r]
+            excess += price * surplus if surplus >= -_EPSILON else np.inf
+            bound += (
+                price * max(surplus + w.least[b, end, r], 0.0) if surplus + w.most[b, end, r] >= -_EPSILON else np.inf
+            )
+        if excess < gap - _EPSILON:
+            found, gap = True, excess
+            for j in range(m):
+                w.member[b, j] = w.at_upper[b, j]
+        at = 0 if bound < gap - _EPSILON else end
+        while at == end or loss + abs(w.reduced[b, w.core[b, at]]) >= gap - _EPSILON:
+            if depth == 0:
+                return found
+            depth -= 1
+            at, end = w.path[b, depth] + 1, w.path[b, depth - 1] if depth else n
+            loss -= _flip(w, b, k, w.core[b, at - 1])
+        w.path[b, depth] = at
+        depth += 1
+        loss += _flip(w, b, k, w.core[b, at])
+    return found
+
+
+@merged
+def _sort_core(w, b, m, k, gap):
+    """Start from the relaxation rounded down; write `core`, `surplus`, `most` and `least`. Return the core's size."""
+    n = 0
+    for r in range(k):
+        w.surplus[b, r] = -1.0
+    for j in range(m):
+        w.at_upper[b, j] = w.at_upper[b, j] and not w.in_basis[b, j]
+        for r in range(k if w.at_upper[b, j] else 0):
+            w.surplus[b, r] += w.ability[b, j, r]
+        if abs(w.reduced[b, j]) < gap:
+            at = n
+            while at > 0 and abs(w.reduced[b, w.core[b, at - 1]]) > abs(w.reduced[b, j]):
+                w.core[b, at] = w.core[b, at - 1]
+                at -= 1
+            w.core[b, at] = j
+            n += 1
+    for at in range(n):
+        j = w.core[b, at]
+        for r in range(k):
+            w.most[b, at + 1, r] = w.most[b, at, r] + (0.0 if w.at_upper[b, j] else w.ability[b, j, r])
+            w.least[b, at + 1, r] = w.least[b, at, r] - (w.ability[b, j, r] if w.at_upper[b, j] else 0.0)
+    return n
+
+
+@merged
+def _flip(w, b, k, j):
+    """Take entity j into the current team or out of it; return its absolute reduced cost."""
+    w.at_upper[b, j] = not w.at_upper[b, j]
+    sign = 1.0 if w.at_upper[b, j] else -1.0
+    for r in range(k):
+        w.surplus[b, r] += sign * w.ability[b, j, r]
+    return abs(w.reduced[b, j])

@@ -20,14 +20,16 @@ from allocenv.core import (
     resource_state,
 )
 from allocenv.core.rollout import Batch, SolverSpec
-from allocenv.problems.task import model, observation, paper, render
+from allocenv.problems.task import model, observation, paper, proposals, render
 from allocenv.problems.task.cover import Workspace, workspace
 from allocenv.problems.task.instance_sets import Given, Source, find_source, instance_set, ranges_of
 from allocenv.problems.task.mission import EVENTS, Mission, Rules, rules_of, shuffled
 from allocenv.problems.task.paper import Paper
+from allocenv.problems.task.solvers.learnt import TeamCourse, shipped
+from allocenv.problems.task.solvers.learnt.features import Scratch, empty_scratch
+from allocenv.problems.task.solvers.search import task_bounds
 
 if TYPE_CHECKING:
-    from allocenv.problems.task.solvers.learnt import TeamCourse
     from allocenv.problems.task.solvers.rounds import TeamRounds
 
 MAX_STEPS = 1_000_000
@@ -39,6 +41,8 @@ class Episode(NamedTuple):
     model: model.State
     work: Workspace  # scratch arrays for cover costs; holds no state between calls
     paper: Paper
+    teams: Scratch  # this and the next have empty arrays unless actions are teams
+    proposals: proposals.Proposals
 
 
 @dataclass(frozen=True)
@@ -47,7 +51,8 @@ class Task(Problem):
 
     Action: (entity, task slot): the free entity joins the team that is forming for the task. The slot after the last
         entity stands for no entity: (no entity, task slot) disbands the forming team, (no entity, last placement)
-        waits until the next event. A team leaves once its abilities cover the need.
+        waits until the next event. A team leaves once its abilities cover the need. With `action="team"`, one action
+        sends a whole team: see `proposals.py`, also for its rewards.
 
     Rewards: value minus cost when a task is done, in units of the mission's mean task value. In the routing presets
         entities leave one by one, and the reward is minus the time until the last one is home, in units of a task's
@@ -71,6 +76,7 @@ class Task(Problem):
         grace: time in a slot before the value starts to decay.
         period: waiting ends at the next multiple of this at the latest; 0: at events only.
         commit: `team`: complete teams leave together; `single`: entities leave one by one and wait at the task.
+        action: `entity`, or `team`: choose among the cheapest teams of the open tasks. Agents learn this far better.
         gamma_per_time: rewards earned at time t are multiplied by `gamma_per_time ** t` (semi-Markov discounting).
         step_limit: maximum number of actions in an episode.
 
@@ -96,6 +102,7 @@ class Task(Problem):
     commit: str | None = None
     gamma_per_time: float = 1.0
     step_limit: int = 3000
+    action: str = "entity"
 
     def __post_init__(self) -> None:
         if not 1 <= self.step_limit <= MAX_STEPS:
@@ -111,6 +118,10 @@ class Task(Problem):
         if not 1e-6 <= self.gamma_per_time <= 1:
             raise ValueError(f"Expected gamma_per_time from 1e-06 to 1, got {self.gamma_per_time}.")
         rules, _ = self.rules, self._ranges
+        if self.action not in ("entity", "team"):
+            raise ValueError(f"Expected action to be 'entity' or 'team', got {self.action!r}.")
+        if self.sends_teams and (rules.single or rules.makespan or self.mode == "paper" or rules.gamma < 1):
+            raise ValueError("Expected action 'team' without routing, commit 'single', mode 'paper' or gamma_per_time.")
         if self.mode == "paper":
             changed = [n for n in ("horizon", "decay", "grace", "commit") if getattr(self, n) is not None]
             changed += [n for n in ("n_entities", "n_slots", "n_tasks", "n_abilities") if getattr(self, n) is not None]
@@ -135,6 +146,15 @@ class Task(Problem):
         rules = rules_of(self.preset, self.mode)._replace(**changed, gamma=float(self.gamma_per_time))
         return rules if self.commit is None else rules._replace(single=self.commit == "single")
 
+    @property
+    def sends_teams(self) -> bool:
+        """Whether an action sends a whole team."""
+        return self.action == "team"
+
+    @cached_property
+    def _team_weights(self) -> Array:
+        return shipped(self.preset)[None]
+
     @cached_property
     def _ranges(self) -> Any:
         names = ("entities", "slots", "tasks", "abilities")
@@ -158,24 +178,25 @@ class Task(Problem):
 
     @cached_property
     def sizes(self) -> Sizes:
+        features: Any = proposals if self.sends_teams else observation
         return Sizes(
-            slots=self.shape.entities + 1,
+            slots=self.noop_action[0] + 1,
             bins=self.shape.slots + 1,
             variants=1,
-            slot_features=len(observation.SLOT_FEATURES),
-            bin_features=len(observation.BIN_FEATURES),
-            context=len(observation.CONTEXT),
-            placement_features=len(observation.PLACEMENT_FEATURES),
+            slot_features=len(features.SLOT_FEATURES),
+            bin_features=len(features.BIN_FEATURES),
+            context=len(features.CONTEXT),
+            placement_features=len(features.PLACEMENT_FEATURES),
         )
 
     @property
     def noop_action(self) -> tuple[int, int]:
         """Action that waits."""
-        return self.shape.entities, self.shape.slots
+        return self.shape.slots if self.sends_teams else self.shape.entities, self.shape.slots
 
     @property
     def slots_persist(self) -> bool:
-        return True
+        return not self.sends_teams
 
     @property
     def max_steps(self) -> int:
@@ -193,19 +214,17 @@ class Task(Problem):
 
     @property
     def solvers(self) -> Mapping[str, SolverSpec]:
-        from allocenv.problems.task.solvers.registry import ROUTE_SOLVERS, TEAM_SOLVERS
+        from allocenv.problems.task.solvers.registry import PROPOSAL_SOLVERS, ROUTE_SOLVERS, TEAM_SOLVERS
 
-        return ROUTE_SOLVERS if self.rules.single else TEAM_SOLVERS
+        return ROUTE_SOLVERS if self.rules.single else PROPOSAL_SOLVERS if self.sends_teams else TEAM_SOLVERS
 
     def expert(self, instance: Mission, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
         from allocenv.problems.task.solvers.registry import expert
 
         return expert(self, instance, steps)
 
-    def course(self, **settings: Any) -> "TeamCourse":
+    def course(self, **settings: Any) -> TeamCourse:
         """Return the training task of the agent `evolution`: this problem's learnt policy."""
-        from allocenv.problems.task.solvers.learnt import TeamCourse
-
         return TeamCourse(self, **settings)
 
     def rounds(self, batch: Batch) -> "TeamRounds":
@@ -223,7 +242,9 @@ class Task(Problem):
     def empty(self, n: int) -> Episode:
         shape = self.shape
         work = workspace(n, shape.entities, shape.abilities)
-        return Episode(model.empty_state(n, shape), work, paper.empty_paper(n, self.published, shape.slots))
+        of_teams = shape if self.sends_teams else model.Shape(0, 0, 0, 0)
+        teams = empty_scratch(n, of_teams), proposals.empty_proposals(n, of_teams)
+        return Episode(model.empty_state(n, shape), work, paper.empty_paper(n, self.published, shape.slots), *teams)
 
     def draw(self, rng: np.random.Generator) -> Mission:
         return self.missions.draw(rng)
@@ -234,22 +255,36 @@ class Task(Problem):
             paper.begin(self.published, self.rules, state.model, state.paper, b)
         if instance.saved is not None:
             _load_row(state, b, instance.saved)
+        elif self.sends_teams:
+            state.teams.task[b] = -1  # the cover costs are those of an earlier episode
+            state.proposals.bound[b, : instance.n_tasks] = task_bounds(replace(self, decay=1.0), instance)
+            proposals.propose(self.rules, state.model, state.work, state.teams, state.proposals, self._team_weights, b)
 
     def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
         x = self.published
-        if x is None:
+        if self.sends_teams:
+            arrays = state.model, state.work, state.teams, state.proposals
+            proposals.step(self.rules, *arrays, self._team_weights, actions, out, lo, hi)
+        elif x is None:
             model.step(self.rules, state.model, actions, out, lo, hi)
         else:
             paper.step(x, self.rules, state.model, state.paper, actions, out, lo, hi)
 
     def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
-        observation.observe(self.rules, state.model, state.work, out, lo, hi)
+        if self.sends_teams:
+            proposals.observe(self.rules, state.model, state.teams, state.proposals, out, lo, hi)
+        else:
+            observation.observe(self.rules, state.model, state.work, out, lo, hi)
 
     def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
-        observation.placement_mask(self.rules, state.model, slots, out, lo, hi)
+        if self.sends_teams:
+            proposals.placement_mask(state.proposals, slots, out, lo, hi)
+        else:
+            observation.placement_mask(self.rules, state.model, slots, out, lo, hi)
 
     def placement_features(self, state: Episode, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        observation.placement_features(self.rules, state.model, state.work, slots, out, lo, hi)
+        if not self.sends_teams:
+            observation.placement_features(self.rules, state.model, state.work, slots, out, lo, hi)
 
     def cost(self, state: Episode, b: int) -> float:
         s = state.model
@@ -273,6 +308,8 @@ class Task(Problem):
     def refusal(self, instance: Mission, state: Episode, b: int, slot: int, placement: int) -> str:
         """Return a description of an illegal action, and why it is illegal."""
         s, (wait, none) = state.model, self.noop_action
+        if self.sends_teams:
+            return f"the team of task slot {slot} to task slot {placement}: no such team is proposed"
         if slot == wait:
             return f"give up the team of task slot {placement}: none is forming there"
         action = f"entity {slot} to task slot {placement}"

@@ -124,7 +124,10 @@ ADMISSION_SOLVERS = {  # of mode `admission`
 
 
 def expert(problem: "Storage", window: Window, steps: int) -> tuple[IntArray, FloatArray]:
-    """Return actions [n, 2] and rewards [n] of the best rule over the next `steps` steps."""
+    """Return actions [n, 2] and rewards [n] of the next `steps` steps of `admission` or the best rule."""
+    if problem.mode == "admission":
+        (learnt,) = rollout(problem, [window], AdmissionPolicy(shipped_weights()), steps)
+        return learnt.actions, learnt.rewards
     played = [play(problem, window, rule, np.random.default_rng(0), steps) for rule in RULES.values()]
     best = min(played, key=lambda each: each.cost)
     return best.actions, best.rewards

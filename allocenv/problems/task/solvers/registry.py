@@ -12,7 +12,8 @@ import numpy as np
 from allocenv.core import FloatArray, IntArray
 from allocenv.core.rollout import Policy, PolicySolver, Solution, SolverSpec, rollout
 from allocenv.problems.task.mission import Mission
-from allocenv.problems.task.solvers.learnt import LearntPolicy, shipped
+from allocenv.problems.task.proposals import BestProposal
+from allocenv.problems.task.solvers.learnt import LearntPolicy, patience, shipped
 from allocenv.problems.task.solvers.rounds import GeneticPolicy
 from allocenv.problems.task.solvers.routes import WAITING, EarliestStart, follow_routes
 from allocenv.problems.task.solvers.search import search, upper_bound
@@ -58,6 +59,14 @@ TEAM_SOLVERS: dict[str, SolverSpec] = {
     "oracle_search": SolverSpec(search, "anytime"),
     "oracle_bound": SolverSpec(bound, "none"),
 }
+PROPOSAL_SOLVERS: dict[str, SolverSpec] = {  # where actions are whole teams
+    "learnt": SolverSpec(
+        PolicySolver(lambda problem, _: BestProposal(shipped(problem.preset)), "learnt"), "quick", True
+    ),
+    "patience": SolverSpec(PolicySolver(lambda *_: BestProposal(patience()), "patience"), "quick"),
+    "greedy": SolverSpec(PolicySolver(lambda *_: BestProposal(patience(1e3)), "greedy"), "quick"),
+    "oracle_bound": TEAM_SOLVERS["oracle_bound"],
+}
 ROUTE_SOLVERS: dict[str, SolverSpec] = {
     **{name: _starts_early(name, waiting) for name, waiting in WAITING.items()},
     "oracle_routing": SolverSpec(follow_routes, "anytime"),
@@ -71,6 +80,6 @@ def expert(problem: "Task", mission: Mission, steps: int) -> tuple[IntArray, Flo
     """
     policies: list[Policy] = [EarliestStart(waiting) for waiting in WAITING.values()]
     if not problem.rules.single:
-        policies = [LearntPolicy(shipped(problem.preset))]
+        policies = [(BestProposal if problem.sends_teams else LearntPolicy)(shipped(problem.preset))]
     best = min((rollout(problem, [mission], policy)[0] for policy in policies), key=lambda played: played.cost)
     return best.actions[:steps], best.rewards[:steps]

@@ -377,7 +377,7 @@ class Machines:
         alike = {(pod.template, pod.node != ""): pod for pod in pods}
         steps = _steps(pods, alike.values(), offered.values())
         self.offers = {name: dict(_stored(offer, steps, up=False)) for name, offer in offered.items()}
-        counts_pods = all("pods" in offer for name, offer in self.offers.items() if name not in self.unknown)
+        counts_pods = any("pods" in offer for offer in self.offers.values())  # then a node without takes none
         for name, offer in self.offers.items():
             offer |= {driver: limits.get(name, {}).get(driver, INT_MAX // 2) for driver in drivers}
         self._demand = {key: _demand(pod, volumes, drivers, counts_pods, steps) for key, pod in alike.items()}

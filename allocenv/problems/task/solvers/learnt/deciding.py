@@ -5,10 +5,9 @@ teams from the remaining entities until no score is above 0, and then waits. Eac
 first the weights of the score (N_FEATURES), then those of the prices for building teams (N_PRICES), then those of the
 price of slot time (SLOT_TIME), which trades an expensive team nearby against a cheap one far away.
 
-Teams are built greedily by dual prices, then improved by exchanges. The dual prices of the cheapest cover by the whole
-fleet (`cover.py`) are the worth of a unit of each ability to the task. Entities join by decreasing worth per price
-(Dobson, "Worst-case analysis of greedy heuristics for integer programming", 1982). Each exchange then adds the entity
-that saves most by making expensive members redundant.
+Teams are built greedily by dual prices, then improved by branch and bound. The dual prices of the cheapest cover by the
+whole fleet (`cover.py`) are the worth of a unit of each ability to the task. Entities join by decreasing worth per
+price (Dobson, "Worst-case analysis of greedy heuristics for integer programming", 1982).
 """
 
 from typing import Any
@@ -16,7 +15,7 @@ from typing import Any
 import numpy as np
 
 from allocenv.core.kernel import kernel
-from allocenv.core.resource_state import NOBODY
+from allocenv.problems.task.cover import cheaper_team, cover_cost
 from allocenv.problems.task.mission import NONE
 from allocenv.problems.task.model import OPEN, STALE, advance, commit, cost_of, cover, is_free, travel
 from allocenv.problems.task.solvers.learnt.features import (
@@ -29,9 +28,8 @@ from allocenv.problems.task.solvers.learnt.features import (
     describe_round,
     describe_team,
 )
-from allocenv.problems.task.solvers.teams import carry_on, gather, join, thin_out
+from allocenv.problems.task.solvers.teams import carry_on, gather, thin_out
 
-EXCHANGES = 4  # more exchanges bring no further gain
 FLOOR = 0.1  # share of the mean dual price that is added, so that no ability is worth nothing
 REFRESH = 0.95  # covers are recomputed once the need has shrunk to this share
 
@@ -86,55 +84,32 @@ def read_prices(s, w, d, b, t):
 
 
 @kernel
-def build_team(s, d, b, t):
-    """Write the cheapest completion found for the team of slot t, by `price`; return whether there is one."""
-    n = gather(s, d, b, t)
+def build_team(s, w, d, b, t, limit):
+    """Write the cheapest completion found for the team of slot t, by `price`.
+
+    Return whether there is one. If none can cost less than `limit`, the search is skipped and False is returned.
+    """
+    m: Any = np.int64(0)
+    k: Any = np.int64(0)
+    for i in range(s.n_entities[b]):
+        if d.free[b, i] and d.price[b, i] < np.inf:
+            d.column[b, m], w.cost[b, m] = i, d.price[b, i]
+            k = 0
+            for r in range(s.n_abilities[b]):
+                lacks = s.alloc.capacity[b, r, t] - s.alloc.used[b, r, t]
+                if lacks > 0:
+                    w.ability[b, m, k] = min(s.alloc.demand[b, i, 0, r] / lacks, 1.0)
+                    k += 1
+            m += 1
+    relaxed = cover_cost(w, b, m, k) if m > 0 else np.inf
+    n = gather(s, d, b, t) if relaxed < limit else -1
     if n < 0:
         return False
-    exchange(s, d, b, t, thin_out(s, d, b, t, n))
+    thin_out(s, d, b, t, n)
+    if cheaper_team(w, b, m, k, min(price_of(s, d, b, t), limit) - relaxed):
+        for j in range(m):
+            d.team[b, t, d.column[b, j]] = w.member[b, j]
     return True
-
-
-@kernel
-def exchange(s, d, b, t, n):
-    """Improve the team of n members that was just gathered for slot t by exchanges."""
-    for _ in range(EXCHANGES):
-        i = best_exchange(s, d, b, t, n)
-        if i == NOBODY:
-            break
-        for r in range(s.n_abilities[b]):
-            d.sums[b, r] += s.alloc.demand[b, i, 0, r]
-        n = thin_out(s, d, b, t, n)
-        for r in range(s.n_abilities[b]):
-            d.sums[b, r] -= s.alloc.demand[b, i, 0, r]
-        n = join(s, d, b, t, n, i)
-
-
-@kernel
-def best_exchange(s, d, b, t, n):
-    """Return the free entity that saves most by replacing the members it makes redundant, or NOBODY."""
-    best: Any = np.int64(NOBODY)
-    most = 1e-9
-    for i in range(s.n_entities[b]):
-        if not d.free[b, i] or d.team[b, t, i]:
-            continue
-        for r in range(s.n_abilities[b]):
-            d.spare[b, r] = d.sums[b, r] + s.alloc.demand[b, i, 0, r] - s.alloc.capacity[b, r, t]
-        saves = -d.price[b, i]
-        for c in range(n):
-            j = d.members[b, c]
-            superfluous = True
-            for r in range(s.n_abilities[b]):
-                if s.alloc.demand[b, j, 0, r] > d.spare[b, r]:
-                    superfluous = False
-                    break
-            if superfluous:
-                saves += d.price[b, j]
-                for r in range(s.n_abilities[b]):
-                    d.spare[b, r] -= s.alloc.demand[b, j, 0, r]
-        if saves > most:
-            best, most = i, saves
-    return best
 
 
 PRICES = (
@@ -152,7 +127,6 @@ SLOT_TIME = (
     "the same x tasks not yet opened of a slot",
 )
 STEP = 1.0 / 30.0  # share of the horizon by which reach shrinks if slots are refilled at once
-HOPE = 1.1  # a team that costs more than this times the best before exchanges is not better after them
 N_PRICES = len(PRICES)
 N_NUMBERS = N_FEATURES + N_PRICES + len(SLOT_TIME)
 
@@ -160,9 +134,23 @@ N_NUMBERS = N_FEATURES + N_PRICES + len(SLOT_TIME)
 @kernel
 def plan_round(rules, s, w, d, numbers, p, b):
     """Write the slot that each free entity joins now, using the weights of row p."""
-    n_open = begin_round(rules, s, w, d, b)
-    if n_open == 0:
-        return
+    prices = team_prices(rules, s, d, numbers, p, b, begin_round(rules, s, w, d, b))
+    while True:
+        best: Any = np.int64(-1)
+        for t in range(s.n_slots[b]):
+            if d.tried[b, t]:
+                continue
+            d.tried[b, t] = not offer(rules, s, w, d, numbers, p, b, t, prices)
+            if not d.tried[b, t] and (best < 0 or d.score[b, t] > d.score[b, best]):
+                best = t
+        if best < 0 or d.score[b, best] <= 0.0:
+            return
+        send(s, d, b, best)
+
+
+@kernel
+def team_prices(rules, s, d, numbers, p, b, n_open):
+    """Return this round's prices of travel, of what other tasks lose and of slot time, and whether reach is limited."""
     x, f = d.x, N_FEATURES
     haste = numbers[p, f] + numbers[p, f + 1] * x[b, PRESSURE] + numbers[p, f + 2] * x[b, LOAD]
     envy = numbers[p, f + 3] + numbers[p, f + 4] * x[b, PRESSURE] + numbers[p, f + 5] * x[b, LOAD]
@@ -170,24 +158,14 @@ def plan_round(rules, s, w, d, numbers, p, b):
     for i in range(s.n_entities[b]):
         mean_cost += s.cost[b, i] / s.n_entities[b]
     haste = max(haste, 0.0) * mean_cost / (TENTH * rules.horizon)
-    envy = max(envy, 0.0) / n_open
+    envy = max(envy, 0.0) / max(n_open, 1)
     f += N_PRICES
     hurry = numbers[p, f] + numbers[p, f + 1] * x[b, PRESSURE] + numbers[p, f + 2] * x[b, LOAD]
     hurry = max(hurry + numbers[p, f + 3] * x[b, QUEUE], 0.0) * s.scale[b] / (TENTH * rules.horizon)
     nears = numbers[p, f] != 0.0
     if s.next_task[b] >= s.n_tasks[b]:
         hurry = 0.0
-    while True:
-        best: Any = np.int64(-1)
-        for t in range(s.n_slots[b]):
-            if d.tried[b, t]:
-                continue
-            d.tried[b, t] = not offer(rules, s, d, numbers, p, b, t, haste, envy, hurry, nears)
-            if not d.tried[b, t] and (best < 0 or d.score[b, t] > d.score[b, best]):
-                best = t
-        if best < 0 or d.score[b, best] <= 0.0:
-            return
-        send(s, d, b, best)
+    return haste, envy, hurry, nears
 
 
 @kernel
@@ -216,14 +194,15 @@ def begin_round(rules, s, w, d, b):
 
 
 @kernel
-def offer(rules, s, d, numbers, p, b, t, haste, envy, hurry, nears):
+def offer(rules, s, w, d, numbers, p, b, t, prices):
     """Build the team of slot t if it is out of date, and score it; return False if no team may leave."""
+    haste, envy, hurry, nears = prices
     if not d.built[b, t]:
         for i in range(s.n_entities[b]):
             if d.free[b, i]:
                 others = envy * (d.wish[b, i] - d.gain[b, t, i])
                 d.price[b, i] = cost_of(s, b, i, t) + haste * travel(rules, s, b, i, t) + others + 1e-9
-        if not (build_near_team(rules, s, d, b, t, hurry) if nears else build_team(s, d, b, t)):
+        if not (build_near_team(rules, s, w, d, b, t, hurry) if nears else build_team(s, w, d, b, t, np.inf)):
             return False  # fewer free entities cannot make a better team
         d.built[b, t] = True
     if not describe_team(rules, s, d, b, t):
@@ -236,7 +215,7 @@ def offer(rules, s, d, numbers, p, b, t, haste, envy, hurry, nears):
 
 
 @kernel
-def build_near_team(rules, s, d, b, t, hurry):
+def build_near_team(rules, s, w, d, b, t, hurry):
     """Write the team of slot t with the lowest cost plus `hurry` times its slot time; return whether there is one.
 
     Candidates are built with ever shorter reach. Slot time depends on when the last member arrives, and the slot stays
@@ -253,21 +232,16 @@ def build_near_team(rules, s, d, b, t, hurry):
         for i in range(s.n_entities[b]):
             if d.way[b, i] > reach:
                 d.price[b, i] = np.inf  # excluded from every team
-        n = gather(s, d, b, t)
-        if n < 0:
+        if not build_team(s, w, d, b, t, least - hurry * nearest):
             break
-        n = thin_out(s, d, b, t, n)
         freed = freed_after(rules, s, d, b, t)
-        if price_of(s, d, b, t) + hurry * freed < HOPE * least:
-            exchange(s, d, b, t, n)
-            freed = freed_after(rules, s, d, b, t)
-            total = price_of(s, d, b, t) + hurry * freed
-            if total < least:
-                least = total
-                for i in range(s.n_entities[b]):
-                    d.best[b, i] = d.team[b, t, i]
-            if total + hurry * (nearest - freed) >= least:
-                break
+        total = price_of(s, d, b, t) + hurry * freed
+        if total < least:
+            least = total
+            for i in range(s.n_entities[b]):
+                d.best[b, i] = d.team[b, t, i]
+        if total + hurry * (nearest - freed) >= least:
+            break
         reach = min(freed - step - work, reach - 1e-6)
     for i in range(s.n_entities[b]):
         d.team[b, t, i] = least < np.inf and d.best[b, i]

@@ -79,6 +79,7 @@ class Scratch(NamedTuple):
     sums: Annotated[LongArray, "B K"]  # abilities of the team being built
     spare: Annotated[LongArray, "B K"]
     members: Annotated[LongArray, "B M"]  # of the team being built, most expensive first
+    column: Annotated[LongArray, "B M"]  # entity of each column of its linear program
     x: Annotated[Array, "B N_FEATURES"]
 
 

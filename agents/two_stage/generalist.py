@@ -1,0 +1,170 @@
+"""One two-stage network for several problems: a trunk that knows no problem, and a small adapter for each.
+
+The trunk learns by imitation on all problems in turn. It is then frozen and PPO trains each adapter, so that no problem
+gains at the cost of another. Source: Drakulic et al., "GOAL: A Generalist Combinatorial Optimization Agent Learner",
+arXiv 2406.15079.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cached_property, partial
+from typing import Any
+
+import torch
+from stable_baselines3.common.logger import Logger
+from stable_baselines3.common.utils import set_random_seed
+from torch import Tensor, nn
+
+from allocenv.agents import Phase, total_count
+from allocenv.agents.checkpoint import SCORE
+from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.train import Validation, is_due
+from allocenv.agents.two_stage import TRUNK, TwoStagePolicy
+from allocenv.agents.two_stage.agent import TwoStageAgent
+from allocenv.agents.two_stage.network import TwoStageNetwork, Widths
+from allocenv.core import Problem
+from allocenv.core.rollout import Policy
+
+ADAPTER = ("embed_slot.0", "embed_bin.0", "view.0.context", "place_features", "slot_out", "place_out", "value_out")
+
+
+@dataclass(frozen=True)
+class GeneralistParams:
+    """Configs of the agent `two_stage`, one per problem, and changes to all of them in the form of `--set`.
+
+    Each problem is trained as long as its own config says.
+    """
+
+    configs: tuple[str, ...] = ()
+    set: tuple[str, ...] = ()
+
+    def load(self, seed: int) -> dict[str, RunConfig]:
+        """Return problem -> config. Raises InputError."""
+        configs = [RunConfig.load(name, self.set, seed) for name in self.configs]
+        found = {config.problem: config for config in configs if config.agent == "two_stage"}
+        shapes = {(config.agent_params.width, config.agent_params.n_queries) for config in found.values()}
+        if len(found) < len(configs) or len(shapes) != 1:
+            expected = "configs of the agent two_stage, one per problem, with the same width and n_queries"
+            raise ConfigError("generalist", "agent_params.configs", list(self.configs), expected)
+        return found
+
+
+class GeneralistAgent:
+    """Two-stage agents that share a trunk. Its policy is that of the config's problem."""
+
+    Params = GeneralistParams
+    latest_is_best = True  # the validation of a run sees only one of the problems
+
+    def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
+        self.config, self.logger = config, logger
+        self.configs: dict[str, RunConfig] = config.agent_params.load(config.seed)
+        if config.problem not in self.configs:
+            raise ConfigError(config.name, "problem", config.problem, f"one of {', '.join(self.configs)}")
+        self.problems = {name: each.make_problem() for name, each in self.configs.items()}
+        self.trunk = dict[str, nn.Parameter]()
+        set_random_seed(config.seed)
+        self.networks = {name: self._network(name) for name in self.configs}
+        if Widths.of(problem.sizes) != self.network.widths:
+            expected = f"parameters that give the features of {dict(self.configs[config.problem].params)}"
+            raise ConfigError(config.name, "params", dict(config.params), expected)
+
+    @property
+    def network(self) -> TwoStageNetwork:
+        """The trunk with the adapter of the config's problem."""
+        return self.networks[self.config.problem]
+
+    def _network(self, problem: str) -> TwoStageNetwork:
+        params = self.configs[problem].agent_params
+        network = TwoStageNetwork(Widths.of(self.problems[problem].sizes), params.width, params.n_queries)
+        network.view[0] = _ContextApart(network.view[0], network.widths.context)
+        for name, weight in list(network.named_parameters()):
+            if not name.startswith(ADAPTER):
+                layer, _, attribute = name.rpartition(".")
+                setattr(network.get_submodule(layer), attribute, self.trunk.setdefault(name, weight))
+        return network
+
+    @cached_property
+    def members(self) -> dict[str, TwoStageAgent]:
+        """The agent of each problem; only training needs them."""
+        return {
+            name: TwoStageAgent(config, self.problems[name], _Prefixed(self.logger, name), self.networks[name])
+            for name, config in self.configs.items()
+        }
+
+    @property
+    def phases(self) -> tuple[Phase, ...]:
+        imitations = {name: phase for name, member in self.members.items() for phase in member.phases[:-1]}
+
+        def imitate() -> None:
+            behind = min(imitations, key=lambda name: imitations[name].count() / imitations[name].total)
+            self._work(behind, imitations[behind], with_trunk=True)
+
+        together = tuple(imitations.values())
+        found = [Phase("imitation", imitate, partial(total_count, together), sum(each.total for each in together))]
+        for name, member in self.members.items():
+            ppo = member.phases[-1]
+            found.append(
+                Phase(f"PPO on {name}", partial(self._work, name, ppo, with_trunk=False), ppo.count, ppo.total)
+            )
+        return tuple(found)
+
+    def _work(self, problem: str, phase: Phase, *, with_trunk: bool) -> None:
+        """Run a unit of a problem's phase, and record its validation objective as often as its own config would."""
+        for weight in self.trunk.values():
+            weight.requires_grad_(with_trunk)
+        member, before = self.members[problem], phase.count()
+        phase.unit()
+        if phase.ended or is_due(before, phase.count(), member.config.train.eval_every):
+            self.logger.record(f"eval/{SCORE}_{problem}", Validation(member.problem)(member.policy())[SCORE])
+
+    def figures(self) -> dict[str, float]:
+        return {}
+
+    def policy(self) -> Policy:
+        return TwoStagePolicy(self.network.for_decoding())
+
+    def weights(self) -> Mapping[str, Any]:
+        return {
+            f"{TRUNK if name in self.trunk else problem}/{name}": weight
+            for problem, network in self.networks.items()
+            for name, weight in network.state_dict().items()
+        }
+
+    def load_weights(self, weights: Mapping[str, Any]) -> None:
+        for name, weight in self.weights().items():
+            weight.copy_(weights[name])
+
+    def state_dict(self) -> dict[str, Any]:
+        return {"weights": self.weights(), "members": {name: each.state_dict() for name, each in self.members.items()}}
+
+    def load_state_dict(self, saved: dict[str, Any]) -> None:
+        for name, member in self.members.items():
+            member.load_state_dict(saved["members"][name])
+
+    def close(self) -> None:
+        for member in vars(self).get("members", {}).values():
+            member.close()
+
+
+class _ContextApart(nn.Module):
+    """Linear layer whose last columns, those of a problem's context, are a parameter of their own."""
+
+    def __init__(self, layer: Any, context: int) -> None:
+        super().__init__()
+        parts = layer.weight.detach().split([layer.in_features - context, context], 1)
+        self.weight, self.context = (nn.Parameter(part.clone()) for part in parts)
+        self.bias = layer.bias
+
+    def forward(self, x: Tensor) -> Tensor:
+        return nn.functional.linear(x, torch.cat([self.weight, self.context], 1), self.bias)
+
+
+class _Prefixed(Logger):
+    """Logger that records in another one, in groups named after a problem."""
+
+    def __init__(self, logger: Logger, problem: str) -> None:
+        super().__init__(None, [])
+        self.logger, self.problem = logger, problem
+
+    def record(self, key: str, value: Any, exclude: str | tuple[str, ...] | None = None) -> None:
+        self.logger.record(key.replace("/", f"_{self.problem}/", 1), value, exclude)
