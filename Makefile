@@ -4,7 +4,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 MARK := $(VENV)/.installed
 
-.PHONY: setup demo test check constraints bench readme docs clean
+.PHONY: setup kubernetes demo test check constraints bench readme docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
@@ -17,6 +17,9 @@ $(MARK): constraints.txt pyproject.toml setup.py
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[dev]'
 	touch $(MARK)
 
+kubernetes: setup  ## install a control plane, on which `make test` then carries plans out; needs micromamba
+	micromamba create --quiet --yes --prefix $(CURDIR)/$(VENV)/kubernetes -c conda-forge kubernetes-server=1.34 kubernetes-client=1.34 etcd
+
 demo: setup  ## train briefly, judge the agent beside rules and the optimum, plan for a made-up cluster, a page of it all
 	$(BIN)/allocenv train vm/demo --out out/demo/runs --no-resume
 	$(BIN)/allocenv evaluate vm --agent out/demo/runs/vm/two_stage/demo --against greedy,annealing,exact \
@@ -26,7 +29,7 @@ demo: setup  ## train briefly, judge the agent beside rules and the optimum, pla
 	$(BIN)/allocenv compare out/demo/evaluation out/demo/runs/vm/two_stage/demo --html out/demo/report.html
 
 test: setup  ## run the tests; ARGS='-m data' only those that need real data
-	$(BIN)/python -m pytest -q -n 2 --dist loadgroup $(ARGS)
+	PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest -q -n 2 --dist loadgroup $(ARGS)
 
 check: setup  ## ruff, mypy, import contracts
 	$(BIN)/ruff check .

@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext
+from functools import partial
 from inspect import Parameter, Signature, signature
 from pathlib import Path
 from typing import Annotated, Any
@@ -169,12 +170,15 @@ def tune(
     nodes must then share the folder --out. Run the same command again to resume a search that was stopped or killed.
     """
     from allocenv.agents.config import RunConfig
+    from allocenv.agents.engines import expect_engine
+    from allocenv.agents.engines.tuning import tune_on_cluster
     from allocenv.agents.tune import run_tuning
 
     settings = RunConfig.load(config, set_ or [])
     folder = settings.folder(out).with_name(f"{settings.name}-tune")
+    on_cluster = partial(tune_on_cluster, address=address) if expect_engine(engine, address) == "ray" else None
     try:
-        best = run_tuning(settings, str(config), folder, trials, engine, address, progress)
+        best = run_tuning(settings, str(config), folder, trials, progress, on_cluster)
     except KeyboardInterrupt:
         typer.echo(f"Stopped: {folder}. The same command goes on.")
         raise typer.Exit(130) from None

@@ -229,8 +229,8 @@ def _draw_best(results: Results, benchmark: Benchmark, animate: bool) -> dict[st
     if best is None:
         return {}
     label, instance = benchmark.instances[0]
-    entrants = [each[best.contender] for each in benchmark.rounds if best.contender in each]
-    (chosen,) = (each.solve for each in entrants if each.limit == best.limit)
+    contenders = [each[best.contender] for each in benchmark.rounds if best.contender in each]
+    (chosen,) = (each.solve for each in contenders if each.limit == best.limit)
     caption = f"The instance {label} under the best plan found."
     pictures = draw_plan(benchmark.problem, instance, chosen, animate)
     return {name: (caption, content) for name, content in pictures.items()}

@@ -8,7 +8,7 @@ import fcntl
 import io
 import json
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -22,7 +22,6 @@ from rich.table import Table
 
 from allocenv.agents.checkpoint import NO_PLAN, score
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.engines import expect_engine
 from allocenv.agents.train import Evaluate, RunResult, Validation, train
 from allocenv.core.console import png, report_console
 from allocenv.core.files import hold_lock, read_text, write_atomically
@@ -230,23 +229,28 @@ def _name(number: int) -> str:
 
 
 def run_tuning(
-    config: RunConfig, source: str, folder: Path, n_trials: int, engine: str, address: str | None, progress: bool
+    config: RunConfig,
+    source: str,
+    folder: Path,
+    n_trials: int,
+    progress: bool,
+    on_cluster: Callable[..., list[Trial]] | None = None,
 ) -> Trial | None:
     """Try `n_trials` configs, print and write the results, and return the best completed trial, if any.
 
+    Args:
+        on_cluster: `engines.tuning.tune_on_cluster` with its address; None: search on this machine.
+
     Raises:
-        ValueError: no [search] in the config, another search in the folder, or an engine that is not available.
+        ValueError: no [search] in the config, or another search in the folder.
     """
-    expect_engine(engine, address)
     if not config.search:
         raise ConfigError(source, "search", None, 'a table [search], such as "train.learning_rate" = { low, high }')
     problem = config.make_problem()
     folder.mkdir(parents=True, exist_ok=True)
-    expect_same_search(folder, config, engine)
-    if engine == "ray":
-        from allocenv.agents.engines.tuning import tune_on_cluster
-
-        trials = tune_on_cluster(config, folder, n_trials, address, progress)
+    expect_same_search(folder, config, "ray" if on_cluster else "local")
+    if on_cluster:
+        trials = on_cluster(config, folder, n_trials, progress=progress)
     else:
         trials = tune_locally(config, folder, n_trials, Validation(problem), progress)
     write_trials(folder, config, trials)

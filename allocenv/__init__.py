@@ -9,8 +9,8 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
 from allocenv.problems import PROBLEMS as PROBLEMS
-from allocenv.problems import REGISTRY
 from allocenv.problems import make_problem as make_problem
+from allocenv.problems import register_environments
 
 if TYPE_CHECKING:
     from allocenv.core import Problem as Problem
@@ -68,25 +68,5 @@ def __dir__() -> list[str]:
     return sorted({*globals(), *__all__})
 
 
-def _register() -> None:
-    """Register every problem with Gymnasium."""
-    import gymnasium
-
-    for name, line in REGISTRY.items():
-        gymnasium.register(
-            f"allocenv/{line.title}",
-            entry_point="allocenv.wrappers.single:AllocEnv",
-            vector_entry_point="allocenv.wrappers.vector:AllocVectorEnv",
-            kwargs={"problem": name},
-        )
-        if line.two_step:
-            gymnasium.register(
-                f"allocenv/{line.two_step_title}",
-                entry_point="allocenv.wrappers.single:SequentialEnv",
-                vector_entry_point="allocenv.wrappers.vector:SequentialVectorEnv",
-                kwargs={"problem": name},
-            )
-
-
 if find_spec("gymnasium") is not None:  # optional: the rollout allocator does not need it
-    _register()
+    register_environments()

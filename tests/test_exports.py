@@ -2,7 +2,9 @@
 
 import subprocess
 import sys
+from graphlib import TopologicalSorter
 
+import grimp
 import gymnasium
 import pytest
 
@@ -73,3 +75,10 @@ def test_every_problem_is_registered_with_both_entry_points():
         spec = gymnasium.spec(f"allocenv/{line.title}")
         assert spec.entry_point
         assert spec.vector_entry_point
+
+
+def test_no_modules_import_each_other_in_a_circle():
+    """Imports inside functions count too."""
+    graph = grimp.build_graph("allocenv", exclude_type_checking_imports=True, cache_dir=None)
+    assert "allocenv.agents.cli" in graph.modules
+    TopologicalSorter({name: graph.find_modules_directly_imported_by(name) for name in graph.modules}).prepare()

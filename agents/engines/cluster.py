@@ -13,7 +13,6 @@ from contextlib import contextmanager
 from hashlib import blake2b
 from typing import Any, cast
 
-from allocenv.agents.engines import expect_engine
 from allocenv.core.files import code_fingerprint, one_line
 from allocenv.evaluate import Done, Job, Pool, Task, Ticket, Work, do_chunk
 
@@ -29,9 +28,8 @@ def connected(address: str | None = None, cpus: int | None = None) -> Iterator[A
         cpus: number of CPUs of a cluster started on this machine.
 
     Raises:
-        ValueError: Ray is not installed, or no cluster answers at the address.
+        ValueError: no cluster answers at the address.
     """
-    expect_engine("ray")
     os.environ.setdefault("RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO", "0")  # Ray leaves CUDA_VISIBLE_DEVICES alone
     import ray
 

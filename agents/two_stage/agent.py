@@ -73,17 +73,17 @@ class Imitator:
         rng = np.random.default_rng([self.seed, self.done])
         self._set_learning_rate()
         figures = _Figures()
-        lesson = Lesson(batch, rng, self.settings.wander)
+        episodes = ExpertEpisodes(batch, rng, self.settings.wander)
         own_draws = np.random.default_rng(int(rng.integers(2**31)))
-        while not lesson.over:
+        while not episodes.over:
             seen = batch.observe()
-            own = TwoStagePolicy(self.network.for_decoding(), own_draws)(batch) if lesson.wandering.any() else None
-            actions, taught = lesson.next_actions(own)
+            own = TwoStagePolicy(self.network.for_decoding(), own_draws)(batch) if episodes.wandering.any() else None
+            actions, taught = episodes.next_actions(own)
             mask = placements_of(batch, np.ascontiguousarray(actions[:, 0]))
             taught &= mask[np.arange(batch.n), actions[:, 1]]
             if taught.any():
-                figures.add(self._learn(batch, seen, actions, mask, lesson.acceptable(), lesson.returns(), taught))
-            lesson.step(actions)
+                figures.add(self._learn(batch, seen, actions, mask, episodes.acceptable(), episodes.returns(), taught))
+            episodes.step(actions)
         self.done += 1
         return figures.means()
 
@@ -155,7 +155,7 @@ def _of_slots(seen: Observation, rows: BoolArray, slots: Array) -> Observation:
     )
 
 
-class Lesson:
+class ExpertEpisodes:
     """Parallel episodes: some rows first follow the network, then every row follows the expert's plan to its end."""
 
     def __init__(self, batch: Batch, rng: np.random.Generator, wander: float) -> None:

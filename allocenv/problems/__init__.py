@@ -125,3 +125,23 @@ def sets_of(kind: type[Problem]) -> Any:
 def make_problem(name: str, **params: Any) -> Problem:
     """Return the problem of this name with these parameters. Raises ValueError for an unknown name."""
     return PROBLEMS.find(name)(**params)
+
+
+def register_environments() -> None:
+    """Register every problem with Gymnasium."""
+    import gymnasium
+
+    for name, spec in REGISTRY.items():
+        gymnasium.register(
+            f"allocenv/{spec.title}",
+            entry_point="allocenv.wrappers.single:AllocEnv",
+            vector_entry_point="allocenv.wrappers.vector:AllocVectorEnv",
+            kwargs={"problem": name},
+        )
+        if spec.two_step:
+            gymnasium.register(
+                f"allocenv/{spec.two_step_title}",
+                entry_point="allocenv.wrappers.single:SequentialEnv",
+                vector_entry_point="allocenv.wrappers.vector:SequentialVectorEnv",
+                kwargs={"problem": name},
+            )

@@ -34,8 +34,9 @@ def test_it_acts_legally_and_better_than_chance(name):
 
 def test_weights_of_another_preset_or_shape_are_not_offered():
     task = PROBLEMS.find("task")
-    agents = {"preassign", "maskable_ppo", "two_stage"}
+    agents = {"preassign", "maskable_ppo"}
     assert agents <= shipped_solvers(task("rbf")).keys()
     assert agents <= shipped_solvers(type("Extended", (task,), {})("rbf")).keys()
+    assert shipped_solvers(task("rbf", action="team")).keys() == {"two_stage", "generalist"}
     assert not agents & shipped_solvers(task("material")).keys()
     assert not agents & shipped_solvers(task("dcmrta")).keys()

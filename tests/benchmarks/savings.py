@@ -15,7 +15,7 @@ sys.path.insert(0, str(Path(__file__).parents[1] / "reference"))
 from karpenter import balanced, priced_cluster
 
 from allocenv.core.clock import counted
-from allocenv.problems.vm.plan import problem_of
+from allocenv.problems.vm.problem import problem_of
 from allocenv.problems.vm.solvers.savings import save
 
 CONTENDERS = (

@@ -11,14 +11,14 @@ from allocenv.heuristics import random_legal
 from allocenv.problems import PROBLEMS, REGISTRY
 from allocenv.wrappers import as_dict, observation_space
 
-every = pytest.mark.parametrize("name", PROBLEMS)
+every = pytest.mark.parametrize("name", [*PROBLEMS, "task by teams"])
 STEPS = 30
 
 
 @pytest.fixture(scope="module")
 def problems():
     """One of each, so that what a problem builds once is built once."""
-    return {name: kind() for name, kind in PROBLEMS.items()}
+    return {name: kind() for name, kind in PROBLEMS.items()} | {"task by teams": PROBLEMS["task"](action="team")}
 
 
 def start(problem, n=3, **options):
@@ -52,7 +52,7 @@ def assert_same(one, other):
         np.testing.assert_array_equal(a, b)
 
 
-@every
+@pytest.mark.parametrize("name", PROBLEMS)
 def test_it_is_a_problem_with_an_id(name, problems):
     assert isinstance(problems[name], Problem)
     assert f"allocenv/{REGISTRY[name].title}" in gymnasium.registry

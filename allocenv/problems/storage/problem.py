@@ -327,7 +327,7 @@ class Storage(Problem):
         for i, known in enumerate(self.windows.traces):
             if known is trace:
                 return i
-        raise ValueError(f"Expected a window of {self._names()}, got one of {trace.name}: use `holding([window])`.")
+        raise ValueError(f"Expected a window of {self._names()}, got one of {trace.name}: see `for_instances`.")
 
     def _names(self) -> str:
         return ", ".join(trace.name for trace in self.windows.traces)

@@ -147,6 +147,11 @@ class Task(Problem):
         return rules if self.commit is None else rules._replace(single=self.commit == "single")
 
     @property
+    def plain(self) -> "Task":
+        """The preset without other parameters."""
+        return Task(self.preset)
+
+    @property
     def sends_teams(self) -> bool:
         """Whether an action sends a whole team."""
         return self.action == "team"

@@ -81,7 +81,7 @@ def empty_proposals(n: int, shape: Shape) -> Proposals:
 
 @kernel
 def propose(rules, s, w, d, p, weights, b):
-    """Propose a team for each open task, by the weights [1, N_NUMBERS]; return whether there is any."""
+    """Propose a team for each open task, by the weights [1, N_WEIGHTS]; return whether there is any."""
     first, some = np.int64(0), False
     prices = team_prices(rules, s, d, weights, first, b, begin_round(rules, s, w, d, b))
     for t in range(p.legal.shape[1]):
@@ -198,7 +198,7 @@ def placement_mask(p, slots, out, lo, hi):
 
 
 class BestProposal:
-    """Policy that sends the team with the highest positive score by linear weights [N_NUMBERS], or waits."""
+    """Policy that sends the team with the highest positive score by linear weights [N_WEIGHTS], or waits."""
 
     def __init__(self, weights: Array) -> None:
         self.weights = weights[:N_FEATURES]

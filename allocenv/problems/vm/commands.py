@@ -3,7 +3,6 @@
 Heavy imports happen inside the functions, to keep `--help` fast.
 """
 
-import re
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
@@ -17,14 +16,11 @@ import typer
 
 from allocenv.core.clock import Background, parse_seconds, perf_counter
 from allocenv.core.files import expect_folder, one_line, write_atomically
-from allocenv.problems.vm.cluster import Cluster, cells_text, singular
+from allocenv.problems.vm.cluster import Cluster, singular
 from allocenv.problems.vm.readers import SWITCHES, read_cluster
 
 if TYPE_CHECKING:
-    from rich.table import Table
-
     from allocenv.problems.vm.plan import Planned
-    from allocenv.problems.vm.plan.steps import Plan
 
 FORMATS = "bytedance, kubernetes, openb, openstack, proxmox, rvtools or table"
 ALLOW = "memory-volumes, local-volumes, jobs or offline (VMs that cannot migrate live)"
@@ -143,14 +139,13 @@ def plan_command(
         goal=goal, wave_cap=wave_cap, host_cap=host_cap, worth=worth,
     )  # fmt: skip
     if not complete:
+        from allocenv.problems.vm.plan.steps import FALLS_SHORT
+
         raise typer.Exit(FALLS_SHORT)
 
 
-FALLS_SHORT = 3  # exit status
 PROVEN_GAP = 1e-6  # share of the price
 LARGE_BYTES = 30_000_000  # of a snapshot
-MOST_ROWS = 40  # per table
-_UUID = re.compile(r" \([0-9a-f-]{36}\)$")  # of OpenStack's servers: the files have it, a terminal no room for it
 
 
 def run_plan(
@@ -190,7 +185,7 @@ def run_plan(
         expect_style(export, snapshot.format)
     limit, reading = seconds, perf_counter() - began
     from allocenv.problems.vm.plan import LEAST_SHARE, plan_snapshot, shortfall
-    from allocenv.problems.vm.plan.steps import write_plan
+    from allocenv.problems.vm.plan.steps import plan_table, remarks, write_plan
 
     seconds = max(limit - reading, LEAST_SHARE * limit)  # the limit is for the whole command
     size = f"{snapshot.n_pms} machines, {snapshot.n_vms} VMs: planning, at most {seconds:g} s"
@@ -277,37 +272,6 @@ def _write_extras(planned: "Planned", cluster: Cluster, out: Path, export: str |
     return written, failures
 
 
-def plan_table(plan: "Plan", most: int = MOST_ROWS) -> "Table":
-    """Return a table of the first moves, for a terminal of 100 columns."""
-    from rich.box import SIMPLE_HEAD
-    from rich.table import Table
-    from rich.text import Text
-
-    from allocenv.problems.vm.plan.steps import HAS_TO_LEAVE
-
-    reasons = [move.reason.removeprefix(f"{HAS_TO_LEAVE}{move.from_pm}").removeprefix("; ") for move in plan.moves]
-    table = Table(box=SIMPLE_HEAD, pad_edge=False)
-    for name in ("move", "wave"):
-        table.add_column(name, justify="right")
-    for name in ("VM", "from", "to", "why")[: 4 if any(reasons) else 3]:
-        table.add_column(name, overflow="fold")
-    domains = {name.partition(".")[2] for move in plan.moves for name in (move.from_pm, move.to_pm)}
-    domain = re.compile(rf"\.{re.escape(domains.pop())}\b" if len(domains) == 1 and all(domains) else "$^")
-    # Omit cells if every machine has only one, as Kubernetes nodes do.
-    has_cells = any(cells not in ((), (0,)) for move in plan.moves for cells in (move.from_cells, move.to_cells))
-    for move, why in zip(plan.moves[:most], reasons, strict=False):
-        source, target = (cells_text(c) if has_cells else "" for c in (move.from_cells, move.to_cells))
-        places = f"{move.from_pm} {source}".strip(), f"{move.to_pm} {target}".strip()
-        texts = (
-            _UUID.sub("", move.vm),
-            *(domain.sub("", text) for text in (*places, *([why] if any(reasons) else []))),
-        )
-        table.add_row(str(move.order), str(move.wave), *map(Text, texts))  # names are not markup
-    if len(plan.moves) > most:
-        table.caption = f"and {len(plan.moves) - most} more: see plan.csv"
-    return table
-
-
 def headlines(cluster: Cluster) -> list[str]:
     """Return the lines above every plan: how many VMs may not move, by reason, and what the file does not show."""
     lines = []
@@ -319,20 +283,6 @@ def headlines(cluster: Cluster) -> list[str]:
             lines.append(f"{count} {singular(reason) if count == 1 else reason}{switch}")
         lines = [f"{head} {lines[0]}"] if len(lines) == 1 else [head, *(f"  {line}" for line in lines)]
     return [*lines, *cluster.notes]
-
-
-def remarks(plan: "Plan") -> list[str]:
-    """Return the lines below the moves: VMs that wait or hold a machine that is to be emptied, preferences broken."""
-    lines = [f"{one.vm}: {'' if one.pm or plan.room else 'waits: '}{one.reason}" for one in plan.pending]
-    lines += [
-        f"{pm} keeps {_UUID.sub('', vm)}: it {why}" for pm, held in plan.drain.items() for vm, why in held.items()
-    ]
-    if len(lines) > MOST_ROWS:
-        lines[MOST_ROWS:] = [f"and {len(lines) - MOST_ROWS} more: see plan.json"]
-    for rule, vms in plan.breaks.items():
-        some = ", ".join(_UUID.sub("", vm) for vm in vms[:3]) + (f" and {len(vms) - 3} more" if len(vms) > 3 else "")
-        lines.append(f"Breaks a preference that holds now, {rule}: {some}")
-    return lines
 
 
 def _verdict(planned: "Planned", n_pms: int) -> str:

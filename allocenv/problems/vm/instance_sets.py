@@ -15,7 +15,6 @@ from allocenv.core.files import data_file
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.instances import MADE_UP, Overfull, calibrated, churned
 from allocenv.problems.vm.model import Shape, shape_for
-from allocenv.problems.vm.problem import Given, Source
 
 VERSION = 1  # increment whenever the instances of a name change
 # Name -> description, for `allocenv list vm`.
@@ -50,7 +49,7 @@ class Drawn:
         raise ValueError(f"None of {MAX_DRAWS} clusters had at most {self.limits.vms} VMs.")
 
 
-def find_source(name: str, n_pms: int, places_vms: bool = False) -> Source:
+def find_source(name: str, n_pms: int, places_vms: bool = False) -> Drawn | Overfull | Cluster:
     """Return the source with this name: a kind of synthetic cluster with `n_pms` machines, `t1`, or a snapshot.
 
     With `places_vms`, VMs wait in its clusters.
@@ -69,21 +68,21 @@ def find_source(name: str, n_pms: int, places_vms: bool = False) -> Source:
         # Seed through another generator: NumPy treats [seed, 0] like `seed`, and T1 itself uses seeds 0 to 19.
         return Drawn(base, lambda rng: churned(base, np.random.default_rng(rng.integers(2**63))))
     if name in ("medium", "large"):
-        return Given((real_snapshot(name),))
+        return real_snapshot(name)
     if Path(name).exists():
-        return Given((_read(Path(name)),))
+        return _read(Path(name))
     raise ValueError(
         f"Expected a source among {', '.join([*MADE_UP, 't1', 'medium', 'large'])} or a file, got {name!r}."
     )
 
 
-def _waiting_source(name: str, n_pms: int) -> Source:
+def _waiting_source(name: str, n_pms: int) -> Drawn | Overfull | Cluster:
     if name == "calibrated":
         return Overfull(n_pms)
     if not Path(name).exists():
         raise ValueError(f"Expected the source calibrated or a file for the objective 'pending', got {name!r}.")
     cluster = _read(Path(name))
-    return Given((cluster if cluster.placing is None else cluster.placing,))
+    return cluster if cluster.placing is None else cluster.placing
 
 
 def real_snapshot(name: str) -> Cluster:
@@ -114,7 +113,7 @@ def instance_set(name: str, places_vms: bool = False) -> Iterator[tuple[str, Clu
             yield f"default-{seed}", calibrated(100, np.random.default_rng([500_000, seed]))
     elif name in ("default", "pending"):
         for seed in range(20):
-            source = find_source("calibrated", (4, 8, 16, 32)[seed % 4], places_vms=True)
+            source = Overfull((4, 8, 16, 32)[seed % 4])
             yield f"pending-{seed}", source.draw(np.random.default_rng([500_000, seed]))
     elif name in ("t1", "validation"):
         base = real_snapshot("medium")

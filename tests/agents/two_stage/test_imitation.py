@@ -7,7 +7,7 @@ import pytest
 import torch
 from toy_problem import Toy
 
-from allocenv.agents.two_stage.agent import Imitation, Imitator, Lesson, any_of
+from allocenv.agents.two_stage.agent import ExpertEpisodes, Imitation, Imitator, any_of
 from allocenv.core.rollout import Batch
 from allocenv.problems import make_problem
 
@@ -80,7 +80,7 @@ def test_resumed_between_two_rounds_it_ends_with_the_same_weights(network_for):
 def test_a_stop_is_not_acceptable_before_it_is_next():
     """An update of a budget ends with a stop, which earns the reward: to stop first would be another plan."""
     problem = make_problem("budget", prompts=12, batch=4, updates=2)
-    lesson = Lesson(Batch(problem, 3), np.random.default_rng(0), 0.0)
+    lesson = ExpertEpisodes(Batch(problem, 3), np.random.default_rng(0), 0.0)
     stops = 0
     while not lesson.over:
         actions, _ = lesson.next_actions(None)

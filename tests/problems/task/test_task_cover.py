@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from scipy.optimize import linprog
 
-from allocenv.problems.task.cover import cover_cost, workspace
+from allocenv.problems.task.cover import cheaper_team, cover_cost, workspace
 
 
 def least_cost(cost, ability, need):
@@ -39,3 +39,21 @@ def test_it_equals_a_general_solver():
         infeasible += found.status != 0
         assert least_cost(cost, ability, need) == pytest.approx(expected, abs=1e-6)
     assert 10 < infeasible < 200
+
+
+def test_branch_and_bound_finds_the_cheapest_of_all_teams():
+    rng, work, fractional = np.random.default_rng(0), workspace(2, 10, 4), 0
+    for _ in range(300):
+        m, k = int(rng.integers(1, 11)), int(rng.integers(1, 5))
+        ability, cost = rng.integers(1, 18, (m, k)), np.round(rng.random(m), 1)
+        need = rng.integers(1, ability.sum(axis=0) + 1)
+        teams = np.arange(2**m)[:, None] >> np.arange(m) & 1
+        least = (teams @ cost)[(teams @ ability >= need).all(axis=1)].min()
+        work.cost[1, :m], work.ability[1, :m, :k] = cost, ability / need
+        relaxed = cover_cost(work, 1, m, k)
+        assert cheaper_team(work, 1, m, k, 100.0)
+        assert (work.member[1, :m] @ ability >= need).all()
+        assert work.member[1, :m] @ cost == pytest.approx(least)
+        assert not cheaper_team(work, 1, m, k, least - cover_cost(work, 1, m, k))
+        fractional += least > relaxed + 0.01
+    assert fractional > 200

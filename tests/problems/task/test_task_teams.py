@@ -45,7 +45,7 @@ def test_numbers_that_say_patience_wait_for_the_cheap_entity():
     assert earned(Task(), [mission], patience()[None])[0, 0] == pytest.approx(18.0)
 
 
-def test_an_exchange_finds_the_cheaper_team():
+def test_branch_and_bound_finds_the_cheaper_team():
     """Need 10. By ability per cost 6 for 1 comes first, then 5 for 0.9: 1.9. Instead of both 10 for 1.7 will do."""
     mission = build_mission([1.0, 0.9, 1.7], [[6], [5], [10]], [10], [[10]], slots=1)
     assert earned(Task(), [mission], patience(3.0)[None])[0, 0] == pytest.approx(8.3)

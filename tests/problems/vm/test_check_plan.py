@@ -9,6 +9,15 @@ from small_clusters import random_cluster, random_moves
 
 from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, build_cluster
+from allocenv.problems.vm.model import (
+    ALREADY_THERE,
+    ANTI_AFFINITY,
+    HOST_DISABLED,
+    LEGAL,
+    NO_ROOM,
+    NOT_MOVABLE,
+    NOT_PERMITTED,
+)
 from allocenv.problems.vm.objective import Objective, Rules, compile_rules
 from allocenv.problems.vm.plan import make_plan, without_useless
 from allocenv.problems.vm.plan.check import (
@@ -19,15 +28,6 @@ from allocenv.problems.vm.plan.check import (
     check_plan,
 )
 from allocenv.problems.vm.plan.steps import Plan
-from allocenv.problems.vm.problem import (
-    ALREADY_THERE,
-    ANTI_AFFINITY,
-    HOST_DISABLED,
-    LEGAL,
-    NO_ROOM,
-    NOT_MOVABLE,
-    NOT_PERMITTED,
-)
 
 
 def rules_for(cluster: Cluster, text: str = "cpu:16") -> Rules:

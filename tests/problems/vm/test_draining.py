@@ -10,11 +10,12 @@ from vm_examples import random_cluster
 
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Preference, build_cluster
 from allocenv.problems.vm.commands import _verdict
+from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import closed
-from allocenv.problems.vm.plan import plan_snapshot, problem_of
+from allocenv.problems.vm.plan import plan_snapshot
 from allocenv.problems.vm.plan.check import check_plan, read_plan, run_check
 from allocenv.problems.vm.plan.steps import Plan, write_plan
-from allocenv.problems.vm.problem import Placement
+from allocenv.problems.vm.problem import problem_of
 from allocenv.problems.vm.readers import read_cluster
 from allocenv.problems.vm.solvers import PLACING, SOLVERS
 

@@ -12,6 +12,7 @@ from kubernetes_clusters import DRIVER, ZONE, budget, claim, cluster, disk, node
 from kubernetes_scheduler import Judge
 
 from allocenv.core.files import InputError
+from allocenv.problems.vm import commands
 from allocenv.problems.vm.commands import headlines, run_plan
 from allocenv.problems.vm.plan import plan_snapshot, shortfall
 from allocenv.problems.vm.plan.check import DONE, VM_ELSEWHERE, VM_GONE, check_plan, read_plan, run_check
@@ -339,6 +340,41 @@ def test_the_judge_accepts_every_step_on_random_clusters() -> None:
     count: Counter[str] = Counter()
     assert [wrong for seed in range(40) for wrong in refused_steps(seed, count)] == []
     assert count["random steps"] > 100
+
+
+def test_a_mutated_snapshot_gets_legal_steps_or_one_line() -> None:
+    count: Counter[str] = Counter()
+    assert [wrong for seed in range(60) for wrong in refused_steps(seed, count, mutated=True)] == []
+    assert min(count["errors"], count["random steps"]) > 10
+
+
+def test_a_node_that_names_no_number_of_pods_takes_none_and_lifts_no_limit() -> None:
+    silent = node("c")
+    del silent["status"]["allocatable"]["pods"]
+    assert waits(plan_for(node("a", pods=1), silent, pod("web-1", "a"), BIG)) == {"big-1": None}
+
+
+def test_pods_behind_a_pending_one_of_their_stateful_set_stay() -> None:
+    pods = [pod(f"db-{number}", on, owner="StatefulSet") for number, on in ((0, "a"), (2, None), (10, "b"))]
+    assert list(read_kubernetes("x", json.dumps(cluster(A, B, *pods))).stays) == ["default/db-10"]
+
+
+def test_a_pending_pod_that_no_taint_holds_back_is_named_if_others_wait() -> None:
+    bold = pod("bold-1", None, spec={"tolerations": [{"operator": "Exists"}]})
+    notes = [read_kubernetes("x", json.dumps(cluster(A, bold, *more))).notes for more in ((), (BIG,))]
+    assert ["bold-1" in " ".join(each) for each in notes] == [False, True]
+
+
+def test_a_large_snapshot_is_read_by_another_process_to_the_same_plan(tmp_path: Path, monkeypatch: Any) -> None:
+    file = tmp_path / "cluster.json"
+    file.write_text(json.dumps(cluster(A, B, pod("web-1", "a", "2"), pod("db-1", "b", "2"), BIG)))
+    run_plan(file, tmp_path / "small", "1s")
+    monkeypatch.setattr(commands, "LARGE_BYTES", 0)
+    run_plan(file, tmp_path / "large", "1s")
+    assert read_plan(tmp_path / "large") == read_plan(tmp_path / "small")
+    file.write_text(json.dumps(cluster(A, pod("web-1", "a", "two"))))
+    with pytest.raises(InputError, match=r"web-1.*two"):
+        run_plan(file, tmp_path / "large", "1s")
 
 
 CASES = Path("/work/shared/cases")  # clusters after public questions, where they are at hand

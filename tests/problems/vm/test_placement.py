@@ -6,8 +6,7 @@ import vm_reference as reference
 from small_clusters import random_cluster, random_moves
 
 from allocenv.problems.vm.cluster import PM, VM, Group, build_cluster
-from allocenv.problems.vm.objective import Objective, Rules, chunks_of, compile_rules, objective_of
-from allocenv.problems.vm.problem import (
+from allocenv.problems.vm.model import (
     ALREADY_THERE,
     ANTI_AFFINITY,
     HOST_DISABLED,
@@ -16,6 +15,7 @@ from allocenv.problems.vm.problem import (
     NOT_PERMITTED,
     Placement,
 )
+from allocenv.problems.vm.objective import Objective, Rules, chunks_of, compile_rules, objective_of
 
 MIXTURE = "0.5*cpu:16 + 0.3*cpu:32x2 + 0.2*memory:24 + 0.1*gpu:2 + 0.4*empty"
 

@@ -15,12 +15,11 @@ from small_clusters import random_cluster, random_moves
 
 from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import PM, VM, Cluster, build_cluster
-from allocenv.problems.vm.commands import plan_table
 from allocenv.problems.vm.objective import Objective, Rules, compile_rules
 from allocenv.problems.vm.plan import make_plan
 from allocenv.problems.vm.plan.check import read_plan
 from allocenv.problems.vm.plan.export import STYLES
-from allocenv.problems.vm.plan.steps import EXPORTS, Plan, plan_csv, plan_json, write_plan
+from allocenv.problems.vm.plan.steps import EXPORTS, Plan, plan_csv, plan_json, plan_table, write_plan
 
 SAMPLE = Path(__file__).parents[2] / "data" / "vm" / "plan.json"
 

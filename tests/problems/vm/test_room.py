@@ -14,11 +14,12 @@ from priority_matters import Cell, Scheduled, drawn, scheduled, snapshot
 from small_clusters import random_cluster as random_hosts
 
 from allocenv.problems.vm.cluster import PM, VM, build_cluster
+from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import is_place, with_room
-from allocenv.problems.vm.plan import plan_snapshot, problem_of
+from allocenv.problems.vm.plan import plan_snapshot
 from allocenv.problems.vm.plan.check import check_plan
 from allocenv.problems.vm.plan.export import export_commands
-from allocenv.problems.vm.problem import Placement
+from allocenv.problems.vm.problem import problem_of
 from allocenv.problems.vm.readers import read_cluster
 from allocenv.problems.vm.readers.kubernetes import read_kubernetes
 from allocenv.problems.vm.solvers import packing

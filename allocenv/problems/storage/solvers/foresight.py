@@ -57,23 +57,23 @@ NEWEST = 0.02  # weight of the newest run in the price of a place
 LOOK_EVERY = 8  # requests for a free place between two updates of the price
 
 
-class Called(NamedTuple):
+class Protected(NamedTuple):
     """Pages that must not be evicted now: the request's own, and those already chosen."""
 
     decisions: LongArray  # [1]  so far
     latest: LongArray  # [M]  last decision that protected each page
 
 
-def nobody_called(pages: int) -> Called:
+def none_protected(pages: int) -> Protected:
     """Return the state before the first decision."""
-    return Called(np.zeros(1, np.int64), np.zeros(pages, np.int64))
+    return Protected(np.zeros(1, np.int64), np.zeros(pages, np.int64))
 
 
 @inlined
-def call_anew(called, first, n):
+def protect_request(protected, first, n):
     """Begin a decision about a request and protect its pages."""
-    called.decisions[0] += 1
-    called.latest[first : first + n] = called.decisions[0]
+    protected.decisions[0] += 1
+    protected.latest[first : first + n] = protected.decisions[0]
 
 
 def new_price(rules: Rules) -> Array:
@@ -97,10 +97,10 @@ def fills_soon(rules, s, b, device, horizon, clock):
 
 
 @inlined
-def look_at_price(x, rules, s, b, caution, view, p, history, device, called, price, random):
+def look_at_price(x, rules, s, b, caution, view, p, history, device, protected, price, random):
     """Update the price of a place from time to time."""
     if next_bits(random) % LOOK_EVERY == 0 and s.alloc.used[b, 0, device] > 0:
-        begin, end, lost = cheapest_run(x, rules, s, b, caution, view, p, history, device, called, random)
+        begin, end, lost = cheapest_run(x, rules, s, b, caution, view, p, history, device, protected, random)
         if end > begin:
             remember_price(rules, price, device, end - begin, lost)
 
@@ -113,21 +113,21 @@ def remember_price(rules, price, device, n, lost):
 
 
 @kernel
-def cheapest_run(x, rules, s, b, caution, view, p, history, device, called, random):
+def cheapest_run(x, rules, s, b, caution, view, p, history, device, protected, random):
     """Return the run with the lowest cost per place among those around some random pages of the device.
 
     Returns:
         Its first page, the page after its last, and the time that its pages would save. Empty if none was found. The
-        run contains no page that is `called`.
+        run contains no page that is `protected`.
     """
     best, begin, end, lost = inf, 0, 0, 0.0
     pages = s.accesses.shape[1]
     found = 0
     for _ in range(SAMPLED * TRIES):
         page = (next_bits(random) >> 5) % pages
-        if s.alloc.bin_of[b, page] != device or called.latest[page] == called.decisions[0]:
+        if s.alloc.bin_of[b, page] != device or protected.latest[page] == protected.decisions[0]:
             continue
-        front, back, value = _run_around(x, rules, s, b, page, view, p, history, device, called)
+        front, back, value = _run_around(x, rules, s, b, page, view, p, history, device, protected)
         each = (min(caution, 1.0) * eviction_us(rules, device, back - front) + value) / (back - front)
         if each < best:
             best, begin, end, lost = each, front, back, value
@@ -138,7 +138,7 @@ def cheapest_run(x, rules, s, b, caution, view, p, history, device, called, rand
 
 
 @inlined
-def _run_around(x, rules, s, b, page, view, p, history, device, called):
+def _run_around(x, rules, s, b, page, view, p, history, device, protected):
     """Return the run around a page, extended while each neighbour lowers the cost per place, and what it would save."""
     begin, end = page, page + 1
     value = value_of(p, history, page, view)
@@ -146,9 +146,9 @@ def _run_around(x, rules, s, b, page, view, p, history, device, called):
     total = value + (0.0 if rules.accounting == FREE else eviction_us(rules, device, 1))
     while end - begin < LONGEST:
         left = right = inf
-        if begin > 0 and _leaves_with(x, s, b, begin - 1, begin, device, called):
+        if begin > 0 and _leaves_with(x, s, b, begin - 1, begin, device, protected):
             left = max(value_of(p, history, begin - 1, view), 0.0)
-        if end < s.accesses.shape[1] and _leaves_with(x, s, b, end, end - 1, device, called):
+        if end < s.accesses.shape[1] and _leaves_with(x, s, b, end, end - 1, device, protected):
             right = max(value_of(p, history, end, view), 0.0)
         if (further + min(left, right)) * (end - begin) >= total:
             break
@@ -162,9 +162,9 @@ def _run_around(x, rules, s, b, page, view, p, history, device, called):
 
 
 @inlined
-def _leaves_with(x, s, b, page, beside, device, called):
-    """Return whether a page may be evicted by the same I/O as its neighbour; pages that are `called` may not."""
-    if s.alloc.bin_of[b, page] != device or called.latest[page] == called.decisions[0]:
+def _leaves_with(x, s, b, page, beside, device, protected):
+    """Return whether a page may be evicted by the same I/O as its neighbour; pages that are `protected` may not."""
+    if s.alloc.bin_of[b, page] != device or protected.latest[page] == protected.decisions[0]:
         return False
     return abs(x.address[page] - x.address[beside]) == 1
 
@@ -215,7 +215,7 @@ def arrays_of(rules: tuple[Rule, ...]) -> RuleArrays:
 
 
 @kernel
-def foresee(x, rules, s, b, caution, view, p, history, target, price, called, room, random):
+def foresee(x, rules, s, b, caution, view, p, history, target, price, protected, room, random):
     """Return whether the next request should move to the target device.
 
     If so, the pages to evict are put at the end of the device's list, and room[0] is how many more of them leave than
@@ -239,16 +239,16 @@ def foresee(x, rules, s, b, caution, view, p, history, target, price, called, ro
     cost = access_us(rules, target, WRITE, missing, False)
     if op == WRITE:  # the write goes to the target instead of the slowest device
         cost -= access_us(rules, slowest, WRITE, missing, False)
-    call_anew(called, first, n)
+    protect_request(protected, first, n)
     short = max(missing - (rules.capacity[target] - s.alloc.used[b, 0, target]), 0)
     if short < missing:  # no eviction is needed for these pages now, but one will be later
-        look_at_price(x, rules, s, b, priced, view, p, history, target, called, price, random)
+        look_at_price(x, rules, s, b, priced, view, p, history, target, protected, price, random)
         due = (missing - short) * fills_soon(rules, s, b, target, p.horizon, history.clock[0])
         cost += due * place_us(rules, price, target, missing)
         gain -= due * price[target, 1] * ratio
     leaving = 0
     while leaving < short and gain > priced * cost:
-        begin, end, lost = cheapest_run(x, rules, s, b, priced, view, p, history, target, called, random)
+        begin, end, lost = cheapest_run(x, rules, s, b, priced, view, p, history, target, protected, random)
         if begin == end:
             return False
         length = end - begin
@@ -258,7 +258,7 @@ def foresee(x, rules, s, b, caution, view, p, history, target, price, called, ro
         gain -= share * lost * ratio
         for page in range(end - 1, begin - 1, -1):
             touch_last(s.alloc, b, page)
-            called.latest[page] = called.decisions[0]
+            protected.latest[page] = protected.decisions[0]
         leaving += length
     room[0] = leaving - short
     return gain > priced * cost
@@ -295,12 +295,12 @@ SIZE_MEMORY = 1_000.0  # requests over which the mean request size is taken
 FALLBACK = 0  # the rule used in place of predictive ones until the predictor is ready
 
 
-class Mind(NamedTuple):
+class LoopState(NamedTuple):
     """State of the main loop."""
 
     memory: float  # requests over which rules are compared
     every: int  # requests between two comparisons of the rules
-    called: Called  # pages that must not be evicted now
+    protected: Protected  # pages that must not be evicted now
     room: LongArray  # [1]
     after: LongArray  # [1]  address after the last request
     following: LongArray  # [1]  index of the rule in use
@@ -323,7 +323,7 @@ def _choose(x, rules, s, b, set_, e, p, history, m, draw, random):
     if kind == FORESEE and ready(p):
         for device in range(rules.capacity.size - 1):
             caution, view, price = set_.caution[e], set_.viewed[e], m.price[e]
-            if foresee(x, rules, s, b, caution, view, p, history, device, price, m.called, m.room, random):
+            if foresee(x, rules, s, b, caution, view, p, history, device, price, m.protected, m.room, random):
                 return device
         return STAY
     rule = FALLBACK if kind == FORESEE else e
@@ -479,10 +479,10 @@ class Foresight:
             begin(self.rules, self.shadow, e, 0)
         self.history = empty_history(self.n_pages, capacity)
         forget_waiting(self.predictor)
-        self.mind = Mind(
+        self.loop = LoopState(
             memory=float(max(memory, LOOKS[0] * every)),
             every=every,
-            called=nobody_called(self.n_pages),
+            protected=none_protected(self.n_pages),
             room=np.zeros(1, np.int64),
             after=np.full(1, -1, np.int64),
             following=np.zeros(1, np.int64),
@@ -518,7 +518,7 @@ class Foresight:
             lesson.run(agent, half - half // 2)
         best = int(np.argmin((agent.shadow.latency - spent) * agent.set.handicap))
         agent.begin()
-        agent.mind.following[0] = best
+        agent.loop.following[0] = best
         return agent
 
     def __call__(self, run: Simulation, n: int) -> None:
@@ -531,7 +531,7 @@ class Foresight:
             self.set,
             self.predictor,
             self.history,
-            self.mind,
+            self.loop,
             self.random,
             latency,
             n,

@@ -24,11 +24,8 @@ if TYPE_CHECKING:
 
 
 @cache
-def tuned_patience(preset: str) -> Rule:
+def tuned_patience(problem: "Task") -> Rule:
     """Return the patience rule that does best on the training missions of the preset."""
-    from allocenv.problems.task.problem import Task
-
-    problem = Task(preset)
     return tune_patience(problem, [mission for _, mission in problem.instance_set("training")])
 
 
@@ -53,7 +50,7 @@ TEAM_SOLVERS: dict[str, SolverSpec] = {
     ),
     **{name: _follows(name, rule) for name, rule in RULES.items()},
     "tuned_patience": SolverSpec(
-        PolicySolver(lambda problem, rng: TeamPolicy(tuned_patience(problem.preset), rng), "tuned_patience"), "none"
+        PolicySolver(lambda problem, rng: TeamPolicy(tuned_patience(problem.plain), rng), "tuned_patience"), "none"
     ),
     "round_genetic": SolverSpec(PolicySolver(lambda _, rng: GeneticPolicy(rng), "round_genetic"), "none"),
     "oracle_search": SolverSpec(search, "anytime"),

@@ -13,8 +13,8 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.rollout import Solution, SolverOptions, SolverSpec
 from allocenv.planner import Found, plan
 from allocenv.problems.vm.cluster import Cluster, full_names
+from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import (
-    LEAST_MOVE,
     UNITS,
     WAITING,
     Objective,
@@ -31,21 +31,22 @@ from allocenv.problems.vm.objective import (
     places_of,
     term_rows,
     with_room,
-    worth_of,
 )
 from allocenv.problems.vm.plan.steps import (
     HOST_CAP,
     WAVE_CAP,
     Move,
+    Moves,
     Pending,
     Plan,
     Transfer,
     carry_out,
     reasons_of,
+    replayed,
     takes_of,
     waves_of,
 )
-from allocenv.problems.vm.problem import VM, Placement
+from allocenv.problems.vm.problem import VM, problem_of
 from allocenv.problems.vm.solvers import REACH_SHARE, is_small, moves_of
 
 if TYPE_CHECKING:
@@ -59,11 +60,9 @@ CHOICE_SHARE = 0.5  # of the time limit, at most, for the choice of an objective
 PREFERENCE_SHARE, PREFERENCE_SECONDS = 0.1, 0.3  # of the time limit, and at least, for targets that keep preferences
 SHORTER_SHARE = 0.2  # of the time limit, to save moves once waiting VMs have places
 SHORTER_PLACES = 5_000  # of kinds of VMs on machines, at most, for the exact solver to do that
-TIE = 0.5  # maximum total price of moves, in least valuable chunks; below 1, so that it only breaks ties
 EXACT_A_SECOND = 6_000  # VMs that the exact solver takes in
 EPSILON = 1e-9  # smaller gains are rounding errors
 TOLERANCE = 1e-12
-Moves = list[Transfer]
 
 
 class Planned(NamedTuple):
@@ -281,24 +280,6 @@ def _are_cheapest(cluster: Cluster, moves: IntArray) -> bool:
     costs = np.bincount(cluster.bin_of, cluster.cost, cluster.n_pms)[cluster.active][held > 0]
     emptied = max(np.count_nonzero(left == 0) - np.count_nonzero(held == 0), 0)
     return bool(cluster.cost[moves[:, 0]].sum(dtype=float) <= np.sort(costs)[:emptied].sum() + EPSILON)
-
-
-def problem_of(cluster: Cluster, objective: str, max_moves: int, goal: float | None = None) -> VM:
-    """Return the planning problem of the cluster: minimise the objective first, then the cost of the moves.
-
-    If all moves cost the same and the objective is about free chunks, moves get no price, which is faster. Useless
-    moves are then removed from the plan afterwards.
-    """
-    waiting = int(places_of(cluster)[cluster.bin_of].sum())
-    problem = VM.on(cluster, objective=objective, max_moves=max_moves + waiting, goal=goal)
-    costs = cluster.cost[cluster.can_move]
-    if goal is not None or not costs.any() or (Objective.parse(objective).terms and len(np.unique(costs)) == 1):
-        return problem
-    if problem.objective == "balance":  # a little less imbalance is not worth a migration
-        return replace(problem, move_price=LEAST_MOVE / float(costs.mean()))
-    worth = worth_of(cluster, problem.rules)
-    least = min(value for value in (*worth.chunk.tolist(), worth.emptied, 1.0) if value > 0)
-    return replace(problem, move_price=TIE * least / (max_moves * float(costs.max())))
 
 
 def goal_of(cluster: Cluster, objective: str, goal: float) -> float:
@@ -538,16 +519,6 @@ def _stays_legal(cluster: Cluster, rules: Rules, steps: Sequence[Transfer], i: i
     if not grouped and not any(one == vm or pm == source for one, pm, _ in steps[i:]):
         return True  # nobody needs the room
     return replayed(cluster, rules, steps) is not None
-
-
-def replayed(cluster: Cluster, rules: Rules, steps: Sequence[Transfer]) -> Placement | None:
-    """Return the placement after the steps, or None if one of them is not legal."""
-    now = Placement(cluster, rules)
-    for step in steps:
-        if now.obstacle(*step) is not None:
-            return None
-        now.move(*step)
-    return now
 
 
 def with_preferences(cluster: Cluster, rules: Rules, steps: list[Transfer], seconds: float) -> list[Transfer]:

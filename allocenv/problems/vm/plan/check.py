@@ -12,6 +12,15 @@ import numpy as np
 from allocenv.core.console import report_console
 from allocenv.core.files import InputError, write_atomically
 from allocenv.problems.vm.cluster import INT_MAX, Cluster, cells_text, singular
+from allocenv.problems.vm.model import (
+    ALREADY_THERE,
+    HOST_DISABLED,
+    LEGAL,
+    NOT_MOVABLE,
+    NOT_PERMITTED,
+    Obstacle,
+    Placement,
+)
 from allocenv.problems.vm.objective import (
     PLACE,
     Objective,
@@ -29,21 +38,14 @@ from allocenv.problems.vm.plan import make_plan, plan_snapshot, without_useless
 from allocenv.problems.vm.plan.drain import held_on
 from allocenv.problems.vm.plan.export import expect_style, export_commands
 from allocenv.problems.vm.plan.steps import (
+    FALLS_SHORT,
     MAX_TEXT,
     VERSION,
     Move,
     Pending,
     Plan,
+    remarks,
     write_plan,
-)
-from allocenv.problems.vm.problem import (
-    ALREADY_THERE,
-    HOST_DISABLED,
-    LEGAL,
-    NOT_MOVABLE,
-    NOT_PERMITTED,
-    Obstacle,
-    Placement,
 )
 from allocenv.problems.vm.readers import SWITCHES, Field, read_cluster, read_json
 
@@ -235,8 +237,6 @@ def run_check(
     """
     if export is not None and repair is None:
         raise ValueError("--export with --check: expected --repair beside it.")
-    from allocenv.problems.vm.commands import FALLS_SHORT, remarks
-
     console = report_console()
 
     def say(line: str) -> None:

@@ -9,10 +9,10 @@ from allocenv.core import BoolArray, LongArray
 from allocenv.core.resource_state import rooms
 from allocenv.planner import Found
 from allocenv.problems.vm.cluster import Cluster, singular
+from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import BALANCED, Objective, amount_text, compile_rules, in_mib, is_place, places_of
-from allocenv.problems.vm.plan import Moves, problem_of, replayed
-from allocenv.problems.vm.plan.steps import Transfer, takes_of
-from allocenv.problems.vm.problem import Placement
+from allocenv.problems.vm.plan.steps import Moves, Transfer, replayed, takes_of
+from allocenv.problems.vm.problem import problem_of
 from allocenv.problems.vm.solvers.greedy import greedy
 
 ATTEMPTS = 4  # to empty machines by fewer moves of other VMs, each with a part of the time

@@ -34,6 +34,7 @@ and `cells`, the NUMA nodes or GPUs), `takes` (the VM's resources in millicores,
 
 import csv
 import json
+import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
@@ -43,11 +44,15 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import numpy as np
+from rich.box import SIMPLE_HEAD
+from rich.table import Table
+from rich.text import Text
 
 from allocenv.core import LongArray
 from allocenv.core.files import one_line, write_atomically
 from allocenv.core.resource_state import rooms
 from allocenv.problems.vm.cluster import Cluster, cells_text
+from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import (
     PLACE,
     Rules,
@@ -58,7 +63,6 @@ from allocenv.problems.vm.objective import (
     resource_of,
     term_rows,
 )
-from allocenv.problems.vm.problem import Placement
 
 VERSION = 1
 MAX_TEXT = 4000  # characters of a source or a reason
@@ -70,6 +74,7 @@ CSV_COLUMNS = (
 )  # fmt: skip
 HAS_TO_LEAVE = "has to leave "  # reason of moves from machines to drain; the machine follows
 Transfer = tuple[int, int, int]  # vm, pm, variant
+Moves = list[Transfer]
 
 
 @dataclass(frozen=True)
@@ -431,3 +436,59 @@ def _span(cluster: Cluster, rules: Rules, win: Change) -> str:
     name = resource_of(cluster, rules, win.term)
     before, after = (amount_text(name, amount).partition(" ")[0] for amount in win.free)
     return f"{before} -> {after} free"
+
+
+def replayed(cluster: Cluster, rules: Rules, steps: Sequence[Transfer]) -> Placement | None:
+    """Return the placement after the steps, or None if one of them is not legal."""
+    now = Placement(cluster, rules)
+    for step in steps:
+        if now.obstacle(*step) is not None:
+            return None
+        now.move(*step)
+    return now
+
+
+# --- In the terminal ---
+
+FALLS_SHORT = 3  # exit status
+MOST_ROWS = 40  # per table
+_UUID = re.compile(r" \([0-9a-f-]{36}\)$")  # of OpenStack's servers: the files have it, a terminal no room for it
+
+
+def plan_table(plan: Plan, most: int = MOST_ROWS) -> Table:
+    """Return a table of the first moves, for a terminal of 100 columns."""
+    reasons = [move.reason.removeprefix(f"{HAS_TO_LEAVE}{move.from_pm}").removeprefix("; ") for move in plan.moves]
+    table = Table(box=SIMPLE_HEAD, pad_edge=False)
+    for name in ("move", "wave"):
+        table.add_column(name, justify="right")
+    for name in ("VM", "from", "to", "why")[: 4 if any(reasons) else 3]:
+        table.add_column(name, overflow="fold")
+    domains = {name.partition(".")[2] for move in plan.moves for name in (move.from_pm, move.to_pm)}
+    domain = re.compile(rf"\.{re.escape(domains.pop())}\b" if len(domains) == 1 and all(domains) else "$^")
+    # Omit cells if every machine has only one, as Kubernetes nodes do.
+    has_cells = any(cells not in ((), (0,)) for move in plan.moves for cells in (move.from_cells, move.to_cells))
+    for move, why in zip(plan.moves[:most], reasons, strict=False):
+        source, target = (cells_text(c) if has_cells else "" for c in (move.from_cells, move.to_cells))
+        places = f"{move.from_pm} {source}".strip(), f"{move.to_pm} {target}".strip()
+        texts = (
+            _UUID.sub("", move.vm),
+            *(domain.sub("", text) for text in (*places, *([why] if any(reasons) else []))),
+        )
+        table.add_row(str(move.order), str(move.wave), *map(Text, texts))  # names are not markup
+    if len(plan.moves) > most:
+        table.caption = f"and {len(plan.moves) - most} more: see plan.csv"
+    return table
+
+
+def remarks(plan: Plan) -> list[str]:
+    """Return the lines below the moves: VMs that wait or hold a machine that is to be emptied, preferences broken."""
+    lines = [f"{one.vm}: {'' if one.pm or plan.room else 'waits: '}{one.reason}" for one in plan.pending]
+    lines += [
+        f"{pm} keeps {_UUID.sub('', vm)}: it {why}" for pm, held in plan.drain.items() for vm, why in held.items()
+    ]
+    if len(lines) > MOST_ROWS:
+        lines[MOST_ROWS:] = [f"and {len(lines) - MOST_ROWS} more: see plan.json"]
+    for rule, vms in plan.breaks.items():
+        some = ", ".join(_UUID.sub("", vm) for vm in vms[:3]) + (f" and {len(vms) - 3} more" if len(vms) > 3 else "")
+        lines.append(f"Breaks a preference that holds now, {rule}: {some}")
+    return lines

@@ -1,7 +1,7 @@
 """Readers of cluster snapshots: detection of the format, and typed access to the fields of files.
 
 To add a format, write `readers/NAME.py` with a function `read_NAME(path) -> Cluster` that raises InputError, and add
-NAME to `FORMATS` and to `detect_format`.
+NAME to `FORMATS` and to `CSV_FORMATS` or `detect_format`.
 """
 
 import gc
@@ -25,6 +25,7 @@ from allocenv.core.tables import read_cells
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster
 
 FORMATS = ("bytedance", "kubernetes", "openb", "openstack", "proxmox", "rvtools", "table")
+CSV_FORMATS = ("table", "openb")  # their modules have a function `recognises(path, header)`
 HOSTS = ("openstack", "proxmox", "rvtools", "table")  # formats of hosts that may sell more vCPUs than they have
 
 _FILES = {  # in a folder
@@ -75,9 +76,7 @@ def read_cluster(
         raise ValueError(f"--allow: expected {', '.join(SWITCHES)}, got {min(unknown)!r}.")
     options: dict[str, Any] = {"content": content} if name in ("bytedance", "kubernetes") else {}
     if name == "kubernetes":
-        from allocenv.problems.vm.readers.kubernetes import read_prices
-
-        options |= {"prices": None if prices is None else read_prices(prices)}
+        options["prices"] = None if prices is None else Path(prices)
     elif prices is not None:
         raise ValueError("--prices: expected a Kubernetes snapshot; the CSV tables have a column price in pms.csv.")
     if name in ("kubernetes", "openstack", "proxmox"):
@@ -112,24 +111,14 @@ def detect_format(path: Path) -> tuple[str, bytes | None]:
             if found is None:
                 raise _unknown(path, "other JSON")
             return ("bytedance" if found[1] == b"cluster_list" else "kubernetes"), content
-    from allocenv.problems.vm.readers.openb import POD_COLUMNS, holds_openb
-    from allocenv.problems.vm.readers.table import REQUIRED_COLUMNS, holds_table
-
-    if content is None:
-        if holds_table(path):
-            return "table", content
-        if holds_openb(path):
-            return "openb", content
-        raise _unknown(path, "a folder of neither")
-    text = as_text(str(path), content).lstrip()
+    text = "" if content is None else as_text(str(path), content).lstrip()
     if text.startswith(("apiVersion:", "items:", "- ")):
         raise InputError(str(path), "content", "YAML", "JSON, as from `kubectl get nodes,pods -A -o json`")
     header = set(next(read_cells(str(path), text[: 1 << 16]), (0, list[str]()))[1])
-    if header >= set(POD_COLUMNS):
-        return "openb", content
-    if header >= set(REQUIRED_COLUMNS):
-        return "table", content
-    raise _unknown(path, text[:40])
+    for name in CSV_FORMATS:
+        if import_module(f"{__name__}.{name}").recognises(path, header):
+            return name, content
+    raise _unknown(path, "a folder of neither" if content is None else text[:40])
 
 
 def _unknown(path: Path, found: str) -> InputError:

@@ -44,7 +44,7 @@ def read_kubernetes(
     path: str | Path,
     content: str | bytes | None = None,
     allow: Collection[str] = (),
-    prices: Prices | None = None,
+    prices: Prices | Path | None = None,
     drain: Collection[str] = (),
 ) -> Cluster:
     """Read a snapshot. VM ids are namespace/name.
@@ -52,7 +52,7 @@ def read_kubernetes(
     A node is inactive if it is cordoned, being deleted or not ready, or if its pods request more cpu or memory than it
     offers.
     `Cluster.stays` gives the reason for each pod that may not move; `allow` lifts some reasons (`SWITCHES` of this
-    package). Pods that wait for a node are in `Cluster.waiting`. `prices` are those of instance types.
+    package). Pods that wait for a node are in `Cluster.waiting`. `prices` are those of instance types, or a file.
     `drain` names nodes that have to be emptied, whatever their marks say.
 
     Raises:
@@ -60,6 +60,7 @@ def read_kubernetes(
             quantity, a pod on a node that is not in the file, or an inconsistency found by `build_cluster`.
     """
     source, template_of = str(path), parsed_once(Template)
+    prices = read_prices(prices) if isinstance(prices, Path) else prices
     items: dict[str, list[Field]] = defaultdict(list)
     for kind, item in _items(read_json(path, content, {"kind": None, "items": [_ITEM | {"items": [_ITEM]}]})):
         items[kind].append(item)

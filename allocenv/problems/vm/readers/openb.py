@@ -69,9 +69,9 @@ def read_openb(path: str | Path) -> Cluster:
     return build_cluster(str(pod_list), [pm for _, pm, _ in nodes], vms)
 
 
-def holds_openb(folder: Path) -> bool:
-    """Return whether one of the folder's CSV files has the header of a pod list."""
-    return any(_is_list(path, POD_COLUMNS) for path in _csv_files(folder))
+def recognises(path: Path, header: set[str]) -> bool:
+    """Return whether this is a pod list, by its header, or a folder with one."""
+    return any(_is_list(file, POD_COLUMNS) for file in _csv_files(path)) if isdir(path) else header >= set(POD_COLUMNS)
 
 
 def _lists(path: Path) -> tuple[Path, Path]:

@@ -91,9 +91,9 @@ def read_table(path: str | Path, overcommit: float | None = None) -> Cluster:
     return replace(cluster, notes=tuple(notes), largest_vm=cores)
 
 
-def holds_table(folder: Path) -> bool:
-    """Return whether the folder has both files."""
-    return all(any(exists(folder / f"{name}{end}") for end in (".csv", ".csv.gz")) for name in ("pms", "vms"))
+def recognises(path: Path, header: set[str]) -> bool:
+    """Return whether this is one of the files, by its header, or a folder with both."""
+    return header >= set(REQUIRED_COLUMNS) or all(exists(_one_of(path, name)) for name in ("pms", "vms"))
 
 
 def _one_of(folder: Path, name: str) -> Path:

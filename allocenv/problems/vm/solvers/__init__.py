@@ -15,6 +15,7 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.rollout import Solution, Solver, SolverOptions, SolverSpec, better, replay
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
+from allocenv.problems.vm.solvers.full_model import FEW_PLACES
 
 if TYPE_CHECKING:
     from allocenv.problems.vm.problem import VM
@@ -163,7 +164,6 @@ def _baseline(name: str) -> SolverSpec:
     return SolverSpec(solver(name, run), "none")
 
 
-FEW_PLACES = 300  # of kinds of VMs on machines: so many are usually solved exactly in less than a second
 REACH_SHARE = 0.3  # of the time, for everything that moves can reach
 SOLVERS: dict[str, SolverSpec] = {
     "greedy": SolverSpec(solver("greedy", _greedy), "quick"),

@@ -9,10 +9,9 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.kernel import interpreted
 from allocenv.core.resource_state import UNPLACED, rooms
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.model import RACK
+from allocenv.problems.vm.model import RACK, Placement
 from allocenv.problems.vm.model import permits as may_run
 from allocenv.problems.vm.objective import Rules, chunks_of, gain_of, term_rows
-from allocenv.problems.vm.problem import Placement
 from allocenv.problems.vm.solvers.exact import solve_exact
 from allocenv.problems.vm.solvers.ordering import order_moves
 

@@ -13,9 +13,9 @@ from allocenv.core import IntArray, LongArray
 from allocenv.core.clock import perf_counter
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import FINE, Rules, Worth, chunks_of, loads_of, objective_of, term_rows, worth_of
-from allocenv.problems.vm.solvers import FEW_PLACES
 from allocenv.problems.vm.solvers.full_model import (
     COARSEST,
+    FEW_PLACES,
     FIXED,
     Kinds,
     assignment,

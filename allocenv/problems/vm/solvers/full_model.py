@@ -17,8 +17,8 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.clock import paused, perf_counter, run_model
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, Worth, chunks_of, term_rows
-from allocenv.problems.vm.solvers import FEW_PLACES
 
+FEW_PLACES = 300  # of kinds of VMs on machines: so many are usually solved exactly in less than a second
 FIXED = -1  # the kind of a VM that may not move
 MAX_PLACES = 300_000  # of kinds of VMs on machines
 BUILDING = 8e-5  # maximum seconds per place to build the model

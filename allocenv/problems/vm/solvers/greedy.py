@@ -13,10 +13,9 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.kernel import inlined, kernel, merged
 from allocenv.core.resource_state import UNPLACED, has_room_in, rooms
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.model import RACK
+from allocenv.problems.vm.model import RACK, Placement
 from allocenv.problems.vm.model import permits as may_run
 from allocenv.problems.vm.objective import Rules
-from allocenv.problems.vm.problem import Placement
 from allocenv.problems.vm.solvers.layout import (
     ACTIVE,
     BIN,

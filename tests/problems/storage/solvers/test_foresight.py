@@ -22,7 +22,7 @@ from allocenv.problems.storage.solvers.foresight import (
     fills_soon,
     foresee,
     new_price,
-    nobody_called,
+    none_protected,
 )
 from allocenv.problems.storage.solvers.foresight_values import FEATURES, describe, empty_history, record
 
@@ -137,8 +137,8 @@ def placed(value, system=H_AND_M, pages=8, fast=()):
     history = empty_history(trace.n_pages, 2)
     p = predictor(trace.n_pages, unit=1.0, worth=1.0)  # every page on the device is worth 1 us
     p.value[:, 7], p.valued_at[:, 7] = value, 0
-    called, room = nobody_called(trace.n_pages), np.zeros(1, np.int64)
-    found = foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), called, room, seeded(0))
+    protected, room = none_protected(trace.n_pages), np.zeros(1, np.int64)
+    found = foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, seeded(0))
     return found, room[0]
 
 
@@ -185,8 +185,8 @@ def test_the_last_page_of_an_extent_saves_what_the_others_could_not(value, comes
     p = predictor(trace.n_pages)
     p.value[:], p.valued_at[:] = value, 0
     assert (2 * value * (slow - fast) / whole > 57) == comes
-    history, called, room = empty_history(2, 2), nobody_called(2), np.zeros(1, np.int64)
-    found = foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), called, room, seeded(0))
+    history, protected, room = empty_history(2, 2), none_protected(2), np.zeros(1, np.int64)
+    found = foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, seeded(0))
     assert found == comes
 
 
@@ -230,8 +230,8 @@ def test_an_extent_leaves_as_a_whole():
     history = empty_history(trace.n_pages, 2)
     p = predictor(trace.n_pages)
     p.value[:, 2:], p.valued_at[:, 2:] = 99.0, 0
-    called, room = nobody_called(trace.n_pages), np.zeros(1, np.int64)
-    assert foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), called, room, seeded(0))
+    protected, room = none_protected(trace.n_pages), np.zeros(1, np.int64)
+    assert foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, seeded(0))
     serve(trace.requests, rules, s, 0, 0, room[0])
     assert s.alloc.bin_of[0].tolist() == [1, 1, 0, 0]
 
@@ -293,8 +293,8 @@ def test_it_begins_with_the_rule_that_did_best_before(used_again, best):
     everything, nothing = Rule(SELECT, 0.0, 0, 1.0), Rule(SELECT, 0.0, 0, 0.0)
     trace = skewed(3_000, pages=4_000) if used_again else reads(np.random.default_rng(0).permutation(3_000))
     agent = Foresight.taught(trace, System.named("H&L_SSD"), 0, rules=(everything, nothing))
-    assert agent.mind.following[0] == best
-    assert agent.mind.served[0] == 0
+    assert agent.loop.following[0] == best
+    assert agent.loop.served[0] == 0
 
 
 @pytest.mark.parametrize(
@@ -302,7 +302,7 @@ def test_it_begins_with_the_rule_that_did_best_before(used_again, best):
 )
 def test_large_devices_are_appraised_less_often(pages, every, memory):
     trace = Trace.of("one", None, np.zeros(1), np.array([pages * 4096]), np.zeros(1, bool))
-    mind = Foresight(trace, System.named("H&M"), rules=RULES[:2]).mind
+    mind = Foresight(trace, System.named("H&M"), rules=RULES[:2]).loop
     assert (mind.every, mind.memory) == (every, memory)
 
 

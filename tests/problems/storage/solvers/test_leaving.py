@@ -11,12 +11,12 @@ from allocenv.problems.storage.model import begin, empty_state, serve
 from allocenv.problems.storage.rules import System, Trace
 from allocenv.problems.storage.solvers.foresight import (
     LONGEST,
-    call_anew,
     cheapest_run,
     foresee,
     look_at_price,
     new_price,
-    nobody_called,
+    none_protected,
+    protect_request,
     remember_price,
 )
 from allocenv.problems.storage.solvers.foresight_values import empty_history, new_predictor
@@ -69,9 +69,9 @@ def test_the_run_that_leaves_is_the_cheapest_of_its_slow_twin(accounting, data):
     trace, rules, s, p, history = holding(pages.tolist(), held, values, accounting)
     asked = data.draw(st.integers(0, n - 1))  # the request's own page never leaves
     caution = 1.0 if accounting == "charged" else 0.0
-    called, random = nobody_called(n), seeded(data.draw(st.integers(0, 99)))
-    call_anew(called, asked, 1)
-    front, back, lost = cheapest_run(trace.requests, rules, s, 0, caution, 0, p, history, 0, called, random)
+    protected, random = none_protected(n), seeded(data.draw(st.integers(0, 99)))
+    protect_request(protected, asked, 1)
+    front, back, lost = cheapest_run(trace.requests, rules, s, 0, caution, 0, p, history, 0, protected, random)
     may = [k and i != asked for i, k in enumerate(held)]
     runs = [slow_run(pages, may, values, k, accounting == "charged") for k in range(n) if may[k]]
     if front == back:
@@ -87,8 +87,8 @@ def test_the_run_that_leaves_is_the_cheapest_of_its_slow_twin(accounting, data):
 def comes(value):
     """Whether a page that will save so much replaces one of four neighbours worth nothing; and who else leaves."""
     trace, rules, s, p, history = holding([0, 1, 2, 3, 9], [True] * 4 + [False], [0.0] * 4 + [value])
-    called, room = nobody_called(trace.n_pages), np.zeros(1, np.int64)
-    found = foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), called, room, seeded(0))
+    protected, room = none_protected(trace.n_pages), np.zeros(1, np.int64)
+    found = foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, seeded(0))
     if found:
         serve(trace.requests, rules, s, 0, 0, room[0])
     return found, s.alloc.bin_of[0].tolist()
@@ -110,8 +110,8 @@ def test_runs_that_leave_for_one_request_are_different_ones():
         serve(trace.requests, rules, s, 0, 0)
     p = new_predictor(trace.n_pages, 4, 1.0, 2.0, np.random.default_rng(0))
     p.value[:], p.valued_at[:] = [9.0, 1.0, 0.0, 9.0, 99.0, 99.0], 0
-    history, called, room = empty_history(trace.n_pages, 4), nobody_called(trace.n_pages), np.zeros(1, np.int64)
-    assert foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), called, room, seeded(0))
+    history, protected, room = empty_history(trace.n_pages, 4), none_protected(trace.n_pages), np.zeros(1, np.int64)
+    assert foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, seeded(0))
     assert room[0] == 0
     serve(trace.requests, rules, s, 0, 0, room[0])
     assert s.alloc.bin_of[0].tolist() == [0, 1, 1, 0, 0, 0]
@@ -131,9 +131,9 @@ def test_a_price_is_what_places_cost_lately():
 def test_who_finds_a_free_place_looks_now_and_then_at_what_places_cost():
     """Else a price that was once too high would never be corrected: nobody would come, and nobody leave."""
     trace, rules, s, p, history = holding([0, 1, 2, 3, 9], [True] * 4 + [False], [2.0] * 5)
-    price, called, random = new_price(rules), nobody_called(5), seeded(0)
-    call_anew(called, 4, 1)
+    price, protected, random = new_price(rules), none_protected(5), seeded(0)
+    protect_request(protected, 4, 1)
     price[0] = 1000.0
     for _ in range(5_000):
-        look_at_price(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, called, price, random)
+        look_at_price(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, protected, price, random)
     np.testing.assert_allclose(price, [[(ONE + 3 * FURTHER) / 4, 2.0]], rtol=1e-2)

@@ -15,7 +15,7 @@ from allocenv.core.files import InputError
 from allocenv.core.rollout import Batch
 from allocenv.problems.task.mission import EVENTS, Mission
 from allocenv.problems.task.model import State
-from allocenv.problems.task.solvers.learnt.deciding import N_NUMBERS, N_PRICES, SLOT_TIME, choose, play
+from allocenv.problems.task.solvers.learnt.deciding import N_PRICES, N_WEIGHTS, SLOT_TIME, choose, play
 from allocenv.problems.task.solvers.learnt.features import EXCESS, N_FEATURES, Scratch, empty_scratch
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ EARLIER = {"score": 26, "slot_time": 0}  # sizes in files from before some weigh
 
 
 class LearntPolicy:
-    """Policy with one weight vector [N_NUMBERS]."""
+    """Policy with one weight vector [N_WEIGHTS]."""
 
     def __init__(self, numbers: Array) -> None:
         self.numbers = np.ascontiguousarray(numbers[None], np.float64)
@@ -53,7 +53,7 @@ def expect_teams(problem: "Task") -> None:
 
 
 def earned(problem: "Task", missions: Sequence[Mission], numbers: Array) -> Array:
-    """Return the net value that each weight vector [P, N_NUMBERS] earns on each mission: [P, missions].
+    """Return the net value that each weight vector [P, N_WEIGHTS] earns on each mission: [P, missions].
 
     This supports only event-driven time. For missions in paper mode, run `LearntPolicy` on a batch.
     """
@@ -74,8 +74,8 @@ def earned(problem: "Task", missions: Sequence[Mission], numbers: Array) -> Arra
 
 
 def patience(amount: float = 0.3, haste: float = 0.0, slot_time: float = 0.0) -> Array:
-    """Return weights [N_NUMBERS] that equal the patience rule: accept a cost up to 1 + amount times the cover cost."""
-    numbers = np.zeros(N_NUMBERS)
+    """Return weights [N_WEIGHTS] that equal the patience rule: accept a cost up to 1 + amount times the cover cost."""
+    numbers = np.zeros(N_WEIGHTS)
     numbers[0], numbers[EXCESS], numbers[N_FEATURES] = amount, -1.0, haste
     numbers[N_FEATURES + N_PRICES] = slot_time
     return numbers
@@ -88,7 +88,7 @@ def as_parts(numbers: Array) -> dict[str, Array]:
 
 
 def from_parts(parts: Mapping[str, Array], file: str = "numbers") -> Array:
-    """Return the weights [N_NUMBERS]. Raises InputError if a part is missing, not finite or of the wrong size."""
+    """Return the weights [N_WEIGHTS]. Raises InputError if a part is missing, not finite or of the wrong size."""
     for name, size in EARLIER.items():
         part = np.asarray(parts.get(name, ()))
         if part.shape == (size,):
@@ -162,7 +162,7 @@ class TeamCourse:
             raise ValueError(f"Expected start_at to be 'patience' or 'shipped', got {self.start_at!r}.")
 
     def start(self) -> Array:
-        """Return the initial weights: [N_NUMBERS]."""
+        """Return the initial weights: [N_WEIGHTS]."""
         if self.start_at == "shipped":
             return shipped(self.problem.preset)
         return patience(self.patience, self.haste, self.slot_time)

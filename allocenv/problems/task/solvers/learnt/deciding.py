@@ -1,7 +1,7 @@
 """Planning of rounds with learnt weights, and evaluation of many weight vectors on whole missions.
 
 The policy builds the cheapest team for every open task and sends the one with the highest score. It rebuilds the other
-teams from the remaining entities until no score is above 0, and then waits. Each row of `numbers` is one weight vector:
+teams from the remaining entities until no score is above 0, and then waits. Each row of `weights` is one weight vector:
 first the weights of the score (N_FEATURES), then those of the prices for building teams (N_PRICES), then those of the
 price of slot time (SLOT_TIME), which trades an expensive team nearby against a cheap one far away.
 
@@ -128,19 +128,19 @@ SLOT_TIME = (
 )
 STEP = 1.0 / 30.0  # share of the horizon by which reach shrinks if slots are refilled at once
 N_PRICES = len(PRICES)
-N_NUMBERS = N_FEATURES + N_PRICES + len(SLOT_TIME)
+N_WEIGHTS = N_FEATURES + N_PRICES + len(SLOT_TIME)
 
 
 @kernel
-def plan_round(rules, s, w, d, numbers, p, b):
+def plan_round(rules, s, w, d, weights, p, b):
     """Write the slot that each free entity joins now, using the weights of row p."""
-    prices = team_prices(rules, s, d, numbers, p, b, begin_round(rules, s, w, d, b))
+    prices = team_prices(rules, s, d, weights, p, b, begin_round(rules, s, w, d, b))
     while True:
         best: Any = np.int64(-1)
         for t in range(s.n_slots[b]):
             if d.tried[b, t]:
                 continue
-            d.tried[b, t] = not offer(rules, s, w, d, numbers, p, b, t, prices)
+            d.tried[b, t] = not offer(rules, s, w, d, weights, p, b, t, prices)
             if not d.tried[b, t] and (best < 0 or d.score[b, t] > d.score[b, best]):
                 best = t
         if best < 0 or d.score[b, best] <= 0.0:
@@ -149,20 +149,20 @@ def plan_round(rules, s, w, d, numbers, p, b):
 
 
 @kernel
-def team_prices(rules, s, d, numbers, p, b, n_open):
+def team_prices(rules, s, d, weights, p, b, n_open):
     """Return this round's prices of travel, of what other tasks lose and of slot time, and whether reach is limited."""
     x, f = d.x, N_FEATURES
-    haste = numbers[p, f] + numbers[p, f + 1] * x[b, PRESSURE] + numbers[p, f + 2] * x[b, LOAD]
-    envy = numbers[p, f + 3] + numbers[p, f + 4] * x[b, PRESSURE] + numbers[p, f + 5] * x[b, LOAD]
+    haste = weights[p, f] + weights[p, f + 1] * x[b, PRESSURE] + weights[p, f + 2] * x[b, LOAD]
+    envy = weights[p, f + 3] + weights[p, f + 4] * x[b, PRESSURE] + weights[p, f + 5] * x[b, LOAD]
     mean_cost = 0.0
     for i in range(s.n_entities[b]):
         mean_cost += s.cost[b, i] / s.n_entities[b]
     haste = max(haste, 0.0) * mean_cost / (TENTH * rules.horizon)
     envy = max(envy, 0.0) / max(n_open, 1)
     f += N_PRICES
-    hurry = numbers[p, f] + numbers[p, f + 1] * x[b, PRESSURE] + numbers[p, f + 2] * x[b, LOAD]
-    hurry = max(hurry + numbers[p, f + 3] * x[b, QUEUE], 0.0) * s.scale[b] / (TENTH * rules.horizon)
-    nears = numbers[p, f] != 0.0
+    hurry = weights[p, f] + weights[p, f + 1] * x[b, PRESSURE] + weights[p, f + 2] * x[b, LOAD]
+    hurry = max(hurry + weights[p, f + 3] * x[b, QUEUE], 0.0) * s.scale[b] / (TENTH * rules.horizon)
+    nears = weights[p, f] != 0.0
     if s.next_task[b] >= s.n_tasks[b]:
         hurry = 0.0
     return haste, envy, hurry, nears
@@ -194,7 +194,7 @@ def begin_round(rules, s, w, d, b):
 
 
 @kernel
-def offer(rules, s, w, d, numbers, p, b, t, prices):
+def offer(rules, s, w, d, weights, p, b, t, prices):
     """Build the team of slot t if it is out of date, and score it; return False if no team may leave."""
     haste, envy, hurry, nears = prices
     if not d.built[b, t]:
@@ -209,7 +209,7 @@ def offer(rules, s, w, d, numbers, p, b, t, prices):
         return False
     score = 0.0
     for f in range(N_FEATURES):
-        score += numbers[p, f] * d.x[b, f]
+        score += weights[p, f] * d.x[b, f]
     d.score[b, t] = score
     return True
 
@@ -283,14 +283,14 @@ def send(s, d, b, t):
 
 
 @kernel
-def choose(rules, s, w, d, numbers, actions, lo, hi):
+def choose(rules, s, w, d, weights, actions, lo, hi):
     """Write the action of each row: continue the round's plan, plan a new round, or wait."""
     for b in range(lo, hi):
         if d.expected[b] != s.steps_left[b]:
             if s.steps_left[b] >= d.seen[b]:
                 forget(s, d, b)  # a new episode
             d.seen[b] = s.steps_left[b]
-            plan_round(rules, s, w, d, numbers, np.int64(0), b)
+            plan_round(rules, s, w, d, weights, np.int64(0), b)
         carry_on(rules, s, d, actions, b)
 
 
@@ -302,14 +302,14 @@ def forget(s, d, b):
 
 
 @kernel
-def play(rules, s, w, d, numbers, which, nets, most, lo, hi):
-    """Play new episodes to the end, row b with the weights numbers[which[b]]; write the net value of each."""
+def play(rules, s, w, d, weights, which, nets, most, lo, hi):
+    """Play new episodes to the end, row b with the weights weights[which[b]]; write the net value of each."""
     for b in range(lo, hi):
         forget(s, d, b)
         for _ in range(most):
             if s.over[b]:
                 break
-            plan_round(rules, s, w, d, numbers, which[b], b)
+            plan_round(rules, s, w, d, weights, which[b], b)
             for i in range(s.n_entities[b]):
                 t = d.planned[b, i]
                 if t >= 0 and s.phase[b, t] == OPEN:

@@ -1,0 +1,113 @@
+"""One trunk for several problems: what is shared, what PPO may change, resuming, and acting on each problem."""
+
+import numpy as np
+import pytest
+import torch
+from safetensors.numpy import load_file
+from stable_baselines3.common.logger import Logger
+
+from allocenv.agents import build_agent, pretrained
+from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.evaluation import EvaluateOptions, run_evaluation
+from allocenv.agents.export import export_run
+from allocenv.agents.solvers import load_agent, shipped_solvers
+from allocenv.agents.train import Validation, train
+from allocenv.agents.two_stage import TwoStagePolicy
+from allocenv.agents.two_stage.network import real_bins
+from allocenv.core.rollout import Batch, SolverOptions, replay, rollout
+from allocenv.problems import make_problem
+
+PARAMS = {"vm": "n_pms = 6\nmax_moves = 3", "task": 'action = "team"\nn_tasks = 3\nhorizon = 20\nstep_limit = 30'}
+SMALL = ["train.total_steps=16", "train.n_envs=2"]
+SMALL += [f"agent_params.{each}" for each in ("n_steps=4", "batch_size=8", "imitation_rounds=2", "imitation_rows=2")]
+
+
+@pytest.fixture
+def config(tmp_path):
+    for name, params in PARAMS.items():
+        (tmp_path / f"{name}.toml").write_text(f'problem = "{name}"\nagent = "two_stage"\n[params]\n{params}')
+    members = {"configs": [str(tmp_path / f"{name}.toml") for name in PARAMS], "set": SMALL}
+    own = {"params": {"n_pms": 6, "max_moves": 3}, "train": {"figures": False, "checkpoint_every": 1, "eval_every": 1}}
+    return RunConfig.from_dict({"problem": "vm", "agent": "generalist", "agent_params": members, **own})
+
+
+def test_imitation_changes_the_trunk_and_ppo_only_its_own_adapter(config):
+    agent, changed = build_agent(config, config.make_problem(), Logger(None, [])), []
+    assert agent.networks["vm"].place_mix.weight is agent.networks["task"].place_mix.weight
+    for phase in agent.phases:
+        before = {name: weight.clone() for name, weight in agent.weights().items()}
+        while not phase.ended:
+            phase.unit()
+        changed.append({name.split("/")[0] for name, now in agent.weights().items() if not now.equal(before[name])})
+    assert changed == [{"trunk", "vm", "task"}, {"vm"}, {"task"}]
+
+
+def test_the_network_acts_on_the_context_as_it_learns_on_it(config):
+    network, batch = (
+        build_agent(config, config.make_problem(), Logger(None, [])).network,
+        Batch(config.make_problem(), 1),
+    )
+    batch.reset()
+    seen, acting = batch.observe(), network.for_decoding()
+    slots, bins, context, _, slot_bin = map(torch.from_numpy, seen)
+    expected = network.encode_whole(network.encode_trees(slots, bins, slot_bin), real_bins(bins), context)
+    trees = acting.encode_trees(seen.slots[0], seen.bins[0], seen.slot_bin[0])
+    found = acting.encode_whole(trees, real_bins(bins)[0].numpy(), seen.context[0])
+    np.testing.assert_allclose(found, expected[0].detach().numpy(), atol=1e-5)
+
+
+def test_a_run_resumes_exactly_and_serves_each_of_its_problems(config, tmp_path, monkeypatch):
+    judge, cuts = Validation(config.make_problem(), 2), [70, 150]  # in imitation, and in PPO
+
+    def cut(step, best):
+        if cuts and step > cuts[0]:
+            raise RuntimeError(cuts.pop(0))
+
+    whole = train(config, tmp_path / "whole", False, evaluate=judge)
+    for _ in range(2):
+        with pytest.raises(RuntimeError):
+            train(config, tmp_path / "cut", False, evaluate=judge, report=cut)
+    train(config, tmp_path / "cut", False, evaluate=judge)
+    assert whole.best == whole.last
+    torch.testing.assert_close(*(load_agent(tmp_path / run).weights() for run in ("whole", "cut")), rtol=0, atol=0)
+
+    results = run_evaluation("task", EvaluateOptions(against="", agents=(str(whole.folder),), limit=1), None, None)
+    assert (results.params["n_tasks"], results.rows[0].legal) == ("3", True)
+    with pytest.raises(ConfigError, match="features"):
+        load_agent(whole.folder, problem=make_problem("task"))
+    export_run(whole.folder, "best", "both", tmp_path)
+    monkeypatch.setattr(pretrained, "FOLDER", tmp_path)
+    task = make_problem("task", action="team")
+    policies = (
+        load_agent(whole.folder, problem=task).policy(),
+        TwoStagePolicy(pretrained.two_stage_network("both", "task")),
+    )
+    mission = task.draw(np.random.default_rng(0))
+    np.testing.assert_array_equal(*(rollout(task, [mission], policy)[0].actions for policy in policies))
+
+
+@pytest.mark.parametrize("configs", ["[]", '["vm/two_stage", "vm/pending"]', '["vm/two_stage", "storage/ppo"]'])
+def test_configs_that_cannot_share_a_trunk_are_refused(configs):
+    with pytest.raises(ConfigError, match="one per problem"):
+        RunConfig.load("vm/generalist", [f"agent_params.configs={configs}"]).agent_params.load(0)
+
+
+@pytest.mark.parametrize(
+    ("name", "params"), [("vm", {}), ("storage", {"mode": "admission"}), ("task", {"action": "team"}), ("budget", {})]
+)
+def test_the_shipped_generalist_improves_each_problem(name, params):
+    problem, rng = make_problem(name, **params), np.random.default_rng(0)
+    instance = problem.draw(rng)
+    plan = shipped_solvers(problem)["generalist"].solver(problem, instance, SolverOptions(10.0, rng))
+    played = replay(problem, instance, plan.actions)
+    assert not played.illegal.any()
+    assert played.costs[-1] < played.costs[0]
+
+
+def test_an_adapter_has_less_than_a_tenth_of_the_weights_of_the_trunk():
+    weights = load_file(pretrained.FOLDER / "generalist.safetensors")
+    trunk, *adapters = (
+        sum(weight.size for name, weight in weights.items() if name.startswith(part))
+        for part in ("trunk/", "vm/", "storage/", "task/", "budget/")
+    )
+    assert 0 < min(adapters) <= max(adapters) < trunk / 10

@@ -1,0 +1,64 @@
+"""Whole teams as actions, against the same teams sent entity by entity."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from allocenv.agents.solvers import shipped_solvers
+from allocenv.core.rollout import Batch, SolverOptions, rollout
+from allocenv.heuristics import random_legal
+from allocenv.problems.task.mission import build_mission
+from allocenv.problems.task.problem import Task
+from allocenv.problems.task.proposals import SCORE, BestProposal
+from allocenv.problems.task.solvers.learnt import patience
+
+
+@pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
+@pytest.mark.parametrize("seed", range(3))
+def test_a_random_episode_earns_what_its_teams_earn_entity_by_entity(preset, seed):
+    problem = Task(preset, n_entities=(8, 30), n_slots=(2, 6), n_tasks=(5, 40), arrivals=seed / 4, action="team")
+    rng = np.random.default_rng(seed)
+    teams, entities, mission = Batch(problem, 1), Batch(replace(problem, action="entity"), 1), problem.draw(rng)
+    teams.load([mission])
+    entities.load([mission])
+    ours, theirs, earned = teams.state.model, entities.state.model, 0.0
+    while not ours.over[0]:
+        action = random_legal(rng)(teams)
+        slot = action[0, 0]
+        for member in np.flatnonzero(teams.state.teams.team[0, slot]) if slot < problem.shape.slots else ():
+            assert not entities.step(np.array([[member, slot]])).illegal[0]
+        earned += float(teams.step(action).rewards[0])
+        while theirs.now[0] < ours.now[0] or theirs.n_done[0] < ours.n_done[0]:
+            entities.step(np.array([entities.problem.noop_action]))
+        np.testing.assert_array_equal(ours.alloc.bin_of, theirs.alloc.bin_of)
+    assert ours.net[0] == theirs.net[0] > 0
+    assert earned * ours.scale[0] == pytest.approx(ours.net[0] - teams.state.proposals.bound.sum(), rel=1e-4)
+
+
+def test_waiting_for_the_cheap_entity_loses_nothing_and_sending_the_other_its_extra_cost():
+    mission = build_mission([1, 8], [[4], [4]], [10, 10], [[4], [4]], slots=2, work=[1, 1])
+    problem = Task.on(mission, action="team")
+    patient, greedy = (rollout(problem, [mission], BestProposal(patience(amount)))[0] for amount in (0.3, 9.0))
+    assert (patient.cost, patient.rewards.sum()) == pytest.approx((-18.0, 0.0))
+    assert (greedy.cost, greedy.rewards.sum()) == pytest.approx((-11.0, -0.7))  # 8 - 1, in mean values
+    batch = Batch(problem, 1)
+    batch.load([mission])
+    assert batch.observe().slots[0, :, SCORE + 2].tolist() == [1.0, 1.0, 0.0]  # both teams have the cheap one
+
+
+@pytest.mark.parametrize("params", [{"preset": "dcmrta"}, {"commit": "single"}, {"mode": "paper"}])
+def test_teams_are_refused_where_they_do_not_leave_together(params):
+    with pytest.raises(ValueError, match="action 'team'"):
+        Task(action="team", **params)
+
+
+def test_the_shipped_networks_beat_the_best_rule():
+    problem, options = Task(action="team"), SolverOptions(1.0, np.random.default_rng(0))
+    missions = [mission for _, mission in problem.instance_set("training")][:6]
+    solvers = {**problem.solvers, **shipped_solvers(problem)}
+    two_stage, generalist, rule = (
+        sum(solvers[name].solver(problem, mission, options).objective for mission in missions)
+        for name in ("two_stage", "generalist", "patience")
+    )
+    assert max(two_stage, generalist) < rule
