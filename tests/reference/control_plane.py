@@ -23,7 +23,9 @@ from allocenv.problems.vm.readers.kubernetes import KINDS
 Json = dict[str, Any]
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl", "openssl")
 INSTALLED = all(map(shutil.which, PROGRAMS))
-CONTROLLERS = "deployment,replicaset,statefulset,daemonset,disruption,serviceaccount,persistentvolume-binder"
+CONTROLLERS = (
+    "deployment,replicaset,statefulset,daemonset,job,resourcequota,disruption,serviceaccount,persistentvolume-binder"
+)
 ENDING = 1.0  # seconds that a deleted pod keeps its room
 
 
@@ -73,7 +75,7 @@ class ControlPlane:
         """Delete the nodes and all that runs on them."""
         for kind in ("deployments", "replicasets", "statefulsets", "daemonsets") * 2:  # controllers may be at work
             self.request("DELETE", f"/apis/apps/v1/namespaces/default/{kind}")
-        self.kubectl("delete", "pdb,pvc,pv,nodes", "--all", "--wait=false")
+        self.kubectl("delete", "jobs,quota,limits,pdb,pvc,pv,nodes", "--all", "--wait=false")
         self.request("DELETE", "/api/v1/namespaces/default/pods", {"gracePeriodSeconds": 0})
 
     def snapshot(self, file: Path) -> Path:

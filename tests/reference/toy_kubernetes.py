@@ -60,7 +60,8 @@ class ToyKubernetes:
             def do_POST(self) -> None:
                 body = self.body()
                 dry = "dryRun" in parse_qs(urlparse(self.path).query)
-                self.answer(*server.evict(body, dry))
+                exists = failure(409, "AlreadyExists", "the pod already exists")
+                self.answer(*(exists if body["kind"] == "Pod" else server.evict(body, dry)))
 
             def body(self) -> Json:
                 if "Content-Length" in self.headers:

@@ -234,7 +234,7 @@ def singular(reason: str) -> str:
     """Return the reason in the singular, to follow "1"."""
     verb, _, rest = reason.partition(" ")
     same = {"are": "is", "have": "has", "may": "may", "must": "must", "can": "can"}
-    return f"{same.get(verb, f'{verb}s')} {rest}"
+    return f"{same.get(verb, f'{verb}s')} {rest.replace('their ', 'its ')}"
 
 
 def build_cluster(

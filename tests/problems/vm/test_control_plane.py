@@ -9,7 +9,7 @@ from kubernetes_clusters import ZONE, node
 
 from allocenv.problems.vm.plan import plan_snapshot
 from allocenv.problems.vm.plan.check import check_plan
-from allocenv.problems.vm.plan.export import export_commands
+from allocenv.problems.vm.plan.export import TAINT, export_commands
 from allocenv.problems.vm.readers import read_cluster
 
 pytestmark = [
@@ -31,9 +31,10 @@ def plane(running):
     return running
 
 
-def planned(plane, **options):
+def planned(plane, allow=(), **options):
     """Return the plan for the cluster as it is now, and its script."""
-    plan = plan_snapshot(read_cluster(plane.snapshot(plane.folder / "cluster.json")), seconds=0.5, **options).document
+    snapshot = read_cluster(plane.snapshot(plane.folder / "cluster.json"), allow=allow)
+    plan = plan_snapshot(snapshot, seconds=0.5, **options).document
     (plane.folder / "commands").write_text(export_commands(plan, "kubectl"))
     return plan, plane.folder / "commands"
 
@@ -107,14 +108,57 @@ def test_a_spread_that_honours_taints_holds_while_the_nodes_are_closed(plane):
     assert (done.returncode, nodes_of(plane, "web")) == (0, ["a2", "a3", "b1", "b2"]), done.stderr
 
 
-def test_no_pod_is_evicted_whose_target_was_cordoned_since(plane):
+def expect_refusal(plane, script, words):
+    before, done = plane.pods(), plane.run(script, READY="1")
+    assert (done.returncode, plane.pods() == before, words in done.stderr) == (1, True, True), done.stderr
+
+
+def test_no_pod_is_evicted_whose_successor_could_not_start(plane):
     plane.create(node("a"), workload("web", 1, "1"))
     plane.create(node("b"))
     _, script = planned(plane, drain_pms=["a"])
-    plane.kubectl("cordon", "b")
-    before = plane.pods()
-    done = plane.run(script, READY="3")
-    assert (done.returncode, plane.pods() == before, "cordoned" in done.stderr) == (1, True, True), done.stderr
+    for change, back, words in [
+        ("cordon b", "uncordon b", "b is cordoned"),
+        ("taint node b team=x:NoSchedule", "taint node b team-", "b has the taint team"),
+        (f"taint node b {TAINT}=:NoSchedule", f"taint node b {TAINT}-", "another plan is running"),
+        ("create quota q --hard=cpu=900m,pods=1", "delete quota q", "exceeded quota"),
+        ("create quota q --hard=limits.cpu=9", "delete quota q", "must specify limits.cpu"),
+    ]:
+        plane.kubectl(*change.split())
+        wait_for(lambda: all(one["status"] for one in plane.request("GET", "/api/v1/resourcequotas")["items"]))
+        expect_refusal(plane, script, words)
+        plane.kubectl(*back.split())
+    plane.create({"kind": "ResourceQuota", "metadata": {"name": "just-full"}, "spec": {"hard": {"cpu": "1"}}})
+    done = plane.run(script)
+    assert (done.returncode, [pod["spec"]["nodeName"] for pod in plane.pods()]) == (0, ["b"]), done.stderr
+
+
+def test_a_job_without_retries_and_a_stateful_set_with_a_new_template_stay(plane):
+    job = workload("job", 1, "1", restartPolicy="Never") | {"apiVersion": "batch/v1", "kind": "Job"}
+    db = workload("db", 1, "1", "StatefulSet")
+    job["spec"], db["spec"]["updateStrategy"] = (
+        {"backoffLimit": 0, "template": job["spec"]["template"]},
+        {"type": "OnDelete"},
+    )
+    plane.create(node("a"), job, db)
+    plane.kubectl("set", "resources", "statefulset/db", "--requests=cpu=6")
+    plane.create(node("b"))
+    said = plane.run(planned(plane, ["jobs"], drain_pms=["a"])[1], DRY_RUN="1").stdout
+    assert all(words in said for words in ("backoffLimit", "another template", "2 refused")), said
+
+
+def test_a_move_is_not_done_while_its_pod_is_not_ready_nor_a_drain_while_pods_stay(plane):
+    plane.create(
+        node("a"), workload("db", 1, "1", "StatefulSet"), workload("x", 1, "1", tolerations=[{"operator": "Exists"}])
+    )
+    plane.create(node("b"))
+    plan, script = planned(plane, drain_pms=["a"])
+    done = plane.run(script)
+    assert (done.returncode, "these pods stay: default/x-" in done.stderr) == (3, True), done.stderr
+    set_ready(plane, "db-0", False)
+    expect_refusal(plane, script, "db-0 is on b, but not ready")
+    verdicts, _ = check_plan(plan, read_cluster(plane.snapshot(plane.folder / "after.json")))
+    assert [verdict.status for verdict in verdicts] == ["not ready"]
 
 
 def test_the_scheduler_is_quoted_if_it_refuses_a_successor(plane):

@@ -60,7 +60,7 @@ def test_every_pod_lands_where_the_plan_wants_it_and_all_nodes_are_open_again(tm
         pod["tolerations"] = []
     again = run(server, PLAN, tmp_path)
     assert (again.returncode, "All moves are made" in again.stdout) == (2, False)
-    assert "Pods that are gone: 2" in again.stderr
+    assert "a pod of the plan is gone" in again.stderr
     assert "plan vm --check" in again.stderr
 
 
@@ -91,7 +91,11 @@ def test_a_pod_that_is_elsewhere_by_now_stops_the_plan(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("broken", "context", "trial", "told"),
-    [("GET .*/pods/web-a", "toy", "", "default/web-a cannot be read"), ("-", "typo", "1", "does not answer")],
+    [
+        ("GET /api/v1/pods", "toy", "", "pods of all namespaces"),
+        ("GET .*/pods/web-a", "toy", "", "default/web-a cannot be read"),
+        ("-", "typo", "1", "does not answer"),
+    ],
 )
 def test_no_answer_is_not_taken_for_a_pod_that_is_gone(
     tmp_path: Path, broken: str, context: str, trial: str, told: str

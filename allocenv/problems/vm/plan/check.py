@@ -47,12 +47,13 @@ from allocenv.problems.vm.plan.steps import (
     remarks,
     write_plan,
 )
-from allocenv.problems.vm.readers import SWITCHES, Field, read_cluster, read_json
+from allocenv.problems.vm.readers import STILL_ENDING, SWITCHES, UNREADY, Field, read_cluster, read_json
 
 DONE = "done"
 VM_GONE = "VM gone"
 VM_ELSEWHERE = "VM elsewhere"
 VM_CHANGED = "VM changed"
+NOT_READY = "not ready"
 HOST_GONE = "host gone"
 NOT_NEEDED = "no longer needed"
 REPAIR_SECONDS = 5.0  # time limit of the search for moves of VMs that the plan leaves on machines to drain
@@ -128,6 +129,13 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
             gone = now_on is None and not (snapshot.owner_of and not plan.drain)  # a pod may have an unknown successor
             if gone or (plan.drain and now_on and now_on not in (*plan.drain, move.from_pm)):
                 obstacle = Obstacle(NOT_NEEDED, obstacle.detail)
+        if obstacle is not None and obstacle.status in (DONE, ALREADY_THERE):
+            if snapshot.stays.get(successors.get(move.vm, move.vm)) == UNREADY:
+                obstacle = Obstacle(NOT_READY, obstacle.detail)
+        elif obstacle is not None and plan.known and move.vm not in place_of and move.vm not in successors:
+            obstacle = Obstacle(
+                obstacle.status, f"{obstacle.detail}, nor is a successor: was it scaled down or replaced?"
+            )
         verdicts.append(Verdict(move, *(obstacle or (LEGAL, ""))))
     for one in plan.pending:
         vm, pm = vm_index.get(one.vm, -1), pm_index.get(one.pm or "", -1)
@@ -274,7 +282,9 @@ def run_check(
     made = f"{len(done)} done, " if done else ""
     made += f"{len(needless)} no longer needed, " if needless else ""
     holds = f"{made}{legal} of {legal + len(failed)} moves still hold"
-    if document.objective == "pending":
+    if done and not (legal or failed or rest.pending or document.drain):
+        say(f"{made}no move is left.")
+    elif document.objective == "pending":
         placed = sum(one.pm is not None for one in rest.pending)
         can_run = "have room" if document.room else "that wait can run"
         say(f"{holds}; with those {placed} of {len(rest.pending)} {can_run}.")
@@ -289,7 +299,8 @@ def run_check(
     keeps, can_stay = any(held.values()), {verdict.move.vm for verdict in needless}
     held = {pm: {vm: why for vm, why in vms.items() if vm not in can_stay} for pm, vms in held.items()}
     told = remarks(replace(rest, drain=held, pending=rest.pending if document.room else ()))
-    for line in told:
+    ending = [note for note in cluster.notes if note.startswith(STILL_ENDING)]
+    for line in (*told, *ending):
         say(line)
     if repair is not None:
         if any(rest.drain.values()):
@@ -309,7 +320,7 @@ def run_check(
             write_atomically(written[-1], export_commands(rest, export))
         say(f"Written: {', '.join(map(str, written))}")
     lacks = bool(document.room) and any(one.pm is None for one in rest.pending)
-    return 1 if failed else FALLS_SHORT if keeps or lacks else 0
+    return 1 if failed else FALLS_SHORT if keeps or lacks or ending else 0
 
 
 def _held_on_emptied(plan: Plan, rest: Plan, snapshot: Cluster) -> dict[str, dict[str, str]]:

@@ -2,7 +2,7 @@
 
 | style | for | output |
 |---|---|---|
-| `kubectl` | pods | a script that evicts them one by one and steers their successors |
+| `kubectl` | pods | a script that evicts them one by one and steers their successors (`kubectl.sh`) |
 | `koordinator` | pods, with Koordinator | one `PodMigrationJob` per move: reserve on the target, then evict |
 | `virtctl` | KubeVirt virtual machines | `virtctl migrate` with the target as added node selector |
 | `openstack` | Nova servers | `openstack server migrate --live-migration --host` |
@@ -16,6 +16,7 @@ import json
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import groupby
+from pathlib import Path
 from shlex import quote
 from typing import Any
 
@@ -32,235 +33,6 @@ _GUEST = re.compile(r"(?P<guest>(qemu|lxc)/\d+) \(.*\)")
 
 # The cluster autoscaler treats nodes with this taint prefix as about to become free, so it adds no new ones.
 TAINT = "startup-taint.cluster-autoscaler.kubernetes.io/allocenv"
-
-_SCRIPT = r"""#
-# NEEDS bash 4.4 and kubectl, with the right to taint nodes, to evict and to patch pods; nothing else in the cluster.
-# TRY   DRY_RUN=1 CONTEXT=name bash THIS_FILE    asks the server whether each pod may be evicted now; changes nothing
-# RUN   CONTEXT=name bash THIS_FILE              name: see kubectl config get-contexts
-#
-# One pod after the other: when its target has room, a taint closes all nodes to new pods, the pod is evicted, and its
-# successor alone is let onto the target. Then the nodes open again, except those that the plan still needs. Pods that
-# wait for room are let in likewise. ALL OTHER NEW PODS WAIT until a successor has its node: seconds, but for those of a
-# StatefulSet as long as the old pod takes to end. Budgets are honoured. The script stops at the first surprise, opens
-# all nodes at its end, and may be run again. After a kill -9: kubectl taint nodes --all TAINT-
-# Its exit status is 0 if all moves are made and the pods that they make room for have a node, 1 if it stopped or some
-# have none, 2 if pods of the plan are gone that it did not move: then check the plan.
-set -euo pipefail
-: "${CONTEXT:?name the kubectl context that the plan was made for: CONTEXT=name bash $0}"
-DRY_RUN=${DRY_RUN:-}
-READY=${READY:-300}        # seconds until a target must have room, and until a successor must be ready
-PATIENCE=${PATIENCE:-600}  # seconds to wait for a disruption budget, or for earlier pods of a StatefulSet
-REFUSED=${REFUSED:-30}     # seconds that all nodes stay closed for a pod that the scheduler refuses
-PLAN=@PLAN@
-TAINT=@TAINT@
-NODES=(@NODES@)
-EMPTIED=(@EMPTIED@)  # or with room to keep: closed until the end
-TARGETS=(@TARGETS@)  # of each step below; closed until their last one
-declare -A tried  # where pods would be in a dry run
-step=0 gone=0 refused=0 waiting=()
-
-k() { kubectl --context "$CONTEXT" --request-timeout=20s "$@"; }
-stop() { echo "STOPPED: $*" >&2; exit 1; }
-refuse() { [ -n "$DRY_RUN" ] || stop "$*"; echo "REFUSED: $*"; refused=$((refused + 1)); }
-nodes() {  # "name" or "name closed" of each
-  local mark="{{range .spec.taints}}{{if eq .key \"$TAINT\"}} closed{{end}}{{end}}"
-  k get nodes -o go-template="{{range .items}}{{.metadata.name}}$mark{{\"\\n\"}}{{end}}"
-}
-taint() {  # taint node...: ten nodes a process, since kubectl slows down to five requests a second after that
-  [ $# = 1 ] || printf '%s\n' "${@:2}" | CONTEXT=$CONTEXT xargs -n 10 -P 8 \
-    sh -c 'kubectl --context "$CONTEXT" --request-timeout=20s taint nodes --overwrite "$@" "$0"' "$1" >/dev/null
-}
-close_nodes() {  # pattern: nodes that match it take no new pods from now on, all others do
-  local all name closed closing=() opening=()
-  all=$(nodes) || return 1
-  while read -r name closed; do
-    if [[ $name != $1 ]]; then [ -z "$closed" ] || opening+=("$name")
-    elif [ -z "$closed" ]; then closing+=("$name"); fi
-  done <<<"$all"
-  taint "$TAINT=:NoSchedule" "${closing[@]}" && taint "$TAINT:NoSchedule-" "${opening[@]}"
-}
-close_needed() {  # [node]: only it, emptied nodes, and the targets of later steps stay closed
-  local IFS='|'
-  close_nodes "@(${1:-}|${EMPTIED[*]}|${TARGETS[*]:step})"
-}
-open_all() {
-  trap '' INT TERM HUP
-  for _ in 1 2 3 4 5 6; do close_nodes '@()' && return; sleep 5; done
-  echo "NODES ARE STILL CLOSED to new pods. Open them: kubectl --context $CONTEXT taint nodes --all $TAINT-" >&2
-  exit 1
-}
-reserve() {  # node key: close all nodes; this one takes pods that are let in with the key
-  close_nodes '*' && taint "$TAINT=$2:NoSchedule" "$1"
-}
-let_in() {  # namespace pod key [option]
-  k patch pod -n "$1" "$2" --type=json ${4:+"$4"} -p "[{\"op\": \"add\", \"path\": \"/spec/tolerations/-\",
-    \"value\": {\"key\": \"$TAINT\", \"value\": \"$3\", \"effect\": \"NoSchedule\"}}]" 2>&1
-}
-has_room() {  # node name=amount...: whether the requests of its pods leave that much, those of ending pods included
-  k describe node "$1" --show-events=false | awk -v needs="${*:2}" '
-    function amount(text, unit) { unit = text; gsub(/[0-9.]/, "", unit); return text * scale[unit] }
-    BEGIN {
-      scale[""] = scale["e"] = 1; scale["m"] = 0.001
-      for (i = 1; i <= 5; i++) {
-        unit = substr("kMGTP", i, 1)
-        scale[unit] = 1000 ^ i; scale[toupper(unit) "i"] = 1024 ^ i
-      }
-    }
-    /^[^ ]/ { part = $1 " " $2 }
-    /^Non-terminated Pods:/ { free["pods"] -= substr($3, 2) }
-    /^ / && part == "Allocatable: " { sub(/:$/, "", $1); free[$1] += amount($2) }
-    /^ / && part == "Allocated resources:" && $1 in free { free[$1] -= amount($2) }
-    END {
-      if (!("cpu" in free)) exit 1
-      for (i = split(needs, need, " "); i; i--) {
-        split(need[i], one, "=")
-        if (one[1] in free && amount(one[2]) > free[one[1]] + 0.0001) exit 1
-      }
-    }'
-}
-takes_pods() {  # node: whether it is neither cordoned, nor ill, nor about to be removed
-  local marks ill='node.kubernetes.io/@(not-ready|unreachable|disk-pressure|pid-pressure|network-unavailable)'
-  marks=$(k get node "$1" -o jsonpath='{.spec.unschedulable} {.spec.taints[*].key}') &&
-    [[ " $marks " != *" "@(true|$ill|karpenter.sh/disrupted|ToBeDeletedByClusterAutoscaler)" "* ]]
-}
-await_room() {  # node name=amount...
-  local until=$((SECONDS + READY))
-  until has_room "$@"; do [ $SECONDS -lt $until ] || return 1; sleep 2; done
-}
-evict() {  # namespace pod uid [query]
-  k create --raw "/api/v1/namespaces/$1/pods/$2/eviction${4:-}" -f - 2>&1 <<END
-{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"namespace": "$1", "name": "$2"},
- "deleteOptions": {"preconditions": {"uid": "$3"}}}
-END
-}
-was_evicted() {  # namespace pod uid: an eviction whose answer is lost may have succeeded
-  local now
-  now=$(k get pod -n "$1" "$2" --ignore-not-found -o jsonpath='{.metadata.uid}{.metadata.deletionTimestamp}') ||
-    stop "it is not known whether $1/$2 was evicted: the server does not answer"
-  [ "$now" != "$3" ]
-}
-family() {  # namespace owner: "uid name node ready" of each of its pods
-  local pod='{.metadata.ownerReferences[0].uid}|{.metadata.uid}|{.metadata.name}|{.spec.nodeName}'
-  k get pods -n "$1" -o jsonpath="{range .items[*]}$pod|{.status.conditions[?(@.type=='Ready')].status}{'\n'}{end}" |
-    awk -F'|' -v owner="$2" '$1 == owner {print $2 "|" $3 "|" $4 "|" $5}'
-}
-has_its_turn() {  # namespace pod owner kind: a StatefulSet replaces a pod only while all before it are ready
-  [ "$4" != StatefulSet ] || family "$1" "$3" | awk -F'|' -v own="${2##*-}" '
-    { number = $2; sub(/.*-/, "", number) }
-    number + 0 < own + 0 && $4 != "True" { print $2 " is not ready, so its StatefulSet would wait"; waits = 1 }
-    END { exit waits }'
-}
-let_in_before() {  # namespace key: "step name" of the pod that was let in with key-step, by this run or an earlier one
-  local pod="{.metadata.deletionTimestamp}{.spec.tolerations[?(@.key=='$TAINT')].value} {.metadata.name}"
-  k get pods -n "$1" -o jsonpath="{range .items[*]}$pod{'\n'}{end}" | sed -n "s/^$2-//p"
-}
-why_pending() {  # namespace pod
-  k get pod -n "$1" "$2" -o jsonpath="{.status.conditions[?(@.type=='PodScheduled')].message}"
-}
-find_pod() {  # namespace pod: set uid, owner, kind and node; fail if it is gone
-  local found owners='{.metadata.ownerReferences[0].uid}|{.metadata.ownerReferences[0].kind}'
-  found=$(k get pod -n "$1" "$2" --ignore-not-found -o jsonpath="{.metadata.uid}|$owners|{.spec.nodeName}") ||
-    stop "$1/$2 cannot be read"
-  IFS='|' read -r uid owner kind node <<<"$found"
-  [ -n "$uid" ] || { echo "gone, replaced or deleted since the plan was made: $1/$2"; gone=$((gone + 1)); return 1; }
-}
-move() {  # namespace pod from to name=amount...
-  local ns=$1 pod from=$3 to=$4 key made uid owner kind node until said before
-  step=$((step + 1)) key=$PLAN-$(cksum <<<"$2" | cut -d' ' -f1)
-  said=$(let_in_before "$ns" "$key") || stop "the pods of $ns cannot be read"
-  read -r made pod <<<"$said"
-  pod=${pod:-$2} key=$key-$step
-  [ "${made:-0}" -le $step ] || { echo "moved on already: $ns/$pod"; return; }
-  find_pod "$ns" "$pod" || return 0
-  [ -z "$DRY_RUN" ] || node=${tried[$ns/$pod]:-$node}
-  [ "$node" != "$to" ] || { echo "there already: $ns/$pod on $to"; return; }
-  [ "$node" = "$from" ] || { refuse "$ns/$pod is on ${node:-no node}, not on $from; make a new plan"; return; }
-  tried[$ns/$pod]=$to
-  said=$(let_in "$ns" "$pod" "$key" --dry-run=server) || { refuse "$ns/$pod may not be patched: $said"; return; }
-  until=$((SECONDS + PATIENCE))
-  while :; do
-    takes_pods "$to" || { refuse "$ns/$pod was not evicted: $to is cordoned or not ready; make a new plan"; return; }
-    if said=$(has_its_turn "$ns" "$pod" "$owner" "$kind" && evict "$ns" "$pod" "$uid" '?dryRun=All'); then
-      [ -z "$DRY_RUN" ] || { echo "may be evicted: $ns/$pod"; return; }
-      await_room "$to" "${@:5}" || stop "$ns/$pod was not evicted: $to has no room for it; make a new plan"
-      reserve "$to" "$key" || stop "$ns/$pod was not evicted: the nodes could not be closed"
-      before=$(family "$ns" "$owner" | cut -d'|' -f1) || stop "the pods of $ns cannot be read"
-      if said=$(evict "$ns" "$pod" "$uid") || was_evicted "$ns" "$pod" "$uid"; then break; fi
-      close_needed "$to" || stop "the nodes could not be opened again"  # while the budget is waited for
-    fi
-    [[ $said == *@(disruption budget|StatefulSet would wait)* && $SECONDS -lt $until && -z $DRY_RUN ]] ||
-      { refuse "$ns/$pod may not be evicted: $said"; return; }
-    sleep 2
-  done
-  steer_successor
-}
-steer_successor() {  # with the variables of move
-  local all name ready is_in= is_open= until=$((SECONDS + READY)) since=$SECONDS
-  while :; do
-    all=$(family "$ns" "$owner" || true)
-    IFS='|' read -r _ name node ready <<<"$(grep -vF -- "$before" <<<"$all")"
-    # The old pod may be in the way until it has ended, by a quota or by its anti-affinity.
-    [[ -n $all && $all != *"$uid|"* && -n $is_in ]] || since=$SECONDS
-    if [ -n "$node" ]; then
-      [ "$node" = "$to" ] || stop "the successor of $ns/$pod went to $node, not to $to; make a new plan"
-      [ -n "$is_open" ] || { close_needed && is_open=1; } || stop "the nodes could not be opened again"
-      [ "$ready" != True ] || break
-    elif [ -n "$name" ] && [ -z "$is_in" ]; then
-      ! let_in "$ns" "$name" "$key" >/dev/null || is_in=1
-    elif [ $SECONDS -gt $((since + REFUSED)) ]; then
-      stop "the scheduler keeps the successor of $ns/$pod off $to: $(why_pending "$ns" "$name")"
-    fi
-    [ $SECONDS -lt $until ] || stop "the successor of $ns/$pod is not ready after $READY s: ${name:-none was made}"
-    sleep 0.5
-  done
-  echo "moved: $ns/$pod -> $to as $name"
-}
-place() {  # namespace pod node name=amount...: let a pod that waits onto its node
-  local ns=$1 pod=$2 to=$3 uid owner kind node until since said
-  step=$((step + 1))
-  find_pod "$ns" "$pod" || return 0
-  [ -z "$node" ] || { echo "has a node already: $ns/$pod on $node"; return; }
-  said=$(let_in "$ns" "$pod" "$uid" --dry-run=server) || { refuse "$ns/$pod may not be patched: $said"; return; }
-  [ -z "$DRY_RUN" ] || { echo "may be let in: $ns/$pod"; return; }
-  if await_room "$to" "${@:4}"; then
-    reserve "$to" "$uid" || stop "the nodes could not be closed"
-    said=$(let_in "$ns" "$pod" "$uid") || stop "$ns/$pod may not be patched: $said"
-    until=$((SECONDS + READY)) since=$SECONDS
-    while find_pod "$ns" "$pod" && [ -z "$node" ] && ((SECONDS < until && SECONDS <= since + REFUSED)); do
-      said=$(k get pods -A --field-selector "spec.nodeName=$to" -o jsonpath='{..deletionTimestamp}' || true)
-      [ -z "$said" ] || since=$SECONDS  # a pod that ends there may still hold a port
-      sleep 0.5
-    done
-    [[ -n $node || -z $uid ]] || echo "the scheduler keeps $ns/$pod off $to: $(why_pending "$ns" "$pod")"
-    close_needed || stop "the nodes could not be opened again"
-  fi
-  if [ -n "$node" ]; then echo "has a node now: $ns/$pod on $node"; elif [ -n "$uid" ]; then waiting+=("$ns/$pod"); fi
-}
-finish() {
-  if [ -n "$DRY_RUN" ]; then
-    echo "$refused refused, $gone gone; nothing was changed."
-    exit $((refused + gone > 0))
-  fi
-  [ ${#waiting[@]} = 0 ] || stop "the moves are made, but these pods still wait for a node: ${waiting[*]}"
-  [ $gone = 0 ] || {
-    echo "NOT KNOWN whether all moves are made. Pods that are gone: $gone; their successors may be on any node." \
-      "Take a new snapshot and check: allocenv plan vm --check plan.json --input SNAPSHOT" >&2
-    exit 2
-  }
-  echo "All moves are made."
-}
-
-known=$(nodes) || stop "the cluster of context $CONTEXT does not answer"
-for node in "${NODES[@]}"; do
-  cut -d' ' -f1 <<<"$known" | grep -xF -- "$node" >/dev/null ||
-    stop "the cluster of context $CONTEXT has no node $node: another cluster, or make a new plan"
-done
-if [ -z "$DRY_RUN" ]; then
-  trap open_all EXIT
-  trap 'exit 130' INT TERM HUP
-  close_needed || stop "nodes could not be closed to new pods"
-fi
-"""
 
 
 def expect_style(style: str, format: str = "") -> None:
@@ -304,10 +76,11 @@ def _kubectl(plan: Plan) -> Iterator[str]:
         "NODES": sorted({move.from_pm for move in plan.moves}.union(targets, plan.emptied)),
         "EMPTIED": sorted({*plan.emptied, *(pm for _, pm in ends if plan.room)}),
         "TARGETS": targets,
+        "KEPT": [vm for held in plan.drain.values() for vm in held],
     }
     parts = {"TAINT": TAINT, "PLAN": _digest(plan)}
     parts |= {name: " ".join(map(quote, nodes)) for name, nodes in lists.items()}
-    yield re.sub("@([A-Z]+)@", lambda found: parts[found[1]], _SCRIPT)
+    yield re.sub("@([A-Z]+)@", lambda found: parts[found[1]], Path(__file__).with_name("kubectl.sh").read_text("utf-8"))
     for move in plan.moves:
         yield _step("move", move.vm, (move.from_pm, move.to_pm), move.takes, move.reason)
     for one, pm in placed:

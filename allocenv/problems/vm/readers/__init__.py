@@ -42,6 +42,9 @@ CONTAINER = "can only migrate by a restart (containers)"
 SWITCHES = {
     "jobs": (JOB,), "memory-volumes": (MEMORY,), "local-volumes": (LOCAL, MEMORY), "offline": (SHUT_OFF, CONTAINER)
 }  # fmt: skip
+# What the check of a plan looks for: a reason to stay, and the beginning of a note.
+UNREADY = "are not ready, and may not get ready elsewhere either"
+STILL_ENDING = "Pods on nodes to drain have not ended yet"
 
 
 def lifted_by(allow: Collection[str]) -> set[str]:

@@ -24,7 +24,7 @@ import numpy as np
 from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Waiting, full_names
 from allocenv.problems.vm.objective import amount_text, build_with_waiting, exact_name, in_mib
-from allocenv.problems.vm.readers import Field, few_of, parsed_once, read_json, read_rows
+from allocenv.problems.vm.readers import STILL_ENDING, UNREADY, Field, few_of, parsed_once, read_json, read_rows
 from allocenv.problems.vm.readers import kubernetes_rules as rules
 from allocenv.problems.vm.readers.kubernetes_neighbours import Neighbours
 from allocenv.problems.vm.readers.kubernetes_rules import Budgets, Node, Pod, Template, Volumes, name_of, of_template
@@ -32,7 +32,6 @@ from allocenv.problems.vm.readers.kubernetes_rules import Budgets, Node, Pod, Te
 KINDS = "nodes,pods,pvc,pv,pdb,csinodes,storageclasses,namespaces"
 BOUND = "may run on no other node by their own rules"
 NOT_READY = "run on a node that is not ready"
-UNREADY = "are not ready, and may not get ready elsewhere either"
 NODE_MARKED = "run on a node that is marked to stay, or of the control plane"
 RESIZED = "wait for a resize that their node cannot give"
 CELL = ("cpu", "memory")
@@ -113,6 +112,8 @@ def read_kubernetes(
     hopeful = {one.vm.id for one in waiting if not one.reason}
     if len(hopeful) > 1 and (first := [pod.id for pod in pods if pod.id in hopeful and rules.ignores_taints(pod)]):
         notes.append(f"Pending pods that tolerate every taint may take room that is meant for others: {few_of(first)}.")
+    if ending := [pod.id for pod in pods if pod.ends and pod.node in machines.drain]:
+        notes.append(f"{STILL_ENDING}: {few_of(ending)}.")
     if lost:
         left_out = f"{len(found) - len(pods)} of {len(found)} pods are left out, also by rules between pods"
         notes.append(f"{left_out}: the file does not show their nodes ({few_of(lost)}).")
