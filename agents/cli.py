@@ -47,7 +47,8 @@ Readme = Annotated[
     Path | None,
     typer.Option(
         help="Insert the table into this file, between its markers <!-- PROBLEM-instances:start/end --> or, for a "
-        "trace or a recorded run, <!-- PROBLEM:start/end -->."
+        "trace or a recorded run, <!-- PROBLEM:start/end -->. For a further table, give its markers and the folder "
+        "--out the same name, PROBLEM-instances-ANYTHING."
     ),
 ]
 

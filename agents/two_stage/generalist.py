@@ -16,7 +16,7 @@ from stable_baselines3.common.utils import set_random_seed
 from torch import Tensor, nn
 
 from allocenv.agents import Phase, total_count
-from allocenv.agents.checkpoint import SCORE
+from allocenv.agents.checkpoint import SCORE, score
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.train import Validation, is_due
 from allocenv.agents.two_stage import TRUNK, TwoStagePolicy
@@ -62,6 +62,7 @@ class GeneralistAgent:
             raise ConfigError(config.name, "problem", config.problem, f"one of {', '.join(self.configs)}")
         self.problems = {name: each.make_problem() for name, each in self.configs.items()}
         self.trunk = dict[str, nn.Parameter]()
+        self.best: dict[str, dict[str, Any]] = {}  # problem -> best adapter of its PPO, with its score
         set_random_seed(config.seed)
         self.networks = {name: self._network(name) for name in self.configs}
         if Widths.of(problem.sizes) != self.network.widths:
@@ -94,28 +95,46 @@ class GeneralistAgent:
     @property
     def phases(self) -> tuple[Phase, ...]:
         imitations = {name: phase for name, member in self.members.items() for phase in member.phases[:-1]}
-
-        def imitate() -> None:
-            behind = min(imitations, key=lambda name: imitations[name].count() / imitations[name].total)
-            self._work(behind, imitations[behind], with_trunk=True)
-
-        together = tuple(imitations.values())
-        found = [Phase("imitation", imitate, partial(total_count, together), sum(each.total for each in together))]
+        count, total = partial(total_count, tuple(imitations.values())), sum(one.total for one in imitations.values())
+        found = [Phase("imitation", partial(self._imitate, imitations), count, total)]
         for name, member in self.members.items():
             ppo = member.phases[-1]
-            found.append(
-                Phase(f"PPO on {name}", partial(self._work, name, ppo, with_trunk=False), ppo.count, ppo.total)
-            )
+            found.append(Phase(f"PPO on {name}", partial(self._adapt, name, ppo), ppo.count, ppo.total))
         return tuple(found)
 
-    def _work(self, problem: str, phase: Phase, *, with_trunk: bool) -> None:
-        """Run a unit of a problem's phase, and record its validation objective as often as its own config would."""
+    def _imitate(self, phases: Mapping[str, Phase]) -> None:
+        """Run a round of the problem that is furthest behind."""
+        problem = min(phases, key=lambda name: phases[name].count() / phases[name].total)
+        if self._run(problem, phases[problem]):
+            self._validate(problem)
+
+    def _adapt(self, problem: str, ppo: Phase) -> None:
+        """Run a unit of PPO on a problem's adapter. At the end, keep the adapter with the best validation."""
         for weight in self.trunk.values():
-            weight.requires_grad_(with_trunk)
-        member, before = self.members[problem], phase.count()
+            weight.requires_grad_(False)
+        if problem not in self.best:
+            self._keep_if_best(problem)
+        if self._run(problem, ppo):
+            self._keep_if_best(problem)
+        if ppo.ended:
+            self.networks[problem].load_state_dict(self.best[problem]["adapter"], strict=False)
+
+    def _run(self, problem: str, phase: Phase) -> bool:
+        """Run a unit; return whether the problem's own config would validate now."""
+        before = phase.count()
         phase.unit()
-        if phase.ended or is_due(before, phase.count(), member.config.train.eval_every):
-            self.logger.record(f"eval/{SCORE}_{problem}", Validation(member.problem)(member.policy())[SCORE])
+        return phase.ended or is_due(before, phase.count(), self.configs[problem].train.eval_every)
+
+    def _validate(self, problem: str) -> float:
+        metrics = Validation(self.problems[problem])(self.members[problem].policy())
+        self.logger.record(f"eval/{SCORE}_{problem}", metrics[SCORE])
+        return score(metrics)
+
+    def _keep_if_best(self, problem: str) -> None:
+        found, weights = self._validate(problem), self.networks[problem].state_dict()
+        if problem not in self.best or found <= self.best[problem]["score"]:
+            adapter = {name: weight.clone() for name, weight in weights.items() if name not in self.trunk}
+            self.best[problem] = {"score": found, "adapter": adapter}
 
     def figures(self) -> dict[str, float]:
         return {}
@@ -135,9 +154,11 @@ class GeneralistAgent:
             weight.copy_(weights[name])
 
     def state_dict(self) -> dict[str, Any]:
-        return {"weights": self.weights(), "members": {name: each.state_dict() for name, each in self.members.items()}}
+        members = {name: each.state_dict() for name, each in self.members.items()}
+        return {"weights": self.weights(), "members": members, "best": self.best}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
+        self.best = saved["best"]
         for name, member in self.members.items():
             member.load_state_dict(saved["members"][name])
 

@@ -193,20 +193,22 @@ class TwoStageActorCritic(ActorCriticPolicy):
         self.optimizer = optimizer(self.network.parameters(), lr=lr_schedule(1), **self.optimizer_kwargs)
 
     def forward(self, obs: PyTorchObs, deterministic: bool = False) -> tuple[Tensor, Tensor, Tensor]:
-        """Choose both stages: actions [B, 2], values [B], log-probabilities [B]."""
+        """Choose both stages: actions [B, 2] ([B] if there is one slot), values [B], log-probabilities [B]."""
         trees, whole, slot_logits = self._stage_one(obs)
         slots = _choose(slot_logits, deterministic)
         features, mask = self.stage_two.look(slots)
         logits = self.network.placement_logits(trees, whole, slots, features, mask)
         placements = _choose(logits, deterministic)
         log_prob = _log_prob(slot_logits, slots) + _log_prob(logits, placements)
-        return torch.stack([slots, placements], -1), self.network.value(whole), log_prob
+        actions = placements if isinstance(self.action_space, spaces.Discrete) else torch.stack([slots, placements], -1)
+        return actions, self.network.value(whole), log_prob
 
     def evaluate_actions(self, obs: PyTorchObs, actions: Tensor) -> tuple[Tensor, Tensor, Tensor]:
         """Return values, log-probabilities and entropies [B] of past actions, with their stored stage-two inputs."""
         assert isinstance(obs, dict)
         trees, whole, slot_logits = self._stage_one(obs)
-        slots, placements = actions.long().unbind(-1)
+        actions = actions.long()
+        slots, placements = actions.unbind(-1) if actions.ndim == 2 else (torch.zeros_like(actions), actions)
         logits = self.network.placement_logits(trees, whole, slots, obs[FEATURES], obs[MASK].bool())
         log_prob = _log_prob(slot_logits, slots) + _log_prob(logits, placements)
         return self.network.value(whole), log_prob, _entropy(slot_logits) + _entropy(logits)
@@ -244,7 +246,7 @@ class TwoStageBuffer(DictRolloutBuffer):
 
     def compute_returns_and_advantage(self, last_values: Tensor, dones: Array) -> None:
         if self.macro_credit:
-            slots = self.actions[:, :, 0].astype(np.int64)
+            slots = self.actions[:, :, 0].astype(np.int64) * (self.action_dim == 2)  # else they are placements
             sources = np.take_along_axis(self.observations["slot_bin"], slots[..., None], axis=2)[..., 0]
             share_credit(self.rewards, sources, self.episode_starts.astype(bool))
         super().compute_returns_and_advantage(last_values, dones)

@@ -16,7 +16,7 @@ from scipy.special import ndtr, ndtri, stdtrit
 
 from allocenv.core import Array
 from allocenv.core.console import report_console, summary_table
-from allocenv.core.files import between_marks, expect_folder, machine, write_atomically
+from allocenv.core.files import between_marks, expect_folder, machine, read_text, write_atomically
 from allocenv.core.results import Column, Results, Row, write_results
 
 RESAMPLES = 5_000
@@ -380,16 +380,18 @@ def report(results: Results, draw: Draw, out: Path | None, readme: Path | None, 
         results = replace(results, pictures={name: caption for name, (caption, _) in pictures.items()})
         written = [*write_results(results, out), *(out / name for name in pictures), out / "table.md"]
     if readme is not None:
-        insert_table(readme, results, reference)
+        insert_table(readme, results, reference, out.name if out else "")
         written.append(readme)
     print_table(results, reference)
     if written:
         report_console().print(f"Written: {', '.join(map(str, written))}", soft_wrap=True)
 
 
-def insert_table(readme: Path, results: Results, reference: str | None = None) -> None:
-    """Insert the table into a file, between the markers of its kind. Raises InputError if there are none."""
+def insert_table(readme: Path, results: Results, reference: str | None = None, name: str = "") -> None:
+    """Insert the table into a file, between the markers of this name or else of its kind. Raises InputError."""
     marks = marks_of(results.problem, bool(results.columns))
+    if name.startswith(marks) and f"<!-- {name}:start -->" in read_text(readme):
+        marks = name
     write_atomically(readme, between_marks(readme, markdown_table(results, reference), marks))
 
 

@@ -97,7 +97,7 @@ def carry_out(plane: ControlPlane, seed: int, folder: Path, count: Counter[str])
     done = plane.run(folder / "commands.kubectl.txt")
     plane.settle()
     after = plane.snapshot(folder / "after.json")
-    if done.returncode:
+    if done.returncode != planned.returncode:  # 3: a node to drain keeps pods, as planned
         return done.stdout + done.stderr
     if missing := +expected - places(plane):
         return f"pods are not where the plan has them: {dict(missing)}"

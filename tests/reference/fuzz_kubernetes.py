@@ -103,7 +103,11 @@ def _walk(cluster: Cluster, replay: Placement, judge: Judge, seed: int, count: C
 if __name__ == "__main__":
     seen: Counter[str] = Counter()
     for number in range(int(sys.argv[1]), int(sys.argv[2])):
-        for line in refused_steps(number, seen, "mutated" in sys.argv):
+        try:
+            lines = refused_steps(number, seen, "mutated" in sys.argv)
+        except Exception:
+            lines = [traceback.format_exc()]
+        for line in lines:
             print(number, line, flush=True)
             seen["refused"] += 1
         if number % 1000 == 999:

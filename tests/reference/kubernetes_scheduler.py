@@ -231,7 +231,7 @@ class Judge:
                 self.claims[name_of(item)] = item
             elif kind == "Pod" and item.get("status", {}).get("phase") not in ("Succeeded", "Failed"):
                 self.pods[name_of(item)] = item
-                self.at[name_of(item)] = item["spec"].get("nodeName")
+                self.at[name_of(item)] = item["spec"].get("nodeName") or None
         return self
 
     # --- may it be moved? -------------------------------------------------------------------------------------------
@@ -466,7 +466,9 @@ class Judge:
             key = constraint["topologyKey"]
             if key not in here:
                 return f"the node has no {key}"
-            selector = dict(constraint.get("labelSelector") or {})
+            if constraint.get("labelSelector") is None:  # matches nothing
+                continue
+            selector = dict(constraint["labelSelector"])
             selector["matchLabels"] = dict(selector.get("matchLabels") or {}) | {
                 name: labels(pod)[name] for name in constraint.get("matchLabelKeys") or [] if name in labels(pod)
             }

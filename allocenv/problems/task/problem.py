@@ -263,7 +263,8 @@ class Task(Problem):
         elif self.sends_teams:
             state.teams.task[b] = -1  # the cover costs are those of an earlier episode
             state.proposals.bound[b, : instance.n_tasks] = task_bounds(replace(self, decay=1.0), instance)
-            proposals.propose(self.rules, state.model, state.work, state.teams, state.proposals, self._team_weights, b)
+            arrays = state.model, state.work, state.teams, state.proposals
+            proposals.propose(self.rules, *arrays, self._team_weights, b, -1)
 
     def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
         x = self.published

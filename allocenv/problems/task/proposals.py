@@ -29,7 +29,7 @@ from allocenv.problems.task.model import (
     travel,
     value_at,
 )
-from allocenv.problems.task.solvers.learnt.deciding import begin_round, offer, team_prices
+from allocenv.problems.task.solvers.learnt.deciding import begin_round, offer, send, team_prices
 from allocenv.problems.task.solvers.learnt.features import (
     N_FEATURES,
     N_ROUND,
@@ -80,14 +80,21 @@ def empty_proposals(n: int, shape: Shape) -> Proposals:
 
 
 @kernel
-def propose(rules, s, w, d, p, weights, b):
-    """Propose a team for each open task, by the weights [1, N_WEIGHTS]; return whether there is any."""
+def propose(rules, s, w, d, p, weights, b, sent):
+    """Propose a team for each open task, by the weights [1, N_WEIGHTS]; return whether there is any.
+
+    `sent` is the slot whose team has just left, or -1 after a wait. A round keeps its prices and features throughout.
+    """
+    if sent < 0:
+        begin_round(rules, s, w, d, b)
+    else:
+        send(s, d, b, sent)
     first, some = np.int64(0), False
-    prices = team_prices(rules, s, d, weights, first, b, begin_round(rules, s, w, d, b))
+    prices = team_prices(rules, s, d, weights, first, b)
     for t in range(p.legal.shape[1]):
         is_open = t < s.n_slots[b] and not d.tried[b, t] and not s.over[b]
         p.legal[b, t] = is_open and offer(rules, s, w, d, weights, first, b, t, prices)
-        some |= p.legal[b, t]
+        d.tried[b, t], some = not p.legal[b, t], some or p.legal[b, t]
         for f in range(N_FEATURES):
             p.features[b, t, f] = d.x[b, f] if p.legal[b, t] else 0.0
     return some
@@ -108,13 +115,15 @@ def step(rules, s, w, d, p, weights, actions, out, lo, hi):
         s.n_illegal[b] += out.illegal[b]
         if not out.illegal[b] and not s.over[b]:
             if t == wait:
+                t = np.int64(-1)
                 advance(rules, s, b)
             else:
                 for i in range(s.n_entities[b]):
                     if d.team[b, t, i] and s.phase[b, t] == OPEN:
                         commit(rules, s, b, i, t)
                 reward = value_at(rules, s, b, t, s.ready[b, t]) - s.team_cost[b, t] - p.bound[b, s.task[b, t]]
-            while not propose(rules, s, w, d, p, weights, b) and not s.over[b]:
+            while not propose(rules, s, w, d, p, weights, b, t) and not s.over[b]:
+                t = np.int64(-1)
                 advance(rules, s, b)
             for q in range(s.n_tasks[b] if s.over[b] else 0):
                 reward -= p.bound[b, q] if s.done_at[b, q] == NEVER else 0.0

@@ -36,10 +36,19 @@ def test_imitation_changes_the_trunk_and_ppo_only_its_own_adapter(config):
     assert agent.networks["vm"].place_mix.weight is agent.networks["task"].place_mix.weight
     for phase in agent.phases:
         before = {name: weight.clone() for name, weight in agent.weights().items()}
-        while not phase.ended:
+        for _ in range(2 if phase.name == "imitation" else 1):
             phase.unit()
         changed.append({name.split("/")[0] for name, now in agent.weights().items() if not now.equal(before[name])})
     assert changed == [{"trunk", "vm", "task"}, {"vm"}, {"task"}]
+
+
+def test_an_adapter_that_ppo_made_worse_is_taken_back(config, monkeypatch):
+    agent, scores = build_agent(config, config.make_problem(), Logger(None, [])), iter([1.0, 2.0])
+    monkeypatch.setattr(agent, "_validate", lambda problem: next(scores))
+    before, ppo = {name: weight.clone() for name, weight in agent.weights().items()}, agent.phases[1]
+    while not ppo.ended:
+        ppo.unit()
+    torch.testing.assert_close(agent.weights(), before, rtol=0, atol=0)
 
 
 def test_the_network_acts_on_the_context_as_it_learns_on_it(config):

@@ -6,6 +6,7 @@ import torch
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents import agent_class
+from allocenv.agents.config import RunConfig
 from allocenv.agents.two_stage.network import share_credit
 
 
@@ -93,3 +94,13 @@ def test_choosing_the_likeliest_is_what_the_decoder_does(collected):
         actions, values, _ = agent.model.policy(obs, deterministic=True)
     assert np.array_equal(actions.numpy(), agent.policy()(agent.env.batch))
     torch.testing.assert_close(values, agent.model.policy.predict_values(obs))
+
+
+def test_a_problem_with_one_slot_is_trained_on_its_placements():
+    small = {"train": {"n_envs": 2}, "agent_params": {"n_steps": 8, "batch_size": 16}}
+    config = RunConfig.from_dict({"problem": "best_of_n", "agent": "two_stage", **small})
+    agent = agent_class("two_stage")(config, config.make_problem(), Logger(None, []))
+    before = agent.network.place_out.weight.clone()
+    agent.unit()
+    assert agent.problem.sizes.slots == 1
+    assert not agent.network.place_out.weight.equal(before)

@@ -11,7 +11,7 @@ from allocenv.heuristics import random_legal
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.proposals import SCORE, BestProposal
-from allocenv.problems.task.solvers.learnt import patience
+from allocenv.problems.task.solvers.learnt import earned, patience, shipped
 
 
 @pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
@@ -22,18 +22,18 @@ def test_a_random_episode_earns_what_its_teams_earn_entity_by_entity(preset, see
     teams, entities, mission = Batch(problem, 1), Batch(replace(problem, action="entity"), 1), problem.draw(rng)
     teams.load([mission])
     entities.load([mission])
-    ours, theirs, earned = teams.state.model, entities.state.model, 0.0
+    ours, theirs, total = teams.state.model, entities.state.model, 0.0
     while not ours.over[0]:
         action = random_legal(rng)(teams)
         slot = action[0, 0]
         for member in np.flatnonzero(teams.state.teams.team[0, slot]) if slot < problem.shape.slots else ():
             assert not entities.step(np.array([[member, slot]])).illegal[0]
-        earned += float(teams.step(action).rewards[0])
+        total += float(teams.step(action).rewards[0])
         while theirs.now[0] < ours.now[0] or theirs.n_done[0] < ours.n_done[0]:
             entities.step(np.array([entities.problem.noop_action]))
         np.testing.assert_array_equal(ours.alloc.bin_of, theirs.alloc.bin_of)
     assert ours.net[0] == theirs.net[0] > 0
-    assert earned * ours.scale[0] == pytest.approx(ours.net[0] - teams.state.proposals.bound.sum(), rel=1e-4)
+    assert total * ours.scale[0] == pytest.approx(ours.net[0] - teams.state.proposals.bound.sum(), rel=1e-4)
 
 
 def test_waiting_for_the_cheap_entity_loses_nothing_and_sending_the_other_its_extra_cost():
@@ -62,3 +62,10 @@ def test_the_shipped_networks_beat_the_best_rule():
         for name in ("two_stage", "generalist", "patience")
     )
     assert max(two_stage, generalist) < rule
+
+
+def test_the_learnt_weights_earn_as_much_by_teams_as_by_entities_on_small_fleets():
+    problem = Task(n_entities=20, n_slots=3, action="team")
+    missions = [problem.draw(np.random.default_rng(seed)) for seed in range(100)]
+    by_teams = -np.mean([each.cost for each in rollout(problem, missions, BestProposal(shipped("rbf")))])
+    assert by_teams == pytest.approx(earned(Task(), missions, shipped("rbf")[None]).mean(), rel=0.01)

@@ -354,6 +354,12 @@ def test_a_node_that_names_no_number_of_pods_takes_none_and_lifts_no_limit() -> 
     assert waits(plan_for(node("a", pods=1), silent, pod("web-1", "a"), BIG)) == {"big-1": None}
 
 
+def test_the_broken_volume_of_a_pending_pod_is_named() -> None:
+    items = A, claim("data", "v"), volume("v") | {"spec": "x"}, pod("db-0", None, spec={"volumes": [disk("data")]})
+    with pytest.raises(InputError, match=r"PersistentVolume v\.spec"):
+        read_kubernetes("x", json.dumps(cluster(*items)))
+
+
 def test_pods_behind_a_pending_one_of_their_stateful_set_stay() -> None:
     pods = [pod(f"db-{number}", on, owner="StatefulSet") for number, on in ((0, "a"), (2, None), (10, "b"))]
     assert list(read_kubernetes("x", json.dumps(cluster(A, B, *pods))).stays) == ["default/db-10"]

@@ -358,8 +358,10 @@ def rule_key(pod: Pod, volumes: Volumes) -> str:
     found = [pod.spec.value.get(key) for key in ("nodeSelector", "affinity", "tolerations")]
     if type(found[1]) is dict:
         found[1] = found[1].get("nodeAffinity")
-    places = [(volume.get("spec").value.get("nodeAffinity"), labels_of(volume)) for volume in volumes.of(pod)]
-    return repr([*found, *places])
+    for volume in volumes.of(pod):
+        affinity = volume.get("spec").find("nodeAffinity")
+        found += [affinity and affinity.value, labels_of(volume)]
+    return repr(found)
 
 
 @of_template

@@ -21,6 +21,7 @@ from allocenv.problems.task.model import OPEN, STALE, advance, commit, cost_of, 
 from allocenv.problems.task.solvers.learnt.features import (
     LOAD,
     N_FEATURES,
+    OPEN_SLOTS,
     PRESSURE,
     QUEUE,
     TENTH,
@@ -134,7 +135,8 @@ N_WEIGHTS = N_FEATURES + N_PRICES + len(SLOT_TIME)
 @kernel
 def plan_round(rules, s, w, d, weights, p, b):
     """Write the slot that each free entity joins now, using the weights of row p."""
-    prices = team_prices(rules, s, d, weights, p, b, begin_round(rules, s, w, d, b))
+    begin_round(rules, s, w, d, b)
+    prices = team_prices(rules, s, d, weights, p, b)
     while True:
         best: Any = np.int64(-1)
         for t in range(s.n_slots[b]):
@@ -149,7 +151,7 @@ def plan_round(rules, s, w, d, weights, p, b):
 
 
 @kernel
-def team_prices(rules, s, d, weights, p, b, n_open):
+def team_prices(rules, s, d, weights, p, b):
     """Return this round's prices of travel, of what other tasks lose and of slot time, and whether reach is limited."""
     x, f = d.x, N_FEATURES
     haste = weights[p, f] + weights[p, f + 1] * x[b, PRESSURE] + weights[p, f + 2] * x[b, LOAD]
@@ -158,7 +160,7 @@ def team_prices(rules, s, d, weights, p, b, n_open):
     for i in range(s.n_entities[b]):
         mean_cost += s.cost[b, i] / s.n_entities[b]
     haste = max(haste, 0.0) * mean_cost / (TENTH * rules.horizon)
-    envy = max(envy, 0.0) / max(n_open, 1)
+    envy = max(envy, 0.0) / max(round(x[b, OPEN_SLOTS] * s.n_slots[b]), 1)
     f += N_PRICES
     hurry = weights[p, f] + weights[p, f + 1] * x[b, PRESSURE] + weights[p, f + 2] * x[b, LOAD]
     hurry = max(hurry + weights[p, f + 3] * x[b, QUEUE], 0.0) * s.scale[b] / (TENTH * rules.horizon)
@@ -170,7 +172,7 @@ def team_prices(rules, s, d, weights, p, b, n_open):
 
 @kernel
 def begin_round(rules, s, w, d, b):
-    """Write the free entities and what each saves the open tasks; return how many tasks can be covered."""
+    """Write the free entities and what each saves the open tasks, and the features of the round."""
     n_open = 0
     for i in range(s.n_entities[b]):
         d.planned[b, i] = -1
@@ -190,7 +192,6 @@ def begin_round(rules, s, w, d, b):
             d.wish[b, i] += d.gain[b, t, i]
     if n_open > 0:
         describe_round(rules, s, d, b)
-    return n_open
 
 
 @kernel

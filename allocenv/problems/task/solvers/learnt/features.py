@@ -50,7 +50,7 @@ TEAM_FEATURES = (
 )
 N_ROUND = len(ROUND_FEATURES)
 N_FEATURES = N_ROUND + len(TEAM_FEATURES)
-TIME_LEFT, PRESSURE, LOAD, QUEUE, NEXT_DONE, EXCESS = 1, 2, 3, 4, 7, N_ROUND
+TIME_LEFT, PRESSURE, LOAD, QUEUE, OPEN_SLOTS, NEXT_DONE, EXCESS = 1, 2, 3, 4, 6, 7, N_ROUND
 RETURNING = EXCESS + 18
 TENTH = 0.1
 
@@ -137,7 +137,7 @@ def describe_round(rules, s, d, b):
         x[b, LOAD] = clip(np.log2(load + 1e-3) + 1.0, -4.0, 4.0) / 2.0
     x[b, QUEUE] = min(queue / slots, 12.0) / 6.0
     x[b, 5] = free / fleet if fleet > 0.0 else 1.0
-    x[b, 6] = n_open / slots
+    x[b, OPEN_SLOTS] = n_open / slots
     x[b, NEXT_DONE] = min((done - s.now[b]) / tenth, 2.0)
 
 
