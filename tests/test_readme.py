@@ -46,7 +46,8 @@ def test_the_front_page_is_short_and_repeats_figures_of_the_problems_pages():
     rows = re.findall(r"\(allocenv/problems/(\w+)/README.md\) \|[^|]+\| (\w+) (\S+) \| (\w+) (\S+) \|", FRONT)
     assert len(rows) >= 4
     for problem, *best in rows:
-        table = between(problem if problem in MARKS else marks_of(problem)).splitlines()
+        mark = {"task": "task-instances-teams"}.get(problem, problem)
+        table = between(mark if mark in MARKS else marks_of(problem)).splitlines()
         for name, figure in zip(best[::2], best[1::2], strict=True):
             assert any(row.startswith(f"| {name} |") and f" {figure} " in row for row in table)
 

@@ -58,7 +58,7 @@ def refused_steps(seed: int, count: Counter[str], mutated: bool = False) -> list
     plan = make_plan(cluster, problem.rules, objective, moves)
     count["pods driven out"] += sum(move.from_pm in drained for move in plan.moves)
     try:
-        document = json.loads(content)
+        document = json.loads(content, object_hook=lambda some: {k: v for k, v in some.items() if v is not None})
         walked = _walk(cluster, Placement(cluster, problem.rules), Judge(document, allow), seed, count)
         return [wrong for wrong in (*_judged(plan, document, allow, drained, count), *walked) if wrong]
     except Exception as error:  # the judge expects valid objects, also where no plan depends on them
