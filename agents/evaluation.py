@@ -15,7 +15,7 @@ import numpy as np
 
 from allocenv.agents.config import param_texts, read_problem
 from allocenv.agents.engines import Choice
-from allocenv.agents.solvers import RunFiles, are_related, config_of, learnt_solver, shipped_solvers
+from allocenv.agents.solvers import RunFiles, are_related, config_of, learnt_solver, needed_params, shipped_solvers
 from allocenv.core import ORACLE, Instance, Problem, bare_name, full_name
 from allocenv.core.clock import counted
 from allocenv.core.console import progress_bar, report_console
@@ -257,6 +257,9 @@ def _solvers(problem_name: str, problem: Problem, options: EvaluateOptions) -> d
         planner: SolverSpec(as_solver(solvers_of(problem)), "none"),
         **shipped,
     }
+    for name in options.against.split(","):
+        if name not in entries and (needed := needed_params(name, problem)):
+            raise ValueError(f"--against {name}: its weights need --set {' --set '.join(param_texts(needed))}.")
     agents_only = options.agents and not options.against.strip(", ")
     found = {}
     for name in () if agents_only else choose(options.against, entries, "--against"):

@@ -36,6 +36,16 @@ def shipped_solvers(problem: Problem) -> dict[str, SolverSpec]:
     return found
 
 
+def needed_params(agent: str, problem: Problem) -> dict[str, Any]:
+    """Return the parameters that have to change for the shipped weights of this agent to be offered."""
+    name = built_in(type(problem))
+    for card in cards().values():
+        offer = card.get("adapters", {card["problem"]: card.get("offer")}).get(name)
+        if card["agent"] == agent and offer:
+            return {key: value for key, value in offer["params"].items() if getattr(problem, key) != value}
+    return {}
+
+
 class ShippedAgent:
     """Agent with shipped weights as a solver; it is built on first use."""
 

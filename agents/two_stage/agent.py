@@ -313,6 +313,9 @@ class TwoStageAgent(OnPolicyAgent):
     @cached_property
     def imitator(self) -> Imitator:
         params = self.config.agent_params
+        if params.imitation_rounds and type(self.problem).expert is Problem.expert:
+            expected = f"0: {self.config.problem} has no `expert` to imitate"
+            raise ConfigError(self.config.name, "agent_params.imitation_rounds", params.imitation_rounds, expected)
         problems = [self._lesson(lesson) for lesson in params.lessons] or [self.problem]
         return Imitator(self.network, problems, params.imitation, self.config.seed)
 

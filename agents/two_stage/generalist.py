@@ -17,7 +17,7 @@ from torch import Tensor, nn
 
 from allocenv.agents import Phase, total_count
 from allocenv.agents.checkpoint import SCORE, score
-from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, param_texts
 from allocenv.agents.train import Validation, is_due
 from allocenv.agents.two_stage import TRUNK, TwoStagePolicy
 from allocenv.agents.two_stage.agent import TwoStageAgent
@@ -25,6 +25,7 @@ from allocenv.agents.two_stage.network import TwoStageNetwork, Widths
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 
+OF_MEMBERS = ("total_steps", "n_envs", "learning_rate", "learning_rate_decay", "device", "env_threads")
 ADAPTER = ("embed_slot.0", "embed_bin.0", "view.0.context", "place_features", "slot_out", "place_out", "value_out")
 
 
@@ -66,8 +67,8 @@ class GeneralistAgent:
         set_random_seed(config.seed)
         self.networks = {name: self._network(name) for name in self.configs}
         if Widths.of(problem.sizes) != self.network.widths:
-            expected = f"parameters that give the features of {dict(self.configs[config.problem].params)}"
-            raise ConfigError(config.name, "params", dict(config.params), expected)
+            trained = ", ".join(param_texts(self.configs[config.problem].params))
+            raise ConfigError(config.name, "params", "other features", f"those that it was trained on: {trained}")
 
     @property
     def network(self) -> TwoStageNetwork:
@@ -86,7 +87,14 @@ class GeneralistAgent:
 
     @cached_property
     def members(self) -> dict[str, TwoStageAgent]:
-        """The agent of each problem; only training needs them."""
+        """The agent of each problem; only training needs them. Raises ConfigError for settings without effect."""
+        own = self.config
+        for name in OF_MEMBERS:
+            if (value := getattr(own.train, name)) != getattr(TrainConfig, name):
+                raise ConfigError(own.name, f"train.{name}", value, f'it as agent_params.set = ["train.{name}=..."]')
+        if own.make_problem() != self.problems[own.problem]:
+            expected = f"those of its config in agent_params.configs: {dict(self.configs[own.problem].params)}"
+            raise ConfigError(own.name, "params", dict(own.params), expected)
         return {
             name: TwoStageAgent(config, self.problems[name], _Prefixed(self.logger, name), self.networks[name])
             for name, config in self.configs.items()

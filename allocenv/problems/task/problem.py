@@ -51,12 +51,13 @@ class Task(Problem):
 
     Action: (entity, task slot): the free entity joins the team that is forming for the task. The slot after the last
         entity stands for no entity: (no entity, task slot) disbands the forming team, (no entity, last placement)
-        waits until the next event. A team leaves once its abilities cover the need. With `action="team"`, one action
-        sends a whole team: see `proposals.py`, also for its rewards.
+        waits until the next event. A team leaves once its abilities cover the need. With `action="team"`, (t, t) sends
+        the whole team that is proposed for task slot t, and the last pair waits; `proposals.py` lists the features.
 
     Rewards: value minus cost when a task is done, in units of the mission's mean task value. In the routing presets
         entities leave one by one, and the reward is minus the time until the last one is home, in units of a task's
-        mean work and travel.
+        mean work and travel. With `action="team"` it is minus the regret: what a team earns less than the cheapest
+        cover of its task could, and at the end all that the tasks left could have earned.
 
     Start: all entities are free at their start positions. The first tasks are in their slots, others arrive later.
 
@@ -120,8 +121,13 @@ class Task(Problem):
         rules, _ = self.rules, self._ranges
         if self.action not in ("entity", "team"):
             raise ValueError(f"Expected action to be 'entity' or 'team', got {self.action!r}.")
-        if self.sends_teams and (rules.single or rules.makespan or self.mode == "paper" or rules.gamma < 1):
-            raise ValueError("Expected action 'team' without routing, commit 'single', mode 'paper' or gamma_per_time.")
+        against_teams = {
+            "preset": rules.makespan, "commit": rules.single, "mode": self.mode == "paper",
+            "gamma_per_time": rules.gamma < 1,
+        }  # fmt: skip
+        for name, holds in against_teams.items():
+            if holds and self.sends_teams:
+                raise ValueError(f"Expected action 'entity' with {name}={getattr(self, name)!r}, got action 'team'.")
         if self.mode == "paper":
             changed = [n for n in ("horizon", "decay", "grace", "commit") if getattr(self, n) is not None]
             changed += [n for n in ("n_entities", "n_slots", "n_tasks", "n_abilities") if getattr(self, n) is not None]

@@ -120,3 +120,14 @@ def test_an_adapter_has_less_than_a_tenth_of_the_weights_of_the_trunk():
         for part in ("trunk/", "vm/", "storage/", "task/", "budget/")
     )
     assert 0 < min(adapters) <= max(adapters) < trunk / 10
+
+
+@pytest.mark.parametrize("setting", ["train.learning_rate=0.5", "params.n_pms=5"])
+def test_a_setting_that_would_change_no_training_is_refused(setting, tmp_path):
+    with pytest.raises(ConfigError, match="agent_params"):
+        train(RunConfig.load("vm/generalist", [setting]), tmp_path, False)
+
+
+def test_the_parameters_that_shipped_weights_need_are_named():
+    with pytest.raises(ValueError, match='--set action="team"'):
+        run_evaluation("task", EvaluateOptions(against="generalist", limit=1), None, None)
