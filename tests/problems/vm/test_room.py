@@ -225,3 +225,9 @@ def test_machines_to_avoid_receive_nothing() -> None:
         plan_snapshot(cluster, drain_pms=["b.y.net"])
     with pytest.raises(ValueError, match="--avoid: expected a machine"):
         plan_snapshot(cluster, "empty", avoid=["d"])
+
+
+def test_a_plan_is_proven_where_moves_reach_too_many_states_but_no_packing_holds_more() -> None:
+    full = read_kubernetes(Path("x"), json.dumps(snapshot(scheduled(Cell(4, 8, 1, 1.0), 2))))
+    planned = plan_snapshot(full, "pending", seconds=1.0)
+    assert (planned.found.proven, [one.pm is None for one in planned.document.pending]) == (True, [False, False, True])

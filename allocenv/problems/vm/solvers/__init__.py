@@ -14,7 +14,7 @@ from allocenv.core import FloatArray, IntArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.rollout import Solution, Solver, SolverOptions, SolverSpec, better, replay
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Rules
+from allocenv.problems.vm.objective import Rules, places_of
 from allocenv.problems.vm.solvers.full_model import FEW_PLACES
 
 if TYPE_CHECKING:
@@ -146,11 +146,23 @@ def _exact_room(problem: "VM", instance: Cluster, options: SolverOptions) -> Sol
     reached = reach(instance, problem.rules, _migrations(problem, instance), REACH_SHARE * options.seconds)
     if reached is not None:
         start = better(problem, instance, actions_of(problem, reached.moves), "exact", began, options.start)
-        if reached.proven:
+        if reached.proven or _places_most(problem, instance, reached.moves, PROOF_SHARE * options.seconds):
             return replace(start, optimal=True)
         options = options._replace(start=start)
     left = max(options.seconds - (perf_counter() - began), 0.0)
     return PLACING["room"].solver(problem, instance, options._replace(seconds=left))
+
+
+def _places_most(problem: "VM", cluster: Cluster, moves: IntArray, seconds: float) -> bool:
+    """Return whether no assignment places more than these moves, even one that no order of moves would reach."""
+    from allocenv.problems.vm.solvers.exact import solve_exact
+
+    rules, actions = problem.rules._replace(move_price=0.0), actions_of(problem, moves)
+    if np.count_nonzero(cluster.active & ~places_of(cluster)) > FEW_MACHINES:
+        return False
+    ours = Solution(actions, float(replay(problem, cluster, actions).costs[-1]))
+    found = solve_exact(cluster, rules, problem.max_moves, seconds, target_of(problem, cluster, ours))
+    return replace(ours, bound=found.bound).proven
 
 
 def _baseline(name: str) -> SolverSpec:
@@ -165,6 +177,7 @@ def _baseline(name: str) -> SolverSpec:
 
 
 REACH_SHARE = 0.3  # of the time, for everything that moves can reach
+PROOF_SHARE, FEW_MACHINES = 0.5, 6  # of the time, to prove that no more can be placed on at most so many machines
 SOLVERS: dict[str, SolverSpec] = {
     "greedy": SolverSpec(solver("greedy", _greedy), "quick"),
     "annealing": SolverSpec(solver("annealing", _annealing), "anytime"),
