@@ -9,7 +9,7 @@ import json
 import re
 from codecs import BOM_UTF8
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from decimal import ROUND_CEILING, ROUND_FLOOR, Decimal
 from importlib import import_module
@@ -18,6 +18,8 @@ from os.path import isdir, isfile
 from pathlib import Path
 from typing import Any, NoReturn, TypedDict, TypeVar
 
+from msgspec import Raw
+from msgspec.json import Decoder, decode
 from msgspec.msgpack import encode
 
 from allocenv.core.files import InputError, as_text, read_content, read_text
@@ -306,16 +308,14 @@ def read_json(path: str | Path, content: str | bytes | None = None, read: Any = 
     """Parse a JSON file, or its content if it has been read already.
 
     `read` holds what is read of it, which saves half the time: an object's keys, each with what is read of the member;
-    for a list, one element with what is read of each; None: everything.
+    for a list, one element with what is read of each; None: everything; `Raw`: see `one_by_one`.
     """
     source = str(path)
     content = read_content(path) if content is None else content
     if read is not None:
         try:
-            from msgspec.json import decode
-
             return Field(source, ("document",), decode(content, type=_form(read)))
-        except (ImportError, ValueError, RecursionError):
+        except (ValueError, RecursionError):
             pass  # no JSON, or a part has another form: the errors of the whole text say what is wrong
     text = as_text(source, content) if isinstance(content, bytes) else content
     try:
@@ -327,11 +327,22 @@ def read_json(path: str | Path, content: str | bytes | None = None, read: Any = 
     return Field(source, ("document",), value)
 
 
+def one_by_one(elements: Field, read: Any) -> Iterator[Field]:
+    """Parse the elements of a list that was read as `[Raw]`, each when its turn comes, so that few are in memory."""
+    decoder = Decoder(_form(read))
+    for i, element in enumerate(elements.each()):
+        try:
+            value = decoder.decode(element.value) if type(element.value) is Raw else _parts(element.value, read)
+        except (ValueError, RecursionError):
+            value = read_json(elements.source, bytes(element.value), read).value
+        yield Field(elements.source, (i,), value, elements)
+
+
 def _form(read: Any) -> Any:
     """Return the type of what is read."""
     if type(read) is dict:
         return TypedDict("Object", {key: _form(part) for key, part in read.items()}, total=False) | None  # type: ignore[operator]
-    return Any if read is None else list[_form(read[0])] | None  # type: ignore[misc]
+    return Any if read is None else Raw if read is Raw else list[_form(read[0])] | None  # type: ignore[misc]
 
 
 def _parts(value: Any, read: Any) -> Any:

@@ -20,11 +20,21 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import numpy as np
+from msgspec import Raw
 
 from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Waiting, full_names
 from allocenv.problems.vm.objective import amount_text, build_with_waiting, exact_name, in_mib
-from allocenv.problems.vm.readers import STILL_ENDING, UNREADY, Field, few_of, parsed_once, read_json, read_rows
+from allocenv.problems.vm.readers import (
+    STILL_ENDING,
+    UNREADY,
+    Field,
+    few_of,
+    one_by_one,
+    parsed_once,
+    read_json,
+    read_rows,
+)
 from allocenv.problems.vm.readers import kubernetes_rules as rules
 from allocenv.problems.vm.readers.kubernetes_neighbours import Neighbours
 from allocenv.problems.vm.readers.kubernetes_rules import Budgets, Node, Pod, Template, Volumes, name_of, of_template
@@ -61,13 +71,16 @@ def read_kubernetes(
     source, template_of = str(path), parsed_once(Template)
     prices = read_prices(prices) if isinstance(prices, Path) else prices
     items: dict[str, list[Field]] = defaultdict(list)
-    for kind, item in _items(read_json(path, content, {"kind": None, "items": [_ITEM | {"items": [_ITEM]}]})):
-        items[kind].append(item)
+    found = []
+    for kind, item in _items(read_json(path, content, {"kind": None, "items": [Raw]})):
+        if kind != "Pod":
+            items[kind].append(item)
+        elif (pod := _pod(item, template_of)) is not None:
+            found.append(pod)
     nodes = [Node(name_of(item), rules.labels_of(item), rules.taints_of(item)) for item in items["Node"]]
     if not nodes:
         raise InputError(source, "document.items", "no Node", "at least one item of kind Node")
     listed = {"", *(node.name for node in nodes)}
-    found = [pod for item in items["Pod"] if (pod := _pod(item, template_of)) is not None]
     pods = [pod for pod in found if pod.node in listed]
     lost = sorted({pod.node for pod in found} - listed)  # nodes and pods are listed one after the other
     _expect_one_cluster(items, pods)
@@ -138,7 +151,7 @@ def read_kubernetes(
 def _items(document: Field) -> Iterator[tuple[str, Field]]:
     """Generate the kind and the object of each item of a list, and of the lists in it."""
     of_list = document.text("kind").removesuffix("List")
-    for item in document.get("items").each():
+    for item in one_by_one(document.get("items"), _ITEM | {"items": [Raw]}):
         kind = item.text("kind") or of_list
         if kind.endswith("List") and item.find("items"):
             yield from _items(item)
@@ -154,12 +167,10 @@ def _expect_one_cluster(items: Mapping[str, Sequence[Field]], pods: Sequence[Pod
     ids = Counter(pod.id for pod in pods)
     if len(ids) < len(pods):
         twice = ids.most_common(1)[0][0]
-        raise InputError(
-            items["Pod"][0].source, f"Pod {twice}", "two of this name", "one: a file holds a single cluster"
-        )
+        raise InputError(pods[0].item.source, f"Pod {twice}", "two of this name", "one: a file holds a single cluster")
     known: dict[tuple[str, str, str], str] = {}
     for kind, some in items.items():
-        for item in some if kind != "Pod" else ():
+        for item in some:
             uid, key = item.text("metadata", "uid"), (kind, item.text("metadata", "namespace"), name_of(item))
             if known.setdefault(key, uid) != uid:
                 raise item.get("metadata", "name").wrong(f"one {kind} of this name: a file holds a single cluster")

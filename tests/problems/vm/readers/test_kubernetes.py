@@ -1,10 +1,10 @@
 """What kubectl shows becomes machines, pods, and where each may run."""
 
 import json
-import sys
 from dataclasses import fields
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -74,7 +74,7 @@ def test_nothing_that_matters_is_left_out_of_large_files(seed: int, monkeypatch:
     text = json.dumps(random_cluster(seed, waiting=0.15, cordoned=0.1))
     found = values(read_kubernetes(Path("x"), text))
     with monkeypatch.context() as patch:
-        patch.setitem(sys.modules, "msgspec.json", None)  # as if it were not installed
+        patch.setattr("allocenv.problems.vm.readers.decode", Mock(side_effect=ValueError))  # the plain parser follows
         assert values(read_kubernetes(Path("x"), text.encode())) == found
     everything = kubernetes.read_json
     monkeypatch.setattr(kubernetes, "read_json", lambda path, content, read: everything(path, content))
