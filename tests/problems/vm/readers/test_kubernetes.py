@@ -78,6 +78,7 @@ def test_nothing_that_matters_is_left_out_of_large_files(seed: int, monkeypatch:
         assert values(read_kubernetes(Path("x"), text.encode())) == found
     everything = kubernetes.read_json
     monkeypatch.setattr(kubernetes, "read_json", lambda path, content, read: everything(path, content))
+    monkeypatch.setattr(kubernetes, "one_by_one", lambda elements, read: elements.each())
     assert values(read_kubernetes(Path("x"), text)) == found
 
 
