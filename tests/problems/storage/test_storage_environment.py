@@ -187,7 +187,7 @@ def test_rows_of_several_traces_do_not_mix():
 
 def test_a_window_of_another_trace_is_refused():
     batch = Batch(Storage.on(Window(tiny(), 0, 6)), 1)
-    with pytest.raises(ValueError, match="Expected a window of tiny.*for_instances"):
+    with pytest.raises(ValueError, match=r"Expected a window of tiny.*for_instances"):
         batch.load([Window(tiny(), 0, 6)])
 
 
