@@ -304,7 +304,7 @@ def forget(s, d, b):
 
 @kernel
 def play(rules, s, w, d, weights, which, nets, most, lo, hi):
-    """Play new episodes to the end, row b with the weights weights[which[b]]; write the net value of each."""
+    """Play new episodes to the end, row b with `weights[which[b]]`; write the net value of each."""
     for b in range(lo, hi):
         forget(s, d, b)
         for _ in range(most):
