@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from allocenv.agents.two_stage import NumpyNetwork
+    from allocenv.agents.two_stage import FrozenNetwork
 
 FOLDER = Path(__file__).parent
 
@@ -22,7 +22,7 @@ def stored_names(weights: Mapping[str, Any]) -> dict[str, str]:
     return {name: first.setdefault(tensor.data_ptr(), name) for name, tensor in weights.items()}
 
 
-def two_stage_network(name: str, problem: str = "") -> "NumpyNetwork":
+def two_stage_network(name: str, problem: str = "") -> "FrozenNetwork":
     """Return a shipped two-stage network, such as `vm_two_stage`; of a generalist, with the adapter of `problem`.
 
     Raises:
@@ -30,10 +30,10 @@ def two_stage_network(name: str, problem: str = "") -> "NumpyNetwork":
     """
     from safetensors.numpy import load_file
 
-    from allocenv.agents.two_stage import TRUNK, NumpyNetwork
+    from allocenv.agents.two_stage import TRUNK, FrozenNetwork
 
     file = FOLDER / f"{name}.safetensors"
     if not file.exists():
         raise ValueError(f"Expected shipped weights ({', '.join(cards())}), got {name!r}.")
     parts = ((*key.rpartition("/"), weight) for key, weight in load_file(file).items())
-    return NumpyNetwork({key: weight for part, _, key, weight in parts if part in ("", TRUNK, problem)})
+    return FrozenNetwork.of({key: weight for part, _, key, weight in parts if part in ("", TRUNK, problem)})

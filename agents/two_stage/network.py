@@ -5,9 +5,10 @@ first a slot, then a placement under its mask. Here the cost is linear: a slot a
 slots, and a few learnt queries to all bins. The weights do not depend on the number of slots or bins.
 
 What depends on one tree only (`Trees`) is kept apart from the global view, which enters late and cheaply: after an
-action, only the trees that it touched are encoded again.
+action, only the trees that it touched are encoded again. Slots are many, so linear layers that follow each other are
+multiplied out before they are applied to slots; `tests/reference/two_stage_reference.py` has them one by one.
 
-This is the form that learns, in imitation or in SB3's PPO. Trained weights act through the same network in NumPy
+This is the form that learns, in imitation or in SB3's PPO. Trained weights act through the same network as kernels
 (`__init__.py`). The mask and the features of the second stage depend on the slot chosen in the first: PPO's policy gets
 them from the batch when it acts, the buffer stores them beside the observation, and the update reads them there.
 
@@ -23,8 +24,9 @@ from stable_baselines3.common.buffers import DictRolloutBuffer
 from stable_baselines3.common.policies import ActorCriticPolicy
 from stable_baselines3.common.type_aliases import PyTorchObs, Schedule
 from torch import Tensor, nn
+from torch.nn.functional import linear, pad
 
-from allocenv.agents.two_stage import CLIP, FORBIDDEN, NumpyNetwork, placements_of
+from allocenv.agents.two_stage import CLIP, FORBIDDEN, FrozenNetwork, placements_of
 from allocenv.core import Array, BoolArray, FloatArray, Sizes
 from allocenv.core.rollout import Batch
 
@@ -43,13 +45,11 @@ class Widths(NamedTuple):
 
 
 class Trees(NamedTuple):
-    """Encodings that depend only on a bin and its own slots. Slot fields come first."""
+    """Encodings that depend only on a bin and its own slots."""
 
-    slots: Tensor  # [B, S, D]
-    slot_hidden: Tensor  # [B, S, D]  before the global view is added
+    embedded: Tensor  # [B, S, D]  hidden units of `embed_slot`
+    updated: Tensor  # [B, S, D]  hidden units of `update_slot`
     bins: Tensor  # [B, N, D]
-    bin_key_value: Tensor  # [B, N, 2 D]
-    place_bin: Tensor  # [B, N, D]  before slot, placement and global view are added
 
 
 class TwoStageNetwork(nn.Module):
@@ -78,54 +78,65 @@ class TwoStageNetwork(nn.Module):
         self.place_out = nn.Linear(width, 1)
         self.value_out = mlp(width, width, 1)
 
-    def for_decoding(self) -> NumpyNetwork:
+    def for_decoding(self) -> FrozenNetwork:
         """Return a copy of the present weights for acting."""
-        return NumpyNetwork({name: weight.cpu().numpy() for name, weight in self.state_dict().items()})
+        return FrozenNetwork.of({name: weight.cpu().numpy() for name, weight in self.state_dict().items()})
 
     def encode_trees(self, slots: Tensor, bins: Tensor, slot_bin: Tensor) -> Trees:
         """Encode slots [B, S, F] and bins [B, N, G]; slot_bin [B, S] is the bin that holds each slot, or -1."""
-        n, n_bins = bins.shape[:2]
-        slot, bin_ = self.embed_slot(slots), self.embed_bin(bins)
+        (n, n_bins), d = bins.shape[:2], self.width
         rows = n_bins * torch.arange(n, device=bins.device)[:, None]
-        owner = (slot_bin.long() + rows).where(slot_bin >= 0, 0).reshape(-1)  # [B * S]; slots without a bin weigh 0
-        held = (slot_bin >= 0)[..., None].to(slot.dtype)  # [B, S, 1]
-        key, value = self.slot_key_value(slot).chunk(2, -1)
-        query = self.bin_query(bin_).reshape(n * n_bins, -1).index_select(0, owner).reshape(key.shape)
-        score = (query * key).sum(-1, keepdim=True) / self.width**0.5
-        weight = score.clamp(-CLIP, CLIP).exp() * held
-        both = torch.cat([value * weight, weight], -1).reshape(-1, self.width + 1)
-        summed = both.new_zeros(n * n_bins, self.width + 1).index_add(0, owner, both)
-        message = summed[:, :-1] / summed[:, -1:].clamp_min(1e-6)
-        bin_ = bin_ + self.update_bin(torch.cat([bin_, message.reshape(bin_.shape)], -1))
-        above = bin_.reshape(n * n_bins, -1).index_select(0, owner).reshape(slot.shape) * held
-        slot = slot + self.update_slot(torch.cat([slot, above], -1))
-        return Trees(slot, self.slot_hidden(slot), bin_, self.bin_key_value(bin_), self.place_bin(bin_))
+        owner = (slot_bin.long() + rows).where(slot_bin >= 0, n * n_bins).flatten()  # a spare row for those without
+
+        def of_owner(x: Tensor) -> Tensor:
+            return pad(x, (0, 0, 0, 1)).index_select(0, owner)
+
+        def per_bin(x: Tensor) -> Tensor:
+            return x.new_zeros(n * n_bins + 1, x.shape[1]).index_add_(0, owner, x)[:-1]
+
+        (embed, embed_out), (update, _) = _layers(self.embed_slot), _layers(self.update_slot)
+        slot, bin_ = embed(slots.flatten(0, 1)).relu_(), self.embed_bin(bins.flatten(0, 1))
+        key, value = (self.slot_key_value.weight @ embed_out.weight).chunk(2)
+        key_bias, value_bias = self.slot_key_value(embed_out.bias).chunk(2)
+        query = self.bin_query(bin_) / d**0.5
+        score = (of_owner(query @ key) * slot).sum(1, keepdim=True) + of_owner(query @ key_bias[:, None])
+        weight = score.clamp(-CLIP, CLIP).exp()
+        total = per_bin(weight)
+        message = linear(per_bin(slot * weight) / total.clamp_min(1e-6), value, value_bias) * (total > 0)
+        bin_ = bin_ + self.update_bin(torch.cat([bin_, message], 1))
+        own, above = update.weight.chunk(2, 1)
+        updated = of_owner(linear(bin_, above)).add_(own @ embed_out.bias + update.bias)
+        updated = updated.addmm_(slot, (own @ embed_out.weight).T).relu_()
+        return Trees(*(each.view(n, -1, d) for each in (slot, updated, bin_)))
 
     def encode_whole(self, trees: Trees, real: Tensor, context: Tensor) -> Tensor:
         """Return the global view [B, D] of the real bins [B, N] and the context [B, C]."""
-        key, value = trees.bin_key_value.chunk(2, -1)
-        score = torch.einsum("qd,bnd->bqn", self.queries, key) / self.width**0.5
+        key, value = self.bin_key_value.weight.chunk(2)  # the keys' bias does not change the softmax
+        score = linear(trees.bins, self.queries @ key / self.width**0.5).transpose(1, 2)
         weight = score.masked_fill(~real[:, None], FORBIDDEN).softmax(-1)
-        views = torch.einsum("bqn,bnd->bqd", weight, value).flatten(1)
+        views = linear(weight @ trees.bins, value, self.bin_key_value.bias[self.width :]).flatten(1)
         mean = (trees.bins * real[..., None]).sum(1) / real.sum(1, keepdim=True).clamp_min(1)
         whole: Tensor = self.view(torch.cat([views, mean, context], -1))
         return whole
 
     def slot_logits(self, trees: Trees, whole: Tensor, mask: Tensor) -> Tensor:
         """Return stage-one logits [B, S] under the mask [B, S]."""
-        hidden = (trees.slot_hidden + self.slot_view(whole)[:, None]).relu()
-        logits: Tensor = self.slot_out(hidden).squeeze(-1)
+        embed, update, layer = _layers(self.embed_slot)[1], _layers(self.update_slot)[1], self.slot_hidden
+        hidden = linear(trees.embedded.flatten(0, 1), layer.weight @ embed.weight)
+        hidden = hidden.addmm_(trees.updated.flatten(0, 1), (layer.weight @ update.weight).T).view_as(trees.updated)
+        shared = self.slot_view(whole) + layer(embed.bias + update.bias)
+        logits: Tensor = self.slot_out((hidden + shared[:, None]).relu_()).squeeze(-1)
         return logits.masked_fill(~mask, FORBIDDEN)
 
     def placement_logits(self, trees: Trees, whole: Tensor, chosen: Tensor, features: Tensor, mask: Tensor) -> Tensor:
         """Return stage-two logits [B, L] of the chosen slots [B], from placement features [B, L, P] and mask [B, L]."""
-        rows = torch.arange(len(chosen), device=chosen.device)
-        about_slot = self.place_slot(trees.slots[rows, chosen]) + self.place_view(whole)  # [B, D]
-        about_bin = trees.place_bin + about_slot[:, None]  # [B, N, D]
-        about = self.place_features(features).unflatten(1, (about_bin.shape[1], -1)) + about_bin[:, :, None]
-        hidden = self.place_mix(about.flatten(1, 2).relu()).relu()
-        logits: Tensor = self.place_out(hidden).squeeze(-1)
-        return logits.masked_fill(~mask, FORBIDDEN)
+        at = torch.arange(len(chosen), device=chosen.device), chosen
+        slot = self.embed_slot[2](trees.embedded[at]) + self.update_slot[2](trees.updated[at])
+        about_bin = self.place_bin(trees.bins) + (self.place_slot(slot) + self.place_view(whole))[:, None]  # [B, N, D]
+        legal, variants = mask.flatten().nonzero()[:, 0], mask.shape[1] // about_bin.shape[1]
+        about = self.place_features(features[mask]) + about_bin.flatten(0, 1).index_select(0, legal // variants)
+        logits = self.place_out(self.place_mix(about.relu_()).relu_())
+        return whole.new_full(mask.shape, FORBIDDEN).masked_scatter(mask, logits)
 
     def value(self, whole: Tensor) -> Tensor:
         """Return the predicted returns: [B]."""
@@ -141,6 +152,10 @@ def real_bins(bins: Tensor) -> Tensor:
 def mlp(wide: int, hidden: int, out: int) -> nn.Sequential:
     """Return an MLP with two layers."""
     return nn.Sequential(nn.Linear(wide, hidden), nn.ReLU(), nn.Linear(hidden, out))
+
+
+def _layers(mlp: nn.Sequential) -> list[nn.Linear]:
+    return [layer for layer in mlp if isinstance(layer, nn.Linear)]
 
 
 MASK, FEATURES = "placement_mask", "placement_features"

@@ -4,11 +4,9 @@ import numpy as np
 import pytest
 from toy_problem import Toy
 
-from allocenv.agents.two_stage import NumpyNetwork, TwoStagePolicy
+from allocenv.agents.two_stage import Scorer, TwoStagePolicy
 from allocenv.core.rollout import Batch
 from allocenv.problems import make_problem
-
-CLOSE = {"rtol": 1e-5, "atol": 1e-5}
 
 
 class Ageing(Toy):
@@ -45,25 +43,12 @@ def episode(policy, batch):
 
 def expect_as_encoded_afresh(policy, batch):
     """Raise where the trees that the policy keeps differ from those encoded from what it sees now."""
+    policy(batch)
     seen = batch.observe()
-    kept = policy._memory = policy._encoded(seen)
-    for b in range(batch.n):
-        fresh = policy.network.encode_trees(seen.slots[b], seen.bins[b], seen.slot_bin[b])
-        for name, new in fresh._asdict().items():
-            np.testing.assert_allclose(getattr(kept.trees, name)[b], new, err_msg=name, **CLOSE)
-    assert np.array_equal(kept.real, (seen.bins != 0).any(-1))
-
-
-def count_encodings(monkeypatch):
-    """The numbers of bins that were encoded, call by call."""
-    sizes, encode = [], NumpyNetwork.encode_trees
-
-    def counted(self, slots, bins, owner):
-        sizes.append(len(bins))
-        return encode(self, slots, bins, owner)
-
-    monkeypatch.setattr(NumpyNetwork, "encode_trees", counted)
-    return sizes
+    fresh = Scorer(policy.network, seen)
+    fresh.slot_logits(seen)
+    for name in ("slots", "slot_hidden", "bins", "real", "whole"):
+        assert np.array_equal(getattr(policy._scorer.encoding, name), getattr(fresh.encoding, name)), name
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -75,16 +60,16 @@ def test_along_an_episode_what_is_kept_equals_what_is_encoded_afresh(problem, ne
         batch.step(policy(batch))
 
 
-def test_after_a_move_only_two_bins_of_each_row_are_encoded_again(problem, network, monkeypatch):
+def test_after_a_move_only_two_bins_of_each_row_are_encoded_again(problem, network):
     batch, policy = Batch(problem, 5), sampling(network)
     batch.reset()
     batch.step(policy(batch))
-    sizes = count_encodings(monkeypatch)
     policy(batch)
-    (touched,) = sizes
-    assert 0 < touched <= 2 * 5
+    encoding = policy._scorer.encoding
+    assert encoding.stale_bins.sum(1).max() == 2
     policy(batch)  # nothing has changed since
-    assert len(sizes) == 1
+    assert not encoding.stale_bins.any()
+    assert not encoding.stale_slots.any()
 
 
 def test_a_row_that_begins_another_instance_is_encoded_again(network_for):

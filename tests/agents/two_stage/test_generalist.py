@@ -12,7 +12,7 @@ from allocenv.agents.evaluation import EvaluateOptions, run_evaluation
 from allocenv.agents.export import export_run
 from allocenv.agents.solvers import load_agent, shipped_solvers
 from allocenv.agents.train import Validation, train
-from allocenv.agents.two_stage import TwoStagePolicy
+from allocenv.agents.two_stage import Scorer, TwoStagePolicy
 from allocenv.agents.two_stage.network import real_bins
 from allocenv.core.rollout import Batch, SolverOptions, replay, rollout
 from allocenv.problems import make_problem
@@ -59,10 +59,10 @@ def test_the_network_acts_on_the_context_as_it_learns_on_it(config):
     batch.reset()
     seen, acting = batch.observe(), network.for_decoding()
     slots, bins, context, _, slot_bin = map(torch.from_numpy, seen)
-    expected = network.encode_whole(network.encode_trees(slots, bins, slot_bin), real_bins(bins), context)
-    trees = acting.encode_trees(seen.slots[0], seen.bins[0], seen.slot_bin[0])
-    found = acting.encode_whole(trees, real_bins(bins)[0].numpy(), seen.context[0])
-    np.testing.assert_allclose(found, expected[0].detach().numpy(), atol=1e-5)
+    trees = network.encode_trees(slots, bins, slot_bin)
+    whole = network.encode_whole(trees, real_bins(bins), context)
+    expected = network.slot_logits(trees, whole, torch.from_numpy(seen.slot_mask))
+    np.testing.assert_allclose(Scorer(acting, seen).slot_logits(seen), expected.detach(), rtol=1e-5, atol=1e-6)
 
 
 def test_a_run_resumes_exactly_and_serves_each_of_its_problems(config, tmp_path, monkeypatch):

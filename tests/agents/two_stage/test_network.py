@@ -4,10 +4,13 @@ from typing import NamedTuple
 
 import pytest
 import torch
+import two_stage_reference
 from torch import Tensor
 from torch.nn.functional import pad
 
+from allocenv.agents.two_stage import Scorer
 from allocenv.agents.two_stage.network import FORBIDDEN, TwoStageNetwork, Widths, real_bins
+from allocenv.core import Observation
 
 VARIANTS = 2
 
@@ -135,7 +138,7 @@ def test_a_tree_depends_on_its_own_bin_and_slots_only(network):
     before = network.encode_trees(seen.slots, seen.bins, seen.slot_bin)
     after = network.encode_trees(slots, bins, seen.slot_bin)
     others, elsewhere = [0, 1, 4, 5, 6], [0, 2, 3]
-    assert torch.equal(before.slots[:, others], after.slots[:, others])
+    assert torch.equal(before.updated[:, others], after.updated[:, others])
     assert torch.equal(before.bins[:, elsewhere], after.bins[:, elsewhere])
     assert not torch.allclose(before.bins[:, 1], after.bins[:, 1])
 
@@ -146,18 +149,45 @@ def test_who_holds_a_slot_matters(network):
     assert not torch.allclose(judged(network, seen)[2], judged(network, moved)[2])
 
 
-@pytest.mark.parametrize(("n_slots", "n_bins", "width"), [(1, 1, 8), (7, 4, 8), (300, 70, 64)])
-def test_in_numpy_the_weights_give_the_same_logits(n_slots, n_bins, width):
+def compiled(network, seen):
+    """Logits of the slots [B, S] and of the placements [B, L], by the kernels."""
+    seen = Seen(*(part.numpy() for part in seen))
+    observation = Observation(*(getattr(seen, name) for name in Observation._fields))
+    scorer = Scorer(network.for_decoding(), observation)
+    slots = scorer.slot_logits(observation)
+    return slots, scorer.placement_logits(seen.chosen.astype("int32"), seen.features, seen.placement_mask)
+
+
+@pytest.mark.parametrize("sharpness", [1, 300])  # the larger one reaches CLIP
+@pytest.mark.parametrize(("n_slots", "n_bins", "width"), [(1, 1, 8), (7, 4, 8), (3, 9, 7), (300, 70, 64)])
+def test_torch_and_the_kernels_agree_with_the_reference(n_slots, n_bins, width, sharpness):
     torch.manual_seed(0)
     network = TwoStageNetwork(Widths(4, 3, 2, 3), width, n_queries=2)
+    network.bin_query.weight.data *= sharpness
+    network.queries.data *= sharpness
     seen = random_seen(n_slots, n_bins)
-    seen.bins[0, -1] = 0.0  # padding
-    slot_logits, placement_logits, _ = judged(network, seen)
-    other = network.for_decoding()
-    for b, row in enumerate(zip(*(part.numpy() for part in seen), strict=True)):
-        mine = Seen(*row)
-        trees = other.encode_trees(mine.slots, mine.bins, mine.slot_bin)
-        whole = other.encode_whole(trees, (mine.bins != 0).any(1), mine.context)
-        placements = other.placement_logits(trees, whole, mine.chosen, mine.features, mine.placement_mask)
-        assert same(torch.from_numpy(other.slot_logits(trees, whole, mine.slot_mask)), slot_logits[b])
-        assert same(torch.from_numpy(placements), placement_logits[b].flatten())
+    seen.bins[0, -1] = seen.bins[1] = 0.0  # padding
+    rows = [two_stage_reference.judged(network, *row) for row in zip(*seen, strict=True)]
+    expected = [torch.stack(parts) for parts in zip(*rows, strict=True)]
+    found = judged(network, seen)
+    for mine, right in zip([*found, *compiled(network, seen)], [*expected, *expected[:2]], strict=True):
+        assert same(torch.as_tensor(mine).flatten(), right.flatten())
+
+    def gradients(outputs):
+        return torch.autograd.grad(sum(part.tanh().mean() for part in outputs), list(network.parameters()))
+
+    assert all(map(same, gradients(found), gradients(expected)))
+
+
+@pytest.mark.parametrize("field", ["slots", "bins", "context", "features"])
+def test_the_kernels_refuse_other_features_than_those_of_the_training(network, field):
+    seen = random_seen()
+    with pytest.raises(ValueError, match="as in the network's training"):
+        compiled(network, seen._replace(**{field: pad(getattr(seen, field), (0, 1))}))
+
+
+def test_the_kernels_refuse_a_slot_in_a_bin_that_does_not_exist(network):
+    seen = random_seen(n_bins=4)
+    seen.slot_bin[1, 2] = 4
+    with pytest.raises(ValueError, match="below the number of bins, 4, got 4"):
+        compiled(network, seen)
