@@ -145,7 +145,7 @@ def train(
 
         builder = ray_builder(settings, engine, address, env_runners, learners)
     folder = settings.folder(out)
-    judge = Validation(settings.make_problem())
+    judge = Validation(settings.make_problem(), settings.train.n_eval_episodes)
     with builder as build:
         lines = reference_lines(judge, folder / "references")
         result = run_training(settings, folder, progress, resume, judge, lines, build)

@@ -131,6 +131,7 @@ class TrainConfig:
     checkpoint_every: int = 50_000
     keep_checkpoints: int = 3
     eval_every: int = 50_000
+    n_eval_episodes: int = 16  # validation instances, by which the best checkpoint is chosen
     figures: bool = True  # log a picture of a solved instance at every evaluation
     device: str = "cpu"
     num_threads: int = 1  # PyTorch threads; two on shared cores make SB3's PPO 20 to 40 times slower
@@ -140,6 +141,7 @@ class TrainConfig:
         for name in ("total_steps", "checkpoint_every", "keep_checkpoints", "eval_every"):
             in_range(self, name, 1, MAX_COUNT)
         in_range(self, "n_envs", 1, MAX_ENVS)
+        in_range(self, "n_eval_episodes", 1, MAX_ENVS)
         in_range(self, "num_threads", 1, MAX_THREADS)
         in_range(self, "env_threads", 1, MAX_THREADS)
         in_range(self, "learning_rate", 1e-30, 1e3)

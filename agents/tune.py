@@ -252,7 +252,7 @@ def run_tuning(
     if on_cluster:
         trials = on_cluster(config, folder, n_trials, progress=progress)
     else:
-        trials = tune_locally(config, folder, n_trials, Validation(problem), progress)
+        trials = tune_locally(config, folder, n_trials, Validation(problem, config.train.n_eval_episodes), progress)
     write_trials(folder, config, trials)
     print_trials(config, trials)
     best = best_of(trials)

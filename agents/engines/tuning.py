@@ -89,7 +89,8 @@ def _run_trial(values: dict[str, Any], run: RunConfig, folder: Path) -> None:
 
     problem = run.make_problem()
     changed = trial_config(run, f"{run.name}-{name}", values)
-    result = train(changed, folder / name, False, evaluate=Validation(problem), report=report)
+    validation = Validation(problem, run.train.n_eval_episodes)
+    result = train(changed, folder / name, False, evaluate=validation, report=report)
     tune.report({"step": result.step, "objective": lowest(result), "whole": True})
 
 

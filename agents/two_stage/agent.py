@@ -4,15 +4,18 @@ The moves up to the plan's next reward can often be made in any order. Stage one
 slots, but none of later moves: it should finish one macro-move before it starts another. A stop keeps its position.
 Stage two learns the plan's placement for the next slot.
 
-Episodes are replayed, never stored: the environment is faster than reading them back. Some rows first follow the
-network's own choices; the expert then plans from the states that they reach (DAgger: Ross et al., AISTATS 2011). The
-network thus also learns to recover from its own mistakes.
+Slots that look the same count as one. They would otherwise share their probability, and greedy decoding would prefer a
+worse slot of which there is only one.
+
+A round plays fresh episodes, then learns from their steps in random order. Some episodes first follow the network's own
+choices; the expert then plans from the states that they reach (DAgger: Ross et al., AISTATS 2011). The network thus
+also learns to recover from its own mistakes.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
@@ -33,7 +36,7 @@ from allocenv.agents.two_stage.network import (
     Widths,
     real_bins,
 )
-from allocenv.core import Array, BoolArray, Instance, IntArray, Observation, Problem
+from allocenv.core import Array, BoolArray, FloatArray, Instance, IntArray, Problem
 from allocenv.core.rollout import Batch, Policy
 
 
@@ -42,7 +45,9 @@ class Imitation:
     """Imitation settings."""
 
     rounds: int = 300  # of episodes, each on fresh instances
-    rows: int = 32  # parallel episodes
+    rows: int = 32  # episodes per round
+    epochs: int = 1  # passes over the steps of a round
+    batch_size: int = 32  # steps per update
     wander: float = 0.5  # probability that an episode starts with the network's own choices
     learning_rate: float = 1e-3  # decays to zero along a half cosine
     value_weight: float = 0.005
@@ -54,6 +59,26 @@ class Imitation:
                 f"Expected rounds >= 0, rows >= 1 and wander in [0, 1], "
                 f"got {self.rounds}, {self.rows} and {self.wander}."
             )
+        if self.epochs < 1 or self.batch_size < 1:
+            raise ValueError(f"Expected epochs >= 1 and batch_size >= 1, got {self.epochs} and {self.batch_size}.")
+
+
+class Examples(NamedTuple):
+    """Steps of an expert: the fields of an `Observation`, then what is to be learnt from them."""
+
+    slots: FloatArray  # [n, S, F]
+    bins: FloatArray  # [n, N, G]
+    context: FloatArray  # [n, C]
+    slot_mask: BoolArray  # [n, S]
+    slot_bin: IntArray  # [n, S]
+    acceptable: BoolArray  # [n, S]
+    actions: IntArray  # [n, 2]
+    placement_features: FloatArray  # [n, L, P]
+    placement_mask: BoolArray  # [n, L]
+    returns: FloatArray  # [n]
+
+    def only(self, rows: Array) -> "Examples":
+        return Examples._make(field[rows] for field in self)
 
 
 class Imitator:
@@ -62,97 +87,102 @@ class Imitator:
     def __init__(
         self, network: TwoStageNetwork, problems: Sequence[Problem], settings: Imitation, seed: int = 0
     ) -> None:
-        self.network, self.settings, self.seed = network, settings, seed
-        self.batches = [Batch(problem, settings.rows) for problem in problems]
-        self.optimizer = torch.optim.Adam(network.parameters(), settings.learning_rate, eps=1e-5)
+        self.network, self.problems, self.settings, self.seed = network, problems, settings, seed
+        self.optimizer = torch.optim.Adam(network.parameters(), settings.learning_rate, eps=1e-5, foreach=True)
         self.done = 0
 
     def run_round(self) -> dict[str, float]:
-        """Imitate one batch of episodes and return metrics for the log."""
-        batch = self.batches[self.done % len(self.batches)]
-        rng = np.random.default_rng([self.seed, self.done])
-        self._set_learning_rate()
-        figures = _Figures()
-        episodes = ExpertEpisodes(batch, rng, self.settings.wander)
-        own_draws = np.random.default_rng(int(rng.integers(2**31)))
+        """Play the episodes of one round, with the problems taking turns, and learn; return metrics for the log."""
+        settings, rng = self.settings, np.random.default_rng([self.seed, self.done])
+        turns = np.bincount((self.done * settings.rows + np.arange(settings.rows)) % len(self.problems))
+        lessons = [self._play(self.problems[i], rows, rng) for i, rows in enumerate(turns.tolist()) if rows]
+        figures, size = [], settings.batch_size
+        for epoch in range(settings.epochs):
+            batches = [(lesson, rows) for lesson in lessons for rows in _shuffled(len(lesson.actions), size, rng)]
+            for i, at in enumerate(rng.permutation(len(batches))):
+                lesson, rows = batches[at]
+                self._set_learning_rate(self.done + (epoch + i / len(batches)) / settings.epochs)
+                figures.append(self._learn(lesson.only(rows)))
+        self.done += 1
+        return {name: float(np.mean([each[name] for each in figures])) for name in figures[0]} if figures else {}
+
+    def _set_learning_rate(self, rounds: float) -> None:
+        share = min(rounds / max(self.settings.rounds, 1), 1.0)
+        for group in self.optimizer.param_groups:
+            group["lr"] = self.settings.learning_rate * 0.5 * (1 + np.cos(np.pi * share))
+
+    def _play(self, problem: Problem, rows: int, rng: np.random.Generator) -> Examples:
+        """Return the expert's steps in so many episodes."""
+        batch, policy = Batch(problem, rows), TwoStagePolicy(self.network.for_decoding(), rng)
+        episodes, steps = ExpertEpisodes(batch, rng, self.settings.wander), []
         while not episodes.over:
             seen = batch.observe()
-            own = TwoStagePolicy(self.network.for_decoding(), own_draws)(batch) if episodes.wandering.any() else None
-            actions, taught = episodes.next_actions(own)
-            mask = placements_of(batch, np.ascontiguousarray(actions[:, 0]))
-            taught &= mask[np.arange(batch.n), actions[:, 1]]
-            if taught.any():
-                figures.add(self._learn(batch, seen, actions, mask, episodes.acceptable(), episodes.returns(), taught))
+            actions, taught = episodes.next_actions(policy(batch) if episodes.wandering.any() else None)
+            slots = np.ascontiguousarray(actions[:, 0])
+            features, mask = batch.placement_features(slots), placements_of(batch, slots)
+            step = Examples(*seen, episodes.acceptable(), actions, features, mask, episodes.returns())
+            steps.append(without_duplicates(step.only(taught & mask[np.arange(rows), actions[:, 1]])))
             episodes.step(actions)
-        self.done += 1
-        return figures.means()
+        return Examples(*map(np.concatenate, zip(*steps, strict=True)))
 
-    def _set_learning_rate(self) -> None:
-        share = self.done / max(self.settings.rounds, 1)
-        for group in self.optimizer.param_groups:
-            group["lr"] = self.settings.learning_rate * 0.5 * (1 + np.cos(np.pi * min(share, 1.0)))
-
-    def _learn(
-        self,
-        batch: Batch,
-        seen: Observation,
-        actions: IntArray,
-        mask: BoolArray,
-        acceptable: BoolArray,
-        returns: Array,
-        taught: BoolArray,
-    ) -> dict[str, float]:
-        features = batch.placement_features(np.ascontiguousarray(actions[:, 0]))
-        real = np.flatnonzero((seen.slot_mask | (seen.slot_bin >= 0)).any(0))  # drop padding to save time
-        observation = _of_slots(seen, taught, real)
-        slot = torch.from_numpy(np.searchsorted(real, actions[taught, 0]))
-        placement = torch.from_numpy(actions[taught, 1].astype(np.int64))
-        slot_logits, placement_logits, value = evaluate(
-            self.network, observation, slot, torch.from_numpy(features[taught]), torch.from_numpy(mask[taught])
+    def _learn(self, examples: Examples) -> dict[str, float]:
+        """Make one update."""
+        network, device = self.network, self.network.queries.device
+        slots, bins, context, slot_mask, slot_bin, acceptable, actions, features, mask, returns = (
+            torch.as_tensor(field, device=device) for field in _without_padding(examples)
         )
-        accepted = torch.from_numpy(acceptable[taught][:, real])
-        slot_loss = any_of(slot_logits, accepted).mean()
-        placement_loss = cross_entropy(placement_logits, placement)
-        value_loss = mse_loss(value, torch.from_numpy(returns[taught].astype(np.float32)))
+        trees = network.encode_trees(slots, bins, slot_bin)
+        whole = network.encode_whole(trees, real_bins(bins), context)
+        slot, placement = actions.long().unbind(1)
+        slot_logits = network.slot_logits(trees, whole, slot_mask)
+        slot_loss = any_of(slot_logits, acceptable).mean()
+        placement_loss = cross_entropy(network.placement_logits(trees, whole, slot, features, mask), placement)
+        value_loss = mse_loss(network.value(whole), returns)
         loss = slot_loss + placement_loss + self.settings.value_weight * value_loss
         self.optimizer.zero_grad()
         loss.backward()  # type: ignore[no-untyped-call]
-        torch.nn.utils.clip_grad_norm_(self.network.parameters(), self.settings.max_grad_norm)
+        torch.nn.utils.clip_grad_norm_(network.parameters(), self.settings.max_grad_norm)
         self.optimizer.step()
-        agree = accepted.gather(-1, slot_logits.argmax(-1, keepdim=True)).float().mean()
         return {
             "slot_loss": slot_loss.item(),
             "placement_loss": placement_loss.item(),
             "value_loss": value_loss.item(),
-            "slot_agreement": agree.item(),
+            "slot_agreement": acceptable.gather(-1, slot_logits.argmax(-1, keepdim=True)).float().mean().item(),
         }
 
 
-def evaluate(
-    network: TwoStageNetwork, seen: Observation, slots: Tensor, features: Tensor, mask: Tensor
-) -> tuple[Tensor, Tensor, Tensor]:
-    """Return the logits of both stages, the second for the given slots, and the value."""
-    bins = torch.from_numpy(seen.bins)
-    trees = network.encode_trees(torch.from_numpy(seen.slots), bins, torch.from_numpy(seen.slot_bin))
-    whole = network.encode_whole(trees, real_bins(bins), torch.from_numpy(seen.context))
-    slot_logits = network.slot_logits(trees, whole, torch.from_numpy(seen.slot_mask))
-    return slot_logits, network.placement_logits(trees, whole, slots, features, mask), network.value(whole)
+def _shuffled(n: int, size: int, rng: np.random.Generator) -> list[Array]:
+    """Return the numbers below n in random order, in even parts of at most `size`."""
+    return np.array_split(rng.permutation(n), -(-n // size)) if n else []
+
+
+def without_duplicates(examples: Examples) -> Examples:
+    """Return the examples with only the first of the legal slots that have the same features and bin left legal.
+
+    It is acceptable if any of them was.
+    """
+    rows, slots = np.nonzero(examples.slot_mask)
+    looks = np.column_stack([rows, examples.slot_bin[rows, slots], examples.slots[rows, slots]])
+    as_bytes = np.ascontiguousarray(looks).view(f"V{looks.itemsize * looks.shape[1]}")[:, 0]  # faster than `axis=0`
+    _, first, kind = np.unique(as_bytes, return_index=True, return_inverse=True)
+    good = first[kind[examples.acceptable[rows, slots]]]
+    mask, acceptable = np.zeros_like(examples.slot_mask), examples.acceptable & ~examples.slot_mask
+    mask[rows[first], slots[first]] = acceptable[rows[good], slots[good]] = True
+    return examples._replace(slot_mask=mask, acceptable=acceptable)
+
+
+def _without_padding(examples: Examples) -> Examples:
+    """Return the examples without the slots that matter in none of them, to save time."""
+    kept: Array = np.logical_or.reduce(examples.slot_mask | examples.acceptable | (examples.slot_bin >= 0))
+    slot, placement = examples.actions.T
+    kept[slot] = True
+    narrow = {name: getattr(examples, name)[:, kept] for name in ("slots", "slot_mask", "slot_bin", "acceptable")}
+    return examples._replace(actions=np.column_stack([kept.cumsum()[slot] - 1, placement]), **narrow)
 
 
 def any_of(logits: Tensor, acceptable: Tensor) -> Tensor:
     """Return minus the log-probability of choosing any acceptable option: [B], from logits and mask [B, S]."""
     return logits.logsumexp(-1) - logits.masked_fill(~acceptable, -torch.inf).logsumexp(-1)
-
-
-def _of_slots(seen: Observation, rows: BoolArray, slots: Array) -> Observation:
-    """Return an observation restricted to some rows and slots."""
-    return Observation(
-        slots=seen.slots[rows][:, slots],
-        bins=seen.bins[rows],
-        context=seen.context[rows],
-        slot_mask=seen.slot_mask[rows][:, slots],
-        slot_bin=seen.slot_bin[rows][:, slots],
-    )
 
 
 class ExpertEpisodes:
@@ -215,9 +245,9 @@ class ExpertEpisodes:
             slots[b, stop] = False
         return slots
 
-    def returns(self) -> Array:
+    def returns(self) -> FloatArray:
         """Return the remaining reward of the expert's plan in each row: [B]."""
-        return np.array([self.rewards[b][self.place[b] :].sum() for b in range(self.batch.n)])
+        return np.array([self.rewards[b][self.place[b] :].sum() for b in range(self.batch.n)], np.float32)
 
     def step(self, actions: IntArray) -> None:
         """Execute the actions; rows that have ended do not change."""
@@ -233,28 +263,12 @@ class ExpertEpisodes:
         self.plans[b], self.rewards[b] = problem.expert(here, problem.steps_left(state, b), self.rng)
 
 
-class _Figures:
-    """Running means of the metrics of a round's steps."""
-
-    def __init__(self) -> None:
-        self.sums: dict[str, float] = {}
-        self.n = 0
-
-    def add(self, figures: dict[str, float]) -> None:
-        for name, value in figures.items():
-            self.sums[name] = self.sums.get(name, 0.0) + value
-        self.n += 1
-
-    def means(self) -> dict[str, float]:
-        return {name: total / max(self.n, 1) for name, total in self.sums.items()}
-
-
 @dataclass(frozen=True)
 class TwoStageParams(PPOParams):
     """Hyperparameters of the network, of imitation, and of PPO under SB3's names.
 
     `lessons` are tables of problem parameters that differ from [params]. Each describes a kind of instance to imitate
-    on; they take turns, one per round. Without any, imitation uses the problem itself.
+    on; they take turns, one per episode. Without any, imitation uses the problem itself.
     """
 
     gamma: float = 1.0  # episodes are short and their return is the objective
@@ -265,6 +279,8 @@ class TwoStageParams(PPOParams):
     macro_credit: bool = True
     imitation_rounds: int = 300
     imitation_rows: int = 32
+    imitation_epochs: int = 1
+    imitation_batch_size: int = 32
     imitation_wander: float = 0.5
     imitation_learning_rate: float = 1e-3
     imitation_value_weight: float = 0.005
@@ -281,6 +297,8 @@ class TwoStageParams(PPOParams):
         return Imitation(
             rounds=self.imitation_rounds,
             rows=self.imitation_rows,
+            epochs=self.imitation_epochs,
+            batch_size=self.imitation_batch_size,
             wander=self.imitation_wander,
             learning_rate=self.imitation_learning_rate,
             value_weight=self.imitation_value_weight,
@@ -338,7 +356,7 @@ class TwoStageAgent(OnPolicyAgent):
 
     @property
     def phases(self) -> tuple[Phase, ...]:
-        a_round = self.config.agent_params.imitation_rows * self.imitator.batches[0].problem.max_steps
+        a_round = self.config.agent_params.imitation_rows * self.imitator.problems[0].max_steps
         total = self.config.agent_params.imitation_rounds * a_round
         imitation = Phase("imitation", self.imitate, lambda: self.imitator.done * a_round, total)
         return ((imitation,) if total else ()) + super().phases

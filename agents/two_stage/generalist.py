@@ -134,7 +134,8 @@ class GeneralistAgent:
         return phase.ended or is_due(before, phase.count(), self.configs[problem].train.eval_every)
 
     def _validate(self, problem: str) -> float:
-        metrics = Validation(self.problems[problem])(self.members[problem].policy())
+        validation = Validation(self.problems[problem], self.configs[problem].train.n_eval_episodes)
+        metrics = validation(self.members[problem].policy())
         self.logger.record(f"eval/{SCORE}_{problem}", metrics[SCORE])
         return score(metrics)
 

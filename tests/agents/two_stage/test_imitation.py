@@ -7,7 +7,7 @@ import pytest
 import torch
 from toy_problem import Toy
 
-from allocenv.agents.two_stage.agent import ExpertEpisodes, Imitation, Imitator, any_of
+from allocenv.agents.two_stage.agent import Examples, ExpertEpisodes, Imitation, Imitator, any_of, without_duplicates
 from allocenv.core.rollout import Batch
 from allocenv.problems import make_problem
 
@@ -35,7 +35,11 @@ class Taught(Toy):
 
 
 def imitator(network, problems, **settings):
-    return Imitator(network, problems, Imitation(**{"rounds": 20, "rows": 8, "learning_rate": 1e-2, **settings}))
+    return Imitator(
+        network,
+        problems,
+        Imitation(**{"rounds": 20, "rows": 8, "batch_size": 8, "epochs": 2, "learning_rate": 1e-2, **settings}),
+    )
 
 
 @pytest.mark.parametrize(
@@ -97,21 +101,21 @@ def test_a_stop_is_not_acceptable_before_it_is_next():
 def test_lessons_take_turns(network_for, monkeypatch):
     drawn, draw = [], Taught.draw
     monkeypatch.setattr(Taught, "draw", lambda self, rng: (drawn.append(self.steps), draw(self, rng))[1])
-    learner = imitator(network_for(Taught()), [Taught(), Taught(steps=4)], rows=1)
-    for _ in range(3):
+    learner = imitator(network_for(Taught()), [Taught(), Taught(steps=4)], rows=3)
+    for _ in range(2):
         learner.run_round()
-    assert drawn == [6, 4, 6]
+    assert drawn == [6, 6, 4, 6, 4, 4]
 
 
 @pytest.mark.parametrize("wander", [0.0, 1.0])
 def test_episodes_wander_legally_and_then_follow_a_legal_plan(network_for, monkeypatch, wander):
     problem = make_problem("vm", n_pms=4, max_moves=4)
     learner = imitator(network_for(problem), [problem], rows=4, wander=wander)
-    (batch,), ended, illegal, step = learner.batches, np.zeros(4, bool), [], Batch.step
+    ended, illegal, step = np.zeros(4, bool), [], Batch.step
 
     def watched(self, actions):
         outcome = step(self, actions)
-        if self is batch:
+        if self.n == 4:  # not the expert's own replay
             illegal.append((outcome.illegal & ~ended).any())
             ended[:] |= outcome.terminated | outcome.truncated
         return outcome
@@ -127,3 +131,29 @@ def test_episodes_wander_legally_and_then_follow_a_legal_plan(network_for, monke
 def test_what_an_episode_must_be_like_is_checked():
     with pytest.raises(ValueError, match=r"rows >= 1 .* got 300, 0 and 0.5"):
         Imitation(rows=0)
+
+
+def test_slots_that_look_the_same_count_as_one():
+    """Slot 0 is illegal, 1 to 3 are alike, 4 is in another bin, 5 has another feature; rows are independent."""
+    examples = Examples(*[None] * len(Examples._fields))._replace(
+        slots=np.tile(np.float32([[1, 2]] * 5 + [[1, 3]]), (2, 1, 1)),
+        slot_bin=np.int32([[0, 0, 0, 0, 1, 0]] * 2),
+        slot_mask=np.bool_([[0, 1, 1, 1, 1, 1]] * 2),
+        acceptable=np.bool_([[0, 0, 0, 1, 0, 0], [0, 0, 0, 0, 0, 1]]),
+    )
+    found = without_duplicates(examples)
+    assert found.slot_mask.tolist() == [[0, 1, 0, 0, 1, 1]] * 2
+    assert found.acceptable.tolist() == [[0, 1, 0, 0, 0, 0], [0, 0, 0, 0, 0, 1]]
+
+
+def test_every_step_is_learnt_once_an_epoch(network_for, monkeypatch):
+    learnt = []
+    monkeypatch.setattr(Imitator, "_learn", lambda self, examples: learnt.append(examples.actions[:, 0].tolist()) or {})
+    imitator(network_for(Taught()), [Taught(steps=2)], rows=5, epochs=3, batch_size=4, wander=0.0).run_round()
+    assert sorted(map(len, learnt)) == [3] * 6 + [4] * 3
+    assert np.bincount(np.concatenate(learnt)).tolist() == [15, 15]
+
+
+def test_a_round_in_which_the_expert_never_acts_changes_nothing(network_for, monkeypatch):
+    monkeypatch.setattr(ExpertEpisodes, "wandering", property(lambda self: ~self.ended))
+    assert imitator(network_for(Taught()), [Taught()]).run_round() == {}

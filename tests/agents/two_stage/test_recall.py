@@ -53,9 +53,9 @@ def test_imitation_learns_nothing_that_gives_a_team_up(problem, network):
     learnt = []
 
     class Watched(Imitator):
-        def _learn(self, batch, seen, actions, mask, acceptable, returns, taught):
-            learnt.append(actions[taught])
-            return super()._learn(batch, seen, actions, mask, acceptable, returns, taught)
+        def _learn(self, examples):
+            learnt.append(examples.actions)
+            return super()._learn(examples)
 
     Watched(network, [problem], Imitation(rounds=1, rows=4)).run_round()
     actions = np.concatenate(learnt)

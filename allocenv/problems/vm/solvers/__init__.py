@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, cast
 import numpy as np
 
 from allocenv.core import FloatArray, IntArray
-from allocenv.core.clock import perf_counter
+from allocenv.core.clock import counted, perf_counter
 from allocenv.core.rollout import Solution, Solver, SolverOptions, SolverSpec, better, replay
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, places_of
@@ -216,11 +216,11 @@ def solvers_for(problem: "VM") -> dict[str, SolverSpec]:
 
 
 EXPERT_TRIES = 12  # for a plan that places VMs
-EXPERT_SECONDS = 600.0  # never reached; a plan cut short would depend on the machine's speed
+EXPERT_SECONDS = 0.1  # of the counted clock. Few plans need more, but their proofs would take half of a training
 
 
 def expert(problem: "VM", cluster: Cluster, steps: int) -> tuple[IntArray, FloatArray]:
-    """Return a plan of at most `steps` moves, as actions [n, 2] and rewards [n]: an optimal one, unless VMs wait."""
+    """Return a plan of at most `steps` moves, as actions [n, 2] and rewards [n]: mostly optimal, unless VMs wait."""
     if problem.places_vms:
         from allocenv.problems.vm.solvers.ejection import eject
 
@@ -229,7 +229,8 @@ def expert(problem: "VM", cluster: Cluster, steps: int) -> tuple[IntArray, Float
         from allocenv.problems.vm.solvers.exact import solve_exact
         from allocenv.problems.vm.solvers.ordering import order_moves
 
-        found = solve_exact(cluster, problem.rules, steps, EXPERT_SECONDS, workers=1)
+        with counted():
+            found = solve_exact(cluster, problem.rules, steps, EXPERT_SECONDS, workers=1)
         moves = order_moves(cluster, problem.rules, found.bin_of, found.variant_of)[:steps]
     actions = actions_of(problem, moves)
     return actions, replay(problem, cluster, actions).rewards
