@@ -36,7 +36,6 @@ Times may be clock times, such as 08:30 or the window 08:00-12:00; numbers are t
 
 
 def plan_command(
-    context: typer.Context,
     input: Annotated[Path, typer.Option(help="Mission as JSON, or a table of entities (.csv) with --tasks.")],
     tasks: Annotated[Path | None, typer.Option(help="Table of tasks (.csv).")] = None,
     horizon: Annotated[
@@ -75,7 +74,6 @@ def plan_command(
     slots: Annotated[
         int | None, typer.Option(min=1, help="With --preset: number of tasks open at once (default: the file's, or 5).")
     ] = None,
-    learnt: Annotated[bool, typer.Option(help="With --preset: also try the pretrained policies.")] = False,
 ) -> None:
     """Assign and schedule the tasks of a mission."""
     from allocenv.core.clock import parse_seconds
@@ -87,7 +85,7 @@ def plan_command(
     here = Now(current, read_time("options", "--now", now), absent or ()) if current and now else None
     end = None if horizon is None else read_time("options", "--horizon", horizon)
     options = PlanOptions(tasks, end, speed, parse_seconds(time), seed, table, preset, slots, return_home, here)
-    run_plan(input, out, options, context.obj if learnt else None)
+    run_plan(input, out, options)
 
 
 plan_command.__doc__ = PLAN_HELP

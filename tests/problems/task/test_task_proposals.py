@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
+from task_proposal_features import features
 
 from allocenv.agents.solvers import shipped_solvers
 from allocenv.core.rollout import Batch, SolverOptions, rollout
@@ -34,6 +35,18 @@ def test_a_random_episode_earns_what_its_teams_earn_entity_by_entity(preset, see
         np.testing.assert_array_equal(ours.alloc.bin_of, theirs.alloc.bin_of)
     assert ours.net[0] == theirs.net[0] > 0
     assert total * ours.scale[0] == pytest.approx(ours.net[0] - teams.state.proposals.bound.sum(), rel=1e-4)
+
+
+@pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
+def test_along_a_random_episode_the_features_are_those_of_the_reference(preset):
+    batch = Batch(Task(preset, n_entities=30, n_slots=5, n_tasks=30, action="team"), 1)
+    batch.reset(1)
+    policy = random_legal(np.random.default_rng(0))
+    while not batch.state.model.over[0]:
+        seen, (teams, tasks) = batch.observe(), features(batch.problem.rules, batch.state)
+        np.testing.assert_allclose(seen.slots[0, :-1, SCORE:-1], teams, atol=1e-5)
+        np.testing.assert_allclose(seen.bins[0, :-1], tasks, atol=1e-5)
+        batch.step(policy(batch))
 
 
 def test_waiting_for_the_cheap_entity_loses_nothing_and_sending_the_other_its_extra_cost():

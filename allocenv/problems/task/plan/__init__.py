@@ -1,7 +1,6 @@
 """Implementation of `allocenv plan task` and `allocenv data generate task`."""
 
 import json
-from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -13,7 +12,6 @@ from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from allocenv.core.clock import perf_counter
 from allocenv.core.console import png, prepare_drawing, report_console
 from allocenv.core.files import expect_folder, write_atomically
-from allocenv.core.rollout import SolverSpec
 from allocenv.problems.task.mission import PRESET_RULES
 from allocenv.problems.task.plan.document import Plan, Point, plan_figure, plan_table, time_text, write_plan
 from allocenv.problems.task.plan.mission import FieldMission, field_mission, plan_of
@@ -21,7 +19,6 @@ from allocenv.problems.task.plan.replan import Now, replan
 from allocenv.problems.task.readers import MissionFile, read_mission_file
 from allocenv.problems.task.solvers.routing import most_value, plan_routing
 
-Learnt = Callable[[Any], Mapping[str, SolverSpec]]  # problem -> solvers that use trained policies
 MOST_LEFT = 30  # tasks that are not served, in the terminal
 
 
@@ -40,7 +37,7 @@ class PlanOptions(NamedTuple):
     now: Now | None = None  # to plan the rest of a day anew
 
 
-def run_plan(input: Path, out: Path, options: PlanOptions, learnt: Learnt | None = None) -> Plan:
+def run_plan(input: Path, out: Path, options: PlanOptions) -> Plan:
     """Plan the mission, write the result into the folder `out` and print a summary."""
     expect_folder(out)
     if not 0 < options.seconds < 1e6:
@@ -53,7 +50,7 @@ def run_plan(input: Path, out: Path, options: PlanOptions, learnt: Learnt | None
     if options.preset is not None and options.preset not in PRESET_RULES:
         raise ValueError(f"--preset: expected one of {', '.join(PRESET_RULES)}, got {options.preset!r}.")
     by_rules = options.preset is None or PRESET_RULES[options.preset].makespan
-    document, notes, maps = (plan_mission if by_rules else _plan_game)(console, input, options, learnt)
+    document, notes, maps = (plan_mission if by_rules else _plan_game)(console, input, options)
     written = write_plan(document, out)
     write_atomically(out / "plan.png", png(plan_figure(document, *maps)))
     if options.table and document.services:
@@ -67,13 +64,12 @@ def run_plan(input: Path, out: Path, options: PlanOptions, learnt: Learnt | None
 Planned = tuple[Plan, tuple[str, ...], tuple[dict[str, Point], dict[str, Point]]]  # plan, notes, (starts, places)
 
 
-def plan_mission(console: Console, input: Path, options: PlanOptions, learnt: Learnt | None = None) -> Planned:
+def plan_mission(console: Console, input: Path, options: PlanOptions) -> Planned:
     """Plan by the rules of the file; a routing preset only changes the defaults of speed and return home."""
     began = perf_counter()
     file = read_mission_file(input, options.tasks)
-    if options.slots is not None or learnt is not None:
-        name = "--slots" if options.slots is not None else "--learnt"
-        raise ValueError(f"{name}: expected with --preset rbf, material, electric or almighty only.")
+    if options.slots is not None:
+        raise ValueError("--slots: expected with --preset rbf, material, electric or almighty only.")
     if options.preset is not None:
         file.settings = {"speed": PRESET_RULES[options.preset].speed, "return_home": True, **file.settings}
     if options.return_home is not None:
@@ -108,7 +104,7 @@ def _size(mission: FieldMission) -> str:
     return f"{mission.problem.n_robots} entities, {mission.problem.n_tasks} tasks"
 
 
-def _plan_game(console: Console, input: Path, options: PlanOptions, learnt: Learnt | None) -> Planned:
+def _plan_game(console: Console, input: Path, options: PlanOptions) -> Planned:
     """Plan by the rules of a published benchmark, in its environment."""
     from allocenv.planner import plan
     from allocenv.problems.task.plan.episode import make_plan
@@ -127,8 +123,7 @@ def _plan_game(console: Console, input: Path, options: PlanOptions, learnt: Lear
         def tell(at: float, who: str, cost: float) -> None:
             progress.update(task, description=f"net {0.0 - cost:.2f} by {who}")
 
-        solvers = {**problem.solvers, **(learnt(problem) if learnt else {})}
-        found = plan(problem, mission, options.seconds, options.seed, solvers=solvers, listener=tell)
+        found = plan(problem, mission, options.seconds, options.seed, solvers=problem.solvers, listener=tell)
     document = make_plan(
         problem, mission, found.solution.actions, source=str(input),
         bound=-max(found.bound, -upper_bound(problem, mission)), found_by=found.solution.found_by,
