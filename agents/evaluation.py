@@ -15,7 +15,15 @@ import numpy as np
 
 from allocenv.agents.config import param_texts, read_problem
 from allocenv.agents.engines import Choice
-from allocenv.agents.solvers import RunFiles, are_related, config_of, learnt_solver, needed_params, shipped_solvers
+from allocenv.agents.solvers import (
+    GREEDY,
+    RunFiles,
+    are_related,
+    config_of,
+    learnt_solvers,
+    needed_params,
+    shipped_solvers,
+)
 from allocenv.core import ORACLE, Instance, Problem, bare_name, full_name
 from allocenv.core.clock import counted
 from allocenv.core.console import progress_bar, report_console
@@ -100,7 +108,8 @@ def run_evaluation(
             kept = ResultCache(out / SHARDS, job.key, partial(console.print, soft_wrap=True))
         benchmark, rows, warnings = _measure(job, kept, show)
     instances = [instance for _, instance in chosen]
-    warnings |= dict.fromkeys(_trained_on_these(benchmark.problem, instances, options.agents), TRAINED_ON_THESE)
+    leaked = _trained_on_these(benchmark.problem, instances, options.agents)
+    warnings |= {name: TRAINED_ON_THESE for name in benchmark.rounds[-1] if {name, name.removesuffix(GREEDY)} & leaked}
     results = Results(
         problem=problem_name,
         instances=full_name(str(options.instances), _version_of(benchmark.problem)),
@@ -236,13 +245,13 @@ def _draw_best(results: Results, benchmark: Benchmark, animate: bool) -> dict[st
     return {name: (caption, content) for name, content in pictures.items()}
 
 
-def _trained_on_these(problem: Problem, instances: Sequence[Instance], agents: Sequence[str]) -> list[str]:
+def _trained_on_these(problem: Problem, instances: Sequence[Instance], agents: Sequence[str]) -> set[str]:
     """Return the runs that were trained on the instances they are now evaluated on."""
-    found = []
+    found = set()
     for run in map(Path, agents):
         config = config_of(run, type(problem))
         if trained_on(problem, config.make_problem(), instances, config.seed):
-            found.append(config.label(run))
+            found.add(config.label(run))
     return found
 
 
@@ -272,8 +281,7 @@ def _solvers(problem_name: str, problem: Problem, options: EvaluateOptions) -> d
         )
         found[name] = entries[name].solver, "oracle" if name.startswith(ORACLE) else kind
     for agent in options.agents:
-        name, solver = learnt_solver(agent, problem_name, problem)
-        found[name] = solver, "agent"
+        found |= {name: (solver, "agent") for name, solver in learnt_solvers(agent, problem_name, problem).items()}
     return found
 
 
@@ -304,7 +312,7 @@ def run_plan(
     problem = problem.for_instances([instance])
     console, solvers = report_console(), solvers_of(problem)
     if agent is not None:
-        name, learnt = learnt_solver(agent, problem_name, problem)
+        (name, learnt), *_ = learnt_solvers(agent, problem_name, problem).items()
         spec = SolverSpec(learnt, "anytime", learnt=True)
         if isinstance(learnt, PolicySolver):  # one episode, whose first step loads much: outside the time limit
             made = learnt(problem, instance, SolverOptions(np.inf, np.random.default_rng(seed)))

@@ -18,6 +18,8 @@ from allocenv.core import Instance, Problem
 from allocenv.core.rollout import PolicySolver, Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems import PROBLEMS, built_in
 
+GREEDY = "_greedy"  # ends the name of a run's solver that decodes one trajectory
+
 
 def shipped_solvers(problem: Problem) -> dict[str, SolverSpec]:
     """Return the two-stage solvers and all other agents whose shipped weights fit the problem."""
@@ -115,8 +117,10 @@ def config_of(run: str | Path, kind: type[Problem]) -> RunConfig:
     return config
 
 
-def learnt_solver(run: str, problem_name: str, problem: Problem) -> tuple[str, Solver]:
-    """Return the name and the solver of a run folder's best checkpoint.
+def learnt_solvers(run: str, problem_name: str, problem: Problem) -> dict[str, Solver]:
+    """Return name -> solver of a run folder's best checkpoint.
+
+    If the first one keeps the best of many trajectories, a second one, `NAME_greedy`, decodes only one.
 
     Raises:
         ValueError: the folder is not a run, or its run has an unrelated problem.
@@ -129,15 +133,17 @@ def learnt_solver(run: str, problem_name: str, problem: Problem) -> tuple[str, S
     from allocenv.evaluate.leakage import is_visible
 
     folder = run_folder(run)
-    found = config_of(folder, type(problem)).problem
-    if not are_related(PROBLEMS[found], type(problem)):
+    config = config_of(folder, type(problem))
+    if not are_related(PROBLEMS[config.problem], type(problem)):
+        found = ", ".join(config.agent_params.load(config.seed)) if config.agent == "generalist" else config.problem
         raise ValueError(f"{folder}/config.toml: problem: found {found!r}, expected {problem_name!r}.")
     torch.set_num_threads(1)  # as on a cluster: more would sum in another order
     agent = load_agent(folder, problem=problem)
     name = agent.config.label(folder)
     if isinstance(agent, TwoStageAgent | GeneralistAgent) and is_visible(problem):  # best-of-many needs hindsight
-        return name, TwoStageSolver(agent.network.for_decoding(), name=name)
-    return name, PolicySolver(lambda problem, rng: agent.policy())  # new each time, so that sampling restarts
+        network, greedy = agent.network.for_decoding(), name + GREEDY
+        return {name: TwoStageSolver(network, name=name), greedy: TwoStageSolver(network, 1, greedy)}
+    return {name: PolicySolver(lambda problem, rng: agent.policy())}  # new each time, so that sampling restarts
 
 
 def are_related(one: type[Problem], other: type[Problem]) -> bool:
