@@ -414,7 +414,7 @@ def expect_same_run(folder: Path, config: RunConfig) -> None:
                 str(file),
                 key,
                 now.get(key),
-                f"{then.get(key)!r} as in the run to be resumed (else give it another name)",
+                f"{then.get(key)!r} as in the run to be resumed (else give it another name, or --no-resume)",
             )
 
 

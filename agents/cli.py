@@ -134,6 +134,7 @@ def train(
     run can switch engines. A run resumed on a cluster keeps its weights and optimiser state but starts fresh episodes.
     """
     from allocenv.agents import build_agent
+    from allocenv.agents.checkpoint import read_header
     from allocenv.agents.config import RunConfig
     from allocenv.agents.train import Validation, reference_lines
     from allocenv.agents.train import train as run_training
@@ -152,6 +153,8 @@ def train(
     typer.echo(f"{'Finished' if result.finished else 'Stopped'}: {result.folder} (best: {result.best or result.last})")
     if not result.finished:
         raise typer.Exit(130)
+    if result.best and read_header(result.best).step == 0:
+        typer.echo("Warning: no checkpoint beat the initial weights, so `evaluate` will use those.", err=True)
 
 
 @app.command()

@@ -16,7 +16,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, Instance, IntArray, Observation, Problem
-from allocenv.core.clock import perf_counter
+from allocenv.core.clock import is_counted, perf_counter
 from allocenv.core.kernel import kernel
 from allocenv.core.rollout import Batch, Solution, Solver, SolverOptions
 
@@ -437,7 +437,8 @@ class TwoStageSolver:
         def over(rows: int = 1) -> bool:
             return options.stop() or perf_counter(STEP_SECONDS + ROW_SECONDS * rows) - began >= options.seconds
 
-        best = trajectory(self.network, problem, instance, 1, None, over)
+        must_finish = is_counted() and not problem.may_stop  # as `PolicySolver`: part of an episode would be no plan
+        best = trajectory(self.network, problem, instance, 1, None, options.stop if must_finish else over)
         tried = 1
         while not over() and (self.trajectories is None or tried < self.trajectories):
             rows = ROWS if self.trajectories is None else min(ROWS, self.trajectories - tried)
@@ -472,25 +473,27 @@ def trajectory(
 ) -> tuple[float, IntArray]:
     """Decode `rows` trajectories in parallel; return the lowest objective reached and the actions up to it.
 
-    If slots persist, no item is acted on twice: the choice depends only on the state and would go in circles.
+    If a plan may stop and slots persist, no item is acted on twice: the choice depends only on the state and would go
+    in circles. If it may not stop, only finished episodes count; the objective is infinite if there is none.
     """
     batch = Batch(problem, rows)
     batch.load([instance] * rows)
     policy = TwoStagePolicy(network, rng)
     done = np.zeros((rows, problem.sizes.slots), np.bool_)  # acted on
-    if problem.slots_persist:
+    if problem.slots_persist and problem.may_stop:
         policy.barred = done
-    costs, actions = [batch.costs()], []
+    costs, actions = [np.where(problem.may_stop, batch.costs(), np.inf)], []
     ended = np.zeros(rows, np.bool_)
     while not ended.all() and not over():
         chosen = policy(batch)
         chosen[ended] = problem.noop_action
         outcome = batch.step(chosen)
-        ended |= outcome.terminated | outcome.truncated
+        is_plan = ~(ended | outcome.illegal) & (outcome.terminated | problem.may_stop)
+        ended |= outcome.terminated | outcome.truncated | outcome.illegal
         done[np.arange(rows), chosen[:, 0]] = True
         done[:, problem.noop_action[0]] = False
         actions.append(chosen)
-        costs.append(np.where(outcome.illegal, np.inf, batch.costs()))
+        costs.append(np.where(is_plan, batch.costs(), np.inf))
     table: Array = np.array(costs)  # [steps + 1, rows]
     length, row = np.unravel_index(int(table.argmin()), table.shape)
     taken = np.array(actions, np.int32).reshape(len(actions), rows, 2)[:length, row]

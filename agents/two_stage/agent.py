@@ -37,7 +37,7 @@ from allocenv.agents.two_stage.network import (
     real_bins,
 )
 from allocenv.core import Array, BoolArray, FloatArray, Instance, IntArray, Problem
-from allocenv.core.rollout import Batch, Policy
+from allocenv.core.rollout import Batch, Policy, replay
 
 
 @dataclass(frozen=True)
@@ -230,7 +230,7 @@ class ExpertEpisodes:
         """Return the mask [B, S] of slots that the plan acts on until its next reward or stop.
 
         If the stop is next, only its slot is set. Moves before a stop may change places, but none of them may follow
-        it.
+        it. In a problem without a stop, the order is what there is to learn: only the next slot is set.
         """
         slots = np.zeros((self.batch.n, self.batch.problem.sizes.slots), np.bool_)
         stop = self.batch.problem.noop_action[0]
@@ -241,7 +241,7 @@ class ExpertEpisodes:
                 continue
             ends = np.flatnonzero((self.rewards[b][at:] > 0) | (plan[at:, 0] == stop))
             until = at + ends[0] + 1 if len(ends) else len(plan)
-            slots[b, plan[at:until, 0]] = True
+            slots[b, plan[at : until if self.batch.problem.may_stop else at + 1, 0]] = True
             slots[b, stop] = False
         return slots
 
@@ -259,8 +259,19 @@ class ExpertEpisodes:
 
     def _plan(self, b: int) -> None:
         problem, state = self.batch.problem, self.batch.state
-        here = problem.snapshot(self.instances[b], state, b)
-        self.plans[b], self.rewards[b] = problem.expert(here, problem.steps_left(state, b), self.rng)
+        here = problem.snapshot(self.instances[b], state, b) if _has_snapshot(problem) else self.instances[b]
+        plan, rewards = map(np.asarray, problem.expert(here, problem.steps_left(state, b), self.rng))
+        name = f"{type(problem).__name__}.expert"
+        if plan.size and (plan.shape, rewards.shape) != ((len(plan), 2), (len(plan),)):
+            raise ValueError(f"{name}: expected actions [n, 2] and rewards [n], got {plan.shape} and {rewards.shape}.")
+        plan = plan.astype(np.int32).reshape(-1, 2)
+        if self.at == 0 and (refused := replay(problem, self.instances[b], plan).refused):
+            raise ValueError(f"{name}: expected a legal plan, but {refused}.")
+        self.plans[b], self.rewards[b] = plan, rewards
+
+
+def _has_snapshot(problem: Problem) -> bool:
+    return type(problem).snapshot is not Problem.snapshot
 
 
 @dataclass(frozen=True)
@@ -334,6 +345,9 @@ class TwoStageAgent(OnPolicyAgent):
         if params.imitation_rounds and type(self.problem).expert is Problem.expert:
             expected = f"0: {self.config.problem} has no `expert` to imitate"
             raise ConfigError(self.config.name, "agent_params.imitation_rounds", params.imitation_rounds, expected)
+        if params.imitation_rounds and params.imitation_wander and not _has_snapshot(self.problem):
+            expected = f"0: {self.config.problem} has no `snapshot` from which its expert could go on"
+            raise ConfigError(self.config.name, "agent_params.imitation_wander", params.imitation_wander, expected)
         problems = [self._lesson(lesson) for lesson in params.lessons] or [self.problem]
         return Imitator(self.network, problems, params.imitation, self.config.seed)
 
@@ -345,6 +359,8 @@ class TwoStageAgent(OnPolicyAgent):
         except (TypeError, ValueError) as error:
             expected = f"parameters of {self.config.problem} ({error})"
             raise ConfigError(self.config.name, "agent_params.lessons", changes, expected) from error
+        if Widths.of(changed.sizes) != self.network.widths:
+            raise ConfigError(self.config.name, "agent_params.lessons", changes, "as many features as with [params]")
         return changed
 
     def policy_arguments(self) -> dict[str, Any]:

@@ -15,6 +15,7 @@ them from the batch when it acts, the buffer stores them beside the observation,
 Shapes: B instances, S slots, N bins, L placements (N * V), D width, Q queries.
 """
 
+import warnings
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -70,7 +71,9 @@ class TwoStageNetwork(nn.Module):
         self.slot_hidden = nn.Linear(width, width)
         self.slot_view = nn.Linear(width, width)
         self.slot_out = nn.Linear(width, 1)
-        self.place_features = nn.Linear(widths.placement_features, width)
+        with warnings.catch_warnings():  # a problem need not have placement features
+            warnings.filterwarnings("ignore", "Initializing zero-element")
+            self.place_features = nn.Linear(widths.placement_features, width)
         self.place_bin = nn.Linear(width, width)
         self.place_slot = nn.Linear(width, width)
         self.place_view = nn.Linear(width, width)

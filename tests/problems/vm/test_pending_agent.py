@@ -122,5 +122,5 @@ def test_the_shipped_agent_lets_more_pods_run_than_the_default_scheduler_with_pr
 
 def test_the_agent_for_other_objectives_is_not_offered_for_this_one():
     pending, chunks = (shipped_solvers(VM(objective=name, n_pms=4)) for name in ("pending", "cpu:16"))
-    widths = [each["two_stage_greedy"].solver.network.layers["embed_bin.0"][0].shape for each in (pending, chunks)]
+    widths = [each["two_stage_greedy"].solver.network.embed_bin.shape for each in (pending, chunks)]
     assert widths[0] != widths[1]
