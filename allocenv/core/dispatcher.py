@@ -256,7 +256,10 @@ class _Flags(compiler.Flags):  # type: ignore[misc]
 
 
 class _FieldLower(Lower):  # type: ignore[misc]
-    """Lowering that loads a single field for `state.field`; numba loads all the arrays of the NamedTuple each time."""
+    """Lowering that loads a single field for `state.field`; numba loads all the arrays of the NamedTuple each time.
+
+    It counts no references, so it is only for kernels with `_nrt=False`.
+    """
 
     def lower_expr(self, resty: Any, expr: Any) -> Any:
         address = self._address(expr.value.name) if expr.op == "getattr" else None

@@ -15,7 +15,7 @@ import sys
 
 import numpy as np
 
-from allocenv.core.kernel import allocating_kernel, inlined
+from allocenv.core.kernel import inlined, kernel
 from allocenv.core.resource_state import UNPLACED
 from allocenv.core.rollout import Batch, rollout
 from allocenv.problems.budget.instance_sets import Instance
@@ -44,10 +44,9 @@ def surplus(x, y, n, k, price, value):
     return value[k] - np.sqrt(k * (n - k))
 
 
-@allocating_kernel
-def raise_the_most_promising(e, known, actions):
+@kernel
+def raise_the_most_promising(e, known, actions, value):
     """Write the action of `look_ahead`; `known` [B, M, 3] keeps the index of prompts without new outcomes."""
-    value = np.empty(MOST + 1)
     for b in range(len(actions)):
         best = 0.0
         for j in range(known.shape[1]):
@@ -72,21 +71,21 @@ def raise_the_most_promising(e, known, actions):
 
 def look_ahead():
     """Return the policy, which raises the prompt with the largest index."""
-    known = {}
+    known, value = {}, np.empty(MOST + 1)
 
     def policy(batch: Batch):
         actions = even(batch)
         size = (batch.n, batch.problem.batch, 3)
-        raise_the_most_promising(batch.state, known.setdefault(size, np.full(size, -1.0)), actions)
+        raise_the_most_promising(batch.state, known.setdefault(size, np.full(size, -1.0)), actions, value)
         return actions
 
     return policy
 
 
-@allocating_kernel
-def least_bound(x, y, budget):
+@kernel
+def least_bound(x, y, budget, value):
     """Return the upper bound on the expected signal of `budget` rollouts under the beliefs Beta(x, y)."""
-    value, best = np.empty(MOST + 1), np.inf
+    best = np.inf
     for step in range(1, 101):
         price = HIGHEST * step / 100
         total = price * budget
@@ -118,7 +117,7 @@ def share_of_the_bound(instances: list[Instance]) -> float:
     live = np.ones(batch.n, np.bool_)
     while live.any():
         live &= ~batch.step(signal_index(batch)).terminated
-    bound = [least_bound(*row, problem.batch * problem.group) for row in zip(x, y, strict=True)]
+    bound = [least_bound(*row, problem.batch * problem.group, np.empty(MOST + 1)) for row in zip(x, y, strict=True)]
     return float(batch.state.learner.signal.mean() / np.mean(bound))
 
 
