@@ -18,6 +18,7 @@ PARAMS = {
         "width": 8,
         "imitation_rounds": 3,
         "imitation_rows": 2,
+        "imitation_epochs": 2,
     },
     "a2c": {"n_steps": 8, "width": 8},
     "dqn": {"learning_starts": 8, "buffer_size": 64, "batch_size": 8, "unit_steps": 16, "width": 8},

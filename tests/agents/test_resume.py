@@ -33,7 +33,7 @@ moment, config, folder = sys.argv[1:]
 if moment == "in a rollout":
     kill_at(AllocVecEnv, "step_wait", 8 * 4 + 3)
 elif moment == "in a round of imitation":
-    kill_at(Imitator, "_learn", 3)  # the second of the second round's three
+    kill_at(Imitator, "_learn", 4)  # the second of the second round's two updates
 else:
     kill_at(pathlib.Path, "rename", 3)  # the third checkpoint is on the disk, but not yet under its name
 train(RunConfig.load(config), folder, progress=False)
