@@ -1,11 +1,12 @@
 """Coalition routing: schedules, greedy orders and search."""
 
+from dataclasses import replace
 from itertools import pairwise
 
 import numpy as np
 import pytest
 import routing_reference
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from allocenv.problems.task.instance_sets import Generated, Ranges
@@ -98,11 +99,15 @@ def test_tasks_nobody_can_cover_are_left_out():
 
 @settings(max_examples=20)
 @given(SEEDS)
+@example(3227)  # ends later to save travel
 def test_search_is_the_same_for_the_same_seed_and_no_worse_with_more_tries(seed):
     problem = drawn(seed)
     one, two = (searched(problem) for _ in range(2))
     assert one.routes == two.routes
-    assert one.makespan <= searched(problem, 0).makespan + 1e-9
+    first, later = (anneal(problem, 60.0, 3, tries=tries).value[1] for tries in (0, 300))
+    assert later <= first + 1e-9
+    alone = replace(problem, makespan_only=True)
+    assert searched(alone).makespan <= searched(alone, 0).makespan + 1e-9
 
 
 @pytest.mark.parametrize("seed", range(5))
