@@ -17,8 +17,8 @@ from allocenv.agents.tune import PICTURE, read_trials
 from allocenv.core.console import report_console, summary_table
 from allocenv.core.files import InputError, write_atomically
 from allocenv.core.results import FILE, read_results
-from allocenv.evaluate.output import insert_table, margin, markdown_table, print_table
-from allocenv.evaluate.report import Chapter, Curve, Search, page
+from allocenv.evaluation.output import insert_table, margin, markdown_table, print_table
+from allocenv.evaluation.report import Chapter, Curve, Search, page
 
 TAG = evaluation_tag(SCORE)
 

@@ -30,10 +30,10 @@ from allocenv.core.console import progress_bar, report_console
 from allocenv.core.files import choose, code_fingerprint, fingerprint, provenance, write_atomically
 from allocenv.core.results import Results, Row
 from allocenv.core.rollout import PolicySolver, Solution, Solver, SolverOptions, SolverSpec
-from allocenv.evaluate import SHARDS, ResultCache, Show, show_rows
-from allocenv.evaluate.benchmark import Benchmark, Contender, draw_plan, within
-from allocenv.evaluate.leakage import TRAINED_ON_THESE, HasOverlap, is_visible, trained_on, warnings_of
-from allocenv.evaluate.output import expect_targets, marks_of, report
+from allocenv.evaluation import SHARDS, ResultCache, Show, show_rows
+from allocenv.evaluation.benchmark import Benchmark, Contender, draw_plan, within
+from allocenv.evaluation.leakage import TRAINED_ON_THESE, HasOverlap, is_visible, trained_on, warnings_of
+from allocenv.evaluation.output import expect_targets, marks_of, report
 from allocenv.heuristics import HEURISTICS, solvers_of
 from allocenv.planner import as_solver, plan
 from allocenv.problems import PROBLEMS, sets_of

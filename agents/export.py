@@ -28,7 +28,7 @@ from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.core import Array, Problem
 from allocenv.core.files import read_text, write_atomically
 from allocenv.core.rollout import rollout
-from allocenv.evaluate.leakage import is_visible
+from allocenv.evaluation.leakage import is_visible
 
 
 def export_run(run: Path, which: str, name: str, folder: Path, only: Sequence[str] = ()) -> Path:

@@ -96,7 +96,7 @@ def _two_stage(name: str, problem: Problem) -> dict[str, SolverSpec]:
 def _generalist(name: str, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
     """Return one greedy trajectory of a shipped generalist."""
     from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
-    from allocenv.evaluate.leakage import is_visible
+    from allocenv.evaluation.leakage import is_visible
 
     network = two_stage_network(name, built_in(type(problem)) or "")
     if is_visible(problem):
@@ -130,7 +130,7 @@ def learnt_solvers(run: str, problem_name: str, problem: Problem) -> dict[str, S
     from allocenv.agents.two_stage import TwoStageSolver
     from allocenv.agents.two_stage.agent import TwoStageAgent
     from allocenv.agents.two_stage.generalist import GeneralistAgent
-    from allocenv.evaluate.leakage import is_visible
+    from allocenv.evaluation.leakage import is_visible
 
     folder = run_folder(run)
     config = config_of(folder, type(problem))

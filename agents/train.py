@@ -388,7 +388,7 @@ def _awaited(lines: Background[Lines]) -> Iterator[Lines]:
 
 def _compute(validation: Validation, folder: Path | None) -> Lines:
     """Run all solvers on every instance; what the folder holds is not done again."""
-    from allocenv.evaluate import ResultCache, local_pool, run_resumable
+    from allocenv.evaluation import ResultCache, local_pool, run_resumable
 
     work = _Work(validation)
     tasks = [str(i) for i in range(len(validation.instances))]

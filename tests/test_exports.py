@@ -80,5 +80,5 @@ def test_every_problem_is_registered_with_both_entry_points():
 def test_no_modules_import_each_other_in_a_circle():
     """Imports inside functions count too."""
     graph = grimp.build_graph("allocenv", exclude_type_checking_imports=True, cache_dir=None)
-    assert "allocenv.agents.cli" in graph.modules
+    assert "allocenv.cli.app" in graph.modules
     TopologicalSorter({name: graph.find_modules_directly_imported_by(name) for name in graph.modules}).prepare()

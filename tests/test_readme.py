@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from allocenv.core.results import read_results
-from allocenv.evaluate.output import markdown_table, marks_of
+from allocenv.evaluation.output import markdown_table, marks_of
 
 ROOT = Path(__file__).parents[1]
 STORED = Path(__file__).parent / "data" / "readme"

@@ -9,7 +9,7 @@ from functools import partial
 from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
-from allocenv.evaluate import Job, Pool, Work, local_pool
+from allocenv.evaluation import Job, Pool, Work, local_pool
 
 if TYPE_CHECKING:
     from allocenv.agents import Build

@@ -14,7 +14,7 @@ from hashlib import blake2b
 from typing import Any, cast
 
 from allocenv.core.files import code_fingerprint, one_line
-from allocenv.evaluate import Done, Job, Pool, Task, Ticket, Work, do_chunk
+from allocenv.evaluation import Done, Job, Pool, Task, Ticket, Work, do_chunk
 
 OBJECT_STORE_BYTES = 200_000_000  # on this machine; only parameters, rows and weights are transferred
 

@@ -1,6 +1,6 @@
 """Evaluations: what a problem compares, and results with everything needed to check and reproduce them.
 
-`allocenv/evaluate/` runs a comparison and writes its results.
+`allocenv/evaluation/` runs a comparison and writes its results.
 """
 
 import csv

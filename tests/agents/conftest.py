@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from allocenv.agents.cli import main
 from allocenv.agents.config import RunConfig
+from allocenv.cli.app import main
 
 PARAMS = {
     "ppo": {"n_steps": 8, "batch_size": 16, "n_epochs": 2, "width": 8},

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import typer
 
-from allocenv.agents.cli import app
+from allocenv.cli.app import app
 from allocenv.core.results import read_results
 from allocenv.problems.vm.plan.check import check_plan, read_plan
 from allocenv.problems.vm.readers import read_cluster
@@ -328,7 +328,7 @@ def test_help_loads_nothing_slow():
     code = f"""
 import sys
 from typer.testing import CliRunner
-from allocenv.agents.cli import app
+from allocenv.cli.app import app
 for words in {helps}:
     shown = CliRunner().invoke(app, words)
     assert shown.exit_code == 0 and "Usage: " in shown.output, words

@@ -3,7 +3,7 @@
 import pytest
 from typer.testing import CliRunner
 
-from allocenv.agents.cli import app
+from allocenv.cli.app import app
 
 
 def test_the_command_tells_what_can_be_exported():

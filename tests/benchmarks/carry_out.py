@@ -19,7 +19,7 @@ from control_plane import ControlPlane, Json, control_plane, disruption_budget, 
 from kubernetes_clusters import HOST, ZONE, claim, disk, node, volume
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
-PLAN = (sys.executable, "-m", "allocenv.agents.cli", "plan", "vm")
+PLAN = (sys.executable, "-m", "allocenv", "plan", "vm")
 
 
 def random_app(rng: random.Random, index: int, replicas: int, millicores: int) -> list[Json]:

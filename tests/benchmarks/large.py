@@ -135,7 +135,7 @@ def kubernetes(n_nodes: int, seed: int = 0) -> Json:
 
 
 def main(share: float) -> None:
-    allocenv = [sys.executable, "-m", "allocenv.agents.cli"]
+    allocenv = [sys.executable, "-m", "allocenv"]
     with tempfile.TemporaryDirectory() as folder:
         vms, pods = Path(folder) / "vms.json", Path(folder) / "pods.json"
         subprocess.run(

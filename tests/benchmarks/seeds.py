@@ -17,7 +17,7 @@ import numpy as np
 
 from allocenv.agents.solvers import learnt_solvers, load_agent, shipped_solvers
 from allocenv.core.rollout import SolverOptions, replay, rollout
-from allocenv.evaluate.output import margin
+from allocenv.evaluation.output import margin
 from allocenv.problems import make_problem
 from allocenv.problems.storage.admission import LearntAdmission
 from allocenv.problems.storage.readers import Input

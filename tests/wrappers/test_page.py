@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from allocenv.agents.listing import environment_page, sections
 from allocenv.problems import PROBLEMS, REGISTRY
+from allocenv.wrappers.page import environment_page, sections
 
 ORDER = [
     "Action space", "Observation space", "Rewards", "Starting state", "Episode end", "Arguments", "Versions", "Source",

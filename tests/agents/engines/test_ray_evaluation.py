@@ -94,7 +94,7 @@ class Killer(threading.Thread):
 def alone(tmp_path_factory):
     """The rows that one process finds."""
     folder = tmp_path_factory.mktemp("alone")
-    command = [sys.executable, "-m", "allocenv.agents.cli", "evaluate", *map(str, VM), "--out", str(folder)]
+    command = [sys.executable, "-m", "allocenv", "evaluate", *map(str, VM), "--out", str(folder)]
     subprocess.run(command, check=True, capture_output=True)
     return rows(folder)
 
@@ -129,7 +129,7 @@ def test_a_worker_that_is_killed_is_replaced(evaluated, cluster, on_ray, alone):
 
 @needs_four_cores
 def test_a_killed_driver_goes_on_where_it_was(evaluated, on_ray, alone, tmp_path):
-    command = [sys.executable, "-m", "allocenv.agents.cli", "evaluate", *map(str, VM), "--out", str(tmp_path / "x")]
+    command = [sys.executable, "-m", "allocenv", "evaluate", *map(str, VM), "--out", str(tmp_path / "x")]
     driver = subprocess.Popen([*command, *on_ray], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     wait_until(lambda: len(shards("x")) >= 2 or driver.poll() is not None)
     driver.kill()

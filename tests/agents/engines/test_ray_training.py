@@ -119,7 +119,7 @@ def test_a_killed_driver_goes_on_by_the_same_command(cluster, tiny, tmp_path):
     file.write_text(longer(tiny("ppo", checkpoint_every=UNIT), 400 * UNIT).to_toml())
     on = ("--engine", "ray", "--address", cluster.address, "--no-progress", "--out", tmp_path)
     run = tmp_path / "vm/ppo/default"
-    command = [sys.executable, "-m", "allocenv.agents.cli", "train", str(file), *map(str, on)]
+    command = [sys.executable, "-m", "allocenv", "train", str(file), *map(str, on)]
     driver = subprocess.Popen(command)
     wait_until(lambda: reached(run) >= 2 * UNIT or driver.poll() is not None)
     assert driver.poll() is None

@@ -12,10 +12,10 @@ import typer
 from storage_header import FLAGS, chosen_in_c, find_compiler, run_c
 
 from allocenv.agents.export import CONVERTERS, onnx_bytes, torchscript_bytes
+from allocenv.cli.problems.storage import export_command
 from allocenv.core.files import InputError
-from allocenv.evaluate import compare
+from allocenv.evaluation import compare
 from allocenv.problems.storage.c_header import header_of
-from allocenv.problems.storage.commands import export_command
 from allocenv.problems.storage.export import (
     Exported,
     PlacementPolicy,

@@ -11,7 +11,7 @@ from missions import Judge, drawn_mission, most_value
 from rich.console import Console
 from typer.testing import CliRunner
 
-from allocenv.agents.cli import app
+from allocenv.cli.app import app
 from allocenv.core.files import InputError
 from allocenv.problems.task.plan import PlanOptions, example_mission, plan_mission, run_plan
 from allocenv.problems.task.plan.document import plan_figure, plan_json

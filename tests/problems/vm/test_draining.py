@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 from vm_examples import random_cluster
 
+from allocenv.cli.problems.vm import _verdict
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Preference, build_cluster
-from allocenv.problems.vm.commands import _verdict
 from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import closed
 from allocenv.problems.vm.plan import plan_snapshot

@@ -11,9 +11,9 @@ from fuzz_kubernetes import refused_steps
 from kubernetes_clusters import DRIVER, ZONE, budget, claim, cluster, disk, node, pod, volume
 from kubernetes_scheduler import Judge
 
+from allocenv.cli.problems import vm as commands
+from allocenv.cli.problems.vm import headlines, run_plan
 from allocenv.core.files import InputError
-from allocenv.problems.vm import commands
-from allocenv.problems.vm.commands import headlines, run_plan
 from allocenv.problems.vm.plan import plan_snapshot, shortfall
 from allocenv.problems.vm.plan.check import DONE, VM_ELSEWHERE, VM_GONE, check_plan, read_plan, run_check
 from allocenv.problems.vm.plan.steps import Plan

@@ -4,6 +4,7 @@ import sys
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext
 from functools import partial
+from importlib import import_module
 from inspect import Parameter, Signature, signature
 from pathlib import Path
 from typing import Annotated, Any
@@ -11,7 +12,7 @@ from typing import Annotated, Any
 import typer
 import typer.core
 
-from allocenv.problems import PROBLEMS, REGISTRY, part_of
+from allocenv.problems import PROBLEMS, REGISTRY
 
 app = typer.Typer(
     name="allocenv",
@@ -23,6 +24,7 @@ app = typer.Typer(
 )
 
 EPISODES = "-episodes"  # suffix of the comparison on environment episodes where a problem has its own `evaluate`
+WITH_COMMANDS = ("vm", "storage", "task", "budget", "experts")
 GROUPS = {
     "evaluate": "Compare policies and solvers on the same data and rules, with confidence intervals.",
     "plan": "Compute a feasible plan for real data, with an optimality bound where known.",
@@ -91,7 +93,7 @@ def _commands_of(group: str, problem: str) -> Mapping[str, Callable[..., Any]]:
 
     A problem with its own `evaluate_command` keeps the comparison on fixed instances beside it.
     """
-    supplied = part_of(problem, "commands") if problem in REGISTRY else None
+    supplied = import_module(f"allocenv.cli.problems.{problem}") if problem in WITH_COMMANDS else None
     if group == "data":
         return getattr(supplied, "DATA_COMMANDS", {})
     own = getattr(supplied, f"{group}_command", None)
@@ -196,7 +198,7 @@ def list_(
 ) -> None:
     """List problems, agents, solvers, instance sets, shipped weights and configs."""
     from allocenv.agents.config import config_names, find_config
-    from allocenv.agents.listing import print_all, print_problem
+    from allocenv.cli.listing import print_all, print_problem
 
     if name is None:
         print_all()
@@ -315,8 +317,8 @@ def _own_evaluation(problem: str, own: Callable[..., Any]) -> Callable[..., None
         readme: Readme = None,
         **own_options: Any,
     ) -> None:
-        from allocenv.evaluate import run_comparison
-        from allocenv.evaluate.output import expect_targets, marks_of
+        from allocenv.evaluation import run_comparison
+        from allocenv.evaluation.output import expect_targets, marks_of
 
         expect_targets(out, readme, marks_of(problem, own=True))
         run_comparison(own(**own_options), seed, seeds, processes or 1, out, readme)
@@ -447,7 +449,3 @@ def main() -> None:
 
         typer.echo(f"Error: {one_line(str(error), 1000)}", err=True)
         sys.exit(2)
-
-
-if __name__ == "__main__":
-    main()

@@ -11,8 +11,8 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.files import machine
 from allocenv.core.results import contenders_of
 from allocenv.core.rollout import PolicySolver, Solution, SolverOptions
-from allocenv.evaluate import ResultCache, local_pool
-from allocenv.evaluate.benchmark import Benchmark, Contender, acting, judge, run_benchmark, within
+from allocenv.evaluation import ResultCache, local_pool
+from allocenv.evaluation.benchmark import Benchmark, Contender, acting, judge, run_benchmark, within
 from allocenv.heuristics import first_fit, random_legal
 
 ROOMS = [("one", np.array([1, 0])), ("three", np.array([2, 1]))]

@@ -5,7 +5,7 @@ import pytest
 from rich.console import Console
 
 from allocenv.core.results import Results, Row
-from allocenv.evaluate.output import README, lines, markdown_table, reference_of, terminal_table
+from allocenv.evaluation.output import README, lines, markdown_table, reference_of, terminal_table
 
 
 def row(contender, instance, objective, **other):

@@ -26,7 +26,7 @@ from allocenv.core.clock import Usage
 from allocenv.core.console import progress_bar, report_console
 from allocenv.core.files import check_sum, code_fingerprint, fingerprint, one_line, provenance, write_atomically
 from allocenv.core.results import Comparison, Results, Row
-from allocenv.evaluate import output
+from allocenv.evaluation import output
 
 Task: TypeAlias = str
 Work: TypeAlias = Callable[[Task], Any]  # Any: a JSON value

@@ -20,8 +20,8 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.results import Results
-from allocenv.evaluate.benchmark import KINDS
-from allocenv.evaluate.output import (
+from allocenv.evaluation.benchmark import KINDS
+from allocenv.evaluation.output import (
     Line,
     cells,
     faults,
@@ -133,7 +133,7 @@ def learning_curves(title: str, curves: Sequence[Curve]) -> str:
 
 
 def _mean_gap(results: Results, rows: Sequence[Any]) -> float:
-    from allocenv.evaluate.output import best_known
+    from allocenv.evaluation.output import best_known
 
     best = dict(zip(results.labels, best_known(results), strict=True))
     scale = abs(float(np.nanmean(list(best.values())))) or 1.0

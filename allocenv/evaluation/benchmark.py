@@ -18,7 +18,7 @@ from allocenv.core.clock import Usage, counted
 from allocenv.core.console import pixels, png
 from allocenv.core.results import PICTURE, Row
 from allocenv.core.rollout import Batch, Policy, PolicySolver, Solution, Solver, SolverOptions, replay
-from allocenv.evaluate import Pool, ResultCache, Task, local_pool, run_jobs
+from allocenv.evaluation import Pool, ResultCache, Task, local_pool, run_jobs
 
 Solve = Callable[[Problem, Instance, np.random.Generator], Solution]
 

@@ -13,7 +13,7 @@ from allocenv.core import ORACLE, Instance, IntArray, Observation, Problem
 from allocenv.core.clock import counted
 from allocenv.core.files import fingerprint
 from allocenv.core.rollout import Batch
-from allocenv.evaluate.benchmark import Solve
+from allocenv.evaluation.benchmark import Solve
 
 READS_THE_FUTURE = "READS THE FUTURE"
 DOES_NOT_REPEAT = "DOES NOT REPEAT"  # not deterministic, so leakage cannot be checked

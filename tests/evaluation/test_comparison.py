@@ -3,8 +3,8 @@
 import pytest
 
 from allocenv.core.results import Column, Comparison, Results, Run
-from allocenv.evaluate import ResultCache, compare
-from allocenv.evaluate.output import markdown_table
+from allocenv.evaluation import ResultCache, compare
+from allocenv.evaluation.output import markdown_table
 
 RESULTS = Results(
     "toy", "a trace", "cost", (), {"good": "rule", "bad": "rule"}, fingerprints={"trace": "ab12"},

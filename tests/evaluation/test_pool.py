@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from allocenv.evaluate import ResultCache, finished, local_pool, run_resumable
+from allocenv.evaluation import ResultCache, finished, local_pool, run_resumable
 
 TASKS = [f"{i}" for i in range(20)]
 

@@ -5,7 +5,7 @@ import pytest
 from browser import browse
 
 from allocenv.core.results import PICTURE, Results, Row
-from allocenv.evaluate.report import Chapter, Curve, page
+from allocenv.evaluation.report import Chapter, Curve, page
 
 CONTENDERS = {
     "annealing": "search", "exact": "exact", "planner": "planner", "two_stage": "agent", "greedy": "rule",

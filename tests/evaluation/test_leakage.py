@@ -8,8 +8,8 @@ from toy_problem import Toy
 
 from allocenv.core.files import fingerprint
 from allocenv.core.rollout import Solution
-from allocenv.evaluate.benchmark import acting, judge, within
-from allocenv.evaluate.leakage import DOES_NOT_REPEAT, READS_THE_FUTURE, reads_the_future, trained_on, warnings_of
+from allocenv.evaluation.benchmark import acting, judge, within
+from allocenv.evaluation.leakage import DOES_NOT_REPEAT, READS_THE_FUTURE, reads_the_future, trained_on, warnings_of
 from allocenv.heuristics import first_fit, random_legal
 from allocenv.problems import PROBLEMS
 

@@ -1,0 +1,56 @@
+"""Output of `allocenv list`: all that there is, and the page of one problem, in the order of Gymnasium's own pages."""
+
+from collections.abc import Mapping
+from inspect import getdoc
+
+from rich.table import Table
+
+from allocenv.agents import AGENTS
+from allocenv.agents.config import trainable
+from allocenv.agents.pretrained import cards
+from allocenv.core.console import report_console
+from allocenv.evaluation.leakage import HasOverlap
+from allocenv.heuristics import solvers_of
+from allocenv.problems import PROBLEMS, REGISTRY, part_of, sets_of
+from allocenv.wrappers.page import environment_page
+
+DRAWN_SETS = {  # of a problem without sets of its own
+    "default": "20 drawn instances",
+    "validation": "20 others; training chooses its best checkpoint by the first 16",
+}
+FRESH = {"test": "20 instances drawn as in training, with the parameters of --set; no training has seen them"}
+
+
+def print_all() -> None:
+    """Print problems, agents, shipped weights and configs."""
+    console = report_console()
+    table = Table("problem", "Gymnasium id", "what it is", title="Problems")
+    for name, line in REGISTRY.items():
+        summary = (getdoc(PROBLEMS[name]) or "").split("\n\n")[0].replace("\n", " ")
+        table.add_row(name, f"allocenv/{line.title}", summary)
+    console.print(table)
+    console.print(f"Agents: {', '.join(AGENTS)}")
+    console.print(f"Shipped weights: {', '.join(cards()) or 'none'}")
+    console.print(f"Configs: {', '.join(name for problem in REGISTRY for name in trainable(problem))}")
+    console.print("More: allocenv list PROBLEM; allocenv train CONFIG")
+
+
+def print_problem(name: str) -> None:
+    """Print one problem: the page of its environment, its solvers, configs and instance sets."""
+    kind = PROBLEMS.find(name)
+    problem, console = kind(), report_console()
+    page = environment_page(name) if name in REGISTRY else f"# {name}\n\n{getdoc(kind)}\n"
+    console.print(page, soft_wrap=True, highlight=False)
+    console.print(f"Solvers: {', '.join(f'{n} ({entry.role})' for n, entry in solvers_of(problem).items())}")
+    console.print(f"Configs: {', '.join(f'{n} ({agent})' for n, agent in trainable(name).items()) or 'none'}")
+    sets = sets_of(kind)
+    found = {
+        **(DRAWN_SETS if sets is None else sets.INSTANCE_SETS),
+        **({} if isinstance(problem, HasOverlap) else FRESH),
+    }
+    catalogue: Mapping[str, Mapping[str, str]] = getattr(part_of(name, "catalogue"), "CATALOGUE", {})
+    for title, lines in {"Instance sets": found, **catalogue}.items():
+        table = Table("name", "what it is", title=title)
+        for line in lines.items():
+            table.add_row(*line)
+        console.print(table)

@@ -1,0 +1,1 @@
+"""Commands that only one problem has, or whose options are its own, such as `plan vm`."""
