@@ -1,4 +1,4 @@
-"""Files of a run folder: checkpoints without pickle, TensorBoard curves, the config and the manifest.
+"""Files of a run folder: checkpoints without pickle, the config and the manifest.
 
 A checkpoint holds the full training state in JSON and safetensors: a folder `step-N` with `state.json` and
 `arrays.safetensors`. It is written under a temporary name and then renamed, so a run killed at any moment leaves only
@@ -10,7 +10,7 @@ import os
 import random
 import re
 import shutil
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -19,8 +19,6 @@ import numpy as np
 import torch
 from safetensors import SafetensorError, safe_open
 from safetensors.numpy import save_file
-from stable_baselines3.common.logger import Figure, HParam, Logger, TensorBoardOutputFormat
-from torch.utils.tensorboard import SummaryWriter
 
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.core import Array, Sizes
@@ -272,89 +270,6 @@ def check_shapes(file: Path, found: Mapping[str, Any], expected: Mapping[str, An
             raise CheckpointError(file, f"shape of weight {name}", a, b)
 
 
-class Curves:
-    """TensorBoard curves of a run: one folder for the agent, one for each opponent.
-
-    Tags: `eval/objective` on validation instances, `eval_metrics/` other metrics there, `rollout/` results of training
-    episodes, `train/` SB3's losses, entropy and KL, `loss/` losses of other phases, `time/` speed, `solved/` pictures.
-
-    TensorBoard sorts groups by name, so `eval/objective` is the first card of its page. It draws the same tag of
-    several folders in one chart. Opponents therefore write that tag too, as reference lines. After a resume, readers
-    drop events after `last_step`.
-    """
-
-    def __init__(self, folder: Path, agent: str, last_step: int | None = None) -> None:
-        self.folder, self.agent = folder, agent
-        output = _Output(str(folder / agent), None if last_step is None else last_step + 1)
-        self.logger = Logger(str(folder), [output])
-        self._writer = output.writer
-
-    def record(self, group: str, figures: Mapping[str, float]) -> None:
-        """Record metrics under `group/`; `flush` writes them."""
-        for name, value in figures.items():
-            self.logger.record(f"{group}/{name}", value)
-
-    def flush(self, step: int) -> None:
-        """Write everything recorded since the last flush."""
-        self.logger.dump(step)
-
-    def record_evaluation(self, figures: Mapping[str, float]) -> None:
-        """Record the metrics of an evaluation under their tags; `flush` writes them."""
-        for name, value in figures.items():
-            self.logger.record(evaluation_tag(name), value)
-
-    def draw_lines(self, opponents: Mapping[str, Mapping[str, float]], last_step: int) -> None:
-        """Draw the results of opponents as lines from step 0 to `last_step`, replacing earlier lines.
-
-        Raises:
-            ValueError: an opponent has the agent's name.
-        """
-        if self.agent in opponents:
-            raise ValueError(f"Expected the opponent to have another name than the agent, got {self.agent!r}.")
-        for name, figures in opponents.items():
-            shutil.rmtree(self.folder / name, ignore_errors=True)
-            with SummaryWriter(str(self.folder / name)) as writer:
-                for step in (0, last_step):
-                    for figure, value in figures.items():
-                        writer.add_scalar(evaluation_tag(figure), value, step)
-
-    def figure(self, tag: str, figure: Any) -> None:
-        """Record a matplotlib Figure; `flush` writes it."""
-        self.logger.record(tag, Figure(figure, close=True))
-
-    def text(self, tag: str, text: str) -> None:
-        """Write preformatted text."""
-        self._writer.add_text(tag, "\n".join(f"    {line}" for line in text.splitlines()), 0)
-
-    def hparams(self, config: Mapping[str, Any], tags: Iterable[str]) -> None:
-        """Add the run to the table of hyperparameters, beside the last values of these curves."""
-        flat = {key: _number_or_text(value) for key, value in flatten(config)}
-        self.logger.record("hparams", HParam(flat, dict.fromkeys(tags, 0.0)))  # of metrics, only the tags are written
-
-    def close(self) -> None:
-        self.logger.close()
-
-
-class _Output(TensorBoardOutputFormat):
-    """SB3's TensorBoard output with support for purging."""
-
-    def __init__(self, folder: str, purge_step: int | None) -> None:
-        self.writer = SummaryWriter(log_dir=folder, purge_step=purge_step)
-        self._is_closed = False
-
-
-def evaluation_tag(figure: str) -> str:
-    """Return the tag of an evaluation metric."""
-    return f"{'eval' if figure == SCORE else 'eval_metrics'}/{figure}"
-
-
-def _number_or_text(value: Any) -> float | str:
-    """Return an entry for the table of hyperparameters, which supports neither booleans nor lists."""
-    if isinstance(value, int | float) and not isinstance(value, bool):
-        return value
-    return value if isinstance(value, str) else json.dumps(value)
-
-
 def random_state() -> dict[str, Any]:
     """Return the state of the global random generators."""
     state = {"python": random.getstate(), "numpy": np.random.get_state(), "torch": torch.get_rng_state()}  # noqa: NPY002
@@ -451,9 +366,14 @@ def _read_own(file: Path) -> dict[str, Any]:
     return found if isinstance(found, dict) else {}
 
 
+def read_baselines(folder: Path) -> dict[str, float]:
+    """Return baseline -> its objective on the validation instances of a run; empty if they are not known."""
+    return {name: line[SCORE] for name, line in _read_own(folder / "results.json").get("opponents", {}).items()}
+
+
 def remove_run(folder: Path) -> None:
     """Remove the files of an earlier run and nothing else in the folder."""
-    for name in ("checkpoints", "tensorboard"):
+    for name in ("checkpoints", "tensorboard", "baselines"):
         shutil.rmtree(folder / name, ignore_errors=True)
     for name in ("config.toml", "run.json", "results.json"):
         (folder / name).unlink(missing_ok=True)

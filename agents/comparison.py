@@ -1,17 +1,18 @@
 """Implementation of `allocenv compare`: show the results of evaluations and trainings together."""
 
-import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 from rich.table import Table
 
-from allocenv.agents.checkpoint import INVALID, SCORE, evaluation_tag
+from allocenv.agents.checkpoint import INVALID, SCORE, read_baselines
 from allocenv.agents.config import RunConfig
+from allocenv.agents.curves import evaluation_tag, read_scalars, with_problem
+from allocenv.agents.runs import group_names, group_seeds
 from allocenv.agents.tune import FILE as TRIALS
 from allocenv.agents.tune import PICTURE, read_trials
 from allocenv.core.console import report_console, summary_table
@@ -19,8 +20,6 @@ from allocenv.core.files import InputError, write_atomically
 from allocenv.core.results import FILE, read_results
 from allocenv.evaluation.output import insert_table, margin, markdown_table, print_table
 from allocenv.evaluation.report import Chapter, Curve, Search, page
-
-TAG = evaluation_tag(SCORE)
 
 
 def run_comparison(
@@ -39,7 +38,7 @@ def run_comparison(
         ValueError: no folder can be read, or the reference is not among the contenders.
     """
     chapters, trainings, searches, missing = [], [], [], []
-    for folder in folders:
+    for folder in _with_contents(folders):
         try:
             if not folder.exists():
                 raise ValueError(f"Expected a folder with {FILE} or a run folder, got {folder}, which is not there.")
@@ -82,6 +81,17 @@ def run_comparison(
     console.print(f"Written: {', '.join(map(str, written))}", soft_wrap=True)
 
 
+def _with_contents(folders: Sequence[Path]) -> list[Path]:
+    """Return the folders; those that only hold others, such as `runs`, are replaced by these."""
+    markers = ("config.toml", TRIALS, FILE)
+    expanded = []
+    for folder in folders:
+        holders = {file.parent for marker in markers for file in folder.rglob(marker)}
+        outermost = [holder for holder in sorted(holders) if holders.isdisjoint(holder.parents)]
+        expanded += outermost or [folder]
+    return list(dict.fromkeys(expanded))
+
+
 def as_latex(text: str) -> str:
     """Return the table of a Markdown text as LaTeX."""
     rows = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| ")]
@@ -109,7 +119,7 @@ def _join(one: Chapter, other: Chapter) -> Chapter:
     rows, kinds, warnings = list(ours.rows), dict(ours.kinds), dict(ours.warnings)
     for name in theirs.contenders:
         reached, known = (
-            {(row.instance, row.seed, row.limit): row.objective for row in each if row.contender == name}
+            {(row.instance, row.seed, row.limit, row.run): row.objective for row in each if row.contender == name}
             for each in (theirs.rows, rows)
         )
         if reached == known:
@@ -152,6 +162,7 @@ class Training(NamedTuple):
     name: str
     evaluations: Sequence[Evaluation]
     marks: Mapping[str, float]  # reference line -> objective
+    folder: Path
 
 
 def read_training(run: Path) -> Training:
@@ -165,31 +176,31 @@ def read_training(run: Path) -> Training:
         InputError: the folder holds no evaluations.
     """
     config = RunConfig.load(run / "config.toml")
-    folders = [folder for folder in sorted((run / "tensorboard").glob("*")) if folder.is_dir()]
-    curves = {folder.name: events for folder in folders if (events := _events(folder))}
-    ours = curves.pop(config.agent, [])
+    tag = with_problem(evaluation_tag(SCORE), config.problem)
+    ours = read_scalars(run / "tensorboard", tag)
     if not ours:
-        raise InputError(str(run / "tensorboard"), TAG, 0, "at least one evaluation")
+        raise InputError(str(run / "tensorboard"), tag, 0, "at least one evaluation")
+
     began = ours[0].wall_time
-    invalid = {
-        event.step for event in _events(run / "tensorboard" / config.agent, evaluation_tag(INVALID)) if event.value
-    }
+    invalid_shares = read_scalars(run / "tensorboard", with_problem(evaluation_tag(INVALID), config.problem))
+    invalid = {event.step for event in invalid_shares if event.value}
     evaluations = [
         Evaluation(event.step, (event.wall_time - began) / 60, np.nan if event.step in invalid else event.value)
         for event in ours
     ]
-    marks = {name: events[0].value for name, events in curves.items()}
-    return Training(config, config.label(run), evaluations, marks)
+    return Training(config, config.label(run), evaluations, read_baselines(run), run)
 
 
 def learning_curves(trainings: Sequence[Training]) -> list[Curve]:
     """Return one curve for all runs whose configs differ only in name and seed, at the steps that they share."""
-    alike: dict[str, list[Training]] = {}
-    for training in trainings:
-        config = training.config.to_dict() | {"name": "", "seed": 0}
-        alike.setdefault(json.dumps(config, sort_keys=True, default=str), []).append(training)
+    recipes = [training.config.recipe for training in trainings]
+    folders = [training.folder for training in trainings]
+    groups = group_seeds(recipes, [training.config.seed for training in trainings], folders)
+    names = group_names(groups, [training.name for training in trainings], folders)
+
     curves = []
-    for runs in alike.values():
+    for name, group in zip(names, groups, strict=True):
+        runs = [trainings[index]._replace(name=name) for index in group]
         found = [{each.step: each for each in run.evaluations} for run in runs]
         steps = sorted(set.intersection(*map(set, found)))
         if len(runs) == 1 or not steps:
@@ -206,12 +217,3 @@ def _curve(runs: Sequence[Training], found: Sequence[Mapping[int, Evaluation]], 
     config = runs[0].config
     params = ", ".join(f"{name}={value}" for name, value in config.params.items())
     return Curve(runs[0].name + more, minutes, values, runs[0].marks, f"{config.problem} ({params})")
-
-
-def _events(folder: Path, tag: str = TAG) -> list[Any]:
-    """Return every evaluation in a TensorBoard folder: `step`, `wall_time` and `value`."""
-    from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
-
-    events = EventAccumulator(str(folder), size_guidance={"scalars": 0})
-    events.Reload()
-    return list(events.Scalars(tag)) if tag in events.Tags()["scalars"] else []

@@ -1,7 +1,8 @@
 """Config of a training run: a TOML file, read into frozen dataclasses and checked key by key.
 
     problem = "vm"
-    agent = "ppo"
+    agent = "ppo"   # or an SB3 algorithm as module:Class
+    init = "..."    # optional: weights to fine-tune, as for `allocenv.load`
     [params]        # fields of the problem
     [train]         # fields of TrainConfig
     [agent_params]  # fields of the agent's own Params
@@ -25,10 +26,13 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
-from allocenv.agents import AGENTS, agent_class
+import numpy as np
+
+from allocenv.agents.registry import AGENTS, FORMER_AGENTS, agent_class
 from allocenv.core import Problem
 from allocenv.core.files import InputError, did_you_mean, read_text
-from allocenv.problems import PROBLEMS
+from allocenv.core.imports import import_path, is_import_path
+from allocenv.problems import PROBLEMS, REGISTRY
 
 DEFAULT_AGENT = "maskable_ppo"  # trains on every problem without further settings
 MAX_SEED = 499_999  # evaluation instances use seeds from 500,000 (`instance_sets`, `INSTANCE_SEEDS`)
@@ -161,32 +165,46 @@ class RunConfig:
     train: TrainConfig = field(default_factory=TrainConfig)
     agent_params: Any = None  # the agent's Params
     search: Mapping[str, Range] = field(default_factory=dict, compare=False)  # dotted key -> range; not written
+    init: str | None = None  # the weights that training starts from
 
     def __post_init__(self) -> None:
         if self.agent_params is None:
             object.__setattr__(self, "agent_params", agent_class(self.agent).Params())
 
-    @classmethod
-    def load(cls, path: str | Path, overrides: Iterable[str] = (), seed: int | None = None) -> "RunConfig":
-        """Read a TOML file, or a config that ships with the library, such as `vm/two_stage`. Raises InputError.
+    def __reduce__(self) -> tuple[Any, ...]:
+        # Through plain values, since the Params of a `module:Class` algorithm are created at run time.
+        return self.from_dict, (self.to_dict(),), {"search": self.search}
 
-        `module:Class` stands for a config with this problem and the default agent.
-        Each override is `key=value` with a dotted key. `seed` replaces the config's and becomes part of the name. A run
-        without a name is named after the file and the seed.
+    @classmethod
+    def load(
+        cls,
+        config: str | os.PathLike[str] | Mapping[str, Any],
+        overrides: Mapping[str, Any] | Iterable[str] = (),
+        seed: int | None = None,
+    ) -> "RunConfig":
+        """Read a config. A run without a name is named after the file and the seed.
+
+        Args:
+            config: a TOML file; a built-in config such as `vm/two_stage`; a problem, for its recommended config; or
+                the tables as a dictionary.
+            overrides: dotted key -> value, or texts `key=value`.
+            seed: replaces the config's, and becomes part of the name.
+
+        Raises:
+            InputError: there is no such config, or an entry is invalid.
         """
-        values: dict[str, Any]
-        if ":" in str(path) and str(path) in PROBLEMS:
-            values, stem = {"problem": str(path), "agent": DEFAULT_AGENT}, DEFAULT_AGENT
-        else:
-            path = find_config(path)
-            values, stem = _read_toml(path), path.stem
-        for override in overrides:
-            _override(values, override)
+        values, source, stem = _read_values(config)
+        if not isinstance(overrides, Mapping):
+            overrides = parse_assignments(overrides)
+        for key, value in overrides.items():
+            _assign(values, key, _plain_value(value))
+
         if seed is not None:
             values["seed"] = seed
-            values |= {"name": f"{values['name']}-seed{seed}"} if "name" in values else {}
+            if "name" in values:
+                values["name"] = f"{without_seed(str(values['name']))}-seed{seed}"
         values.setdefault("name", f"{stem}-seed{values.get('seed', 0)}")
-        return cls.from_dict(values, str(path))
+        return cls.from_dict(values, source)
 
     @classmethod
     def from_dict(cls, values: Mapping[str, Any], source: str = "config") -> "RunConfig":
@@ -200,7 +218,7 @@ class RunConfig:
             problem_class = PROBLEMS.find(problem)
         except ValueError as error:
             raise ConfigError(source, "problem", problem, f"module:Class that can be imported ({error})") from None
-        agent = _choice(values, "agent", AGENTS, source)
+        agent = _read_agent(values.get("agent"), source)
         checked = {
             "problem": problem,
             "agent": agent,
@@ -211,7 +229,7 @@ class RunConfig:
             ),
         }
         checked["search"] = _read_search(values, checked["agent_params"], source)
-        for key, kind in (("name", str), ("seed", int)):
+        for key, kind in (("name", str), ("seed", int), ("init", str)):
             if key in values:
                 checked[key] = _convert(values[key], kind, source, key)
         if not _FOLDER_NAME.fullmatch(checked.get("name", "default")):
@@ -222,7 +240,7 @@ class RunConfig:
 
     def make_problem(self) -> Problem:
         """Return the problem with the config's parameters."""
-        return _made(self.problem, self.params, self.name)
+        return build_problem(self.problem, self.params, self.name)
 
     def for_acting(self) -> "RunConfig":
         """Return a config for inference: the same agent with minimal buffers. The run's weights fit it."""
@@ -230,17 +248,28 @@ class RunConfig:
         known = {name: value for name, value in least.items() if hasattr(self.agent_params, name)}
         return dataclasses.replace(
             self,
-            train=dataclasses.replace(self.train, n_envs=1, env_threads=1),
+            train=dataclasses.replace(self.train, n_envs=1, env_threads=1, device="cpu"),
             agent_params=dataclasses.replace(self.agent_params, **known),
         )
 
+    @property
+    def agent_name(self) -> str:
+        """The agent's name for folders and tables: of `module:Class`, the class."""
+        return self.agent.rpartition(":")[2]
+
+    @property
+    def recipe(self) -> str:
+        """A text that is equal for runs which differ only in name and seed."""
+        values = self.to_dict() | {"name": "", "seed": 0, "init": without_seed(self.init or "")}
+        return json.dumps(values, sort_keys=True, default=str)
+
     def label(self, run: Path) -> str:
         """Return the name of the run in this folder for comparisons."""
-        return f"{self.agent}:{run.name}"
+        return f"{self.agent_name}:{run.resolve().name}"
 
     def folder(self, root: str | Path = "runs") -> Path:
         """Return the run folder: root/problem/agent/name."""
-        return Path(root) / self.problem.replace(":", ".") / self.agent / self.name
+        return Path(root) / self.problem.replace(":", ".") / self.agent_name / self.name
 
     def to_dict(self) -> dict[str, Any]:
         """Return all entries except the search, defaults included, as nested plain values."""
@@ -249,6 +278,7 @@ class RunConfig:
             "agent": self.agent,
             "name": self.name,
             "seed": self.seed,
+            **({} if self.init is None else {"init": self.init}),
             "params": dict(self.params),
             "train": dataclasses.asdict(self.train),
             "agent_params": dataclasses.asdict(self.agent_params),
@@ -257,6 +287,37 @@ class RunConfig:
     def to_toml(self) -> str:
         """Return all entries except the search, defaults included, as TOML that `load` reads back unchanged."""
         return "\n".join(_toml_table(self.to_dict())) + "\n"
+
+
+def without_seed(name: str) -> str:
+    """Return the name of a run without its `-seedN`."""
+    return re.sub(r"-seed[0-9]+", "", name)
+
+
+def _read_values(config: str | os.PathLike[str] | Mapping[str, Any]) -> tuple[dict[str, Any], str, str]:
+    """Return the tables of a config, its source for messages, and its short name."""
+    if isinstance(config, Mapping):
+        return _plain_value(config), "config", "run"
+
+    name = os.fspath(config)
+    if name in PROBLEMS and not Path(name).is_file():
+        if name not in REGISTRY or not REGISTRY[name].config:
+            return {"problem": name, "agent": DEFAULT_AGENT}, name, DEFAULT_AGENT
+        name = REGISTRY[name].config
+
+    path = find_config(name)
+    return _read_toml(path), str(path), path.stem
+
+
+def _plain_value(value: Any) -> Any:
+    """Return a copy of a value from Python as a file would state it: a class as `module:Class`, a path as text."""
+    if isinstance(value, Mapping):
+        return {key: _plain_value(entry) for key, entry in value.items()}
+    if isinstance(value, type):
+        return import_path(value)
+    if isinstance(value, os.PathLike):
+        return os.fspath(value)
+    return value.item() if isinstance(value, np.generic) else value
 
 
 def _read_toml(path: Path) -> dict[str, Any]:
@@ -268,41 +329,46 @@ def _read_toml(path: Path) -> dict[str, Any]:
         raise ConfigError(str(path), "the file", str(problem), "TOML") from None
 
 
-def read_problem(name: str, texts: Iterable[str]) -> Problem:
-    """Return the problem with parameters given as `key=value` texts, the format of `--set`. Raises ValueError."""
-    values: dict[str, Any] = {}
-    for text in texts:
-        _override(values, text)
-    return _made(name, _read_params(PROBLEMS.find(name), values, "--set"), "--set")
-
-
 def param_texts(params: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return a problem's parameters in the format that `read_problem` takes."""
+    """Return a problem's parameters in the format that `parse_assignments` takes."""
     return tuple(f"{key}={_toml_value(value)}" for key, value in params.items())
 
 
-def _made(name: str, params: Mapping[str, Any], source: str) -> Problem:
+def build_problem(name: str, params: Mapping[str, Any], source: str) -> Problem:
+    """Return the problem with these parameters. Raises ConfigError, which names `source`."""
+    checked = _read_params(PROBLEMS.find(name), {key: _plain_value(value) for key, value in params.items()}, source)
     try:
-        return PROBLEMS[name](**params)
+        return PROBLEMS[name](**checked)
     except (TypeError, ValueError) as error:
         raise ConfigError(source, "params", dict(params), f"parameters of {name} ({error})") from error
 
 
-def _override(values: dict[str, Any], text: str) -> None:
-    """Set one `key=value`; the value is read as TOML or, failing that, as a string."""
-    key, equals, value = text.partition("=")
-    if not equals or not key.strip():
-        raise ConfigError("--set", text, text, "key=value, for example train.learning_rate=1e-4")
+def parse_assignments(texts: Iterable[str]) -> dict[str, Any]:
+    """Return key -> value of texts `key=value`; a value is read as TOML or, failing that, as a string."""
+    values = {}
+    for text in texts:
+        key, equals, value = text.partition("=")
+        if not equals or not key.strip():
+            raise ConfigError("--set", text, text, "key=value, for example train.learning_rate=1e-4")
+        try:
+            values[key.strip()] = tomllib.loads(f"value = {value}")["value"]
+        except ValueError:
+            values[key.strip()] = value.strip()
+    return values
+
+
+def _assign(values: dict[str, Any], key: str, value: Any) -> None:
+    """Set the entry with a dotted key. A dictionary for a whole table, such as `train`, changes only its entries."""
     table = values
-    *parents, last = key.strip().split(".")
+    *parents, last = key.split(".")
     for parent in parents:
         table = table.setdefault(parent, {})
         if not isinstance(table, dict):
             raise ConfigError("--set", key, table, f"`{parent}` to be a table")
-    try:
-        table[last] = tomllib.loads(f"value = {value}")["value"]
-    except ValueError:
-        table[last] = value.strip()
+
+    if not parents and isinstance(value, dict) and isinstance(table.get(last), dict):
+        value = table[last] | value
+    table[last] = value
 
 
 def _table(values: Mapping[str, Any], key: str, source: str) -> Mapping[str, Any]:
@@ -312,12 +378,20 @@ def _table(values: Mapping[str, Any], key: str, source: str) -> Mapping[str, Any
     return table
 
 
-def _choice(values: Mapping[str, Any], key: str, choices: Iterable[str], source: str) -> str:
-    names = sorted(choices)
-    found = values.get(key)
-    if found not in names:
-        raise ConfigError(source, key, found, f"one of {', '.join(names)}{did_you_mean(str(found), names)}")
-    return str(found)
+def _read_agent(agent: Any, source: str) -> str:
+    name = str(agent)
+    if name in FORMER_AGENTS:
+        expected = f"{FORMER_AGENTS[name]}, its name now; or maskable_ppo, which is the better first choice"
+        raise ConfigError(source, "agent", agent, expected)
+    if name not in AGENTS and not is_import_path(name):
+        expected = f"one of {', '.join(sorted(AGENTS))}, or an SB3 algorithm as module:Class"
+        raise ConfigError(source, "agent", agent, expected + did_you_mean(name, AGENTS))
+
+    try:
+        agent_class(name)
+    except ValueError as error:
+        raise ConfigError(source, "agent", agent, f"an SB3 algorithm ({error})") from error
+    return name
 
 
 def _read_search(values: Mapping[str, Any], agent_params: Any, source: str) -> dict[str, Range]:

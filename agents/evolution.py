@@ -11,7 +11,8 @@ import numpy as np
 import torch
 from stable_baselines3.common.logger import Logger
 
-from allocenv.agents import Phase
+from allocenv.agents.acting import Agent
+from allocenv.agents.base import Phase
 from allocenv.agents.config import ConfigError, RunConfig, in_range
 from allocenv.core import Array, Problem
 from allocenv.core.rollout import Policy
@@ -126,6 +127,7 @@ class EvolutionAgent:
     """Evolution strategy agent, evaluated at the average of the latest means of its search distribution."""
 
     Params = EvolutionParams
+    unused_settings = ("n_envs", "learning_rate", "learning_rate_decay", "device", "num_threads", "env_threads")
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
         self.config, self.problem, self.logger = config, problem, logger
@@ -158,6 +160,12 @@ class EvolutionAgent:
 
     def policy(self) -> Policy:
         return self.course.policy(self.strategy.average)
+
+    def actor(self) -> Agent:
+        raise ValueError(
+            f"{self.config.name}: `evolution` tunes a compiled rule that runs inside the simulator, so it has no "
+            "`predict`. Pass it to allocenv.evaluate."
+        )
 
     def state_dict(self) -> dict[str, Any]:
         return {"weights": self.weights(), "strategy": dict(vars(self.strategy))}

@@ -17,18 +17,15 @@ import torch
 from safetensors.torch import save
 from torch import Tensor, nn
 
-from allocenv.agents import Agent
+from allocenv.agents.base import Trainable
 from allocenv.agents.config import RunConfig
-from allocenv.agents.pretrained import FOLDER, stored_names
-from allocenv.agents.solvers import load_agent
+from allocenv.agents.pretrained import stored_names
 from allocenv.agents.train import Validation
-from allocenv.agents.two_stage.agent import TwoStageAgent
+from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.two_stage.generalist import GeneralistAgent
-from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.core import Array, Problem
 from allocenv.core.files import read_text, write_atomically
 from allocenv.core.rollout import rollout
-from allocenv.evaluation.leakage import is_visible
 
 
 def export_run(run: Path, which: str, name: str, folder: Path, only: Sequence[str] = ()) -> Path:
@@ -40,7 +37,7 @@ def export_run(run: Path, which: str, name: str, folder: Path, only: Sequence[st
     Raises:
         ValueError: the folder is not a run, or its problem lacks a parameter.
     """
-    agent = load_agent(run, which)
+    agent = TrainedAgent.from_run(run, which).build()
     config = RunConfig.load(run / "config.toml")
     sessions = json.loads(read_text(run / "run.json"))["sessions"]
     results = json.loads(read_text(run / "results.json"))["evaluations"]
@@ -61,12 +58,10 @@ def export_run(run: Path, which: str, name: str, folder: Path, only: Sequence[st
             for problem, each in agent.configs.items()
         }
         return _write(agent.weights(), name, {**card, "validation": results[-1], "adapters": adapters}, folder)
-    if isinstance(agent, TwoStageAgent) and is_visible(agent.problem):
-        return export_weights(agent.network, name, card, folder)
     return _write(agent.weights(), name, {**card, "offer": _offer(config, only)}, folder)
 
 
-def _reproduction(agent: Agent, problem: Problem) -> list[float]:
+def _reproduction(agent: Trainable, problem: Problem) -> list[float]:
     """Return the objective on each of the first three validation instances, to verify the exported weights."""
     instances = Validation(problem, 3).instances
     return [rollout(problem, [instance], agent.policy())[0].metrics["objective"] for instance in instances]
@@ -79,17 +74,13 @@ def _offer(config: RunConfig, only: Sequence[str]) -> dict[str, Any]:
     if unknown:
         raise ValueError(f"--only: expected a parameter of {config.problem}, got {unknown[0]!r}.")
     sizes = problem.sizes._asdict()
-    fixed = ("variants", "slot_features", "bin_features", "context", "placement_features")
+    fixed = ["slot_features", "bin_features", "context", "placement_features"]
+    if config.agent != "two_stage":  # set policies embed each variant
+        fixed.insert(0, "variants")
     return {
         "params": {key: getattr(problem, key) for key in only},
         "sizes": {key: sizes[key] for key in fixed},
     }
-
-
-def export_weights(network: TwoStageNetwork, name: str, card: dict[str, Any], folder: Path = FOLDER) -> Path:
-    """Write `<name>.safetensors` and `<name>.json`; add to the card what is needed to rebuild the network."""
-    shape = {"widths": network.widths._asdict(), "width": network.width, "n_queries": network.n_queries}
-    return _write(network.state_dict(), name, {**card, **shape}, folder)
 
 
 def _write(named: Mapping[str, torch.Tensor], name: str, card: dict[str, Any], folder: Path) -> Path:

@@ -3,7 +3,8 @@
     runs/<problem>/<agent>/<name>/
         config.toml      complete config           run.json      commit, versions, every start
         checkpoints/     last, best, latest few    tensorboard/  curves
-        results.json     every evaluation          references/   finished work for the reference lines
+        results.json     every evaluation
+    runs/<problem>/baselines-<hash>/                         reference lines, shared by runs with the same validation
 
 After a resume, weights are bit-identical to those of an uninterrupted run (same machine and versions). On a cluster, a
 resumed run keeps its weights, optimiser state and step counts but starts fresh episodes.
@@ -13,6 +14,7 @@ their role in the portfolio (`core/rollout.py`), so every problem has such lines
 lines are the same in every run, on any machine and under any load.
 """
 
+import math
 import signal
 import threading
 import time
@@ -25,17 +27,15 @@ from typing import Any
 import numpy as np
 import torch
 
-from allocenv.agents import Build, Phase, build_agent, current_phase, total_count
+from allocenv.agents.base import Build, Phase, current_phase, total_count
 from allocenv.agents.checkpoint import (
     INVALID,
     NO_PLAN,
     SCORE,
     Checkpoints,
-    Curves,
     Header,
     check_header,
     check_shapes,
-    evaluation_tag,
     expect_same_run,
     find_checkpoint,
     has_no_progress,
@@ -49,6 +49,9 @@ from allocenv.agents.checkpoint import (
     write_run_files,
 )
 from allocenv.agents.config import RunConfig
+from allocenv.agents.curves import Curves, evaluation_tag
+from allocenv.agents.preflight import check_run
+from allocenv.agents.registry import build_agent
 from allocenv.core import INSTANCE_SEEDS, ORACLE, Problem
 from allocenv.core.clock import Background, counted
 from allocenv.core.console import TrainingProgress
@@ -85,9 +88,10 @@ def train(
     progress: bool = True,
     resume: bool = True,
     evaluate: Evaluate | None = None,
-    opponents: Lines | Iterator[Lines] | None = None,
+    opponents: Lines | Callable[[], Iterator[Lines]] | None = None,
     build: Build = build_agent,
     report: Report | None = None,
+    baselines_folder: Path | None = None,
 ) -> RunResult:
     """Train the config's agent, or resume its training.
 
@@ -96,9 +100,10 @@ def train(
         resume: continue from the newest complete checkpoint in the folder. False removes the files of an earlier run.
         evaluate: evaluates a policy on validation instances; returns `objective` (lower is better) and other metrics.
         opponents: name -> metrics as `evaluate` returns them, drawn as lines in the same charts. If they take time to
-            compute, an iterator, advanced once after each unit of training (`reference_lines`).
+            compute, a function that starts an iterator, advanced after each unit of training (`reference_lines`).
         build: builds the agent here or on a cluster (`engines.ray_builder`); a run can switch between them.
         report: called after every evaluation; an exception that it raises ends the training.
+        baselines_folder: where to draw the lines of `opponents`; by default in the run folder.
 
     One Ctrl-C (or SIGTERM) finishes the unit, writes a checkpoint and returns; a second one stops at once.
 
@@ -110,7 +115,8 @@ def train(
     folder = Path(run_folder) if run_folder is not None else config.folder()
     torch.set_num_threads(config.train.num_threads)
     problem = config.make_problem()
-    _ = problem.sizes  # rejects incompatible parameters before anything is written
+    initial_weights = check_run(config, problem, folder, resume)
+
     folder.mkdir(parents=True, exist_ok=True)
     lock = hold_lock(folder / LOCK)
     if lock is None:
@@ -119,9 +125,11 @@ def train(
         if not resume or has_no_progress(folder):
             remove_run(folder)
         expect_same_run(folder, config)
-        lines = opponents if isinstance(opponents, Iterator) else iter([opponents or {}])
-        run = _Run(config, problem, folder, evaluate, lines, progress, build, report)
+        lines = opponents() if callable(opponents) else iter([opponents or {}])
+        run = _Run(config, problem, folder, evaluate, lines, progress, build, report, baselines_folder)
         try:
+            if initial_weights is not None:
+                run.agent.load_weights(initial_weights)
             with _interruption() as asked:
                 return run.to_the_end(asked)
         finally:
@@ -141,7 +149,9 @@ class _Run:
         progress: bool,
         build: Build,
         report: Report | None,
+        baselines_folder: Path | None,
     ) -> None:
+        self.baselines_folder = baselines_folder or folder / "baselines"
         self.config, self.problem, self.folder = config, problem, folder
         self.evaluate, self.report = evaluate, report
         self.opponents: Lines = {}
@@ -154,13 +164,13 @@ class _Run:
         if start:
             check_header(start, read_header(start), self._header(0, ""))
         write_run_files(folder, config, start)
-        self.curves = Curves(folder / "tensorboard", config.agent, self.saved)
+        self.curves = Curves(folder / "tensorboard", config.problem, self.saved)
         self.agent = build(config, self.problem, self.curves.logger)
         if start:
             self._load(start, tree)
         self.phases = self.agent.phases
         self.total = sum(phase.total for phase in self.phases)
-        self.display = TrainingProgress(progress, folder, self.total, self.step)
+        self.display = TrainingProgress(progress, folder, self.total, self.step, self.baselines_folder.parent)
         for damage in damages:
             self.display.say(f"Passed over a damaged checkpoint: {damage}")
 
@@ -213,7 +223,7 @@ class _Run:
             self.lines = None
         elif lines:
             self.opponents = lines
-            self.curves.draw_lines(lines, self.total)
+            self.curves.draw_lines(self.baselines_folder, lines, self.total)
             found = ", ".join(f"{name} {line[SCORE]:.5g}" for name, line in lines.items())
             self.display.say(f"For comparison, on the same instances: {found}.")
             if self.history:
@@ -404,14 +414,25 @@ def _compute(validation: Validation, folder: Path | None) -> Lines:
 def verdict(objective: float, lines: Lines) -> str:
     """Return how an objective compares with each line, such as `4.0% better than greedy, 2.1% worse than exact`."""
     words = {NOTHING: "doing nothing", BOUND: "the bound"}
-    told = []
+    phrases = []
     for name, line in lines.items():
-        value, against = line[SCORE], words.get(name, name)
-        less = value - objective
-        share = f"{abs(less / value):.1%}" if value else f"{abs(less):.4g}"  # nothing is a share of zero
-        told.append(f"as good as {against}" if abs(less) < 5e-4 * (abs(value) or 1.0) else
-                    f"{share} {'better' if less > 0 else 'worse'} than {against}")  # fmt: skip
-    return ", ".join(told)
+        baseline = words.get(name, name)
+        gain = line[SCORE] - objective
+        # Only rounding counts as a tie: in some problems all that can be gained is 0.05 % of the objective.
+        if math.isclose(line[SCORE], objective, rel_tol=1e-7):
+            phrases.append(f"as good as {baseline}")
+        else:
+            direction = "better" if gain > 0 else "worse"
+            phrases.append(f"{_share(gain, line[SCORE])} {direction} than {baseline}")
+    return ", ".join(phrases)
+
+
+def _share(gain: float, value: float) -> str:
+    """Return the size of a gain as a percentage of the value that never reads 0.0%; of zero, as a number."""
+    if not value:
+        return f"{abs(gain):.4g}"
+    percent = 100 * abs(gain / value)
+    return f"{percent:.1f}%" if percent >= 0.1 else f"{percent:.2g}%"
 
 
 class _Work:

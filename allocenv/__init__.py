@@ -1,7 +1,7 @@
 """Allocation problems as environments, with agents and planners.
 
-`make("vm")` returns a Gymnasium environment, `make_vec("vm", 8)` a native vector environment. Gymnasium's own call
-works too: `gymnasium.make("allocenv:allocenv/VMRescheduling-v0")`.
+`make` creates a Gymnasium environment, `train` trains an agent, `load` reads one, `evaluate` compares it with the
+baselines, and `plan` solves one instance.
 """
 
 from importlib import import_module
@@ -13,10 +13,22 @@ from allocenv.problems import make_problem as make_problem
 from allocenv.problems import register_environments
 
 if TYPE_CHECKING:
+    from allocenv.agents.acting import Agent as Agent
+    from allocenv.agents.sb3.policies import SetPolicy as SetPolicy
+    from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork as BaseTwoStageNetwork
+    from allocenv.agents.two_stage.network import TwoStageNetwork as TwoStageNetwork
+    from allocenv.api import evaluate as evaluate
+    from allocenv.api import load as load
+    from allocenv.api import train as train
     from allocenv.core import Problem as Problem
     from allocenv.core import Sizes as Sizes
+    from allocenv.core.files import MissingData as MissingData
     from allocenv.core.rollout import Batch as Batch
     from allocenv.core.rollout import Policy as Policy
+    from allocenv.core.rollout import PolicySolver as PolicySolver
+    from allocenv.core.rollout import Solution as Solution
+    from allocenv.core.rollout import SolverSpec as SolverSpec
+    from allocenv.evaluation.results import Results as Results
     from allocenv.heuristics import HEURISTICS as HEURISTICS
     from allocenv.planner import plan as plan
     from allocenv.problems.budget.allocator import Allocator as Allocator
@@ -27,6 +39,18 @@ if TYPE_CHECKING:
 
 # Public names and their modules, which are imported on first access to keep `import allocenv` fast.
 _LAZY = {
+    "train": "allocenv.api",
+    "load": "allocenv.api",
+    "evaluate": "allocenv.api",
+    "Agent": "allocenv.agents.acting",
+    "Results": "allocenv.evaluation.results",
+    "SetPolicy": "allocenv.agents.sb3.policies",
+    "BaseTwoStageNetwork": "allocenv.agents.two_stage.base_network",
+    "TwoStageNetwork": "allocenv.agents.two_stage.network",
+    "PolicySolver": "allocenv.core.rollout",
+    "SolverSpec": "allocenv.core.rollout",
+    "Solution": "allocenv.core.rollout",
+    "MissingData": "allocenv.core.files",
     "Allocator": "allocenv.problems.budget.allocator",
     "Batch": "allocenv.core.rollout",
     "Policy": "allocenv.core.rollout",
@@ -35,24 +59,36 @@ _LAZY = {
     "plan": "allocenv.planner",
     "HEURISTICS": "allocenv.heuristics",
     "make": "allocenv.wrappers.single",
-    "make_sb3": "allocenv.wrappers.sb3",  # imports torch
+    "make_sb3": "allocenv.wrappers.sb3",
     "make_sequential": "allocenv.wrappers.single",
     "make_vec": "allocenv.wrappers.vector",
 }
 __all__ = [
     "HEURISTICS",
     "PROBLEMS",
+    "Agent",
     "Allocator",
+    "BaseTwoStageNetwork",
     "Batch",
+    "MissingData",
     "Policy",
+    "PolicySolver",
     "Problem",
+    "Results",
+    "SetPolicy",
     "Sizes",
+    "Solution",
+    "SolverSpec",
+    "TwoStageNetwork",
+    "evaluate",
+    "load",
     "make",
     "make_problem",
     "make_sb3",
     "make_sequential",
     "make_vec",
     "plan",
+    "train",
 ]
 
 

@@ -40,6 +40,7 @@ def _create(problem: str, context: Any) -> Any:
     """Create a vector environment if RLlib passes `num_envs`, else a single environment."""
     params = dict(context)
     count = params.pop("num_envs", None)
+    params.setdefault("sequential", False)  # as the Gymnasium id of the same name
     return make(problem, **params) if count is None else make_vec(problem, count, **params)
 
 

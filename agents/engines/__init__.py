@@ -3,16 +3,17 @@
 import os
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
+from allocenv.agents.registry import build_agent
 from allocenv.evaluation import Job, Pool, Work, local_pool
 
 if TYPE_CHECKING:
-    from allocenv.agents import Build
+    from allocenv.agents.base import Build
     from allocenv.agents.config import RunConfig
 
 ENGINES = ("local", "ray")
@@ -53,6 +54,19 @@ class Choice:
 
             with ray_pool(job, self.address, self.processes) as cluster:
                 yield cluster
+
+
+def agent_builder(
+    config: "RunConfig", engine: str, address: str | None, runners: int | None, learners: int | None
+) -> AbstractContextManager["Build"]:
+    """Return a context whose value builds the config's agent on this engine; see `ray_builder`."""
+    if expect_engine(engine, address) == "ray":
+        return ray_builder(config, engine, address, runners or 1, learners or 0)
+
+    for option, value in {"--env-runners": runners, "--learners": learners}.items():
+        if value is not None:
+            raise ValueError(f"{option}: expected --engine ray with it, got {engine!r}.")
+    return nullcontext(build_agent)
 
 
 @contextmanager

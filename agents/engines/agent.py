@@ -11,10 +11,13 @@ from typing import Any, ClassVar
 from ray.exceptions import RayError
 from stable_baselines3.common.logger import Logger
 
-from allocenv.agents import Phase, agent_class
+from allocenv.agents.acting import Agent
+from allocenv.agents.base import Phase
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.rllib import RolloutPPO, build_algorithm
-from allocenv.agents.sb3 import OnPolicyAgent, PPOParams
+from allocenv.agents.registry import agent_class
+from allocenv.agents.sb3.base import OnPolicyAgent
+from allocenv.agents.sb3.params import PPOParams
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 
@@ -64,6 +67,9 @@ class RayAgent:
 
     def policy(self) -> Policy:
         return self.local.policy()
+
+    def actor(self) -> Agent:
+        return self.local.actor()
 
     def state_dict(self) -> dict[str, Any]:
         return self.local.state_dict()

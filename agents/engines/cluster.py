@@ -83,7 +83,7 @@ def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> I
 
 class _Cluster:
     def __init__(self, ray: Any, job: Job) -> None:
-        packed = pickle.dumps(job)
+        packed = ray.cloudpickle.dumps(job)  # it may hold a user's function
         self._ray, self._key = ray, blake2b(packed, digest_size=16).hexdigest()
         self._job = [ray.put(packed)]  # in a list, so that workers fetch it on demand instead of with every chunk
         self._do = ray.remote(num_cpus=1, max_retries=RETRIES)(_do)

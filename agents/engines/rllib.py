@@ -33,9 +33,10 @@ from stable_baselines3.common.logger import Logger
 from torch import Tensor
 from torch.nn.functional import mse_loss
 
-from allocenv.agents import agent_class
 from allocenv.agents.config import MAX_SEED, RunConfig
-from allocenv.agents.sb3 import OnPolicyAgent, PPOParams
+from allocenv.agents.registry import agent_class
+from allocenv.agents.sb3.base import OnPolicyAgent
+from allocenv.agents.sb3.params import PPOParams
 
 MASKS, ENTROPY = "action_masks", "entropy"
 

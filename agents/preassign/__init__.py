@@ -19,7 +19,7 @@ from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.utils import set_random_seed
 from torch import Tensor, nn
 
-from allocenv.agents import Phase
+from allocenv.agents.base import Phase
 from allocenv.agents.config import RunConfig, in_range
 from allocenv.agents.preassign.policy import (
     PreassignNetwork,
@@ -156,6 +156,7 @@ class PreassignAgent:
     """Agent that pre-assigns entities to tasks, then selects teams."""
 
     Params = PreassignParams
+    unused_settings = ("learning_rate_decay", "device", "env_threads")
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
         self.config, self.problem, self.logger = config, problem, logger

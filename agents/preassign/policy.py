@@ -12,7 +12,7 @@ import torch
 from torch import Tensor, nn
 
 from allocenv.agents.config import ConfigError
-from allocenv.agents.two_stage import FORBIDDEN
+from allocenv.agents.two_stage.inference import FORBIDDEN
 from allocenv.agents.two_stage.network import mlp
 from allocenv.core import BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.rollout import Batch

@@ -12,8 +12,9 @@ choices; the expert then plans from the states that they reach (DAgger: Ross et 
 also learns to recover from its own mistakes.
 """
 
+import inspect
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, NamedTuple
 
@@ -24,19 +25,17 @@ from stable_baselines3.common.logger import Logger
 from torch import Tensor
 from torch.nn.functional import cross_entropy, mse_loss
 
-from allocenv.agents import Phase
+from allocenv.agents.acting import Agent
+from allocenv.agents.base import Phase
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.sb3 import OnPolicyAgent, PPOParams
-from allocenv.agents.two_stage import TwoStagePolicy, placements_of
-from allocenv.agents.two_stage.network import (
-    StageTwo,
-    TwoStageActorCritic,
-    TwoStageBuffer,
-    TwoStageNetwork,
-    Widths,
-    real_bins,
-)
+from allocenv.agents.sb3.base import OnPolicyAgent
+from allocenv.agents.sb3.params import PPOParams
+from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, ForwardPass, Widths
+from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy, placements_of
+from allocenv.agents.two_stage.network import TwoStageNetwork
+from allocenv.agents.two_stage.ppo import StageTwo, TwoStageActorCritic, TwoStageBuffer
 from allocenv.core import Array, BoolArray, FloatArray, Instance, IntArray, Problem
+from allocenv.core.imports import import_subclass
 from allocenv.core.rollout import Batch, Policy, replay
 
 
@@ -85,7 +84,7 @@ class Imitator:
     """Trainer for imitation rounds. Its generators are seeded `[seed, round]`, so training can resume at any round."""
 
     def __init__(
-        self, network: TwoStageNetwork, problems: Sequence[Problem], settings: Imitation, seed: int = 0
+        self, network: BaseTwoStageNetwork, problems: Sequence[Problem], settings: Imitation, seed: int = 0
     ) -> None:
         self.network, self.problems, self.settings, self.seed = network, problems, settings, seed
         self.optimizer = torch.optim.Adam(network.parameters(), settings.learning_rate, eps=1e-5, foreach=True)
@@ -127,17 +126,20 @@ class Imitator:
 
     def _learn(self, examples: Examples) -> dict[str, float]:
         """Make one update."""
-        network, device = self.network, self.network.queries.device
-        slots, bins, context, slot_mask, slot_bin, acceptable, actions, features, mask, returns = (
-            torch.as_tensor(field, device=device) for field in _without_padding(examples)
-        )
-        trees = network.encode_trees(slots, bins, slot_bin)
-        whole = network.encode_whole(trees, real_bins(bins), context)
-        slot, placement = actions.long().unbind(1)
-        slot_logits = network.slot_logits(trees, whole, slot_mask)
+        network = self.network
+        device = next(network.parameters()).device
+        arrays = _without_padding(examples)._asdict()
+        tensors = {name: torch.as_tensor(array, device=device) for name, array in arrays.items()}
+        slot, placement = tensors["actions"].long().unbind(1)
+        acceptable = tensors["acceptable"]
+
+        outputs = ForwardPass(network, tensors)
+        slot_logits = outputs.slot_logits()
         slot_loss = any_of(slot_logits, acceptable).mean()
-        placement_loss = cross_entropy(network.placement_logits(trees, whole, slot, features, mask), placement)
-        value_loss = mse_loss(network.value(whole), returns)
+        placement_logits = outputs.placement_logits(slot, tensors["placement_features"], tensors["placement_mask"])
+        placement_loss = cross_entropy(placement_logits, placement)
+        value_loss = mse_loss(outputs.value(), tensors["returns"])
+
         loss = slot_loss + placement_loss + self.settings.value_weight * value_loss
         self.optimizer.zero_grad()
         loss.backward()  # type: ignore[no-untyped-call]
@@ -280,6 +282,9 @@ class TwoStageParams(PPOParams):
 
     `lessons` are tables of problem parameters that differ from [params]. Each describes a kind of instance to imitate
     on; they take turns, one per episode. Without any, imitation uses the problem itself.
+
+    `network` is a subclass of `allocenv.BaseTwoStageNetwork` as `module:Class`, in place of the built-in one. It is
+    built with `network_kwargs`, and with `width` and `n_queries` if it has such arguments.
     """
 
     gamma: float = 1.0  # episodes are short and their return is the objective
@@ -287,6 +292,8 @@ class TwoStageParams(PPOParams):
     vf_coef: float = 0.02  # values are in units of reward, up to dozens
     target_kl: float | None = 0.02
     n_queries: int = 8
+    network: str | None = None
+    network_kwargs: dict[str, Any] = field(default_factory=dict)
     macro_credit: bool = True
     imitation_rounds: int = 300
     imitation_rows: int = 32
@@ -321,19 +328,36 @@ class TwoStageAgent(OnPolicyAgent):
 
     algorithm = PPO
     Params = TwoStageParams
-    policy_class = TwoStageActorCritic
+    sequential = False  # its policy makes both choices in one step
 
     def __init__(
-        self, config: RunConfig, problem: Problem, logger: Logger, network: TwoStageNetwork | None = None
+        self, config: RunConfig, problem: Problem, logger: Logger, network: BaseTwoStageNetwork | None = None
     ) -> None:
         if network is not None:
             self.network = network
         super().__init__(config, problem, logger)
 
     @cached_property
-    def network(self) -> TwoStageNetwork:
+    def network(self) -> BaseTwoStageNetwork:
         params = self.config.agent_params
-        return TwoStageNetwork(Widths.of(self.problem.sizes), params.width, params.n_queries)
+        network_class: Any = TwoStageNetwork
+        if params.network is not None:
+            network_class = import_subclass(params.network, BaseTwoStageNetwork)
+
+        arguments = {}
+        for name in ("width", "n_queries"):
+            value = getattr(params, name)
+            if name in inspect.signature(network_class).parameters:
+                arguments[name] = value
+            elif value != getattr(TwoStageParams, name):
+                expected = f"none: {network_class.__name__} has no such argument; use agent_params.network_kwargs"
+                raise ConfigError(self.config.name, f"agent_params.{name}", value, expected)
+
+        try:
+            return network_class(Widths.of(self.problem.sizes), **(arguments | params.network_kwargs))  # type: ignore[no-any-return]
+        except TypeError as error:
+            expected = f"a network that can be built from `widths` and agent_params.network_kwargs ({error})"
+            raise ConfigError(self.config.name, "agent_params.network", network_class.__name__, expected) from error
 
     @cached_property
     def stage_two(self) -> StageTwo:
@@ -363,8 +387,8 @@ class TwoStageAgent(OnPolicyAgent):
             raise ConfigError(self.config.name, "agent_params.lessons", changes, "as many features as with [params]")
         return changed
 
-    def policy_arguments(self) -> dict[str, Any]:
-        return {"stage_two": self.stage_two, "network": self.network}
+    def choose_policy(self) -> tuple[Any, dict[str, Any]]:
+        return TwoStageActorCritic, {"stage_two": self.stage_two, "network": self.network}
 
     def arguments(self) -> dict[str, Any]:
         buffer = {"stage_two": self.stage_two, "macro_credit": self.config.agent_params.macro_credit}
@@ -384,6 +408,10 @@ class TwoStageAgent(OnPolicyAgent):
 
     def policy(self) -> Policy:
         return TwoStagePolicy(self.network.for_decoding())
+
+    def actor(self) -> Agent:
+        rng = np.random.default_rng(self.config.seed)
+        return TwoStageActor(self.network.for_decoding(), self.problem, self.config.name, rng)
 
     def weights(self) -> Mapping[str, Any]:
         return self.network.state_dict()

@@ -10,18 +10,24 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any
 
+import numpy as np
 import torch
 from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.utils import set_random_seed
 from torch import Tensor, nn
 
-from allocenv.agents import Phase, total_count
+from allocenv.agents.acting import Agent
+from allocenv.agents.base import Phase, total_count
 from allocenv.agents.checkpoint import SCORE, score
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, param_texts
+from allocenv.agents.curves import ProblemLogger
 from allocenv.agents.train import Validation, is_due
-from allocenv.agents.two_stage import TRUNK, TwoStagePolicy
+from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.agent import TwoStageAgent
-from allocenv.agents.two_stage.network import TwoStageNetwork, Widths
+from allocenv.agents.two_stage.base_network import Widths
+from allocenv.agents.two_stage.decoding import TwoStageActor
+from allocenv.agents.two_stage.inference import TRUNK
+from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 
@@ -47,6 +53,9 @@ class GeneralistParams:
         if len(found) < len(configs) or len(shapes) != 1:
             expected = "configs of the agent two_stage, one per problem, with the same width and n_queries"
             raise ConfigError("generalist", "agent_params.configs", list(self.configs), expected)
+        if any(config.init or config.agent_params.network or config.agent_params.network_kwargs for config in configs):
+            expected = "configs without `init`, `network` and `network_kwargs`: the trunk is the built-in network"
+            raise ConfigError("generalist", "agent_params.configs", list(self.configs), expected)
         return found
 
 
@@ -57,7 +66,9 @@ class GeneralistAgent:
     latest_is_best = True  # the validation of a run sees only one of the problems
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
-        self.config, self.logger = config, logger
+        self.config = config
+        self.problem = problem
+        self.logger = logger
         self.configs: dict[str, RunConfig] = config.agent_params.load(config.seed)
         if config.problem not in self.configs:
             raise ConfigError(config.name, "problem", config.problem, f"one of {', '.join(self.configs)}")
@@ -96,7 +107,7 @@ class GeneralistAgent:
             expected = f"those of its config in agent_params.configs: {dict(self.configs[own.problem].params)}"
             raise ConfigError(own.name, "params", dict(own.params), expected)
         return {
-            name: TwoStageAgent(config, self.problems[name], _Prefixed(self.logger, name), self.networks[name])
+            name: TwoStageAgent(config, self.problems[name], ProblemLogger(self.logger, name), self.networks[name])
             for name, config in self.configs.items()
         }
 
@@ -136,7 +147,8 @@ class GeneralistAgent:
     def _validate(self, problem: str) -> float:
         validation = Validation(self.problems[problem], self.configs[problem].train.n_eval_episodes)
         metrics = validation(self.members[problem].policy())
-        self.logger.record(f"eval/{SCORE}_{problem}", metrics[SCORE])
+        if problem != self.config.problem:  # whose curve the training loop draws
+            self.logger.record(f"eval/{problem}/{SCORE}", metrics[SCORE])
         return score(metrics)
 
     def _keep_if_best(self, problem: str) -> None:
@@ -150,6 +162,10 @@ class GeneralistAgent:
 
     def policy(self) -> Policy:
         return TwoStagePolicy(self.network.for_decoding())
+
+    def actor(self) -> Agent:
+        rng = np.random.default_rng(self.config.seed)
+        return TwoStageActor(self.network.for_decoding(), self.problem, self.config.name, rng)
 
     def weights(self) -> Mapping[str, Any]:
         return {
@@ -187,14 +203,3 @@ class _ContextApart(nn.Module):
 
     def forward(self, x: Tensor) -> Tensor:
         return nn.functional.linear(x, torch.cat([self.weight, self.context], 1), self.bias)
-
-
-class _Prefixed(Logger):
-    """Logger that records in another one, in groups named after a problem."""
-
-    def __init__(self, logger: Logger, problem: str) -> None:
-        super().__init__(None, [])
-        self.logger, self.problem = logger, problem
-
-    def record(self, key: str, value: Any, exclude: str | tuple[str, ...] | None = None) -> None:
-        self.logger.record(key.replace("/", f"_{self.problem}/", 1), value, exclude)

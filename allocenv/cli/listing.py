@@ -5,9 +5,9 @@ from inspect import getdoc
 
 from rich.table import Table
 
-from allocenv.agents import AGENTS
 from allocenv.agents.config import trainable
 from allocenv.agents.pretrained import cards
+from allocenv.agents.registry import AGENTS
 from allocenv.core.console import report_console
 from allocenv.evaluation.leakage import HasOverlap
 from allocenv.heuristics import solvers_of

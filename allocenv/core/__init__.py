@@ -164,6 +164,7 @@ class Problem(Immutable, ABC):
     """
 
     minimises: ClassVar[str] = "objective"  # description of `cost` with default parameters
+    draw_params: ClassVar[tuple[str, ...]] = ()  # parameters that only `draw` uses; fixed instance sets refuse them
 
     @property
     @abstractmethod

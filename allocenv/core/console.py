@@ -88,7 +88,7 @@ def _progress_lines() -> Callable[[str, float], None]:
 class TrainingProgress:
     """Progress bar with speed, recent metrics and time left; silent if not enabled."""
 
-    def __init__(self, enabled: bool, folder: Path, total: int, done: int) -> None:
+    def __init__(self, enabled: bool, folder: Path, total: int, done: int, logdir: Path) -> None:
         self._console = report_console(stderr=True, quiet=not enabled)
         self._bar = Progress(
             TextColumn("{task.description}", markup=False),
@@ -102,10 +102,11 @@ class TrainingProgress:
         )
         self._task = self._bar.add_task("", total=total, completed=done, figures="")
         self._folder, self._done = folder, done
+        self._logdir = logdir
 
     def __enter__(self) -> "TrainingProgress":
         at = f", resumed at step {self._done:,}" if self._done else ""
-        self.say(f"Training in {self._folder}{at}. Curves: tensorboard --logdir {self._folder}")
+        self.say(f"Training in {self._folder}{at}. Curves: tensorboard --logdir {self._logdir}")
         self._bar.start()
         return self
 

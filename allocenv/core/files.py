@@ -300,12 +300,19 @@ def provenance() -> dict[str, Any]:
     """Return everything needed to reproduce a run."""
     return {
         "time": datetime.now(timezone.utc).isoformat(timespec="seconds"),
-        "command": shlex.join(["allocenv", *sys.argv[1:]]),
+        "command": _command(),
         "commit": _commit(),
         "python": platform.python_version(),
         "machine": machine(),
         "versions": {name: _version(name) for name in _PACKAGES},
     }
+
+
+def _command() -> str:
+    """Return the command that started this process: ours, or a user's script."""
+    program = Path(sys.argv[0])
+    is_ours = program.stem == "allocenv" or program.parts[-2:] == ("allocenv", "__main__.py")
+    return shlex.join([*(["allocenv"] if is_ours else ["python", program.name]), *sys.argv[1:]])
 
 
 @cache

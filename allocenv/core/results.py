@@ -46,6 +46,7 @@ class Row:
     figures: Mapping[str, float] = field(default_factory=dict)  # the problem's metrics at the end
     refused: str = ""  # the first illegal action, and why the environment refused it
     curves: Mapping[str, Sequence[float]] = field(default_factory=dict)  # for charts
+    run: int = 0  # which of an agent's trainings with different seeds
 
     def to_dict(self) -> dict[str, Any]:
         return asdict(self)
@@ -98,6 +99,10 @@ class Results:
     def command(self) -> str:
         return str(self.provenance.get("command", ""))
 
+    def n_runs(self, contender: str) -> int:
+        """Return the number of training seeds that a contender stands for."""
+        return len({row.run for row in self.rows if row.contender == contender})
+
     def final(self) -> "Results":
         """Return the results with only the longest time limit of each contender."""
         most: dict[str, float] = {}
@@ -109,7 +114,7 @@ class Results:
 
 def write_results(results: Results, folder: Path) -> list[Path]:
     """Write results.json, rows.csv and, if pyarrow is installed, rows.parquet; return their paths."""
-    flat = [_flat(row) for row in results.rows]
+    flat = [flat_row(row) for row in results.rows]
     columns = list(dict.fromkeys(key for row in flat for key in row))
     text = io.StringIO()
     writer = csv.DictWriter(text, columns, lineterminator="\n")
@@ -170,7 +175,7 @@ _KINDS = {
 _TYPES: dict[str, type] = {
     **dict.fromkeys(("contender", "instance", "refused"), str),
     **dict.fromkeys(("start", "objective", "wall", "cpu", "bound", "limit", "peak_mb"), float),
-    **dict.fromkeys(("decisions", "seed"), int),
+    **dict.fromkeys(("decisions", "seed", "run"), int),
     "legal": bool,
     **dict.fromkeys(("figures", "curves"), dict),
 }
@@ -187,7 +192,7 @@ _UNKNOWN = {  # null in the file, since JSON has no infinity
 def _row(values: Any, source: str, i: int) -> Row:
     """Return the row with these values. Raises InputError."""
     if isinstance(values, dict):
-        values = {"refused": "", "curves": {}, **values}  # missing in files of version 0.1
+        values = {"refused": "", "curves": {}, "run": 0, **values}  # missing in older files
     return Row(**_checked(values, _TYPES, source, f"rows[{i}]"))
 
 
@@ -204,15 +209,15 @@ def _checked(values: Any, kinds: Mapping[str, type], source: str, where: str) ->
 
 
 def _expect_whole(rows: Sequence[Row], source: str) -> None:
-    """Raise InputError unless each contender has exactly one row per limit, instance and seed."""
-    met = [(row.contender, row.limit, row.instance, row.seed) for row in rows]
+    """Raise InputError unless each contender has exactly one row per run, limit, instance and seed."""
+    met = [(row.contender, row.run, row.limit, row.instance, row.seed) for row in rows]
     labels, seeds = {row.instance for row in rows}, {row.seed for row in rows}
     known = set(met)
     if len(known) < len(met):
         raise InputError(source, "rows", next(one for one in met if met.count(one) > 1), "each row once")
-    for contender, limit in {one[:2] for one in met}:
+    for contender, run, limit in {one[:3] for one in met}:
         for label, seed in itertools.product(labels, seeds):
-            if (contender, limit, label, seed) not in known:
+            if (contender, run, limit, label, seed) not in known:
                 raise InputError(source, "rows", f"none of {contender} on {label}, seed {seed}", "one of everybody")
 
 
@@ -221,7 +226,7 @@ def _plain(row: dict[str, Any]) -> dict[str, Any]:
     return {k: None if isinstance(v, float) and not math.isfinite(v) else v for k, v in row.items()}
 
 
-def _flat(row: Row) -> dict[str, Any]:
+def flat_row(row: Row) -> dict[str, Any]:
     """Return one row of a table, with a column for each figure."""
     values = row.to_dict()
     figures, _ = values.pop("figures"), values.pop("curves")

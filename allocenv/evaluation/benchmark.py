@@ -7,7 +7,7 @@ The actual time is measured.
 
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from io import BytesIO
 from typing import Any
 
@@ -32,6 +32,22 @@ KINDS = {
 }
 
 
+def with_room_for(problem: Problem, instances: Sequence[Instance]) -> Problem:
+    """Return the problem for these instances. Its spaces stay if they fit, as networks of a fixed size need."""
+    fitted = problem.for_instances(instances)
+    needed = fitted.sizes
+    if needed == problem.sizes or needed.slots > problem.sizes.slots or needed.bins > problem.sizes.bins:
+        return fitted
+    if needed._replace(slots=problem.sizes.slots, bins=problem.sizes.bins) != problem.sizes:
+        return fitted
+
+    try:
+        Batch(problem, len(instances)).load(instances)
+    except ValueError:
+        return fitted
+    return problem
+
+
 def within(solver: Solver, seconds: float) -> Solve:
     """Bind a solver to a time limit."""
     return lambda problem, instance, rng: solver(problem, instance, SolverOptions(seconds, rng))
@@ -49,6 +65,11 @@ class Contender:
     solve: Solve
     kind: str = "rule"  # one of `KINDS`
     limit: float = np.inf  # seconds
+    other_runs: Sequence[Solve] = ()  # the same agent, trained with other seeds
+
+    @property
+    def runs(self) -> list[Solve]:
+        return [self.solve, *self.other_runs]
 
 
 @dataclass(frozen=True)
@@ -68,12 +89,14 @@ class Benchmark:
         """Run a job; return its rows as JSON."""
         number, i, seed = map(int, job.split("/"))
         label, instance = self.instances[i]
-        return [
-            judge(
-                self.problem, label, instance, name, each.solve, np.random.default_rng([seed, i]), seed, each.limit
-            ).to_dict()
-            for name, each in self.rounds[number].items()
-        ]
+
+        rows = []
+        for name, contender in self.rounds[number].items():
+            for run, solve in enumerate(contender.runs):
+                rng = np.random.default_rng([seed, i])
+                row = judge(self.problem, label, instance, name, solve, rng, seed, contender.limit)
+                rows.append(replace(row, run=run).to_dict())
+        return rows
 
     def run(
         self,

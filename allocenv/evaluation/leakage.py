@@ -13,7 +13,7 @@ from allocenv.core import ORACLE, Instance, IntArray, Observation, Problem
 from allocenv.core.clock import counted
 from allocenv.core.files import fingerprint
 from allocenv.core.rollout import Batch
-from allocenv.evaluation.benchmark import Solve
+from allocenv.evaluation.benchmark import Solve, with_room_for
 
 READS_THE_FUTURE = "READS THE FUTURE"
 DOES_NOT_REPEAT = "DOES NOT REPEAT"  # not deterministic, so leakage cannot be checked
@@ -73,7 +73,7 @@ def repeats(problem: Problem, instance: Instance, contender: Solve, seed: int = 
 def _plan(problem: Problem, instance: Instance, contender: Solve, seed: Sequence[int]) -> IntArray:
     """Return the contender's actions on the instance: [n, 2]."""
     with counted():
-        actions = contender(problem.for_instances([instance]), instance, np.random.default_rng(seed)).actions
+        actions = contender(with_room_for(problem, [instance]), instance, np.random.default_rng(seed)).actions
     return np.asarray(actions, np.int32).reshape(-1, 2)
 
 

@@ -5,12 +5,15 @@ edge of the statistical precipice", NeurIPS 2021, sections 4.1 to 4.3). `scipy.s
 but importing it takes longer than many evaluations.
 """
 
+import itertools
+import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
+from rich.console import Console
 from rich.table import Table
 from scipy.special import ndtr, ndtri, stdtrit
 
@@ -31,6 +34,12 @@ class Interval(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.mean:.4f} [{self.low:.4f}, {self.high:.4f}]"
+
+    def widened(self, half_width: float) -> "Interval":
+        """Return the interval with an independent uncertainty added in quadrature."""
+        below = math.hypot(self.mean - self.low, half_width)
+        above = math.hypot(self.high - self.mean, half_width)
+        return Interval(self.mean, self.mean - below, self.mean + above) if half_width else self
 
 
 def mean_interval(values: Sequence[float] | Array, seed: int = 0) -> Interval:
@@ -133,12 +142,28 @@ class Line(NamedTuple):
     legal: bool
     counts: bool  # legal, and without a warning; otherwise it is compared with nobody
     own: tuple[tuple[float, str], ...]  # mean and text of each of `Results.columns`
+    n_runs: int = 1  # training seeds; with several, the interval of `objective` is over them
 
 
 def by_instance(results: Results, contender: str, what: str = "objective") -> Array:
-    """Return one figure of a contender, [instances, seeds]."""
-    at = {(row.instance, row.seed): getattr(row, what) for row in results.rows if row.contender == contender}
-    return np.array([[at[label, seed] for seed in results.seeds] for label in results.labels], np.float64)
+    """Return one figure of a contender, [instances, seeds], averaged over its training seeds."""
+    means: Array = by_run(results, contender, what).mean(axis=0)
+    return means
+
+
+def by_run(results: Results, contender: str, what: str = "objective") -> Array:
+    """Return one figure of a contender, [training seeds, instances, seeds]."""
+    values = {
+        (row.run, row.instance, row.seed): getattr(row, what) for row in results.rows if row.contender == contender
+    }
+    axes = (sorted({run for run, _, _ in values}), results.labels, results.seeds)
+    table = np.array([values[key] for key in itertools.product(*axes)], np.float64)
+    return table.reshape([len(axis) for axis in axes])
+
+
+def seed_margin(results: Results, contender: str) -> float:
+    """Return half the 95 % interval of a contender's mean objective over its training seeds; 0 for a single one."""
+    return margin(by_run(results, contender).mean(axis=(1, 2)))
 
 
 def best_known(results: Results) -> Array:
@@ -174,7 +199,7 @@ def gap_unit(results: Results) -> tuple[float, int, str]:
 
 
 def reference_of(results: Results, wanted: str | None = None) -> str:
-    """Return the baseline for paired differences: `wanted`, or the best valid non-oracle contender.
+    """Return the baseline for paired differences: `wanted`, the evaluation's own, or the best valid non-oracle.
 
     Raises:
         ValueError: `wanted` is not a contender.
@@ -184,6 +209,8 @@ def reference_of(results: Results, wanted: str | None = None) -> str:
         if wanted not in names:
             raise ValueError(f"--reference: expected one of {', '.join(names)}, got {wanted!r}.")
         return wanted
+    if results.details.get("reference") in names:
+        return str(results.details["reference"])
     oracle = {name: results.kinds.get(name) == "oracle" for name in names}
     return min(names, key=lambda name: (not counts(results, name), oracle[name], by_instance(results, name).mean()))
 
@@ -191,8 +218,8 @@ def reference_of(results: Results, wanted: str | None = None) -> str:
 def lines(results: Results, reference: str | None = None) -> list[Line]:
     """Return a summary of each contender, sorted by mean objective, best first; last, those that do not count."""
     results = results.final()
-    theirs = _units(by_instance(results, reference_of(results, reference)))
-    found = [_line(results, name, theirs) for name in results.contenders]
+    reference = reference_of(results, reference)
+    found = [_line(results, name, reference) for name in results.contenders]
     return sorted(found, key=lambda line: (not line.counts, line.objective.mean))
 
 
@@ -202,16 +229,28 @@ def _units(values: Array) -> Array:
     return units
 
 
-def _line(results: Results, name: str, theirs: Array) -> Line:
+def _line(results: Results, name: str, reference: str) -> Line:
     rows = [row for row in results.rows if row.contender == name]
     ours, above = _units(by_instance(results, name)), gaps(results, name)
+    theirs = _units(by_instance(results, reference))
+
+    objective = mean_interval(ours)
+    half = seed_margin(results, name)
+    if results.n_runs(name) > 1:
+        objective = Interval(objective.mean, objective.mean - half, objective.mean + half)
+
+    # A difference has to hold on other instances and for other trainings, so the two uncertainties are combined.
+    difference = mean_interval(ours - theirs)
+    if name != reference:
+        difference = difference.widened(math.hypot(half, seed_margin(results, reference)))
+
     return Line(
         contender=name,
         kind=results.kinds.get(name, "rule"),
-        objective=mean_interval(ours),
+        objective=objective,
         gap=float(above.mean()),
         iqm=iqm_interval(above),
-        difference=mean_interval(ours - theirs),
+        difference=difference,
         better=improvement(ours, theirs),
         won=float(np.mean(above <= 1e-9)),
         proven=sum(row.objective <= row.bound + 1e-9 for row in rows),
@@ -222,6 +261,7 @@ def _line(results: Results, name: str, theirs: Array) -> Line:
         legal=all(row.legal for row in rows),
         counts=counts(results, name),
         own=tuple(_own(column, rows) for column in results.columns),
+        n_runs=results.n_runs(name),
     )
 
 
@@ -239,14 +279,36 @@ def headers(results: Results, reference: str | None = None) -> tuple[str, ...]:
 
 
 def named(line: Line, warnings: Mapping[str, str]) -> str:
-    """Return the contender's name and, in capitals, why its figures do not count."""
+    """Return the contender's name, its number of seeds and, in capitals, why its figures do not count."""
     why = [*([] if line.legal else ["ILLEGAL"]), *([warnings[line.contender]] if line.contender in warnings else [])]
+    if line.n_runs > 1:
+        why.insert(0, f"{line.n_runs} seeds")
     return f"{line.contender} ({', '.join(why)})" if why else line.contender
+
+
+def _mean_over_seeds(line: Line) -> str:
+    mean, _, high = line.objective
+    return f"{mean:.4f} ± {high - mean:.4f}" if line.n_runs > 1 else f"{mean:.4f}"
+
+
+def seeds_note(results: Results) -> str:
+    """Return a sentence that explains rows of several training seeds; empty if there are none."""
+    if not any(row.run for row in results.rows):
+        return ""
+    return " ±: half the 95 % interval over training seeds; differences include it."
+
+
+def _difference_range(line: Line, results: Results) -> str:
+    mean, low, high = line.difference
+    digits = 6 if 5e-7 < max(-low, high) < 1e-3 else 4  # on budgets, 0.0001 is a large difference
+    if low == high and len(results.labels) * len(results.seeds) == 1:  # one measurement has no interval
+        return f"{mean:+.{digits}f}"
+    return f"{low:+.{digits}f} to {high:+.{digits}f}"
 
 
 def cells(line: Line, results: Results) -> tuple[str, ...]:
     """Return one row of the table as text."""
-    n = len(results.labels) * len(results.seeds)
+    n = len(results.labels) * len(results.seeds) * line.n_runs
     factor, digits, unit = gap_unit(results)
     gap, iqm, low, high = (f"{factor * value:.{digits}f}" for value in (line.gap, *line.iqm))
     compared = (
@@ -260,7 +322,7 @@ def cells(line: Line, results: Results) -> tuple[str, ...]:
     return (
         named(line, results.warnings),
         line.kind,
-        str(line.objective),
+        _mean_over_seeds(line) if line.n_runs > 1 else str(line.objective),
         *(compared if line.counts else ["–"] * len(compared)),
         f"{line.decisions:.1f}",
         f"{line.wall:.3g}",
@@ -293,11 +355,9 @@ def terminal_table(results: Results, reference: str | None = None) -> Table:
     rows = [
         (
             named(line, unfair),
-            f"{line.objective.mean:.4f}",
+            _mean_over_seeds(line),
             f"{factor * line.gap:.{digits}f}{unit}" if line.counts else "–",
-            f"{line.difference.low:+.4f} to {line.difference.high:+.4f}"
-            if line.counts and line.contender != theirs
-            else "",
+            _difference_range(line, results) if line.counts and line.contender != theirs else "",
             f"{line.wall:.3g}",
         )
         for line in lines(results, reference)
@@ -306,7 +366,7 @@ def terminal_table(results: Results, reference: str | None = None) -> Table:
         title_of(results),
         columns,
         rows,
-        caption=f"Gaps are to the best result on each instance, differences to {theirs}.",
+        caption=f"Gaps are to the best result on each instance, differences to {theirs}.{seeds_note(results)}",
     )
 
 
@@ -332,7 +392,7 @@ def markdown_table(results: Results, reference: str | None = None) -> str:
     text = "\n".join(f"| {' | '.join(row)} |" for row in body)
     measured = results.provenance.get("machine") or machine()
     note = f" {results.note}" if results.note else ""
-    return f"{text}\n\n`{results.command}`; {_protocol(results)}; {measured}.{note}\n"
+    return f"{text}\n\n`{results.command}`; {_protocol(results)}; {measured}.{note}{seeds_note(results)}\n"
 
 
 def _protocol(results: Results) -> str:
@@ -368,17 +428,22 @@ def expect_targets(out: Path | None, readme: Path | None, marks: str) -> None:
         between_marks(readme, "", marks)
 
 
+def save(results: Results, draw: Draw, out: Path, reference: str | None = None) -> list[Path]:
+    """Write the results, their table and their pictures into a folder; return the files."""
+    write_results(results, out)  # first: drawing may fail
+    write_atomically(out / "table.md", markdown_table(results, reference))
+
+    pictures = draw(results)
+    for name, (_, content) in pictures.items():
+        write_atomically(out / name, content)
+
+    results = replace(results, pictures={name: caption for name, (caption, _) in pictures.items()})
+    return [*write_results(results, out), *(out / name for name in pictures), out / "table.md"]
+
+
 def report(results: Results, draw: Draw, out: Path | None, readme: Path | None, reference: str | None = None) -> None:
-    """Write the requested files, then print the table; `reference`: see `table.reference_of`."""
-    table, written = markdown_table(results, reference), []
-    if out is not None:
-        write_results(results, out)  # first: drawing may fail
-        pictures = draw(results)
-        for name, (_, content) in pictures.items():
-            write_atomically(out / name, content)
-        write_atomically(out / "table.md", table)
-        results = replace(results, pictures={name: caption for name, (caption, _) in pictures.items()})
-        written = [*write_results(results, out), *(out / name for name in pictures), out / "table.md"]
+    """Write the requested files, then print the table; `reference`: see `reference_of`."""
+    written = [] if out is None else save(results, draw, out, reference)
     if readme is not None:
         insert_table(readme, results, reference, out.name if out else "")
         written.append(readme)
@@ -395,9 +460,11 @@ def insert_table(readme: Path, results: Results, reference: str | None = None, n
     write_atomically(readme, between_marks(readme, markdown_table(results, reference), marks))
 
 
-def print_table(results: Results, reference: str | None = None) -> None:
+def print_table(results: Results, reference: str | None = None, console: Console | None = None) -> None:
     """Print the table, and a warning for each contender whose figures do not count."""
-    console = report_console()
+    console = console or report_console()
     console.print(terminal_table(results, reference))
+    for line in results.details.get("notes", ()):
+        console.print(line, soft_wrap=True)
     for line in faults(results):
         console.print(f"Warning: {line}", soft_wrap=True)

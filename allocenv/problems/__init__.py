@@ -11,6 +11,7 @@ from functools import cache
 from importlib import import_module
 from importlib.metadata import entry_points
 from importlib.util import find_spec
+from inspect import isabstract
 from typing import Any, NamedTuple
 
 from allocenv.core import Problem
@@ -23,6 +24,7 @@ class ProblemSpec(NamedTuple):
     place: str  # module:Class
     title: str = ""  # none: it has no id
     two_step: bool = True  # whether there is an id for the two-step form; without use where there is one slot
+    config: str = ""  # the recommended one, which `allocenv train PROBLEM` uses
 
     @property
     def package(self) -> str:
@@ -36,11 +38,18 @@ class ProblemSpec(NamedTuple):
 
 
 REGISTRY = {
-    "vm": ProblemSpec("allocenv.problems.vm.problem:VM", "VMRescheduling-v0"),
-    "storage": ProblemSpec("allocenv.problems.storage.problem:Storage", "HybridStorage-v0", two_step=False),
-    "task": ProblemSpec("allocenv.problems.task.problem:Task", "TaskAllocation-v0"),
-    "budget": ProblemSpec("allocenv.problems.budget.problem:Budget", "RolloutBudget-v0"),
-    "best_of_n": ProblemSpec("allocenv.problems.budget.best_of_n.problem:BestOfN", "TestTimeBudget-v0", two_step=False),
+    "vm": ProblemSpec("allocenv.problems.vm.problem:VM", "VMRescheduling-v0", config="vm/two_stage"),
+    "storage": ProblemSpec(
+        "allocenv.problems.storage.problem:Storage", "HybridStorage-v0", two_step=False, config="storage/ppo"
+    ),
+    "task": ProblemSpec("allocenv.problems.task.problem:Task", "TaskAllocation-v0", config="task/two_stage"),
+    "budget": ProblemSpec("allocenv.problems.budget.problem:Budget", "RolloutBudget-v0", config="budget/maskable_ppo"),
+    "best_of_n": ProblemSpec(
+        "allocenv.problems.budget.best_of_n.problem:BestOfN",
+        "TestTimeBudget-v0",
+        two_step=False,
+        config="best_of_n/maskable_ppo",
+    ),
     "experts": ProblemSpec("allocenv.problems.experts.problem:Experts", "ExpertPlacement-v0"),
 }
 
@@ -109,8 +118,14 @@ def built_in(kind: type[Problem]) -> str | None:
     return next((names[at] for one in kind.__mro__ if (at := f"{one.__module__}:{one.__name__}") in names), None)
 
 
+def are_related(first: type[Problem], second: type[Problem]) -> bool:
+    """Return whether the problems are the same, or extend the same one: if their sizes agree, so do their agents."""
+    shared = set(first.__mro__) & set(second.__mro__)
+    return any(issubclass(base, Problem) and not isabstract(base) for base in shared)
+
+
 def part_of(name: str, part: str) -> Any:
-    """Return a module beside the problem's own, such as `commands` or `instance_sets`; None where there is none."""
+    """Return a module beside the problem's own, such as `instance_sets`; None where there is none."""
     spec = spec_of(name)
     if spec is None or not spec.package or find_spec(f"{spec.package}.{part}") is None:
         return None

@@ -33,7 +33,21 @@ def as_problem(problem: str | Problem, params: dict[str, Any]) -> Problem:
 
 
 def observation_space(sizes: Sizes) -> spaces.Dict:
-    """Return the space of one instance's observation, under the names of `Observation`."""
+    """Return the space of one instance's observation; with one slot, it also describes that slot's placements."""
+    if sizes.slots > 1:
+        return state_space(sizes)
+    return spaces.Dict({**state_space(sizes), **_choice_spaces(sizes)})
+
+
+def _choice_spaces(sizes: Sizes) -> dict[str, spaces.Space[Any]]:
+    return {
+        "placements": features(sizes.placements, sizes.placement_features),
+        "action_mask": spaces.MultiBinary(n_choices(sizes)),
+    }
+
+
+def state_space(sizes: Sizes) -> spaces.Dict:
+    """Return the space of the arrays of `Observation`, for one instance."""
     return spaces.Dict(
         {
             "slots": features(sizes.slots, sizes.slot_features),
@@ -74,6 +88,25 @@ def as_dict(observation: Observation) -> dict[str, Array]:
     arrays: dict[str, Array] = observation._asdict()
     arrays["slot_mask"] = observation.slot_mask.view(np.int8)
     return arrays
+
+
+def from_dict(arrays: Mapping[str, Array]) -> Observation:
+    """Return the inverse of `as_dict`, which shares the arrays' memory; further keys are left out."""
+    observation = Observation._make(arrays[name] for name in Observation._fields)
+    return observation._replace(slot_mask=observation.slot_mask.view(np.bool_))
+
+
+def one_slot_choices(batch: Batch) -> dict[str, Array]:
+    """Return `placements` [B, N * V, P] and `action_mask` [B, N * V] if the problem has one slot, else nothing."""
+    if batch.problem.sizes.slots > 1:
+        return {}
+    slots = np.zeros(batch.n, np.int32)
+    return {"placements": batch.placement_features(slots), "action_mask": batch.placement_mask(slots).view(np.int8)}
+
+
+def is_sequential(problem: Problem, sequential: bool | None = None) -> bool:
+    """Return whether slot and placement are chosen in two steps; by default, where exact masks need that."""
+    return problem.sizes.slots > 1 if sequential is None else sequential
 
 
 def row(arrays: dict[str, Array], b: int) -> dict[str, Array]:
@@ -176,11 +209,10 @@ def sequential_space(sizes: Sizes) -> spaces.Dict:
     """Return the observation space of one instance, with the progress of its two-step action."""
     return spaces.Dict(
         {
-            **observation_space(sizes),
+            **state_space(sizes),
             "stage": spaces.MultiBinary(1),
             "chosen": spaces.Box(-1, sizes.slots - 1, (1,), np.int32),
-            "placements": features(sizes.placements, sizes.placement_features),
-            "action_mask": spaces.MultiBinary(n_choices(sizes)),
+            **_choice_spaces(sizes),
         }
     )
 

@@ -15,8 +15,8 @@ from allocenv.wrappers import (
     as_problem,
     expect_render_mode,
     metric_infos,
-    observation_space,
     render_row,
+    state_space,
 )
 
 Observed = dict[str, Array]
@@ -46,7 +46,7 @@ class MultiAgentEnv(ParallelEnv):  # type: ignore[misc]
     Within a step the agents act one after the other in the problem's order, all on the observation before the step. An
     agent with one slot always acts: Discrete(N * V). An agent with several acts or passes: MultiDiscrete([own slots +
     1, N * V]), where the last slot number passes. An agent sees its own slots, all bins and the context, under the
-    names of `observation_space`. All agents get the sum of the step's rewards, because they share one objective.
+    names of `state_space`. All agents get the sum of the step's rewards, because they share one objective.
 
     `infos` holds for each agent `illegal` (of its action), `metrics/objective` and the problem's other metrics, and
     `action_mask` (int8 [N * V]) if it has one slot. `reset(options={"instance": x})` starts on the given instance.
@@ -69,7 +69,7 @@ class MultiAgentEnv(ParallelEnv):  # type: ignore[misc]
         self._seeded = False
         sizes = self.problem.sizes
         self.observation_spaces = {
-            agent: observation_space(sizes._replace(slots=len(slots))) for agent, slots in self.slots.items()
+            agent: state_space(sizes._replace(slots=len(slots))) for agent, slots in self.slots.items()
         }
         self.action_spaces: dict[str, spaces.Space[Any]] = {
             agent: spaces.MultiDiscrete([len(slots) + 1, sizes.placements])

@@ -19,24 +19,31 @@ from allocenv.wrappers import (
     as_dict,
     as_pairs,
     as_problem,
+    is_sequential,
     metric_infos,
     n_choices,
     observation_space,
+    one_slot_choices,
     row,
     sequential_space,
 )
 
 
 def make_sb3(
-    problem: str | Problem, n_envs: int = 16, seed: int = 0, sequential: bool = False, threads: int = 1, **params: Any
+    problem: str | Problem,
+    n_envs: int = 16,
+    seed: int = 0,
+    sequential: bool | None = None,
+    threads: int = 1,
+    **params: Any,
 ) -> "AllocVecEnv":
     """Create the VecEnv of a problem, given as an object or by its name with parameters.
 
-    `sequential` takes the slot and the placement one after the other, each under its exact mask: the form for
-    MaskablePPO and for agents with Discrete actions.
+    By default actions are Discrete and exactly masked; `sequential` is as in `make`.
     """
-    kind = SequentialVecEnv if sequential else AllocVecEnv
-    return kind(as_problem(problem, params), n_envs, seed, threads)
+    problem = as_problem(problem, params)
+    env_class = SequentialVecEnv if is_sequential(problem, sequential) else AllocVecEnv
+    return env_class(problem, n_envs, seed, threads)
 
 
 class AllocVecEnv(VecEnv):
@@ -159,13 +166,14 @@ class AllocVecEnv(VecEnv):
     def _restart(self, rows: list[int]) -> None:
         self.batch.restart(rows)
         self.batch.observe_again(self._observation, rows)  # also updates `_seen`, which shares its arrays
+        self._seen.update(one_slot_choices(self.batch))
 
     def _carry_out(self, actions: Array) -> Outcome:
         return self.batch.step(as_pairs(actions, self.num_envs, self.problem.sizes))
 
     def _observe(self) -> dict[str, Array]:
         self._observation = self.batch.observe()
-        return as_dict(self._observation)
+        return as_dict(self._observation) | one_slot_choices(self.batch)
 
 
 class SequentialVecEnv(AllocVecEnv):

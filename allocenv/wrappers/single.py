@@ -19,6 +19,7 @@ from allocenv.wrappers import (
     as_problem,
     checked_seed,
     expect_render_mode,
+    is_sequential,
     metric_infos,
     n_choices,
     observation_space,
@@ -40,7 +41,7 @@ class AllocEnv(gymnasium.Env[Observed, Any]):
 
     `info` is flat and holds NumPy values, from the reset on: `illegal` (bool, shape ()), `metrics/objective` and the
     problem's other metrics (float64), and `slot_mask` (int8 [S]: slots with at least one legal placement) or, if there
-    is one slot, `action_mask` (int8 [N * V]).
+    is one slot, `action_mask` (int8 [N * V]). The observation then holds `action_mask` and `placements` too.
 
     `copy.deepcopy(env)` and `pickle` give an independent environment that continues from the same state.
 
@@ -127,19 +128,23 @@ class AllocEnv(gymnasium.Env[Observed, Any]):
     def _observe(self) -> Observed:
         seen = Observation._make(map(np.ndarray.copy, self._blank))
         self.problem.observe(self.batch.state, seen, 0, 1)
-        return {
+        arrays = {
             "slots": seen.slots[0],
             "bins": seen.bins[0],
             "context": seen.context[0],
             "slot_mask": seen.slot_mask.view(np.int8)[0],
             "slot_bin": seen.slot_bin[0],
         }
+        if self._one_slot:
+            arrays["action_mask"] = self.placement_mask(0)
+            arrays["placements"] = self.batch.placement_features(self._slot)[0]
+        return arrays
 
     def _info(self, seen: Observed, illegal: bool) -> Info:
         info: Info = metric_infos(self.problem.metrics(self.batch.state, 0))
         info["illegal"] = np.array(illegal)
         if self._one_slot:
-            info["action_mask"] = self.placement_mask(0)
+            info["action_mask"] = seen["action_mask"].copy()
         else:
             info["slot_mask"] = seen["slot_mask"]
         return info
@@ -191,13 +196,24 @@ class SequentialEnv(AllocEnv):
         return info | {"illegal": np.array(illegal), "action_mask": seen["action_mask"].copy()}
 
 
-def make(problem: str | Problem, render_mode: str | None = None, **params: Any) -> AllocEnv:
-    """Create a Gymnasium environment of a problem, given by its name with parameters or as an object.
+def make(
+    problem: str | Problem, render_mode: str | None = None, *, sequential: bool | None = None, **params: Any
+) -> AllocEnv:
+    """Create a Gymnasium environment: by default with Discrete actions, whose exact mask is in the observation.
+
+    Args:
+        problem: a name such as `vm`, `module:Class`, or a `Problem`.
+        render_mode: `ansi`, `rgb_array`, `human` or None.
+        sequential: whether slot and placement are chosen in two steps; by default, if there are several slots. With
+            False an action is the pair (slot, placement), for which no mask is exact.
+        params: parameters of a named problem; `allocenv list PROBLEM` shows them.
 
     Raises:
         ValueError: an unknown problem, render mode or value of a parameter.
     """
-    return AllocEnv(problem, render_mode, **params)
+    problem = as_problem(problem, params)
+    env_class = SequentialEnv if is_sequential(problem, sequential) else AllocEnv
+    return env_class(problem, render_mode)
 
 
 def make_sequential(problem: str | Problem, render_mode: str | None = None, **params: Any) -> SequentialEnv:

@@ -9,7 +9,7 @@ from gymnasium.error import ResetNeeded
 from gymnasium.vector import AutoresetMode, VectorEnv
 from gymnasium.vector.utils import batch_space
 
-from allocenv.core import Array, BoolArray, Instance, IntArray, Observation, Outcome, Problem
+from allocenv.core import Array, BoolArray, Instance, IntArray, Outcome, Problem
 from allocenv.core.rollout import Batch
 from allocenv.wrappers import (
     BATCH_MODES,
@@ -22,8 +22,11 @@ from allocenv.wrappers import (
     as_pairs,
     as_problem,
     expect_render_mode,
+    from_dict,
+    is_sequential,
     n_choices,
     observation_space,
+    one_slot_choices,
     render_row,
     row,
     row_generators,
@@ -146,12 +149,12 @@ class AllocVectorEnv(VectorEnv[Observed, Any, Array]):
         self.batch.restart(rows)
 
     def _observe(self) -> Observed:
-        return as_dict(self.batch.observe())
+        return as_dict(self.batch.observe()) | one_slot_choices(self.batch)
 
     def _observe_again(self, seen: Observed, rows: list[int]) -> Observed:
         """Return the observation after only these rows have changed."""
-        self.batch.observe_again(Observation(**{**seen, "slot_mask": seen["slot_mask"].view(np.bool_)}), rows)
-        return seen
+        self.batch.observe_again(from_dict(seen), rows)
+        return seen | one_slot_choices(self.batch)
 
     def _rows_to_reset(self, options: dict[str, Any]) -> list[int]:
         unknown = sorted(options.keys() - {"reset_mask", "instances"})
@@ -202,9 +205,8 @@ class AllocVectorEnv(VectorEnv[Observed, Any, Array]):
     def _infos(self, seen: Observed, illegal: BoolArray) -> Infos:
         every = np.ones(self.num_envs, np.bool_)
         infos: Infos = {"illegal": illegal, "_illegal": every}
-        if self.problem.sizes.slots == 1:
-            mask = self.batch.placement_mask(np.zeros(self.num_envs, np.int32))
-            return {**infos, "action_mask": mask.view(np.int8), "_action_mask": every.copy()}
+        if "action_mask" in seen:
+            return {**infos, "action_mask": seen["action_mask"], "_action_mask": every.copy()}
         return infos
 
     def _metrics(self, ended: BoolArray) -> Infos:
@@ -250,10 +252,6 @@ class SequentialVectorEnv(AllocVectorEnv):
     def _observe_again(self, seen: Observed, rows: list[int]) -> Observed:
         return self._observe()
 
-    def _infos(self, seen: Observed, illegal: BoolArray) -> Infos:
-        every = np.ones(self.num_envs, np.bool_)
-        return {"illegal": illegal, "_illegal": every, "action_mask": seen["action_mask"], "_action_mask": every.copy()}
-
 
 def make_vec(
     problem: str | Problem,
@@ -261,7 +259,14 @@ def make_vec(
     autoreset_mode: AutoresetMode | str = AutoresetMode.NEXT_STEP,
     threads: int = 1,
     render_mode: str | None = None,
+    *,
+    sequential: bool | None = None,
     **params: Any,
 ) -> AllocVectorEnv:
-    """Create a native Gymnasium vector environment of `num_envs` instances; arguments as in `AllocVectorEnv`."""
-    return AllocVectorEnv(problem, num_envs, autoreset_mode, threads, render_mode, **params)
+    """Create a native Gymnasium vector environment of `num_envs` instances.
+
+    `problem`, `sequential` and `params` are as in `make`, the other arguments as in `AllocVectorEnv`.
+    """
+    problem = as_problem(problem, params)
+    env_class = SequentialVectorEnv if is_sequential(problem, sequential) else AllocVectorEnv
+    return env_class(problem, num_envs, autoreset_mode, threads, render_mode)

@@ -22,7 +22,7 @@ def test_a_curve_has_its_reference_lines_though_nothing_has_changed(tiny, tmp_pa
 
 def test_a_run_that_nothing_judged_is_refused(tiny, tmp_path):
     train(tiny(total_steps=16), tmp_path, progress=False)
-    with pytest.raises(InputError, match=r"eval/objective: found 0, expected at least one evaluation"):
+    with pytest.raises(InputError, match=r"eval/vm/objective: found 0, expected at least one evaluation"):
         read_training(tmp_path)
 
 

@@ -5,8 +5,8 @@ import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.evolution import Strategy
-from allocenv.agents.solvers import load_agent
 from allocenv.agents.train import train
+from allocenv.agents.trained import TrainedAgent
 
 
 def small(**changes):
@@ -44,7 +44,7 @@ def test_a_short_training_improves(tmp_path):
     """It starts at too little patience: few tasks are done in time."""
     config = small(train={"total_steps": 900, "figures": False})
     train(config, tmp_path, progress=False)
-    agent = load_agent(tmp_path, "last")
+    agent = TrainedAgent.from_run(tmp_path, "last").build()
     both = np.stack([agent.course.start(), agent.strategy.mean])
     start, learnt = agent.course.returns(both, np.random.default_rng(99)).mean(axis=1)
     assert learnt > start
@@ -55,12 +55,12 @@ def test_the_same_seed_gives_the_same_numbers_and_a_resumed_run_too(tmp_path):
     part = small(train={"total_steps": 30, "figures": False, "checkpoint_every": 30})
     train(part, tmp_path / "twice", progress=False)
     train(small(), tmp_path / "twice", progress=False)
-    a, b = (load_agent(tmp_path / name, "last").strategy.mean for name in ("once", "twice"))
+    a, b = (TrainedAgent.from_run(tmp_path / name, "last").build().strategy.mean for name in ("once", "twice"))
     np.testing.assert_array_equal(a, b)
     assert once.step == 90
     other = train(small(seed=1), tmp_path / "other", progress=False)
     assert other.step == 90
-    assert not np.array_equal(load_agent(tmp_path / "other", "last").strategy.mean, a)
+    assert not np.array_equal(TrainedAgent.from_run(tmp_path / "other", "last").build().strategy.mean, a)
 
 
 def test_a_problem_without_a_course_and_wrong_settings_are_named(tmp_path):

@@ -17,8 +17,8 @@ from allocenv.agents.preassign.policy import (
     rounds_of,
     selected,
 )
-from allocenv.agents.solvers import load_agent
 from allocenv.agents.train import train
+from allocenv.agents.trained import TrainedAgent
 from allocenv.core.rollout import Batch
 from allocenv.problems import make_problem
 
@@ -141,7 +141,10 @@ def earned(problem, network, tries=1):
 def test_a_short_training_improves(tmp_path):
     config = small(train={"total_steps": 60, "n_envs": 12, "figures": False, "learning_rate": 3e-3})
     result = train(config, tmp_path, progress=False)
-    first, last = load_agent(tmp_path, "step-0000000000"), load_agent(tmp_path, "last")
+    first, last = (
+        TrainedAgent.from_run(tmp_path, "step-0000000000").build(),
+        TrainedAgent.from_run(tmp_path, "last").build(),
+    )
     assert result.finished
     problem = config.make_problem()
     before, after = earned(problem, first.network), earned(problem, last.network)
@@ -156,7 +159,7 @@ def test_a_resumed_run_ends_at_the_same_weights(tmp_path):
     train(half, tmp_path / "twice", progress=False)
     result = train(small(), tmp_path / "twice", progress=False)
     assert result.step == 8
-    once, twice = (load_agent(tmp_path / name, "last").weights() for name in ("once", "twice"))
+    once, twice = (TrainedAgent.from_run(tmp_path / name, "last").weights for name in ("once", "twice"))
     assert all((once[key] == twice[key]).all() for key in once)
 
 

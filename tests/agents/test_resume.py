@@ -75,7 +75,9 @@ def test_killed_with_sigkill(tiny, tmp_path, agent, moment, every, saved):
     assert same(final(tmp_path / "killed"), final(tmp_path / "whole"))
 
 
-@pytest.mark.parametrize("agent", ["two_stage", "a2c", "maskable_ppo", "dqn", "qr_dqn"])
+@pytest.mark.parametrize(
+    "agent", ["two_stage", "stable_baselines3:A2C", "maskable_ppo", "stable_baselines3:DQN", "sb3_contrib:QRDQN"]
+)
 def test_an_error_in_the_middle(tiny, tmp_path, monkeypatch, agent):
     config = tiny(agent)
     whole = train(config, tmp_path / "whole", progress=False)

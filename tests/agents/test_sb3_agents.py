@@ -4,11 +4,19 @@ import numpy as np
 import pytest
 from stable_baselines3.common.logger import Logger
 
-from allocenv.agents import AGENTS, agent_class
-from allocenv.agents.sb3 import SB3Policy
+from allocenv.agents.acting import ObservationPolicy
+from allocenv.agents.registry import agent_class
 from allocenv.core.rollout import Batch
 
-SB3 = [name for name, place in AGENTS.items() if place.startswith("allocenv.agents.sb3_agents:")]
+MASKED = [
+    "ppo",
+    "maskable_ppo",
+    "stable_baselines3:A2C",
+    "stable_baselines3:DQN",
+    "sb3_contrib:QRDQN",
+    "sb3_contrib:TRPO",
+]
+SB3 = [*MASKED, "sb3_contrib:RecurrentPPO"]
 
 
 def build(config):
@@ -44,11 +52,15 @@ def test_the_learning_of_an_agent_can_be_saved_and_gone_on_with(tiny, name):
     assert all((agent.model._last_obs[k] == other.model._last_obs[k]).all() for k in agent.model._last_obs)
 
 
-def test_the_masked_agent_never_does_what_is_illegal(tiny):
-    agent = build(tiny("maskable_ppo"))
+@pytest.mark.parametrize("name", MASKED)
+def test_no_action_is_illegal_in_training_or_after_it(tiny, name):
+    agent = build(tiny(name))
+    agent.unit()
+    assert agent.figures()["illegal"] == 0
+
     batch = Batch(agent.problem, 8)
     batch.reset(0)
-    policy = SB3Policy(agent.model, sequential=True, deterministic=False)
+    policy = ObservationPolicy(agent.actor(), deterministic=False)
     for _ in range(4):
         assert not batch.step(policy(batch)).illegal.any()
 

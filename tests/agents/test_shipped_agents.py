@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from allocenv.agents.pretrained import cards
-from allocenv.agents.solvers import shipped_solvers
+from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core.rollout import PolicySolver, SolverOptions, replay
 from allocenv.heuristics import HEURISTICS
 from allocenv.problems import PROBLEMS
@@ -22,7 +22,7 @@ def test_it_acts_legally_and_better_than_chance(name):
     card = OFFERED[name]
     chosen = [instance for _, instance in list(PROBLEMS.find(card["problem"])().instance_set("default"))[:N]]
     problem = PROBLEMS.find(card["problem"])(**card["offer"]["params"]).for_instances(chosen)
-    agent = shipped_solvers(problem)[card["agent"]].solver
+    agent = pretrained_solvers(problem)[card["agent"]].solver
     found = []
     for solver in (agent, PolicySolver(lambda problem, rng: HEURISTICS["random"](rng))):
         plans = [solver(problem, each, SolverOptions(1.0, np.random.default_rng(0))).actions for each in chosen]
@@ -35,8 +35,8 @@ def test_it_acts_legally_and_better_than_chance(name):
 def test_weights_of_another_preset_or_shape_are_not_offered():
     task = PROBLEMS.find("task")
     agents = {"preassign", "maskable_ppo"}
-    assert agents <= shipped_solvers(task("rbf")).keys()
-    assert agents <= shipped_solvers(type("Extended", (task,), {})("rbf")).keys()
-    assert shipped_solvers(task("rbf", action="team")).keys() == {"two_stage", "generalist"}
-    assert not agents & shipped_solvers(task("material")).keys()
-    assert not agents & shipped_solvers(task("dcmrta")).keys()
+    assert agents <= pretrained_solvers(task("rbf")).keys()
+    assert agents <= pretrained_solvers(type("Extended", (task,), {})("rbf")).keys()
+    assert pretrained_solvers(task("rbf", action="team")).keys() == {"two_stage", "generalist"}
+    assert not agents & pretrained_solvers(task("material")).keys()
+    assert not agents & pretrained_solvers(task("dcmrta")).keys()

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.solvers import load_agent
 from allocenv.agents.train import train
+from allocenv.agents.trained import TrainedAgent
 from allocenv.core.results import read_results
 
 CONFIGS = Path(__file__).parents[2] / "configs" / "task"
@@ -27,7 +27,7 @@ def test_a_run_from_the_shipped_config_goes_on_exactly_where_it_stopped(agent, t
     train(small(agent, 32), tmp_path / "twice", progress=False)
     result = train(small(agent, 64), tmp_path / "twice", progress=False)
     assert (result.step, result.finished) == (64, True)
-    once, twice = (load_agent(tmp_path / name, "last").weights() for name in ("once", "twice"))
+    once, twice = (TrainedAgent.from_run(tmp_path / name, "last").weights for name in ("once", "twice"))
     assert all((once[key] == twice[key]).all() for key in once)
 
 

@@ -10,7 +10,7 @@ import pytest
 from browser import visit
 from waiting import HUNG, wait_until
 
-from allocenv.agents.checkpoint import Curves
+from allocenv.agents.curves import Curves
 
 RATES = {"run": 1e-2, "slow": 1e-3}
 
@@ -19,13 +19,13 @@ RATES = {"run": 1e-2, "slow": 1e-3}
 def board(tmp_path):
     """The address of a TensorBoard on two small runs."""
     for name, rate in RATES.items():
-        curves = Curves(tmp_path / name, "two_stage")
+        curves = Curves(tmp_path / name / "two_stage", "vm")
         for step in (10, 20, 30):
             curves.record("eval", {"objective": 0.5 - rate * step})
             curves.record("rollout", {"return": step})
             curves.flush(step)
-        curves.draw_lines({"greedy": {"objective": 0.4}}, 30)
-        curves.hparams({"agent": "two_stage", "train": {"learning_rate": rate}}, ["eval/objective"])
+        curves.draw_lines(tmp_path / name, {"greedy": {"objective": 0.4}}, 30)
+        curves.hparams({"agent": "two_stage", "train": {"learning_rate": rate}}, ["eval/vm/objective"])
         curves.flush(30)
         curves.close()
     with socket.socket() as free:
@@ -53,7 +53,7 @@ def _answers(address):
 
 def test_its_charts_hold_the_run_and_its_opponents(board, tmp_path):
     shown = visit(f"{board}#timeseries", tmp_path)
-    for word in ("eval/objective", "rollout/return", "run/two_stage", "run/greedy"):
+    for word in ("eval/vm/objective", "rollout/vm/return", "run/two_stage", "run/greedy"):
         assert word in shown, word
 
 
@@ -62,7 +62,7 @@ def test_its_table_of_hyperparameters_compares_the_runs(board):
         {
             "experimentName": "",
             "allowedStatuses": ["STATUS_SUCCESS", "STATUS_RUNNING", "STATUS_UNKNOWN"],
-            "colParams": [{"hparam": "train.learning_rate"}, {"metric": {"group": "", "tag": "eval/objective"}}],
+            "colParams": [{"hparam": "train.learning_rate"}, {"metric": {"group": "", "tag": "eval/vm/objective"}}],
             "startIndex": 0,
             "sliceSize": 10,
         }
@@ -78,4 +78,4 @@ def test_its_table_of_hyperparameters_compares_the_runs(board):
     }
     assert found.keys() == set(RATES.values())
     for rate, metrics in found.items():
-        assert metrics["eval/objective"] == pytest.approx(0.5 - rate * 30)
+        assert metrics["eval/vm/objective"] == pytest.approx(0.5 - rate * 30)

@@ -9,12 +9,12 @@ import numpy as np
 import pytest
 import torch
 
-from allocenv.agents import agent_class
 from allocenv.agents.checkpoint import CheckpointError, Checkpoints, read_header
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.sb3_agents import PPOAgent
-from allocenv.agents.solvers import load_agent
+from allocenv.agents.registry import agent_class
+from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.train import train
+from allocenv.agents.trained import TrainedAgent
 from allocenv.core.files import InputError
 from allocenv.core.rollout import Batch
 
@@ -54,7 +54,7 @@ def test_a_loaded_agent_acts_as_the_trained_one(tiny, judge, tmp_path):
     result = train(tiny(total_steps=32), tmp_path, progress=False, evaluate=judge)
     torch.manual_seed(3)
     state = torch.get_rng_state()
-    agent = load_agent(tmp_path, "last")
+    agent = TrainedAgent.from_run(tmp_path, "last").build()
     assert torch.equal(torch.get_rng_state(), state)
     assert judge(agent.policy()) == result.metrics
 
@@ -65,15 +65,17 @@ def test_weights_of_the_set_network_act_on_larger_instances(tiny, tmp_path):
     larger = type(config.make_problem())(n_pms=5, max_moves=4)
     batch = Batch(larger, 2)
     batch.reset(0)
-    assert load_agent(tmp_path, problem=larger).policy()(batch).shape == (2, 2)
+    assert TrainedAgent.from_run(tmp_path).build(larger).policy()(batch).shape == (2, 2)
 
 
 def test_weights_that_do_not_fit_are_refused(tiny, tmp_path):
-    config = tiny("dqn", total_steps=16)  # its head has one output an action
+    config = tiny("sb3_contrib:RecurrentPPO", total_steps=16)  # its head has one output an action
     train(config, tmp_path, progress=False)
     larger = type(config.make_problem())(n_pms=5, max_moves=4)
-    with pytest.raises(CheckpointError, match=r"shape of weight q_net.* found \(.*\), expected \("):
-        load_agent(tmp_path, problem=larger)
+    with pytest.raises(
+        ValueError, match=r"expects slots .* bins \(3, \d+\).* environment has slots .* bins \(5, \d+\)"
+    ):
+        TrainedAgent.from_run(tmp_path).build(larger)
 
 
 def test_judging_does_not_disturb_training(tiny, judge, tmp_path):
@@ -82,7 +84,7 @@ def test_judging_does_not_disturb_training(tiny, judge, tmp_path):
         return judge(policy)
 
     results = [train(tiny(), tmp_path / name, False, evaluate=e) for name, e in (("with", wild), ("without", None))]
-    first, second = (load_agent(result.folder, "last").weights() for result in results)
+    first, second = (TrainedAgent.from_run(result.folder, "last").weights for result in results)
     assert all(torch.equal(first[name], second[name]) for name in first)
 
 
@@ -113,7 +115,7 @@ def test_a_damaged_last_checkpoint_costs_what_came_after_the_one_before(tiny, tm
     result = train(tiny(total_steps=112), tmp_path / "run")
     assert "Passed over a damaged checkpoint" in capsys.readouterr().err
     assert json.loads((result.folder / "run.json").read_text())["sessions"][-1]["resumed_from"] == "step-0000000032"
-    first, second = (load_agent(run.folder, "last").weights() for run in (whole, result))
+    first, second = (TrainedAgent.from_run(run.folder, "last").weights for run in (whole, result))
     assert all(torch.equal(first[name], second[name]) for name in first)
 
 
@@ -143,11 +145,11 @@ def test_reference_lines_come_in_while_the_agent_learns(tiny, judge, tmp_path):
         torch.rand(5)
         yield {"greedy": {"objective": 0.5}}
 
-    with_lines = train(tiny(total_steps=16), tmp_path / "with", False, evaluate=judge, opponents=lines())
+    with_lines = train(tiny(total_steps=16), tmp_path / "with", False, evaluate=judge, opponents=lines)
     without = train(tiny(total_steps=16), tmp_path / "without", False, evaluate=judge)
     found = json.loads((tmp_path / "with/results.json").read_text())
     assert found["opponents"] == {"greedy": {"objective": 0.5}}  # though the training was over before
-    first, second = (load_agent(run.folder, "last").weights() for run in (with_lines, without))
+    first, second = (TrainedAgent.from_run(run.folder, "last").weights for run in (with_lines, without))
     assert all(torch.equal(first[name], second[name]) for name in first)
 
 
@@ -156,7 +158,7 @@ def test_a_solver_that_fails_costs_its_lines_and_not_the_training(tiny, judge, t
         yield {}
         raise KeyError("no such machine")
 
-    assert train(tiny(total_steps=16), tmp_path, True, evaluate=judge, opponents=lines()).finished
+    assert train(tiny(total_steps=16), tmp_path, True, evaluate=judge, opponents=lines).finished
     assert "No reference lines: KeyError: 'no such machine'" in capsys.readouterr().err
 
 
@@ -187,7 +189,7 @@ class Warmed(PPOAgent):
 
     @property
     def phases(self):
-        from allocenv.agents import Phase
+        from allocenv.agents.base import Phase
 
         return (Phase("warm", self.warm, lambda: self.rounds, 3), *super().phases)
 
@@ -228,7 +230,7 @@ def test_phases_follow_each_other_each_ends_with_a_checkpoint_and_resumes(tiny, 
     assert read_header(Checkpoints(tmp_path / "cut/checkpoints").find("last")).step == 1
     monkeypatch.setattr(Warmed, "warm", warm)
     cut = train(config, tmp_path / "cut", progress=False)
-    first, second = (load_agent(run.folder, "last").weights() for run in (whole, cut))
+    first, second = (TrainedAgent.from_run(run.folder, "last").weights for run in (whole, cut))
     assert all(torch.equal(first[name], second[name]) for name in first)
 
 
@@ -239,4 +241,4 @@ def test_every_agent_is_found_under_its_name():
 def test_a_missing_run_is_named(tiny, tmp_path):
     (tmp_path / "config.toml").write_text(tiny().to_toml())
     with pytest.raises(CheckpointError, match=r"checkpoints: checkpoint: found None, expected one called 'best'"):
-        load_agent(tmp_path)
+        TrainedAgent.from_run(tmp_path).build()

@@ -24,7 +24,7 @@ import numpy as np
 sys.path.insert(0, str(Path(__file__).parents[1] / "reference"))
 from priority_matters import Cell, Scheduled, scheduled, snapshot
 
-from allocenv.agents.solvers import shipped_solvers
+from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core.clock import counted
 from allocenv.core.rollout import SolverOptions, replay
 from allocenv.problems.vm.plan import Planned, plan_snapshot
@@ -130,7 +130,7 @@ def outcomes(found: Scheduled) -> dict[str, Outcome]:
     for name in ("two_stage_greedy", "ejection", "room", "exact"):
         moves, seconds = [], 0.0
         if problem is not None:
-            solver = {**problem.solvers, **shipped_solvers(problem)}[name].solver
+            solver = {**problem.solvers, **pretrained_solvers(problem)}[name].solver
             began = time.process_time()
             with counted():
                 plan = solver(problem, cluster, SolverOptions(1.0, np.random.default_rng(0)))

@@ -126,7 +126,11 @@ def test_no_episode_is_longer_than_it_says(name, problems):
 
 @every
 def test_row_zero_of_a_batch_is_the_single_environment(name, problems):
-    env, batch, rng = allocenv.make(problems[name]), Batch(problems[name], 3), np.random.default_rng(0)
+    env, batch, rng = (
+        allocenv.make(problems[name], sequential=False),
+        Batch(problems[name], 3),
+        np.random.default_rng(0),
+    )
     seen, _ = env.reset(seed=11)
     batch.reset(seed=11)
     for _ in range(STEPS):

@@ -4,7 +4,7 @@ The implementations are in `solvers/`, `plan.py`, `export.py`, `fitting.py`, `ge
 """
 
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -121,7 +121,6 @@ def plan_command(
 
 
 def export_command(
-    context: typer.Context,
     trace: Annotated[
         str | None,
         typer.Option(help="Trace file or known name; the first half is for training, the second half for evaluation."),
@@ -149,7 +148,13 @@ def export_command(
     from allocenv.problems.storage.readers import Input
 
     source = None if trace is None else Input(trace, format, columns=columns)
-    run_export(source, devices, fast, style, out, weights, name, seed, force, context.obj)
+    run_export(source, devices, fast, style, out, weights, name, seed, force, _converter)
+
+
+def _converter(style: str) -> Any:
+    from allocenv.agents.export import CONVERTERS  # imports torch
+
+    return CONVERTERS[style]
 
 
 def generate_command(

@@ -133,7 +133,7 @@ def plan_command(
     if (drain or room) and len(names := [name for name, value in given.items() if value not in (None, [])]) > 1:
         raise ValueError(f"{names[0]} is an objective of its own: leave out {' and '.join(names[1:])}.")
     complete = run_plan(
-        input, out, time, context.obj if learnt else None, export=export, table=table, format=format,
+        input, out, time, _pretrained if learnt else None, export=export, table=table, format=format,
         allow=allow or (), prices=prices, overcommit=overcommit,
         objective=objective, max_moves=max_moves, seed=seed, drain_pms=drain or (), room=room or (), avoid=avoid or (),
         goal=goal, wave_cap=wave_cap, host_cap=host_cap, worth=worth,
@@ -325,6 +325,12 @@ def _verdict(planned: "Planned", n_pms: int) -> str:
         optimal = "no bound known"
     who = f", found by {document.found_by}" if document.moves else ""
     return f"{done}; {optimal}{who}; {found.seconds:.2f} s."
+
+
+def _pretrained(problem: Any) -> Mapping[str, Any]:
+    from allocenv.agents.pretrained.solvers import pretrained_solvers
+
+    return pretrained_solvers(problem)
 
 
 def generate_command(

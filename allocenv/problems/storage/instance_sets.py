@@ -157,6 +157,7 @@ VERSION = 1  # increased whenever the content of a set changes
 INSTANCE_SETS = {
     "default": f"{WINDOWS} windows each of the made-up traces {', '.join(MADE_UP)}; needs no data",
     "validation": "the same of other seeds: to choose and tune by",
+    "test": f"{WINDOWS} windows of the second half of each trace in `source`; training uses the first half",
     **{name: f"{WINDOWS} windows of the second half: {DATASETS[name].what}" for name in REAL},
 }
 
@@ -166,8 +167,13 @@ def instance_set(problem: "Storage", name: str) -> Iterator[tuple[str, Window]]:
     name = bare_name(name, VERSION)
     if name not in INSTANCE_SETS:
         raise ValueError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
-    seed = VALIDATION_SEED if name == "validation" else JUDGE_SEED
-    for trace_name in (name,) if name in REAL else MADE_UP:
-        trace = find_trace(trace_name, seed)
+
+    if name == "test":
+        traces = [(trace.name, trace) for trace in problem.windows.traces]
+    else:
+        seed = VALIDATION_SEED if name == "validation" else JUDGE_SEED
+        traces = [(label, find_trace(label, seed)) for label in ((name,) if name in REAL else MADE_UP)]
+
+    for trace_name, trace in traces:
         for window in second_half_windows(trace, WINDOWS, problem.episode, problem.warm):
             yield f"{trace_name}-{window.begin}", window

@@ -234,6 +234,8 @@ class Storage(Problem):
     def empty(self, n: int) -> Episode:
         return self._empty(n, max(len(stage.requests.address) for stage in self.stages))
 
+    draw_params = ("source",)
+
     def draw(self, rng: np.random.Generator) -> Window:
         return self.windows.draw(rng)
 

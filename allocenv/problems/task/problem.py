@@ -257,6 +257,8 @@ class Task(Problem):
         teams = empty_scratch(n, of_teams), proposals.empty_proposals(n, of_teams)
         return Episode(model.empty_state(n, shape), work, paper.empty_paper(n, self.published, shape.slots), *teams)
 
+    draw_params = ("source", "n_entities", "n_slots", "n_tasks", "n_abilities", "arrivals")
+
     def draw(self, rng: np.random.Generator) -> Mission:
         return self.missions.draw(rng)
 

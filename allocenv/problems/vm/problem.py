@@ -236,6 +236,8 @@ class VM(Problem):
     def empty(self, n: int) -> Episode:
         return Episode(model.empty_state(n, self.shape), self.observer.empty(n))
 
+    draw_params = ("source", "n_pms")
+
     def draw(self, rng: np.random.Generator) -> Cluster:
         return self.clusters.draw(rng)
 

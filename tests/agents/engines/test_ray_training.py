@@ -16,8 +16,8 @@ from waiting import HUNG, wait_until
 
 from allocenv.agents.checkpoint import Checkpoints, read_header
 from allocenv.agents.engines import ray_builder
-from allocenv.agents.solvers import load_agent
 from allocenv.agents.train import train
+from allocenv.agents.trained import TrainedAgent
 from allocenv.core.rollout import Batch
 
 ray = pytest.importorskip("ray")
@@ -78,7 +78,7 @@ def test_a_run_begun_here_outlives_a_runner_and_a_raylet_on_a_cluster_and_ends_h
 
     config, run = tiny("two_stage"), tmp_path / "run"
     train(longer(config, UNIT), run, progress=False)
-    begun_here = load_agent(run, "last").weights()
+    begun_here = TrainedAgent.from_run(run, "last").weights
     strikes, collect = Strikes(cluster, of_runner=2, of_raylet=5), RolloutPPO._collect
     monkeypatch.setattr(RolloutPPO, "_collect", lambda algorithm: strikes(collect, algorithm))
     units = []

@@ -30,7 +30,11 @@ def test_an_address_without_a_cluster_engine(file, fails):
 @pytest.mark.parametrize(
     ("agent", "options", "message"),
     [
-        ("dqn", (), "two_stage, ppo, maskable_ppo, got 'dqn', which trains with --engine local"),
+        (
+            "stable_baselines3:DQN",
+            (),
+            "two_stage, ppo, maskable_ppo, got 'stable_baselines3:DQN', which trains with --engine local",
+        ),
         ("ppo", ("--env-runners", 3), "--env-runners: expected a divisor of train.n_envs, 2, got 3"),
         ("ppo", ("--learners", 3), "--learners: expected a divisor of n_steps * n_envs, 16, got 3"),
     ],

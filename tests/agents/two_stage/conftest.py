@@ -3,7 +3,8 @@
 import pytest
 import torch
 
-from allocenv.agents.two_stage.network import TwoStageNetwork, Widths
+from allocenv.agents.two_stage.base_network import Widths
+from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.problems import make_problem
 
 

@@ -4,7 +4,8 @@ import numpy as np
 import pytest
 from toy_problem import Toy
 
-from allocenv.agents.two_stage import Scorer, TwoStagePolicy
+from allocenv.agents.two_stage import TwoStagePolicy
+from allocenv.agents.two_stage.inference import Scorer
 from allocenv.core.rollout import Batch
 from allocenv.problems import make_problem
 

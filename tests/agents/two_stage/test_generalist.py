@@ -6,14 +6,17 @@ import torch
 from safetensors.numpy import load_file
 from stable_baselines3.common.logger import Logger
 
-from allocenv.agents import build_agent, pretrained
+import allocenv
+from allocenv.agents import pretrained
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.evaluation import EvaluateOptions, run_evaluation
 from allocenv.agents.export import export_run
-from allocenv.agents.solvers import load_agent, shipped_solvers
+from allocenv.agents.pretrained.solvers import pretrained_solvers
+from allocenv.agents.registry import build_agent
 from allocenv.agents.train import Validation, train
-from allocenv.agents.two_stage import Scorer, TwoStagePolicy
-from allocenv.agents.two_stage.network import real_bins
+from allocenv.agents.trained import TrainedAgent
+from allocenv.agents.two_stage import TwoStagePolicy
+from allocenv.agents.two_stage.base_network import ForwardPass
+from allocenv.agents.two_stage.inference import Scorer
 from allocenv.core.rollout import Batch, SolverOptions, replay, rollout
 from allocenv.problems import make_problem
 
@@ -58,10 +61,9 @@ def test_the_network_acts_on_the_context_as_it_learns_on_it(config):
     )
     batch.reset()
     seen, acting = batch.observe(), network.for_decoding()
-    slots, bins, context, _, slot_bin = map(torch.from_numpy, seen)
-    trees = network.encode_trees(slots, bins, slot_bin)
-    whole = network.encode_whole(trees, real_bins(bins), context)
-    expected = network.slot_logits(trees, whole, torch.from_numpy(seen.slot_mask))
+    expected = ForwardPass(
+        network, {key: torch.from_numpy(array) for key, array in seen._asdict().items()}
+    ).slot_logits()
     np.testing.assert_allclose(Scorer(acting, seen).slot_logits(seen), expected.detach(), rtol=1e-5, atol=1e-6)
 
 
@@ -78,17 +80,19 @@ def test_a_run_resumes_exactly_and_serves_each_of_its_problems(config, tmp_path,
             train(config, tmp_path / "cut", False, evaluate=judge, report=cut)
     train(config, tmp_path / "cut", False, evaluate=judge)
     assert whole.best == whole.last
-    torch.testing.assert_close(*(load_agent(tmp_path / run).weights() for run in ("whole", "cut")), rtol=0, atol=0)
+    torch.testing.assert_close(
+        *(TrainedAgent.from_run(tmp_path / run).weights for run in ("whole", "cut")), rtol=0, atol=0
+    )
 
-    results = run_evaluation("task", EvaluateOptions(against="", agents=(str(whole.folder),), limit=1), None, None)
+    results = allocenv.evaluate("task", whole.folder, against=[], limit=1)
     assert (results.params["n_tasks"], results.rows[0].legal) == ("3", True)
     with pytest.raises(ConfigError, match="features"):
-        load_agent(whole.folder, problem=make_problem("task"))
+        TrainedAgent.from_run(whole.folder).build(make_problem("task"))
     export_run(whole.folder, "best", "both", tmp_path)
-    monkeypatch.setattr(pretrained, "FOLDER", tmp_path)
+    monkeypatch.setattr(pretrained.catalog, "FOLDER", tmp_path)
     task = make_problem("task", action="team")
     policies = (
-        load_agent(whole.folder, problem=task).policy(),
+        TrainedAgent.from_run(whole.folder).build(task).policy(),
         TwoStagePolicy(pretrained.two_stage_network("both", "task")),
     )
     mission = task.draw(np.random.default_rng(0))
@@ -107,7 +111,7 @@ def test_configs_that_cannot_share_a_trunk_are_refused(configs):
 def test_the_shipped_generalist_improves_each_problem(name, params):
     problem, rng = make_problem(name, **params), np.random.default_rng(0)
     instance = problem.draw(rng)
-    plan = shipped_solvers(problem)["generalist"].solver(problem, instance, SolverOptions(10.0, rng))
+    plan = pretrained_solvers(problem)["generalist"].solver(problem, instance, SolverOptions(10.0, rng))
     played = replay(problem, instance, plan.actions)
     assert not played.illegal.any()
     assert played.costs[-1] < played.costs[0]
@@ -130,4 +134,4 @@ def test_a_setting_that_would_change_no_training_is_refused(setting, tmp_path):
 
 def test_the_parameters_that_shipped_weights_need_are_named():
     with pytest.raises(ValueError, match='--set action="team"'):
-        run_evaluation("task", EvaluateOptions(against="generalist", limit=1), None, None)
+        allocenv.evaluate("task", against="generalist", limit=1, action="entity")

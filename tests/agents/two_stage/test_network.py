@@ -8,8 +8,9 @@ import two_stage_reference
 from torch import Tensor
 from torch.nn.functional import pad
 
-from allocenv.agents.two_stage import Scorer
-from allocenv.agents.two_stage.network import FORBIDDEN, TwoStageNetwork, Widths, real_bins
+from allocenv.agents.two_stage.base_network import ForwardPass, Widths
+from allocenv.agents.two_stage.inference import Scorer
+from allocenv.agents.two_stage.network import FORBIDDEN, TwoStageNetwork
 from allocenv.core import Observation
 
 VARIANTS = 2
@@ -44,14 +45,9 @@ def random_seen(n_slots=7, n_bins=4, rows=3):
 
 def judged(network, seen):
     """Logits of the slots [B, S], of the placements [B, N, V], and the value [B]."""
-    trees = network.encode_trees(seen.slots, seen.bins, seen.slot_bin)
-    whole = network.encode_whole(trees, real_bins(seen.bins), seen.context)
-    placements = network.placement_logits(trees, whole, seen.chosen, seen.features, seen.placement_mask)
-    return (
-        network.slot_logits(trees, whole, seen.slot_mask),
-        placements.unflatten(1, (-1, VARIANTS)),
-        network.value(whole),
-    )
+    outputs = ForwardPass(network, seen._asdict())
+    placements = outputs.placement_logits(seen.chosen, seen.features, seen.placement_mask)
+    return outputs.slot_logits(), placements.unflatten(1, (-1, VARIANTS)), outputs.value()
 
 
 @pytest.fixture

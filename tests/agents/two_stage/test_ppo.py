@@ -5,9 +5,9 @@ import pytest
 import torch
 from stable_baselines3.common.logger import Logger
 
-from allocenv.agents import agent_class
 from allocenv.agents.config import RunConfig
-from allocenv.agents.two_stage.network import share_credit
+from allocenv.agents.registry import agent_class
+from allocenv.agents.two_stage.ppo import share_credit
 
 
 def shared(rewards, sources, starts=()):

@@ -4,9 +4,12 @@ import numpy as np
 import pytest
 import torch
 
-from allocenv.agents.two_stage import FORBIDDEN, TwoStagePolicy, _hold_back, placements_of
+from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.agent import Imitation, Imitator
-from allocenv.agents.two_stage.network import TwoStageNetwork, Widths
+from allocenv.agents.two_stage.base_network import Widths
+from allocenv.agents.two_stage.decoding import _hold_back, placements_of
+from allocenv.agents.two_stage.inference import FORBIDDEN
+from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.core.rollout import Batch
 from allocenv.problems import make_problem
 

@@ -4,7 +4,8 @@ import numpy as np
 import pytest
 
 import allocenv.agents.two_stage as module
-from allocenv.agents.two_stage import GuidedSolver, TwoStagePolicy, TwoStageSolver, trajectory
+from allocenv.agents.two_stage import GuidedSolver, TwoStagePolicy, TwoStageSolver
+from allocenv.agents.two_stage.solver import trajectory
 from allocenv.core.rollout import Solution, SolverOptions, replay
 
 RANDOM = np.random.default_rng

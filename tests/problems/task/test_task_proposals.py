@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from task_proposal_features import features
 
-from allocenv.agents.solvers import shipped_solvers
+from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core.rollout import Batch, SolverOptions, rollout
 from allocenv.heuristics import random_legal
 from allocenv.problems.task.mission import build_mission
@@ -69,7 +69,7 @@ def test_teams_are_refused_where_they_do_not_leave_together(params):
 def test_the_shipped_networks_beat_the_best_rule():
     problem, options = Task(action="team"), SolverOptions(1.0, np.random.default_rng(0))
     missions = [mission for _, mission in problem.instance_set("training")][:6]
-    solvers = {**problem.solvers, **shipped_solvers(problem)}
+    solvers = {**problem.solvers, **pretrained_solvers(problem)}
     two_stage, generalist, rule = (
         sum(solvers[name].solver(problem, mission, options).objective for mission in missions)
         for name in ("two_stage", "generalist", "patience")

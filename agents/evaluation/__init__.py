@@ -1,0 +1,1 @@
+"""What `allocenv.evaluate` does with agents: line them up, choose their instances, and run them beside the solvers."""

@@ -1,0 +1,90 @@
+"""Running an evaluation: the benchmark, the checks for leakage, and the files."""
+
+from functools import cache, partial
+from pathlib import Path
+
+from allocenv.agents.engines import Choice
+from allocenv.agents.evaluation.job import SAMPLED, EvaluationJob
+from allocenv.core.console import progress_bar, report_console
+from allocenv.core.files import fingerprint, one_line, provenance
+from allocenv.core.results import Results as Records
+from allocenv.evaluation import SHARDS, ResultCache, show_rows
+from allocenv.evaluation.benchmark import Benchmark, draw_plan
+from allocenv.evaluation.leakage import TRAINED_ON_THESE, warnings_of
+from allocenv.evaluation.output import save
+from allocenv.evaluation.results import Results
+
+
+def run_evaluation(
+    job: EvaluationJob, engine: Choice, reference: str | None, out: Path | None, animate: bool
+) -> Results:
+    """Run the job and return its results. With `out`, write them there, and resume what an earlier call left."""
+    console = report_console(force_jupyter=False)
+    shards = None
+    if out is not None and (key := job.key) is not None:
+        shards = ResultCache(out / SHARDS, key, partial(console.print, soft_wrap=True))
+
+    with progress_bar(console) as show:
+        prepare = cache(partial(job.prepare, show))
+        with engine.pool(job, prepare) as pool:  # a cluster prepares in parallel
+            benchmark = prepare()
+            contenders = benchmark.rounds[-1]
+            if reference is not None and reference not in contenders:
+                raise ValueError(f"--reference: expected one of {', '.join(contenders)}, got {reference!r}.")
+
+            show("checking for leakage", 0.0)
+            warnings = _leakage(job, benchmark)
+
+            n_solves = sum(len(contender.runs) for round_ in benchmark.rounds for contender in round_.values())
+            listener = show_rows(show, len(benchmark.instances) * job.seeds * n_solves)
+            rows = benchmark.run(pool, job.seed, job.seeds, listener, shards)
+
+    setting = job.setting
+    results = Results(
+        problem=setting.problem_name,
+        instances=setting.set_name,
+        objective=f"{setting.problem.minimises}, lower is better",
+        rows=rows,
+        kinds={name: contender.kind for name, contender in contenders.items()},
+        warnings=warnings,
+        fingerprints={label: fingerprint(instance) for label, instance in setting.instances},
+        params={key: one_line(str(value)) for key, value in setting.params.items()},
+        provenance={**provenance(), "seed": job.seed},
+        details={"notes": setting.notes, "reference": reference},
+    )
+
+    if out is not None:
+        save(results, partial(_draw_best, benchmark=benchmark, animate=animate), out)
+    if shards is not None:
+        shards.remove()
+    return results
+
+
+def _leakage(job: EvaluationJob, benchmark: Benchmark) -> dict[str, str]:
+    """Return contender -> why its results do not count."""
+    instances = [instance for _, instance in benchmark.instances]
+    warnings: dict[str, str] = {}
+    for name, contender in benchmark.rounds[-1].items():
+        for solve in contender.runs:
+            warnings |= warnings_of(benchmark.problem, instances, {name: solve}, job.seed)
+
+    for name, seeds in job.agents.items():
+        if any(agent.was_trained_on(benchmark.problem, instances) for agent in seeds):
+            warnings |= {row: TRAINED_ON_THESE for row in (name, name + SAMPLED) if row in benchmark.rounds[-1]}
+    return warnings
+
+
+def _draw_best(results: Records, benchmark: Benchmark, animate: bool) -> dict[str, tuple[str, bytes]]:
+    """Draw the first instance under the best plan; return file name -> caption and content."""
+    label, instance = benchmark.instances[0]
+    legal = [row for row in results.rows if row.instance == label and row.legal]
+    plans = [row for row in legal if row.decisions or row.objective >= row.start]  # the others only report a bound
+    if not plans:
+        return {}
+
+    best = min(plans, key=lambda row: row.objective)
+    at_each_limit = [round_[best.contender] for round_ in benchmark.rounds if best.contender in round_]
+    contender = next(contender for contender in at_each_limit if contender.limit == best.limit)
+
+    pictures = draw_plan(benchmark.problem, instance, contender.runs[best.run], animate)
+    return {name: (f"The instance {label} under the best plan found.", content) for name, content in pictures.items()}

@@ -1,0 +1,54 @@
+"""Agents for Stable-Baselines3's algorithms: two built-in ones, and any other by `module:Class`."""
+
+from functools import cache
+
+from sb3_contrib import MaskablePPO
+from stable_baselines3 import PPO
+from stable_baselines3.common.base_class import BaseAlgorithm
+from stable_baselines3.common.off_policy_algorithm import OffPolicyAlgorithm
+from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
+
+from allocenv.agents.sb3.base import OffPolicyAgent, OnPolicyAgent, SB3Agent
+from allocenv.agents.sb3.params import SetPPOParams, params_class
+from allocenv.core.imports import import_subclass
+
+
+class PPOAgent(OnPolicyAgent):
+    """PPO. It knows nothing of masks, but its default policy reads them from the observation.
+
+    Source: Schulman et al., "Proximal Policy Optimization Algorithms", 2017.
+    """
+
+    algorithm = PPO
+    Params = SetPPOParams
+
+
+class MaskablePPOAgent(OnPolicyAgent):
+    """PPO that masks illegal actions, whatever its policy.
+
+    Source: Huang and Ontanon, "A Closer Look at Invalid Action Masking in Policy Gradient Algorithms", 2022.
+    """
+
+    algorithm = MaskablePPO
+    Params = SetPPOParams
+
+
+def agent_for(path: str) -> type[SB3Agent]:
+    """Return the agent that trains the algorithm `module:Class`.
+
+    Raises:
+        ValueError: it is not an on- or off-policy algorithm, or it overrides `learn`, which would never be called.
+    """
+    algorithm = import_subclass(path, OnPolicyAlgorithm, OffPolicyAlgorithm)
+    if not algorithm.learn.__module__.startswith(("stable_baselines3.", "sb3_contrib.")):
+        raise ValueError(
+            f"{path} overrides learn(), which allocenv does not call. Override train() or collect_rollouts(), "
+            "or call learn() yourself and pass the model to allocenv.evaluate."
+        )
+    return _agent_class(algorithm)
+
+
+@cache
+def _agent_class(algorithm: type[BaseAlgorithm]) -> type[SB3Agent]:
+    base = OnPolicyAgent if issubclass(algorithm, OnPolicyAlgorithm) else OffPolicyAgent
+    return type(f"{algorithm.__name__}Agent", (base,), {"algorithm": algorithm, "Params": params_class(algorithm)})

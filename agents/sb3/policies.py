@@ -1,0 +1,113 @@
+"""Policies on `SetExtractor` for each family of Stable-Baselines3's algorithms."""
+
+from typing import Any
+
+from gymnasium import spaces
+from sb3_contrib.common.maskable.policies import MaskableActorCriticPolicy
+from sb3_contrib.qrdqn.policies import QRDQNPolicy, QuantileNetwork
+from stable_baselines3.common.type_aliases import Schedule
+from stable_baselines3.dqn.policies import DQNPolicy, QNetwork
+from torch import Tensor, nn
+
+from allocenv.agents.sb3.extractor import DEFAULT_WIDTH, SetExtractor
+
+
+class _OnSetExtractor:
+    """Mixin for an SB3 policy class: selects the extractor, and no layers after it."""
+
+    def __init__(
+        self,
+        observation_space: spaces.Space[Any],
+        action_space: spaces.Space[Any],
+        lr_schedule: Schedule,
+        width: int = DEFAULT_WIDTH,
+        use_sde: bool = False,  # PPO and A2C always pass it, but allow it only for continuous actions
+        **kwargs: Any,
+    ) -> None:
+        if kwargs.get("net_arch"):
+            raise ValueError(f"{type(self).__name__}: expected `width` in policy_kwargs, got net_arch.")
+
+        defaults = {
+            "net_arch": [],
+            "features_extractor_class": SetExtractor,
+            "features_extractor_kwargs": {"width": width},
+        }
+        super().__init__(observation_space, action_space, lr_schedule, **(defaults | kwargs))  # type: ignore[call-arg]
+
+
+class SetPolicy(_OnSetExtractor, MaskableActorCriticPolicy):  # type: ignore[misc]
+    """Actor-critic policy for Stable-Baselines3 that shares its weights across slots and across bins.
+
+    Use it in place of `"MultiInputPolicy"`, whose flat MLP has to learn each of hundreds of slots separately:
+    `MaskablePPO(SetPolicy, allocenv.make_sb3("vm"))`. It reads the mask from the observation, so it takes only legal
+    actions with PPO, A2C and TRPO too. The weights fit instances of any size, through `allocenv.load(model)`.
+
+    Args:
+        width: units of each hidden layer; pass it as `policy_kwargs={"width": 64}`.
+
+    Raises:
+        ValueError: the environment's actions are pairs, which cannot be masked exactly.
+
+    Source: Zaheer et al., "Deep Sets", NeurIPS 2017, section 3.1.
+    """
+
+    def _build(self, lr_schedule: Schedule) -> None:
+        super()._build(lr_schedule)
+
+        extractor = self.features_extractor
+        for score in (extractor.slot_score, extractor.placement_score):
+            self.init_weights(score.last, gain=0.01)  # start close to a uniform policy, as SB3 does
+
+        self.action_net = _ActionHead(extractor.width)
+        self.value_net = _ValueHead(extractor.width)
+        self.optimizer = self.optimizer_class(self.parameters(), lr=lr_schedule(1), **self.optimizer_kwargs)
+
+
+class SetQPolicy(_OnSetExtractor, DQNPolicy):
+    """Counterpart of `SetPolicy` for DQN."""
+
+    def make_q_net(self) -> QNetwork:
+        network = super().make_q_net()
+        network.q_net = nn.Sequential(_DuelingHead(self.features_extractor_kwargs["width"], 1))
+        return network
+
+
+class SetQuantilePolicy(_OnSetExtractor, QRDQNPolicy):  # type: ignore[misc]
+    """Counterpart of `SetPolicy` for QR-DQN. An action shifts all quantiles of the return by the same amount."""
+
+    def make_quantile_net(self) -> QuantileNetwork:
+        network = super().make_quantile_net()
+        network.quantile_net = _DuelingHead(self.features_extractor_kwargs["width"], self.n_quantiles)
+        return network
+
+
+class _ActionHead(nn.Module):
+    """Head that returns the scores [B, A], which follow the summary."""
+
+    def __init__(self, width: int) -> None:
+        super().__init__()
+        self.width = width
+
+    def forward(self, features: Tensor) -> Tensor:
+        return features[:, self.width :]
+
+
+class _ValueHead(nn.Module):
+    """Head that returns values [B, n_outputs] of the summary."""
+
+    def __init__(self, width: int, n_outputs: int = 1) -> None:
+        super().__init__()
+        self.width = width
+        self.net = nn.Sequential(nn.Linear(width, width), nn.ReLU(), nn.Linear(width, n_outputs))
+
+    def forward(self, features: Tensor) -> Tensor:
+        values: Tensor = self.net(features[:, : self.width])
+        return values
+
+
+class _DuelingHead(_ValueHead):
+    """Head that returns the state's values plus each action's score, [B, n_outputs * A] (Wang et al., ICML 2016)."""
+
+    def forward(self, features: Tensor) -> Tensor:
+        values = super().forward(features)
+        return (values[:, :, None] + features[:, None, self.width :]).flatten(1)

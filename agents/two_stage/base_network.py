@@ -1,0 +1,133 @@
+"""What the two-stage agent needs of a torch network, the built-in one or a user's."""
+
+import copy
+from abc import ABC, abstractmethod
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+import torch
+from torch import Tensor, nn
+
+from allocenv.agents.two_stage.decoding import Decodable
+from allocenv.agents.two_stage.inference import FORBIDDEN
+from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Sizes
+
+
+class Widths(NamedTuple):
+    """Sizes of a problem that determine the shapes of the weights."""
+
+    slot_features: int
+    bin_features: int
+    context: int
+    placement_features: int
+
+    @classmethod
+    def of(cls, sizes: Sizes) -> "Widths":
+        return cls(sizes.slot_features, sizes.bin_features, sizes.context, sizes.placement_features)
+
+
+class BaseTwoStageNetwork(nn.Module, ABC):
+    """Base class of networks for the agent `two_stage`; a config names one as `agent_params.network`.
+
+    Shapes: B instances, S slots, N bins, L placements; F, G, C and P features of a slot, a bin, the context and a
+    placement. Placement `l` is in bin `l // (L // N)`. S and N vary between calls, so weights must not depend on them.
+    Rows of zeros are padding. The agent masks the logits.
+
+    Args:
+        widths: F, G, C and P as `slot_features`, `bin_features`, `context` and `placement_features`.
+    """
+
+    def __init__(self, widths: Widths) -> None:
+        super().__init__()
+        self.widths = widths
+
+    @abstractmethod
+    def encode(self, obs: Mapping[str, Tensor]) -> Any:
+        """Return whatever the three heads need.
+
+        Args:
+            obs: `slots` [B, S, F], `bins` [B, N, G] and `context` [B, C], float32; `slot_bin` [B, S], int64: the bin
+                that holds each slot, or -1.
+        """
+
+    @abstractmethod
+    def slot_logits(self, encoding: Any) -> Tensor:
+        """Return the logits of the slots: [B, S]."""
+
+    @abstractmethod
+    def placement_logits(self, encoding: Any, chosen: Tensor, features: Tensor, mask: Tensor) -> Tensor:
+        """Return the logits of the placements: [B, L].
+
+        Args:
+            chosen: [B] the slot of each instance.
+            features: [B, L, P] of each placement of that slot.
+            mask: [B, L] the legal placements; the others need not be computed.
+        """
+
+    @abstractmethod
+    def value(self, encoding: Any) -> Tensor:
+        """Return the predicted returns: [B]."""
+
+    def for_decoding(self) -> Decodable:
+        """Return a copy of the present weights for acting."""
+        return _TorchCopy(copy.deepcopy(self).cpu().eval())
+
+
+class ForwardPass:
+    """A network's outputs for one batch of observations, masked and checked for their shapes."""
+
+    def __init__(self, network: BaseTwoStageNetwork, obs: Mapping[str, Tensor]) -> None:
+        self.network = network
+        self.slot_mask = obs["slot_mask"].bool()
+        inputs = {key: obs[key] for key in ("slots", "bins", "context")}
+        self.encoding = network.encode({**inputs, "slot_bin": obs["slot_bin"].long()})
+
+    def slot_logits(self) -> Tensor:
+        """Return the stage-one logits [B, S]."""
+        logits = self.network.slot_logits(self.encoding)
+        self._check("slot_logits", logits, self.slot_mask.shape)
+        return logits.masked_fill(~self.slot_mask, FORBIDDEN)
+
+    def placement_logits(self, chosen: Tensor, features: Tensor, mask: Tensor) -> Tensor:
+        """Return the stage-two logits [B, L] of the slots [B], from features [B, L, P] and the mask [B, L]."""
+        logits = self.network.placement_logits(self.encoding, chosen.long(), features, mask)
+        self._check("placement_logits", logits, mask.shape)
+        return logits.masked_fill(~mask, FORBIDDEN)
+
+    def value(self) -> Tensor:
+        """Return the predicted returns [B]."""
+        value = self.network.value(self.encoding)
+        self._check("value", value, self.slot_mask.shape[:1])
+        return value
+
+    def _check(self, method: str, output: Tensor, shape: torch.Size) -> None:
+        if output.shape != shape:  # broadcasting would hide it
+            name = f"{type(self.network).__name__}.{method}"
+            raise ValueError(f"{name}: expected a tensor of shape {tuple(shape)}, got {tuple(output.shape)}.")
+
+
+class _TorchCopy(NamedTuple):
+    module: BaseTwoStageNetwork
+
+    def scorer(self, obs: Observation) -> "_TorchScorer":
+        return _TorchScorer(self)
+
+
+class _TorchScorer:
+    """`decoding.Scores` of any network."""
+
+    def __init__(self, network: _TorchCopy) -> None:
+        self.network = network
+
+    def fits(self, obs: Observation) -> bool:
+        return True
+
+    @torch.no_grad()
+    def slot_logits(self, obs: Observation) -> FloatArray:
+        tensors = {key: torch.from_numpy(array) for key, array in obs._asdict().items()}
+        self._outputs = ForwardPass(self.network.module, tensors)
+        return self._outputs.slot_logits().numpy()
+
+    @torch.no_grad()
+    def placement_logits(self, chosen: IntArray, features: FloatArray, mask: BoolArray) -> FloatArray:
+        return self._outputs.placement_logits(*map(torch.from_numpy, (chosen, features, mask))).numpy()

@@ -1,0 +1,189 @@
+"""The public functions `train`, `load` and `evaluate`. The command line is a thin layer over them.
+
+Torch takes seconds to import, so each function imports what needs it.
+"""
+
+import logging
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from allocenv.agents.acting import Agent
+from allocenv.agents.config import RunConfig
+from allocenv.agents.engines import Choice, agent_builder
+from allocenv.agents.evaluation.job import EvaluationJob
+from allocenv.agents.evaluation.runner import run_evaluation
+from allocenv.agents.evaluation.setting import choose_setting
+from allocenv.core import Instance, Problem
+from allocenv.core.files import check_sum, expect_folder
+from allocenv.evaluation.results import Results
+
+PathLike: TypeAlias = str | os.PathLike[str]
+MAX_SECONDS = 1e6
+
+_log = logging.getLogger(__name__)
+
+
+def train(
+    config: PathLike | Mapping[str, Any],
+    *,
+    seed: int | None = None,
+    init: PathLike | None = None,
+    overrides: Mapping[str, Any] | Sequence[str] | None = None,
+    out: PathLike = "runs",
+    resume: bool = True,
+    progress: bool = True,
+    engine: str = "local",
+    address: str | None = None,
+    env_runners: int | None = None,
+    learners: int | None = None,
+) -> Path:
+    """Train an agent, or resume its training exactly where it stopped.
+
+    Args:
+        config: a problem such as `"vm"`, for its recommended config; a built-in config such as `"vm/maskable_ppo"`; a
+            TOML file; or its tables as a dictionary.
+        seed: of the training; by default the config's, which is 0 unless it says otherwise.
+        init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file.
+        overrides: changes to the config, such as `{"train.total_steps": 10_000, "agent": MyPPO}`.
+        out: parent of the run folders; `tensorboard --logdir OUT` shows the curves.
+        resume: continue a run of the same name. False deletes it and starts again.
+        progress: show a progress bar and the validation results.
+        engine: `"local"`, or `"ray"` to run PPO on a Ray cluster.
+        address: of the Ray cluster; by default one is started on this machine.
+        env_runners: Ray only: processes that share the environments (default: 1).
+        learners: Ray only: processes that share the update (default: 0, this process).
+
+    Returns:
+        The run folder, `OUT/PROBLEM/AGENT/NAME`, for `load` and `evaluate`.
+
+    Raises:
+        ValueError: a setting is invalid or would have no effect, or the folder holds a run of another config.
+        KeyboardInterrupt: the training was interrupted; it has saved a checkpoint.
+    """
+    from allocenv.agents import train as training
+    from allocenv.agents.checkpoint import read_header
+
+    run_config = RunConfig.load(config, overrides or (), seed)
+    if init is not None:
+        if not isinstance(init, str | os.PathLike):
+            raise ValueError(f"init: expected a name or a path, got {type(init).__name__}. Save the model first.")
+        run_config = replace(run_config, init=os.fspath(init))
+
+    folder = run_config.folder(Path(out))
+    validation = training.Validation(run_config.make_problem(), run_config.train.n_eval_episodes)
+    validation_key = check_sum(f"{validation.problem!r} {len(validation.instances)}")[:6]
+    baselines_folder = folder.parents[1] / f"baselines-{validation_key}"
+    baselines = partial(training.reference_lines, validation, baselines_folder / "cache")
+
+    with agent_builder(run_config, engine, address, env_runners, learners) as build:
+        result = training.train(
+            run_config, folder, progress, resume, validation, baselines, build, baselines_folder=baselines_folder
+        )
+
+    if not result.finished:
+        raise KeyboardInterrupt(f"Stopped: {folder}. The same command resumes it.")
+    if result.best and read_header(result.best).step == 0:
+        _log.warning("Warning: no checkpoint beat the initial weights, so `load` and `evaluate` will use those.")
+    return folder
+
+
+def load(source: Any) -> Agent:
+    """Load an agent, whose `predict` then chooses actions from observations.
+
+    The source is one of:
+
+    - the name of a pretrained agent, such as `"vm_two_stage"` (`allocenv list` shows them);
+    - a run folder, for its best checkpoint; or `RUN/checkpoints/last`, or `RUN/checkpoints/step-N`;
+    - a .safetensors file of `allocenv export weights`;
+    - a Stable-Baselines3 model, or its .zip file;
+    - a function from one observation to an integer action, or an object with SB3's `predict`;
+    - a torch module from a dictionary of tensors [1, ...] to a score for each action [1, A];
+    - `"module:name"` of such a model, function, object or module.
+
+    Warning:
+        SB3's .zip files hold pickles, which can run any code: load only those you trust. allocenv's own files hold no
+        code, but a run's config may name classes, whose modules are imported.
+
+    Raises:
+        ValueError: the source is none of these, or its files are damaged.
+    """
+    from allocenv.agents import loading
+
+    return loading.load(source)
+
+
+def evaluate(
+    problem: str | Problem,
+    agents: Any = None,
+    *,
+    against: str | Sequence[str] = "all",
+    instances: PathLike | Sequence[Instance] = "test",
+    seconds: float = 1.0,
+    out: PathLike | None = None,
+    limit: int | None = None,
+    reference: str | None = None,
+    seed: int = 0,
+    seeds: int = 1,
+    animate: bool = False,
+    processes: int | None = None,
+    engine: str = "local",
+    address: str | None = None,
+    params: Mapping[str, Any] | None = None,
+    **more_params: Any,
+) -> Results:
+    """Compare agents with heuristics, search, exact solvers and pretrained agents on the same instances.
+
+    Each agent plays one episode per instance with its most likely actions, and the environment replays every plan to
+    check it. All but the measured times is reproducible.
+
+    Args:
+        problem: a name such as `"vm"`, `"module:Class"`, or a `Problem`.
+        agents: name -> anything that `load` takes. A list, or a folder of runs, stands for the seeds of one agent and
+            gives one row with an interval over them. Without names, runs are grouped by their configs.
+        against: the baselines, as a list or comma-separated; `"all"`; or `[]` for none.
+        instances: `"test"`, drawn as in training but with other seeds; a named set (`allocenv list PROBLEM`); a file
+            that the problem's parameter `source` takes; or a list of instances.
+        seconds: time limit of each search on each instance, counted in work done rather than wall time.
+        out: folder for results.json, rows.csv, table.md and a picture.
+        limit: use only the first instances.
+        reference: the method that paired differences refer to; by default the best that is not an oracle.
+        seed: the first seed of randomised solvers.
+        seeds: how often each method is run on each instance.
+        animate: with `out`, also write the best plan of the first instance as a GIF.
+        processes: parallel processes on this machine.
+        engine: `"local"` or `"ray"`.
+        address: of the Ray cluster; by default one is started on this machine.
+        params: parameters of the problem. On `test`, runs bring those of their training; these override them.
+        more_params: the same as keywords, such as `n_pms=10`.
+
+    Raises:
+        ValueError: an argument is invalid or would have no effect, or an agent does not fit the environment.
+    """
+    if not 0 < seconds < MAX_SECONDS:
+        raise ValueError(f"--seconds: expected a positive number, got {seconds}.")
+    for name, count in {"limit": limit, "seeds": seeds, "processes": processes}.items():
+        if count is not None and count < 1:
+            raise ValueError(f"{name}: expected at least 1, got {count}.")
+    if animate and out is None:
+        raise ValueError("--animate: expected --out with it, the folder for the animation.")
+
+    choice = Choice(engine, address, processes)
+    folder = None if out is None else Path(out)
+    if folder is not None:
+        expect_folder(folder)
+
+    lineup = {}
+    if agents is not None:
+        from allocenv.agents.evaluation.lineup import line_up
+
+        lineup = line_up(agents)
+
+    all_agents = [agent for members in lineup.values() for agent in members]
+    setting = choose_setting(problem, {**(params or {}), **more_params}, instances, limit, all_agents)
+    baselines = against if isinstance(against, str) else ",".join(against)
+    job = EvaluationJob(setting, lineup, baselines, seconds, seed, seeds)
+    return run_evaluation(job, choice, reference, folder, animate)

@@ -1,0 +1,32 @@
+"""`allocenv data` and `allocenv data get`."""
+
+from typing import Annotated
+
+import typer
+
+
+def list_data(context: typer.Context) -> None:
+    """List, download, convert and generate data. Without a command: published data sets, licences and data folder."""
+    if context.invoked_subcommand is None:
+        from allocenv.datasets.download import print_data
+
+        print_data()
+
+
+def get_data_sets(
+    names: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="NAME", help="Data set listed by `allocenv data`, or a problem (default: all)."),
+    ] = None,
+    base: Annotated[
+        str | None,
+        typer.Option(
+            help="URL of a mirror to use instead of GitHub, with OWNER/REPOSITORY/COMMIT/PATH below it; also file://."
+        ),
+    ] = None,
+) -> None:
+    """Download published data sets. They are verified and converted for the benchmarks; valid files are kept."""
+    from allocenv.datasets.download import get_data
+
+    if not get_data(names or (), base):
+        raise typer.Exit(1)

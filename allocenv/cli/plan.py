@@ -1,0 +1,29 @@
+"""`allocenv plan` for a problem without a planning command of its own."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+import allocenv
+from allocenv.cli.options import AGENT_SOURCES
+
+
+def plan_instance(
+    context: typer.Context,
+    instances: Annotated[str, typer.Option(help="Instance set; see `allocenv list PROBLEM`.")] = "default",
+    number: Annotated[int, typer.Option(min=0, help="Index of the instance in the set, from 0.")] = 0,
+    time: Annotated[str, typer.Option(help="Planning time limit, such as 5s, 500ms or 2m.")] = "5s",
+    set_: Annotated[list[str] | None, typer.Option("--set", help="Override a problem parameter (key=value).")] = None,
+    seed: Annotated[int, typer.Option(min=0, help="Random seed.")] = 0,
+    agent: Annotated[str | None, typer.Option(help=f"An agent that joins the solvers: {AGENT_SOURCES}.")] = None,
+    out: Annotated[Path, typer.Option(help="Folder for plan.json and picture.png.")] = Path("out/plan"),
+) -> None:
+    """Plan one instance of an instance set, and write the actions, the objective and its bound."""
+    from allocenv.agents.config import parse_assignments
+    from allocenv.agents.planning import run_plan
+    from allocenv.core.clock import parse_seconds
+
+    params = parse_assignments(set_ or [])
+    loaded = None if agent is None else allocenv.load(agent)
+    run_plan(context.info_name or "", params, instances, number, parse_seconds(time), seed, out, loaded)

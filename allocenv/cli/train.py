@@ -1,0 +1,82 @@
+"""`allocenv train`."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+import allocenv
+from allocenv.cli.options import Address, Overrides, Where
+
+INTERRUPTED = 130  # exit status, as shells report Ctrl-C
+
+
+def train_command(
+    config: Annotated[
+        str,
+        typer.Argument(
+            help="A problem such as vm, for its recommended config; a config such as vm/demo; or a TOML file."
+        ),
+    ],
+    set_: Overrides = None,
+    seed: Annotated[int | None, typer.Option(help="Override the config's seed; with --seeds, the first one.")] = None,
+    seeds: Annotated[
+        int | None, typer.Option(min=1, max=1000, help="Train this many consecutive seeds, one after the other.")
+    ] = None,
+    init: Annotated[
+        str | None,
+        typer.Option(
+            help="Fine-tune these weights: a pretrained name, a run, a checkpoint, a .safetensors file, or an SB3 .zip "
+            "(it holds pickles, which can run any code)."
+        ),
+    ] = None,
+    out: Annotated[Path, typer.Option(help="Parent folder of the run folders.")] = Path("runs"),
+    resume: Annotated[
+        bool, typer.Option(help="Resume the run of the same name; --no-resume deletes it and starts over.")
+    ] = True,
+    progress: bool = True,
+    engine: Where = "local",
+    address: Address = None,
+    env_runners: Annotated[
+        int | None,
+        typer.Option(min=1, help="Ray only: processes that share the train.n_envs environments (default: 1)."),
+    ] = None,
+    learners: Annotated[
+        int | None,
+        typer.Option(min=0, help="Ray only: processes that share the update (default: 0, the main process)."),
+    ] = None,
+) -> None:
+    """Train an agent. A run that was stopped or killed resumes exactly where it left off.
+
+    `--engine ray` trains two_stage, ppo and maskable_ppo with RLlib's PPO on a cluster. It writes the same files, and a
+    run can switch engines. A run resumed on a cluster keeps its weights and optimiser state but starts fresh episodes.
+    """
+    from allocenv.agents.config import RunConfig
+
+    all_seeds = [seed]
+    if seeds is not None:
+        first = RunConfig.load(config, set_ or [], seed).seed
+        all_seeds = list(range(first, first + seeds))
+
+    for run_seed in all_seeds:
+        try:
+            run = allocenv.train(
+                config,
+                seed=run_seed,
+                init=init,
+                overrides=set_,
+                out=out,
+                resume=resume,
+                progress=progress,
+                engine=engine,
+                address=address,
+                env_runners=env_runners,
+                learners=learners,
+            )
+        except KeyboardInterrupt as interrupt:
+            typer.echo(str(interrupt))
+            raise typer.Exit(INTERRUPTED) from None
+        typer.echo(f"Finished: {run}")
+
+    problem = RunConfig.load(run / "config.toml").problem
+    typer.echo(f"Compare it with the baselines: allocenv evaluate {problem} --agent {run.parent if seeds else run}")

@@ -1,0 +1,53 @@
+"""Import of a user's own classes and functions by `module:name`."""
+
+import importlib
+import re
+import sys
+from pkgutil import resolve_name
+from typing import Any
+
+_IMPORT_PATH = re.compile(r"[\w.]+:[\w.]+")
+
+
+def is_import_path(text: str) -> bool:
+    """Return whether the text has the form `module:name`."""
+    return _IMPORT_PATH.fullmatch(text) is not None
+
+
+def import_object(path: str) -> Any:
+    """Return the object `module:name`; the module may be a file in the working folder.
+
+    Raises:
+        ValueError: there is no such module or name.
+    """
+    if not is_import_path(path):
+        raise ValueError(f"{path}: expected module:name, such as my_file:MyClass.")
+
+    if "" not in sys.path:
+        sys.path.insert(0, "")  # as `python` itself does, but a console script does not
+    importlib.invalidate_caches()  # a notebook may have written the file a moment ago
+
+    try:
+        return resolve_name(path)
+    except (ImportError, AttributeError) as error:
+        raise ValueError(f"{path}: {error}; expected a module that is installed or in the working folder.") from error
+
+
+def import_subclass(path: str, *bases: type) -> Any:
+    """Return the class `module:Class`, if it extends one of the bases.
+
+    The check keeps a config file from calling an arbitrary function with arguments of its choice.
+
+    Raises:
+        ValueError: it cannot be imported, or is something else.
+    """
+    imported = import_object(path)
+    if not (isinstance(imported, type) and issubclass(imported, bases)):
+        names = " or ".join(base.__name__ for base in bases)
+        raise ValueError(f"{path}: expected a subclass of {names}, got {imported!r}.")
+    return imported
+
+
+def import_path(cls: type) -> str:
+    """Return `module:Class`, the inverse of `import_object`."""
+    return f"{cls.__module__}:{cls.__qualname__}"

@@ -1,0 +1,180 @@
+"""Train, load and evaluate, by public names only."""
+
+import pickle
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+from sb3_contrib import MaskablePPO
+from stable_baselines3 import PPO
+from stable_baselines3.common.vec_env import VecNormalize
+
+import allocenv
+from allocenv.agents.config import RunConfig
+from allocenv.agents.export import export_run
+from allocenv.agents.pretrained import cards
+
+SMALL = {
+    "vm": {"n_pms": 4, "max_moves": 3},
+    "storage": {"episode": 60, "warm": 200},
+    "task": {"n_entities": 8, "n_tasks": 3, "step_limit": 30},
+    "budget": {"updates": 1},
+    "best_of_n": {"tasks": 4},
+    "experts": {"experts": 6, "spare": 2, "gpus": 2, "max_copies": 2},
+}
+NEURAL = [
+    (name, problem)
+    for name, card in cards().items()
+    if card["agent"] != "evolution"
+    for problem in card.get("adapters", [card["problem"]])
+]
+
+
+def play(agent, env, instance):
+    """Return the objective that `predict` reaches, and check that every action is legal."""
+    obs, info = env.reset(options={"instance": instance})
+    state = None
+    terminated = truncated = False
+    while not (terminated or truncated):
+        action, state = agent.predict(obs, state)
+        obs, _, terminated, truncated, info = env.step(action)
+        assert not info["illegal"]
+    return info["metrics/objective"]
+
+
+def objectives(results, name):
+    return results.to_pandas(per_instance=True).query("contender == @name").objective.tolist()
+
+
+def small_model(env, algorithm=MaskablePPO, policy=allocenv.SetPolicy):
+    return algorithm(policy, env, n_steps=8, batch_size=8, n_epochs=1, seed=0).learn(16)
+
+
+@pytest.mark.parametrize(("name", "problem"), NEURAL)
+def test_a_pretrained_agent_scores_in_gymnasium_as_in_evaluate(name, problem):
+    agent = allocenv.load(name)
+    env = agent.make_env(problem, **{"storage": {"episode": 300}, "budget": {"updates": 2}}.get(problem, {}))
+    instances = [env.problem.draw(np.random.default_rng([777, index])) for index in range(2)]
+
+    results = allocenv.evaluate(env.problem, {"agent": name}, against=[], instances=instances, seconds=0.01)
+    assert [play(agent, env, instance) for instance in instances] == pytest.approx(objectives(results, "agent"))
+
+
+@pytest.mark.parametrize("problem", allocenv.PROBLEMS)
+def test_an_sb3_model_is_trained_saved_loaded_and_compared_with_all(problem, tmp_path):
+    model = small_model(allocenv.make_sb3(problem, 2, **SMALL[problem]))
+    model.save(tmp_path / "model.zip")
+
+    agents = {"maskable_ppo": model, "loaded": allocenv.load(tmp_path / "model.zip")}
+    results = allocenv.evaluate(problem, agents, seconds=0.01, limit=1, **SMALL[problem])
+
+    assert objectives(results, "loaded") == objectives(results, "maskable_ppo")
+    assert results.to_pandas().valid.all()
+    assert len(results.to_pandas()) > 4
+    assert "loaded" in str(results)
+
+
+@pytest.mark.data
+def test_a_model_from_small_clusters_acts_on_the_real_one():
+    model = small_model(allocenv.make("vm", **SMALL["vm"]), PPO)
+    table = allocenv.evaluate("vm", {"ppo": model}, against="greedy", instances="medium", max_moves=3).to_pandas()
+    assert table.valid["ppo"]
+
+
+def test_a_module_a_function_and_a_predictor_make_the_same_choices():
+    class Scores(torch.nn.Module):
+        def forward(self, obs):
+            return obs["placements" if obs["stage"] else "slots"].sum(-1)
+
+    def function(obs):
+        scores = Scores()({key: torch.as_tensor(array) for key, array in obs.items()})
+        return np.where(obs["action_mask"][: len(scores)], scores, -np.inf).argmax()
+
+    class Predictor:
+        def predict(self, obs, state=None, episode_start=None, deterministic=True):
+            assert (state or 0) % 2 == obs["stage"]
+            return function(obs), (state or 0) + 1
+
+    results = allocenv.evaluate("vm", [Scores(), function, Predictor()], against=[], **SMALL["vm"])
+    assert objectives(results, "Scores") == objectives(results, "function") == objectives(results, "Predictor")
+    assert results.to_pandas().valid.all()
+
+
+def test_an_illegal_agent_does_not_count():
+    results = allocenv.evaluate("vm", {"lost": lambda obs: 10**6}, against="greedy", limit=2, **SMALL["vm"])
+    assert results.to_pandas().valid.to_dict() == {"greedy": True, "lost": False}
+
+
+def test_predict_takes_a_batch_whose_rows_are_at_different_stages():
+    agent = allocenv.load("vm_two_stage")
+    env = agent.make_env(n_pms=6)
+    first, _ = env.reset(seed=0)
+    second, *_ = env.step(agent.predict(first)[0])
+
+    actions, _ = agent.predict({key: np.stack([first[key], second[key]]) for key in first})
+    assert actions.tolist() == [agent.predict(first)[0], agent.predict(second)[0]]
+
+    with pytest.raises(ValueError, match="-TwoStep"):
+        agent.predict(allocenv.make("vm", n_pms=6, sequential=False).reset()[0])
+
+
+def test_normalised_observations_are_normalised_again_or_refused(tmp_path):
+    keys = ["slots", "bins", "context", "placements"]
+    envs = VecNormalize(allocenv.make_sb3("vm", 16, **SMALL["vm"]), norm_obs_keys=keys)
+    model = small_model(envs)
+    expected, _ = model.predict(envs.reset(), deterministic=True)
+    np.testing.assert_array_equal(allocenv.load(model).predict(envs.get_original_obs())[0], expected)
+
+    model.save(tmp_path / "model.zip")
+    with pytest.raises(ValueError, match="VecNormalize"):
+        allocenv.load(tmp_path / "model.zip")
+
+
+def test_a_run_its_checkpoint_its_export_and_its_pickle_are_the_same_agent(tiny, tmp_path):
+    run = allocenv.train(tiny("stable_baselines3:DQN", n_eval_episodes=1).to_dict(), out=tmp_path, progress=False)
+    agents = {
+        "run": run,
+        "checkpoint": run / "checkpoints" / "best",
+        "export": export_run(run, "best", "exported", tmp_path),
+        "pickle": pickle.loads(pickle.dumps(allocenv.load(run))),  # as Ray sends it
+    }
+    results = allocenv.evaluate("vm", agents, against=[])
+
+    assert results.params == {"n_pms": "3", "max_moves": "4"}
+    assert all(objectives(results, name) == objectives(results, "run") for name in agents)
+
+
+def test_fine_tuning_starts_from_the_weights_and_resumes_without_them(tiny, tmp_path):
+    model = small_model(allocenv.make("vm", n_pms=5))
+    model.save(tmp_path / "model.zip")
+    config = tiny(total_steps=16, n_eval_episodes=1).to_dict()
+    options = {"init": tmp_path / "model.zip", "overrides": {"agent_params.width": 32}, "out": tmp_path}
+
+    run = allocenv.train(config, **options)
+    initial = allocenv.load(run / "checkpoints" / "step-0000000000").weights
+    torch.testing.assert_close(initial, dict(model.policy.state_dict()))
+
+    (tmp_path / "model.zip").unlink()
+    assert allocenv.train(config, **options) == run
+
+
+def test_a_file_is_evaluated_once_and_leakage_is_flagged(tiny, tmp_path):
+    snapshot = Path(__file__).parents[1] / "data" / "vm" / "bytedance.json"
+    config = tiny(total_steps=16, n_eval_episodes=1).to_dict() | {"params": {"source": snapshot, "max_moves": 2}}
+    results = allocenv.evaluate(
+        "vm", {"own": allocenv.train(config, out=tmp_path)}, against="greedy", instances=snapshot
+    )
+
+    assert len(results.labels) == 1
+    assert results.warnings == {"own": "TRAINED ON THESE INSTANCES"}
+
+
+def test_storage_is_evaluated_on_the_source_that_was_named():
+    results = allocenv.evaluate("storage", against="lru", source="hm_1", **SMALL["storage"])
+    assert {label.split("-")[0] for label in results.labels} == {"hm_1"}
+
+
+@pytest.mark.parametrize("problem", allocenv.PROBLEMS)
+def test_every_problem_has_a_config_by_its_name(problem):
+    assert RunConfig.load(problem).problem == problem
