@@ -214,6 +214,9 @@ class RunConfig:
         for key, kind in (("name", str), ("seed", int)):
             if key in values:
                 checked[key] = _convert(values[key], kind, source, key)
+        if checked["params"].get("teacher_score") and "teacher_score" not in checked.get("name", ""):
+            # Tables and curves show the name, and must not pass this run off as one that learned unaided.
+            checked["name"] = f"teacher_score-{checked.get('name', cls.name)}"
         if not _FOLDER_NAME.fullmatch(checked.get("name", "default")):
             raise ConfigError(source, "name", checked["name"], "letters, digits, `.`, `_`, `-`: it names a folder")
         if not 0 <= checked.get("seed", 0) <= MAX_SEED:

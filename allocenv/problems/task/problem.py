@@ -78,6 +78,8 @@ class Task(Problem):
         period: waiting ends at the next multiple of this at the latest; 0: at events only.
         commit: `team`: complete teams leave together; `single`: entities leave one by one and wait at the task.
         action: `entity`, or `team`: choose among the cheapest teams of the open tasks. Agents learn this far better.
+        teacher_score: with team actions, also observe how the policy `learnt` scores each team. An agent can then copy
+            that policy without learning anything, so its runs are labelled `teacher_score`.
         gamma_per_time: rewards earned at time t are multiplied by `gamma_per_time ** t` (semi-Markov discounting).
         step_limit: maximum number of actions in an episode.
 
@@ -104,6 +106,7 @@ class Task(Problem):
     gamma_per_time: float = 1.0
     step_limit: int = 3000
     action: str = "entity"
+    teacher_score: bool = False
 
     def __post_init__(self) -> None:
         if not 1 <= self.step_limit <= MAX_STEPS:
@@ -128,6 +131,8 @@ class Task(Problem):
         for name, holds in against_teams.items():
             if holds and self.sends_teams:
                 raise ValueError(f"Expected action 'entity' with {name}={getattr(self, name)!r}, got action 'team'.")
+        if self.teacher_score and not self.sends_teams:
+            raise ValueError("Expected action 'team' with teacher_score=true, got action 'entity'.")
         if self.mode == "paper":
             changed = [n for n in ("horizon", "decay", "grace", "commit") if getattr(self, n) is not None]
             changed += [n for n in ("n_entities", "n_slots", "n_tasks", "n_abilities") if getattr(self, n) is not None]
@@ -194,7 +199,7 @@ class Task(Problem):
             slots=self.noop_action[0] + 1,
             bins=self.shape.slots + 1,
             variants=1,
-            slot_features=len(features.SLOT_FEATURES),
+            slot_features=len(features.SLOT_FEATURES) + self.teacher_score * len(proposals.TEACHER_FEATURES),
             bin_features=len(features.BIN_FEATURES),
             context=len(features.CONTEXT),
             placement_features=len(features.PLACEMENT_FEATURES),

@@ -2,7 +2,7 @@
 
 Finding the cheapest team is a covering problem, which branch and bound solves better than a network. What is left to
 learn is which team leaves first, and when a cheaper one is worth waiting for. Teams and their features are those of the
-policy `learnt`; its score is a feature too, so an agent starts from it and learns where it errs.
+policy `learnt`, the teacher in imitation. Its score gives its choice away, so it is observed only with `teacher_score`.
 
 Slot t is the team for task slot t, which is its only placement; the last slot waits. Times are in tenths of the
 horizon, costs and values in units of the mission's mean task value.
@@ -43,11 +43,13 @@ from allocenv.problems.task.solvers.learnt.features import (
 SLOT_FEATURES = (
     *ROUND_FEATURES,
     *TEAM_FEATURES,
-    "score of the policy `learnt`, x 4 (-2 to 2)",
     "cost above the cover cost, x 8 (up to 4)",
     "other proposed teams that a member is in, mean by cost (up to 4)",
-    "the same of teams with a higher score",
     "is the slot that waits",
+)
+TEACHER_FEATURES = (  # follow SLOT_FEATURES, with `teacher_score`
+    "score of the policy `learnt`, x 4 (-2 to 2)",
+    "teams with a higher score that a member is in, mean by cost (up to 4)",
 )
 BIN_FEATURES = (
     "open",
@@ -63,7 +65,7 @@ BIN_FEATURES = (
 )
 CONTEXT = (*ROUND_FEATURES, "time until slots are refilled (up to 1), x 2")
 PLACEMENT_FEATURES = ("0: a team has one placement",)
-SCORE, WAITS = N_FEATURES, len(SLOT_FEATURES) - 1
+EXTRA_COST, SHARED, WAITS, SCORE, OUTRANKED = range(N_FEATURES, len(SLOT_FEATURES + TEACHER_FEATURES))
 
 
 class Proposals(NamedTuple):
@@ -163,10 +165,11 @@ def _describe_proposal(s, d, p, b, t, row):
                 if other != t and p.legal[b, other] and d.team[b, other, i]:
                     shared += own
                     wanted += own if d.score[b, other] > d.score[b, t] else 0.0
-    row[SCORE] = clip(4.0 * d.score[b, t], -2.0, 2.0)
-    row[SCORE + 1] = clip(8.0 * (cost - d.cover[b, t]) / s.scale[b], 0.0, 4.0)
-    row[SCORE + 2] = min(shared / max(cost, 1e-9), 4.0)
-    row[SCORE + 3] = min(wanted / max(cost, 1e-9), 4.0)
+    row[EXTRA_COST] = clip(8.0 * (cost - d.cover[b, t]) / s.scale[b], 0.0, 4.0)
+    row[SHARED] = min(shared / max(cost, 1e-9), 4.0)
+    if len(row) > SCORE:  # the observation has columns for TEACHER_FEATURES
+        row[SCORE] = clip(4.0 * d.score[b, t], -2.0, 2.0)
+        row[OUTRANKED] = min(wanted / max(cost, 1e-9), 4.0)
 
 
 @merged

@@ -6,13 +6,15 @@ import numpy as np
 import pytest
 from task_proposal_features import features
 
+from allocenv.agents.config import RunConfig
 from allocenv.agents.solvers import shipped_solvers
 from allocenv.core.rollout import Batch, SolverOptions, rollout
 from allocenv.heuristics import random_legal
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import Task
-from allocenv.problems.task.proposals import SCORE, BestProposal
+from allocenv.problems.task.proposals import EXTRA_COST, OUTRANKED, SCORE, SHARED, BestProposal
 from allocenv.problems.task.solvers.learnt import earned, patience, shipped
+from allocenv.problems.task.solvers.learnt.features import N_FEATURES
 
 
 @pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
@@ -39,14 +41,41 @@ def test_a_random_episode_earns_what_its_teams_earn_entity_by_entity(preset, see
 
 @pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
 def test_along_a_random_episode_the_features_are_those_of_the_reference(preset):
-    batch = Batch(Task(preset, n_entities=30, n_slots=5, n_tasks=30, action="team"), 1)
+    batch = Batch(Task(preset, n_entities=30, n_slots=5, n_tasks=30, action="team", teacher_score=True), 1)
     batch.reset(1)
     policy = random_legal(np.random.default_rng(0))
     while not batch.state.model.over[0]:
         seen, (teams, tasks) = batch.observe(), features(batch.problem.rules, batch.state)
-        np.testing.assert_allclose(seen.slots[0, :-1, SCORE:-1], teams, atol=1e-5)
+        np.testing.assert_allclose(seen.slots[0, :-1][:, [SCORE, EXTRA_COST, SHARED, OUTRANKED]], teams, atol=1e-5)
         np.testing.assert_allclose(seen.bins[0, :-1], tasks, atol=1e-5)
         batch.step(policy(batch))
+
+
+@pytest.mark.parametrize("teacher_score", [False, True])
+def test_the_observation_depends_on_the_teachers_score_only_on_request(teacher_score, monkeypatch):
+    def observe_episode(weights):
+        monkeypatch.setattr("allocenv.problems.task.problem.shipped", lambda preset: weights)
+        batch = Batch(Task(action="team", teacher_score=teacher_score), 1)
+        batch.reset(0)
+        policy = random_legal(np.random.default_rng(0))
+        arrays = []
+        while not batch.state.model.over[0]:
+            arrays.extend(array.ravel() for array in batch.observe())
+            batch.step(policy(batch))
+        return np.concatenate(arrays)
+
+    opposite = shipped("rbf")
+    opposite[:N_FEATURES] *= -1
+
+    assert np.array_equal(observe_episode(shipped("rbf")), observe_episode(opposite)) != teacher_score
+
+
+def test_a_run_that_observes_the_teachers_score_is_labelled():
+    config = RunConfig.load("task/two_stage", ["params.teacher_score=true"], seed=1)
+
+    assert config.name == "teacher_score-two_stage-seed1"
+    assert RunConfig.from_dict(config.to_dict()) == config
+    assert RunConfig.load("task/two_stage", seed=1).name == "two_stage-seed1"
 
 
 def test_waiting_for_the_cheap_entity_loses_nothing_and_sending_the_other_its_extra_cost():
@@ -57,7 +86,7 @@ def test_waiting_for_the_cheap_entity_loses_nothing_and_sending_the_other_its_ex
     assert (greedy.cost, greedy.rewards.sum()) == pytest.approx((-11.0, -0.7))  # 8 - 1, in mean values
     batch = Batch(problem, 1)
     batch.load([mission])
-    assert batch.observe().slots[0, :, SCORE + 2].tolist() == [1.0, 1.0, 0.0]  # both teams have the cheap one
+    assert batch.observe().slots[0, :, SHARED].tolist() == [1.0, 1.0, 0.0]  # both teams have the cheap one
 
 
 @pytest.mark.parametrize("params", [{"preset": "dcmrta"}, {"commit": "single"}, {"mode": "paper"}])
