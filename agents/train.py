@@ -428,7 +428,9 @@ class _Work:
             solvers[NOTHING] = SolverSpec(idle, "quick")
         self.roles: dict[str, dict[str, SolverSpec]] = {role: {} for role in SECONDS}
         for name, entry in solvers.items():
-            if entry.role != "none":
+            if entry.reference:
+                self.roles["rule"][name] = entry
+            elif entry.role != "none":
                 role = {"quick": "learnt" if entry.learnt else "rule", "anytime": "search"}.get(entry.role, "exact")
                 self.roles[role][name] = entry
         if not self.roles["search"] and not self.roles["exact"]:  # then oracles show the room for improvement

@@ -80,6 +80,20 @@ def test_every_problem_has_lines_and_they_repeat(name):
     assert np.isfinite(values).all()
 
 
+@pytest.mark.parametrize(
+    ("name", "params", "rule"),
+    [
+        ("vm", {"n_pms": 10, "max_moves": 4}, "nearest_chunk"),
+        ("storage", {"mode": "admission", "source": "rsrch_0", "warm": 8000}, "frequency"),
+    ],
+)
+def test_the_strongest_rule_is_the_heuristic_line(name, params, rule):
+    *_, lines = reference_lines(Validation(make_problem(name, **params), 3))
+
+    assert rule in lines
+    assert not {"greedy", "lru_p05"} & lines.keys()
+
+
 def test_a_verdict_compares_an_objective_with_each_line():
     lines = {"greedy": {"objective": -10.0}, "exact": {"objective": -12.5}, BOUND: {"objective": -12.0}}
     assert verdict(-12.0, lines) == "20.0% better than greedy, 4.0% worse than exact, as good as the bound"

@@ -3,7 +3,7 @@
 A policy here is a `Replayer`: it serves the next n requests in compiled code, because a Python call per
 request would be a thousand times slower than the simulation.
 
-Selective LRU is the strong baseline: n-hit resembles Open CAS's `nhit`, the sequential cut-off that of bcache, and
+Selective LRU is what caches offer: n-hit resembles Open CAS's `nhit`, the sequential cut-off that of bcache, and
 random admission is the simplest of all (discussed by Einziger et al., TinyLFU). A request is either admitted to the
 fastest device as a whole or served where its pages are. Tuning simulates each setting: first the best of random
 admission, n-hit, sequential cut-offs and none of them, then the best combination with it.

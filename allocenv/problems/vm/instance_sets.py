@@ -20,7 +20,7 @@ VERSION = 1  # increment whenever the instances of a name change
 # Name -> description, for `allocenv list vm`.
 INSTANCE_SETS = {
     "default": "20 made-up clusters of 100 machines, calibrated to T1; needs no data",
-    "t1": "T1: ByteDance's Medium snapshot after churn, seeds 0 to 19 (greedy 0.401, optimum 0.2864)",
+    "t1": "T1: ByteDance's Medium snapshot after churn, seeds 0 to 19",
     "validation": "as T1, seeds 2000 to 2009: to choose and tune by",
     "pending": "20 made-up clusters of 4 to 32 machines in which VMs wait, for the objective `pending`",
     "medium": "ByteDance's Medium snapshot as it is: 279 machines, 2,089 VMs",

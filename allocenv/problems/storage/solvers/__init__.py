@@ -51,6 +51,10 @@ POLICIES = {
     "s3fifo": ContenderSpec(
         lambda *_: _of("eviction").S3Fifo(), "every page to the fastest device, S3-FIFO says which leaves"
     ),
+    "frequency": ContenderSpec(
+        lambda trace, *_: _of("frequency").FrequencyReplayer(trace),
+        "admits pages that are used more often than the one that would leave, as TinyLFU does",
+    ),
     "tuned_lru": ContenderSpec(tuned_before, "selective LRU: the best setting on the first half", trained_before=True),
     "cde": ContenderSpec(
         lambda trace, system, _: tuned_cde(trace, system),

@@ -20,6 +20,7 @@ from allocenv.problems.storage.admission import (
 from allocenv.problems.storage.instance_sets import Window
 from allocenv.problems.storage.rules import System, Trace, idle_us
 from allocenv.problems.storage.simulation import ADMISSIONS, Admission, measured
+from allocenv.problems.storage.solvers.frequency import FrequencyPolicy
 
 if TYPE_CHECKING:
     from allocenv.problems.storage.problem import Storage
@@ -113,13 +114,19 @@ def _used_again(window: Window, uses: int) -> Rule:
     return rule
 
 
+def frequency(problem: Any, instance: Window, options: SolverOptions) -> Solution:
+    """Return the plan of the frequency rule, whose counts begin with the window's warm-up."""
+    return PolicySolver(lambda *_: FrequencyPolicy(instance), "frequency")(problem, instance, options)
+
+
 REUSES = (1, 2, 4, 8, 16, 32)
 SOLVERS: dict[str, SolverSpec] = {
     **{name: SolverSpec(_solver(name, rule), "quick") for name, rule in RULES.items()},
     "oracle_reuse": SolverSpec(oracle_reuse, "none"),
 }
 ADMISSION_SOLVERS = {  # of mode `admission`
-    "admission": SolverSpec(PolicySolver(lambda *_: AdmissionPolicy(shipped_weights())), "quick", learnt=True)
+    "admission": SolverSpec(PolicySolver(lambda *_: AdmissionPolicy(shipped_weights())), "quick", learnt=True),
+    "frequency": SolverSpec(frequency, "quick"),
 }
 
 

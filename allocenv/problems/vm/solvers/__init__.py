@@ -14,8 +14,9 @@ from allocenv.core import FloatArray, IntArray
 from allocenv.core.clock import counted, perf_counter
 from allocenv.core.rollout import Solution, Solver, SolverOptions, SolverSpec, better, replay
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Rules, places_of
+from allocenv.problems.vm.objective import Objective, Rules, places_of
 from allocenv.problems.vm.solvers.full_model import FEW_PLACES
+from allocenv.problems.vm.solvers.nearest_chunk import NearestChunk
 
 if TYPE_CHECKING:
     from allocenv.problems.vm.problem import VM
@@ -68,6 +69,12 @@ def _greedy(problem: "VM", cluster: Cluster, options: SolverOptions) -> IntArray
 
 def _only_empties(problem: "VM") -> bool:
     return not problem.rules.term_weight.any() and not problem.rules.load_weight
+
+
+def _only_frees_single_nodes(problem: "VM") -> bool:
+    """Return whether the objective counts nothing but chunks that lie on one NUMA node."""
+    objective = Objective.parse(problem.objective)
+    return not objective.empty and {term.nodes for term in objective.terms} == {1}
 
 
 def _annealing(problem: "VM", cluster: Cluster, options: SolverOptions) -> IntArray:
@@ -184,6 +191,8 @@ SOLVERS: dict[str, SolverSpec] = {
     "exact": SolverSpec(cast(Solver, _exact), "exact"),
     **{name: _baseline(name) for name in ("filter_score", "vector_packing", "pop")},
 }
+# The planner leaves this rule out: its search does better, without compiling the kernels of the observation.
+DEFRAGMENTING = SOLVERS | {"nearest_chunk": SolverSpec(NearestChunk().solve, "none", reference=True)}
 # To empty machines, VMs have to be packed tightly, which the annealing of free chunks does badly.
 EMPTYING = SOLVERS | {"annealing": SolverSpec(solver("annealing", _emptying), "anytime")}
 # For waiting VMs: the others do not gather room for them. Ejection comes first, so that no plan is worse than its own.
@@ -212,6 +221,8 @@ def solvers_for(problem: "VM") -> dict[str, SolverSpec]:
         return PLACING
     if problem.rules.load_weight:
         return {name: spec for name, spec in SOLVERS.items() if name in ("greedy", "annealing")}
+    if _only_frees_single_nodes(problem):
+        return DEFRAGMENTING
     return EMPTYING if _only_empties(problem) and problem.goal is None else SOLVERS
 
 

@@ -1,0 +1,201 @@
+"""The rule `frequency`: admit a request if its pages are used more often than the page that would make room.
+
+Each page has an access count that decays exponentially. The rule learns nothing and ignores the devices' speeds.
+
+Source: Einziger et al., "TinyLFU: A Highly Efficient Cache Admission Policy", ACM Transactions on Storage, 2017.
+"""
+
+from typing import TYPE_CHECKING, NamedTuple, cast
+
+import numpy as np
+
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.core.kernel import inlined, kernel
+from allocenv.core.resource_state import NOBODY, touch_last
+from allocenv.core.rollout import Batch
+from allocenv.problems.storage.admission import LONGEST, has_choice
+from allocenv.problems.storage.instance_sets import Window
+from allocenv.problems.storage.model import NEVER, STAY, State, serve_on_tiers
+from allocenv.problems.storage.rules import Requests, Rules, Trace
+from allocenv.problems.storage.simulation import Simulation
+
+if TYPE_CHECKING:
+    from allocenv.problems.storage.problem import Storage
+
+NEIGHBOUR_AGE = 0.25  # a neighbour leaves with the victim if it has at least this share of the victim's age
+
+
+class Settings(NamedTuple):
+    """Parameters of the rule. A request's frequency is the mean count of its missing pages, plus 1 for a write."""
+
+    half_life: float  # of the counts, in page accesses per page that the fastest device holds
+    margin: float  # by which the frequency must exceed the count of the least recently used page
+    threshold: float  # frequency that suffices while the fastest device has room
+
+
+# The best on the set `validation` and on its whole traces: `python tests/benchmarks/tune_rules.py storage`.
+WINDOW_SETTINGS = Settings(half_life=8.0, margin=2.0, threshold=2.5)
+TRACE_SETTINGS = Settings(half_life=8.0, margin=3.0, threshold=2.5)
+
+
+class Counts(NamedTuple):
+    """Decaying access counts of M pages."""
+
+    value: Array  # [M]  as of the page's last access
+    updated: Array  # [M]  the clock at that access
+    clock: Array  # [1]  in half-lives
+    next_request: LongArray  # [1]  the first that has not been counted
+
+    @classmethod
+    def zeros(cls, n_pages: int, first_request: int = 0) -> "Counts":
+        return cls(np.zeros(n_pages), np.zeros(n_pages), np.zeros(1), np.array([first_request], np.int64))
+
+
+class FrequencyReplayer:
+    """The rule on a whole trace, as a `Replayer`. Old neighbours leave with each victim, by one I/O."""
+
+    tiers_only = True
+
+    def __init__(self, trace: Trace, settings: Settings = TRACE_SETTINGS) -> None:
+        self.settings = settings
+        self._counts = Counts.zeros(trace.n_pages)
+        self._evicted_for = np.full(trace.n_pages, NEVER, np.int64)
+
+    def __call__(self, run: Simulation, n: int) -> None:
+        latencies = run.next_latencies(n)
+        _replay(run.trace.requests, run.rules, run.state, self.settings, self._counts, self._evicted_for, latencies)
+
+
+class FrequencyPolicy:
+    """The rule in mode `admission`, for a batch of one window. The environment chooses the pages that leave."""
+
+    def __init__(self, window: Window, settings: Settings = WINDOW_SETTINGS) -> None:
+        self.settings = settings
+        self._counts = Counts.zeros(window.trace.n_pages, window.begin - window.warm)
+
+    def __call__(self, batch: Batch) -> IntArray:
+        """Return the action: [1, 2]."""
+        problem = cast("Storage", batch.problem)
+        stage = problem.stages[batch.state.window.trace[0]]
+        is_running = problem.steps_left(batch.state, 0) > 0
+
+        admitted = is_running and _admits(stage.requests, stage.rules, batch.state.model, self.settings, self._counts)
+        return np.array([(0, 0) if admitted else problem.noop_action], np.int32)
+
+
+@inlined
+def _count_of(counts: Counts, page: int) -> float:
+    return float(counts.value[page] * 0.5 ** (counts.clock[0] - counts.updated[page]))
+
+
+@inlined
+def _count_requests(requests: Requests, counts: Counts, end: int, half_life: float) -> None:
+    """Bring the counts up to date with the requests before `end`; `half_life` is in page accesses."""
+    for request in range(counts.next_request[0], end):
+        counts.clock[0] += requests.pages[request] / half_life
+        for page in range(requests.first[request], requests.first[request] + requests.pages[request]):
+            counts.value[page] = _count_of(counts, page) + 1.0
+            counts.updated[page] = counts.clock[0]
+    counts.next_request[0] = end
+
+
+@kernel
+def _admits(requests: Requests, rules: Rules, state: State, settings: Settings, counts: Counts) -> bool:
+    """Return whether the pages of the next request move to the fastest device."""
+    request = state.at[0]
+    _count_requests(requests, counts, request, settings.half_life * max(rules.capacity[0], 1))
+    if not has_choice(requests, rules, state, 0):
+        return False
+
+    n_missing = 0
+    total = 0.0
+    for page in range(requests.first[request], requests.first[request] + requests.pages[request]):
+        if state.alloc.bin_of[0, page] != 0:
+            n_missing += 1
+            total += _count_of(counts, page)
+    frequency = total / n_missing + (1.0 if requests.write[request] else 0.0)
+
+    if state.alloc.used[0, 0, 0] + n_missing <= rules.capacity[0]:
+        return frequency >= settings.threshold
+    return bool(frequency >= _count_of(counts, state.alloc.last_held[0, 0]) + settings.margin)
+
+
+@inlined
+def _may_leave(requests: Requests, state: State, evicted_for: LongArray, page: int, min_age: float) -> bool:
+    """Return whether a page is on the fastest device, old enough, not chosen yet, and not in the next request."""
+    request = state.at[0]
+    return bool(
+        state.alloc.bin_of[0, page] == 0
+        and request - state.last_access[0, page] >= min_age
+        and evicted_for[page] != request
+        and not requests.first[request] <= page < requests.first[request] + requests.pages[request]
+    )
+
+
+@kernel
+def _run_around(requests: Requests, state: State, evicted_for: LongArray, victim: int) -> tuple[int, int]:
+    """Return the range of adjacent pages that leave with the victim."""
+    address = requests.address
+    min_age = NEIGHBOUR_AGE * (state.at[0] - state.last_access[0, victim])
+    begin = victim
+    end = victim + 1
+
+    while end - begin < LONGEST and end < address.size and address[end] == address[end - 1] + 1:
+        if not _may_leave(requests, state, evicted_for, end, min_age):
+            break
+        end += 1
+
+    while end - begin < LONGEST and begin > 0 and address[begin - 1] == address[begin] - 1:
+        if not _may_leave(requests, state, evicted_for, begin - 1, min_age):
+            break
+        begin -= 1
+
+    return begin, end
+
+
+@kernel
+def _choose_victims(requests: Requests, rules: Rules, state: State, evicted_for: LongArray) -> int:
+    """Put the pages that make room for the next request last in the LRU list; return the places left free after it.
+
+    Args:
+        evicted_for: [M]  the last request for which each page was chosen.
+    """
+    request = state.at[0]
+    free = rules.capacity[0] - state.alloc.used[0, 0, 0]
+    for page in range(requests.first[request], requests.first[request] + requests.pages[request]):
+        free -= state.alloc.bin_of[0, page] != 0
+
+    victim = state.alloc.last_held[0, 0]
+    while free < 0 and victim != NOBODY:
+        next_victim = state.alloc.prev_held[0, victim]
+        if _may_leave(requests, state, evicted_for, victim, 0.0):
+            begin, end = _run_around(requests, state, evicted_for, victim)
+            while begin <= next_victim < end:
+                next_victim = state.alloc.prev_held[0, next_victim]
+            for page in range(end - 1, begin - 1, -1):
+                touch_last(state.alloc, 0, page)
+                evicted_for[page] = request
+            free += end - begin
+        victim = next_victim
+
+    return int(max(free, 0))
+
+
+@kernel
+def _replay(
+    requests: Requests,
+    rules: Rules,
+    state: State,
+    settings: Settings,
+    counts: Counts,
+    evicted_for: LongArray,
+    latencies: Array,
+) -> None:
+    """Serve the next n requests, and write their latencies [n]."""
+    for i in range(latencies.size):
+        target = STAY
+        spare = 0
+        if _admits(requests, rules, state, settings, counts):
+            target = 0
+            spare = _choose_victims(requests, rules, state, evicted_for)
+        latencies[i] = serve_on_tiers(requests, rules, state, 0, target, spare)

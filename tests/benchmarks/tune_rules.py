@@ -1,0 +1,65 @@
+"""Tune the baseline rules by grid search on the validation instances, and print the best settings.
+
+python tests/benchmarks/tune_rules.py vm        # nearest_chunk; needs the real data
+python tests/benchmarks/tune_rules.py storage   # frequency
+"""
+
+import argparse
+from itertools import product, starmap
+from statistics import fmean, geometric_mean
+
+import numpy as np
+
+from allocenv.core.rollout import SolverOptions, rollout
+from allocenv.problems.storage.problem import Storage
+from allocenv.problems.storage.simulation import second_half
+from allocenv.problems.storage.solvers.frequency import FrequencyPolicy, FrequencyReplayer, Settings
+from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.solvers.nearest_chunk import NearestChunk
+
+N_SHOWN = 5
+
+
+def print_best(title, grid, objective):
+    scores = {settings: objective(settings) for settings in grid}
+    print(f"{title}: the best of {len(scores)} settings (worst: {max(scores.values()):.4f})")
+    for settings in sorted(scores, key=scores.get)[:N_SHOWN]:
+        print(f"  {scores[settings]:.4f}  {settings}", flush=True)
+
+
+def tune_vm():
+    clusters = [cluster for _, cluster in VM().instance_set("validation")]
+    problem = VM().for_instances(clusters)
+    options = SolverOptions(np.inf, np.random.default_rng(0))
+
+    def fragment_rate(rule):
+        return fmean(rule.solve(problem, cluster, options).objective for cluster in clusters)
+
+    grid = product((0.0, 0.3, 1.0, 3.0), (0.0, 1.0), (-1.0, -0.1, 0.0, 0.1, 0.3, 1.0, 3.0))
+    print_best("fragment rate", starmap(NearestChunk, grid), fragment_rate)
+
+
+def tune_storage():
+    problem = Storage(mode="admission", episode=5_000, warm=8_000)  # as the agents are trained
+    windows = [window for _, window in problem.instance_set("validation")]
+    problem = problem.for_instances(windows)
+
+    def on_windows(settings):
+        return fmean(rollout(problem, [window], FrequencyPolicy(window, settings))[0].cost for window in windows)
+
+    def on_traces(settings):
+        return geometric_mean(
+            second_half(trace, problem.system, FrequencyReplayer(trace, settings)).normalised
+            for trace in problem.windows.traces
+        )
+
+    grid = list(starmap(Settings, product((2.0, 8.0, 32.0, 128.0), (1.0, 2.0, 3.0, 5.0), (0.5, 1.5, 2.5, 3.5))))
+    print_best("latency / Fast-Only on whole traces", grid, on_traces)
+    print_best("latency / Fast-Only on windows", grid, on_windows)
+
+
+if __name__ == "__main__":
+    tuners = {"vm": tune_vm, "storage": tune_storage}
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("problem", choices=tuners)
+    tuners[parser.parse_args().problem]()

@@ -1,0 +1,34 @@
+"""The baseline rule `nearest_chunk`."""
+
+import numpy as np
+import pytest
+
+from allocenv.core.rollout import SolverOptions, replay
+from allocenv.problems.vm.problem import VM
+
+
+def play(problem, name, seed):
+    rng = np.random.default_rng(seed)
+    cluster = problem.draw(rng)
+    solution = problem.solvers[name].solver(problem, cluster, SolverOptions(np.inf, rng))
+    return replay(problem, cluster, solution.actions)
+
+
+@pytest.mark.parametrize("objective", ["cpu:16", "cpu:32"])
+def test_it_beats_greedy_by_legal_moves(objective):
+    problem = VM(n_pms=40, max_moves=10, objective=objective)
+    plans = [play(problem, "nearest_chunk", seed) for seed in range(5)]
+    greedy_plans = [play(problem, "greedy", seed) for seed in range(5)]
+
+    assert not any(plan.refused for plan in plans)
+    assert sum(plan.costs[-1] for plan in plans) < sum(plan.costs[-1] for plan in greedy_plans)
+
+
+def test_its_plan_ends_with_the_last_move_that_pays():
+    assert play(VM(n_pms=6, max_moves=60), "nearest_chunk", 0).rewards[-1] > 0
+    assert len(play(VM(n_pms=6, move_price=10.0), "nearest_chunk", 0).rewards) == 0
+
+
+@pytest.mark.parametrize("objective", ["empty", "balance", "pending", "cpu:64x2", "cpu:16+empty", "cpu:16+balance"])
+def test_it_is_not_offered_for_objectives_that_it_ignores(objective):
+    assert "nearest_chunk" not in VM(n_pms=6, objective=objective).solvers
