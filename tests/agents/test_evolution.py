@@ -13,7 +13,7 @@ def small(**changes):
     values = {
         "problem": "task",
         "agent": "evolution",
-        "params": {"n_tasks": 6},
+        "params": {"n_tasks": 6, "action": "entity"},
         "train": {"total_steps": 90, "figures": False, "checkpoint_every": 30},
         "agent_params": {"population": 4, "step_size": 0.2, "course": {"missions": 6, "patience": 0.05}},
     }

@@ -57,7 +57,7 @@ def small(**changes):
     values = {
         "problem": "task",
         "agent": "preassign",
-        "params": {"n_entities": 8, "n_slots": 2, "n_tasks": 4},
+        "params": {"n_entities": 8, "n_slots": 2, "n_tasks": 4, "action": "entity"},
         "train": {"total_steps": 8, "n_envs": 4, "figures": False, "checkpoint_every": 4, "learning_rate": 3e-3},
         "agent_params": {"width": 16, "learning_starts": 8, "updates": 2},
     }
@@ -161,7 +161,7 @@ def test_a_resumed_run_ends_at_the_same_weights(tmp_path):
 
 
 def test_missions_are_decided_alike_alone_and_together(network):
-    problem = make_problem("task", n_entities=8, n_slots=2, n_tasks=4, n_abilities=2)
+    problem = make_problem("task", n_entities=8, n_slots=2, n_tasks=4, n_abilities=2, action="entity")
     missions = [problem.draw(np.random.default_rng(i)) for i in range(3)]
 
     def nets(chosen):

@@ -27,14 +27,14 @@ def played(batch, policy):
 
 @pytest.mark.parametrize("n", ROWS)
 def test_reset(benchmark, n):
-    batch = Batch(Task(), n)
+    batch = Batch(Task(action="entity"), n)
     missions = [batch.problem.draw(np.random.default_rng(b)) for b in range(n)]
     benchmark(batch.load, missions)
 
 
 @pytest.mark.parametrize("n", ROWS)
 def test_steps_of_an_episode(benchmark, n):
-    batch = Batch(Task(), n)
+    batch = Batch(Task(action="entity"), n)
     actions = played(batch, TeamPolicy(RULES["greedy"], np.random.default_rng(0)))
     benchmark.extra_info["steps"] = n * len(actions)
     benchmark.pedantic(lambda: [batch.step(each) for each in actions], setup=lambda: batch.reset(0), rounds=20)
@@ -43,7 +43,7 @@ def test_steps_of_an_episode(benchmark, n):
 @pytest.mark.parametrize("n", ROWS)
 def test_observe_after_a_step(benchmark, n):
     """Cover costs are kept in the state: here as many are stale as in an episode."""
-    batch = Batch(Task(), n)
+    batch = Batch(Task(action="entity"), n)
     actions = played(batch, TeamPolicy(RULES["greedy"], np.random.default_rng(0)))
     benchmark.extra_info["steps"] = n * len(actions)
 
@@ -56,7 +56,7 @@ def test_observe_after_a_step(benchmark, n):
 
 
 def test_episode_of_the_learnt_policy(benchmark):
-    batch, policy = Batch(Task(), 64), LearntPolicy(shipped("rbf"))
+    batch, policy = Batch(Task(action="entity"), 64), LearntPolicy(shipped("rbf"))
     benchmark.pedantic(lambda: played(batch, policy), rounds=5, warmup_rounds=1)
 
 

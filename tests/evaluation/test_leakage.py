@@ -133,9 +133,12 @@ def test_the_sets_to_judge_and_to_tune_by_share_nothing(name, other):
     assert not judged & tuned_by
 
 
-@pytest.mark.parametrize("name", ["storage", "task", "budget", "best_of_n"])
-def test_rules_that_know_only_the_present_pass_in_every_problem_with_a_future(name):
-    problem = PROBLEMS.find(name)()
+@pytest.mark.parametrize(
+    ("name", "params"),
+    [("storage", {}), ("task", {}), ("task", {"action": "entity"}), ("budget", {}), ("best_of_n", {})],
+)
+def test_rules_that_know_only_the_present_pass_in_every_problem_with_a_future(name, params):
+    problem = PROBLEMS.find(name)(**params)
     chosen = [instance for _, instance in list(problem.instance_set("default"))[:1]]
     quick = {key: within(entry.solver, 0.2) for key, entry in problem.solvers.items() if entry.role == "quick"}
     assert warnings_of(problem.for_instances(chosen), chosen, quick) == {}

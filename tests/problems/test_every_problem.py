@@ -11,14 +11,18 @@ from allocenv.heuristics import random_legal
 from allocenv.problems import PROBLEMS, REGISTRY
 from allocenv.wrappers import as_dict, observation_space
 
-every = pytest.mark.parametrize("name", [*PROBLEMS, "task by teams"])
+OTHER_FORMS = {
+    "task by entities": PROBLEMS["task"](action="entity"),
+    "storage by placement": PROBLEMS["storage"](mode="placement"),
+}
+every = pytest.mark.parametrize("name", [*PROBLEMS, *OTHER_FORMS])
 STEPS = 30
 
 
 @pytest.fixture(scope="module")
 def problems():
     """One of each, so that what a problem builds once is built once."""
-    return {name: kind() for name, kind in PROBLEMS.items()} | {"task by teams": PROBLEMS["task"](action="team")}
+    return {name: kind() for name, kind in PROBLEMS.items()} | OTHER_FORMS
 
 
 def start(problem, n=3, **options):

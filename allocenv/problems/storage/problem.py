@@ -57,11 +57,12 @@ class Stage(NamedTuple):
 class Storage(Problem):
     """Hybrid storage: choose the device that serves each request, and the pages that move between devices.
 
-    Action: (slot, device). `placement`: one slot, the next request. `migration`: slot 0 (with the last device)
-        serves the next `stride` requests without moving pages, the other slots migrate a candidate page. `joint`:
-        slot 0 is the next request, the other slots are candidates. `admission`: one slot, the next request that has
-        pages on slower devices; they move to the fastest one (device 0) or stay (the last device). An illegal action
-        serves nothing, takes a step and is penalised.
+    Action: a device for the next request that has pages on slower devices. They move to the fastest one (device 0) or
+        stay (the last device). An illegal action serves nothing, takes a step and is penalised.
+
+        In mode `placement` the action is the device that serves the next request. In mode `migration` it is (slot,
+        device): slot 0 with the last device serves the next `stride` requests without moving pages, and the other
+        slots migrate a candidate page. In mode `joint`, slot 0 is the next request and the other slots are candidates.
 
     Rewards: minus the latency, or what a decision gains in hindsight: see `reward`.
 
@@ -96,7 +97,7 @@ class Storage(Problem):
 
     minimises = "mean latency / Fast-Only"
 
-    mode: str = "placement"
+    mode: str = "admission"
     source: str | Trace | Source = "prxy_1"
     devices: str = "H&M"
     shares: tuple[float, ...] | None = None

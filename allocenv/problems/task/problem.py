@@ -49,15 +49,17 @@ class Episode(NamedTuple):
 class Task(Problem):
     """Multi-entity task allocation: form teams of entities for tasks, and decide when to wait.
 
-    Action: (entity, task slot): the free entity joins the team that is forming for the task. The slot after the last
-        entity stands for no entity: (no entity, task slot) disbands the forming team, (no entity, last placement)
-        waits until the next event. A team leaves once its abilities cover the need. With `action="team"`, (t, t) sends
-        the whole team that is proposed for task slot t, and the last pair waits; `proposals.py` lists the features.
+    Action: (t, t) sends the whole team that is proposed for task slot t. The last pair waits until the next event.
 
-    Rewards: value minus cost when a task is done, in units of the mission's mean task value. In the routing presets
-        entities leave one by one, and the reward is minus the time until the last one is home, in units of a task's
-        mean work and travel. With `action="team"` it is minus the regret: what a team earns less than the cheapest
+        With `action="entity"` it is (entity, task slot): the free entity joins the team that is forming for the task,
+        which leaves once its abilities cover the need. The slot after the last entity stands for no entity: (no
+        entity, task slot) disbands the forming team, and (no entity, last placement) waits.
+
+    Rewards: minus the regret, in units of the mission's mean task value: what a team earns less than the cheapest
         cover of its task could, and at the end all that the tasks left could have earned.
+
+        With `action="entity"` it is value minus cost when a task is done. In the routing presets entities leave one by
+        one, and the reward is minus the time until the last one is home, in units of a task's mean work and travel.
 
     Start: all entities are free at their start positions. The first tasks are in their slots, others arrive later.
 
@@ -77,7 +79,9 @@ class Task(Problem):
         grace: time in a slot before the value starts to decay.
         period: waiting ends at the next multiple of this at the latest; 0: at events only.
         commit: `team`: complete teams leave together; `single`: entities leave one by one and wait at the task.
-        action: `entity`, or `team`: choose among the cheapest teams of the open tasks. Agents learn this far better.
+        action: `team`: choose among the cheapest teams of the open tasks; `entity`: form teams entity by entity, which
+            is far harder to learn. None: `team`, except for the routing presets, mode `paper`, commit `single` and
+            `gamma_per_time` below 1, which support only `entity`.
         teacher_score: with team actions, also observe how the policy `learnt` scores each team. An agent can then copy
             that policy without learning anything, so its runs are labelled `teacher_score`.
         gamma_per_time: rewards earned at time t are multiplied by `gamma_per_time ** t` (semi-Markov discounting).
@@ -105,7 +109,7 @@ class Task(Problem):
     commit: str | None = None
     gamma_per_time: float = 1.0
     step_limit: int = 3000
-    action: str = "entity"
+    action: str | None = None
     teacher_score: bool = False
 
     def __post_init__(self) -> None:
@@ -122,12 +126,14 @@ class Task(Problem):
         if not 1e-6 <= self.gamma_per_time <= 1:
             raise ValueError(f"Expected gamma_per_time from 1e-06 to 1, got {self.gamma_per_time}.")
         rules, _ = self.rules, self._ranges
-        if self.action not in ("entity", "team"):
+        if self.action not in (None, "entity", "team"):
             raise ValueError(f"Expected action to be 'entity' or 'team', got {self.action!r}.")
         against_teams = {
             "preset": rules.makespan, "commit": rules.single, "mode": self.mode == "paper",
             "gamma_per_time": rules.gamma < 1,
         }  # fmt: skip
+        if self.action is None:
+            object.__setattr__(self, "action", "entity" if any(against_teams.values()) else "team")
         for name, holds in against_teams.items():
             if holds and self.sends_teams:
                 raise ValueError(f"Expected action 'entity' with {name}={getattr(self, name)!r}, got action 'team'.")
@@ -159,13 +165,18 @@ class Task(Problem):
 
     @property
     def plain(self) -> "Task":
-        """The preset without other parameters."""
-        return Task(self.preset)
+        """The preset with the same actions and no other parameters."""
+        return Task(self.preset, action=self.action)
 
     @property
     def sends_teams(self) -> bool:
         """Whether an action sends a whole team."""
         return self.action == "team"
+
+    def expect_entity_actions(self) -> None:
+        """Raise ValueError if actions are whole teams: for policies that form their own teams."""
+        if self.sends_teams:
+            raise ValueError("Expected action='entity' for a policy that forms its own teams, got action='team'.")
 
     @cached_property
     def _team_weights(self) -> Array:

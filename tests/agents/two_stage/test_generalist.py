@@ -83,7 +83,7 @@ def test_a_run_resumes_exactly_and_serves_each_of_its_problems(config, tmp_path,
     results = run_evaluation("task", EvaluateOptions(against="", agents=(str(whole.folder),), limit=1), None, None)
     assert (results.params["n_tasks"], results.rows[0].legal) == ("3", True)
     with pytest.raises(ConfigError, match="features"):
-        load_agent(whole.folder, problem=make_problem("task"))
+        load_agent(whole.folder, problem=make_problem("task", action="entity"))
     export_run(whole.folder, "best", "both", tmp_path)
     monkeypatch.setattr(pretrained, "FOLDER", tmp_path)
     task = make_problem("task", action="team")
@@ -130,4 +130,4 @@ def test_a_setting_that_would_change_no_training_is_refused(setting, tmp_path):
 
 def test_the_parameters_that_shipped_weights_need_are_named():
     with pytest.raises(ValueError, match='--set action="team"'):
-        run_evaluation("task", EvaluateOptions(against="generalist", limit=1), None, None)
+        run_evaluation("task", EvaluateOptions(against="generalist", limit=1, params=("action=entity",)), None, None)

@@ -13,7 +13,7 @@ from allocenv.problems import make_problem
 
 @pytest.fixture(scope="module")
 def problem():
-    return make_problem("task", preset="rbf", n_entities=12, n_slots=3, n_tasks=5, step_limit=60)
+    return make_problem("task", preset="rbf", n_entities=12, n_slots=3, n_tasks=5, step_limit=60, action="entity")
 
 
 @pytest.fixture(scope="module")

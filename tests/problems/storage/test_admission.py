@@ -155,7 +155,7 @@ def test_the_shipped_weights_beat_random_admission(name):
 
 def test_only_mode_admission_has_a_course():
     with pytest.raises(ValueError, match="expected mode `admission`, got 'placement'"):
-        Storage().course()
+        Storage(mode="placement").course()
     course = Storage(mode="admission", episode=300, warm=300).course(missions=2)
     start = course.start()
     returns = course.returns(np.stack([start, -start]), np.random.default_rng(0))

@@ -23,7 +23,7 @@ def tiny(writes=(False,) * 6, pages=10):
 
 
 def begin(trace=None, end=6, **params):
-    problem = Storage.on(Window(trace or tiny(), 0, end), **params)
+    problem = Storage.on(Window(trace or tiny(), 0, end), **{"mode": "placement", **params})
     batch = Batch(problem, 1)
     batch.reset()
     return problem, batch
@@ -40,7 +40,7 @@ def act(batch, *pairs):
 
 
 def many(n, **params):
-    batch = Batch(Storage(episode=200, **params), n)
+    batch = Batch(Storage(episode=200, **{"mode": "placement", **params}), n)
     batch.reset()
     return batch
 
@@ -160,7 +160,7 @@ def test_binned_sizes_and_counts_fall_into_the_papers_bins():
 
 def test_a_window_begins_as_lru_left_the_devices():
     """After 0, 1, 2 page 2 is on H, and no time has passed."""
-    problem = Storage.on(Window(tiny(), 3, 6, warm=3))
+    problem = Storage.on(Window(tiny(), 3, 6, warm=3), mode="placement")
     batch = Batch(problem, 1)
     batch.reset()
     s = batch.state.model
@@ -172,13 +172,13 @@ def test_a_window_begins_as_lru_left_the_devices():
 def test_rows_of_several_traces_do_not_mix():
     small, large = tiny(), tiny(pages=20)
     windows = (Window(small, 0, 6), Window(large, 0, 6), Window(large, 1, 6), Window(small, 2, 6))
-    batch = Batch(Storage(source=Given(windows)), 4)
+    batch = Batch(Storage(source=Given(windows), mode="placement"), 4)
     batch.load(windows)
     for _ in range(3):
         batch.step(np.zeros((4, 2), np.int32))
         for b, window in enumerate(windows):
             batch.problem.check(batch.state, b)
-            alone = Batch(Storage.on(window), 1)
+            alone = Batch(Storage.on(window, mode="placement"), 1)
             alone.load([window])
             for _ in range(int(batch.state.model.served[b])):
                 alone.step(np.zeros((1, 2), np.int32))
@@ -186,13 +186,13 @@ def test_rows_of_several_traces_do_not_mix():
 
 
 def test_a_window_of_another_trace_is_refused():
-    batch = Batch(Storage.on(Window(tiny(), 0, 6)), 1)
+    batch = Batch(Storage.on(Window(tiny(), 0, 6), mode="placement"), 1)
     with pytest.raises(ValueError, match=r"Expected a window of tiny.*for_instances"):
         batch.load([Window(tiny(), 0, 6)])
 
 
 def test_training_windows_and_judging_windows_are_of_different_halves():
-    problem = Storage(episode=100)
+    problem = Storage(episode=100, mode="placement")
     trace = problem.windows.traces[0]
     drawn = [problem.draw(np.random.default_rng(i)) for i in range(50)]
     assert max(window.end for window in drawn) <= len(trace) // 2
@@ -219,7 +219,7 @@ def test_every_rule_plays_a_window_to_its_end_legally(mode, rule):
 
 
 def test_a_plan_is_the_best_of_the_rules():
-    problem = Storage(episode=60)
+    problem = Storage(episode=60, mode="placement")
     window = problem.draw(np.random.default_rng(0))
     found = allocenv.plan(problem, window, seconds=20, workers=1)
     ends = [

@@ -19,7 +19,7 @@ def small(preset, **params):
     sizes = {} if preset == "almighty" else dict(SIZES)
     if preset == "almighty":
         sizes = {"n_abilities": (2, 4)}
-    return Task(preset, **sizes, arrivals=TIMED[preset], **params)
+    return Task(preset, **sizes, arrivals=TIMED[preset], action="entity", **params)
 
 
 @settings(max_examples=80, suppress_health_check=list(HealthCheck))
@@ -68,7 +68,7 @@ def expected_mask(problem, twin):
 
 
 def begin(mission, preset="rbf", **params):
-    batch = Batch(Task.on(mission, preset=preset, **params), 1)
+    batch = Batch(Task.on(mission, preset=preset, action="entity", **params), 1)
     batch.reset(seed=0)
     return batch
 

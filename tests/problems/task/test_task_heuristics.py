@@ -13,7 +13,7 @@ from allocenv.problems.task.solvers.teams import PATIENCES, RULES, Rule, TeamPol
 
 
 def earned(mission, name, preset="rbf"):
-    return -play(Task(preset), [mission], RULES[name])[0]
+    return -play(Task(preset, action="entity"), [mission], RULES[name])[0]
 
 
 def test_the_rules_find_the_optimum_of_the_almighty_trap():
@@ -42,7 +42,7 @@ def test_a_loss_is_not_sent():
 
 
 def test_random_teams_differ_by_seed_and_agree_for_one():
-    problem = Task("rbf", n_tasks=6)
+    problem = Task("rbf", n_tasks=6, action="entity")
     missions = [problem.draw(np.random.default_rng(0))] * 6
     first, again = (play(problem, missions, RULES["random_teams"], seed=1) for _ in range(2))
     np.testing.assert_array_equal(first, again)
@@ -50,7 +50,7 @@ def test_random_teams_differ_by_seed_and_agree_for_one():
 
 
 def test_every_rule_acts_legally_at_any_batch_size_alike():
-    problem = Task("rbf", n_entities=(5, 30), n_slots=(1, 6), n_tasks=(3, 8), n_abilities=(1, 5))
+    problem = Task("rbf", n_entities=(5, 30), n_slots=(1, 6), n_tasks=(3, 8), n_abilities=(1, 5), action="entity")
     rng = np.random.default_rng(0)
     missions = [problem.draw(rng) for _ in range(4)]
     for name, rule in RULES.items():
@@ -66,7 +66,7 @@ def test_every_rule_acts_legally_at_any_batch_size_alike():
 
 
 def test_tuning_takes_the_patience_that_earns_most():
-    problem = Task("rbf", n_entities=20, n_tasks=8)
+    problem = Task("rbf", n_entities=20, n_tasks=8, action="entity")
     missions = [problem.draw(np.random.default_rng(i)) for i in range(3)]
     best = tune_patience(problem, missions)
     nets = {d: -play(problem, missions, Rule(RULES["patience"].kind, d)).mean() for d in PATIENCES}
@@ -91,7 +91,7 @@ def test_earliest_start_reaches_its_known_makespans(preset, mean):
 
 
 def test_solvers_return_what_they_were_given_where_it_is_no_worse():
-    problem = Task("rbf", n_entities=10, n_tasks=4)
+    problem = Task("rbf", n_entities=10, n_tasks=4, action="entity")
     mission = problem.draw(np.random.default_rng(0))
     here = problem.for_instances([mission])
     found = [
@@ -110,7 +110,7 @@ def test_solvers_return_what_they_were_given_where_it_is_no_worse():
 def test_a_team_that_nobody_completes_is_given_up():
     """Somebody else has committed an entity to a task that takes more than there is."""
     mission = build_mission([1], [[1]], [10], [[4]], slots=1)
-    batch = Batch(Task.on(mission), 1)
+    batch = Batch(Task.on(mission, action="entity"), 1)
     batch.reset(seed=0)
     batch.step(np.array([[0, 0]], np.int32))
     assert TeamPolicy(RULES["greedy"], np.random.default_rng(0))(batch).tolist() == [[1, 0]]

@@ -23,7 +23,7 @@ TASKS = "id,value,need_1,x,y\nroof,10,4,2,0\nmoon,99,50,0,0\n"
 def test_a_plan_tells_when_each_leaves_and_arrives():
     """Distance 2, work 1: leaves at 0, arrives at 2, done at 3; 10 - 1."""
     mission = build_mission([1], [[4]], [10], [[4]], slots=1, task_xy=[[2, 0]])
-    problem = Task.on(mission)
+    problem = Task.on(mission, action="entity")
     plan = make_plan(problem, mission, np.array([[0, 0], *([problem.noop_action] * 3)]), source="here")
     (service,) = plan.services
     assert (service.starts, service.done, service.value, service.cost) == (2.0, 3.0, 10.0, 1.0)
@@ -32,7 +32,7 @@ def test_a_plan_tells_when_each_leaves_and_arrives():
 
 
 def test_a_plan_adds_up_to_what_the_environment_pays():
-    problem = Task("rbf", n_entities=10, n_tasks=8)
+    problem = Task("rbf", n_entities=10, n_tasks=8, action="entity")
     mission = problem.draw(np.random.default_rng(0))
     held = problem.for_instances([mission])
     solution = held.solvers["greedy"].solver(held, mission, SolverOptions(10.0, np.random.default_rng(0)))

@@ -93,6 +93,25 @@ def test_waiting_for_the_cheap_entity_loses_nothing_and_sending_the_other_its_ex
 def test_teams_are_refused_where_they_do_not_leave_together(params):
     with pytest.raises(ValueError, match="action 'team'"):
         Task(action="team", **params)
+    assert Task(**params).action == "entity"
+
+
+@pytest.mark.parametrize("preset", ["rbf", "material", "electric", "almighty"])
+def test_teams_are_the_default_where_they_leave_together(preset):
+    problem = Task(preset)
+    mission = problem.draw(np.random.default_rng(0))
+
+    assert problem == Task(preset, action="team")
+    assert rollout(problem, [mission], BestProposal(shipped(preset)))[0].cost < 0
+
+
+@pytest.mark.parametrize("name", ["learnt", "greedy", "round_genetic"])
+def test_policies_that_form_their_own_teams_refuse_team_actions(name):
+    rng = np.random.default_rng(0)
+    solver = Task(action="entity").solvers[name].solver
+
+    with pytest.raises(ValueError, match="Expected action='entity'"):
+        solver(Task(), Task().draw(rng), SolverOptions(1.0, rng))
 
 
 def test_the_shipped_networks_beat_the_best_rule():

@@ -89,7 +89,7 @@ def test_tidying_sends_the_dearest_spare_member_and_losing_teams_home():
 def test_a_policy_of_rounds_plays_legally(monkeypatch):
     """Two tasks of need 4 and one entity of 4: it serves both, one after the other."""
     mission = build_mission([1], [[4]], [5, 6], [[4], [4]], slots=2)
-    batch = Batch(Task.on(mission), 1)
+    batch = Batch(Task.on(mission, action="entity"), 1)
     batch.load([mission])
     monkeypatch.setattr(rounds, "genetic", partial(genetic, population=40, generations=60))
     policy = GeneticPolicy(np.random.default_rng(0))
@@ -126,7 +126,7 @@ def check_row(rules, s, b, seen):
 
 @pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
 def test_rows_say_what_their_states_say(preset):
-    problem = Task(preset, n_entities=(5, 9), n_slots=(2, 3), n_tasks=6)
+    problem = Task(preset, n_entities=(5, 9), n_slots=(2, 3), n_tasks=6, action="entity")
     batch = Batch(problem, 4)
     batch.reset(0)
     decisions, rng = TeamRounds(batch), np.random.default_rng(0)
@@ -143,7 +143,7 @@ def test_rows_say_what_their_states_say(preset):
 
 def test_a_round_is_asked_again_only_once_something_has_changed():
     """Nobody is sent; values do not fade before time 10, and waiting ends after a time of 1."""
-    batch = Batch(Task("rbf"), 1)
+    batch = Batch(Task("rbf", action="entity"), 1)
     decisions = TeamRounds(batch)
     for _ in range(2):  # the second episode starts as the first did, and is asked about all the same
         batch.reset(0)

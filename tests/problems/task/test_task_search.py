@@ -14,12 +14,12 @@ SMALL = {"n_entities": 3, "n_slots": 2, "n_tasks": 3, "horizon": 10.0}
 def waiting_pays():
     """Both tasks need 4; the cheap one (cost 1) can serve both in turn: 2 * (10 - 1) = 18; at once: 11."""
     mission = build_mission([1, 8], [[4], [4]], [10, 10], [[4], [4]], slots=2)
-    return Task.on(mission, horizon=20.0), mission
+    return Task.on(mission, horizon=20.0, action="entity"), mission
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_the_search_keeps_to_the_bound_and_its_actions_replay(seed):
-    problem = Task("rbf", **SMALL)
+    problem = Task("rbf", **SMALL, action="entity")
     mission = problem.draw(np.random.default_rng(seed))
     held = problem.for_instances([mission])
     found = search(held, mission, SolverOptions(1.0, np.random.default_rng(0)), most=256)
@@ -39,7 +39,7 @@ def test_the_bound_is_value_less_fractional_cover():
     """The need of 6 is covered by the 4 of cost 1 and half of the 4 of cost 8: 10 - 5 = 5. The other costs more than
     it pays: 0."""
     mission = build_mission([1, 8], [[4], [4]], [10, 2], [[6], [6]], slots=2)
-    problem = Task.on(mission, decay=1.0)
+    problem = Task.on(mission, decay=1.0, action="entity")
     np.testing.assert_allclose(task_bounds(problem, mission), [5.0, 0.0])
     np.testing.assert_allclose(cover_costs(mission), [5.0, 5.0])
 

@@ -61,14 +61,14 @@ def far_and_near():
 def test_a_price_of_slot_time_sends_the_near_while_tasks_queue():
     """A tenth of the horizon costs ten mean values: the dear one serves two. None queues then: the cheap one comes.
     (10 - 5) * 2 + (10 - 1)."""
-    problem = Task("material")
+    problem = Task("material", action="entity")
     assert earned(problem, [far_and_near()], patience(9.0, 0.0, 10.0)[None])[0, 0] == pytest.approx(19.0)
     assert earned(problem, [far_and_near()], patience(9.0, 0.0, 1e-9)[None])[0, 0] == pytest.approx(27.0)
 
 
 def test_who_would_come_too_late_is_left_out_of_the_team():
     """The cheap one takes 40 of 30; without a price of slot time its team is the only one that is looked at."""
-    problem = Task("material", horizon=30)
+    problem = Task("material", horizon=30, action="entity")
     assert earned(problem, [far_and_near()], patience(9.0, 0.0, 1e-9)[None])[0, 0] == pytest.approx(15.0)
     assert earned(problem, [far_and_near()], patience(9.0)[None])[0, 0] == 0.0
 
@@ -95,7 +95,7 @@ def test_a_policy_can_wait_for_the_cheap_who_are_about_to_return():
 
 
 def test_acting_choice_by_choice_earns_what_playing_in_one_go_does():
-    problem = Task(n_entities=(10, 40), n_slots=(2, 6), n_tasks=(5, 12), n_abilities=(1, 4))
+    problem = Task(n_entities=(10, 40), n_slots=(2, 6), n_tasks=(5, 12), n_abilities=(1, 4), action="entity")
     missions = [problem.draw(np.random.default_rng(i)) for i in range(4)]
     numbers = shipped("rbf")
     together = earned(problem, missions, numbers[None])[0]
@@ -104,7 +104,7 @@ def test_acting_choice_by_choice_earns_what_playing_in_one_go_does():
 
 
 def test_a_second_episode_of_the_same_row_starts_afresh():
-    problem = Task(n_tasks=6)
+    problem = Task(n_tasks=6, action="entity")
     missions = [problem.draw(np.random.default_rng(i)) for i in range(2)]
     batch = Batch(problem.for_instances(missions), 1)
     policy = LearntPolicy(shipped("rbf"))
@@ -121,20 +121,20 @@ def test_a_second_episode_of_the_same_row_starts_afresh():
 def test_shipped_numbers_earn_what_their_card_says(preset):
     """On the first three validation instances of the card."""
     card = json.loads(shipped_file(preset).with_suffix(".json").read_text())
-    problem = Task(preset)
+    problem = Task(preset, action="entity")
     missions = [problem.draw(np.random.default_rng([900_000, i])) for i in range(3)]
     np.testing.assert_allclose(-earned(problem, missions, shipped(preset)[None])[0], card["reproduce"])
 
 
 @pytest.mark.parametrize(("preset", "rule"), [("rbf", "patience"), ("material", "rate"), ("electric", "greedy")])
 def test_shipped_numbers_earn_more_than_the_best_rule(preset, rule):
-    problem = Task(preset)
+    problem = Task(preset, action="entity")
     missions = [mission for _, mission in problem.instance_set("default")]
     assert earned(problem, missions, shipped(preset)[None]).mean() > -play(problem, missions, RULES[rule]).mean()
 
 
 def test_the_price_of_slot_time_earns_a_sixth_more_than_the_rate_rule():
-    problem = Task("material")
+    problem = Task("material", action="entity")
     missions = [mission for _, mission in problem.instance_set("default")]
     rate = -play(problem, missions, RULES["rate"]).mean()
     assert earned(problem, missions, shipped("material")[None]).mean() > 7 / 6 * rate
@@ -144,13 +144,13 @@ def test_the_price_of_slot_time_earns_a_sixth_more_than_the_rate_rule():
 def test_the_published_material_preset_is_played_well_in_both_modes():
     """Rate greedy: 462; the best of its variants: 485."""
     for mode in ("paper", "fixed"):
-        problem = Task("material", mode, "published")
+        problem = Task("material", mode, "published", action="entity")
         missions = [mission for _, mission in problem.instance_set("published")]
         assert acted(problem, missions, shipped("material"))[0] >= 485
 
 
 def test_the_trap_of_the_generalist_is_avoided_whatever_the_seed():
-    problem = Task("almighty")
+    problem = Task("almighty", action="entity")
     missions = [problem.draw(np.random.default_rng(seed)) for seed in range(10)]
     assert (earned(problem, missions, shipped("almighty")[None]) == 35.0).all()
 
@@ -168,7 +168,7 @@ def test_routing_is_refused():
 
 
 def test_the_solver_plans_what_the_policy_earns():
-    problem = Task(n_tasks=6)
+    problem = Task(n_tasks=6, action="entity")
     mission = problem.draw(np.random.default_rng(0))
     found = problem.solvers["learnt"].solver(
         problem.for_instances([mission]), mission, SolverOptions(10.0, np.random.default_rng(0))
@@ -198,9 +198,9 @@ def test_a_wrong_file_is_named(tmp_path):
 
 
 def test_the_course_starts_at_patience_and_varies_sizes_and_load():
-    course = Task(n_tasks=4).course(missions=4, varied=0.5)
+    course = Task(n_tasks=4, action="entity").course(missions=4, varied=0.5)
     np.testing.assert_array_equal(course.start(), patience())
-    np.testing.assert_array_equal(Task(n_tasks=4).course(start_at="shipped").start(), shipped("rbf"))
+    np.testing.assert_array_equal(Task(n_tasks=4, action="entity").course(start_at="shipped").start(), shipped("rbf"))
     shares = course.returns(np.stack([course.start()] * 2), np.random.default_rng(0))
     assert shares.shape == (2, 4)
     np.testing.assert_array_equal(shares[0], shares[1])

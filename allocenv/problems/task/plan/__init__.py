@@ -116,7 +116,7 @@ def _plan_game(console: Console, input: Path, options: PlanOptions) -> Planned:
         raise ValueError("--speed: expected without --preset, whose rules say how fast entities are.")
     file = read_mission_file(input, options.tasks)
     mission = mission_from(file, options.slots or file.settings.get("slots", SLOTS))
-    problem = Task.on(mission, preset=options.preset, horizon=options.horizon)
+    problem = Task.on(mission, preset=options.preset, horizon=options.horizon, action="entity")
     with _progress(console) as progress:
         task = progress.add_task(f"{mission.n_entities} entities, {mission.n_tasks} tasks: planning")
 

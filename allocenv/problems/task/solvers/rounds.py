@@ -47,6 +47,7 @@ class TeamRounds:
         problem: Task = batch.problem  # type: ignore[assignment]
         if problem.rules.single:
             raise ValueError(f"Expected a problem whose teams leave together, got the preset {problem.preset!r}.")
+        problem.expect_entity_actions()
         self.batch = batch
         shape = problem.shape
         self.plans = no_plans(batch.state.model)

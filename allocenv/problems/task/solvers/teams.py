@@ -221,6 +221,7 @@ class TeamPolicy:
             self._numbers = self.numbers or numbers_of(self.rule, s)
         actions = np.zeros((batch.n, 2), np.int32)
         problem: Task = batch.problem  # type: ignore[assignment]
+        problem.expect_entity_actions()
         rule, work = self.rule, batch.state.work
         choose(problem.rules, s, work, self._scratch, self._numbers, rule.kind, rule.amount, actions, 0, batch.n)
         return actions

@@ -39,6 +39,7 @@ class LearntPolicy:
         problem: Task = batch.problem  # type: ignore[assignment]
         if self._scratch is None or self._batch is not batch:
             expect_teams(problem)
+            problem.expect_entity_actions()
             self._batch, self._scratch = batch, empty_scratch(batch.n, problem.shape)
         actions = np.zeros((batch.n, 2), np.int32)
         state = batch.state
@@ -60,7 +61,7 @@ def earned(problem: "Task", missions: Sequence[Mission], numbers: Array) -> Arra
     expect_teams(problem)
     if problem.rules.stepping != EVENTS:
         raise ValueError(f"Expected mode 'fixed', got {problem.mode!r}.")
-    held = problem.for_instances(missions)
+    held = replace(problem, action="entity", teacher_score=False).for_instances(missions)
     rows = len(numbers) * len(missions)
     state = held.empty(rows)
     model: State = state.model
@@ -148,6 +149,7 @@ class TeamCourse:
 
     def __post_init__(self) -> None:
         expect_teams(self.problem)
+        self.problem.expect_entity_actions()
         ends = {
             "missions": (1, 10_000),
             "varied": (0, 1),
