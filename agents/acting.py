@@ -11,7 +11,16 @@ import numpy as np
 
 from allocenv.core import Array, Instance, IntArray, Problem
 from allocenv.core.rollout import Batch, Policy
-from allocenv.wrappers import NOTHING, PLACEMENT, Sequential, as_dict, as_pairs, is_sequential, one_slot_choices
+from allocenv.wrappers import (
+    NOTHING,
+    PLACEMENT,
+    Sequential,
+    as_dict,
+    as_pairs,
+    is_sequential,
+    one_slot_choices,
+    sequential_space,
+)
 from allocenv.wrappers.single import AllocEnv, make
 
 Observations: TypeAlias = Mapping[str, Array]  # of B instances: every array has B rows
@@ -137,6 +146,11 @@ def shapes_of(arrays: Mapping[str, Any], batched: bool = False) -> str:
     """Describe the features of an observation or of its space, such as `slots (404, 14), bins (40, 9), ...`."""
     keys = [key for key in ("slots", "bins", "context", "placements") if key in list(arrays)]
     return ", ".join(f"{key} {tuple(arrays[key].shape[int(batched) :])}" for key in keys)
+
+
+def shapes_in(problem: Problem) -> str:
+    """Describe the features of a problem's observations, as `shapes_of` does."""
+    return shapes_of(sequential_space(problem.sizes).spaces)
 
 
 def misfit(name: str, expected: str, actual: str, advice: str = "Use the parameters of its training.") -> ValueError:

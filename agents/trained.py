@@ -11,7 +11,7 @@ from safetensors import SafetensorError
 from safetensors.torch import load_file
 from stable_baselines3.common.logger import Logger
 
-from allocenv.agents.acting import Agent, Observations, misfit, shapes_of
+from allocenv.agents.acting import Agent, Observations, misfit, shapes_in, shapes_of
 from allocenv.agents.base import Trainable
 from allocenv.agents.checkpoint import find_checkpoint, read_checkpoint, undisturbed
 from allocenv.agents.config import RunConfig, param_texts
@@ -135,7 +135,7 @@ class TrainedAgent(Agent):
             trainable.load_weights(fit_weights(self.weights, trainable.weights()))
         except ValueError as error:
             if config.make_problem().sizes != problem.sizes:
-                raise self._misfit([config], _shapes(problem)) from None
+                raise self._misfit([config], shapes_in(problem)) from None
             raise ValueError(
                 f"{self.name}: the network or the features have changed since its training: {error}."
             ) from None
@@ -167,7 +167,7 @@ class TrainedAgent(Agent):
         raise self._misfit(self.configs, shapes_of(obs, batched=True))
 
     def _misfit(self, configs: list[RunConfig], actual: str) -> ValueError:
-        expected = " or ".join(_shapes(config.make_problem()) for config in configs)
+        expected = " or ".join(shapes_in(config.make_problem()) for config in configs)
         trainings = [
             f"{config.problem} with {', '.join(param_texts(config.params)) or 'defaults'}" for config in configs
         ]
@@ -191,7 +191,3 @@ def fit_weights(stored: Mapping[str, Any], expected: Mapping[str, Any]) -> dict[
 
 def _feature_counts(arrays: Mapping[str, Any]) -> tuple[int, ...]:
     return tuple(arrays[key].shape[-1] for key in ("slots", "bins", "context", "placements"))
-
-
-def _shapes(problem: Problem) -> str:
-    return shapes_of(sequential_space(problem.sizes).spaces)

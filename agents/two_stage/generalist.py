@@ -16,7 +16,7 @@ from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.utils import set_random_seed
 from torch import Tensor, nn
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.acting import Agent, misfit, shapes_in
 from allocenv.agents.base import Phase, total_count
 from allocenv.agents.checkpoint import SCORE, score
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, param_texts
@@ -79,7 +79,8 @@ class GeneralistAgent:
         self.networks = {name: self._network(name) for name in self.configs}
         if Widths.of(problem.sizes) != self.network.widths:
             trained = ", ".join(param_texts(self.configs[config.problem].params))
-            raise ConfigError(config.name, "params", "other features", f"those that it was trained on: {trained}")
+            expected = shapes_in(self.problems[config.problem])
+            raise misfit(config.name, expected, shapes_in(problem), f"It was trained with {trained}.")
 
     @property
     def network(self) -> TwoStageNetwork:

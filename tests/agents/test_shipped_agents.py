@@ -35,8 +35,9 @@ def test_it_acts_legally_and_better_than_chance(name):
 def test_weights_of_another_preset_or_shape_are_not_offered():
     task = PROBLEMS.find("task")
     agents = {"preassign", "maskable_ppo"}
-    assert agents <= pretrained_solvers(task("rbf")).keys()
-    assert agents <= pretrained_solvers(type("Extended", (task,), {})("rbf")).keys()
-    assert pretrained_solvers(task("rbf", action="team")).keys() == {"two_stage", "generalist"}
+    assert pretrained_solvers(task("rbf", action="entity")).keys() == {"preassign"}
+    assert "maskable_ppo" in pretrained_solvers(type("Extended", (task,), {})("rbf"))
+    assert pretrained_solvers(task("rbf")).keys() == {"two_stage", "generalist", "maskable_ppo"}
+    assert not pretrained_solvers(task("rbf", teacher_score=True))
     assert not agents & pretrained_solvers(task("material")).keys()
     assert not agents & pretrained_solvers(task("dcmrta")).keys()
