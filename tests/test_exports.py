@@ -38,7 +38,7 @@ def test_importing_it_loads_no_learning_framework_and_no_plotting():
 
 
 def test_a_trainer_needs_little_for_an_allocator():
-    """The light form of README.md: numba, NumPy and SciPy, and SciPy only for steps in rounds."""
+    """The light form of README.md: numba and NumPy."""
     others = ["gymnasium", "torch", "stable_baselines3", "sb3_contrib", "tensorboard", "optuna", "scipy", "pandas"]
     others += ["ortools", "google", "rich", "typer", "tqdm", "matplotlib", "safetensors", "fsspec"]
     told = run(f"""

@@ -8,13 +8,8 @@
         allocator.observe_rewards([prompt_ids[row] for row in rows], rewards)
 
 Rewards may be binary or graded, and may be reported all at once or one by one. The allocator learns the success
-rate of every prompt from all its observed outcomes, and its allocation is optimal under this belief. `trainers`
-connect it to TRL and verl. To allocate in rounds, each of which uses the outcomes of the earlier ones:
-
-    allocator.begin(prompt_ids, total)
-    while not allocator.done():
-        counts = allocator.next_round(active)
-        ... allocator.observe(prompt_ids, n_correct, counts)
+rate of every prompt from all its observed outcomes. Under this belief its allocation is optimal for the chosen value,
+which is a proxy for what training gains. `trainers` connect it to TRL and verl.
 """
 
 import json
@@ -26,8 +21,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike
 
-from allocenv.core import Array, BoolArray, LongArray
-from allocenv.problems.budget.allocation import StepInRounds, allocate, allocate_tokens, round_of
+from allocenv.core import Array, LongArray
+from allocenv.problems.budget.allocation import allocate, allocate_tokens
 from allocenv.problems.budget.estimators import DiscountedBeta, Estimator, ItemResponse
 from allocenv.problems.budget.inputs import (
     Found,
@@ -56,7 +51,7 @@ HARD, EASY = 0.1, 0.9
 MANY = 8  # groups that all have one correct rollout or less, before a warning
 ALL_SOLVED = 64  # consecutive groups without a wrong answer, before a warning
 FORMAT = "2"
-STEP, OPEN = "step.", "open."
+OPEN = "open."
 MakeEstimator = Callable[[int], Estimator]
 
 
@@ -107,7 +102,6 @@ class Allocator:
         self._tokens = np.zeros((2, self._room))  # discounted rollouts and their tokens
         self._open = OpenGroups(self._room)
         self._solved = 0  # consecutive groups
-        self._step: StepInRounds | None = None
         self._last: tuple[Belief, LongArray] | None = None
         self._expected: dict[str, float] = {}
         self._observed: dict[str, float] = {}
@@ -129,7 +123,6 @@ class Allocator:
             self._check_total(total, len(found.numbers))
         else:
             check_tokens(total, self.n_low * float(prices.sum()))
-        self.finish()
         self._admit(found.new)
         self._learn(found.numbers)
         belief = self._estimator.posterior(found.numbers)
@@ -163,8 +156,7 @@ class Allocator:
             allow_new: accept prompts that were never allocated, such as those of an old log.
 
         Raises:
-            ValueError: unknown ids, NaN counts, more correct ones than rollouts, or, between rounds, prompts or
-                rollouts that were not allocated.
+            ValueError: unknown ids, NaN counts, or more correct ones than rollouts.
         """
         found = self._ids.find(prompt_ids)
         named = NumbersOfPrompts(prompt_ids, len(found.numbers))
@@ -223,63 +215,6 @@ class Allocator:
             raise ValueError(f"Expected counts: a list of whole numbers of at least 0, got {shown(counts)}.")
         return np.repeat(np.arange(len(given)), given)
 
-    def begin(self, prompt_ids: Sequence[Any], total: int, per_round: int | None = None) -> None:
-        """Begin a step in rounds of at most `per_round` rollouts; default: a quarter of `total`, at least `n_low` each.
-
-        Raises:
-            ValueError: as `allocate` without costs, or a round smaller than one prompt's `n_low`.
-        """
-        found = self._ids.find(prompt_ids)
-        m = len(found.numbers)
-        if not is_whole(total) or total < 0:
-            raise ValueError(f"Expected a total of at least 0 rollouts, got {shown(total)}.")
-        usual = max(-(-int(total) // 4), self.n_low * m, 1)
-        most = usual if per_round is None else per_round
-        if not is_whole(most) or most < max(self.n_low, 1):
-            raise ValueError(f"Expected per_round >= {max(self.n_low, 1)}, got {most!r}.")
-        self.finish()
-        self._admit(found.new)
-        self._learn(found.numbers)
-        given, rollouts = np.zeros((2, m), np.int64)
-        self._open.due[found.numbers] = 0
-        plan = np.array([total, most, 0], np.int64)
-        self._step = StepInRounds(found.numbers, given, np.zeros(m), rollouts, plan)
-
-    def next_round(self, active: ArrayLike | None = None) -> LongArray:
-        """Return the rollouts [M] of the next round, given all outcomes so far; all 0 if no rollout adds value.
-
-        Args:
-            active: mask of the prompts [M] that may get more; default: all.
-
-        Raises:
-            ValueError: no step was begun, or `active` is not a mask of its prompts.
-        """
-        step = self._open_step()
-        mask: BoolArray = np.ones(len(step.numbers), bool) if active is None else np.asarray(active)
-        if mask.dtype != bool or mask.shape != step.numbers.shape:
-            raise ValueError(f"Expected active: {len(step.numbers)} booleans, got {mask.dtype} {mask.shape}.")
-        sums = self._open.sums[:, step.numbers]
-        step.correct[:], step.rollouts[:] = self._open.correct(step.numbers, sums), sums[0]
-        belief = self._estimator.posterior(step.numbers)
-        counts = round_of(self.value, belief, step, mask, self.n_low, self.n_up)
-        step.given[:] += counts
-        self._open.due[step.numbers] += counts
-        step.plan[0] -= counts.sum()
-        step.plan[2] = int(not counts.any())
-        self._last = belief, step.given.copy()
-        return counts
-
-    def done(self) -> bool:
-        """Return whether the step in rounds is over: no rollouts are left, or none adds value."""
-        step = self._step
-        return step is None or bool(step.plan[0] == 0 or step.plan[2])
-
-    def finish(self) -> None:
-        """Close a step in rounds and learn from it as one group for each prompt; `allocate` and `begin` do so too."""
-        step, self._step = self._step, None
-        if step is not None:
-            self._learn(step.numbers)
-
     def posterior(self, prompt_ids: Sequence[Any]) -> Belief:
         """Return the belief about the success rates of M known prompts. Raises ValueError for unknown ones."""
         return self._estimator.posterior(self._known(prompt_ids))
@@ -324,8 +259,6 @@ class Allocator:
         }
         state |= {f"estimator.{name}": array for name, array in self._estimator.state_dict().items()}
         state |= {f"{OPEN}{name}": array for name, array in self._open.state_dict().items()}
-        if self._step is not None:
-            state |= {f"{STEP}{name}": array.copy() for name, array in self._step._asdict().items()}
         return state
 
     def load_state_dict(self, state: Mapping[str, Any]) -> None:
@@ -392,8 +325,9 @@ class Allocator:
         estimator.load_state_dict(saved)
         groups = OpenGroups(tokens.shape[1])
         groups.load_state_dict({name.removeprefix(OPEN): x for name, x in state.items() if name.startswith(OPEN)})
-        step = _step(state, len(ids))
-        self._room, self._ids, self._tokens, self._step = tokens.shape[1], ids, tokens, step
+        self._room = tokens.shape[1]
+        self._ids = ids
+        self._tokens = tokens
         self._estimator, self._open, self.n_prompts = estimator, groups, settings["n_prompts"]
         self._estimator.n_prompts = self._size()
         self._last, self._expected, self._observed = None, promised, observed
@@ -448,11 +382,6 @@ class Allocator:
         new = np.stack([rollouts[there], tokens[there]])
         self._tokens[:, numbers[there]] = self._forget * self._tokens[:, numbers[there]] + new
 
-    def _open_step(self) -> StepInRounds:
-        if self._step is None:
-            raise ValueError("Expected begin() before next_round().")
-        return self._step
-
     def _require_known(self, new: Sequence[PromptId], allow_new: bool) -> None:
         if new and not allow_new:
             more = f" and {len(new) - 1} more" if len(new) > 1 else ""
@@ -465,12 +394,6 @@ class Allocator:
     ) -> None:
         """Add the outcomes of some prompts to their groups, and learn from complete groups."""
         lengths = None if tokens is None else named.numbers_above("tokens", tokens)
-        if self._step is not None:
-            named.check(
-                ~np.isin(found.numbers, self._step.numbers), lambda i: "prompts of this step only, got rollouts"
-            )
-            room = self._open.due[found.numbers]
-            named.check(rollouts > room, lambda i: f"at most the {room[i]} rollouts handed out, got {rollouts[i]}")
         self._admit(found.new)
         due = self._open.due[found.numbers]
         if ((rollouts > due) & (due > 0)).any():
@@ -481,8 +404,7 @@ class Allocator:
                 stacklevel=3,
             )
         complete = self._open.report(found.numbers, sums, rollouts)
-        if self._step is None:
-            self._learn(found.numbers[complete])
+        self._learn(found.numbers[complete])
         if lengths is not None:
             self._learn_lengths(found.numbers, rollouts, lengths)
         self._observed = _seen(sums)
@@ -545,15 +467,6 @@ def _grown(old: Estimator, new: Estimator, before: int) -> Estimator:
 
 def _not_ours(error: Exception) -> ValueError:
     return ValueError(f"Expected a state of Allocator.state_dict: {type(error).__name__} {error}.")
-
-
-def _step(state: Mapping[str, Any], n: int) -> StepInRounds | None:
-    if f"{STEP}numbers" not in state:
-        return None
-    step = StepInRounds(*(np.array(state[STEP + name]) for name in StepInRounds._fields))
-    if len({array.shape for array in step[:4]}) != 1 or step.plan.shape != (3,) or (step.numbers >= n).any():
-        raise ValueError("Expected the arrays of one step in rounds.")
-    return step
 
 
 def _promise(of: Value, belief: Belief, counts: LongArray) -> dict[str, float]:

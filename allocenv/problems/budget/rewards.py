@@ -120,10 +120,6 @@ class OpenGroups:
         complete: BoolArray = self.due[prompts] == 0
         return complete
 
-    def correct(self, prompts: LongArray, sums: Array) -> Array:
-        """Return the equivalent numbers of correct rollouts [M] for these sums [4, M] of the prompts."""
-        return correct_rollouts(sums, self.scale, self.solved[prompts])[0]
-
     def close(self, prompts: LongArray) -> tuple[Array, LongArray]:
         """Return the numbers of correct and of all rollouts [M] of these groups, and clear the groups."""
         sums = self.sums[:, prompts]

@@ -98,11 +98,6 @@ def mean(belief: Belief) -> Array:
     return rates
 
 
-def rows(belief: Belief, which: Array) -> Belief:
-    """Return the belief about some of the prompts."""
-    return Belief(belief.weight[which], belief.wins[which], belief.losses[which], belief.spread)
-
-
 def curves(of: Value, belief: Belief, levels: LongArray) -> Curves:
     """Return the curves of M prompts that have `levels` rollouts each."""
     win, loss, a, b = (np.empty(belief.wins.shape) for _ in range(4))

@@ -111,7 +111,7 @@ def test_a_cluster_finds_what_one_process_finds(evaluated, on_ray, tiny):
 
 
 def test_another_problem_too(evaluated, on_ray):
-    budget = ("budget-episodes", "--seconds", 0.1, "--limit", 2, "--against", "random,even,posterior_index")
+    budget = ("budget-episodes", "--seconds", 0.1, "--limit", 2, "--against", "random,even,signal_index")
     evaluated("one", *budget)
     evaluated("many", *budget, *on_ray)
     assert rows("one") == rows("many")

@@ -128,9 +128,6 @@ def test_expanding_repeats_the_rows():
         (lambda a: a.observe(["a"], [1, 1], [2]), "one for each prompt id"),
         (lambda a: a.observe(["a"], ["x"], [2]), "n_correct: 1 numbers"),
         (lambda a: a.observe(["a"], [1], [2], tokens=[float("nan")]), "tokens"),
-        (lambda a: a.next_round(), "begin"),
-        (lambda a: a.begin(IDS, -1), "at least 0 rollouts"),
-        (lambda a: a.begin(IDS, 20, per_round=1), "per_round >= 2"),
         (lambda a: a.expected_rates(["new"]), "known prompt ids, got 'new'"),
     ],
 )
@@ -191,15 +188,6 @@ def test_a_state_is_a_copy_and_fits_a_checkpoint(tmp_path):
     assert step(other, again).tolist() == counts.tolist()
 
 
-def test_a_step_in_rounds_is_resumed_too(tmp_path):
-    allocator, _ = trained()
-    allocator.begin(["p1", "p2", "q"], 60, per_round=12)
-    allocator.observe(["p1", "p2", "q"], [0, 1, 0], allocator.next_round())
-    allocator.save(tmp_path / "state.json")
-    loaded = Allocator.load(tmp_path / "state.json")
-    assert loaded.next_round().tolist() == allocator.next_round().tolist()
-
-
 @pytest.mark.parametrize("content", [b"", b"junk", b"[]", b"{}", b'{"format": "1", "settings": "{}"}', b'{"ids": 3}'])
 @pytest.mark.parametrize("suffix", ["npz", "json"])
 def test_a_file_that_is_no_state_is_refused_in_one_line(tmp_path, content, suffix):
@@ -256,90 +244,6 @@ def test_the_figures_are_those_of_the_allocation_and_of_what_came_out():
     found = allocator.stats()
     assert (found["observed_effective_prompts"], found["observed_effective_rollouts"]) == (0.5, 0.5)
     assert found["observed_rate"] == 3 / 16
-
-
-def test_rounds_go_where_outcomes_are_still_missing():
-    allocator = Allocator()
-    prompts = ["mixed", "wrong", "right"]
-    allocator.begin(prompts, 60, per_round=12)
-    first = allocator.next_round()
-    assert first.tolist() == [4, 4, 4]
-    allocator.observe(prompts, [2, 0, 4], first)
-    second = allocator.next_round()
-    assert second[0] == 0  # both outcomes are there
-    assert second[1] > 0
-    assert second[2] > 0
-    assert second.sum() == 12
-    allocator.observe(prompts, [0, 1, second[2] - 1], second)
-    assert not allocator.done()
-    assert allocator.next_round().tolist() == [0, 0, 0]
-    assert allocator.done()
-
-
-def test_a_step_in_rounds_is_learnt_as_one_group():
-    rounds, at_once = Allocator(), Allocator()
-    rounds.begin(["x"], 12, per_round=4)
-    done = 0
-    while not rounds.done():
-        counts = rounds.next_round()
-        rounds.observe(["x"], [0], counts)
-        done += int(counts[0])
-    rounds.finish()
-    at_once.allocate(["x"], 12)
-    at_once.observe(["x"], [0], [12])
-    assert done == 12
-    assert rounds.expected_rates(["x"]) == at_once.expected_rates(["x"])
-
-
-def test_with_a_verifier_the_solved_ones_get_no_more():
-    allocator, truth = Allocator(n_low=1, value="hit"), np.array([0.9, 0.2, 0.0])
-    rng, solved, spent = np.random.default_rng(1), np.zeros(3, bool), np.zeros(3, int)
-    allocator.begin(range(3), 48, per_round=6)
-    while not allocator.done():
-        counts = allocator.next_round(~solved)
-        assert (counts[solved] == 0).all()
-        correct = rng.binomial(counts, truth)
-        allocator.observe(range(3), correct, counts)
-        solved |= correct > 0
-        spent += counts
-    assert solved.tolist() == [True, True, False]
-    assert spent.sum() == 48
-    assert spent[2] > spent[1] > 0
-
-
-def test_between_rounds_only_what_was_handed_out_may_be_observed():
-    allocator = Allocator()
-    allocator.allocate(["other"], 4)
-    allocator.begin(["x", "y"], 12, per_round=4)
-    allocator.next_round()
-    for prompts, counts in ((["other"], [1]), (["x"], [3])):
-        with pytest.raises(ValueError, match=r"this step|handed out"):
-            allocator.observe(prompts, [0] * len(counts), counts)
-    with pytest.raises(ValueError, match="2 booleans"):
-        allocator.next_round([True])
-
-
-@settings(max_examples=40)
-@given(st.data())
-def test_rounds_never_exceed_the_total_or_the_bounds(data):
-    m = data.draw(st.integers(1, 6))
-    low = data.draw(st.integers(0, 3))
-    up = data.draw(st.integers(max(low, 1), 12))
-    total = data.draw(st.integers(0, 60))
-    name = data.draw(st.sampled_from(["grpo", "hit", "gradient"] + ["variance"] * (low >= 2)))
-    allocator = Allocator(n_low=low, n_up=up, value=name, estimator=data.draw(st.sampled_from(["beta", "rasch"])))
-    allocator.begin(range(m), total, data.draw(st.integers(max(low, 1), 20)))
-    spent = np.zeros(m, int)
-    for _ in range(70):
-        if allocator.done():
-            break
-        counts = allocator.next_round()
-        spent += counts
-        allocator.observe(range(m), [data.draw(st.integers(0, n)) for n in counts.tolist()], counts)
-    assert allocator.done()
-    assert spent.sum() <= total
-    assert (spent <= up).all()
-    assert ((spent == 0) | (spent >= low)).all()
 
 
 @settings(max_examples=25)

@@ -3,12 +3,14 @@
 import numpy as np
 import pytest
 
+from allocenv import Allocator
 from allocenv.core.rollout import Batch, rollout
 from allocenv.problems.budget.instance_sets import Instance
 from allocenv.problems.budget.learner import REAL_RUN, Traits, draw_learner
-from allocenv.problems.budget.model import EFFECTIVE, GAINED, GROUPS, HARD, HARD_MET, LARGEST, ROLLOUTS
+from allocenv.problems.budget.model import GAINED, HARD, HARD_MET, LARGEST, ROLLOUTS
 from allocenv.problems.budget.problem import Budget
-from allocenv.problems.budget.solvers.registry import even, oracle_signal, posterior_index, signal_index
+from allocenv.problems.budget.solvers.allocator_policy import allocator_policy
+from allocenv.problems.budget.solvers.registry import even, oracle_signal, signal_index
 
 
 def instance(prompts=12, seed=0, kind=None, warm=9):
@@ -75,32 +77,36 @@ def test_what_is_legal(first, then, allowed):
     assert batch.step(np.array([then])).illegal[0] == (not allowed)
 
 
-def test_the_index_looks_for_the_outcome_that_is_missing():
-    """Once a prompt has both outcomes it gets nothing more."""
-    _, batch = start(updates=1)
-    batch.state.learner.rate[0] = [0.5, 0.5, 0.0, 1.0]
-    over = False
-    while not over:
-        action = posterior_index(batch)
-        if action[0, 0] < 4:
-            k, n = batch.state.learner.correct[0, action[0, 0]], batch.state.learner.rollouts[0, action[0, 0]]
-            assert not 0 < k < n
-        over = bool(batch.step(action).terminated[0])
+def test_the_allocator_policy_gives_the_groups_of_a_trainers_allocator():
+    """With a level for every group size, nothing is rounded."""
+    problem = Budget(prompts=12, batch=4, updates=9, levels=tuple(range(1, 33)))
+    batch = Batch(problem, 1)
+    batch.load([instance(warm=0)])
+    learner = batch.state.learner
+    allocator = Allocator(n_prompts=12)
+
+    for _ in range(problem.updates):
+        prompts = learner.prompt[0].tolist()
+        counts = allocator.allocate(prompts, 32)
+        for _ in prompts:
+            batch.step(allocator_policy(batch))
+        assert learner.rollouts[0].tolist() == counts.tolist()
+
+        allocator.observe(prompts, learner.correct[0], counts)
+        batch.step(allocator_policy(batch))
+
+    assert len(set(counts)) > 1
 
 
-def test_knowing_more_earns_more_with_a_plain_learner():
-    """Share of prompts with both outcomes, over 8 learners: that of the posterior, and that of equal groups."""
-    problem = Budget(prompts=64, batch=16, updates=20)
-    shares = {}
-    for policy in (even, posterior_index):
-        batch = Batch(problem, 8)
-        batch.load([instance(64, seed, warm=40) for seed in range(8)])
-        while (batch.state.updates_left > 0).any():
-            assert not batch.step(policy(batch)).illegal.any()
-        totals = batch.state.totals
-        shares[policy] = totals[:, EFFECTIVE].sum() / totals[:, GROUPS].sum()
-        assert totals[:, ROLLOUTS].tolist() == [20 * 128] * 8
-    assert shares[posterior_index] > shares[even]
+@pytest.mark.parametrize("pools", [1, 3])
+def test_the_allocator_earns_more_than_equal_groups(pools):
+    problem = Budget(prompts=64, updates=8, pools=pools)
+    instances = [instance(64, seed, warm=40) for seed in range(4)]
+    allocated = rollout(problem, instances, allocator_policy)
+    equal = rollout(problem, instances, even)
+
+    assert all(episode.valid for episode in allocated)
+    assert sum(episode.cost for episode in allocated) < sum(episode.cost for episode in equal)
 
 
 def test_signal_goes_where_rewards_differ_most():
@@ -134,7 +140,7 @@ def test_signal_earns_more_than_equal_groups_and_less_than_with_known_rates():
 
 def test_a_plan_that_was_cut_off_is_still_one():
     problem = Budget(prompts=12, batch=4, updates=2)
-    ((actions, rewards, *_),) = rollout(problem, [instance()], posterior_index, steps=3)
+    ((actions, rewards, *_),) = rollout(problem, [instance()], signal_index, steps=3)
     assert len(actions) == len(rewards) == 3
 
 

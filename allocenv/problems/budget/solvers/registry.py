@@ -1,8 +1,6 @@
 """Index rules, which allocate one action at a time without learning, as policies and as solvers.
 
-`posterior_index` uses the published value. The index of raising a prompt to a level is the expected increase of
-p (1-p)^2 [both outcomes seen] per rollout. The largest index goes first; once none is positive, the remaining rollouts
-are spread evenly. A prompt with both outcomes gets nothing more.
+`allocator` is the `Allocator` of real trainers, which maximises the published value (`allocator_policy.py`).
 
 `signal_index` uses what a rollout adds to the update instead. A group contributes its size times the deviation of its
 rewards to the gradient (`learner.py`), so a rollout of a prompt is worth about E[sqrt(p (1-p))], however
@@ -19,21 +17,13 @@ from allocenv.core.kernel import kernel
 from allocenv.core.resource_state import UNPLACED
 from allocenv.core.rollout import Batch, PolicySolver, SolverSpec, rollout
 from allocenv.problems.budget.model import legal
-from allocenv.problems.budget.observation import posterior, weighed_chance
-
-LEAST_INDEX = 1e-9
+from allocenv.problems.budget.observation import posterior
+from allocenv.problems.budget.solvers.allocator_policy import allocator_policy
 
 
 def even(batch: Batch) -> IntArray:
     """Stop at once, which gives equal groups."""
     return np.tile(np.array(batch.problem.noop_action, np.int32), (batch.n, 1))
-
-
-def posterior_index(batch: Batch) -> IntArray:
-    """Choose the action with the largest index under the posterior Beta, which includes the outcomes so far."""
-    actions = even(batch)
-    _choose(batch.state, actions)
-    return actions
 
 
 def signal_index(batch: Batch) -> IntArray:
@@ -48,25 +38,6 @@ def oracle_signal(batch: Batch) -> IntArray:
     actions = even(batch)
     _raise_the_widest(batch.state, True, actions)
     return actions
-
-
-@kernel
-def _choose(e, actions):
-    """Write the action with the largest index of each row; rows without one keep their stop."""
-    batch, n_levels = e.learner.prompt.shape[1], e.alloc.demand.shape[2]
-    for b in range(actions.shape[0]):
-        best = LEAST_INDEX
-        for j in range(batch):
-            n, k = e.learner.rollouts[b, j], e.learner.correct[b, j]
-            x, y = posterior(e, b, j)
-            for pool in range(e.alloc.n_bins[b]):
-                for level in range(n_levels):
-                    more = e.alloc.demand[b, 0, level, 0] - n
-                    if more > 0 and legal(e, b, j, pool * n_levels + level):
-                        index = weighed_chance(x, y, n, k, more) / more
-                        if index > best:
-                            best = index
-                            actions[b, 0], actions[b, 1] = j, pool * n_levels + level
 
 
 @kernel
@@ -101,7 +72,7 @@ def expert(problem: Problem, instance: Instance, steps: int) -> tuple[IntArray, 
 
 SOLVERS = {
     "even": SolverSpec(PolicySolver(lambda *_: even, "even"), "quick"),
-    "posterior_index": SolverSpec(PolicySolver(lambda *_: posterior_index, "posterior_index"), "quick"),
+    "allocator": SolverSpec(PolicySolver(lambda *_: allocator_policy, "allocator"), "quick"),
     "signal_index": SolverSpec(PolicySolver(lambda *_: signal_index, "signal_index"), "quick"),
     "oracle_signal": SolverSpec(PolicySolver(lambda *_: oracle_signal, "oracle_signal"), "none"),
 }

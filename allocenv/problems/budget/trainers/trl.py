@@ -19,7 +19,6 @@ the allocator (`allocator.npz`, which `Allocator.load` reads too), so that a res
 
 Each process has its own allocator, which observes the rewards of all processes, so that the allocators stay equal.
 The data loader requests the next batch before the current one is rewarded, so the allocator is one batch behind.
-Rounds within a step are not used, as TRL generates a batch in one go.
 
 Rejected before the first step: streaming data sets, duplicate prompt ids, vLLM in server mode (it generates
 `num_generations` for every `num_generations`-th prompt), and `multi_objective_aggregation` other than the
