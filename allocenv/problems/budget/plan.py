@@ -118,9 +118,10 @@ def run_plan(path: Path, options: PlanOptions, out: Path, columns: str | None = 
         options.check(len(history.ids))
         progress.update(task, description=f"learning {len(history.prompt):,} visits")
         plan = make_plan(history, options.allocator(len(history.ids)), options.total, options.costs)
+    settings = {"history": str(path), "rewards": rewards_text(history), "notes": history.notes, **asdict(options)}
     files: dict[str, str | bytes] = {
         "allocation.csv": plan_csv(plan),
-        "allocation.json": plan_json(plan, {"history": str(path), "rewards": rewards_text(history), **asdict(options)}),
+        "allocation.json": plan_json(plan, settings),
         "rollouts_by_rate.png": png(figure_of_plan(plan)),
     }
     for name, content in files.items():
@@ -131,6 +132,8 @@ def run_plan(path: Path, options: PlanOptions, out: Path, columns: str | None = 
         f"{path.name}: {len(history.ids):,} prompts, {len(history.prompt):,} visits, "
         f"{int(history.rollouts.sum()):,} rollouts; {spent}, {options.low} to {options.up} a prompt; {options.rule}"
     )
+    for note in history.notes:
+        console.print(note, soft_wrap=True, highlight=False)
     console.print(summary_table(plan, title))
     console.print(rates_table(plan))
     surplus = surplus_text(plan, options.costs)
@@ -366,7 +369,8 @@ def rewards_text(history: History) -> str:
         return (
             f"Rewards are graded, from {rewards[0]:g} to {rewards[-1]:g}. A success rate is the share of the higher of "
             "two rewards that would have the same mean, spread and skewness in a group: only differences between the "
-            "rollouts of a prompt give a gradient."
+            "rollouts of a prompt give a gradient. Penalties for length or format make unsolved prompts look half "
+            "solved: if there are any, name a column of correctness with --columns reward=NAME."
         )
     if (history.correct % 1).any():
         return "Some numbers of correct rollouts are fractions: they count as partial credit."

@@ -12,7 +12,8 @@ ignored, and `--columns` names those with other names. Files may be compressed w
 
 The logs of trainers, a folder with a file for each step, are read as they are: the Parquet files of TRL's
 `log_completions` (step, prompt, completion, a column for each reward function, advantage) and the JSON lines of verl's
-`rollout_data_dir` (input, output, gts, score, step).
+`rollout_data_dir` (input, output, gts, score, step). Where a log has `acc` beside the reward, `acc` decides: a reward
+may include penalties for length or format. Questions with the same text are told apart as in `questions.py`.
 
 The published run: 806 of the 1,209 prompts of Qwen2.5-Math-1.5B on DSR-sub, 44 to 57 visits of 8 rollouts each
 (One-Shot-RLVR, Apache-2.0).
@@ -20,6 +21,7 @@ The published run: 806 of the 1,209 prompts of Qwen2.5-Math-1.5B on DSR-sub, 44 
 
 import json
 import os
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -29,6 +31,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.files import InputError, as_text, data_file, nearest, one_line, read_content, read_text
 from allocenv.core.tables import read_records
+from allocenv.problems.budget.questions import Question, details_of, merged_group_notes, name_questions
 from allocenv.problems.budget.rewards import correct_rollouts
 
 FORMS = ("correct", "rollouts"), ("pass_rate", "rollouts"), ("reward",), ("correct",)  # beside prompt_id
@@ -44,6 +47,8 @@ MEANT = {  # what other tools call these columns
     **dict.fromkeys(("n", "total", "samples", "num_samples", "n_rollouts", "attempts"), "rollouts"),
     **dict.fromkeys(("rewards", "acc"), "reward"),
 }
+ACCURACY = "acc"  # verl's column for correctness alone
+LIKE_CORRECTNESS = re.compile("accura|(?<![a-z])acc(?![a-z])|correct|success|solved|passed", re.IGNORECASE)
 TRUTH = {"true": 1.0, "false": 0.0}
 MOST = 10**12  # of any count
 FILES = (".parquet", ".jsonl", ".json", ".csv", ".gz")  # of a folder
@@ -63,6 +68,14 @@ class History(NamedTuple):
     rewards: tuple[float, ...]  # the different ones, ascending; empty if the file has counts or rates
     unscored: int  # rollouts without a reward, which are left out
     stepped: bool  # whether the file has steps
+    notes: tuple[str, ...] = ()  # for the user, on how the columns were understood
+
+
+class Header(NamedTuple):
+    """Columns of a run of lines; JSON lines may change theirs."""
+
+    names: list[str]
+    used: dict[str, str]  # our name -> that of the file
 
 
 def read_history(path: str | os.PathLike[str], columns: str | None = None) -> History:
@@ -79,15 +92,16 @@ def read_history(path: str | os.PathLike[str], columns: str | None = None) -> Hi
     """
     source, named = os.fspath(path), named_columns(columns)
     files = sorted(each for each in Path(path).iterdir() if each.suffix in FILES) if Path(path).is_dir() else [path]
-    records = ((os.fspath(file), line, record) for file in files for line, record in _records(os.fspath(file), named))
-    numbers: dict[str, int] = {}
+    headers: list[Header] = []
+    records = ((file, *entry) for file in map(os.fspath, files) for entry in _records(file, named, headers))
+    numbers: dict[Question, int] = {}
     groups: dict[tuple[int, float, int], Array] = {}  # by prompt, step and, without steps, line of the visit
     rewards: set[float] = set()
     stepped, unscored = None, 0
     counts: list[tuple[float, int, int]] = []  # correct ones as given, rollouts, line
     for at, (source, line, record) in enumerate(records, 1):
         name = _name(source, line, record["prompt_id"])
-        prompt = numbers.setdefault(name, len(numbers))
+        prompt = numbers.setdefault(Question(name, record["details"]), len(numbers))
         step = record.get("step")
         stepped = step is not None if stepped is None else stepped
         if stepped != (step is not None):
@@ -111,7 +125,14 @@ def read_history(path: str | os.PathLike[str], columns: str | None = None) -> Hi
         groups[group] = groups.get(group, 0.0) + np.array(new, np.float64)
     if not groups:
         raise InputError(source, "file", "no visits", "at least one line with a prompt")
-    names, order = list(numbers), list(groups)
+
+    names, notes = name_questions(list(numbers))
+    if "reward" not in named:
+        notes += _reward_notes(os.fspath(path), headers)
+    if stepped and rewards and ("prompt_id", headers[0].used["prompt_id"]) in LOGGED:
+        notes += merged_group_notes([int(sums[0]) for sums in groups.values()])
+
+    order = list(groups)
     if stepped:  # the order within a step is that of the names, such as q2 before q10: that of the lines says nothing
         order.sort(key=lambda group: (group[1], len(names[group[0]]), names[group[0]]))
     sums = np.array([groups[group] for group in order]).T
@@ -129,7 +150,27 @@ def read_history(path: str | os.PathLike[str], columns: str | None = None) -> Hi
         rewards=tuple(sorted(rewards)),
         unscored=unscored,
         stepped=bool(stepped),
+        notes=tuple(notes),
     )
+
+
+def _reward_notes(source: str, headers: list[Header]) -> list[str]:
+    """Return a note if several columns could tell success. Raises InputError if only some lines have `acc`."""
+    used = {header.used["reward"] for header in headers if "reward" in header.used}
+    if ACCURACY in used and len(used) > 1:
+        expected = f"it on all lines, or --columns reward={min(used - {ACCURACY})}"
+        raise InputError(source, f"field {ACCURACY}", "it on some lines only", expected)
+    if ACCURACY in used:
+        return [f"Success is read from the column {ACCURACY}; --columns reward=NAME chooses another."]
+
+    unused = {name for header in headers for name in header.names if name not in header.used.values()}
+    candidates = sorted(filter(LIKE_CORRECTNESS.search, unused))
+    if not used or not candidates:
+        return []
+    return [
+        f"Warning: success is read from the column {min(used)}. If that includes terms for length or format, "
+        f"use correctness alone: --columns reward={' or '.join(candidates)}."
+    ]
 
 
 def _refuse_shares(source: str, counts: list[tuple[float, int, int]], sums: Array) -> None:
@@ -153,8 +194,8 @@ def named_columns(text: str | None) -> dict[str, str]:
     return {ours: theirs for ours, _, theirs in pairs}
 
 
-def _records(source: str, named: dict[str, str]) -> Records:
-    """Yield line and fields, under our names, of a file in any format."""
+def _records(source: str, named: dict[str, str], headers: list[Header]) -> Records:
+    """Yield line and fields, under our names, of a file in any format; append its columns to `headers`."""
     data = read_content(source)
     if data.startswith(PARQUET):
         records = _parquet_records(source, data)
@@ -166,7 +207,9 @@ def _records(source: str, named: dict[str, str]) -> Records:
         if header != record.keys():
             header = record.keys()
             ours = _columns_of(source, line, list(record), named)
-        yield line, {name: record[theirs] for name, theirs in ours.items() if _is_told(name, record[theirs])}
+            headers.append(Header(list(record), ours))
+        fields = {name: record[theirs] for name, theirs in ours.items() if _is_told(name, record[theirs])}
+        yield line, {**fields, "details": details_of(record)}
 
 
 def _is_told(name: str, value: Any) -> bool:
@@ -210,6 +253,8 @@ def _columns_of(source: str, line: int, names: list[str], named: dict[str, str])
     for ours, theirs in LOGGED:
         if theirs in names and ours not in chosen and (ours == "prompt_id" or not {*chosen} & {*OUTCOMES}):
             chosen[ours] = theirs
+    if ACCURACY in names and "reward" in chosen and "reward" not in named:
+        chosen["reward"] = ACCURACY
     functions = [name for name in names if name not in (*TRL, *chosen.values())]
     if {*TRL} <= {*names} and not {*chosen} & {*OUTCOMES} and functions:
         if len(functions) > 1:

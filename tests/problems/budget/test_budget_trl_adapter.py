@@ -164,6 +164,15 @@ def trainer_of(trl, folder, rewards=right, rows=None, data=None, steps=20, **opt
     return trainer
 
 
+def test_reward_functions_get_prompt_ids_and_are_told_once_to_group_by_them(trl, tmp_path, caplog):
+    def by_prompt(prompt_id, name, **_):
+        assert prompt_id == name
+        return [0.0] * len(prompt_id)
+
+    trainer_of(trl, tmp_path, by_prompt, steps=2).train()
+    assert caplog.text.count("not in chunks of num_generations") == 1
+
+
 def test_a_resumed_run_goes_on_as_if_unbroken(trl, tmp_path):
     whole = trainer_of(trl, tmp_path / "whole")
     whole.train()

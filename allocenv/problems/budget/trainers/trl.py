@@ -13,6 +13,9 @@
 `Allocator` with your own options, and `trainer.correctness = "accuracy"`, the name of the reward function that
 defines success. The default is the weighted sum of all, which GRPO trains on.
 
+A reward function that compares the completions of a prompt must group them by its argument `prompt_id`: a chunk of
+`num_generations` completions now holds different prompts.
+
 A column `prompt_id` identifies the prompts; without it, their row numbers do. Each checkpoint contains the state of
 the allocator (`allocator.npz`, which `Allocator.load` reads too), so that a resumed run continues as if uninterrupted.
 (If a checkpoint falls within a generated batch, TRL itself generates that batch again.)
@@ -27,6 +30,7 @@ default. The advantages in TRL's completion tables remain those of equal groups.
 Source: TRL 1.20.0, with which the mix-in was run (`trainer/grpo_trainer.py`; `trainer/utils.py`: RepeatSampler).
 """
 
+import logging
 import os
 import warnings
 from collections.abc import Callable, Iterator, Sequence
@@ -43,6 +47,8 @@ COLUMN = "prompt_id"
 AGGREGATION = "sum_then_normalize"
 FILE = "allocator.npz"  # in each checkpoint
 NOT_ASKED = -1
+
+_log = logging.getLogger(__name__)
 
 
 class UnequalRepeatSampler:
@@ -109,6 +115,11 @@ class UnequalGroups:
         if self.allocator is None:
             self.allocator = Allocator()
         self._require_unequal_groups()
+        if self.accelerator.is_main_process:
+            _log.warning(
+                "Groups differ in size. A reward function that compares the completions of a prompt must group them "
+                "by its argument prompt_id, not in chunks of num_generations."
+            )
         return super().train(*args, **kwargs)  # type: ignore[misc]
 
     def _require_unequal_groups(self: Any) -> None:
