@@ -18,7 +18,14 @@ def plan_command(
     spare: Annotated[
         int, typer.Option(min=0, help="Without --current: slots of a layer for redundant copies of experts.")
     ] = 0,
-    max_copies: Annotated[int, typer.Option(min=1, help="Maximum slots of a layer that get other weights.")] = 64,
+    groups: Annotated[int, typer.Option(min=1, help="Groups of experts in the model's router (n_group).")] = 1,
+    nodes: Annotated[int, typer.Option(min=1, help="Nodes that the GPUs are in; each group stays on one.")] = 1,
+    max_copies: Annotated[
+        int | None,
+        typer.Option(
+            min=1, help="Maximum slots of a layer that get other weights (default: 64 with --current, else all)."
+        ),
+    ] = None,
     enough: Annotated[
         float, typer.Option(min=1, help="Make no further copies once the hottest GPU has this many mean loads.")
     ] = 1.005,
@@ -30,7 +37,7 @@ def plan_command(
     """
     from allocenv.problems.experts.plan import PlanOptions, run_plan
 
-    run_plan(input, current, PlanOptions(gpus, spare, max_copies, enough), out)
+    run_plan(input, current, PlanOptions(gpus, spare, max_copies, enough, groups, nodes), out)
 
 
 def generate_command(

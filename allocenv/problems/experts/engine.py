@@ -20,14 +20,26 @@ from typing import Any
 import numpy as np
 
 from allocenv.core import Array, IntArray
-from allocenv.problems.experts.eplb import eplb
-from allocenv.problems.experts.search import rebalance
+from allocenv.problems.experts.model import settled
+from allocenv.problems.experts.placement import (
+    TOLERANCE,
+    Deployment,
+    fresh_if_better,
+    place_afresh,
+    place_incrementally,
+)
 
 
 class FewCopies:
-    """Policy for vLLM that gives at most `max_copies` slots of each layer other weights."""
+    """Policy for vLLM that gives at most `max_copies` slots of each layer other weights, as long as that works.
+
+    A layer is placed anew, with about as many copies as by EPLB, if it has no valid placement yet, or if further calls
+    would not bring its hottest GPU / mean within `tolerance` of EPLB's. That happens where hot groups share a node.
+    A subclass with `tolerance = math.inf` keeps the limit even then.
+    """
 
     max_copies = 64
+    tolerance = TOLERANCE
 
     @classmethod
     def rebalance_experts(
@@ -42,35 +54,25 @@ class FewCopies:
         """Return the expert in each slot [layers, num_replicas] for the loads `weight` [layers, experts]."""
         loads = weight.double().cpu().numpy()
         held = [None] * len(loads) if old_global_expert_indices is None else old_global_expert_indices.cpu().numpy()
-        sizes = num_replicas, num_ranks, num_groups, num_nodes
-        placement = [_placed(load, now, cls.max_copies, *sizes) for load, now in zip(loads, held, strict=True)]
+        deployment = Deployment(num_replicas, num_ranks, num_groups, num_nodes)
+        if num_groups % num_nodes:  # EPLB ignores nodes then, too
+            deployment = Deployment(num_replicas, num_ranks)
+
+        placement = [cls._place(load, now, deployment) for load, now in zip(loads, held, strict=True)]
         return weight.long().new_tensor(np.array(placement))
 
+    @classmethod
+    def _place(cls, loads: Array, held: IntArray | None, deployment: Deployment) -> IntArray:
+        """Return the placement [P] of one layer."""
+        if held is None or len(held) != deployment.slots or set(held.tolist()) != set(range(len(loads))):
+            return place_afresh(loads, deployment)
+        if deployment.splits_groups(held):
+            return settled(held, place_afresh(loads, deployment), deployment.gpus)
 
-def _placed(
-    loads: Array, held: IntArray | None, max_copies: int, slots: int, gpus: int, groups: int, nodes: int
-) -> IntArray:
-    """Return the placement [P] of one layer.
-
-    Where EPLB keeps each group of experts on one node, experts stay on their node. A first placement is EPLB's, and so
-    is one for another number of slots or one that has yet to bring the groups together.
-    """
-    if held is not None and (len(held) != slots or set(held.tolist()) != set(range(len(loads)))):
-        held = None
-    if held is not None and (nodes == 1 or groups % nodes):
-        return rebalance(loads, held, gpus, max_copies)
-    node, home = np.arange(slots) * nodes // slots, np.full(len(loads), -1)
-    if held is not None:
-        home[held] = node
-    by_group = home.reshape(groups, -1)
-    if held is None or (home[held] != node).any() or (by_group != by_group[:, :1]).any():
-        return eplb(loads, slots, gpus, groups, nodes)
-    placement = held.copy()
-    for each in range(nodes):
-        experts, local = np.unique(held[node == each], return_inverse=True)
-        found = rebalance(loads[experts], local.astype(np.int32), gpus // nodes, max_copies // nodes)
-        placement[node == each] = experts[found]
-    return placement
+        placement = place_incrementally(loads, held, deployment, cls.max_copies)
+        eventual = place_incrementally(loads, placement, deployment, deployment.slots)
+        fresh = fresh_if_better(loads, held, eventual, deployment, cls.tolerance)
+        return placement if fresh is None else fresh
 
 
 def for_sglang(current: Callable[[], Any], policy: type[FewCopies] = FewCopies) -> Callable[..., tuple[Any, Any, Any]]:

@@ -22,13 +22,21 @@ from allocenv.core import Array, IntArray
 from allocenv.core.console import report_console, summary_table
 from allocenv.core.files import InputError, read_text, write_atomically
 from allocenv.core.tables import read_cells
+from allocenv.problems.experts.diagnosis import load_warnings, placement_flaws
 from allocenv.problems.experts.eplb import eplb
 from allocenv.problems.experts.instance_sets import DRIFTS, drifted
 from allocenv.problems.experts.model import imbalance, settled
-from allocenv.problems.experts.search import rebalance
+from allocenv.problems.experts.placement import (
+    TOLERANCE,
+    Deployment,
+    fresh_if_better,
+    place_afresh,
+    place_incrementally,
+)
 
 LOADS, MAP = "logical_count", "physical_to_logical_map"
 COLUMNS = ["layer", "expert", "tokens"]
+SUMMED = {"rank", "step", "window"}  # further columns of such a table
 MEANT = {  # what other tools call these columns
     **dict.fromkeys(("layer_idx", "layer_id", "moe_layer"), "layer"),
     **dict.fromkeys(("expert_idx", "expert_id"), "expert"),
@@ -38,6 +46,7 @@ TORCH = (
     "JSON or CSV; in Python: json.dump({'logical_count': torch.load(FILE)['logical_count'].tolist()}, open(NEW, 'w'))"
 )
 MOST_LAYERS = 10_000
+MAX_COPIES = 64
 COPIES = "all copies of a layer read the weights as they were before the plan: receive them into a buffer, then switch"
 
 
@@ -46,8 +55,10 @@ class PlanOptions(NamedTuple):
 
     gpus: int
     spare: int
-    max_copies: int
+    max_copies: int | None  # None: MAX_COPIES with a present placement, else no limit
     enough: float
+    groups: int = 1
+    nodes: int = 1
 
 
 def run_plan(input: Path, current: Path | None, options: PlanOptions, out: Path) -> None:
@@ -60,14 +71,14 @@ def run_plan(input: Path, current: Path | None, options: PlanOptions, out: Path)
     else:
         model = read_placement(current, numbers, loads.shape[1])
     held = model[numbers]
-    if held.shape[1] % gpus:
-        raise ValueError(f"--gpus: expected a number that divides the {held.shape[1]} slots of a layer, got {gpus}.")
+    deployment = _deployment(options, loads.shape[1], held.shape[1])
+    if current is not None and options.max_copies is None:
+        options = options._replace(max_copies=MAX_COPIES)
+
     plans = {
         "do nothing": (held, 0.0),
-        "EPLB, from nothing": _timed(lambda load, now: settled(now, eplb(load, len(now), gpus), gpus), loads, held),
-        "this plan": _timed(
-            lambda load, now: rebalance(load, now, gpus, options.max_copies, enough=options.enough), loads, held
-        ),
+        "EPLB, from nothing": _timed(lambda load, now: settled(now, eplb(load, *deployment), gpus), loads, held),
+        "this plan": _timed(lambda load, now: _place(load, now, deployment, options), loads, held),
     }
     after = plans["this plan"][0]
     figures = {
@@ -81,7 +92,17 @@ def run_plan(input: Path, current: Path | None, options: PlanOptions, out: Path)
     ]
     model[numbers] = after
     placement = {MAP: model.tolist()}
-    document = {"gpus": gpus, "max_copies": options.max_copies, "copies": COPIES, "layers": layers, **placement}
+    doubts = load_warnings(loads, gpus)
+    active = loads.any(axis=1)
+    warnings = doubts + (placement_flaws(held[active], after[active], deployment) if options.max_copies else [])
+    document = {
+        **deployment._asdict(),
+        "max_copies": options.max_copies,
+        "warnings": warnings,
+        "copies": COPIES,
+        "layers": layers,
+        **placement,
+    }
     write_atomically(out / "plan.json", json.dumps(document) + "\n")
     write_atomically(out / "placement.json", json.dumps(placement) + "\n")
     rows = [
@@ -96,21 +117,72 @@ def run_plan(input: Path, current: Path | None, options: PlanOptions, out: Path)
     ]
     columns = ("mean of all layers", "hottest / mean", "worst layer", "slots copied", "CPU ms")
     console = report_console(highlight=False)
+    for warning in warnings:
+        console.print(f"Warning: {warning}", soft_wrap=True)
     console.print(summary_table(f"{len(loads)} layers, {held.shape[1]} slots on {gpus} GPUs", columns, rows))
     changed = sum(bool(each["copies"]) for each in layers)
-    if changed:
-        less = 1.0 - reached.mean() / before.mean()
-        console.print(
-            f"{changed} of {len(loads)} layers change. On average the load of the hottest GPU falls by {less:.1%}."
-        )
+    gain = 1.0 - reached.mean() / before.mean()
+    if doubts:
+        console.print(f"{changed} of {len(loads)} layers change. Check the loads before you rely on these figures.")
+    elif changed:
+        trend = f"{'falls' if gain >= 0 else 'rises'} by {abs(gain):.1%}"
+        console.print(f"{changed} of {len(loads)} layers change. On average the load of the hottest GPU {trend}.")
     else:
-        console.print("No rebalance recommended: no layer would get better. Keep the placement.")
+        console.print("No rebalance recommended: the search found no gain that is worth a copy.")
+
+    behind = np.count_nonzero(reached > np.maximum(figures["EPLB, from nothing"] + TOLERANCE, options.enough))
+    if options.max_copies is None:
+        console.print("Without --current this is a placement to load at start-up, so copies are not limited.")
+    elif behind and options.max_copies < deployment.slots:
+        console.print(f"{behind} layers stay hotter than by EPLB; --max-copies {deployment.slots} places them anew.")
     if len(model) > len(numbers):
         console.print(
             f"placement.json has a row for each layer from 0 to {len(model) - 1}, as SGLang needs for all layers of "
             f"the model. The {len(model) - len(numbers)} without loads keep their placement."
         )
     console.print(f"Written: {out / 'plan.json'}, {out / 'placement.json'}", soft_wrap=True)
+
+
+def _deployment(options: PlanOptions, experts: int, slots: int) -> Deployment:
+    """Return the deployment that the options describe. Raises ValueError if they do not fit the layers."""
+    for option, value, total, unit in (
+        ("--gpus", options.gpus, slots, "slots of a layer"),
+        ("--groups", options.groups, experts, "experts"),
+        ("--nodes", options.nodes, options.gpus, "GPUs"),
+        ("--nodes", options.nodes, options.groups, "groups (--groups)"),
+    ):
+        if total % value:
+            raise ValueError(f"{option}: expected a number that divides the {total} {unit}, got {value}.")
+
+    spare = slots - experts
+    if options.spare not in (0, spare):
+        raise ValueError(f"--spare: expected {spare}, as --current has, got {options.spare}. Leave out one of them.")
+
+    max_spare = options.gpus * experts // options.nodes - experts
+    if options.spare > max_spare:
+        raise ValueError(f"--spare: expected at most {max_spare}, got {spare}: a GPU would hold an expert twice.")
+
+    return Deployment(slots, options.gpus, options.groups, options.nodes)
+
+
+def _place(loads: Array, held: IntArray, deployment: Deployment, options: PlanOptions) -> IntArray:
+    """Return the placement [P] of one layer. Raises ValueError if the limit of copies allows no valid one."""
+    limit = options.max_copies or deployment.slots
+    if not loads.any():
+        return held
+
+    if options.max_copies is None or deployment.splits_groups(held):
+        placement = settled(held, place_afresh(loads, deployment, options.enough), deployment.gpus)
+        if np.count_nonzero(placement != held) > limit:
+            raise ValueError(
+                f"--max-copies: expected {deployment.slots}, got {limit}: the present placement has groups of experts "
+                "on several nodes, and has to be made anew. Leave out --nodes if groups may be split."
+            )
+        return placement
+
+    placement = place_incrementally(loads, held, deployment, limit, options.enough)
+    fresh = fresh_if_better(loads, held, placement, deployment, enough=options.enough)
+    return fresh if fresh is not None and np.count_nonzero(fresh != held) <= limit else placement
 
 
 def _in_order(numbers: list[int], slots: int, experts: int) -> IntArray:
@@ -155,9 +227,15 @@ def _copies(held: IntArray, after: IntArray, gpus: int) -> list[dict[str, int]]:
 
 def read_loads(path: Path) -> tuple[Array, list[int]]:
     """Return the tokens of each expert [layers, experts], and the numbers of the layers. Raises InputError."""
-    rows = _rows(path, LOADS)
+    loads, numbers = _parse_loads(path, _rows(path, LOADS))
+    if not loads.any():
+        raise InputError(str(path), "tokens", "zeros only", "those that were counted while the model served")
+    return loads, numbers
+
+
+def _parse_loads(path: Path, rows: Any) -> tuple[Array, list[int]]:
     header = _header(rows)
-    if sorted(header) != sorted(COLUMNS):
+    if sorted(name for name in header if name not in SUMMED) != sorted(COLUMNS):
         named = header[:1] in (["layer"], [""])  # a data frame's index has no name
         wide = bool(header) and _numbered(header[named:])
         found = _numbers(path, rows[wide:], first=1 + wide)
@@ -167,9 +245,10 @@ def read_loads(path: Path) -> tuple[Array, list[int]]:
             raise InputError(
                 str(path), "value 1 of each row", "layer numbers", "tokens, or a header that begins with layer"
             )
-        if not loads.any():
-            raise InputError(str(path), "tokens", "zeros only", "those that were counted while the model served")
         return loads, numbers
+    for number, row in enumerate(rows, 1):
+        if not isinstance(row, list) or len(row) != len(header):
+            raise InputError(str(path), f"row {number}", row, f"{len(header)} values, as in the header")
     cells = _numbers(path, [[row[header.index(name)] for name in COLUMNS] for row in rows[1:]], first=2)
     if (cells[:, :2] % 1).any():
         raise InputError(str(path), "layer, expert", "a fraction", "whole numbers from 0 on")

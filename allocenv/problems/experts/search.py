@@ -43,7 +43,7 @@ def rebalance(
 ) -> IntArray:
     """Return a placement [P] with a cooler hottest GPU that gives at most `max_copies` slots other weights.
 
-    It is `start` where there is none.
+    It is `start` where there is none. No step puts an expert on a GPU that has it already.
 
     Args:
         loads: [E], tokens of each expert.
@@ -123,6 +123,8 @@ def _descend(t, max_copies, enough, least):
             share, new = t.load[e] / t.copies[e], t.load[e] / (t.copies[e] + 1)
             for q in range(slots):
                 f, h = t.expert[q], t.gpu[q]
+                if t.held[e, h] > 0:
+                    continue
                 after = changed + (e != t.before[q]) - (f != t.before[q])
                 other = t.share[q]
                 if t.copies[f] == 1:  # exchange: both GPUs end below the hotter one, or it does not help
@@ -132,7 +134,7 @@ def _descend(t, max_copies, enough, least):
                     heat = now + _heat(t.total[g] - share + other) - _heat(t.total[g])
                     heat += _heat(t.total[h] + share - other) - _heat(t.total[h])
                 else:  # a further copy of e in place of f
-                    if after > max_copies or e == f:
+                    if after > max_copies:
                         continue
                     rest, heat = t.load[f] / (t.copies[f] - 1), now
                     for i in range(gpus):
@@ -162,7 +164,7 @@ def _search(t, max_copies, rounds, enough):
             t.expert[p] = t.best[p]
         _count(t)
         for p in range(len(t.expert)):
-            if t.expert[p] != t.before[p] and next_bits(t.random) % 4 == 0:
+            if t.held[t.before[p], t.gpu[p]] == 0 and next_bits(t.random) % 4 == 0:
                 source = 0
                 while t.expert[source] != t.before[p]:
                     source += 1

@@ -21,7 +21,7 @@ ROUNDS_A_SECOND = 400.0  # of the counted clock
 def greedy(batch: Batch, only_coldest: bool = False) -> IntArray:
     """Copy or exchange the expert of the hottest GPU that levels the loads most; stop when none does.
 
-    `only_coldest`: only with the coldest GPU.
+    No GPU gets a second copy of an expert. `only_coldest`: only with the coldest GPU.
     """
     problem: Any = batch.problem
     s, actions = batch.state, np.tile(np.array(problem.noop_action, np.int32), (batch.n, 1))
@@ -31,6 +31,8 @@ def greedy(batch: Batch, only_coldest: bool = False) -> IntArray:
         hottest = np.flatnonzero(gpu == loads.argmax())
         after = np.array([level(loads_after(s, b, source, problem.gpus)) for source in hottest.tolist()])  # [n, P]
         allowed = legal(s, b, hottest, problem.max_copies) & (not only_coldest or gpu == loads.argmin())
+        on_gpu = (s.placement[b, hottest, None, None] == s.placement[b].reshape(problem.gpus, -1)).any(axis=2)  # [n, G]
+        allowed &= ~on_gpu[:, gpu]
         after = np.where(allowed, after, np.inf).round(10)  # of equal ones the first
         row, slot = np.unravel_index(int(after.argmin()), after.shape)
         if after[row, slot] < level(loads) - 1e-9:
