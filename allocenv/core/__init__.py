@@ -18,7 +18,6 @@ from typing import (
     TYPE_CHECKING,
     Annotated,
     Any,
-    ClassVar,
     NamedTuple,
     TypeAlias,
     TypeVar,
@@ -163,7 +162,10 @@ class Problem(Immutable, ABC):
     define.
     """
 
-    minimises: ClassVar[str] = "objective"  # description of `cost` with default parameters
+    @property
+    def minimises(self) -> str:
+        """Description of `cost`. A class attribute will do where it does not depend on parameters."""
+        return "objective"
 
     @property
     @abstractmethod

@@ -48,7 +48,7 @@ def environment_page(name: str) -> str:
         if title == "Action":
             parts.append(f"## Observation space\n\n{_observation(problem, name)}")
         if title == "Rewards":
-            parts[-1] += f"\n\nThe objective is minimised: {kind.minimises} by default."
+            parts[-1] += f"\n\nThe objective is minimised: {problem.minimises} by default."
     parts.insert(-1, f"## Versions\n\n{line.title.rpartition('-')[2]}: the first.")
     return "\n\n".join(parts) + "\n"
 

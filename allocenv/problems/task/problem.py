@@ -86,8 +86,6 @@ class Task(Problem):
     allocation via reinforcement learning", ICRA 2024.
     """
 
-    minimises = "minus the net value earned, or the makespan"
-
     preset: str = "rbf"
     mode: str = "fixed"
     source: str | Source = "generated"
@@ -151,6 +149,10 @@ class Task(Problem):
         changed: dict[str, Any] = {name: float(value) for name, value in given.items() if value is not None}
         rules = rules_of(self.preset, self.mode)._replace(**changed, gamma=float(self.gamma_per_time))
         return rules if self.commit is None else rules._replace(single=self.commit == "single")
+
+    @property
+    def minimises(self) -> str:
+        return "makespan" if self.rules.makespan else "minus the net value earned"
 
     @property
     def plain(self) -> "Task":
