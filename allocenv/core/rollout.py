@@ -311,8 +311,9 @@ def rollout(
 class PolicySolver:
     """Solver that runs a policy for one episode. Its objective is infinite if that is no valid plan.
 
-    A wall-time limit cuts the episode short. Under the counted clock, whose limits are meant for searches, it always
-    runs to the end.
+    A wall-time limit cuts the episode short only where that cannot pass for a result: if there is a known solution to
+    return instead, or if an unfinished episode is no plan anyway. Under the counted clock, whose limits are meant for
+    searches, the episode always runs to the end.
     """
 
     def __init__(self, make: Callable[[Any, np.random.Generator], Policy], name: str = "") -> None:
@@ -320,13 +321,17 @@ class PolicySolver:
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
         began = perf_counter()
+        must_finish = is_counted() or (problem.may_stop and options.start is None)
+        cut_off = False
 
         def late() -> bool:
-            return options.stop() or (not is_counted() and perf_counter() - began > options.seconds)
+            nonlocal cut_off
+            cut_off = options.stop() or (not must_finish and perf_counter() - began > options.seconds)
+            return cut_off
 
         (played,) = rollout(problem, [instance], self.make(problem, options.rng), stop=late)
         reached = played.cost if played.valid else np.inf
-        if options.start is not None and options.start.objective <= reached:
+        if options.start is not None and (cut_off or options.start.objective <= reached):
             return options.start
         return Solution(played.actions, reached, found_by=self.name, seconds=perf_counter() - began)
 

@@ -155,10 +155,10 @@ class _Rollouts:
         self.act = _policy(self.numbers)
         self.episodes = 0
 
-    def play(self, chosen: list[Setting], candidates: Array | None = None) -> Array:
-        """Return the objectives of at most ROWS settings, each with its candidate [M + Q], when time runs out or later.
+    def play(self, chosen: list[Setting], candidates: Array | None = None, finish: bool = False) -> Array:
+        """Return the objectives of at most ROWS settings, each with its candidate [M + Q].
 
-        Without candidates all are 0.
+        Without candidates all are 0. If time runs out first, the objectives are infinite, unless `finish` is set.
         """
         m, n = self.mission.n_entities, len(chosen)
         found = np.zeros((ROWS, m + self.mission.n_tasks)) if candidates is None else candidates
@@ -171,7 +171,9 @@ class _Rollouts:
         load_arrays(self.batch.state, self.start)
         self.act.restart()
         model: State = self.batch.state.model
-        while not ((model.over | (model.steps_left <= 0)).all() or self.late()):
+        while not (model.over | (model.steps_left <= 0)).all():
+            if self.late() and not finish:
+                return np.full(n, np.inf)
             self.batch.step(self.act(self.batch))
         self.episodes += ROWS
         return self.batch.costs()[:n]
@@ -185,7 +187,7 @@ def _policy(numbers: Numbers) -> TeamPolicy:
 def search(problem: Any, instance: Mission, options: SolverOptions, most: int | None = None) -> Solution:
     """Return the best candidate found within the time limit, or within `most` episodes, and the bound.
 
-    It is at least as good as the best heuristic setting.
+    It is at least as good as the best heuristic setting or, if there is one, as `options.start`.
     """
     began, limit, bound = perf_counter(), SHARE * options.seconds, -upper_bound(problem, instance)
 
@@ -193,7 +195,7 @@ def search(problem: Any, instance: Mission, options: SolverOptions, most: int | 
         return options.stop() or (most is None and perf_counter(STEP_SECONDS) - began > limit)
 
     rollouts, thumbs = _Rollouts(problem, instance, late), settings(problem.rules)
-    reached = rollouts.play(thumbs)
+    reached = rollouts.play(thumbs, finish=options.start is None)
     setting = thumbs[int(np.argmin(reached))]
     varied = CrossEntropy(instance.n_entities + instance.n_tasks, np.random.default_rng(options.draw_seed()))
     lowest, best = float(reached.min()), varied.best
