@@ -116,7 +116,8 @@ class Judge:
         a, b = (self.people.get(name) or self.tasks[name] for name in (one, other))
         if "travel_times" in self.mission:
             i, j = (row.get("place", self.rank[row["id"]]) for row in (a, b))
-            return self.mission["travel_times"][i][j]
+            way = self.mission["travel_times"][i][j]
+            return math.inf if way is None else way
         lonlat = self.mission.get("coordinates") == "lonlat"
         away = _km(a, b) if lonlat else math.dist(_point(a), _point(b))
         return away * self.mission.get("road_factor", 1.3 if lonlat else 1.0) / self.mission.get("speed", 1.0)

@@ -23,15 +23,17 @@ FIELDS = "\n\n".join(
 PLAN_HELP = f"""Assign and schedule the tasks of a mission, and explain which tasks cannot be served.
 
 Objectives, in this order: serve as much value as possible; end early, valuable tasks first, with short routes and cheap
-teams. Times and lengths can be in any unit, but the same one everywhere, such as minutes and kilometres. `allocenv data
-generate task` writes an example to edit. Fields of a JSON file:
+teams (or, with --objective travel, travel least). Times and lengths can be in any unit, but the same one everywhere,
+such as minutes and kilometres. `allocenv data generate task` writes an example to edit. Fields of a JSON file:
 
 {FIELDS}
 
 CSV tables, also as Excel saves them, have the same fields as columns, with abilities as `ability_NAME`, needs as
-`need_NAME` and minimum levels as `level_NAME`. Lists are separated by semicolons. Other columns are copied to plan.csv.
+`need_NAME` and minimum levels as `level_NAME`. Lists are separated by semicolons.
 
-Times may be clock times, such as 08:30 or the window 08:00-12:00; numbers are then minutes.
+Other fields could be constraints and are refused, except for names, addresses, notes and those of --carry.
+
+Times may be clock times, such as 08:30 or the window 08:00-12:00; numbers are then minutes. A night is 22:00-30:00.
 """
 
 
@@ -48,6 +50,12 @@ def plan_command(
         bool | None,
         typer.Option("--return-home/--stay-out", help="Whether all must be back at their start in time."),
     ] = None,
+    objective: Annotated[
+        str | None, typer.Option(help="finish (early) or travel (least); overrides the file's objective.")
+    ] = None,
+    carry: Annotated[
+        str, typer.Option(help="Comma-separated fields that are no constraints; those of tasks go into plan.csv.")
+    ] = "",
     time: Annotated[
         str,
         typer.Option(
@@ -84,7 +92,10 @@ def plan_command(
         raise ValueError("--current, --now: expected both, to plan the rest of a day anew, or none.")
     here = Now(current, read_time("options", "--now", now), absent or ()) if current and now else None
     end = None if horizon is None else read_time("options", "--horizon", horizon)
-    options = PlanOptions(tasks, end, speed, parse_seconds(time), seed, table, preset, slots, return_home, here)
+    carried = tuple(name.strip() for name in carry.split(",") if name.strip())
+    options = PlanOptions(
+        tasks, end, speed, parse_seconds(time), seed, table, preset, slots, return_home, here, objective, carried
+    )
     run_plan(input, out, options)
 
 

@@ -14,7 +14,8 @@ from typer.testing import CliRunner
 from allocenv.cli.app import app
 from allocenv.core.files import InputError
 from allocenv.problems.task.plan import PlanOptions, example_mission, plan_mission, run_plan
-from allocenv.problems.task.plan.document import plan_figure, plan_json
+from allocenv.problems.task.plan.document import plan_json
+from allocenv.problems.task.plan.figure import plan_figure
 from allocenv.problems.task.plan.replan import Now
 from allocenv.problems.task.readers import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, read_mission_file
 
@@ -330,7 +331,8 @@ EXCEL = (
 def test_tables_of_a_german_excel_become_sheets_for_it(tmp_path):
     (tmp_path / "e.csv").write_bytes(EXCEL[0].encode("cp1252"))
     (tmp_path / "t.csv").write_bytes(EXCEL[1].encode("utf-16"))
-    run_plan(tmp_path / "e.csv", tmp_path, PlanOptions(tmp_path / "t.csv", seconds=0.1, return_home=True))
+    options = PlanOptions(tmp_path / "t.csv", seconds=0.1, return_home=True, carry=("Kunde", "Preis"))
+    run_plan(tmp_path / "e.csv", tmp_path, options)
     assert (tmp_path / "plan.csv").read_text("utf-8-sig").splitlines() == [
         "entity;from;to;leaves;way;arrives;starts;done;with;Kunde;Preis",
         "Müller, Jörg;start;2;07:00;0;07:00;07:00;07:30;;Büro;",

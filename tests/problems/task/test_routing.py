@@ -106,7 +106,7 @@ def test_search_is_the_same_for_the_same_seed_and_no_worse_with_more_tries(seed)
     assert one.routes == two.routes
     first, later = (anneal(problem, 60.0, 3, tries=tries).value[1] for tries in (0, 300))
     assert later <= first + 1e-9
-    alone = replace(problem, makespan_only=True)
+    alone = replace(problem, objective="makespan")
     assert searched(alone).makespan <= searched(alone, 0).makespan + 1e-9
 
 

@@ -13,10 +13,11 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.console import png, prepare_drawing, report_console
 from allocenv.core.files import expect_folder, write_atomically
 from allocenv.problems.task.mission import PRESET_RULES
-from allocenv.problems.task.plan.document import Plan, Point, plan_figure, plan_table, time_text, write_plan
+from allocenv.problems.task.plan.document import Plan, Point, plan_table, time_text, write_plan
+from allocenv.problems.task.plan.figure import plan_figure
 from allocenv.problems.task.plan.mission import FieldMission, field_mission, plan_of
 from allocenv.problems.task.plan.replan import Now, replan
-from allocenv.problems.task.readers import MissionFile, read_mission_file
+from allocenv.problems.task.readers import MissionFile, read_mission_file, read_objective
 from allocenv.problems.task.solvers.routing import most_value, plan_routing
 
 MOST_LEFT = 30  # tasks that are not served, in the terminal
@@ -35,6 +36,8 @@ class PlanOptions(NamedTuple):
     slots: int | None = None
     return_home: bool | None = None
     now: Now | None = None  # to plan the rest of a day anew
+    objective: str | None = None
+    carry: tuple[str, ...] = ()  # unknown fields that are no constraints
 
 
 def run_plan(input: Path, out: Path, options: PlanOptions) -> Plan:
@@ -53,6 +56,8 @@ def run_plan(input: Path, out: Path, options: PlanOptions) -> Plan:
     document, notes, maps = (plan_mission if by_rules else _plan_game)(console, input, options)
     written = write_plan(document, out)
     write_atomically(out / "plan.png", png(plan_figure(document, *maps)))
+    for violation in document.violations:
+        console.print(f"Broken by work that has begun: {violation}.", soft_wrap=True)
     if options.table and document.services:
         console.print(plan_table(document))
     for line in (*_summary(document), *notes):
@@ -65,13 +70,16 @@ Planned = tuple[Plan, tuple[str, ...], tuple[dict[str, Point], dict[str, Point]]
 
 
 def plan_mission(console: Console, input: Path, options: PlanOptions) -> Planned:
-    """Plan by the rules of the file; a routing preset only changes the defaults of speed and return home."""
+    """Plan by the rules of the file; a routing preset only changes the defaults of speed, return and objective."""
     began = perf_counter()
-    file = read_mission_file(input, options.tasks)
+    file = read_mission_file(input, options.tasks, options.carry)
     if options.slots is not None:
         raise ValueError("--slots: expected with --preset rbf, material, electric or almighty only.")
     if options.preset is not None:
-        file.settings = {"speed": PRESET_RULES[options.preset].speed, "return_home": True, **file.settings}
+        defaults = {"speed": PRESET_RULES[options.preset].speed, "return_home": True, "objective": "makespan"}
+        file.settings = defaults | file.settings
+    if options.objective is not None:
+        file.settings["objective"] = read_objective("options", "--objective", options.objective)
     if options.return_home is not None:
         file.settings["return_home"] = options.return_home
     mission = field_mission(file, options.horizon, options.speed)
@@ -81,7 +89,7 @@ def plan_mission(console: Console, input: Path, options: PlanOptions) -> Planned
         left = options.seconds - (perf_counter() - began)  # the limit includes reading, but not compiling
         left, notes = max(left, options.seconds / 2), mission.notes
         if options.now is None:
-            problem = replace(mission.problem, makespan_only=options.preset is not None)
+            problem = mission.problem
             plan = plan_of(mission, plan_routing(problem, left, options.seed), str(input))
             plan = replace(plan, bound=most_value(problem) if plan.unserved else plan.value)
         else:
@@ -114,7 +122,11 @@ def _plan_game(console: Console, input: Path, options: PlanOptions) -> Planned:
 
     if options.speed is not None:
         raise ValueError("--speed: expected without --preset, whose rules say how fast entities are.")
-    file = read_mission_file(input, options.tasks)
+    unsupported = {"--return-home": options.return_home, "--current": options.now, "--objective": options.objective}
+    for option, value in unsupported.items():
+        if value:
+            raise ValueError(f"{option}: expected without --preset {options.preset}, whose rules do not have it.")
+    file = read_mission_file(input, options.tasks, options.carry)
     mission = mission_from(file, options.slots or file.settings.get("slots", SLOTS))
     problem = Task.on(mission, preset=options.preset, horizon=options.horizon)
     with _progress(console) as progress:

@@ -72,6 +72,7 @@ def field_mission(file: MissionFile, horizon: float | None = None, speed: float 
         shift=np.minimum([row["available"] or (0.0, math.inf) for row in people], (math.inf, end)),
         after=_after(file),
         travel_times=times,
+        objective=settings.get("objective", "finish"),
     )
     if "slots" in settings:
         notes.append("slots: not used; all tasks are planned at once (it belongs to the benchmark rules of --preset)")

@@ -46,12 +46,13 @@ def reasons(file: MissionFile, people: Sequence[Row], x: Routing, timing: Timing
             told[t] = f"it comes after {firsts[0]}, which is not served"
         elif np.isfinite(start):
             floor = max((timing.start[first] + x.duration[first] for first in before), default=0.0)
-            told[t] = "no time is left for it: other tasks are worth more or leave room for more"
+            lack = "no time or way" if np.isinf(layout.travel[:, t]).any() else "no time"
+            told[t] = f"{lack} is left for it: other tasks are worth more or leave room for more"
             told[t] += _help(file, people, x, gaps, t, float(floor)) if len(told) <= MOST_HELPED else ""
         else:
             end = choose(at_ease, fleet, t) + x.duration[t]
             if np.isinf(end):
-                told[t] = "it needs somebody who is absent"
+                told[t] = _unreachable(x, t)
                 continue
             told[t] = f"it can end at {time_text(end, file.clock)} at the earliest"
             if end > x.latest[t] + EPS:
@@ -61,13 +62,23 @@ def reasons(file: MissionFile, people: Sequence[Row], x: Routing, timing: Timing
     yield from (Unserved(file.tasks[t]["id"], told[t]) for t in sorted(told))
 
 
+def _unreachable(x: Routing, t: int) -> str:
+    """Return why no team can get to the task, however long the day."""
+    present = np.isfinite(x.shift[:, 0])
+    if (x.ability[present].sum(axis=0) < x.need[t]).any():
+        return "it needs somebody who is absent"
+    way = "there and back" if x.return_home else "there"
+    return f"travel_times has no direct way {way} for those it needs, and none was found by way of other tasks"
+
+
 def _too_short(file: MissionFile, people: Sequence[Row], x: Routing, t: int) -> str:
     """Return whose day is too short for the task, among those who could do it the one that lacks least."""
     able = (x.ability.sum(axis=0) - x.ability < x.need[t]).any(axis=1)  # nothing goes without them
     able = able if able.any() else (x.ability[:, x.need[t] > 0] > 0).any(axis=1)
     done = np.maximum(x.shift[:, 0] + x.times()[x.n_tasks :, t], x.earliest[t]) + x.duration[t]
     home = done + x.home()[:, t]
-    over = np.where(able & (home > x.shift[:, 1] + EPS), home - x.shift[:, 1], np.inf)
+    late = able & (home > x.shift[:, 1] + EPS)
+    over = np.subtract(home, x.shift[:, 1], out=np.full(x.n_robots, np.inf), where=late)
     r = int(np.argmin(over))
     if np.isinf(over[r]):
         return ", and those it needs are not available together for so long"
@@ -103,7 +114,8 @@ def _help(file: MissionFile, people: Sequence[Row], x: Routing, gaps: _Gaps, t: 
     low = np.maximum(gaps.free + times[gaps.place, t], floor)
     last = gaps.following >= x.n_tasks
     back = np.where(last & (not x.return_home), 0.0, times[t, gaps.following])
-    high = gaps.until - back - x.duration[t] + EPS
+    reachable = np.isfinite(low + back)
+    high = np.where(reachable, gaps.until, -np.inf) - back - x.duration[t] + EPS
 
     first = max(float(x.earliest[t]), floor, float(x.shift[:, 0].min()))
     begins = np.unique([first, *low[low <= high]])
@@ -118,13 +130,13 @@ def _help(file: MissionFile, people: Sequence[Row], x: Routing, gaps: _Gaps, t: 
     begin = np.maximum(low, first)
     alone = (
         last
-        & np.isfinite(low)
+        & reachable
         & (x.ability[gaps.robot] >= x.need[t]).all(axis=1)
         & (begin + x.duration[t] <= x.latest[t] + EPS)
     )
     if alone.any():
         ends = begin + x.duration[t] + back
-        g = int(np.argmin(np.where(alone, ends - gaps.until, np.inf)))
+        g = np.flatnonzero(alone)[np.argmin(ends[alone] - gaps.until[alone])]
         told.append(f"if {one_line(people[gaps.robot[g]]['id'], 40)} worked until {time_text(ends[g], file.clock)}")
     return f"; it would fit {', or '.join(told)}"
 

@@ -12,6 +12,7 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.files import InputError, did_you_mean, one_line
 from allocenv.problems.task.plan.document import Detour, Member, Plan, Service
 from allocenv.problems.task.plan.mission import FieldMission, plan_of
+from allocenv.problems.task.plan.violations import find_violations
 from allocenv.problems.task.readers import read_document
 from allocenv.problems.task.solvers.routing import plan_routing
 from allocenv.problems.task.solvers.routing.schedule import Routing, Timing
@@ -107,6 +108,9 @@ def replan(mission: FieldMission, now: Now, source: str, seconds: float, seed: i
     plan = plan_of(replace(mission, file=file, problem=rest), found, source)
     for name, r in people.items():
         if x.return_home and begun.place[r] < x.n_tasks and not found.routes[r]:
+            if np.isinf(x.home()[r, begun.place[r]]):
+                place = mission.file.tasks[begun.place[r]]["id"]
+                raise InputError(source, "travel_times", None, f"a way home for {name} from {place}")
             leaves = max(float(begun.free[r]), now.time)
             begun.returns.append(Member(name, leaves, leaves + float(x.home()[r, begun.place[r]])))
     services, returns = (*begun.services, *plan.services), (*begun.returns, *plan.returns)
@@ -115,6 +119,7 @@ def replan(mission: FieldMission, now: Now, source: str, seconds: float, seed: i
         plan, services=tuple(sorted(services, key=lambda one: (one.starts, one.done))),
         returns=tuple(sorted(returns, key=lambda one: one.leaves)), detours=tuple(begun.detours),
         absent=tuple(now.absent), travel=sum(way.arrives - way.leaves for way in ways),
+        violations=tuple(find_violations(mission, begun.services, begun.returns)),
         makespan=max([0.0, *(one.done for one in services), *(one.arrives for one in returns)]),
     )  # fmt: skip
     told = f"; still absent, by `absent` in {now.current}: {', '.join(one_line(name, 40) for name in still)}"

@@ -1,7 +1,7 @@
 """Reader for mission files: JSON, or a table of entities and one of tasks. Every field is validated.
 
 In tables, lists are separated by semicolons (`0;240`), and abilities are columns `ability_NAME` and `need_NAME`. Clock
-times become minutes since midnight. Fields that resemble no known one, such as an address, are carried along.
+times become minutes since midnight. Unknown fields are refused or carried along; see `unknown_fields.py`.
 """
 
 import itertools
@@ -9,7 +9,7 @@ import json
 import math
 import os
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -21,6 +21,7 @@ from allocenv.core import Array
 from allocenv.core.files import InputError, nearest, read_text
 from allocenv.core.tables import read_records, separator_of, with_point
 from allocenv.problems.task.mission import MAX_AMOUNT
+from allocenv.problems.task.readers.unknown_fields import expected_instead, is_descriptive
 
 
 class Field(NamedTuple):
@@ -39,8 +40,10 @@ MISSION_FIELDS = {
     "speed": Field("amount", "length travelled in a unit of time; default 1"),
     "coordinates": Field("coordinates", "`plane`, or `lonlat`: x is a longitude, y a latitude, distances are in km"),
     "road_factor": Field("amount", "how much longer roads are than straight lines; default 1, of lonlat 1.3"),
-    "travel_times": Field("matrix", "rows: from, columns: to; first where the entities start, then the tasks"),
+    "travel_times": Field("matrix", "rows: from, columns: to; the entities' starts, then the tasks; null: no way"),
     "return_home": Field("switch", "each entity must be back at its start by the end of its day; default false"),
+    "objective": Field("objective", "among plans that serve the most: `finish` early (default), or least `travel`"),
+    "carry": Field("names", "fields of entities and tasks that are no constraints, and are only copied to plan.csv"),
     "slots": Field("count", "benchmark rules only: how many tasks are open at once"),
 }  # fmt: skip
 ENTITY_FIELDS = {
@@ -75,7 +78,7 @@ TASK_FIELDS = {
 }
 GAME_FIELDS = {
     "name", "entities", "tasks", "slots", "id", "abilities", "needs", "x", "y", "cost", "rate", "value", "work",
-    "arrival", "owner",
+    "arrival", "owner", "carry",
 }  # fmt: skip
 ALSO = {"lon": "x", "lat": "y"}  # aliases of coordinates that also state their kind
 # Names of these fields in other tools.
@@ -148,16 +151,20 @@ class MissionFile:
                 raise row.error(name, row[name], why)
 
 
-def read_mission_file(path: str | os.PathLike[str], tasks: str | os.PathLike[str] | None = None) -> MissionFile:
+def read_mission_file(
+    path: str | os.PathLike[str], tasks: str | os.PathLike[str] | None = None, carry: Sequence[str] = ()
+) -> MissionFile:
     """Read a JSON mission, or tables of entities (`path`) and of `tasks`.
+
+    `carry` names unknown fields that are no constraints, in addition to those that the mission names.
 
     Raises:
         InputError: a field is invalid; the message names the file, the record, the field and the expected value.
     """
     source = os.fspath(path)
     if tasks is None:
-        return mission_of(source, read_document(source))
-    settings: dict[str, Any] = {"name": Path(tasks).stem}
+        return mission_of(source, read_document(source), carry)
+    settings: dict[str, Any] = {"name": Path(tasks).stem, "carry": carry}
     texts = [read_text(source), read_text(tasks)]
     people = _rows(source, _table(source, texts[0], "abilities", ENTITY_FIELDS), ENTITY_FIELDS, settings)
     jobs = _rows(os.fspath(tasks), _table(os.fspath(tasks), texts[1], "needs", TASK_FIELDS), TASK_FIELDS, settings)
@@ -180,7 +187,7 @@ def read_document(source: str) -> Any:
         raise InputError(source, error.args[0], "the same field twice", "each field once") from None
 
 
-def mission_of(source: str, content: Any) -> MissionFile:
+def mission_of(source: str, content: Any, carry: Sequence[str] = ()) -> MissionFile:
     """Return the validated JSON mission. Raises InputError."""
     if not isinstance(content, dict):
         raise InputError(source, "content", type(content).__name__, "an object with entities and tasks")
@@ -190,6 +197,7 @@ def mission_of(source: str, content: Any) -> MissionFile:
         if value is not None and spec.kind != "list":
             settings[name] = _read(source, name, value, spec)
             _note_clock(settings, spec, value)
+    settings["carry"] = [*settings.get("carry", ()), *carry]
     rows = []
     for key, fields in (("entities", ENTITY_FIELDS), ("tasks", TASK_FIELDS)):
         records = content.get(key)
@@ -251,7 +259,8 @@ def _rows(
     source: str, records: Iterable[tuple[str, Any]], fields: dict[str, Field], settings: dict[str, Any]
 ) -> list[Row]:
     rows: list[Row] = []
-    ids, extra = dict[str, str](), set[str]()
+    ids: dict[str, str] = {}
+    extra = set(settings["carry"]) - fields.keys()
     for where, record in records:
         if not isinstance(record, dict):
             raise InputError(source, where, record, "an object")
@@ -264,7 +273,7 @@ def _rows(
                     raise row.error(told, value, f"{told} or {name}, not both")
             if name in extra or (name not in fields and _is_extra(name, fields, record)):
                 extra.add(name)
-                row.carried[name] = "" if value is None else str(value)
+                row.carried[name] = "" if value in (None, [], {}) else str(value)
                 continue
             spec = _known(source, where, name, fields)
             if value is not None or spec.default is not None:
@@ -328,6 +337,8 @@ def _checked(source: str, settings: dict[str, Any], people: list[Row], jobs: lis
             row.values["needs"] = [level or float(len(names) == 1) for level in row["levels"]]
         elif "needs" in row.values and not any(row["needs"]):
             raise row.error("needs", row["needs"], "at least one above 0")
+    _refuse_unknown([*people, *jobs], settings["carry"])
+    _refuse_unused_levels(jobs, names)
     anyone = [not any(row["needs"]) for row in jobs]  # one entity, whatever its abilities
     if any(anyone):
         names = (*names, "anyone")
@@ -337,6 +348,28 @@ def _checked(source: str, settings: dict[str, Any], people: list[Row], jobs: lis
             row["needs"].append(float(one))
             row["levels"].append(0.0)
     return MissionFile(source, settings, people, jobs, names, clock=settings.pop("clock", False))
+
+
+def _refuse_unknown(rows: list[Row], carry: Sequence[str]) -> None:
+    """Raise InputError if a field that plans would ignore could be a constraint."""
+    first_use: dict[str, Row] = {}
+    for row in rows:
+        for name, value in row.carried.items():
+            if value:
+                first_use.setdefault(name, row)
+
+    unknown = [name for name in first_use if name not in carry and not is_descriptive(name)]
+    if unknown:
+        row = first_use[unknown[0]]
+        raise row.error(unknown[0], row.carried[unknown[0]], expected_instead([*unknown, *carry]))
+
+
+def _refuse_unused_levels(jobs: list[Row], abilities: Sequence[str]) -> None:
+    """Raise InputError for a minimum level of an ability that the task does not need: it would have no effect."""
+    for row in jobs:
+        for name, need, level in zip(abilities, row["needs"], row["levels"], strict=True):
+            if level and not need:
+                raise row.error(f"levels, {name}", level, f"{name} among the task's needs too")
 
 
 def _table(source: str, text: str, key: str, fields: dict[str, Field]) -> list[tuple[str, dict[str, Any]]]:
@@ -419,12 +452,28 @@ def _text(source: str, where: str, value: Any) -> str:
 
 def _pair(source: str, where: str, value: Any) -> tuple[float, float]:
     times = re.split(r"[;\N{EN DASH}-]", value) if isinstance(value, str) else value
+    if isinstance(times, list) and len(times) == 1 and not isinstance(value, str):  # a list of one window
+        return _pair(source, where, times[0])
+    if isinstance(times, list) and (len(times) > 2 or any(map(_is_window, times))):
+        raise InputError(source, where, value, "one window, from and to: several are not supported")
     if not isinstance(times, list) or len(times) != 2:
         raise InputError(source, where, value, "two times, such as 0;240 or 08:00-12:00")
     low, high = (read_time(source, where, one.strip() if isinstance(one, str) else one) for one in times)
+    if low > high and ":" in str(value):
+        # Which day 01:00 means elsewhere in the file cannot be known, so this is not read as a night.
+        hours, minutes = divmod(round(high), 60)
+        expected = (
+            f"the earlier time first. For a night, count on after midnight: {hours + 24}:{minutes:02d} here, and "
+            "likewise all other times of the next day, such as 25:00 for 01:00"
+        )
+        raise InputError(source, where, value, expected)
     if low > high:
         raise InputError(source, where, value, "two times, the earlier one first")
     return low, high
+
+
+def _is_window(value: Any) -> bool:
+    return isinstance(value, list) or (isinstance(value, str) and "-" in value[1:])
 
 
 def _names(source: str, where: str, value: Any) -> list[str]:
@@ -460,7 +509,13 @@ def _matrix(source: str, where: str, value: Any) -> list[list[float]]:
     for i, row in enumerate(value):
         if len(row) != len(value):
             raise InputError(source, f"{where}[{i}]", f"{len(row)} numbers", f"{len(value)}, as there are rows")
-    return [[_amount(source, f"{where}[{i}][{j}]", v) for j, v in enumerate(row)] for i, row in enumerate(value)]
+    return [
+        [
+            math.inf if time in (None, math.inf) else _amount(source, f"{where}[{i}][{j}]", time)
+            for j, time in enumerate(row)
+        ]
+        for i, row in enumerate(value)
+    ]
 
 
 def _switch(source: str, where: str, value: Any) -> bool:
@@ -475,7 +530,15 @@ def _coordinates(source: str, where: str, value: Any) -> str:
     return str(value)
 
 
+def read_objective(source: str, where: str, value: Any) -> str:
+    """Return the name of an objective. Raises InputError."""
+    if value not in ("finish", "travel"):
+        raise InputError(source, where, value, "`finish` or `travel`")
+    return str(value)
+
+
 READERS: dict[str, Callable[[str, str, Any], Any]] = {
     "number": _number, "amount": _amount, "time": read_time, "count": _count, "text": _text, "pair": _pair,
     "names": _names, "amounts": _amounts, "matrix": _matrix, "switch": _switch, "coordinates": _coordinates,
+    "objective": read_objective,
 }  # fmt: skip

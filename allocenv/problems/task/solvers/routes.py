@@ -99,7 +99,7 @@ def routing_of(mission: Mission, speed: float) -> Routing:
         mission.work,
         speed,
         earliest=mission.arrival,
-        makespan_only=True,
+        objective="makespan",
     )
 
 
@@ -142,8 +142,7 @@ def follow_routes(problem: Any, instance: Mission, options: SolverOptions) -> So
     began = perf_counter()
     routing, limit = routing_of(instance, problem.rules.speed), max(SEARCH_SHARE * options.seconds, 1e-3)
     timing = plan_routing(routing, limit, options.draw_seed(), workers=1, stop=options.stop)
-    late = lambda: options.stop() or perf_counter() - began > options.seconds  # noqa: E731
-    (played,) = rollout(problem, [instance], RoutePolicy(timing, problem), stop=late)
+    (played,) = rollout(problem, [instance], RoutePolicy(timing, problem))  # to its end, however late it is
     if options.start is not None and options.start.objective <= played.cost:
         return options.start
     return Solution(played.actions, played.cost, found_by="oracle_routing", seconds=perf_counter() - began)

@@ -57,7 +57,10 @@ def most_value(x: Routing) -> float:
     way = ways.min(axis=0)  # each way to a task takes at least so long
     begin = np.maximum(x.shift[:, 0].min() + way, x.earliest)
     possible = (x.need <= x.ability.sum(axis=0)).all(axis=1) & (begin + x.duration <= x.latest + TOLERANCE * 1e3)
-    there = np.maximum(x.shift[:, 1] - x.shift[:, 0] - x.home().min(axis=1), 0.0)
+    possible &= np.isfinite(way)
+    way = np.where(possible, way, 0.0)
+    home = np.nan_to_num(x.home().min(axis=1), posinf=0.0)
+    there = np.maximum(x.shift[:, 1] - x.shift[:, 0] - home, 0.0)
     time = [there[able > 0] @ able[able > 0] for able in x.ability.T]
     limits = [LinearConstraint((x.need * (x.duration + way)[:, None]).T, -np.inf, np.array(time) * (1 + 1e-6))]
     if x.after:

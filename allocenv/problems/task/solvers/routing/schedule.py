@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from graphlib import TopologicalSorter
 from heapq import heappop, heappush
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 
@@ -41,8 +41,8 @@ class Routing:
     latest: Any = np.inf  # [T]  latest end
     shift: Any = (0.0, np.inf)  # [R, 2]  earliest departure from the depot, and latest end of the day
     after: tuple[tuple[int, int], ...] = ()  # (first, then): `then` starts once `first` has ended; no circles
-    travel_times: Array | None = None  # [T + R, T + R]  between tasks and depots; None: straight lines
-    makespan_only: bool = False  # travel does not count by itself, as in the benchmarks
+    travel_times: Array | None = None  # [T + R, T + R]  between tasks and depots, inf: no way; None: straight lines
+    objective: Literal["finish", "travel", "makespan"] = "finish"  # see `search.py`
 
     def __post_init__(self) -> None:
         r, t = len(self.ability), len(self.need)
@@ -149,7 +149,8 @@ class Timing(NamedTuple):
 
 def layout_of(problem: Routing) -> Layout:
     """Return the arrays of the problem for kernels."""
-    home, end = problem.home(), problem.shift[:, 1:]
+    home = problem.home()
+    end = np.where(np.isfinite(home), problem.shift[:, 1:], -np.inf)
     until = np.minimum(problem.latest, end - home) - problem.duration
     return Layout(
         travel=problem.times()[:, : problem.n_tasks].copy(),

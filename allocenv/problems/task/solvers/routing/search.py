@@ -13,9 +13,13 @@ once whether another task fits before it. The objectives, by priority:
    equal values that is the makespan. Half the time that each entity travels, on average, is added, and costs: if they
    equal the value of all tasks, they weigh as much as doubling the plan's length.
 3. The mean times at which robots are free and tasks are done. They guide the search where the latest end is constant.
+
+That is the objective `finish`. With `travel`, travel weighs so much that the rest of 2 and 3 only breaks ties. With
+`makespan`, as in the benchmarks, it does not count by itself.
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Annotated, NamedTuple
 
 import numpy as np
@@ -29,7 +33,9 @@ from allocenv.problems.task.solvers.routing.schedule import TOLERANCE, Routing, 
 HOT, COLD = 0.015, 0.00015  # temperatures of times, as shares of the length of the first plan
 OPEN = 10.0  # so much hotter while tasks are left out: other sets of the same value lead to better ones
 HOT_VALUE, COLD_VALUE = 0.1, 0.01  # temperatures of values, as shares of the mean value
-WAY = 0.5  # weight of the time that each entity travels, on average, relative to the end times
+# By objective: weight of the time that each entity travels, on average, relative to the end times.
+TRAVEL_WEIGHTS = {"finish": 0.5, "travel": 1e5, "makespan": 0.0}
+LEGS = 60.0  # for least travel, temperatures are shares of so many mean legs: the search begins at about one
 MEAN_SHARE = 0.1  # weight of the mean times in the objective
 CYCLE, FAILED_CYCLES = 1000, 3  # tries per task from hot to cold; the search ends after so many cycles without gain
 REMOVED, LONGEST = 5, 10.0  # mean number of tasks removed at once; longest string of a route
@@ -70,6 +76,7 @@ class Ground(NamedTuple):
     loss: Array  # [T]  value, in units of the mean
     price: Array  # [R]  cost of the robot in a team, in units of time
     way: Array  # [1] weight of travel
+    least_travel: BoolArray  # [1] whether that is the objective
     share: Array  # [2] weights of the robots' mean time home, and of the tasks' mean end
 
 
@@ -133,6 +140,8 @@ def anneal(
     now.value[:] = best.value[:] = 1e300
     wander(x, s, now, best, 1, np.inf, 1.0, True)
     length = max(s.makespan[0] - s.start[s.order[: s.served[0]]].min(initial=np.inf), 1e-9)
+    if problem.objective == "travel":
+        length = max(LEGS * best.value[1] / max(s.served[0], 1), length)
     cycle, failed, done, since, gained, work, chunk = 0, 0, 0, 0.0, (0.0,), 0, 1
     while not stop():
         time = perf_counter((s.work[0] - work) / WORK_A_SECOND) - began
@@ -160,6 +169,8 @@ def anneal(
 
 def ground_of(problem: Routing) -> Ground:
     """Return the arrays of the problem and its objective."""
+    length = _length(problem)
+    problem = _with_finite_times(problem)
     n, r = problem.n_tasks, problem.n_robots
     times, home = problem.times(), problem.home()
     value = problem.value if problem.value.any() else np.ones(n)
@@ -189,15 +200,30 @@ def ground_of(problem: Routing) -> Ground:
         ranked=np.argsort(-value, kind="stable"),
         weight=0.1 + 0.9 * value / value.max(),
         loss=0.01 + value / value.mean(),
-        price=_length(problem) * problem.cost / max(value.sum(), problem.cost.max() * n),
-        way=np.array([0.0 if problem.makespan_only else WAY / r]),
-        share=MEAN_SHARE * np.array([1.0 / r, 0.0 if problem.makespan_only else 1.0 / n]),
+        price=length * problem.cost / max(value.sum(), problem.cost.max() * n),
+        way=np.array([TRAVEL_WEIGHTS[problem.objective] / r]),
+        least_travel=np.array([problem.objective == "travel"]),
+        share=MEAN_SHARE * np.array([1.0 / r, 0.0 if problem.objective == "makespan" else 1.0 / n]),
     )
 
 
 def _length(problem: Routing) -> float:
     """Return about how long a plan takes: all work and travel, shared by all."""
-    return float(problem.duration.sum() + problem.times()[:, : problem.n_tasks].mean(axis=0).sum()) / problem.n_robots
+    ways = np.nan_to_num(problem.times()[:, : problem.n_tasks], posinf=0.0)
+    return float(problem.duration.sum() + ways.mean(axis=0).sum()) / problem.n_robots
+
+
+def _with_finite_times(problem: Routing) -> Routing:
+    """Return the same problem with missing ways as ways too long for any shift: the kernels subtract travel times."""
+    times = problem.times()
+    exists = np.isfinite(times)
+    if exists.all():
+        return problem
+
+    last_release = max(problem.earliest.max(), problem.shift[:, 0].max())
+    longest_day = last_release + problem.duration.sum() + (problem.n_tasks + 1) * times[exists].max(initial=1.0)
+    shift = np.minimum(problem.shift, longest_day)
+    return replace(problem, shift=shift, travel_times=np.where(exists, times, 2 * longest_day))
 
 
 def _apart(times: Array) -> Array:
@@ -433,11 +459,13 @@ def _gather(x, s, task, floor, line, early, least):
                     until = min(until, s.until[q])
     if early * x.weight[task] * start >= least:
         return np.inf
-    for j in range(i, line):  # whoever arrives at the same time
+    patient = x.least_travel[0] and next_bits(s.random) & 0x300 != 0  # mostly: waiting may leave no time for others
+    for j in range(i, line):  # whoever arrives at the same time or, to save travel, while the others can wait
         r = s.line[j]
-        if s.arrival[r] > start:
+        if s.arrival[r] > (until if patient else start):
             break
-        if s.until[r] >= start:
+        if s.until[r] >= max(start, s.arrival[r]):
+            until = min(until, s.until[r])
             s.member[r] = True
             for k in range(s.lacks.size):
                 s.lacks[k] -= x.ability[r, k]
@@ -486,6 +514,16 @@ def _fill(x, s, n, way, early, blink):
                 s.pool[i] = -1
                 more = _insert(x, s, task, way, early, blink) or more
         more = more and x.later.shape[1] > 1
+
+
+@kernel
+def _in_time(s: Routes) -> bool:
+    """Return whether all tasks start in time. Removing one delays others if the direct way is longer, or missing."""
+    for p in range(s.served[0]):
+        task = s.order[p]
+        if s.start[task] > s.late[task] + TOLERANCE:
+            return False
+    return True
 
 
 @kernel
@@ -655,10 +693,13 @@ def wander(x, s, now, best, tries, warm, warm_value, whole):
                 j -= 1
             s.key[j + 1], s.pool[j + 1] = luck, t
         early = (next_bits(s.random) >> 8) % 4
-        _fill(x, s, some, 1.0 / robots, early * early * 0.1 / robots, 0.0 if whole else BLINK)
+        _fill(x, s, some, max(1.0 / robots, x.way[0]), early * early * 0.1 / robots, 0.0 if whole else BLINK)
+        if not _in_time(s):
+            continue
         _judge(x, s, s.tried)
         change = (s.tried[0] - now.value[0]) / warm_value
-        change += (s.tried[1] + s.tried[2] - now.value[1] - now.value[2]) / warm
+        if not x.least_travel[0] or abs(change) < 1e-9:  # else leaving out a remote task would look like a gain
+            change += (s.tried[1] + s.tried[2] - now.value[1] - now.value[2]) / warm
         if change <= -np.log(((next_bits(s.random) & 0xFFFF) + 0.5) / 65536.0):
             _store(x, s, now)
             if _better(now.value, best.value):
