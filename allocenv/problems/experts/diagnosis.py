@@ -13,7 +13,7 @@ def load_warnings(loads: Array, gpus: int) -> list[str]:
     """Return a sentence for each sign that the loads [layers, experts] do not show the real traffic."""
     warnings = []
     experts = loads.shape[1]
-    has_tokens = loads.any(axis=1)
+    has_tokens = loads.sum(axis=1) > 0
     active = loads[has_tokens]
 
     idle = np.count_nonzero(active == 0, axis=1)
@@ -48,6 +48,6 @@ def placement_flaws(held: IntArray, planned: IntArray, deployment: Deployment) -
     duplicates = sum(len(duplicate_slots(layer, deployment.gpus)) for layer in held)
     remaining = sum(len(duplicate_slots(layer, deployment.gpus)) for layer in planned)
     if duplicates:
-        flaws.append(f"{duplicates} slots repeat an expert of their GPU; after the plan: {remaining}.")
+        flaws.append(f"Slots that repeat an expert of their GPU: {duplicates} now, {remaining} after the plan.")
 
     return flaws

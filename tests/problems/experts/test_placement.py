@@ -113,7 +113,7 @@ def test_flaws_of_the_present_placement_are_listed_and_repaired(tmp_path):
     loads = tmp_path / "loads.csv"
     loads.write_text("900,900,900,900\n")
     output = run(loads, tmp_path, "--gpus 2", [[0, 0, 1, 2, 2, 3]])
-    assert output.startswith("Warning: 2 slots repeat an expert of their GPU; after the plan: 0.")
+    assert output.startswith("Warning: Slots that repeat an expert of their GPU: 2 now, 0 after the plan.")
 
     options = "--gpus 2 --groups 2 --nodes 2"
     assert "on several nodes" in run(loads, tmp_path, options, [[0, 2, 1, 3]])

@@ -158,7 +158,8 @@ def _draw_tasks(axes: "Axes", fills: Mapping[str, str], places: Mapping[str, Poi
 
     colours = np.array(list(fills.values()))
     for selected, marker in ((~outside, "s"), (outside, "X")):
-        axes.scatter(*shown[selected].T, color=colours[selected], s=30, marker=marker, edgecolor="black", zorder=3)
+        x, y = shown[selected].T
+        axes.scatter(x, y, color=colours[selected], s=30, marker=marker, edgecolor="black", zorder=3)
 
     if len(fills) > MAX_NAMES:
         return
