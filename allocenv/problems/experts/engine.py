@@ -35,11 +35,13 @@ class FewCopies:
 
     A layer is placed anew, with about as many copies as by EPLB, if it has no valid placement yet, or if further calls
     would not bring its hottest GPU / mean within `tolerance` of EPLB's. That happens where hot groups share a node.
-    A subclass with `tolerance = math.inf` keeps the limit even then.
+    While a layer is in the order with which engines start, `first_tolerance` applies instead: that cost is paid once.
+    A subclass that sets both to `math.inf` keeps the limit.
     """
 
     max_copies = 64
-    tolerance = TOLERANCE
+    tolerance = 0.1
+    first_tolerance = TOLERANCE
 
     @classmethod
     def rebalance_experts(
@@ -71,7 +73,8 @@ class FewCopies:
 
         placement = place_incrementally(loads, held, deployment, cls.max_copies)
         eventual = place_incrementally(loads, placement, deployment, deployment.slots)
-        fresh = fresh_if_better(loads, held, eventual, deployment, cls.tolerance)
+        is_first = np.array_equal(held, np.arange(len(held)) % len(loads))
+        fresh = fresh_if_better(loads, held, eventual, deployment, cls.first_tolerance if is_first else cls.tolerance)
         return placement if fresh is None else fresh
 
 

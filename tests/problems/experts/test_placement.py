@@ -77,7 +77,7 @@ def test_few_experts_with_many_copies_are_placed_as_well_as_by_eplb():
 
 def test_an_engine_separates_hot_groups_unless_its_limit_is_strict():
     class Strict(FewCopies):
-        tolerance = math.inf
+        tolerance = first_tolerance = math.inf
 
     loads = torch.from_numpy(read_loads(HOT_GROUPS)[0])
     placement = torch.arange(256).repeat(len(loads), 1)
