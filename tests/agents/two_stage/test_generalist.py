@@ -86,7 +86,7 @@ def test_a_run_resumes_exactly_and_serves_each_of_its_problems(config, tmp_path,
 
     results = allocenv.evaluate("task", whole.folder, against=[], limit=1)
     assert (results.params["n_tasks"], results.rows[0].legal) == ("3", True)
-    with pytest.raises(ValueError, match="expects slots .* but the environment has slots"):
+    with pytest.raises(ValueError, match=r"expects slots .* but the environment has slots"):
         TrainedAgent.from_run(whole.folder).build(make_problem("task", action="entity"))
     export_run(whole.folder, "best", "both", tmp_path)
     monkeypatch.setattr(pretrained.catalog, "FOLDER", tmp_path)

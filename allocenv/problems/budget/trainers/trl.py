@@ -13,13 +13,15 @@
 `Allocator` with your own options, and `trainer.correctness = "accuracy"`, the name of the reward function that
 defines success. The default is the weighted sum of all, which GRPO trains on.
 
+A reward function that compares the completions of a prompt must group them by its argument `prompt_id`: a chunk of
+`num_generations` completions now holds different prompts.
+
 A column `prompt_id` identifies the prompts; without it, their row numbers do. Each checkpoint contains the state of
 the allocator (`allocator.npz`, which `Allocator.load` reads too), so that a resumed run continues as if uninterrupted.
 (If a checkpoint falls within a generated batch, TRL itself generates that batch again.)
 
 Each process has its own allocator, which observes the rewards of all processes, so that the allocators stay equal.
 The data loader requests the next batch before the current one is rewarded, so the allocator is one batch behind.
-Rounds within a step are not used, as TRL generates a batch in one go.
 
 Rejected before the first step: streaming data sets, duplicate prompt ids, vLLM in server mode (it generates
 `num_generations` for every `num_generations`-th prompt), and `multi_objective_aggregation` other than the
@@ -28,6 +30,7 @@ default. The advantages in TRL's completion tables remain those of equal groups.
 Source: TRL 1.20.0, with which the mix-in was run (`trainer/grpo_trainer.py`; `trainer/utils.py`: RepeatSampler).
 """
 
+import logging
 import os
 import warnings
 from collections.abc import Callable, Iterator, Sequence
@@ -44,6 +47,8 @@ COLUMN = "prompt_id"
 AGGREGATION = "sum_then_normalize"
 FILE = "allocator.npz"  # in each checkpoint
 NOT_ASKED = -1
+
+_log = logging.getLogger(__name__)
 
 
 class UnequalRepeatSampler:
@@ -110,6 +115,11 @@ class UnequalGroups:
         if self.allocator is None:
             self.allocator = Allocator()
         self._require_unequal_groups()
+        if self.accelerator.is_main_process:
+            _log.warning(
+                "Groups differ in size. A reward function that compares the completions of a prompt must group them "
+                "by its argument prompt_id, not in chunks of num_generations."
+            )
         return super().train(*args, **kwargs)  # type: ignore[misc]
 
     def _require_unequal_groups(self: Any) -> None:
