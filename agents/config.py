@@ -247,7 +247,8 @@ class RunConfig:
 
     def for_acting(self) -> "RunConfig":
         """Return a config for inference: the same agent with minimal buffers. The run's weights fit it."""
-        least = {"n_steps": 2, "batch_size": 2, "buffer_size": 2}
+        is_off_policy = hasattr(self.agent_params, "buffer_size")  # its `n_steps` is the horizon of returns
+        least = {"buffer_size": 2} if is_off_policy else {"n_steps": 2, "batch_size": 2}
         known = {name: value for name, value in least.items() if hasattr(self.agent_params, name)}
         return dataclasses.replace(
             self,

@@ -135,6 +135,7 @@ class TrainedAgent(Agent):
             trainable.load_weights(fit_weights(self.weights, trainable.weights()))
         except ValueError as error:
             if config.make_problem().sizes != problem.sizes:
+                self.build(config.make_problem())  # raises if the weights fit no environment
                 raise self._misfit([config], shapes_in(problem)) from None
             raise ValueError(
                 f"{self.name}: the network or the features have changed since its training: {error}."

@@ -72,7 +72,7 @@ class SB3Model(Agent):
                 raise ValueError("no model in the archive")
             arguments = data["policy_kwargs"]
             network = _build(data["policy_class"], data["observation_space"], data["action_space"], arguments)
-            network.load_state_dict(parameters["policy"])
+            network.load_state_dict(parameters["policy"])  # type: ignore[arg-type]
         except Exception as error:  # unpickling can raise anything
             expected = "a file of model.save() whose policy classes can be imported"
             raise InputError(str(file), "content", f"{type(error).__name__}: {error}", expected) from error

@@ -13,7 +13,7 @@ from allocenv.core.results import read_results
 
 CASES = Path(__file__).parents[1] / "data" / "cases" / "rl"
 SMALL = ("evaluate", "vm", "--set", "n_pms=10", "--set", "max_moves=4", "--instances", "test", "--against", "greedy")
-BUDGET = ("evaluate", "budget", "--against", "uniform", "--limit", 2)
+BUDGET = ("evaluate", "budget", "--against", "even", "--limit", 2)
 
 
 @pytest.fixture(autouse=True)
@@ -81,7 +81,7 @@ def test_runs_of_the_same_name_get_a_row_each(run):
     within = "budget/maskable_ppo/tiny-seed0"
     run(*BUDGET, "--agent", f"narrow/{within}", "--agent", f"wide/{within}", "--out", "out")
     assert set(table_in("out").index) == {
-        "uniform",
+        "even",
         "maskable_ppo:tiny-seed0 [narrow]",
         "maskable_ppo:tiny-seed0 [wide]",
     }
