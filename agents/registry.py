@@ -16,7 +16,7 @@ AGENTS = {
     "generalist": "allocenv.agents.two_stage.generalist:GeneralistAgent",
     "maskable_ppo": "allocenv.agents.sb3.algorithms:MaskablePPOAgent",
     "ppo": "allocenv.agents.sb3.algorithms:PPOAgent",
-    "preassign": "allocenv.agents.preassign:PreassignAgent",
+    "preassign": "allocenv.agents.preassign.agent:PreassignAgent",
     "evolution": "allocenv.agents.evolution:EvolutionAgent",
 }
 FORMER_AGENTS = {"a2c": "stable_baselines3:A2C", "dqn": "stable_baselines3:DQN", "qr_dqn": "sb3_contrib:QRDQN"}

@@ -7,16 +7,15 @@ import pytest
 import torch
 
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.preassign import Replay
+from allocenv.agents.preassign.network import Mixing, PreassignNetwork
 from allocenv.agents.preassign.policy import (
-    Mixing,
-    PreassignNetwork,
     PreassignPolicy,
     Seen,
     preassigned,
     rounds_of,
     selected,
 )
+from allocenv.agents.preassign.replay import Replay
 from allocenv.agents.train import train
 from allocenv.agents.trained import TrainedAgent
 from allocenv.core.rollout import Batch
