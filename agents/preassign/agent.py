@@ -15,20 +15,17 @@ from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.utils import set_random_seed
 
 from allocenv.agents.base import Phase
-from allocenv.agents.config import RunConfig, in_range
+from allocenv.agents.config import ConfigError, RunConfig, in_range
+from allocenv.agents.preassign.actor import PreassignActor
 from allocenv.agents.preassign.learner import Learner
 from allocenv.agents.preassign.network import PreassignNetwork
-from allocenv.agents.preassign.policy import (
-    PreassignPolicy,
-    Seen,
-    Teams,
-    preassigned,
-    rounds_of,
-    selected,
-)
+from allocenv.agents.preassign.observation import N_EXTRA_COLUMNS, RawObservation, Rounds
+from allocenv.agents.preassign.plans import Plans
 from allocenv.agents.preassign.replay import Replay
-from allocenv.core import Problem
+from allocenv.agents.preassign.teams import preassigned, selected
+from allocenv.core import LongArray, Problem
 from allocenv.core.rollout import Batch, Policy
+from allocenv.wrappers import as_dict
 
 
 @dataclass(frozen=True)
@@ -64,13 +61,16 @@ class PreassignAgent:
     unused_settings = ("learning_rate_decay", "device", "env_threads")
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
+        if not hasattr(problem, "observation"):
+            raise ConfigError("config", "agent", "preassign", "another agent: this one is for the problem task")
+        if (observation := config.params.get("observation", "derived")) != "raw":
+            raise ConfigError("config", "params.observation", observation, "'raw' for the agent preassign")
+
         self.config, self.problem, self.logger = config, problem, logger
         params = config.agent_params
         set_random_seed(config.seed)
         self.batch = Batch(problem, config.train.n_envs, config.seed)
-        self.batch.reset()
-        columns = rounds_of(problem, self.batch).due()[1].entities.shape[2]
-        self.network = PreassignNetwork(columns, params.width)
+        self.network = PreassignNetwork(problem.sizes.slot_features - N_EXTRA_COLUMNS, params.width)
         self.learner = Learner(self.network, config.train.learning_rate, params.entropy, params.tau)
         self.rounds, self.draws = Replay(params.replay_rounds), Replay(params.replay_draws)
         self.units = 0
@@ -85,18 +85,20 @@ class PreassignAgent:
         batch, problem = self.batch, self.problem
         batch.seed(self.config.seed + 1_000_003 * (self.units + 1))  # above every seed of evaluation instances
         batch.reset()
-        rounds, losses = rounds_of(problem, batch), []
-        over, nothing = np.zeros(batch.n, np.bool_), np.full(2, problem.noop_action)
-        while not over.all():
-            rows, seen = rounds.due()
-            if len(rows):
-                rounds.plan(rows, self._decide(Seen.of(seen)).assignment.numpy())
-                losses += self._learn()
-            actions = rounds.actions()
-            actions[over] = nothing
-            outcome = batch.step(actions)
-            over |= outcome.terminated | outcome.truncated
+        losses: list[dict[str, float]] = []
+
+        def decide_and_learn(rows: LongArray, rounds: Rounds) -> LongArray:
+            assignment = self._decide(rounds)
+            losses.extend(self._learn())
+            return assignment
+
+        obs = RawObservation(as_dict(batch.observe()))
+        plans = Plans(obs)
+        while not obs.over.all():
+            batch.step(plans.actions(obs, decide_and_learn))
+            obs = RawObservation(as_dict(batch.observe()))
         self.units += 1
+
         figures = [problem.metrics(batch.state, b) for b in range(batch.n)]
         means = {name: float(np.mean([one[name] for one in figures])) for name in figures[0]}
         for name, value in means.items():
@@ -106,16 +108,17 @@ class PreassignAgent:
         self.recent = {"objective": means["objective"]}
 
     @torch.no_grad()
-    def _decide(self, x: Seen) -> Teams:
-        """Sample teams, and store rounds and draws for replay."""
+    def _decide(self, x: Rounds) -> LongArray:
+        """Sample the task of each entity [B, M], and store rounds and draws for replay."""
         sampling = torch.zeros(len(x.entities), dtype=torch.bool)
-        choice = preassigned(self.network, x, sampling)
-        teams = selected(self.network, x, choice, sampling)
+        generator = torch.default_generator  # checkpoints hold its state
+        choice = preassigned(self.network, x, sampling, generator)
+        teams = selected(self.network, x, choice, sampling, generator)
         rows = {"entities": x.entities, "tasks": x.tasks, "fits": x.fits, "choice": choice, "net": teams.net}
         self.rounds.add(rows)
         for draw in teams.draws:
             self.draws.add({"entities": x.entities[teams.rounds[draw.pair]]} | draw._asdict())
-        return teams
+        return teams.assignment.numpy()
 
     def _learn(self) -> list[dict[str, float]]:
         params, learner = self.config.agent_params, self.learner
@@ -131,7 +134,10 @@ class PreassignAgent:
         return self.recent
 
     def policy(self) -> Policy:
-        return PreassignPolicy(self.network, self.config.agent_params.tries)
+        return self.actor().policy(self.problem)
+
+    def actor(self) -> PreassignActor:
+        return PreassignActor(self.network, self.config.agent_params.tries)
 
     def state_dict(self) -> dict[str, Any]:
         return {

@@ -1,36 +1,25 @@
 """The pre-assignment agent: what its networks promise, which teams it sends, and that it learns and goes on."""
 
-from typing import NamedTuple
-
 import numpy as np
 import pytest
 import torch
 
+import allocenv
 from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.preassign.actor import PreassignActor
 from allocenv.agents.preassign.network import Mixing, PreassignNetwork
-from allocenv.agents.preassign.policy import (
-    PreassignPolicy,
-    Seen,
-    preassigned,
-    rounds_of,
-    selected,
-)
+from allocenv.agents.preassign.observation import AMOUNTS, RawObservation, Rounds
 from allocenv.agents.preassign.replay import Replay
+from allocenv.agents.preassign.teams import preassigned, selected
 from allocenv.agents.train import train
 from allocenv.agents.trained import TrainedAgent
 from allocenv.core.rollout import Batch
 from allocenv.problems import make_problem
+from allocenv.problems.task.solvers.rounds import look
+from allocenv.wrappers import as_dict
 
 COLUMNS = 5  # money, two abilities, position
-
-
-class Given(NamedTuple):
-    """A round by hand."""
-
-    entities: np.ndarray
-    tasks: np.ndarray
-    cost: np.ndarray
-    fits: np.ndarray
+SMALL = {"n_entities": 25, "n_slots": 3, "n_tasks": 6, "horizon": 30}
 
 
 def a_round(costs, abilities, values, needs):
@@ -39,7 +28,7 @@ def a_round(costs, abilities, values, needs):
     tasks = np.concatenate([np.c_[values], needs, np.zeros((len(values), 2))], 1, dtype=np.float32)[None]
     cost = np.repeat(np.array(costs, np.float32)[None, :, None], len(values), 2)
     helps = ((np.array(abilities)[:, None] > 0) & (np.array(needs)[None] > 0)).any(2)[None]
-    return Seen.of(Given(entities, tasks, cost, helps))
+    return Rounds(*map(torch.from_numpy, (entities, tasks, cost, helps)))
 
 
 @pytest.fixture
@@ -49,14 +38,14 @@ def network():
 
 
 def teams_of(network, x, choice):
-    return selected(network, x, torch.tensor([choice]), torch.tensor([False]))
+    return selected(network, x, torch.tensor([choice]), torch.tensor([False]), torch.default_generator)
 
 
 def small(**changes):
     values = {
         "problem": "task",
         "agent": "preassign",
-        "params": {"n_entities": 8, "n_slots": 2, "n_tasks": 4, "action": "entity"},
+        "params": {"n_entities": 8, "n_slots": 2, "n_tasks": 4, "observation": "raw"},
         "train": {"total_steps": 8, "n_envs": 4, "figures": False, "checkpoint_every": 4, "learning_rate": 3e-3},
         "agent_params": {"width": 16, "learning_starts": 8, "updates": 2},
     }
@@ -111,7 +100,7 @@ def test_who_brings_nothing_that_is_lacking_is_not_drawn(network):
 def test_entities_are_assigned_only_where_they_fit(network):
     x = a_round([1, 1, 1], [[1, 0], [0, 1], [0, 0]], [5, 7], [[1, 0], [0, 1]])
     for greedy in (True, False):
-        assert preassigned(network, x, torch.tensor([greedy])).tolist() == [[0, 1, -1]]
+        assert preassigned(network, x, torch.tensor([greedy]), torch.default_generator).tolist() == [[0, 1, -1]]
 
 
 def test_the_replay_keeps_the_latest_rows():
@@ -129,7 +118,7 @@ def earned(problem, network, tries=1):
     """On sixteen fixed instances."""
     batch = Batch(problem, 16)
     batch.reset(77)
-    policy, over = PreassignPolicy(network, tries), np.zeros(16, np.bool_)
+    policy, over = PreassignActor(network, tries).policy(problem), np.zeros(16, np.bool_)
     while not over.all():
         outcome = batch.step(policy(batch))
         assert not (outcome.illegal & ~over).any()
@@ -163,13 +152,13 @@ def test_a_resumed_run_ends_at_the_same_weights(tmp_path):
 
 
 def test_missions_are_decided_alike_alone_and_together(network):
-    problem = make_problem("task", n_entities=8, n_slots=2, n_tasks=4, n_abilities=2, action="entity")
+    problem = make_problem("task", n_entities=8, n_slots=2, n_tasks=4, n_abilities=2, observation="raw")
     missions = [problem.draw(np.random.default_rng(i)) for i in range(3)]
 
     def nets(chosen):
         batch = Batch(problem, len(chosen))
         batch.load(chosen)
-        policy = PreassignPolicy(network, 1)
+        policy = PreassignActor(network, 4).policy(problem)
         for _ in range(150):
             batch.step(policy(batch))
         return (-batch.costs()).tolist()
@@ -177,9 +166,103 @@ def test_missions_are_decided_alike_alone_and_together(network):
     assert nets(missions) == [nets([mission])[0] for mission in missions]
 
 
-def test_problems_without_rounds_are_refused():
-    with pytest.raises(ConfigError, match="assigns nobody in rounds"):
-        rounds_of(make_problem("vm"), None)
-    problem = make_problem("task", preset="dcmrta")
-    with pytest.raises(ConfigError, match="teams leave together"):
-        rounds_of(problem, Batch(problem, 1))
+@pytest.mark.parametrize(
+    ("changes", "message"),
+    [
+        ({"problem": "vm", "params": {}}, "for the problem task"),
+        ({"params": {"action": "entity"}}, "params.observation.*'raw'"),
+        ({"params": {"preset": "dcmrta", "observation": "raw"}}, "teams leave together"),
+        ({"params": {"action": "team", "observation": "raw"}}, "action 'entity' with observation"),
+    ],
+)
+def test_problems_without_rounds_are_refused(changes, message, tmp_path):
+    with pytest.raises(ConfigError, match=message):
+        train(small(**changes), tmp_path, progress=False)
+
+
+@pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
+def test_the_raw_observation_gives_the_rounds_and_masks_of_the_simulator(preset):
+    params = {"preset": preset, "n_entities": (5, 9), "n_slots": (2, 3), "n_tasks": 6, "horizon": 25}
+    batch = Batch(make_problem("task", observation="raw", **params), 8)
+    twin = Batch(make_problem("task", action="entity", **params), 8)
+    batch.reset(0)
+    twin.reset(0)
+    state = batch.state.model
+    mean_need = state.q_need.mean(axis=(1, 2), keepdims=True)
+    policy = allocenv.HEURISTICS["random"](np.random.default_rng(0))
+
+    for _ in range(60):
+        obs = batch.observe()
+        np.testing.assert_array_equal(obs.slot_mask, twin.observe().slot_mask)
+        np.testing.assert_array_equal(obs.slot_bin, twin.observe().slot_bin)
+
+        raw = RawObservation(as_dict(obs))
+        abilities = state.alloc.demand[:, :, 0] * raw.available[..., None]
+        lacking = (state.alloc.capacity - state.alloc.used).clip(0).transpose(0, 2, 1)
+        np.testing.assert_allclose(raw.entities[..., AMOUNTS] * mean_need, abilities, rtol=1e-5)
+        np.testing.assert_allclose(raw.lacking * mean_need, lacking, rtol=1e-5)
+
+        none_forming = np.flatnonzero(~(raw.available & (raw.team >= 0)).any(axis=1))
+        rounds = raw.rounds(none_forming)
+        expected = look(batch, none_forming)
+        np.testing.assert_array_equal(rounds.fits, expected.fits)
+        np.testing.assert_allclose(rounds.cost[rounds.fits], expected.cost[expected.fits], rtol=1e-5)
+        np.testing.assert_allclose(rounds.tasks[..., 0], expected.value * expected.open, rtol=1e-5)
+
+        actions = policy(batch)
+        batch.step(actions)
+        twin.step(actions)
+
+
+@pytest.fixture(scope="module")
+def pretrained():
+    return allocenv.load("task_preassign")
+
+
+def play(agent, params, state=None, keeps_state=True, deterministic=True, exploration=0.0):
+    """Return the net value on a fixed mission and the last state; the episode must end by legal actions."""
+    env = agent.make_env(**params)
+    rng = np.random.default_rng([777, 0])
+    obs, info = env.reset(options={"instance": env.problem.draw(rng)})
+
+    terminated = False
+    while not terminated:
+        action, state = agent.predict(obs, state if keeps_state else None, deterministic=deterministic)
+        if rng.random() < exploration:
+            action = rng.choice(np.flatnonzero(obs["action_mask"]))
+        obs, _, terminated, truncated, info = env.step(action)
+        assert not info["illegal"]
+        assert not truncated
+    return info["metrics/net"], state
+
+
+def test_a_state_from_an_earlier_episode_or_another_size_changes_nothing(pretrained):
+    net, state = play(pretrained, SMALL)
+    assert play(pretrained, SMALL, state)[0] == net
+
+    _, state = play(pretrained, SMALL | {"n_slots": 2})
+    assert play(pretrained, SMALL, state)[0] == net
+
+
+def test_without_its_state_it_earns_about_as_much(pretrained):
+    assert play(pretrained, SMALL, keeps_state=False)[0] == pytest.approx(play(pretrained, SMALL)[0], rel=0.15)
+
+
+@pytest.mark.parametrize("keeps_state", [True, False])
+def test_it_goes_on_after_actions_that_it_did_not_choose(pretrained, keeps_state):
+    assert play(pretrained, SMALL, keeps_state=keeps_state, exploration=0.1)[0] > 0
+
+
+def test_sampled_episodes_differ(pretrained):
+    torch.manual_seed(0)
+    assert play(pretrained, SMALL, deterministic=False)[0] != play(pretrained, SMALL, deterministic=False)[0]
+
+
+@pytest.mark.parametrize("params", [{}, {"action": "entity"}, {"observation": "raw", "n_abilities": 4}])
+def test_a_misfit_is_one_line_with_both_shapes(pretrained, params):
+    env = allocenv.make("task", **params)
+    message = r"^task_preassign: the agent expects slots \(61, 8\).* has slots .*observation=.?raw.*$"
+    with pytest.raises(ValueError, match=message):
+        pretrained.predict(env.reset(seed=0)[0])
+    with pytest.raises(ValueError, match=message):
+        pretrained.policy(env.problem)

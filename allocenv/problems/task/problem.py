@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -19,8 +19,8 @@ from allocenv.core import (
     named_arrays,
     resource_state,
 )
-from allocenv.core.rollout import Batch, SolverSpec
-from allocenv.problems.task import model, observation, paper, proposals, render
+from allocenv.core.rollout import SolverSpec
+from allocenv.problems.task import model, observation, paper, proposals, raw_observation, render
 from allocenv.problems.task.cover import Workspace, workspace
 from allocenv.problems.task.instance_sets import Given, Source, find_source, instance_set, ranges_of
 from allocenv.problems.task.mission import EVENTS, Mission, Rules, rules_of, shuffled
@@ -28,9 +28,6 @@ from allocenv.problems.task.paper import Paper
 from allocenv.problems.task.solvers.learnt import TeamCourse, shipped
 from allocenv.problems.task.solvers.learnt.features import Scratch, empty_scratch
 from allocenv.problems.task.solvers.search import task_bounds
-
-if TYPE_CHECKING:
-    from allocenv.problems.task.solvers.rounds import TeamRounds
 
 MAX_STEPS = 1_000_000
 
@@ -82,6 +79,9 @@ class Task(Problem):
         action: `team`: choose among the cheapest teams of the open tasks; `entity`: form teams entity by entity, which
             is far harder to learn. None: `team`, except for the routing presets, mode `paper`, commit `single` and
             `gamma_per_time` below 1, which support only `entity`.
+        observation: `derived`: ratios and cover costs, whose number fits any mission. `raw`: costs, abilities, needs
+            and positions in natural units, as the agent `preassign` needs them (see `raw_observation.py`); it implies
+            `action="entity"`, and needs teams that leave together.
         teacher_score: with team actions, also observe how the policy `learnt` scores each team. An agent can then copy
             that policy without learning anything, so its runs are labelled `teacher_score`.
         gamma_per_time: rewards earned at time t are multiplied by `gamma_per_time ** t` (semi-Markov discounting).
@@ -109,6 +109,7 @@ class Task(Problem):
     step_limit: int = 3000
     action: str | None = None
     teacher_score: bool = False
+    observation: str = "derived"
 
     def __post_init__(self) -> None:
         if not 1 <= self.step_limit <= MAX_STEPS:
@@ -126,9 +127,13 @@ class Task(Problem):
         rules, _ = self.rules, self._ranges
         if self.action not in (None, "entity", "team"):
             raise ValueError(f"Expected action to be 'entity' or 'team', got {self.action!r}.")
+        if self.observation not in ("derived", "raw"):
+            raise ValueError(f"Expected observation to be 'derived' or 'raw', got {self.observation!r}.")
+        if self.observation == "raw" and rules.single:
+            raise ValueError("Expected observation 'raw' only where teams leave together, got commit 'single'.")
         against_teams = {
             "preset": rules.makespan, "commit": rules.single, "mode": self.mode == "paper",
-            "gamma_per_time": rules.gamma < 1,
+            "gamma_per_time": rules.gamma < 1, "observation": self.observation == "raw",
         }  # fmt: skip
         if self.action is None:
             object.__setattr__(self, "action", "entity" if any(against_teams.values()) else "team")
@@ -208,6 +213,8 @@ class Task(Problem):
     @cached_property
     def sizes(self) -> Sizes:
         features: Any = proposals if self.sends_teams else observation
+        if self.observation == "raw":
+            features = raw_observation.features(self.shape.abilities)
         return Sizes(
             slots=self.noop_action[0] + 1,
             bins=self.shape.slots + 1,
@@ -256,12 +263,6 @@ class Task(Problem):
         """Return the training task of the agent `evolution`: this problem's learnt policy."""
         return TeamCourse(self, **settings)
 
-    def rounds(self, batch: Batch) -> "TeamRounds":
-        """Return the decision rounds of a batch for the agent `preassign`."""
-        from allocenv.problems.task.solvers.rounds import TeamRounds
-
-        return TeamRounds(batch)
-
     def for_instances(self, instances: Sequence[Mission]) -> "Task":
         return replace(self, source=Given(tuple(instances)))
 
@@ -305,6 +306,8 @@ class Task(Problem):
     def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
         if self.sends_teams:
             proposals.observe(self.rules, state.model, state.teams, state.proposals, out, lo, hi)
+        elif self.observation == "raw":
+            raw_observation.observe(self.rules, state.model, self.step_limit, out, slice(lo, hi))
         else:
             observation.observe(self.rules, state.model, state.work, out, lo, hi)
 

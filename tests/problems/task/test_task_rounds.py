@@ -101,20 +101,16 @@ def test_a_policy_of_rounds_plays_legally(monkeypatch):
 def check_row(rules, s, b, seen):
     """A row of the rounds, entity by entity and slot by slot."""
     money, k = s.scale[b], s.n_abilities[b]
-    unit = s.q_need[b].sum() / (s.n_tasks[b] * k)
     lacking = (s.alloc.capacity[b, :k] - s.alloc.used[b, :k]).clip(0)
     for t in range(s.phase.shape[1]):
         assert seen.open[b, t] == (s.phase[b, t] == 1)
         if seen.open[b, t]:
-            np.testing.assert_allclose(seen.tasks[b, t, 1 : 1 + k] * unit, lacking[:, t], rtol=1e-5, atol=1e-4)
-            assert seen.tasks[b, t, 0] * money == pytest.approx(s.worth[b, t] - s.team_cost[b, t], rel=1e-4, abs=1e-4)
+            assert seen.value[b, t] * money == pytest.approx(s.worth[b, t] - s.team_cost[b, t], rel=1e-4, abs=1e-4)
     for i in range(s.cost.shape[1]):
         assert seen.free[b, i] == (i < s.n_entities[b] and s.alloc.bin_of[b, i] < 0 and s.blocked[b, i] == 0)
         if not seen.free[b, i]:
-            assert not seen.entities[b, i].any()
             continue
         ability = s.alloc.demand[b, i, 0, :k]
-        np.testing.assert_allclose(seen.entities[b, i, 1 : 1 + k] * unit, ability, rtol=1e-5, atol=1e-4)
         for t in np.flatnonzero(seen.open[b]):
             offset = s.slot_xy[b, t] - s.xy[b, i]
             cost = s.cost[b, i] + 0.5 * (s.rate[b, i] + s.slot_rate[b, t]) * np.hypot(*offset)

@@ -1,4 +1,4 @@
-"""Decision rounds of many rows as padded arrays, for learning agents, and a genetic algorithm that solves each.
+"""Decision rounds of many rows as padded arrays, and a genetic algorithm that solves each.
 
 The published two-stage approach is compared with such an algorithm. A gene is the task of one entity, or none. There
 are tournaments of three, uniform crossover, one or two mutations per child, and elitism (Holland, 1975; Shima et al.,
@@ -12,7 +12,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.kernel import kernel, merged, next_bits, seeded
 from allocenv.core.rollout import Batch
-from allocenv.problems.task.mission import NONE, travel_times
+from allocenv.problems.task.mission import travel_times
 from allocenv.problems.task.model import OPEN, State
 from allocenv.problems.task.solvers.teams import no_plans, plan_actions
 
@@ -29,11 +29,10 @@ IDLING = 1e-3  # penalty for teams that do not cover their task, as a share of t
 class Round(NamedTuple):
     """Decision rounds of D rows.
 
-    Costs and values are in units of the mission's mean task value, abilities in units of its mean need.
+    Costs and values are in units of the mission's mean task value.
     """
 
-    entities: FloatArray  # [D, M, 1 + K + 2]  cost, abilities, position
-    tasks: FloatArray  # [D, T, 1 + K + 2]  value minus its team's cost, lacking need, position
+    value: FloatArray  # [D, T]  of an open task, minus its team's cost
     cost: FloatArray  # [D, M, T]
     free: BoolArray  # [D, M]
     open: BoolArray  # [D, T]
@@ -99,13 +98,9 @@ def look(batch: Batch, rows: LongArray) -> Round:
     ability, lacking = s.alloc.demand[rows][:, :, 0], _lacking(s, rows)  # [D, M, K], [D, T, K]
     helps = ((ability[:, :, None] > 0) & (lacking[:, None] > 0)).any(axis=3)
     fits = free[:, :, None] & open_[:, None] & helps & (done <= rules.horizon + EPSILON)
-    money, unit = s.scale[rows][:, None], _mean_need(s, rows)[:, None, None]
-    places = [np.zeros_like(xy) if rules.metric == NONE else xy for xy in _places(s, rows)]
-    entities = [s.cost[rows][..., None] / money[..., None], ability / unit, places[0]]
-    tasks = [((s.worth[rows] - s.team_cost[rows]) / money)[..., None], lacking / unit, places[1]]
+    money = s.scale[rows][:, None]
     return Round(
-        np.concatenate(entities, axis=2, dtype=np.float32) * free[..., None],
-        np.concatenate(tasks, axis=2, dtype=np.float32) * open_[..., None],
+        ((s.worth[rows] - s.team_cost[rows]) / money).astype(np.float32),
         (cost / money[..., None]).astype(np.float32),
         free,
         open_,
@@ -118,20 +113,6 @@ def _lacking(s: State, rows: LongArray) -> LongArray:
     lacking = (s.alloc.capacity[rows].astype(np.int64) - s.alloc.used[rows]).clip(0).transpose(0, 2, 1)
     found: LongArray = lacking * (s.phase[rows] == OPEN)[..., None]
     return found
-
-
-def _mean_need(s: State, rows: LongArray) -> Array:
-    """Return the mean need of a task per ability: [D]."""
-    total = s.q_need[rows].sum(axis=(1, 2))  # 0 beyond the row's tasks
-    mean: Array = np.maximum(total / (s.n_tasks[rows] * s.n_abilities[rows]), EPSILON)
-    return mean
-
-
-def _places(s: State, rows: LongArray) -> tuple[Array, Array]:
-    """Return the positions of entities and slots, in units of the largest task coordinate: [D, M, 2], [D, T, 2]."""
-    exists = (np.arange(s.q_xy.shape[1]) < s.n_tasks[rows, None])[..., None]
-    far = np.abs(s.q_xy[rows]).max(axis=(1, 2), where=exists, initial=EPSILON)[:, None, None]
-    return s.xy[rows] / far, s.slot_xy[rows] / far
 
 
 class GeneticPolicy:
@@ -152,7 +133,7 @@ class GeneticPolicy:
             free, open_ = np.flatnonzero(seen.free[i]), np.flatnonzero(seen.open[i])
             cost = np.where(seen.fits[i], seen.cost[i], FAR)[np.ix_(free, open_)]
             ability, need = s.alloc.demand[b, free, 0].astype(np.int64), lacking[i, open_]
-            chosen = genetic(cost, ability, need, seen.tasks[i, open_, 0], self.rng)
+            chosen = genetic(cost, ability, need, seen.value[i, open_], self.rng)
             assignment[i, free] = np.where(chosen == IDLE, IDLE, open_[chosen])
         self._rounds.plan(rows, assignment)
         return self._rounds.actions()
