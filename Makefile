@@ -22,7 +22,7 @@ kubernetes: setup  ## install a control plane, on which `make test` then carries
 
 demo: setup  ## train briefly, judge the agent beside rules and the optimum, plan for a made-up cluster, a page of it all
 	$(BIN)/allocenv train vm/demo --out out/demo/runs --no-resume
-	$(BIN)/allocenv evaluate vm --agent out/demo/runs/vm/two_stage/demo --against greedy,annealing,exact \
+	$(BIN)/allocenv evaluate vm --agent out/demo/runs/vm/two_stage/demo --against greedy,nearest_chunk,annealing,exact \
 		--seconds 0.5 --limit 10 --out out/demo/evaluation
 	$(BIN)/allocenv data generate vm --out out/demo/cluster.json
 	$(BIN)/allocenv plan vm --input out/demo/cluster.json --out out/demo/plan --no-table
@@ -46,6 +46,7 @@ bench: setup  ## speeds of environments and searches, by pytest-benchmark, on an
 
 readme: setup  ## write every table of the problems' pages by the command below it (20 minutes, idle machine, $$ALLOCENV_DATA)
 	grep -hoE '^`allocenv evaluate [^`]* --readme [^`]*' allocenv/problems/*/README.md | sed 's|^`|$(BIN)/|' | sh -ex
+	$(BIN)/python tests/benchmarks/headline.py
 
 docs: setup  ## build the documentation site from READMEs, notebooks and docstrings into out/docs
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[docs]'

@@ -142,8 +142,8 @@ def _training_table(curves: Sequence[Curve]) -> Table:
         line = name if value is None else f"{name} {value:.4f}"
         values = (f"{best.mean():.4f}{spread}", f"{curve.values[-1].mean():.4f}")
         told = ("no valid plan" if "nan" in text else text for text in values)
-        rows.append((curve.name, *told, line, f"{len(curve.values)}", f"{curve.minutes[-1]:.1f}"))
-    columns = ("run", "best", "last", "best reference", "evaluations", "minutes")
+        rows.append((curve.name, *told, line, f"{curve.minutes[-1]:.1f}"))
+    columns = ("run", "best", "last", "best reference", "minutes")
     return summary_table("Trainings: validation objective, lower is better", columns, rows)
 
 

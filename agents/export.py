@@ -136,7 +136,7 @@ def onnx_bytes(policy: LinearPolicy) -> bytes:
     """
     missing = [name for name in ("onnx", "onnxscript") if find_spec(name) is None]
     if missing:
-        raise ValueError(f"Expected {' and '.join(missing)} to be installed: pip install 'allocenv[export]'.")
+        raise ValueError(f"Expected {' and '.join(missing)} to be installed: pip install '.[export]'.")
     example = torch.zeros(2, policy.weights.shape[1], dtype=torch.int64)
     logging.getLogger("torch.onnx").setLevel(logging.ERROR)  # it lists missing optional packages
     with warnings.catch_warnings():

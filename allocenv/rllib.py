@@ -1,4 +1,4 @@
-"""RLlib environments for custom experiments; needs `pip install allocenv[ray]`.
+"""RLlib environments for custom experiments; needs `pip install '.[ray]'`.
 
     import allocenv.rllib
     allocenv.rllib.register()

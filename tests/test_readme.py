@@ -5,6 +5,7 @@
 
 import json
 import re
+import runpy
 from pathlib import Path
 
 import numpy as np
@@ -41,15 +42,20 @@ def test_a_table_is_what_its_results_give(mark):
     assert between(mark) == markdown_table(read_results(STORED / mark))
 
 
-def test_the_front_page_is_short_and_repeats_figures_of_the_problems_pages():
+def test_the_front_page_is_short_and_its_table_is_what_the_results_give():
     assert len(FRONT.split()) <= 700
-    rows = re.findall(r"\(allocenv/problems/(\w+)/README.md\) \|[^|]+\| (\w+) (\S+) \| (\w+) (\S+) \|", FRONT)
-    assert len(rows) >= 4
-    for problem, *best in rows:
-        mark = {"task": "task-instances-teams"}.get(problem, problem)
-        table = between(mark if mark in MARKS else marks_of(problem)).splitlines()
-        for name, figure in zip(best[::2], best[1::2], strict=True):
-            assert any(row.startswith(f"| {name} |") and f" {figure} " in row for row in table)
+    assert runpy.run_path(ROOT / "tests" / "benchmarks" / "headline.py")["headline"]() in FRONT
+
+
+@pytest.mark.slow
+def test_the_example_of_the_front_page_beats_greedy():
+    (example,) = re.findall(r"```python\n(.*?)```", FRONT, re.S)
+    variables = {}
+    exec(example, variables)
+
+    table = variables["results"].to_pandas()
+    assert table.valid.all()
+    assert table.objective["my_ppo"] < 0.8 * table.objective["greedy"]
 
 
 def test_the_tiny_models_leads_are_those_of_the_stored_runs():

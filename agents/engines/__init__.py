@@ -24,7 +24,7 @@ def expect_engine(name: str, address: str | None = None) -> str:
     if name not in ENGINES:
         raise ValueError(f"--engine: expected {' or '.join(ENGINES)}, got {name!r}.")
     if name == "ray" and find_spec("ray") is None:
-        raise ValueError("--engine ray: Ray is not installed. Install it with: pip install 'allocenv[ray]'")
+        raise ValueError("--engine ray: Ray is not installed. In a clone of allocenv: pip install '.[ray]'")
     if address is not None and name != "ray":
         raise ValueError(f"--address: expected --engine ray with it, got {name!r}.")
     return name

@@ -20,7 +20,7 @@ def without_ray(monkeypatch):
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_without_ray_a_line_says_what_to_install(fails, without_ray, command):
-    assert "--engine ray: Ray is not installed. Install it with: pip install 'allocenv[ray]'" in fails(
+    assert "--engine ray: Ray is not installed. In a clone of allocenv: pip install '.[ray]'" in fails(
         *command, "--engine", "ray"
     )
 

@@ -20,7 +20,7 @@ def test_an_unknown_engine(file, fails):
 def test_without_ray_one_line_says_what_to_install(file, fails, monkeypatch):
     monkeypatch.setattr("allocenv.agents.engines.find_spec", lambda name: None)
     for command in ("train", "tune"):
-        assert "pip install 'allocenv[ray]'" in fails(command, file(), "--engine", "ray")
+        assert "pip install '.[ray]'" in fails(command, file(), "--engine", "ray")
 
 
 def test_an_address_without_a_cluster_engine(file, fails):

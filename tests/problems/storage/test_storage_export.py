@@ -100,7 +100,7 @@ def test_onnx_chooses_as_numpy_does():
 
 def test_onnx_without_its_packages_is_a_clear_error(monkeypatch):
     monkeypatch.setattr("allocenv.agents.export.find_spec", lambda name: None)
-    with pytest.raises(ValueError, match=r"pip install 'allocenv\[export\]'"):
+    with pytest.raises(ValueError, match=r"pip install '\.\[export\]'"):
         onnx_bytes(random_policy())
 
 
