@@ -64,7 +64,7 @@ def progress_bar(console: Console) -> Iterator[Callable[[str, float], None]]:
 
     Where the output goes to a file or a pipe, a line is written to stderr every `LINE_SECONDS` instead.
     """
-    if not console.is_terminal:
+    if not (console.is_terminal and console.file.isatty()):  # Jupyter sets FORCE_COLOR, but cannot erase a bar
         yield _progress_lines()
         return
     columns = (TextColumn("{task.description}", markup=False), BarColumn(), TimeElapsedColumn(), TimeRemainingColumn())
