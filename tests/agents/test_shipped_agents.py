@@ -35,9 +35,9 @@ def test_it_acts_legally_and_better_than_chance(name):
 def test_weights_of_another_preset_or_shape_are_not_offered():
     task = PROBLEMS.find("task")
     agents = {"preassign", "maskable_ppo"}
-    assert shipped_solvers(task("rbf", action="entity")).keys() == {"preassign"}
-    assert "maskable_ppo" in shipped_solvers(type("Extended", (task,), {})("rbf"))
-    assert shipped_solvers(task("rbf")).keys() == {"two_stage", "generalist", "maskable_ppo"}
+    assert shipped_solvers(task("rbf", action="entity")).keys() == agents
+    assert "two_stage" in shipped_solvers(type("Extended", (task,), {})("rbf"))
+    assert shipped_solvers(task("rbf")).keys() == {"two_stage", "generalist"}
     assert not shipped_solvers(task("rbf", teacher_score=True))
     assert not agents & shipped_solvers(task("material")).keys()
     assert not agents & shipped_solvers(task("dcmrta")).keys()
