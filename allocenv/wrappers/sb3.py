@@ -13,22 +13,32 @@ from stable_baselines3.common.vec_env.base_vec_env import VecEnvIndices, VecEnvS
 from allocenv.core import Array, BoolArray, Outcome, Problem
 from allocenv.core.rollout import Batch
 from allocenv.wrappers import (
+    RENDER_FPS,
+    RENDER_MODES,
     Sequential,
     action_masks,
     action_space,
     as_dict,
     as_pairs,
     as_problem,
+    expect_render_mode,
     metric_infos,
     n_choices,
     observation_space,
+    render_row,
     row,
     sequential_space,
 )
 
 
 def make_sb3(
-    problem: str | Problem, n_envs: int = 16, seed: int = 0, sequential: bool = False, threads: int = 1, **params: Any
+    problem: str | Problem,
+    n_envs: int = 16,
+    seed: int = 0,
+    sequential: bool = False,
+    threads: int = 1,
+    render_mode: str | None = None,
+    **params: Any,
 ) -> "AllocVecEnv":
     """Create the VecEnv of a problem, given as an object or by its name with parameters.
 
@@ -36,7 +46,7 @@ def make_sb3(
     MaskablePPO and for agents with Discrete actions.
     """
     kind = SequentialVecEnv if sequential else AllocVecEnv
-    return kind(as_problem(problem, params), n_envs, seed, threads)
+    return kind(as_problem(problem, params), n_envs, seed, threads, render_mode)
 
 
 class AllocVecEnv(VecEnv):
@@ -47,7 +57,11 @@ class AllocVecEnv(VecEnv):
     length `l`, seconds `t`, and the metrics at the end of the episode. Every `infos[i]` holds `illegal`.
     """
 
-    def __init__(self, problem: Problem, n_envs: int, seed: int = 0, threads: int = 1) -> None:
+    def __init__(
+        self, problem: Problem, n_envs: int, seed: int = 0, threads: int = 1, render_mode: str | None = None
+    ) -> None:
+        expect_render_mode(render_mode, RENDER_MODES)
+        self.render_mode = render_mode
         self.problem = problem
         self.batch = Batch(problem, n_envs, seed, threads)
         self._returns: Array = np.zeros(n_envs)  # [B] float64
@@ -56,6 +70,7 @@ class AllocVecEnv(VecEnv):
         self._reseed: int | None = None
         self._seen: dict[str, Array] = {}
         super().__init__(n_envs, *self._spaces())
+        self.metadata = {"render_modes": RENDER_MODES, "render_fps": RENDER_FPS}
 
     def reset(self) -> dict[str, Array]:
         """Start a new episode in every row; after `seed`, with new generators."""
@@ -115,7 +130,7 @@ class AllocVecEnv(VecEnv):
 
     def get_attr(self, attr_name: str, indices: VecEnvIndices = None) -> list[Any]:
         """Return an attribute of the whole batch, once for each requested row."""
-        value = None if attr_name == "render_mode" else getattr(self, attr_name)
+        value = getattr(self, attr_name)
         return [value for _ in self._get_indices(indices)]
 
     def set_attr(self, attr_name: str, value: Any, indices: VecEnvIndices = None) -> None:
@@ -124,6 +139,16 @@ class AllocVecEnv(VecEnv):
     def env_is_wrapped(self, wrapper_class: type[Any], indices: VecEnvIndices = None) -> list[bool]:
         """Return whether the rows behave as if wrapped so: they do keep the statistics of SB3's Monitor."""
         return [wrapper_class is Monitor for _ in self._get_indices(indices)]
+
+    def get_images(self) -> Sequence[Array]:
+        """Return a picture of each row: uint8 [height, width, 3]."""
+        return [render_row(self.batch, b, "rgb_array") for b in range(self.num_envs)]
+
+    def render(self, mode: str | None = None) -> Any:
+        """Return all rows tiled in one picture (`rgb_array`), or the first as text (`ansi`; `human` prints it)."""
+        if self.render_mode in (None, "rgb_array"):
+            return super().render(mode)
+        return render_row(self.batch, 0, mode or self.render_mode)
 
     def close(self) -> None:
         self.batch.close()
@@ -171,8 +196,10 @@ class AllocVecEnv(VecEnv):
 class SequentialVecEnv(AllocVecEnv):
     """VecEnv that takes slot and placement as two choices of one Discrete space, under exact masks."""
 
-    def __init__(self, problem: Problem, n_envs: int, seed: int = 0, threads: int = 1) -> None:
-        super().__init__(problem, n_envs, seed, threads)
+    def __init__(
+        self, problem: Problem, n_envs: int, seed: int = 0, threads: int = 1, render_mode: str | None = None
+    ) -> None:
+        super().__init__(problem, n_envs, seed, threads, render_mode)
         self._halves = Sequential(self.batch)
 
     def action_masks(self) -> BoolArray:

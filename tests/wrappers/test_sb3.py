@@ -8,6 +8,7 @@ import pytest
 from sb3_contrib.common.maskable.utils import get_action_masks, is_masking_supported
 from stable_baselines3.common.evaluation import evaluate_policy
 from stable_baselines3.common.monitor import Monitor
+from toy_problem import Toy
 
 from allocenv.core.rollout import Batch
 from allocenv.problems import make_problem
@@ -183,3 +184,17 @@ def test_what_single_environments_would_have_is_refused(problem):
         env.set_attr("x", 1)
     assert env.get_attr("problem", [1]) == [problem]
     assert not env.has_attr("nothing")
+
+
+@pytest.mark.parametrize("sequential", [False, True])
+def test_it_renders_in_the_mode_that_it_was_made_with(sequential):
+    pictured = make_sb3(Toy(), 2, sequential=sequential, render_mode="rgb_array")
+    pictured.reset()
+    np.testing.assert_array_equal(pictured.render(), np.vstack(pictured.get_images()))
+
+    written = make_sb3(Toy(), 2, sequential=sequential, render_mode="ansi")
+    written.reset()
+    assert written.render() == Toy().render_text(written.batch.state, 0)
+
+    with pytest.raises(ValueError, match="got 'video'"):
+        make_sb3(Toy(), render_mode="video")
