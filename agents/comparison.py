@@ -205,7 +205,7 @@ def _curve(runs: Sequence[Training], found: Sequence[Mapping[int, Evaluation]], 
     more = f", {len(runs)} seeds" if len(runs) > 1 else ""
     config = runs[0].config
     params = ", ".join(f"{name}={value}" for name, value in config.params.items())
-    return Curve(runs[0].name + more, minutes, values, runs[0].marks, f"{config.problem} ({params})")
+    return Curve(runs[0].name + more, np.array(steps), minutes, values, runs[0].marks, f"{config.problem} ({params})")
 
 
 def _events(folder: Path, tag: str = TAG) -> list[Any]:

@@ -24,11 +24,11 @@ Solve = Callable[[Problem, Instance, np.random.Generator], Solution]
 
 KINDS = {
     "agent": "learnt",
-    "rule": "a rule of thumb",
-    "search": "searches as long as it may",
-    "exact": "proves its optimum, given time",
-    "planner": "all of them together",
-    "oracle": "knows the future: a mark, not an opponent",
+    "rule": "rule",
+    "search": "search",
+    "exact": "exact solver",
+    "planner": "portfolio",
+    "oracle": "knows the future",
 }
 
 

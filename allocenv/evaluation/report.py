@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from html import escape
 from io import StringIO
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import numpy as np
 
@@ -105,28 +105,32 @@ class Curve:
     """Learning curve of one config: the validation objective at n evaluations, for each of S seeds."""
 
     name: str
+    steps: Array  # [n] of training, as the agent counts them
     minutes: Array  # [n] of training, mean over the seeds
     values: Array  # [n, S]
     marks: Mapping[str, float] = field(default_factory=dict)  # reference line -> objective
     judged_on: str = ""  # the validation instances; curves judged on the same ones share a chart
 
 
-def learning_curves(title: str, curves: Sequence[Curve]) -> str:
-    """Plot validation objectives against minutes of training, with reference lines.
+def learning_curves(title: str, curves: Sequence[Curve], unit: Literal["steps", "minutes"]) -> str:
+    """Plot validation objectives against steps or minutes of training, with reference lines.
 
     Of several seeds, the mean and its 95 % interval (Student's t) are shown.
     """
     marks = {name: value for curve in curves for name, value in curve.marks.items()}
-    with _chart(f"learning {title}") as (axes, out):
+    with _chart(f"learning {title} {unit}") as (axes, out):
         for curve, style in zip(curves, _styles(), strict=False):
+            progress = curve.steps if unit == "steps" else curve.minutes
             mean = curve.values.mean(axis=1)
-            axes.plot(curve.minutes, mean, label=curve.name, clip_on=False, **style)
+            axes.plot(progress, mean, label=curve.name, clip_on=False, **style)
             spread = np.array([margin(values) for values in curve.values])
             if spread.any():
-                axes.fill_between(curve.minutes, mean - spread, mean + spread, color=style["color"], alpha=0.2, lw=0)
+                axes.fill_between(progress, mean - spread, mean + spread, color=style["color"], alpha=0.2, lw=0)
         for (opponent, value), dash in zip(marks.items(), itertools.cycle(DASHES), strict=False):
             axes.axhline(value, color=INK, linestyle=dash, linewidth=1, label=opponent)
-        axes.set_xlabel("minutes of training")
+        axes.set_xlabel(f"{unit} of training")
+        axes.xaxis.set_major_formatter("{x:,.10g}")
+        axes.locator_params(axis="x", nbins=5)
         axes.set_ylabel("validation objective, lower is better")
         _legend(axes)
     return out[0]
@@ -333,9 +337,14 @@ def _table(results: Results, found: Sequence[Line], at: str, heads: Sequence[str
 def _row(texts: Sequence[str], values: Sequence[float]) -> str:
     name, kind, *others = texts
     numbers = "".join(
-        f'<td data-value="{value:.9g}">{escape(text)}</td>' for text, value in zip(others, values, strict=True)
+        f'<td data-value="{value:.9g}">{_number(text)}</td>' for text, value in zip(others, values, strict=True)
     )
     return f'<th scope="row">{escape(name)}</th><td class="word">{escape(KINDS.get(kind, kind))}</td>{numbers}'
+
+
+def _number(text: str) -> str:
+    """Return a table cell with its interval on a second line, so that all columns fit on the screen."""
+    return re.sub(r"\[.*\]", r'<span class="interval">\g<0></span>', escape(text))
 
 
 def _values(line: Line) -> tuple[float, ...]:
@@ -384,8 +393,12 @@ def _training(curves: Sequence[Curve]) -> str:
     for curve in curves:
         shared.setdefault(curve.judged_on, []).append(curve)
     charts = [
-        _figure(learning_curves(judged_on, together), f"Learning curves on {judged_on or 'the validation instances'}.")
+        _figure(
+            learning_curves(judged_on, together, unit),
+            f"Learning curves on {judged_on or 'the validation instances'}, by {unit}.",
+        )
         for judged_on, together in shared.items()
+        for unit in ("steps", "minutes")
     ]
     return (
         '<section aria-labelledby="training"><h2 id="training">Training</h2>'

@@ -39,7 +39,9 @@ def report(tmp_path_factory):
     folder = tmp_path_factory.mktemp("report")
     Figure(figsize=(6, 3)).savefig(folder / PICTURE)
     chapters = [Chapter(made_up(name, i), folder) for i, name in enumerate(("vm", "storage", "task", "budget"))]
-    curve = Curve("two_stage", np.arange(3.0), np.array([[0.5], [0.4], [0.35]]), {"greedy": 0.42})
+    curve = Curve(
+        "two_stage", 50_000 * np.arange(3), np.arange(3.0), np.array([[0.5], [0.4], [0.35]]), {"greedy": 0.42}
+    )
     file = folder / "report.html"
     file.write_text(page(chapters, [curve]))
     return file
@@ -59,7 +61,8 @@ def test_what_was_found_stands_in_it(report):
     for word in ("annealing", "READS THE FUTURE", "reads the future", "random &lt;b&gt;", "allocenv evaluate storage"):
         assert word in text
     assert "<b>" not in text
-    assert text.count("<svg") == 4 * 3 + 1  # three charts a problem and a learning curve
+    assert text.count("<svg") == 4 * 3 + 2  # three charts a problem, and the learning curve by steps and by minutes
+    assert ">100,000<" in text
     assert text.count("<img alt=") == 4
 
 
@@ -80,6 +83,7 @@ def test_it_loads_without_a_word_on_the_console_its_tables_sort_and_its_charts_a
         const charts = [...document.querySelectorAll("figure svg")];
         tell({first, byName, byObjective, back,
               sort: head[2].getAttribute("aria-sort"), other: head[0].getAttribute("aria-sort"),
+              scrolls: table.offsetWidth > table.parentElement.clientWidth,
               charts: charts.length,
               wide: charts.every((svg) => svg.getBoundingClientRect().width > 200),
               cut: charts.flatMap((svg) => {
@@ -99,7 +103,8 @@ def test_it_loads_without_a_word_on_the_console_its_tables_sort_and_its_charts_a
     assert told["byObjective"] == told["first"]  # the best stands first
     assert told["back"] == told["first"][::-1]
     assert (told["sort"], told["other"]) == ("descending", None)
-    assert told["charts"] == 13
+    assert told["charts"] == 14
+    assert not told["scrolls"]
     assert told["wide"]
     assert (told["cut"], told["clipped"]) == ([], 0)
 
