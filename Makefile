@@ -38,7 +38,7 @@ check: setup  ## ruff, mypy, import contracts
 	$(BIN)/lint-imports
 
 constraints:  ## pin what pyproject.toml asks for, on every supported Python; needs uv; keeps pins that still fit
-	uv pip compile --quiet --universal --python-version 3.10 --extra dev --no-annotate \
+	uv pip compile --quiet --universal --python-version 3.10 --extra dev --extra docs --no-annotate \
 		--custom-compile-command 'make constraints' --output-file constraints.txt pyproject.toml
 
 bench: setup  ## speeds of environments and searches, by pytest-benchmark, on an idle machine
@@ -48,7 +48,7 @@ readme: setup  ## write every table of the problems' pages by the command below 
 	grep -hoE '^`allocenv evaluate [^`]* --readme [^`]*' allocenv/problems/*/README.md | sed 's|^`|$(BIN)/|' | sh -ex
 
 docs: setup  ## build the documentation site from READMEs, notebooks and docstrings into out/docs
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[docs]'
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[docs]'
 	$(BIN)/python -m sphinx -W --keep-going -q -c .ci/docs . out/docs
 	cp out/docs/README.html out/docs/index.html
 

@@ -1,4 +1,14 @@
-"""Documentation site (`make docs`): the repository's READMEs and notebooks, and the docstrings of the public names."""
+"""Documentation site (`make docs`): the repository's READMEs and notebooks, and pages generated from the code."""
+
+from pathlib import Path
+
+import numpy as np
+
+from allocenv.core.rollout import Batch, SolverOptions
+from allocenv.problems import REGISTRY, make_problem
+from allocenv.wrappers.page import environment_page
+
+ENVIRONMENTS = "out/environments"  # generated pages: Sphinx reads only files below the repository's root
 
 project = "allocenv"
 root_doc = "README"
@@ -11,6 +21,8 @@ include_patterns = [
     "CONTRIBUTING.md",
     "allocenv/problems/README.md",
     "allocenv/problems/*/README.md",
+    f"{ENVIRONMENTS}/*.md",
+    "agents/README.md",
     "agents/engines/README.md",
     "notebooks/*.ipynb",
     "allocenv/api.md",
@@ -34,6 +46,21 @@ Your own problem <allocenv/problems/README>
 
 ```{toctree}
 :hidden:
+:caption: Environments
+
+ENVIRONMENT_PAGES
+```
+
+```{toctree}
+:hidden:
+:caption: Training
+
+Training and configs <agents/README>
+Clusters with Ray <agents/engines/README>
+```
+
+```{toctree}
+:hidden:
 :caption: Notebooks
 :glob:
 
@@ -45,13 +72,43 @@ notebooks/*
 :caption: Reference
 
 Python API <allocenv/api>
-Clusters with Ray <agents/engines/README>
 CONTRIBUTING
 CHANGELOG
 ```
 """
 
 
-def setup(app):
+def draw_episode(problem):
+    """Return a figure of an episode, halfway through the best plan of the problem's quick solvers."""
+    rng = np.random.default_rng(0)
+    instance = problem.draw(rng)
+    solvers = [spec.solver for spec in problem.solvers.values() if spec.role == "quick"]
+    plans = [solver(problem, instance, SolverOptions(np.inf, rng)) for solver in solvers]
+    actions = min(plans, key=lambda plan: plan.objective).actions
+
+    batch = Batch(problem, 1)
+    batch.load([instance])
+    for action in actions[: len(actions) // 2]:
+        batch.step(action[None])
+    return problem.render_figure(batch.state, 0)
+
+
+def write_environment_pages(app):
+    folder = Path(app.srcdir, ENVIRONMENTS)
+    folder.mkdir(parents=True, exist_ok=True)
+
+    for name in REGISTRY:
+        draw_episode(make_problem(name)).savefig(folder / f"{name}.png", dpi=150)
+        (folder / f"{name}.md").write_text(environment_page(name, f"{name}.png"), encoding="utf-8")
+
+
+def add_navigation(app, page, source):
     """Add the navigation to the first page, which shows none on GitHub."""
-    app.connect("source-read", lambda app, page, text: text.append(text.pop() + PAGES) if page == "README" else None)
+    if page == root_doc:
+        entries = [f"{spec.title} <{ENVIRONMENTS}/{name}>" for name, spec in REGISTRY.items()]
+        source[0] += PAGES.replace("ENVIRONMENT_PAGES", "\n".join(entries))
+
+
+def setup(app):
+    app.connect("builder-inited", write_environment_pages)
+    app.connect("source-read", add_navigation)

@@ -95,6 +95,15 @@ class Sizes(NamedTuple):
         return self.bins * self.variants
 
 
+class FeatureNames(NamedTuple):
+    """Meaning of each column of the observed arrays."""
+
+    slots: tuple[str, ...]
+    bins: tuple[str, ...]
+    context: tuple[str, ...]
+    placements: tuple[str, ...]
+
+
 class Observation(NamedTuple):
     """Observation of B instances: new arrays, float32 scaled to about [-1, 1]."""
 
@@ -242,6 +251,11 @@ class Problem(Immutable, ABC):
     def slots_persist(self) -> bool:
         """Return whether a slot stands for the same item throughout an episode."""
         return False
+
+    @property
+    def feature_names(self) -> FeatureNames:
+        """Meaning of each feature, for the environment's reference page."""
+        raise self._lacks("feature_names", "a reference page")
 
     def placement_features(self, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
         """Write the features of each placement for the chosen slot into out [B, N * V, P], zeros at first."""

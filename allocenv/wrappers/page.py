@@ -1,87 +1,117 @@
-"""The page of an environment, in the order of Gymnasium's own pages."""
+"""Reference page of an environment, generated from the code, in the order of Gymnasium's own pages."""
 
 import re
-from importlib import import_module
+from dataclasses import fields
 from inspect import getdoc
+from typing import Any
 
 from allocenv.core import Problem
-from allocenv.problems import PROBLEMS, REGISTRY, part_of
-from allocenv.wrappers import action_space
+from allocenv.problems import PROBLEMS, REGISTRY, ProblemSpec
+from allocenv.wrappers import action_space, n_choices, observation_space, sequential_space
 
-TITLES = {
-    "Action": "Action space",
-    "Rewards": "Rewards",
-    "Start": "Starting state",
-    "End": "Episode end",
-    "Args": "Arguments",
-    "Source": "Source",
+SECTIONS = ("Action", "Observation", "Rewards", "Start", "End", "Args", "Source")  # of a problem's docstring
+KEYS = {
+    "slots": "one row of features per slot",
+    "bins": "one row of features per bin",
+    "context": "features of the whole instance",
+    "slot_mask": "1 if the slot has a legal placement",
+    "slot_bin": "the bin that holds the slot's item, or -1",
 }
-TWO_STEP = (
-    "`allocenv/{}` asks for the slot and its placement in two steps, each a number under its exact mask\n"
-    '(`action_masks()`, `info["action_mask"]`): the form for MaskablePPO, DQN and others of Discrete actions.'
-)
-_SECTION = re.compile(rf"^({'|'.join(TITLES)}):[ \n]", re.M)
+TWO_STEP_KEYS = {
+    "stage": "0: choose a slot; 1: choose its placement",
+    "chosen": "the chosen slot; -1 in stage 0",
+    "placements": "one row of features per placement; zeros in stage 0",
+    "action_mask": "1 for each legal choice of this stage",
+}
+_SECTION = re.compile(rf"^({'|'.join(SECTIONS)}):[ \n]", re.M)
 
 
-def environment_page(name: str) -> str:
-    """Return a problem's environment as Markdown: description, spaces, rewards, start, end, arguments, version, source.
+def environment_page(name: str, picture: str | None = None) -> str:
+    """Return the page of a built-in problem's default environment as Markdown.
+
+    Args:
+        name: of the problem, such as `vm`.
+        picture: address of an image to show below the description.
 
     Raises:
         ValueError: an unknown problem, or one whose docstring lacks a section.
     """
     kind = PROBLEMS.find(name)
-    problem, line = kind(), REGISTRY[name]
-    description, told = sections(getdoc(kind) or "")
-    missing = [title for title in TITLES if title not in told]
+    problem = kind()
+    spec = REGISTRY[name]
+
+    description, texts = sections(getdoc(kind) or "")
+    missing = [f"`{title}:`" for title in SECTIONS if title not in texts]
     if missing:
-        raise ValueError(f"{kind.__name__}: expected {', '.join(f'`{title}:`' for title in missing)} in its docstring.")
-    parts = [f"# allocenv/{line.title}", description]
-    for title, heading in TITLES.items():
-        text = told[title][:1].upper() + told[title][1:] if title != "Args" else told[title]
-        if title == "Action":
-            text = f"`{action_space(problem.sizes)}` by default.\n\n{text}"
-            if line.two_step:
-                text += f"\n\n{TWO_STEP.format(line.two_step_title)}"
-        if title == "Args":
-            text = "\n".join(f"- {argument}" for argument in _arguments(text))
-        parts.append(f"## {heading}\n\n{text}")
-        if title == "Action":
-            parts.append(f"## Observation space\n\n{_observation(problem, name)}")
-        if title == "Rewards":
-            parts[-1] += f"\n\nThe objective is minimised: {kind.minimises} by default."
-    parts.insert(-1, f"## Versions\n\n{line.title.rpartition('-')[2]}: the first.")
-    return "\n\n".join(parts) + "\n"
+        raise ValueError(f"{kind.__name__}: expected {', '.join(missing)} in its docstring.")
+    prose = {title: text[:1].upper() + text[1:] for title, text in texts.items()}
+
+    paragraphs = [
+        f"# allocenv/{spec.title}",
+        description,
+        *([f"![An episode of {spec.title}]({picture})"] if picture else []),
+        f'```python\nenv = gymnasium.make("allocenv:allocenv/{spec.title}")  # or allocenv.make("{name}")\n```',
+        "Spaces and features are those of the default arguments.",
+        "## Action space",
+        f"`{action_space(problem.sizes)}`",
+        prose["Action"],
+        "## Observation space",
+        prose["Observation"],
+        _key_table(observation_space(problem.sizes), KEYS),
+        *(_feature_list(problem, key) for key in ("slots", "bins", "context")),
+        "## Masks and the two-step form",
+        _describe_masks(problem, name, spec),
+        _key_table(sequential_space(problem.sizes), TWO_STEP_KEYS),
+        _feature_list(problem, "placements"),
+        "## Rewards",
+        prose["Rewards"],
+        f'The objective, `info["metrics/objective"]`, is minimised: {kind.minimises}.',
+        "## Starting state",
+        prose["Start"],
+        "## Episode end",
+        prose["End"],
+        "## Arguments",
+        _argument_list(problem, texts["Args"]),
+        "## Source",
+        prose["Source"],
+    ]
+    return "\n\n".join(paragraphs) + "\n"
 
 
 def sections(text: str) -> tuple[str, dict[str, str]]:
     """Return the text before the first section of a docstring, and section -> text, including later paragraphs."""
-    pieces = _SECTION.split(text)
-    names, bodies = pieces[1::2], pieces[2::2]
-    return pieces[0].strip(), {name: _dedented(body) for name, body in zip(names, bodies, strict=True)}
+    description, *pieces = _SECTION.split(text)
+    bodies = [re.sub(r"^ {4}", "", body, flags=re.M).strip() for body in pieces[1::2]]
+    return description.strip(), dict(zip(pieces[::2], bodies, strict=True))
 
 
-def _dedented(body: str) -> str:
-    return re.sub(r"^ {4}", "", body, flags=re.M).strip()
+def _describe_masks(problem: Problem, name: str, spec: ProblemSpec) -> str:
+    if not spec.two_step:
+        return (
+            'There is one slot, so `action_masks()` and `info["action_mask"]` are exact. For agents that\n'
+            f'choose a slot first, `allocenv.make_sequential("{name}")` adds these keys:'
+        )
+
+    return (
+        "The legal placements depend on the slot, which a mask of `MultiDiscrete` cannot express.\n"
+        f'`allocenv/{spec.two_step_title}`, or `allocenv.make_sequential("{name}")`, asks for the slot\n'
+        f"and then its placement, as `Discrete({n_choices(problem.sizes)})` under exact masks (`action_masks()`).\n"
+        "Use it for MaskablePPO. The reward comes with the second step. The observation gains these keys:"
+    )
 
 
-def _arguments(text: str) -> list[str]:
-    """Return one `name: meaning` per argument, with continued lines joined."""
-    joined = re.sub(r"\n +", " ", text)
-    return [re.sub(r"^([\w, ]+):", r"`\1`:", line) for line in joined.splitlines() if line.strip()]
+def _key_table(space: Any, meanings: dict[str, str]) -> str:
+    rows = [f"| `{key}` | {space[key].dtype} {list(space[key].shape)} | {text} |" for key, text in meanings.items()]
+    return "\n".join(["| key | array | meaning |", "| --- | --- | --- |", *rows])
 
 
-def _observation(problem: Problem, name: str) -> str:
-    """Describe the arrays of one instance and their features, named in `observation.py` or beside the problem."""
-    sizes, known = problem.sizes, part_of(name, "observation") or import_module(type(problem).__module__)
-    rows = [
-        ("slots", f"float32 [{sizes.slots}, {sizes.slot_features}]", "items to choose from", known.SLOT_FEATURES),
-        ("bins", f"float32 [{sizes.bins}, {sizes.bin_features}]", "what may hold them", known.BIN_FEATURES),
-        ("context", f"float32 [{sizes.context}]", "the whole", known.CONTEXT),
-        ("slot_mask", f"int8 [{sizes.slots}]", "1: the slot has a legal placement", ()),
-        ("slot_bin", f"int32 [{sizes.slots}]", "the bin that holds the slot's item, or -1", ()),
-    ]
-    text = ["A dictionary; sizes are those of the defaults.", ""]
-    for name, shape, what, features in rows:
-        text.append(f"- `{name}`, {shape}: {what}")
-        text += [f"  {i}. {feature}" for i, feature in enumerate(features)]
-    return "\n".join(text)
+def _feature_list(problem: Problem, key: str) -> str:
+    items = [f"{column}. {feature}" for column, feature in enumerate(getattr(problem.feature_names, key))]
+    return "\n".join([f"### Features of `{key}`", "", *items])
+
+
+def _argument_list(problem: Any, text: str) -> str:
+    """Return a docstring's `Args` as a list, with the default of each argument."""
+    defaults = {field.name: field.default for field in fields(problem)}
+    one_line_each = re.sub(r"\n +", " ", text)
+    return re.sub(r"^(\w+):", lambda match: f"- `{match[1]}={defaults[match[1]]!r}`:", one_line_each, flags=re.M)

@@ -5,12 +5,21 @@ import re
 
 import pytest
 
+import allocenv
+from allocenv.core import FeatureNames
 from allocenv.problems import PROBLEMS, REGISTRY
 from allocenv.wrappers.page import environment_page, sections
 
 ORDER = [
-    "Action space", "Observation space", "Rewards", "Starting state", "Episode end", "Arguments", "Versions", "Source",
-]  # fmt: skip
+    "Action space",
+    "Observation space",
+    "Masks and the two-step form",
+    "Rewards",
+    "Starting state",
+    "Episode end",
+    "Arguments",
+    "Source",
+]
 
 
 @pytest.mark.parametrize("name", PROBLEMS)
@@ -27,20 +36,22 @@ def test_it_names_the_two_step_form_where_there_is_one(name):
 
 
 @pytest.mark.parametrize("name", PROBLEMS)
-def test_it_names_every_feature_and_says_the_shapes(name):
-    page, sizes = environment_page(name), PROBLEMS[name]().sizes
-    assert f"`slots`, float32 [{sizes.slots}, {sizes.slot_features}]" in page
-    counted = len(re.findall(r"^  \d+\. ", page, re.M))
-    assert counted == sizes.slot_features + sizes.bin_features + sizes.context
+def test_it_describes_every_array_and_column_that_the_environment_returns(name):
+    page = environment_page(name)
+    observation, _ = allocenv.make_sequential(name).reset(seed=0)
+
+    for key, array in observation.items():
+        assert f"| `{key}` | {array.dtype} {list(array.shape)} |" in page
+
+    for key in FeatureNames._fields:
+        section = page.partition(f"### Features of `{key}`")[2].partition("##")[0]
+        assert len(re.findall(r"^\d+\. \S", section, re.M)) == observation[key].shape[-1]
 
 
 @pytest.mark.parametrize("name", PROBLEMS)
-def test_it_explains_no_argument_that_is_not_there(name):
-    arguments = environment_page(name).partition("## Arguments")[2].partition("## ")[0]
-    fields = {field.name for field in dataclasses.fields(PROBLEMS[name])}
-    told = {each.strip() for names in re.findall(r"^- `([\w, ]+)`:", arguments, re.M) for each in names.split(",")}
-    assert told
-    assert told <= fields
+def test_it_explains_every_argument_with_its_default(name):
+    arguments = dict(re.findall(r"^- `(\w+)=(.*?)`: \S", environment_page(name), re.M))
+    assert arguments == {field.name: repr(field.default) for field in dataclasses.fields(PROBLEMS[name])}
 
 
 def test_sections_are_told_apart():

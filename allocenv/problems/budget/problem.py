@@ -7,7 +7,17 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Outcome, Problem, Sizes, resource_state
+from allocenv.core import (
+    BoolArray,
+    FeatureNames,
+    FloatArray,
+    IntArray,
+    Observation,
+    Outcome,
+    Problem,
+    Sizes,
+    resource_state,
+)
 from allocenv.core.rollout import SolverSpec
 from allocenv.problems.budget import model, observation, render
 from allocenv.problems.budget.instance_sets import Instance, draw_instance, instance_set
@@ -33,6 +43,9 @@ class Budget(Problem):
 
     Action: (prompt of the batch, pool * levels + level): raise the prompt to that many rollouts. The last slot stops
         (placement 0): the remaining rollouts are spread evenly and the learner is updated.
+
+    Observation: slots are the prompts of the batch, and bins are the pools of rollouts. The "posterior" is a Beta
+        distribution of a prompt's success rate, given its rollouts so far. The true rates are hidden.
 
     Rewards: gain in the mean success rate from the update, in percentage points.
 
@@ -95,6 +108,12 @@ class Budget(Problem):
             bin_features=len(observation.BIN_FEATURES),
             context=len(observation.CONTEXT),
             placement_features=len(observation.PLACEMENT_FEATURES),
+        )
+
+    @property
+    def feature_names(self) -> FeatureNames:
+        return FeatureNames(
+            observation.SLOT_FEATURES, observation.BIN_FEATURES, observation.CONTEXT, observation.PLACEMENT_FEATURES
         )
 
     @property

@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Problem, Sizes
+from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Problem, Sizes
 from allocenv.core.rollout import SolverSpec, rollout
 from allocenv.problems.experts import observation
 from allocenv.problems.experts.instance_sets import DRIFTS, Layer, drifted, instance_set
@@ -23,6 +23,8 @@ class Experts(Problem):
 
     Action: a slot, and the slot (GPU and position) that gets a copy of its expert. An expert that would lose its only
         copy moves to the first slot. The last slot stops.
+
+    Observation: slots are the places for copies of experts, and bins are the GPUs.
 
     Rewards: the decrease of the hottest GPU's load, in mean loads of a GPU.
 
@@ -62,6 +64,10 @@ class Experts(Problem):
     def sizes(self) -> Sizes:
         features = (len(names) for names in observation.FEATURES)
         return Sizes(self.slots + 1, self.gpus, self.slots // self.gpus, *features)
+
+    @property
+    def feature_names(self) -> FeatureNames:
+        return FeatureNames(*observation.FEATURES)
 
     @property
     def noop_action(self) -> tuple[int, int]:

@@ -12,6 +12,7 @@ import numpy as np
 from allocenv.core import (
     Array,
     BoolArray,
+    FeatureNames,
     FloatArray,
     IntArray,
     Observation,
@@ -63,6 +64,10 @@ class Storage(Problem):
         In mode `placement` the action is the device that serves the next request. In mode `migration` it is (slot,
         device): slot 0 with the last device serves the next `stride` requests without moving pages, and the other
         slots migrate a candidate page. In mode `joint`, slot 0 is the next request and the other slots are candidates.
+
+    Observation: the slot is the next request, and bins are the devices, fastest first. Expected uses and gains are
+        estimated online from the earlier requests. The other modes have the features of the papers instead: see
+        `problem.feature_names`.
 
     Rewards: minus the latency, or what a decision gains in hindsight: see `reward`.
 
@@ -174,6 +179,14 @@ class Storage(Problem):
             context=len(observation.CONTEXT),
             placement_features=len(observation.PLACEMENT_FEATURES),
         )
+
+    @property
+    def feature_names(self) -> FeatureNames:
+        placements: tuple[str, ...] = observation.PLACEMENT_FEATURES
+        if self.mode == "admission":
+            placements = ("always 0 in mode `admission`",) * len(placements)
+        slots = observation.slot_features(self.form.mode)
+        return FeatureNames(slots, observation.BIN_FEATURES, observation.CONTEXT, placements)
 
     @property
     def noop_action(self) -> tuple[int, int]:

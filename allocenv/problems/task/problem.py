@@ -10,6 +10,7 @@ import numpy as np
 from allocenv.core import (
     Array,
     BoolArray,
+    FeatureNames,
     FloatArray,
     IntArray,
     Observation,
@@ -55,6 +56,10 @@ class Task(Problem):
         which leaves once its abilities cover the need. The slot after the last entity stands for no entity: (no
         entity, task slot) disbands the forming team, and (no entity, last placement) waits.
 
+    Observation: slots are the proposed teams, and bins are the task slots. Times are in tenths of the horizon, costs
+        and values in units of the mission's mean task value. The "cover cost" of a task is a lower bound on the cost
+        of any team from the whole fleet. `action="entity"` has other features: see `problem.feature_names`.
+
     Rewards: minus the regret, in units of the mission's mean task value: what a team earns less than the cheapest
         cover of its task could, and at the end all that the tasks left could have earned.
 
@@ -71,8 +76,9 @@ class Task(Problem):
             folder).
         source: `generated`, `published` (the published instance), a file of missions, or a `Source`.
         n_entities: entities in generated missions, as a number or as (low, high) to draw from; None: as in the preset.
-            The same holds for n_slots (0: as many as tasks), n_tasks and n_abilities (the observation distinguishes up
-            to 8 well).
+        n_slots: tasks that can be open at once, given like `n_entities`; 0: all of them.
+        n_tasks: tasks of a mission, given like `n_entities`.
+        n_abilities: kinds of ability, given like `n_entities`; the observation distinguishes up to 8 well.
         arrivals: mean number of tasks that arrive per unit of time (Poisson); 0: all are there at the start.
         horizon: end of the episode; None here and for the next four: as in the preset.
         decay: factor on a task's value per unit of time, after `grace`.
@@ -205,16 +211,13 @@ class Task(Problem):
 
     @cached_property
     def sizes(self) -> Sizes:
-        features: Any = proposals if self.sends_teams else observation
-        return Sizes(
-            slots=self.noop_action[0] + 1,
-            bins=self.shape.slots + 1,
-            variants=1,
-            slot_features=len(features.SLOT_FEATURES) + self.teacher_score * len(proposals.TEACHER_FEATURES),
-            bin_features=len(features.BIN_FEATURES),
-            context=len(features.CONTEXT),
-            placement_features=len(features.PLACEMENT_FEATURES),
-        )
+        return Sizes(self.noop_action[0] + 1, self.shape.slots + 1, 1, *map(len, self.feature_names))
+
+    @property
+    def feature_names(self) -> FeatureNames:
+        form: Any = proposals if self.sends_teams else observation
+        slots = form.SLOT_FEATURES + (proposals.TEACHER_FEATURES if self.teacher_score else ())
+        return FeatureNames(slots, form.BIN_FEATURES, form.CONTEXT, form.PLACEMENT_FEATURES)
 
     @property
     def noop_action(self) -> tuple[int, int]:

@@ -14,6 +14,7 @@ import numpy as np
 from allocenv.core import (
     Array,
     BoolArray,
+    FeatureNames,
     FloatArray,
     IntArray,
     Observation,
@@ -92,6 +93,10 @@ class VM(Problem):
 
     Action: (VM, machine * variants + variant): the VM migrates to that machine and NUMA node. The last slot with
         placement 0 stops the episode. An illegal migration does nothing, uses up a step and is penalised.
+
+    Observation: slots are VMs, bins are machines, and a cell is a NUMA node. Amounts are in chunks of the objective's
+        first term (16 cores by default) or shares of a capacity. The "left over" of a cell is its free amount modulo a
+        chunk. The objective `pending` has other features: see `problem.feature_names`.
 
     Rewards: chunks gained (1: one chunk of the objective's most valuable term), minus `move_price` times the VM's cost.
 
@@ -180,6 +185,10 @@ class VM(Problem):
     def sizes(self) -> Sizes:
         slot, bin, context, placement = map(len, self.observer.features)
         return Sizes(self.shape.vms + 1, self.shape.pms, self.shape.variants, slot, bin, context, placement)
+
+    @property
+    def feature_names(self) -> FeatureNames:
+        return FeatureNames(*self.observer.features)
 
     @property
     def noop_action(self) -> tuple[int, int]:

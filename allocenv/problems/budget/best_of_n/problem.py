@@ -15,6 +15,7 @@ from allocenv.core import (
     ORACLE,
     Array,
     BoolArray,
+    FeatureNames,
     FloatArray,
     IntArray,
     LongArray,
@@ -62,6 +63,8 @@ class BestOfN(Problem):
 
     Action: the task that gets the next sample; the number after the last task stops. A solved task gets no more.
 
+    Observation: the slot is the next sample, and bins are the tasks. Their true pass rates are hidden.
+
     Rewards: 1 for a solved task, less the price of each sample. The objective is the share of unsolved tasks, plus the
         price of all samples divided by the number of tasks.
 
@@ -100,6 +103,10 @@ class BestOfN(Problem):
     @cached_property
     def sizes(self) -> Sizes:
         return Sizes(1, self.tasks + 1, 1, *(len(names) for names in FEATURES))
+
+    @property
+    def feature_names(self) -> FeatureNames:
+        return FeatureNames(*FEATURES)
 
     @property
     def noop_action(self) -> tuple[int, int]:

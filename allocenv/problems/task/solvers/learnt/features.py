@@ -14,7 +14,7 @@ from allocenv.core.resource_state import UNPLACED
 from allocenv.problems.task.model import CLOSED, OPEN, Shape, cost_of, travel, value_at
 
 ROUND_FEATURES = (
-    "1",
+    "constant 1",
     "time left as a share of the horizon",
     "pressure: tasks left of a slot by tenths left, log2 (-4 to 4), / 2",
     "load: cover cost of the tasks left by the fleet's cost and tenths left, log2 (-3 to 5), / 2",
