@@ -172,7 +172,12 @@ class Problem(Immutable, ABC):
     define.
     """
 
-    minimises: ClassVar[str] = "objective"  # description of `cost` with default parameters
+    draw_params: ClassVar[tuple[str, ...]] = ()  # parameters that only `draw` uses; fixed instance sets refuse them
+
+    @property
+    def minimises(self) -> str:
+        """Description of `cost`. A class attribute will do where it does not depend on parameters."""
+        return "objective"
 
     @property
     @abstractmethod

@@ -65,7 +65,7 @@ def environment_page(name: str, picture: str | None = None) -> str:
         _feature_list(problem, "placements"),
         "## Rewards",
         prose["Rewards"],
-        f'The objective, `info["metrics/objective"]`, is minimised: {kind.minimises}.',
+        f'The objective, `info["metrics/objective"]`, is minimised: {problem.minimises}.',
         "## Starting state",
         prose["Start"],
         "## Episode end",

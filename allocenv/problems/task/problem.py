@@ -98,8 +98,6 @@ class Task(Problem):
     allocation via reinforcement learning", ICRA 2024.
     """
 
-    minimises = "minus the net value earned, or the makespan"
-
     preset: str = "rbf"
     mode: str = "fixed"
     source: str | Source = "generated"
@@ -168,6 +166,10 @@ class Task(Problem):
         changed: dict[str, Any] = {name: float(value) for name, value in given.items() if value is not None}
         rules = rules_of(self.preset, self.mode)._replace(**changed, gamma=float(self.gamma_per_time))
         return rules if self.commit is None else rules._replace(single=self.commit == "single")
+
+    @property
+    def minimises(self) -> str:
+        return "makespan" if self.rules.makespan else "minus the net value earned"
 
     @property
     def plain(self) -> "Task":
@@ -275,6 +277,8 @@ class Task(Problem):
         of_teams = shape if self.sends_teams else model.Shape(0, 0, 0, 0)
         teams = empty_scratch(n, of_teams), proposals.empty_proposals(n, of_teams)
         return Episode(model.empty_state(n, shape), work, paper.empty_paper(n, self.published, shape.slots), *teams)
+
+    draw_params = ("source", "n_entities", "n_slots", "n_tasks", "n_abilities", "arrivals")
 
     def draw(self, rng: np.random.Generator) -> Mission:
         return self.missions.draw(rng)
