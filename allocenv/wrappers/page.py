@@ -5,7 +5,7 @@ from dataclasses import fields
 from inspect import getdoc
 from typing import Any
 
-from allocenv.core import Problem
+from allocenv.core import FeatureNames, Problem
 from allocenv.problems import PROBLEMS, REGISTRY, ProblemSpec
 from allocenv.wrappers import action_space, n_choices, observation_space, sequential_space
 
@@ -16,12 +16,10 @@ KEYS = {
     "context": "features of the whole instance",
     "slot_mask": "1 if the slot has a legal placement",
     "slot_bin": "the bin that holds the slot's item, or -1",
-}
-TWO_STEP_KEYS = {
-    "stage": "0: choose a slot; 1: choose its placement",
+    "placements": "one row of features per placement of the chosen slot",
+    "action_mask": "1 for each legal action, as `action_masks()`",
+    "stage": "0: choose a slot (`placements` is all zero); 1: choose its placement",
     "chosen": "the chosen slot; -1 in stage 0",
-    "placements": "one row of features per placement; zeros in stage 0",
-    "action_mask": "1 for each legal choice of this stage",
 }
 _SECTION = re.compile(rf"^({'|'.join(SECTIONS)}):[ \n]", re.M)
 
@@ -39,6 +37,8 @@ def environment_page(name: str, picture: str | None = None) -> str:
     kind = PROBLEMS.find(name)
     problem = kind()
     spec = REGISTRY[name]
+    env_id = spec.two_step_title if spec.two_step else spec.title
+    space = sequential_space(problem.sizes) if spec.two_step else observation_space(problem.sizes)
 
     description, texts = sections(getdoc(kind) or "")
     missing = [f"`{title}:`" for title in SECTIONS if title not in texts]
@@ -50,19 +50,15 @@ def environment_page(name: str, picture: str | None = None) -> str:
         f"# allocenv/{spec.title}",
         description,
         *([f"![An episode of {spec.title}]({picture})"] if picture else []),
-        f'```python\nenv = gymnasium.make("allocenv:allocenv/{spec.title}")  # or allocenv.make("{name}")\n```',
+        f'```python\nenv = allocenv.make("{name}")\nenv = gymnasium.make("allocenv:allocenv/{env_id}")  # the same\n```',
         "Spaces and features are those of the default arguments.",
         "## Action space",
-        f"`{action_space(problem.sizes)}`",
+        _describe_action_space(problem, spec),
         prose["Action"],
         "## Observation space",
         prose["Observation"],
-        _key_table(observation_space(problem.sizes), KEYS),
-        *(_feature_list(problem, key) for key in ("slots", "bins", "context")),
-        "## Masks and the two-step form",
-        _describe_masks(problem, name, spec),
-        _key_table(sequential_space(problem.sizes), TWO_STEP_KEYS),
-        _feature_list(problem, "placements"),
+        _key_table(space),
+        *(_feature_list(problem, key) for key in FeatureNames._fields),
         "## Rewards",
         prose["Rewards"],
         f'The objective, `info["metrics/objective"]`, is minimised: {problem.minimises}.',
@@ -85,23 +81,25 @@ def sections(text: str) -> tuple[str, dict[str, str]]:
     return description.strip(), dict(zip(pieces[::2], bodies, strict=True))
 
 
-def _describe_masks(problem: Problem, name: str, spec: ProblemSpec) -> str:
+def _describe_action_space(problem: Problem, spec: ProblemSpec) -> str:
+    summary = f"`Discrete({n_choices(problem.sizes)})`, with an exact mask in the observation."
     if not spec.two_step:
-        return (
-            'There is one slot, so `action_masks()` and `info["action_mask"]` are exact. For agents that\n'
-            f'choose a slot first, `allocenv.make_sequential("{name}")` adds these keys:'
-        )
+        return summary
 
     return (
-        "The legal placements depend on the slot, which a mask of `MultiDiscrete` cannot express.\n"
-        f'`allocenv/{spec.two_step_title}`, or `allocenv.make_sequential("{name}")`, asks for the slot\n'
-        f"and then its placement, as `Discrete({n_choices(problem.sizes)})` under exact masks (`action_masks()`).\n"
-        "Use it for MaskablePPO. The reward comes with the second step. The observation gains these keys:"
+        f"{summary} An action is a pair (slot, placement),\n"
+        "chosen in two steps; the reward comes with the second. With `sequential=False`, or as\n"
+        f"`allocenv/{spec.title}`, the pair is one step of `{action_space(problem.sizes)}`. That form\n"
+        "has no exact mask, and lacks the keys `placements`, `action_mask`, `stage` and `chosen`."
     )
 
 
-def _key_table(space: Any, meanings: dict[str, str]) -> str:
-    rows = [f"| `{key}` | {space[key].dtype} {list(space[key].shape)} | {text} |" for key, text in meanings.items()]
+def _key_table(space: Any) -> str:
+    rows = [
+        f"| `{key}` | {space[key].dtype} {list(space[key].shape)} | {meaning} |"
+        for key, meaning in KEYS.items()
+        if key in space.spaces
+    ]
     return "\n".join(["| key | array | meaning |", "| --- | --- | --- |", *rows])
 
 

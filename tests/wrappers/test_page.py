@@ -13,7 +13,6 @@ from allocenv.wrappers.page import environment_page, sections
 ORDER = [
     "Action space",
     "Observation space",
-    "Masks and the two-step form",
     "Rewards",
     "Starting state",
     "Episode end",
@@ -38,8 +37,10 @@ def test_it_names_the_two_step_form_where_there_is_one(name):
 @pytest.mark.parametrize("name", PROBLEMS)
 def test_it_describes_every_array_and_column_that_the_environment_returns(name):
     page = environment_page(name)
-    observation, _ = allocenv.make_sequential(name).reset(seed=0)
+    env = allocenv.make(name)
+    observation, _ = env.reset(seed=0)
 
+    assert f"## Action space\n\n`{env.action_space}`" in page
     for key, array in observation.items():
         assert f"| `{key}` | {array.dtype} {list(array.shape)} |" in page
 
