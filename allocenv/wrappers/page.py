@@ -50,7 +50,7 @@ def environment_page(name: str, picture: str | None = None) -> str:
         f"# allocenv/{spec.title}",
         description,
         *([f"![An episode of {spec.title}]({picture})"] if picture else []),
-        f'```python\nenv = allocenv.make("{name}")\nenv = gymnasium.make("allocenv:allocenv/{env_id}")  # the same\n```',
+        f'```python\nenv = allocenv.make("{name}")  # or:\nenv = gymnasium.make("allocenv:allocenv/{env_id}")\n```',
         "Spaces and features are those of the default arguments.",
         "## Action space",
         _describe_action_space(problem, spec),
