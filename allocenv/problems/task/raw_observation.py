@@ -10,11 +10,10 @@ except those of open tasks and of available entities: the free ones, and the mem
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, Observation
+from allocenv.core import Array, BoolArray, FeatureNames, Observation
 from allocenv.core.resource_state import UNPLACED
 from allocenv.problems.task import observation
 from allocenv.problems.task.mission import CHEBYSHEV, EUCLID, MANHATTAN, Rules
@@ -22,31 +21,25 @@ from allocenv.problems.task.model import OPEN, State
 
 METRICS = (MANHATTAN, CHEBYSHEV, EUCLID)
 STEPS_PER_UNIT = 1000
+CONTEXT = (
+    "travel time per Manhattan distance, or 0 under another metric",
+    "travel time per Chebyshev distance, or 0 under another metric",
+    "travel time per Euclidean distance, or 0 under another metric",
+    f"actions taken / {STEPS_PER_UNIT}",
+    "the episode is over",
+)
 
 
-class Features(NamedTuple):
-    """Names of the columns, under the names that the other observation modules give them."""
-
-    SLOT_FEATURES: tuple[str, ...]
-    BIN_FEATURES: tuple[str, ...]
-    CONTEXT: tuple[str, ...] = (
-        "travel time per Manhattan distance, or 0 under another metric",
-        "travel time per Chebyshev distance, or 0 under another metric",
-        "travel time per Euclidean distance, or 0 under another metric",
-        f"actions taken / {STEPS_PER_UNIT}",
-        "the episode is over",
-    )
-    PLACEMENT_FEATURES: tuple[str, ...] = observation.PLACEMENT_FEATURES
-
-
-def features(n_abilities: int) -> Features:
+def feature_names(n_abilities: int) -> FeatureNames:
     """Return the names of the columns for missions with this many abilities."""
     abilities = [f"ability {index}" for index in range(n_abilities)]
     needs = [f"need of {ability}" for ability in abilities]
     lacking = [f"{need} that its team still lacks" for need in needs]
-    return Features(
+    return FeatureNames(
         ("cost", *abilities, "x", "y", "cost per distance", "available"),
         ("value", *needs, "x", "y", "cost per distance", "time left for travel", *lacking),
+        CONTEXT,
+        observation.PLACEMENT_FEATURES,
     )
 
 
