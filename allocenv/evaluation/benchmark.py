@@ -16,6 +16,7 @@ import numpy as np
 from allocenv.core import Instance, Problem
 from allocenv.core.clock import Usage, counted
 from allocenv.core.console import pixels, png
+from allocenv.core.files import one_line
 from allocenv.core.results import PICTURE, Row
 from allocenv.core.rollout import Batch, Policy, PolicySolver, Solution, Solver, SolverOptions, replay
 from allocenv.evaluation import Pool, ResultCache, Task, local_pool, run_jobs
@@ -147,9 +148,18 @@ def judge(
     seed: int = 0,
     limit: float = np.inf,
 ) -> Row:
-    """Run one contender on one instance and replay its plan; only the contender's own time is measured."""
+    """Run one contender on one instance and replay its plan; only the contender's own time is measured.
+
+    If the contender raises an error, its row does not count and says why. The work of the others is not lost.
+    """
+    failure = ""
     with counted(), Usage() as used:
-        solution = solve(problem, instance, rng)
+        try:
+            solution = solve(problem, instance, rng)
+        except Exception as error:
+            failure = f"no plan: {one_line(f'{type(error).__name__}: {error}', 600)}".removesuffix(".")
+            solution = Solution(np.zeros((0, 2), np.int32), np.inf)
+
     checked = replay(problem, instance, solution.actions)
     reached = float(checked.costs[-1])
     if len(solution.actions) == 0 and solution.objective == solution.bound:  # no plan, only a bound
@@ -161,14 +171,14 @@ def judge(
         objective=reached,
         bound=solution.bound,
         decisions=len(solution.actions),
-        legal=not checked.refused,
+        legal=not (failure or checked.refused),
         wall=used.wall,
         cpu=used.cpu,
         seed=seed,
         limit=limit,
         peak_mb=used.peak_mb,
         figures=checked.metrics,
-        refused=checked.refused,
+        refused=failure or checked.refused,
     )
 
 

@@ -106,6 +106,18 @@ def test_an_illegal_agent_does_not_count():
     assert results.to_pandas().valid.to_dict() == {"greedy": True, "lost": False}
 
 
+def test_an_agent_that_fails_later_costs_only_its_own_row():
+    calls = iter(range(20))
+
+    def tiring(obs):
+        next(calls)
+        return obs["action_mask"].argmax()
+
+    results = allocenv.evaluate("vm", tiring, against="greedy", **SMALL["vm"])
+    assert results.to_pandas().valid.to_dict() == {"greedy": True, "tiring": False}
+    assert "StopIteration" in str(results)
+
+
 def test_predict_takes_a_batch_whose_rows_are_at_different_stages():
     agent = allocenv.load("vm_two_stage")
     env = agent.make_env(n_pms=6)
