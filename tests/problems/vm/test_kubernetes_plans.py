@@ -383,28 +383,27 @@ def test_a_large_snapshot_is_read_by_another_process_to_the_same_plan(tmp_path: 
         run_plan(file, tmp_path / "large", "1s")
 
 
-CASES = Path("/work/shared/cases")  # clusters after public questions, where they are at hand
+CASES = Path(__file__).parents[2] / "data" / "cases" / "vm"  # clusters after public questions
 
 
-@pytest.mark.skipif(not CASES.exists(), reason="needs the cases from the field")
 @pytest.mark.parametrize(
     ("file", "n_moves", "emptied", "placed"),
     [
-        ("vm/01_small_nodes.json", 8, 4, 0),
-        ("vm/01b_small_nodes_no_daemons.json", 8, 4, 0),
-        ("vm/02_gpu_pending.json", 2, 0, 1),
-        ("vm/02b_gpu_pending_shm.json", 0, 0, 0),
-        ("vm/02c_gpu_gang.json", 0, 0, 0),
-        ("vm/03_swap_anti_affinity.json", 4, 2, 0),
-        ("vm/04_pdb.json", 0, 0, 0),
-        ("vm/05_do_not_disrupt.json", 0, 0, 0),
-        ("vm/06_host_port.json", 0, 0, 0),
-        ("vm/07_zonal_disk_readme.json", 0, 0, 0),
-        ("vm/07b_zonal_disk_pv.json", 0, 0, 0),
-        ("vm/16_overcommit", 0, 0, 0),
-        ("vm/19_mesh_emptydir.json", 0, 0, 0),
-        ("vm/20_pending_needs_cores_too.json", 1, 0, 1),
-        ("vm/21_after_wave_one.json", 1, 0, 1),
+        ("01_small_nodes.json", 8, 4, 0),
+        ("01b_small_nodes_no_daemons.json", 8, 4, 0),
+        ("02_gpu_pending.json", 2, 0, 1),
+        ("02b_gpu_pending_shm.json", 0, 0, 0),
+        ("02c_gpu_gang.json", 0, 0, 0),
+        ("03_swap_anti_affinity.json", 4, 2, 0),
+        ("04_pdb.json", 0, 0, 0),
+        ("05_do_not_disrupt.json", 0, 0, 0),
+        ("06_host_port.json", 0, 0, 0),
+        ("07_zonal_disk_readme.json", 0, 0, 0),
+        ("07b_zonal_disk_pv.json", 0, 0, 0),
+        ("16_overcommit", 0, 0, 0),
+        ("19_mesh_emptydir.json", 0, 0, 0),
+        ("20_pending_needs_cores_too.json", 1, 0, 1),
+        ("21_after_wave_one.json", 1, 0, 1),
         ("kubernetes/01_one_move.json", 1, 0, 1),
         ("kubernetes/02_priority_first.json", 2, 0, 1),
         ("kubernetes/03_host_port.json", 1, 0, 1),
@@ -430,9 +429,9 @@ def test_cases_from_the_field(file: str, n_moves: int, emptied: int, placed: int
 
 
 PINNED = {
-    "vm/02b_gpu_pending_shm.json", "vm/02c_gpu_gang.json", "vm/04_pdb.json", "vm/05_do_not_disrupt.json",
-    "vm/07_zonal_disk_readme.json", "vm/07b_zonal_disk_pv.json", "vm/19_mesh_emptydir.json",
-    "vm/20_pending_needs_cores_too.json", "kubernetes/05_budget_of_none.json", "kubernetes/06_spread_over_zones.json",
+    "02b_gpu_pending_shm.json", "02c_gpu_gang.json", "04_pdb.json", "05_do_not_disrupt.json",
+    "07_zonal_disk_readme.json", "07b_zonal_disk_pv.json", "19_mesh_emptydir.json",
+    "20_pending_needs_cores_too.json", "kubernetes/05_budget_of_none.json", "kubernetes/06_spread_over_zones.json",
     "kubernetes/07_disks_have_zones.json", "kubernetes/07b_disks_not_in_the_file.json",
 }  # fmt: skip
 
