@@ -5,7 +5,6 @@ A machine (PM) has up to K cells (NUMA nodes or GPUs) with C resources each, and
 0: none) and some of the host-level resources. Its variant is the choice of cells.
 """
 
-from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -17,10 +16,14 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.files import InputError
+from allocenv.problems.vm.placement_rules import Overload, PlacementRule
 
 INT_MAX = 2**31 - 1
 MAX_VARIANTS = 512
 MAX_COST = 1e9
+
+# vCPUs that hosts may sell for each core: as the user states it, or as inferred for each cluster of hosts, by name.
+Overcommit = float | Mapping[str, float] | None
 
 
 class ClusterError(InputError):
@@ -64,27 +67,6 @@ class Group:
     scope: str = "host"  # or "rack"
     limit: int = 1
     id: str = ""
-
-
-@dataclass(frozen=True)
-class Preference:
-    """Soft rule between VMs, or between VMs and machines: plans may break it, but have to say so."""
-
-    name: str
-    vms: tuple[str, ...]  # VM ids
-    part_of: Mapping[str, str]  # machine id -> its part of the cluster, such as a zone; the others are in none
-    others: tuple[str, ...] = ()  # the VMs that it counts in these parts
-    least: int = 0  # of the others beside the VM
-    most: float = np.inf
-    spread_over: int = 0  # if positive: `most` is above the number in the emptiest of so many parts
-
-    def kept(self, pm_of: Mapping[str, str]) -> set[str]:
-        """Return the VMs for which the rule holds, given the machine id of each VM."""
-        at = {vm: self.part_of.get(pm_of.get(vm, "")) for vm in (*self.vms, *self.others)}
-        counted = {vm for vm in self.others if at[vm] is not None}
-        held = Counter(at[vm] for vm in counted)
-        most = self.most + (min(held.values()) if 0 < self.spread_over <= len(held) else 0)
-        return {vm for vm in self.vms if at[vm] is not None and self.least <= held[at[vm]] - (vm in counted) <= most}
 
 
 @dataclass(frozen=True)
@@ -132,12 +114,18 @@ class Cluster:
     placing: "Cluster | None" = None  # the same cluster with a placeholder PM per waiting VM; see `objective.py`
     notes: tuple[str, ...] = ()  # notes on the snapshot for the operator
     disks: Mapping[str, int] = field(default_factory=dict)  # VM id -> GiB of disks that its migration may have to copy
-    preferences: tuple[Preference, ...] = ()
+    preferences: tuple[PlacementRule, ...] = ()  # plans may break them, but have to say so
     price: Array = field(default_factory=lambda: np.zeros(0))  # [N] per hour, or [0]: unknown
-    overcommit: float | None = field(default=None, compare=False)  # the ratio with which hosts were read, if any
+    overcommit: Overcommit = field(default=None, compare=False)  # the ratio with which hosts were read, if any
     format: str = field(default="", compare=False)  # of its file: see `readers.FORMATS`
     # Machine -> millicores of the largest VM without rules of its own that it takes; missing: one of all its cores.
     largest_vm: Mapping[str, int] = field(default_factory=dict)
+    # Only plans use the remaining fields, so they are no part of an instance's identity.
+    overloads: tuple[Overload, ...] = field(default=(), compare=False)
+    hard_rules: tuple[PlacementRule, ...] = field(default=(), compare=False)  # at least those that are broken now
+    spreads: tuple[PlacementRule, ...] = field(default=(), compare=False)  # judged move by move: see `plan/repair.py`
+    replicas: tuple[tuple[str, ...], ...] = field(default=(), compare=False)  # pods to keep on more than one node
+    tightened: tuple[str, ...] = field(default=(), compare=False)  # rules that are stricter here than in reality
 
     @property
     def n_pms(self) -> int:
@@ -183,6 +171,34 @@ class Cluster:
         found: BoolArray = self.movable & self.active[self.bin_of]
         return found
 
+    @cached_property
+    def vm_index(self) -> dict[str, int]:
+        """The index of each VM, by its id."""
+        return {name: vm for vm, name in enumerate(self.vm_ids)}
+
+    @cached_property
+    def spreads_of(self) -> dict[int, list[PlacementRule]]:
+        """The rules of `spreads` that count a VM, by its index."""
+        rules: dict[int, list[PlacementRule]] = {}
+        for rule in self.spreads:
+            for name in rule.others:
+                if name not in rule.daemons:
+                    rules.setdefault(self.vm_index[name], []).append(rule)
+        return rules
+
+    @property
+    def row_names(self) -> tuple[str, ...]:
+        """The resource of each row of `capacity`."""
+        return self.cell_resources * self.n_cells + self.host_resources
+
+    def row_of(self, resource: str, cell: int = 0) -> int:
+        """Return the row of `capacity` for a resource of the cell, or for a host-level one."""
+        return self.row_names.index(resource, cell * len(self.cell_resources))
+
+    def machines_by_vm(self, bin_of: IntArray) -> dict[str, str]:
+        """Return a placement [M] as VM id -> machine id."""
+        return {vm: self.pm_ids[pm] for vm, pm in zip(self.vm_ids, bin_of.tolist(), strict=True)}
+
     @property
     def cell_word(self) -> str:
         """The word for a cell in messages."""
@@ -205,6 +221,7 @@ class Cluster:
             **values, **by_pm, **{name: values[name][vms] for name in by_vm},
             "pm_ids": tuple(self.pm_ids[pm] for pm in pms), "vm_ids": tuple(self.vm_ids[vm] for vm in vms),
             "allowed": self.allowed[:, pms], "bin_of": index[self.bin_of[vms]], "waiting": (), "placing": None,
+            "overloads": (), "hard_rules": (), "spreads": (), "replicas": (),
             "vm_types": tuple(self.vm_types[vm] for vm in vms) if self.vm_types else (),
             "price": self.price[pms] if len(self.price) else self.price,
         })  # fmt: skip
@@ -213,6 +230,34 @@ class Cluster:
         """Return the same cluster with its VMs at other places. The caller must ensure that capacities hold."""
         values = {name: getattr(self, name) for name in self.__dataclass_fields__}
         return Cluster(**{**values, "bin_of": bin_of.astype(np.int32), "variant_of": variant_of.astype(np.int32)})
+
+    def after(self, moves: Iterable[tuple[int, int, int]]) -> "Cluster":
+        """Return the cluster after legal moves (VM, machine, variant)."""
+        bin_of = self.bin_of.copy()
+        variant_of = self.variant_of.copy()
+        for vm, pm, variant in moves:
+            bin_of[vm] = pm
+            variant_of[vm] = variant
+        return self.moved(bin_of, variant_of)
+
+
+def broken_groups(cluster: Cluster) -> list[PlacementRule]:
+    """Return the anti-affinity groups of which a host or rack holds too many members."""
+    vms, slots = np.nonzero(cluster.group_of >= 0)
+    groups = cluster.group_of[vms, slots]
+    domain_of = np.stack([np.arange(cluster.n_pms), cluster.rack_of])  # by scope
+    domains = domain_of[cluster.group_scope[groups], cluster.bin_of[vms]]
+    places, counts = np.unique(groups.astype(np.int64) * cluster.n_pms + domains, return_counts=True)
+    group_at = places // cluster.n_pms
+
+    rules = []
+    for group in np.unique(group_at[counts > cluster.group_limit[group_at]]):
+        scope = cluster.group_scope[group]
+        name = f"anti-affinity{' over racks' if scope else ''} ({cluster.group_names[group]})"
+        members = tuple(cluster.vm_ids[vm] for vm in vms[groups == group])
+        part_of = dict(zip(cluster.pm_ids, map(str, domain_of[scope]), strict=True))
+        rules.append(PlacementRule(name, members, part_of, members, most=int(cluster.group_limit[group]) - 1))
+    return rules
 
 
 def full_names(names: Iterable[str], machines: Collection[str]) -> list[str]:

@@ -517,7 +517,7 @@ class Placement:
     def obstacle(self, vm: int, pm: int, variant: int) -> Obstacle | None:
         """Return why the VM may not move there now, or None if it may."""
         if _legal(self.state, 0, vm, pm, variant):
-            return None
+            return self._spread_obstacle(vm, pm)
         cluster = self.cluster
         name, host = cluster.vm_ids[vm], cluster.pm_ids[pm]
         if not cluster.can_move[vm]:
@@ -539,6 +539,16 @@ class Placement:
         where = f"the rack of {host}" if cluster.group_scope[group] else host
         held, limit = self.others(group, vm)[pm], cluster.group_limit[group]
         return Obstacle(ANTI_AFFINITY, f"{where} holds {held} of its anti-affinity group, at most {limit}")
+
+    def _spread_obstacle(self, vm: int, pm: int) -> Obstacle | None:
+        """Return the spread rule that keeps the VM off the machine, if any. Kernels never move such VMs."""
+        cluster = self.cluster
+        for rule in cluster.spreads_of.get(vm, ()):
+            members = [cluster.vm_index[name] for name in rule.others if name not in rule.daemons]
+            pm_of = {cluster.vm_ids[i]: cluster.pm_ids[pm if i == vm else self.bin_of[i]] for i in members}
+            if cluster.vm_ids[vm] in rule.violations(pm_of):
+                return Obstacle(NOT_PERMITTED, f"{cluster.vm_ids[vm]} on {cluster.pm_ids[pm]} would break {rule.name}")
+        return None
 
     def move(self, vm: int, pm: int, variant: int) -> None:
         """Move the VM. The caller must have checked `obstacle`."""

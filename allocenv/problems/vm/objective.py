@@ -8,7 +8,8 @@ chunk, an emptied machine and a move are worth, for the environment, the searche
 
 The imbalance is the variance of the machines' use, weighted by capacity, as the mean over cores and memory. 0.01 means
 a standard deviation of 10 %, the measure of VMware DRS and of OpenStack Watcher's workload stabilization. Use is what
-VMs request. The mean use is constant, so the variance is a sum of squares minus a constant.
+VMs request; measured CPU load is a third resource where a snapshot has it. The mean use is constant, so the variance is
+a sum of squares minus a constant.
 
 The last part gives VMs that wait for a machine, or have to leave theirs, a placeholder, so that `pending` is an
 objective like the others.
@@ -29,6 +30,7 @@ from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Group, Waitin
 
 # Stored amount of one user-facing unit of a resource.
 UNITS = {"cpu": 1000, "memory": 1024, "gpu": 1000}  # cores -> millicores, GiB -> MiB, GPUs -> milli-GPUs
+MEASURED_CPU = "measured cpu"  # host-level resource: the millicores that VMs really use
 # Where requests are not whole MiB, a resource of this name counts them exactly, beside the one in MiB, which then
 # never decides what fits: `memory in steps of 512 bytes`.
 _EXACT = re.compile(r"(?P<name>.+) in steps of (?P<step>\d+) bytes")
@@ -50,6 +52,8 @@ def amount_text(resource: str, amount: float) -> str:
     resource, amount = in_mib(resource, amount)
     if resource == "cpu":
         return f"{amount / 1000:g} core{'' if amount == 1000 else 's'}"
+    if resource == MEASURED_CPU:
+        return f"{amount_text('cpu', amount)} of measured load"
     if resource == "memory":
         return f"{amount / 1024:g} GiB memory"
     return f"{amount / 1000 if resource == 'gpu' else amount:g} {resource}"
@@ -186,7 +190,7 @@ def compile_rules(
         if not 1 <= chunk[-1] <= INT_MAX:
             raise ValueError(f"Expected a chunk of {term.resource} from 1 to {INT_MAX} units, got {chunk[-1]}.")
     loads = []
-    for name in BALANCED if objective.balance else ():
+    for name in (*BALANCED, MEASURED_CPU) if objective.balance else ():
         if name in cell_resources:
             loads.append([k * len(cell_resources) + cell_resources.index(name) for k in range(n_cells)])
         elif name in host_resources:
@@ -431,7 +435,8 @@ def as_planned(snapshot: Cluster, objective: str) -> Cluster:
     if meant.pending and snapshot.placing is not None:
         return replace(
             snapshot.placing, preferences=snapshot.preferences, format=snapshot.format, owner_of=snapshot.owner_of,
-            overcommit=snapshot.overcommit, disks=snapshot.disks,
+            overcommit=snapshot.overcommit, disks=snapshot.disks, overloads=snapshot.overloads,
+            hard_rules=snapshot.hard_rules, spreads=snapshot.spreads, tightened=snapshot.tightened,
         )  # fmt: skip
     return closed(snapshot) if meant.empty and not meant.terms else snapshot
 
@@ -525,10 +530,7 @@ def _sized(cluster: Cluster, size: str) -> VM:
     own = {name: ceil(in_all[name]) for name in host}
     cells = cluster.capacity[: k * len(cell)].reshape(k, len(cell), -1)
     # Hosts may sell a core to several VMs, but not twice to the same one.
-    cores = (
-        cells[:, cell.index("cpu")].sum(0) / (cluster.overcommit or 1) if "cpu" in cell else [INT_MAX] * cluster.n_pms
-    )
-    largest = [cluster.largest_vm.get(name, n + 1) for name, n in zip(cluster.pm_ids, cores, strict=True)]
+    largest = [cluster.largest_vm.get(name, INT_MAX) for name in cluster.pm_ids]
     may = cluster.active & (np.array(largest) >= needs.get("cpu", 1))
     may &= (cluster.capacity[k * len(cell) :] >= np.array([*own.values()])[:, None]).all(0)
     on_cells = any(in_all[name] for name in cell)

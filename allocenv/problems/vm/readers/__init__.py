@@ -7,13 +7,11 @@ NAME to `FORMATS` and to `CSV_FORMATS` or `detect_format`.
 import gc
 import json
 import re
-from codecs import BOM_UTF8
-from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from decimal import ROUND_CEILING, ROUND_FLOOR, Decimal
 from importlib import import_module
-from math import ceil
 from os.path import isdir, isfile
 from pathlib import Path
 from typing import Any, NoReturn, TypedDict, TypeVar
@@ -24,7 +22,7 @@ from msgspec.msgpack import encode
 
 from allocenv.core.files import InputError, as_text, read_content, read_text
 from allocenv.core.tables import read_cells
-from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster
+from allocenv.problems.vm.cluster import INT_MAX, Cluster, Overcommit, broken_groups
 
 FORMATS = ("bytedance", "kubernetes", "openb", "openstack", "proxmox", "rvtools", "table")
 CSV_FORMATS = ("table", "openb")  # their modules have a function `recognises(path, header)`
@@ -32,8 +30,10 @@ HOSTS = ("openstack", "proxmox", "rvtools", "table")  # formats of hosts that ma
 
 _FILES = {  # in a folder
     "hypervisors.json": "openstack", "servers.json": "openstack", "resources.json": "proxmox",
-    "RVTools_tabvInfo.csv": "rvtools", "RVTools_tabvHost.csv": "rvtools",
+    "nodes.json": "kubernetes", "cluster-resources/nodes.json": "kubernetes",
 }  # fmt: skip
+_RVTOOLS_FILES = ("vinfo.csv", "vhost.csv")  # endings, in lower case
+_WORKBOOKS = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")  # first bytes of .xlsx and .xls
 
 # Reasons for which pods or VMs may not move and that `--allow` lifts. Losing local data includes data in memory.
 JOB = "belong to a job that would begin anew"
@@ -41,9 +41,16 @@ MEMORY = "hold an emptyDir in memory"
 LOCAL = "hold an emptyDir or hostPath"
 SHUT_OFF = "can only migrate cold (shut off)"
 CONTAINER = "can only migrate by a restart (containers)"
-SWITCHES = {
-    "jobs": (JOB,), "memory-volumes": (MEMORY,), "local-volumes": (LOCAL, MEMORY), "offline": (SHUT_OFF, CONTAINER)
-}  # fmt: skip
+REPLICAS_TOGETHER = "replicas-together"  # pins no pod, but lets all pods of a controller end on one node
+SWITCHES: dict[str, tuple[str, ...]] = {
+    "jobs": (JOB,),
+    "memory-volumes": (MEMORY,),
+    "local-volumes": (LOCAL, MEMORY),
+    "offline": (SHUT_OFF, CONTAINER),
+    REPLICAS_TOGETHER: (),
+}
+SPREAD = "are spread over the nodes by a rule that a move might break"
+UNEVEN = "are spread unevenly, and move only to repair that"
 # What the check of a plan looks for: a reason to stay, and the beginning of a note.
 UNREADY = "are not ready, and may not get ready elsewhere either"
 STILL_ENDING = "Pods on nodes to drain have not ended yet"
@@ -59,14 +66,14 @@ def read_cluster(
     format: str | None = None,
     allow: Collection[str] = (),
     prices: Path | None = None,
-    overcommit: float | None = None,
+    overcommit: Overcommit = None,
     drain: Collection[str] = (),
 ) -> Cluster:
     """Read a snapshot. The format is detected from the content unless it is given.
 
     `allow` names the reasons to ignore for which Kubernetes pods may not move: see `SWITCHES`. `prices` is a file with
     prices of instance types, for Kubernetes. `overcommit` says how many vCPUs virtualisation hosts may sell for each
-    that they have (default: 1; for Proxmox and VMware, which have no such rule, see `ratio_of`).
+    that they have (default: 1; for Proxmox and VMware, which have no such rule, see `hosts.py`).
     `drain` names machines that have to be emptied, whatever the marks of Kubernetes nodes or the rules of HA say.
 
     Raises:
@@ -86,8 +93,10 @@ def read_cluster(
         raise ValueError("--prices: expected a Kubernetes snapshot; the CSV tables have a column price in pms.csv.")
     if name in ("kubernetes", "openstack", "proxmox"):
         options["allow"] = allow
-    if name in ("kubernetes", "proxmox"):
+    if name in ("kubernetes", "proxmox", "rvtools"):
         options["drain"] = drain
+    if isinstance(overcommit, dict) and name not in ("proxmox", "rvtools"):
+        raise InputError(str(path), "format", name, "proxmox or rvtools, for which the plan was made")
     if name in HOSTS:
         options["overcommit"] = overcommit
     elif overcommit is not None:
@@ -96,20 +105,31 @@ def read_cluster(
     collects = gc.isenabled()
     gc.disable()  # reading creates millions of objects that stay; scanning them takes a third of its time
     try:
-        return replace(read(path, **options), format=name)
+        cluster = read(path, **options)
     finally:
         if collects:
             gc.enable()
+    # The groups of a Kubernetes snapshot may be stricter than its rules, so its reader judges the rules themselves.
+    broken = [] if name == "kubernetes" else broken_groups(cluster)
+    return replace(cluster, format=name, hard_rules=(*cluster.hard_rules, *broken))
 
 
 def detect_format(path: Path) -> tuple[str, bytes | None]:
     """Detect the format of a file or folder. Return its name in `FORMATS`, and the content of a file."""
     if isdir(path) and (name := next((name for file, name in _FILES.items() if isfile(path / file)), None)):
         return name, None
+    if any(file.name.lower().endswith(_RVTOOLS_FILES) for file in (path.glob("*") if isdir(path) else [path])):
+        return "rvtools", None
+    if _FILES.get(path.name) == "openstack":
+        return "openstack", None
     content = None if isdir(path) else read_content(path)
     if content is not None:  # not decoded yet: JSON may have hundreds of megabytes
+        if content.startswith(_WORKBOOKS):
+            return "rvtools", None
+        if content.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):  # as PowerShell redirects output
+            content = as_text(str(path), content).encode()
         first = content[:1000].removeprefix(BOM_UTF8).lstrip()
-        if first.startswith((b"[", b'{"data"')) and b'"node/' in content:
+        if re.match(rb'\[|\{[^\[{]*"data"\s*:', first) and re.search(rb'"node\\?/', content):
             return "proxmox", content
         if first.startswith(b"{"):
             found = re.search(b'"(cluster_list|items)"', content)
@@ -129,8 +149,8 @@ def detect_format(path: Path) -> tuple[str, bytes | None]:
 def _unknown(path: Path, found: str) -> InputError:
     known = (
         "a ByteDance / VMR2L snapshot (JSON with `cluster_list`), `kubectl get nodes,pods -A -o json`, "
-        "`pvesh get /cluster/resources`, OpenB's node and pod lists (CSV), or a folder with pms.csv and vms.csv, with "
-        "lists of the openstack client or with CSV files of RVTools"
+        "`pvesh get /cluster/resources`, an RVTools workbook, OpenB's node and pod lists (CSV), or a folder with "
+        "pms.csv and vms.csv, with nodes.json, with lists of the openstack client or with CSV files of RVTools"
     )
     return InputError(str(path), "content", found, known)
 
@@ -381,90 +401,6 @@ def _refuse_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not a number JSON knows")
 
 
-# --- Hosts that sell more vCPUs or memory than they have ---
-# Such a host accepts no VMs, as if it were inactive, but its own may leave it. A ratio may allow more vCPUs. VMs still
-# need as many cores as they have vCPUs: hypervisors overcommit a VM against others, never against itself.
-
-KEPT = 0.05  # share of a host's memory for its system and for the hypervisor itself
-OVERSOLD = "run on a host that sells more than it has"
-ADVICE = {"cpu": " If they may sell more, name their ratio: --overcommit 4."}
-WORDS = {"cpu": "cores"}
-
-
 def few_of(names: Sequence[str]) -> str:
     """Return the first names, and how many more there are."""
     return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
-
-
-def ratio_of(overcommit: float | None, pms: Sequence[PM], vms: Sequence[VM]) -> tuple[float, list[str]]:
-    """Return how many vCPUs hosts may sell for each core, with a note on it.
-
-    If that is not given, for systems that set no limit themselves, it is what the fullest host of usual size sells. If
-    that is more than it has, VMs also have to find room on one host fewer: a balanced cluster could never empty one.
-    """
-    if overcommit is not None:
-        return overcommit, []
-    cores = {pm.id: sum(cell["cpu"] for cell in pm.cells) for pm in pms}
-    sold, needs = Counter[str](), Counter[frozenset[str] | None]()
-    for vm in vms:
-        sold[vm.pm] += _vcpus(vm)
-        needs[vm.may_run_on] += _vcpus(vm)
-    fullest = ratio = max([1.0, *(sold[name] / cores[name] for name in _usual(cores))])
-    if fullest > 1:
-        for where, need in needs.items():
-            # With inactive hosts, or the limit would rise each time that an emptied one is switched off.
-            among = {name: has for name, has in cores.items() if where is None or name in where}
-            if len(usual := _usual(among)) > 1:
-                left = sum(among[name] for name in usual) * (1 - 1 / len(usual))
-                ratio = max(ratio, ceil(2.1 * need / left) / 2)  # the next half, with a twentieth to spare
-    why = "as the fullest does" if ratio == fullest else "so that one can be emptied"
-    return ratio, [f"Hosts may sell up to {ratio:.3g} vCPUs a core, {why} (see --overcommit)."][ratio == 1 :]
-
-
-def _usual(cores: Mapping[str, int]) -> list[str]:
-    """Return the hosts with at least half the mean number of cores."""
-    return [name for name, has in cores.items() if 2 * has * len(cores) >= sum(cores.values()) > 0]
-
-
-def with_ratio(pms: Sequence[PM], vms: Sequence[VM], ratio: float) -> tuple[list[PM], list[VM]]:
-    """Return the machines, which may sell `ratio` times their cores, and the VMs, kept from those with too few."""
-    if ratio == 1:
-        return list(pms), list(vms)
-    cores = {pm.id: sum(cell["cpu"] for cell in pm.cells) for pm in pms}
-    kept = {need: frozenset(name for name, has in cores.items() if has >= need) for need in map(_vcpus, vms)}
-    narrowed = [
-        vm if len(kept[_vcpus(vm)]) == len(pms) else
-        replace(vm, may_run_on=kept[_vcpus(vm)] if vm.may_run_on is None else kept[_vcpus(vm)] & vm.may_run_on)
-        for vm in vms
-    ]  # fmt: skip
-    return [
-        replace(pm, cells=tuple({**cell, "cpu": int(cell["cpu"] * ratio)} for cell in pm.cells)) for pm in pms
-    ], narrowed
-
-
-def _vcpus(vm: VM) -> int:
-    return len(vm.cells) * vm.per_cell["cpu"]
-
-
-def settle_oversold(pms: Sequence[PM], vms: Sequence[VM]) -> tuple[list[PM], list[VM], list[str]]:
-    """Return the machines, with the capacity of oversold ones raised to what they sell, the VMs, and notes on them."""
-    sold = {pm.id: [Counter[str]() for _ in pm.cells] for pm in pms}
-    for vm in vms:
-        for cell in vm.cells:
-            sold[vm.pm][cell].update(vm.per_cell)
-    machines, names, short = [], set(), defaultdict[str, list[str]](list)
-    for pm in pms:
-        pairs = list(zip(pm.cells, sold[pm.id], strict=True))
-        if lacks := sum((taken - Counter(cell) for cell, taken in pairs), Counter[str]()):
-            names.add(pm.id)
-            for key in lacks:
-                short[key].append(pm.id)
-            cells = tuple({key: max(cell[key], taken[key]) for key in cell} for cell, taken in pairs)
-            pm = replace(pm, cells=cells, active=False)
-        machines.append(pm)
-    notes = []
-    for key, few in short.items():
-        what = f"{few_of(few)}: more {WORDS.get(key, key)} sold or in use than there is"
-        notes.append(f"{what}. VMs may leave (see --drain), none may enter.{ADVICE.get(key, '')}")
-    kept = [replace(vm, stays=OVERSOLD) if vm.movable and vm.pm in names else vm for vm in vms]
-    return machines, kept, notes

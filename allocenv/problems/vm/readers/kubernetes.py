@@ -15,7 +15,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import replace
 from fractions import Fraction
 from functools import lru_cache
+from itertools import chain
 from math import ceil, gcd
+from os.path import isdir
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -25,8 +27,11 @@ from msgspec import Raw
 from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Waiting, full_names
 from allocenv.problems.vm.objective import amount_text, build_with_waiting, exact_name, in_mib
+from allocenv.problems.vm.placement_rules import Overload, PlacementRule, not_all_together, only_on
 from allocenv.problems.vm.readers import (
+    REPLICAS_TOGETHER,
     STILL_ENDING,
+    UNEVEN,
     UNREADY,
     Field,
     few_of,
@@ -36,6 +41,7 @@ from allocenv.problems.vm.readers import (
     read_rows,
 )
 from allocenv.problems.vm.readers import kubernetes_rules as rules
+from allocenv.problems.vm.readers.kubernetes_dump import lists_in
 from allocenv.problems.vm.readers.kubernetes_neighbours import Neighbours
 from allocenv.problems.vm.readers.kubernetes_rules import Budgets, Node, Pod, Template, Volumes, name_of, of_template
 
@@ -56,10 +62,10 @@ def read_kubernetes(
     prices: Prices | Path | None = None,
     drain: Collection[str] = (),
 ) -> Cluster:
-    """Read a snapshot. VM ids are namespace/name.
+    """Read a snapshot from a file, or from a folder of lists. VM ids are namespace/name.
 
-    A node is inactive if it is cordoned, being deleted or not ready, or if its pods request more cpu or memory than it
-    offers.
+    A node is inactive if it is cordoned, being deleted or not ready, or if pods that are nominated for it or still
+    ending take it beyond its cpu or memory.
     `Cluster.stays` gives the reason for each pod that may not move; `allow` lifts some reasons (`SWITCHES` of this
     package). Pods that wait for a node are in `Cluster.waiting`. `prices` are those of instance types, or a file.
     `drain` names nodes that have to be emptied, whatever their marks say.
@@ -72,7 +78,9 @@ def read_kubernetes(
     prices = read_prices(prices) if isinstance(prices, Path) else prices
     items: dict[str, list[Field]] = defaultdict(list)
     found = []
-    for kind, item in _items(read_json(path, content, {"kind": None, "items": [Raw]})):
+    is_folder = content is None and isdir(path)
+    documents = lists_in(Path(path)) if is_folder else [read_json(path, content, {"kind": None, "items": [Raw]})]
+    for kind, item in chain.from_iterable(map(_items, documents)):
         if kind != "Pod":
             items[kind].append(item)
         elif (pod := _pod(item, template_of)) is not None:
@@ -96,20 +104,26 @@ def read_kubernetes(
     namespaces = {name_of(item): rules.labels_of(item) for item in items["Namespace"]}
     between = Neighbours(nodes, pods, fixed, outside, namespaces)
     stays |= between.stays
+    uneven = {name for rule in between.spreads for name in rule.others}
 
     own_rules: dict[str, frozenset[str] | None] = {}
     vms, waiting, soon = [], [], []
+    misplaced = defaultdict[str, list[Pod]](list)
     for pod in pods:
         if pod.id in outside:
             continue
         key = rules.rule_key(pod, volumes)
         if key not in own_rules:
             own_rules[key] = rules.permitted(pod.spec, volumes.of(pod), nodes)
-        may_run_on = machines.narrowed(pod, between.narrowed(pod, own_rules[key]))
+        by_rules = between.narrowed(pod, own_rules[key])
+        may_run_on = machines.narrowed(pod, by_rules)
         if pod.node:
-            if not stays[pod.id] and may_run_on is not None and may_run_on <= {pod.node}:
+            if (permitted := own_rules[key]) is not None and pod.node not in permitted:
+                misplaced[key].append(pod)
+            if not stays[pod.id] and by_rules is not None and by_rules <= {pod.node}:
                 stays[pod.id] = BOUND
-            vms.append(_vm(pod, machines, may_run_on, stays[pod.id], budgets))
+            vm = _vm(pod, machines, may_run_on, stays[pod.id], budgets)
+            vms.append(replace(vm, movable=False, stays=UNEVEN) if vm.movable and pod.id in uneven else vm)
             continue
         may_run_on = volumes.narrowed(pod, nodes, may_run_on)
         reason = rules.why_it_waits(pod, volumes, own_rules[key]) or between.impossible.get(pod.id, "")
@@ -134,18 +148,53 @@ def read_kubernetes(
         notes.append(
             f"Nodes without allocatable cpu and memory take and give no pods: {few_of(sorted(machines.unknown))}."
         )
+    if items["NodeMetrics"] or items["PodMetrics"]:
+        notes.append("NodeMetrics and PodMetrics are not used: plans go by requests, as the scheduler does.")
     unpriced = cluster.n_pms - int(np.count_nonzero(cluster.price))
     if prices is not None and unpriced:
         notes.append(f"{unpriced} of {cluster.n_pms} nodes are of no type in the list of prices: they count as free")
     owner_of = {pod.id: owner for pod in pods if (owner := rules.owner_of(pod))}
     plain = rules.permitted(Field(source, ("a pod without rules",), {}), (), nodes)
+    replicas = _replicas([pod for pod in pods if pod.id in stays])
     return replace(
         cluster,
         notes=tuple(notes),
-        preferences=between.preferences(),
+        preferences=(*between.preferences(), *_replica_preferences(replicas, nodes)),
+        replicas=() if REPLICAS_TOGETHER in allow else tuple(replicas.values()),
+        overloads=tuple(machines.overloads(records)),
+        hard_rules=(*between.broken, *_node_affinities(misplaced.values(), nodes)),
+        spreads=tuple(between.spreads),
+        tightened=("simplified spread or affinity rules",) if between.is_tightened else (),
         owner_of=owner_of,
         largest_vm={} if plain is None else dict.fromkeys(listed - plain, 0),
     )
+
+
+def _replicas(pods: Iterable[Pod]) -> dict[str, tuple[str, ...]]:
+    """Return the pods of each controller that has several."""
+    by_workload = defaultdict[str, list[str]](list)
+    for pod in pods:
+        by_workload[rules.workload_of(pod)].append(pod.id)
+    return {workload: tuple(ids) for workload, ids in by_workload.items() if workload and len(ids) > 1}
+
+
+def _replica_preferences(replicas: Mapping[str, Sequence[str]], nodes: Sequence[Node]) -> Iterator[PlacementRule]:
+    """Generate the preferences that no node, and no zone, holds all pods of a controller."""
+    hosts = {node.name: node.name for node in nodes}
+    zones = {node.name: node.labels.get(rules.ZONE, "") for node in nodes}
+    has_zones = len(set(zones.values())) > 1
+    for workload, pods in replicas.items():
+        yield not_all_together(f"{workload} on more than one node", pods, hosts)
+        if has_zones:
+            yield not_all_together(f"{workload} in more than one zone", pods, zones)
+
+
+def _node_affinities(pod_sets: Iterable[Sequence[Pod]], nodes: Sequence[Node]) -> Iterator[PlacementRule]:
+    """Generate the node rule of each set of pods with equal rules. Taints do not count: they keep only new pods off."""
+    for pods in pod_sets:
+        matching = rules.permitted(pods[0].spec, (), nodes, taints=False)
+        if matching is not None:
+            yield only_on("nodeSelector or node affinity", [pod.id for pod in pods], matching)
 
 
 def _items(document: Field) -> Iterator[tuple[str, Field]]:
@@ -212,7 +261,7 @@ _ITEM: dict[str, Any] = {
     "metadata": {
         **dict.fromkeys(("name", "namespace", "uid", "generation", "deletionTimestamp", "labels")),
         "annotations": dict.fromkeys(rules.MARKS),
-        "ownerReferences": [dict.fromkeys(("kind", "controller", "uid"))],
+        "ownerReferences": [dict.fromkeys(("kind", "name", "controller", "uid"))],
     },
     "spec": {
         **dict.fromkeys((*_POD_SPEC, *_OTHER_SPEC)),
@@ -417,17 +466,39 @@ class Machines:
         self._narrowed: dict[tuple[frozenset[str] | None, frozenset[str]], frozenset[str]] = {}
         self.down = self.unknown | {name_of(item) for item in items["Node"] if not _is_ready(item)}
         cordoned = {name_of(item) for item in items["Node"] if item.flag("spec", "unschedulable") or _ends(item)}
-        self.closed = (
-            self.down
-            | cordoned
-            | {name for name, over in self.over.items() if any(in_mib(key, 0)[0] in CELL for key in over)}
-        )
+        self.lasting = {
+            name: self.taken[name] - self.ending.get(name, Counter()) for name in offered if self.over[name]
+        }
+        for pod in pods:
+            if not pod.node and rules.nominated(pod) in self.lasting:
+                self.lasting[rules.nominated(pod)].subtract(self.demand(pod).here)
+        self.closed = self.down | cordoned
+        for name, lasting in self.lasting.items():
+            scarce = [key for key in self.over[name] if in_mib(key, 0)[0] in CELL]
+            if scarce and all(lasting[key] <= self.offers[name].get(key, 0) for key in scarce):
+                self.closed.add(name)  # it needs no repair, only time
         self.drain = full_names(drain, offered)
         self.kept = {name_of(item) for item in items["Node"] if rules.node_is_kept(item)}.difference(self.drain)
 
     def demand(self, pod: Pod) -> "Demand":
         """Return what the pod takes."""
         return self._demand[pod.template, pod.node != ""]
+
+    def overloads(self, machines: Iterable[PM]) -> Iterator[Overload]:
+        """Generate the resources of which running pods request more than their node offers, given `build`'s result."""
+        for pm in machines:
+            if pm.id in self.down:
+                continue
+            held = {**pm.cells[0], **pm.own}
+            # Of a resource that is counted twice, the exact count sorts last.
+            for key in {in_mib(key, 0)[0]: key for key in sorted(self.over[pm.id])}.values():
+                requested = self.lasting[pm.id][key]
+                offered = self.offers[pm.id].get(key, 0)
+                if requested > offered:
+                    description = (
+                        f"{pm.id} has {amount_text(key, offered)}, its pods request {amount_text(key, requested)}"
+                    )
+                    yield Overload(pm.id, key, held[key] - requested + offered, description)
 
     def why_it_stays(self, pod: Pod) -> str:
         """Return why its node, its state or its size prevents the pod from moving; empty if none does."""

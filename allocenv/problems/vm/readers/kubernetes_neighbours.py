@@ -10,6 +10,7 @@ that every plan is legal at each of its steps:
   counts, unless the constraint holds wherever they go.
 - Groups support the host and one other topology key, the one that most rules name. Pods under rules with a third key
   stay in their domain of it.
+- A spread constraint that is broken already is not translated. Only repairs move its pods, judged by the rule itself.
 
 Source: kubernetes.io/docs/concepts/scheduling-eviction (assign-pod-node, topology-spread-constraints).
 """
@@ -20,8 +21,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import replace
 from typing import NamedTuple, TypeVar
 
-from allocenv.problems.vm.cluster import Group, Preference
-from allocenv.problems.vm.readers import Field
+from allocenv.problems.vm.cluster import Group
+from allocenv.problems.vm.placement_rules import PlacementRule
+from allocenv.problems.vm.readers import SPREAD, Field
 from allocenv.problems.vm.readers.kubernetes_rules import (
     HOSTNAME,
     PREFERRED,
@@ -40,7 +42,6 @@ from allocenv.problems.vm.readers.kubernetes_rules import (
 MAX_PAIRS = 64  # of conflicting pods; more of them form one group, which is stricter
 BESIDE = "have other pods that must run beside them"
 APART = "are under anti-affinity over a label that the plan cannot follow"
-SPREAD = "are spread over the nodes by a rule that a move would break"
 # Kinds of soft rules. The topology key follows the first three.
 APART_OVER = "preferred podAntiAffinity over"
 NEAR_PODS_OVER = "preferred podAffinity over"
@@ -81,6 +82,9 @@ class Neighbours:
         rack: the node label that defines racks.
         stays: pods that the rules prevent from moving, with the reason.
         impossible: waiting pods that no node can accept under the rules, with the reason.
+        broken: the rules that running pods break now.
+        spreads: the constraints that are not translated. The caller has to pin the pods that they count.
+        is_tightened: whether the translation may forbid a move that Kubernetes allows.
     """
 
     def __init__(
@@ -108,6 +112,11 @@ class Neighbours:
         self.groups: list[Group] = []
         self.stays: dict[str, str] = {}
         self.impossible: dict[str, str] = {}
+        self.is_tightened = False
+        self._node_of = {pod.id: pod.node for pod in pods if pod.node and not pod.ends}
+        self._domains: dict[str, dict[str, str]] = {}
+        self.broken: list[PlacementRule] = []
+        self.spreads: list[PlacementRule] = []
         copies: dict[Template, list[Pod]] = defaultdict(list)
         for pod in pods:
             copies[pod.template].append(pod)
@@ -136,10 +145,18 @@ class Neighbours:
                 waits = any(not pod.node for pod in carriers)
                 near = [pod for pod in friends[terms] if waits or self._domain(pod, term.key) in here]
                 self._keep(near, term.key, BESIDE)
+                if {*_ids(friends[terms])} != {*_ids(carriers)}:  # the first pod of its kind may start anywhere
+                    rule = self._rule(f"pod affinity over {term.key}", carriers, friends[terms], term.key)
+                    self._judge(replace(rule, least=1))
+        untranslated = self._judge_spreads(spreads)
         for spread, carriers in spreads.items():
-            self._spread(spread, carriers)
+            if spread not in untranslated:
+                self._spread(spread, carriers)
         for term, carriers in apart.items():
             matched = self._matched(term, if_unknown=True)
+            certain = matched if term.other_namespaces is None else self._matched(term, if_unknown=False)
+            self._judge(replace(self._rule(f"anti-affinity over {term.key}", carriers, certain, term.key), most=0))
+            self.is_tightened |= len(certain) < len(matched)
             if term.key not in self.scopes and len({pod.id for pod in (*carriers, *matched)}) > 1:
                 self._keep([*carriers, *matched], term.key, APART)
             self._keep_apart(carriers, matched, term.key, f"anti-affinity over {term.key}")
@@ -147,6 +164,7 @@ class Neighbours:
             # While taints steer a pod, its target is the only domain: too few, so the skew is measured from zero.
             if spread.honours_taints and spread.min_domains > 1:
                 members = self._select(spread.namespace, spread.selector)
+                self.is_tightened = True
                 self._keep_apart(carriers, members, NODE, f"spread over {spread.key}")
         self._ports(copies)
         for terms, carriers in beside.items():
@@ -162,18 +180,66 @@ class Neighbours:
         found = frozenset(self.label_of) if allowed is None else allowed
         return (found if only is None else found & only) - (closed or set())
 
-    def preferences(self) -> tuple[Preference, ...]:
+    def preferences(self) -> tuple[PlacementRule, ...]:
         """Return the soft rules: preferred affinities, and spreading as far as possible."""
         found, parts = [], dict[tuple[str, Selector, str], dict[str, str]]()
         for (kind, term, skew), carriers in _pods_of(self._copies, _preferred).items():
             others = () if kind == NEAR_NODES else self._matched(term, if_unknown=False)
             if (key := (kind, term.selector if kind == NEAR_NODES else None, term.key)) not in parts:
                 parts[key] = dict(_parts(kind, term, self.nodes))
-            rule = Preference(f"{kind} {term.key}".strip(), _ids(carriers), parts[key], _ids(others))
+            rule = PlacementRule(f"{kind} {term.key}".strip(), _ids(carriers), parts[key], _ids(others))
             if kind == SPREAD_OVER:
                 rule = replace(rule, most=skew - 1, spread_over=len({*parts[key].values()}))
             found.append(replace(rule, most=0) if kind == APART_OVER else replace(rule, least=kind == NEAR_PODS_OVER))
         return tuple(found)
+
+    # --- rules that are broken now ---
+
+    def _rule(self, name: str, carriers: Iterable[Pod], counted: Iterable[Pod], key: str) -> PlacementRule:
+        """Return a rule, still without limits, between those of the pods that run on nodes with the topology key."""
+        if key not in self._domains:
+            labelled = [node for node in self.nodes if key == NODE or key in node.labels]
+            self._domains[key] = {node.name: node.labels.get(key, node.name) for node in labelled}
+        part_of = self._domains[key]
+
+        vms = tuple(pod.id for pod in carriers if self._node_of.get(pod.id) in part_of)
+        others = tuple(pod.id for pod in counted if pod.id in self._node_of)
+        daemons = {pod: self._node_of[pod] for pod in (*vms, *others) if pod in self.outside}
+        return PlacementRule(name, vms, part_of, others, daemons=daemons)
+
+    def _judge(self, rule: PlacementRule) -> bool:
+        """Record the rule if it is broken, and return whether it is."""
+        is_broken = bool(rule.violations(self._node_of))
+        if is_broken:
+            self.broken.append(rule)
+        return is_broken
+
+    def _judge_spreads(self, spreads: Mapping[Spread, list[Pod]]) -> set[Spread]:
+        """Return the constraints that are left to repairs: the broken ones, and others that count the same pods."""
+        candidates = {}
+        uneven: set[str] = set()
+        for spread, carriers in spreads.items():
+            members = self._select(spread.namespace, spread.selector)
+            part_of = {node: self.label_of[node][spread.key] for node in spread.counted}
+            n_domains = len(set(part_of.values()))
+            counts_itself = set(carriers) <= set(members)
+            name = f"spread over {spread.key} (maxSkew {spread.max_skew})"
+            rule = replace(
+                self._rule(name, [pod for pod in carriers if pod.node in part_of], members, spread.key),
+                part_of=part_of,
+                most=spread.max_skew - counts_itself,
+                spread_over=n_domains if n_domains >= spread.min_domains else 0,
+            )
+            is_broken = self._judge(rule)
+            # Pending members fill the emptiest domains once they run, which needs no eviction.
+            if counts_itself and all(pod.node for pod in members):
+                candidates[spread] = replace(rule, vms=tuple(pod.id for pod in carriers if not pod.ends))
+                uneven.update(rule.others if is_broken else ())
+
+        chosen = {spread: rule for spread, rule in candidates.items() if uneven.intersection(rule.others)}
+        self.spreads += chosen.values()
+        self.is_tightened |= bool(chosen)
+        return set(chosen)
 
     # --- lookup ---
 
@@ -242,6 +308,7 @@ class Neighbours:
             if not pod.node or not self._moves(pod) or key in self.keeps[pod.id]:
                 continue
             self.keeps[pod.id].add(key)
+            self.is_tightened = True
             near = self._nodes_in(key, self._domain(pod, key))
             if len(near) <= 1:
                 self.fixed.add(pod.id)
@@ -251,6 +318,7 @@ class Neighbours:
 
     def _hold(self, pod: Pod, reason: str, waits: str) -> None:
         """Prevent a running pod from moving, or a waiting one from being placed, with the respective reason."""
+        self.is_tightened |= self._moves(pod)
         if not pod.node:
             self.impossible[pod.id] = waits
             self.only[pod.id] = set()
@@ -295,6 +363,7 @@ class Neighbours:
             members = [(a, b) for a in free[0] for b in free[1]]
         else:
             members = [tuple(dict.fromkeys([*free[0], *free[1]]))]  # type: ignore[list-item]
+            self.is_tightened |= set(free[0]) != set(free[1])
         for each in members:
             if len(each) > 1:
                 self.groups.append(Group(each, scope, id=rule))
@@ -309,14 +378,17 @@ class Neighbours:
             everywhere = by_address.get("0.0.0.0", [])
             if everywhere:
                 everyone = list({pod.id: pod for some in by_address.values() for pod in some}.values())
+                self._judge(replace(self._rule(rule, everywhere, everyone, NODE), most=0))
                 self._keep_apart(everywhere, everyone, NODE, rule)
             for address, some in by_address.items():
                 if address != "0.0.0.0":
+                    self._judge(replace(self._rule(rule, some, some, NODE), most=0))
                     self._keep_apart(some, some, NODE, rule)
 
     def _join(self, terms: tuple[Term, ...], carriers: Sequence[Pod], friends: Sequence[Pod]) -> None:
         """Confine pods with pod affinity to the domains that matching pods never leave."""
         names = {friend.id for friend in friends}
+        self.is_tightened |= any(map(self._moves, friends))
         for pod in carriers:
             if not self._moves(pod):
                 continue
@@ -404,6 +476,9 @@ class Neighbours:
                         self._hold(pod, SPREAD, f"its spread over {spread.key} cannot be judged beside other rules")
                 return
         if len(members) > limit:
+            # The real limit rises with the emptiest domain, and binds only the pods that have the constraint.
+            may_rise = spread.max_skew + (len(members) - 1) // max(len(domains), 1) > limit
+            self.is_tightened |= may_rise or len(members) > len(carriers)
             names = tuple(pod.id for pod in members)
             self.groups.append(Group(names, self.scopes[spread.key], limit, id=f"spread over {spread.key}"))
 

@@ -393,6 +393,15 @@ def owner_of(pod: Pod) -> str:
 
 
 @of_template
+def workload_of(pod: Pod) -> str:
+    """Return the pod's controller as people know it, such as `ReplicaSet shop/web`; empty if it has none."""
+    for owner in pod.item.each("metadata", "ownerReferences"):
+        if owner.flag("controller"):
+            return f"{owner.id('kind')} {pod.namespace}/{owner.text('name') or owner.text('uid')}"
+    return ""
+
+
+@of_template
 def is_daemon(pod: Pod) -> bool:
     """Return whether the pod is tied to its node: a static pod or one of a DaemonSet."""
     owners = {owner.id("kind") for owner in pod.item.each("metadata", "ownerReferences")}

@@ -23,9 +23,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from allocenv.core.files import InputError
-from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Group, Preference, Waiting, singular
+from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Group, Waiting, singular
 from allocenv.problems.vm.objective import build_with_waiting
-from allocenv.problems.vm.readers import SHUT_OFF, Field, few_of, lifted_by, read_json, settle_oversold, with_ratio
+from allocenv.problems.vm.placement_rules import PlacementRule, on_one_machine
+from allocenv.problems.vm.readers import SHUT_OFF, Field, few_of, lifted_by, read_json
+from allocenv.problems.vm.readers.hosts import settle_oversold, within_cores
 
 FILES = {  # name -> the command that writes it
     "hypervisors.json": "openstack --os-compute-api-version 2.87 hypervisor list --long -f json",
@@ -76,7 +78,7 @@ def read_openstack(path: str | Path, overcommit: float | None = None, allow: Col
     Raises:
         InputError: a missing list, or an invalid entry, with file and field.
     """
-    folder = Path(path)
+    folder = Path(path).parent if isfile(path) else Path(path)
     lists = {name: _read_list(folder / name) for name in FILES if name != AGGREGATES or isfile(folder / name)}
     flavors = _flavors(lists["flavors.json"], AGGREGATES in lists)
     hosts, name_of = _hosts(lists["hypervisors.json"], lists["services.json"], _marks(lists.get(AGGREGATES, ())))
@@ -98,6 +100,7 @@ def read_openstack(path: str | Path, overcommit: float | None = None, allow: Col
     unsized: defaultdict[str, list[str]] = defaultdict(list)  # host -> servers of flavors that were deleted
     waiting: list[Waiting] = []
     disks: dict[str, int] = {}  # server -> GiB that may lie on its host
+    unknown_hosts: list[str] = []
     for server in lists["servers.json"]:
         where = _text(server, "Host")
         if "Host" not in server.value:
@@ -105,7 +108,8 @@ def read_openstack(path: str | Path, overcommit: float | None = None, allow: Col
         if not where and _text(server, "Status") not in ("BUILD", "ERROR"):  # deleted or shelved
             continue
         if where and where not in name_of:
-            raise server.get("Host").wrong("a host of hypervisors.json")
+            unknown_hosts.append(where)
+            continue
         flavor = flavors.get(_text(server, "Flavor Name") or _text(server, "Flavor") or _text(server, "Flavor ID"))
         uuid = server.id("ID")
         ids[uuid] = f"{server.text('Name')} ({uuid})"
@@ -141,21 +145,32 @@ def read_openstack(path: str | Path, overcommit: float | None = None, allow: Col
     for name, one in hosts.items():
         rest = _others(name, one, sold[name], unsized[name])
         reserve = 0 if rest else max(one.memory_used - sold[name]["memory"], 0)
-        cell = {"cpu": 1000 * one.vcpus, "memory": max(one.memory - reserve, 0)}
+        cell = {"cpu": int(1000 * one.vcpus * _ratio(folder, one, overcommit)), "memory": max(one.memory - reserve, 0)}
         pms.append(PM(id=name, cells=(cell,), active=one.is_up and one.is_enabled, rack=one.zone))
         others += rest
-    pms, sized = with_ratio(pms, [*vms, *(one.vm for one in waiting)], overcommit or 1.0)
+    cores = {name: 1000 * host.vcpus for name, host in hosts.items()}
+    sized = within_cores([*vms, *(one.vm for one in waiting)], cores)
     vms, waiting = sized[: len(vms)], [replace(one, vm=vm) for one, vm in zip(waiting, sized[len(vms) :], strict=True)]
-    machines, records, notes = settle_oversold(pms, [*vms, *others])
+    records = [*vms, *others]
+    machines, overloads = settle_oversold(pms, records)
+    running = {vm.id for vm in records}
+    limits = {row.label("ID"): _servers_per_host(row) for row in lists["groups.json"]}
+    affinities = []
     apart, preferences, themselves = [], [], {name: name for name in hosts}
     for (name, policy), members in groups.items():
         known = tuple(ids[uuid] for uuid in members if uuid in ids)
         if policy == "anti-affinity" and len(known) > 1:
-            apart.append(Group(known, id=name))
+            apart.append(Group(known, limit=limits[name], id=name))
+        elif policy == "affinity":
+            affinities.append(on_one_machine(f"affinity ({name})", [vm for vm in known if vm in running], hosts))
         elif policy.startswith("soft-"):
             near = policy == "soft-affinity"
-            rule = Preference(f"{policy} of group {name}", known, themselves, known)
+            rule = PlacementRule(f"{policy} of group {name}", known, themselves, known)
             preferences.append(replace(rule, least=1) if near else replace(rule, most=0))
+    notes = []
+    if unknown_hosts:
+        names = few_of(sorted(set(unknown_hosts)))
+        notes.append(f"Servers on hosts that are not in hypervisors.json ({names}) are left out: {len(unknown_hosts)}.")
     if AGGREGATES not in lists:
         unknown = "Host aggregates are not known: targets may be kept for other servers, such as those that need GPUs"
         notes.append(f"{unknown}. Add {AGGREGATES}: {FILES[AGGREGATES]}")
@@ -164,11 +179,31 @@ def read_openstack(path: str | Path, overcommit: float | None = None, allow: Col
     if failed := [one.vm.id.partition(" (")[0] for one in waiting if not one.retried]:
         room = "--objective pending plans room to create them anew"
         notes.append(f"In status ERROR without a host, so that Nova does not try again: {few_of(failed)}. {room}.")
+    # Nova's own ratio is not in the lists, and its filters may allow more hosts than those with equal properties.
+    tightened = [] if overcommit else ["an assumed ratio of vCPUs (see --overcommit)"]
+    if len({(host.zone, host.marks) for host in hosts.values()}) > 1:
+        tightened.append("servers keep their zone and aggregates")
     cluster = build_with_waiting(str(folder), machines, records, apart, {}, waiting)
     return replace(
         cluster, overcommit=overcommit, preferences=tuple(preferences), notes=tuple(notes), disks=disks,
+        overloads=tuple(overloads), hard_rules=tuple(affinities), tightened=tuple(tightened),
         largest_vm={name: 0 if one.marks else 1000 * one.vcpus for name, one in hosts.items()},
     )  # fmt: skip
+
+
+def _ratio(folder: Path, host: Host, overcommit: float | None) -> float:
+    """Return the vCPUs a core of a host: the lowest ratio that its aggregates or the user state, otherwise 1."""
+    stated = [
+        Field(str(folder / AGGREGATES), (key,), value) for key, value in host.marks if key == "cpu_allocation_ratio"
+    ]
+    ratios = [float(ratio.decimal(0, 1000)) for ratio in stated]
+    return min([*ratios, overcommit] if overcommit else ratios, default=1.0)
+
+
+def _servers_per_host(group: Field) -> int:
+    """Return how many members of an anti-affinity group may share a host."""
+    limit = _properties(group, "Rules").get("max_server_per_host", 1)
+    return Field(group.source, ("Rules", "max_server_per_host"), limit, group).whole(1, INT_MAX)
 
 
 def _read_list(file: Path) -> list[Field]:
@@ -182,12 +217,12 @@ def _text(row: Field, key: str) -> str:
     return "" if found == "None" else found
 
 
-def _properties(row: Field) -> dict[str, str]:
+def _properties(row: Field, column: str = "Properties") -> dict[str, str]:
     """Return the properties of a flavor or aggregate. Old clients write them as text: hw:mem_page_size='large', ..."""
-    found = row.find("Properties")
+    found = row.find(column)
     if found is not None and type(found.value) is str:
         return dict(re.findall("([^ ,=]+)='?([^',]*)", found.text(limit=INT_MAX)))
-    return {name: value.label() for name, value in row.members("Properties").items()}
+    return {name: value.label() for name, value in row.members(column).items()}
 
 
 def _marks(aggregates: Iterable[Field]) -> dict[str, Marks]:
@@ -239,7 +274,8 @@ def _hosts(
         vcpus, memory, vcpus_used, memory_used = (
             row.get(key).whole(0, INT_MAX) for key in ("vCPUs", "Memory MB", "vCPUs Used", "Memory MB Used")
         )
-        is_up, is_enabled = _text(row, "State") == "up", _text(known[host], "Status") == "enabled"
+        is_up = _text(row, "State") == "up" and _text(known[host], "State") != "down"
+        is_enabled = _text(known[host], "Status") == "enabled"
         zone = _text(known[host], "Zone")
         hosts[host] = Host(
             vcpus, memory, vcpus_used, memory_used, zone, marks.get(host, Marks()), is_up, is_enabled

@@ -23,20 +23,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from allocenv.core.files import InputError
-from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Group, build_cluster, full_names
-from allocenv.problems.vm.readers import (
-    CONTAINER,
-    KEPT,
-    Field,
-    lifted_by,
-    ratio_of,
-    read_json,
-    settle_oversold,
-    with_ratio,
-)
+from allocenv.problems.vm.cluster import INT_MAX, VM, Cluster, Group, Overcommit, full_names
+from allocenv.problems.vm.placement_rules import on_one_machine, only_on
+from allocenv.problems.vm.readers import CONTAINER, Field, lifted_by, read_json
+from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
 
 RESOURCES, RULES, MEMBERS = "resources.json", "rules.json", "members.json"
 MIB = 2**20
+MAX_USAGE = 100  # times its cores; a guest may be measured above 1, since the threads of QEMU count too
 UNEXPLAINED = 0.25  # share of a node's memory; its system seldom uses more
 UNLISTED = "stand for memory that no listed guest uses (root@pam sees all guests; or a large cache of ZFS)"
 HA_KIND = {"qemu": "vm", "lxc": "ct"}  # how HA names guests: vm:100, ct:200
@@ -47,17 +41,17 @@ class Rules(NamedTuple):
 
     nodes: Mapping[str, frozenset[str]]  # guest -> where HA puts it; any other: anywhere
     apart: Mapping[str, list[str]]  # rule -> guests that may not share a node
-    together: frozenset[str]  # guests that must share a node with others
+    together: Mapping[str, list[str]]  # rule -> guests that must share a node
 
 
 def read_proxmox(
-    path: str | Path, overcommit: float | None = None, allow: Collection[str] = (), drain: Collection[str] = ()
+    path: str | Path, overcommit: Overcommit = None, allow: Collection[str] = (), drain: Collection[str] = ()
 ) -> Cluster:
     """Read a snapshot from the list of the cluster's resources, with the rules of HA beside it, or from their folder.
 
     Args:
         drain: nodes to be emptied, where HA puts no guests either.
-        overcommit: how many vCPUs a node may sell for each core that it has; None: see `ratio_of`,
+        overcommit: how many vCPUs a node may sell for each core that it has; None: see `hosts.py`,
             since Proxmox itself sets no limit. Memory is never sold twice.
 
     Raises:
@@ -79,27 +73,39 @@ def read_proxmox(
         taken[row.id("node")] += row.count("mem")
     groups: defaultdict[str, list[str]] = defaultdict(list)
     vms, ids = [], {}
+    loads = {}
     for row in guests:
         vm = _vm(row, rules, groups, allow, online.keys())
         vms.append(vm)
         ids[_ha_name(row)] = vm.id
+        if (usage := _cpu_usage(row)) is not None:
+            loads[vm.id] = usage * vm.per_cell["cpu"]
     for rule, members in ({} if rules is None else rules.apart).items():
         groups[f"rule {rule}"] = [ids[name] for name in members if name in ids]
-    pms = [_pm(name, row) for name, row in online.items()]
-    ratio, said = ratio_of(overcommit, pms, vms)
-    pms, vms = with_ratio(pms, vms, ratio)
-    others = [_others(name, row, taken[name]) for name, row in online.items()]
-    machines, records, notes = settle_oversold(pms, [*vms, *(each for each in others if each is not None)])
+    together = {tag: groups.pop(tag) for tag in list(groups) if tag.startswith("plb_affinity")}
+    for rule, members in ({} if rules is None else rules.together).items():
+        together[f"rule {rule}"] = [ids[name] for name in members if name in ids]
+    hard_rules = [on_one_machine(f"affinity ({name})", members, online) for name, members in together.items()]
+    for vm in vms:
+        if vm.may_run_on is not None and vm.pm in available - vm.may_run_on:
+            hard_rules.append(only_on("node affinity (HA or plb_pin)", [vm.id], vm.may_run_on))
+
+    hosts = []
+    for name, row in online.items():
+        others = _others(name, row, taken[name])
+        hosts.append(_host(name, row, 0 if others else row.count("mem") - taken[name]))
+        vms += [others] if others else []
     apart = [Group(tuple(members), id=name) for name, members in groups.items() if len(members) > 1]
-    cluster = build_cluster(str(path), machines, records, apart)
-    notes += said
+    cluster = build_from_hosts(str(path), hosts, vms, apart, loads, overcommit, drain)
+
+    notes = []
     storages = [row for row in rows if row.label("type") == "storage" and not row.count("shared")]
     local = {row.label("storage") for row in storages if re.search("images|rootdir", row.text("content"))}
     if local:
         notes.append(f"Disks on storage that is not shared ({', '.join(sorted(local)[:5])}) are copied on migration.")
     if stopped:
         notes.append(f"Stopped guests and templates ({len(stopped)}) are not planned for: their nodes still hold them.")
-    return replace(cluster, notes=tuple(notes), overcommit=ratio)
+    return replace(cluster, notes=(*notes, *cluster.notes), hard_rules=tuple(hard_rules))
 
 
 def _read_list(file: Path) -> list[Field]:
@@ -112,11 +118,22 @@ def _ha_name(row: Field) -> str:
     return f"{HA_KIND[row.label('type')]}:{row.label('vmid')}"
 
 
-def _pm(name: str, row: Field) -> PM:
-    """Return the node without the share of its memory that is kept for the system and for QEMU itself."""
-    memory = int((1 - KEPT) * row.get("maxmem").whole(0, INT_MAX * MIB)) // MIB
-    cell = {"cpu": row.get("maxcpu").scaled(1000, up=False), "memory": memory}
-    return PM(id=name, cells=(cell,), active=_is_active(row))
+def _host(name: str, row: Field, system_bytes: int) -> Host:
+    return Host(
+        name=name,
+        cluster="the cluster",
+        millicores=row.get("maxcpu").scaled(1000, up=False),
+        memory=row.get("maxmem").whole(0, INT_MAX * MIB) // MIB,
+        active=_is_active(row),
+        cpu_usage=_cpu_usage(row),
+        system_memory=system_bytes // MIB,
+    )
+
+
+def _cpu_usage(row: Field) -> float | None:
+    """Return the measured share of a node's or guest's cores that is busy, if the list has it."""
+    usage = row.find("cpu")
+    return None if usage is None else float(usage.decimal(0, MAX_USAGE))
 
 
 def _is_active(node: Field) -> bool:
@@ -126,7 +143,7 @@ def _is_active(node: Field) -> bool:
 def _others(name: str, row: Field, taken: int) -> VM | None:
     """Return the memory that is in use beyond the guests' own, as a VM that stays, or None if that is the system's."""
     own = row.count("mem") - taken
-    if own <= UNEXPLAINED * row.get("maxmem").value:
+    if own <= UNEXPLAINED * row.get("maxmem").whole(0, INT_MAX * MIB):
         return None
     return VM(f"others on {name}", name, (0,), {"cpu": 0, "memory": own // MIB}, movable=False, stays=UNLISTED)
 
@@ -152,12 +169,12 @@ def _vm(
         what = "pvesh get /cluster/ha/rules --output-format json; before Proxmox VE 9, /cluster/ha/groups"
         how = f"put {RULES} beside the list: {what}"
         stays = f"are managed by HA, whose rules are not known ({how})"
-    elif managed and rules is not None and _ha_name(row) in rules.together:
+    elif managed and rules is not None and any(_ha_name(row) in group for group in rules.together.values()):
         stays = "must share a node with others (rule of HA)"
     elif row.label("type") == "lxc" and CONTAINER not in lifted_by(allow):
         stays = CONTAINER
     for tag in tags:
-        if tag.startswith("plb_anti_affinity"):
+        if tag.startswith(("plb_anti_affinity", "plb_affinity")):
             groups[tag].append(name)
     preferred = rules.nodes.get(_ha_name(row)) if managed and rules is not None else None
     asked = [pins] if pins else []
@@ -190,7 +207,7 @@ def _rules(folder: Path, available: Set[str]) -> Rules:
             in_group[one.label("group")].append(one.id("sid"))
     nodes: dict[str, frozenset[str]] = {}
     apart: dict[str, list[str]] = {}
-    together: set[str] = set()
+    together: dict[str, list[str]] = {}
     for row in rows:
         if row.label("disable") == "1":
             continue
@@ -205,8 +222,8 @@ def _rules(folder: Path, available: Set[str]) -> Rules:
         elif row.label("affinity") == "negative":
             apart[row.label("rule")] = guests
         else:
-            together.update(guests)
-    return Rules(nodes, apart, frozenset(together))
+            together[row.label("rule")] = guests
+    return Rules(nodes, apart, together)
 
 
 def _priorities(nodes: Field) -> dict[str, int]:

@@ -28,7 +28,7 @@
 | any other | demand on the extended resource of that name |
 
 Only `id`, `cpu`, `memory_gib` and `pm` are required. Empty cells mean the default (0 for extended resources).
-An oversold machine accepts no VMs, as if it were inactive, but its own may leave it.
+Plans move no VMs to an oversold machine, and relieve it first.
 """
 
 from collections import Counter, defaultdict
@@ -42,7 +42,9 @@ from pathlib import Path
 from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import MAX_VARIANTS, PM, VM, Cluster, Group, Waiting
 from allocenv.problems.vm.objective import UNITS, build_with_waiting
-from allocenv.problems.vm.readers import Row, read_rows, settle_oversold
+from allocenv.problems.vm.placement_rules import only_on
+from allocenv.problems.vm.readers import Row, read_rows
+from allocenv.problems.vm.readers.hosts import settle_oversold
 
 PM_COLUMNS = ("id", "cpu", "memory_gib", "numa", "rack", "status", "price", "overcommit")
 VM_COLUMNS = (
@@ -79,16 +81,21 @@ def read_table(path: str | Path, overcommit: float | None = None) -> Cluster:
     for name in header:
         if name not in (*VM_COLUMNS, *extended):
             raise InputError(str(vms_path), "header", name, f"one of {', '.join((*VM_COLUMNS, *extended))}")
-    down = {row["id"] for row in pm_rows if row["status"] == "DOWN"}
+    down = {row["id"] for row in pm_rows if row["status"].upper() == "DOWN"}
     records = [
         replace(vm, movable=False, stays="run on a machine that is down") if vm.pm in down else vm
         for vm in _vms([row for row in vm_rows if row["pm"]], extended, pms)
     ]
-    machines, records, notes = settle_oversold(list(pms.values()), records)
+    machines, overloads = settle_oversold(list(pms.values()), records)
     cores = {row["id"]: row.get("cpu").scaled(1000, up=False) for row in pm_rows}
     waiting = [_waiting(row, extended, pms, cores) for row in vm_rows if not row["pm"]]
     cluster = build_with_waiting(str(folder), machines, records, _groups(vm_rows), {}, waiting)
-    return replace(cluster, notes=tuple(notes), largest_vm=cores)
+    misplaced = [
+        only_on("may_run_on", [vm.id], vm.may_run_on) for vm in records if vm.may_run_on and vm.pm not in vm.may_run_on
+    ]
+    return replace(
+        cluster, overloads=tuple(overloads), hard_rules=tuple(misplaced), largest_vm=cores, overcommit=overcommit
+    )
 
 
 def recognises(path: Path, header: set[str]) -> bool:
@@ -109,7 +116,7 @@ def _pm(row: Row, extended: list[str], overcommit: float) -> PM:
         id=row.id("id"),
         cells=({"cpu": cpu // nodes, "memory": memory // nodes},) * nodes,
         own={name: _extended(row, name, up=False) for name in extended},
-        active=row["status"] in ("", "ACTIVE"),
+        active=row["status"].upper() in ("", "ACTIVE"),
         rack=row["rack"],
         price=float(row.get("price").decimal(0, 10**6)) if row["price"] else 0.0,
     )
