@@ -17,6 +17,7 @@ from allocenv.core.clock import perf_counter, run_milp
 from allocenv.core.rollout import never
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, worth_of
+from allocenv.problems.vm.solvers import is_small
 from allocenv.problems.vm.solvers.layout import BIN, copied
 from allocenv.problems.vm.solvers.ordering import order_moves
 from allocenv.problems.vm.solvers.packing import Packing
@@ -26,6 +27,7 @@ MACHINE_DISRUPTION = 1.0  # of an empty machine, in average moves; as at Karpent
 TRIES = 300  # per temperature
 RELAXED_SECONDS = 0.2
 SEARCH_SHARE = 0.25  # of the time, before the complete model
+SMALL_SECONDS = 0.05  # before the complete model of a small cluster, which needs no good start
 PLACES = 10_000  # of VMs on machines that the complete model takes in a second
 ROOM_SHARES = (1.0, 0.96, 0.92, 0.85)
 SHARES = (0.9, 1.0)
@@ -40,7 +42,7 @@ class Saved(NamedTuple):
 
     moves: IntArray  # [n, 3]  (VM, PM, variant), each legal at its turn
     emptied: IntArray  # [k]  machines, in the order in which they were chosen
-    price: float  # of these machines
+    price: float  # of these machines, less that of empty ones which take their VMs
     disruption: float  # total cost of the moves
     gap: float  # how much more another plan could save at most after the price of its disruption; share of all prices
     seconds: float  # wall time
@@ -67,7 +69,7 @@ def save(
     began = perf_counter()
     until = deadline = began + seconds
     if exact and search.fits_model(seconds):
-        until = began + SEARCH_SHARE * seconds
+        until = began + min(SEARCH_SHARE * seconds, SMALL_SECONDS if is_small(cluster, rules) else np.inf)
     start = _State(search.packing, np.bincount(cluster.bin_of, minlength=cluster.n_pms) == 0, [])  # empty ones stay so
     best, bound = search.empty_more(start, until, stop), np.inf
     for share in ROOM_SHARES:  # the best choice if VMs could be cut into pieces, with ever more room to spare
@@ -92,7 +94,8 @@ def save(
         if search.value_of(other) > value + EPSILON:
             moves, value = other, search.value_of(other)
     emptied = search.emptied_by(moves)
-    price, cost = float(cluster.price[emptied].sum()), float(cluster.cost[moves[:, 0]].sum())
+    price = search.net_savings(moves, cluster.price)
+    cost = float(cluster.cost[moves[:, 0]].sum())
     return Saved(moves, emptied, price, cost, max(bound - value, 0.0), min(perf_counter(), until) - began)
 
 
@@ -142,7 +145,12 @@ class _Savings:
         cost = float(self.cluster.cost[moves[:, 0]].sum())
         if cost > self.budget + EPSILON or len(moves) > self.packing.max_moves:
             return -np.inf
-        return float(self.price[self.emptied_by(moves)].sum()) - self.worth * cost / self.total
+        return self.net_savings(moves, self.price) - self.worth * cost / self.total
+
+    def net_savings(self, moves: IntArray, price: Array) -> float:
+        """Return the price of the machines that the moves empty, less that of empty ones which they put to use."""
+        opened = np.setdiff1d(self.cluster.after(moves.tolist()).bin_of, self.cluster.bin_of)
+        return float(price[self.emptied_by(moves)].sum() - price[opened].sum())
 
     def fits_model(self, seconds: float) -> bool:
         """Return whether the complete model can be built in a small part of the time."""
@@ -155,7 +163,9 @@ class _Savings:
         cluster, rules = self.cluster, self.rules._replace(move_price=1.0)  # so that kinds differ in their cost
         held = np.bincount(cluster.bin_of, minlength=cluster.n_pms) > 0
         kinds = kinds_of(cluster, rules)
-        kinds = kinds._replace(enters=kinds.enters & held)  # empty machines stay so
+        # An empty machine may replace a dearer one, unless its price is not known.
+        kinds = kinds._replace(enters=kinds.enters & (held | (self.price > 0)))
+        saved_already = float(self.price[cluster.active & ~held].sum())
         worth = worth_of(cluster, rules)
         worth = worth._replace(chunk=np.zeros_like(worth.chunk), move=self.worth / self.total)
         bin_of, variant_of = cluster.bin_of.copy(), cluster.variant_of.copy()
@@ -163,11 +173,11 @@ class _Savings:
             bin_of[vm], variant_of[vm] = pm, variant
         found = solve_model(
             cluster, rules, worth, kinds, self.packing.max_moves, deadline, counts_of(kinds, bin_of, variant_of),
-            workers=1, emptied=np.where(held, self.price, 0.0), budget=self.budget,
+            workers=1, emptied=self.price, budget=self.budget,
         )  # fmt: skip
         if found is None or found.after is None:
-            return moves, np.inf if found is None else found.bound
-        return order_moves(cluster, self.rules, *assignment(cluster, kinds, found.after)), found.bound
+            return moves, np.inf if found is None else found.bound - saved_already
+        return order_moves(cluster, self.rules, *assignment(cluster, kinds, found.after)), found.bound - saved_already
 
     def empty_more(
         self,
@@ -249,8 +259,9 @@ class _Savings:
         costs = np.bincount(cluster.bin_of, weights=cluster.cost, minlength=cluster.n_pms)[chosen]
         free = (cluster.capacity - cluster.used)[:, cluster.active].sum(1, dtype=np.int64)
         value = self.price[chosen] - self.worth * costs / self.total
-        rows = np.vstack([cluster.capacity[:, chosen], costs, -value])
-        most = [*(share * free), self.budget, -above - EPSILON]
+        n_vms = np.bincount(cluster.bin_of, minlength=cluster.n_pms)[chosen]
+        rows = np.vstack([cluster.capacity[:, chosen], n_vms, costs, -value])
+        most = [*(share * free), self.packing.max_moves, self.budget, -above - EPSILON]
         found = run_milp(
             -value * np.exp(self.rng.normal(0.0, noise, len(value))),
             RELAXED_SECONDS,
