@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from allocenv.problems.vm.plan import Planned
 
 FORMATS = "bytedance, kubernetes, openb, openstack, proxmox, rvtools or table"
-ALLOW = "memory-volumes, local-volumes, jobs or offline (VMs that cannot migrate live)"
+ALLOW = "memory-volumes, local-volumes, jobs, offline (VMs that cannot migrate live) or replicas-together (on one node)"
 STYLES = "kubectl, koordinator, virtctl, openstack or proxmox"
 OF_CHECKS = {"input", "check", "repair", "allow", "format", "overcommit", "export"}  # apply with --check
 
@@ -33,7 +33,7 @@ def plan_command(
     input: Annotated[
         Path,
         typer.Option(
-            help="Cluster snapshot: JSON of kubectl, openstack or pvesh, CSV tables, ByteDance/VMR2L or OpenB."
+            help="Cluster snapshot: JSON of kubectl, openstack or pvesh, RVTools, CSV tables, ByteDance or OpenB."
         ),
     ],
     max_moves: Annotated[int, typer.Option(min=1, help="Maximum number of migrations.")] = 50,
@@ -66,7 +66,7 @@ def plan_command(
     ] = None,
     avoid: Annotated[list[str] | None, typer.Option(help="Machine that receives no VMs. Repeatable.")] = None,
     allow: Annotated[
-        list[str] | None, typer.Option(help=f"Also migrate what stays by default: {ALLOW}. Repeatable.")
+        list[str] | None, typer.Option(help=f"Allow what is avoided by default: {ALLOW}. Repeatable.")
     ] = None,
     prices: Annotated[
         Path | None,
@@ -84,7 +84,7 @@ def plan_command(
             min=1,
             max=1000,
             help="vCPUs that a virtualisation host may sell for each that it has (default: 1; Proxmox, VMware: as "
-            "the fullest one, or as needed to empty one).",
+            "the fullest of its cluster, or as --drain needs).",
         ),
     ] = None,
     out: Annotated[Path, typer.Option(help="Folder for plan.json, plan.csv, curve.csv and before_after.png.")] = Path(
@@ -115,7 +115,7 @@ def plan_command(
     """Plan migrations for a cluster snapshot: ordered legal moves in waves, each with its gain and reason.
 
     The exit status is 0 if the plan does what was asked, 3 if it was written but a machine to drain keeps VMs, the
-    goal is missed or no room is found, and 2 if there is an error.
+    goal is missed, a VM still waits or no room is found, and 2 if there is an error.
     """
     if check is not None:
         for name in sorted(context.params.keys() - OF_CHECKS):
@@ -185,7 +185,7 @@ def run_plan(
         expect_style(export, snapshot.format)
     limit, reading = seconds, perf_counter() - began
     from allocenv.problems.vm.plan import LEAST_SHARE, plan_snapshot, shortfall
-    from allocenv.problems.vm.plan.steps import plan_table, remarks, write_plan
+    from allocenv.problems.vm.plan.steps import plan_table, remarks, violation_lines, write_plan
 
     seconds = max(limit - reading, LEAST_SHARE * limit)  # the limit is for the whole command
     size = f"{snapshot.n_pms} machines, {snapshot.n_vms} VMs: planning, at most {seconds:g} s"
@@ -206,7 +206,9 @@ def run_plan(
     seen = planned.snapshot if document.objective == "pending" else planned.cluster
     written = write_plan(document, out)
     extras, failures = _write_extras(planned, seen, out, export)
-    lines = [*headlines(seen), *failures]
+    lines = [*violation_lines(document), *headlines(seen), *failures]
+    if document.tightened:
+        lines.append(f"Planned more strictly than the cluster's own rules demand: {'; '.join(document.tightened)}.")
     if reading > (1 - LEAST_SHARE) * limit:
         lines.append(
             f"Reading took {reading:.1f} s, so the search had only {seconds:.1f} s: a longer --time may find more."
@@ -232,6 +234,8 @@ def run_plan(
     for line in [*remarks(document), *filter(None, [missed]), _verdict(planned, seen.n_pms), f"Written: {paths}"]:
         console.print(line, markup=False, highlight=False, soft_wrap=True)
     lacks = len(document.room) > sum(one.pm is not None for one in document.pending)
+    if document.objective == "pending" and not document.room:
+        lacks = any(pending.pm is None for pending in document.pending)
     return not missed and not lacks and not any(document.drain.values())
 
 
@@ -248,6 +252,7 @@ def _read(input: Path, *options: Any) -> Cluster:
 def _write_extras(planned: "Planned", cluster: Cluster, out: Path, export: str | None) -> tuple[list[Path], list[str]]:
     """Write the curve, the exported commands (if requested) and the figure; return written paths and error messages."""
     from allocenv.core.console import png
+    from allocenv.problems.vm.plan.picture import draw_small_plan
     from allocenv.problems.vm.render import figure_of_plan
 
     document, moves = planned.document, planned.moves
@@ -261,7 +266,10 @@ def _write_extras(planned: "Planned", cluster: Cluster, out: Path, export: str |
         from allocenv.problems.vm.plan.export import export_commands
 
         parts[f"commands.{export}.txt"] = lambda: export_commands(document, export)
-    parts["before_after.png"] = lambda: png(figure_of_plan(cluster, planned.problem.rules, moves))
+    parts["before_after.png"] = lambda: png(
+        draw_small_plan(planned.cluster, moves, document, _achievement(planned, cluster.n_pms))
+        or figure_of_plan(cluster, planned.problem.rules, moves)
+    )
     written, failures = [], []
     for name, make in parts.items():
         try:
@@ -287,44 +295,75 @@ def headlines(cluster: Cluster) -> list[str]:
 
 def _verdict(planned: "Planned", n_pms: int) -> str:
     """Return the line with what the plan achieves, and what is proven about it."""
-    document, found, saved = planned.document, planned.found, planned.saved
+    solver = f", found by {planned.document.found_by}" if planned.document.moves else ""
+    return f"{_achievement(planned, n_pms)}; {_guarantee(planned)}{solver}; {planned.found.seconds:.2f} s."
+
+
+def _achievement(planned: "Planned", n_pms: int) -> str:
+    """Return what the plan achieves, for broken rules and for its objective."""
+    violations = planned.document.violations
+    repaired = f"{sum(violation.repaired for violation in violations)} of {len(violations)} broken rules repaired; "
+    return (repaired if violations else "") + _gain(planned, n_pms)
+
+
+def _gain(planned: "Planned", n_pms: int) -> str:
+    document = planned.document
     count = f"{len(document.moves)} move{'' if len(document.moves) == 1 else 's'}"
     emptied = f"{len(document.emptied)} of {n_pms} machines emptied"
-    free = sum(not held for held in document.drain.values())  # of the machines to drain
+
     if document.objective == "pending":
-        placed = sum(one.pm is not None for one in document.pending)
-        done = f"{placed} of {len(document.pending)} that wait can run after {count}"
+        placed = sum(pending.pm is not None for pending in document.pending)
         if document.room:
-            done = f"Room for {placed} of {len(document.room)} after {count}"
-    elif document.drain:
-        done = f"{free} of {len(document.drain)} machines to drain emptied by {count}"
-    elif not document.moves:
-        done = f"Nothing to be gained: {document.objective} stays {round(document.before, 4) + 0.0:.4f}"  # no -0.0000
-    elif document.objective == "empty":
-        done = f"{emptied} by {count}"
+            return f"Room for {placed} of {len(document.room)} after {count}"
+        return f"{placed} of {len(document.pending)} that wait can run after {count}"
+    if document.drain:
+        free = sum(not held for held in document.drain.values())
+        return f"{free} of {len(document.drain)} machines to drain emptied by {count}"
+    if planned.saved is not None and document.price:
+        savings = document.price[0] - document.price[-1]
+        return f"{emptied} by {count}: saves {savings:.2f} of {document.price[0]:.2f} an hour"
+
+    if document.objective == "empty":
+        n_empty = n_pms - len(np.unique(planned.cluster.bin_of))
+        state = f"{n_empty} of {n_pms} machines are empty already" if n_empty else "all machines stay in use"
+        change = emptied
     elif document.objective == "balance":
-        differences = " -> ".join(f"{max(value, 0.0) ** 0.5:.1%}" for value in (document.before, document.after))
-        done = f"standard deviation of the machines' use {differences} by {count}"
+        before, after = (f"{max(value, 0.0) ** 0.5:.1%}" for value in (document.before, document.after))
+        state = f"the standard deviation of the machines' use stays {before}"
+        change = f"standard deviation of the machines' use {before} -> {after}"
     else:
-        done = f"{document.objective} {document.before:.4f} -> {document.after:.4f} by {count}"
-        done = f"{emptied}: {done}" if document.emptied else done
-    if saved is not None:
-        before, after = document.price[0], document.price[-1]
-        done = f"{emptied} by {count}: saves {before - after:.2f} of {before:.2f} an hour"
-        optimal = f"at most {saved.gap:.1%} of the price short of the best trade against disruption"
-        if saved.gap < PROVEN_GAP:
-            optimal = "proven to be the best trade against disruption"
-    elif document.drain and free == len(document.drain) and all(m.from_pm in document.drain for m in document.moves):
-        optimal = "no fewer moves are possible"  # only those that have to leave move, each once
-    elif found.proven:
+        state = f"{document.objective} stays {round(document.before, 4) + 0.0:.4f}"  # no -0.0000
+        change = f"{document.objective} {document.before:.4f} -> {document.after:.4f}"
+        change = f"{emptied}: {change}" if document.emptied else change
+
+    if document.moves:
+        return f"{change} by {count}"
+    return f"no move found: {state}" if document.violations else f"Nothing to be gained: {state}"
+
+
+def _guarantee(planned: "Planned") -> str:
+    """Return what is proven about the plan, for the cluster's own rules."""
+    document = planned.document
+    found = planned.found
+    is_drained = document.drain and not any(document.drain.values())
+    if is_drained and all(move.from_pm in document.drain for move in document.moves):
+        return "no fewer moves are possible"  # only those that have to leave move, each once
+    if document.tightened or document.violations:  # repairs are greedy, so another plan may repair more
+        return "no bound known"
+
+    if planned.saved is not None and np.isfinite(planned.saved.gap):
+        if planned.saved.gap >= PROVEN_GAP:
+            measure = "price" if document.price else "capacity"
+            return f"at most {planned.saved.gap:.1%} of the {measure} short of the best trade against disruption"
+        if document.price:
+            return "proven to be the best trade against disruption"
+        return "proven optimal with machines weighed by size"
+    if found.proven:
         fewest = found.solution.optimal or not document.moves
-        optimal = "proven optimal" if fewest else "proven that no plan gains more, but fewer moves may do"
-    elif document.objective != "pending" and 0 <= document.after - found.bound < abs(document.after):
-        optimal = f"at most {document.after - found.bound:.4f} above the optimum"  # a looser bound is not informative
-    else:
-        optimal = "no bound known"
-    who = f", found by {document.found_by}" if document.moves else ""
-    return f"{done}; {optimal}{who}; {found.seconds:.2f} s."
+        return "proven optimal" if fewest else "proven that no plan gains more, but fewer moves may do"
+    if document.objective != "pending" and 0 <= document.after - found.bound < abs(document.after):
+        return f"at most {document.after - found.bound:.4f} above the optimum"  # a looser bound is not informative
+    return "no bound known"
 
 
 def _pretrained(problem: Any) -> Mapping[str, Any]:

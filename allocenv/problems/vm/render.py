@@ -149,10 +149,7 @@ def figure_of_plan(cluster: Cluster, rules: Rules, moves: Sequence[tuple[int, in
         moves = moves[: MOST_DRAWN // 2]
         touched = {int(pm) for vm, target, _ in moves for pm in (cluster.bin_of[vm], target)}
         pms = np.sort([*touched, *[pm for pm in range(MOST_DRAWN) if pm not in touched][: MOST_DRAWN - len(touched)]])
-    bin_of, variant_of = cluster.bin_of.copy(), cluster.variant_of.copy()
-    for vm, pm, variant in moves:
-        bin_of[vm], variant_of[vm] = pm, variant
-    after = cluster.moved(bin_of, variant_of)
+    after = cluster.after(moves)
     return (
         figure_emptied(cluster, after) if emptying else figure_before_after(cluster.part(pms), rules, after.part(pms))
     )
@@ -199,7 +196,7 @@ def figure_emptied(cluster: Cluster, after: Cluster) -> "Figure":
     axes.set_xlabel("machines, the fullest first", fontsize=9)
     axes.set_ylabel("% used of the scarcest resource", fontsize=9)
     axes.spines[["top", "right"]].set_visible(False)
-    axes.legend(frameon=False, fontsize=9, loc="lower left")
+    axes.legend(framealpha=1, fontsize=9, loc="lower left")
     moves = int(((cluster.bin_of != after.bin_of) | (cluster.variant_of != after.variant_of)).sum())
     title = f"{in_use[0]} → {in_use[1]} machines in use, {moves} {'move' if moves == 1 else 'moves'}"
     figure.suptitle(title, fontsize=13, weight="bold")

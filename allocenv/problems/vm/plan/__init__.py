@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from allocenv.core import IntArray
+from allocenv.core import Array, IntArray
 from allocenv.core.clock import perf_counter
+from allocenv.core.resource_state import rooms
 from allocenv.core.rollout import Solution, SolverOptions, SolverSpec
 from allocenv.planner import Found, plan
 from allocenv.problems.vm.cluster import Cluster, full_names
@@ -32,6 +33,9 @@ from allocenv.problems.vm.objective import (
     term_rows,
     with_room,
 )
+from allocenv.problems.vm.plan.defaults import machine_sizes, with_replicas_apart
+from allocenv.problems.vm.plan.drain import drained, held_on
+from allocenv.problems.vm.plan.repair import Repair, after_repairs, find_repairs, with_real_limits
 from allocenv.problems.vm.plan.steps import (
     HOST_CAP,
     WAVE_CAP,
@@ -46,6 +50,7 @@ from allocenv.problems.vm.plan.steps import (
     takes_of,
     waves_of,
 )
+from allocenv.problems.vm.plan.violations import violations_of
 from allocenv.problems.vm.problem import VM, problem_of
 from allocenv.problems.vm.solvers import REACH_SHARE, is_small, moves_of
 
@@ -58,6 +63,10 @@ SECONDS = 5.0  # time limit of that search, for large clusters
 LEAST_SHARE = 0.3  # of the time limit, for the search, whatever reading takes
 CHOICE_SHARE = 0.5  # of the time limit, at most, for the choice of an objective
 PREFERENCE_SHARE, PREFERENCE_SECONDS = 0.1, 0.3  # of the time limit, and at least, for targets that keep preferences
+REPAIR_SHARE = 0.3  # of the time limit, at most, for repairs
+REPAIR_SECONDS = 1.0  # that repairs may take, however short the limit
+COUNT_SHARE = 0.3  # of the time limit, to empty most machines before their sizes are weighed
+SIZE_WORTH = 0.01  # `worth` where sizes stand in for prices: so low that moves only break ties
 SHORTER_SHARE = 0.2  # of the time limit, to save moves once waiting VMs have places
 SHORTER_PLACES = 5_000  # of kinds of VMs on machines, at most, for the exact solver to do that
 EXACT_A_SECOND = 6_000  # VMs that the exact solver takes in
@@ -74,7 +83,7 @@ class Planned(NamedTuple):
     cluster: Cluster  # the snapshot as the plan sees it: see `as_planned`
     moves: Moves
     snapshot: Cluster  # with the VMs to make room for
-    saved: "Saved | None" = None  # if machines have prices
+    saved: "Saved | None" = None  # if machines have prices or differ in size
 
 
 def plan_snapshot(
@@ -94,7 +103,7 @@ def plan_snapshot(
     solvers_for: Callable[[VM], Mapping[str, SolverSpec]] = lambda problem: problem.solvers,
     listener: Callable[[VM, float], None] | None = None,
 ) -> Planned:
-    """Return the best plan for a snapshot found within `seconds`.
+    """Return the best plan for a snapshot found within `seconds`. Its first moves repair rules that are broken now.
 
     Args:
         objective: the objective to minimise; None: choose one that this cluster can improve.
@@ -121,49 +130,145 @@ def plan_snapshot(
     if avoid:
         snapshot = avoiding(snapshot, avoid)
     objective = "empty" if drain_pms else objective or default_objective(snapshot, max_moves)
-    seconds -= min(perf_counter() - began, CHOICE_SHARE * seconds)
+    snapshot = with_real_limits(snapshot)
     cluster = closed(snapshot, drain_pms) if drain_pms else as_planned(snapshot, objective)
-    searched = leaving(cluster, drain_pms) if drain_pms else cluster
-    stuck = searched is cluster if drain_pms else objective == "pending" and snapshot.waiting and not snapshot.placing
+    stuck = objective == "pending" and snapshot.waiting and not snapshot.placing  # no migration can help any of them
     if goal is not None:
         goal = goal_of(cluster, objective, goal)
     problem = problem_of(cluster, "empty" if stuck else objective, max_moves, goal)
     expect_possible(cluster, problem.objective, problem.rules)
-    saved, bound, search = None, -np.inf, partial(_search, solvers_for=solvers_for, listener=listener)
-    if stuck:  # no migration can help any VM that waits or has to leave
-        found, moves = Found(Solution(np.zeros((0, 2), np.int32), 0.0, optimal=True), start=0.0), Moves()
-    elif drain_pms:
-        from allocenv.problems.vm.plan.drain import drained
 
+    repairs = find_repairs(cluster, problem.rules, max_moves, max(REPAIR_SHARE * seconds, REPAIR_SECONDS), drain_pms)
+    seconds -= min(perf_counter() - began, CHOICE_SHARE * seconds)
+    search = partial(_search, solvers_for=solvers_for, listener=listener)
+    solve = partial(_solve, cluster, objective, max_moves, goal, drain_pms, worth, seed, search)
+    if stuck:
+        result = _Result(repairs, cluster, _no_moves(), [])
+    elif repairs and (drain_pms or objective == "pending"):
+        result = solve(repairs, seconds / 2)
+        if result.unplaced(drain_pms):  # repairs must not use up the room or the moves for what was asked
+            result = min(result, solve([], seconds / 2), key=lambda result: result.unplaced(drain_pms))
+    else:
+        result = solve(repairs, seconds)
+
+    found = result.found
+    tightened = result.start.tightened
+    if tightened:  # proofs and bounds hold for the stricter problem only
+        found = replace(found, bound=-np.inf, solution=replace(found.solution, bound=-np.inf, optimal=False))
+    moves = [*(repair.move for repair in result.repairs), *result.moves]
+    document = make_plan(
+        cluster,
+        problem.rules,
+        objective,
+        moves,
+        bound=-np.inf if drain_pms else found.bound,
+        found_by=found.solution.found_by if result.moves or not moves else "repair",
+        wave_cap=wave_cap,
+        host_cap=host_cap,
+        drain=drain_pms,
+        repairs={repair.move[0]: repair.reason for repair in result.repairs},
+    )
+    document = replace(document, room=tuple(room), avoid=tuple(avoid), tightened=tightened)
+    asked = snapshot.waiting[: len(room) or None]
+    left = _left_waiting(replace(snapshot, waiting=asked), document, found, max_moves)
+    document = replace(document, pending=(*document.pending, *left))
+    if drain_pms:
+        why = "finds no room elsewhere" if result.found.proven else "found no room elsewhere in time"
+        document = replace(document, drain=held_on(result.start, drain_pms, result.moves, snapshot.active, why))
+    return Planned(document, found, problem, cluster, moves, snapshot, result.saved)
+
+
+class _Result(NamedTuple):
+    """Repairs, and the moves that solvers have found after them."""
+
+    repairs: Sequence[Repair]
+    start: Cluster  # after the repairs, as the solvers saw it
+    found: Found
+    moves: Moves
+    saved: "Saved | None" = None
+
+    def unplaced(self, drain_pms: Sequence[str]) -> int:
+        """Return how many VMs still wait, or are still on machines to drain."""
+        to_leave = places_of(self.start) | np.isin(self.start.pm_ids, drain_pms)
+        return int(to_leave[self.start.after(self.moves).bin_of].sum())
+
+
+def _no_moves() -> Found:
+    return Found(Solution(np.zeros((0, 2), np.int32), 0.0, optimal=True), start=0.0)
+
+
+def _solve(
+    cluster: Cluster,
+    objective: str,
+    max_moves: int,
+    goal: float | None,
+    drain_pms: Sequence[str],
+    worth: float,
+    seed: int,
+    search: Callable[..., tuple[Found, Moves]],
+    repairs: Sequence[Repair],
+    seconds: float,
+) -> _Result:
+    """Search for the moves that follow the repairs. The arguments are those of `plan_snapshot`."""
+    cluster = after_repairs(cluster, repairs)
+    if not drain_pms and objective != "pending":  # a pod that needs a node matters more; the plan then names replicas
+        cluster = with_replicas_apart(cluster)
+    max_moves -= len(repairs)
+    if repairs and not max_moves:  # only VMs that do not count as moves are left: those that wait or are drained
+        to_leave = places_of(cluster) | np.isin(cluster.pm_ids, drain_pms)
+        cluster = replace(cluster, movable=cluster.movable & to_leave[cluster.bin_of])
+        max_moves = 1
+    searched = leaving(cluster, drain_pms) if drain_pms else cluster
+    if drain_pms and searched is cluster:
+        return _Result(repairs, cluster, _no_moves(), [])
+
+    problem = problem_of(cluster, objective, max_moves, goal)
+    saves = objective == "empty" and goal is None
+    saved = None
+    if drain_pms:
         found, moves = drained(cluster, searched, max_moves, seconds, seed, search)
-    elif objective == "empty" and len(cluster.price) and goal is None:
-        from allocenv.problems.vm.solvers.savings import save
-
-        saved = save(cluster, problem.rules, max_moves, seconds, seed, worth=worth)
-        moves = [(int(vm), int(pm), int(variant)) for vm, pm, variant in saved.moves]
-        found = Found(Solution(np.zeros((0, 2), np.int32), 0.0, found_by="savings"), 0.0, seconds=saved.seconds)
+    elif saves and len(cluster.price):
+        found, moves, saved = _save(cluster, problem, seconds, seed, worth)
+    elif saves and (sizes := machine_sizes(cluster)) is not None:
+        found, moves, saved = _empty_by_size(cluster, problem, sizes, seconds, seed, search)
     else:
         found, moves = search(problem, cluster, max_moves, seconds, seed)
-        if not found.proven and objective != "pending":
+        if not found.proven and objective != "pending" and not cluster.tightened:
             from allocenv.problems.vm.solvers.exact import least_objective
 
             found = replace(found, bound=max(found.bound, least_objective(cluster, problem.rules, max_moves)))
-        bound = found.bound
+
     rules = VM.on(searched, objective="pending").rules if drain_pms and moves else problem.rules
     moves = with_preferences(searched, rules, moves, max(PREFERENCE_SHARE * seconds, PREFERENCE_SECONDS))
-    document = make_plan(
-        cluster, problem.rules, objective, moves, bound=bound, found_by=found.solution.found_by,
-        wave_cap=wave_cap, host_cap=host_cap, drain=drain_pms,
-    )  # fmt: skip
-    asked = snapshot.waiting[: len(room) or None]
-    left = _left_waiting(replace(snapshot, waiting=asked), document, found, max_moves)
-    document = replace(document, pending=(*document.pending, *left), room=tuple(room), avoid=tuple(avoid))
-    if drain_pms:
-        from allocenv.problems.vm.plan.drain import held_on
+    return _Result(repairs, cluster, found, moves, saved)
 
-        why = "finds no room elsewhere" if found.proven else "found no room elsewhere in time"
-        document = replace(document, drain=held_on(cluster, drain_pms, moves, snapshot.active, why))
-    return Planned(document, found, problem, cluster, moves, snapshot, saved)
+
+def _save(cluster: Cluster, problem: VM, seconds: float, seed: int, worth: float) -> tuple[Found, Moves, "Saved"]:
+    """Empty the machines whose price is worth the disruption."""
+    from allocenv.problems.vm.solvers.savings import save
+
+    saved = save(cluster, problem.rules, problem.max_moves, seconds, seed, worth=worth)
+    moves = [(int(vm), int(pm), int(variant)) for vm, pm, variant in saved.moves]
+    found = Found(Solution(np.zeros((0, 2), np.int32), 0.0, found_by="savings"), 0.0, seconds=saved.seconds)
+    return found, moves, saved
+
+
+def _empty_by_size(
+    cluster: Cluster, problem: VM, sizes: Array, seconds: float, seed: int, search: Callable[..., tuple[Found, Moves]]
+) -> tuple[Found, Moves, "Saved"]:
+    """Empty as much capacity as possible. The solvers and agents that count machines take part with their best plan."""
+
+    def rank(moves: Moves) -> tuple[float, float]:
+        in_use = np.unique(cluster.after(moves).bin_of)
+        return round(float(sizes[in_use].sum()), 6), float(sum(cluster.cost[vm] for vm, *_ in moves))
+
+    began = perf_counter()
+    counted, counted_moves = search(problem, cluster, problem.max_moves, COUNT_SHARE * seconds, seed)
+    found, moves, saved = _save(replace(cluster, price=sizes), problem, (1 - COUNT_SHARE) * seconds, seed, SIZE_WORTH)
+    if rank(counted_moves) <= rank(moves):
+        moves = counted_moves
+        found = replace(found, solution=replace(found.solution, found_by=counted.solution.found_by))
+    return replace(found, seconds=perf_counter() - began), moves, saved
 
 
 def _search(
@@ -321,7 +426,7 @@ def _left_waiting(snapshot: Cluster, document: Plan, found: Found, max_moves: in
     elif found.proven:
         why = f"{no_plan} makes room for it{stay}"
     else:
-        why = f"{no_plan} that makes room for it was found in time{stay}"
+        why = f"{no_plan} that makes room for it was found{'' if document.tightened else ' in time'}{stay}"
     return [Pending(one.vm.id, None, one.reason or why) for one in snapshot.waiting if one.vm.id not in placed]
 
 
@@ -331,14 +436,16 @@ def _left_waiting(snapshot: Cluster, document: Plan, found: Found, max_moves: in
 def default_objective(cluster: Cluster, max_moves: int) -> str:
     """Choose an objective for the cluster.
 
-    If VMs wait and are tried again, it is `pending`. Otherwise it is the first of two objectives that a short search
-    can improve: free chunks of cores and emptied machines. Free chunks come first if machines have NUMA nodes, as
-    virtualisation hosts do.
+    If VMs wait and are tried again, it is `pending`. Machines with NUMA nodes of at least 16 cores get free chunks
+    of that size, unless a short search gains none but can empty a machine. Otherwise it is `empty`, even if no machine
+    can be emptied: smaller chunks are not worth a move.
     """
     if any(one.retried for one in cluster.waiting):
         return "pending"
     chunk = largest_chunk(cluster)
-    goals = ["empty"] if chunk is None else [chunk, "empty"] if cluster.n_cells > 1 else ["empty", chunk]
+    if cluster.n_cells <= 1 or chunk != f"cpu:{CHUNK}":
+        return "empty"
+    goals = [f"cpu:{CHUNK}", "empty"]
     return next((goal for goal in goals if _can_gain(as_planned(cluster, goal), goal, max_moves)), goals[0])
 
 
@@ -400,11 +507,12 @@ def make_plan(
     wave_cap: int = WAVE_CAP,
     host_cap: int = HOST_CAP,
     drain: Collection[str] = (),
+    repairs: Mapping[int, str] | None = None,
 ) -> Plan:
     """Build the plan from moves (vm index, pm index, variant), in this order.
 
     If the cluster has placeholder machines of waiting VMs, leaving one is not a move but an entry in `pending`. These
-    steps must come last.
+    steps must come last. `repairs` holds the reason of each VM that moves to repair a rule.
 
     Raises:
         ValueError: a move that is not legal when its turn comes.
@@ -419,7 +527,7 @@ def make_plan(
         steps.append(carry_out(now, vm, pm, variant))
         curve.append(now.objective())
         price.append(_price(now))
-    reasons = reasons_of(cluster, rules, steps, drain)
+    reasons = reasons_of(cluster, rules, steps, drain, repairs)
     placed = [step for step in steps if is_place(cluster, step.source)]
     steps = steps[: len(steps) - len(placed)]
     if any(is_place(cluster, step.source) for step in steps):
@@ -469,6 +577,7 @@ def make_plan(
         overcommit=cluster.overcommit,
         format=cluster.format,
         breaks=_broken(now),
+        violations=violations_of(now),
     )  # fmt: skip
 
 
@@ -478,7 +587,7 @@ def _broken(now: Placement) -> dict[str, tuple[str, ...]]:
     moved = np.flatnonzero(now.bin_of != cluster.bin_of).tolist()
     if not cluster.preferences or not moved:
         return {}
-    start = {vm: cluster.pm_ids[pm] for vm, pm in zip(cluster.vm_ids, cluster.bin_of.tolist(), strict=True)}
+    start = cluster.machines_by_vm(cluster.bin_of)
     changed = {cluster.vm_ids[vm]: cluster.pm_ids[now.bin_of[vm]] for vm in moved}
     end, unchanged = start | changed, changed.keys().isdisjoint
     for rule in cluster.preferences:
@@ -492,8 +601,13 @@ def _price(now: Placement) -> float:
     return float(now.cluster.price[now.n_held > 0].sum()) if len(now.cluster.price) else 0.0
 
 
-def without_useless(cluster: Cluster, rules: Rules, steps: Sequence[Transfer]) -> list[Transfer]:
-    """Drop every step without which the plan stays legal and ends at no higher objective, the last ones first."""
+def without_useless(
+    cluster: Cluster, rules: Rules, steps: Sequence[Transfer], needed: Collection[int] = ()
+) -> list[Transfer]:
+    """Drop every step without which the plan stays legal and ends at no higher objective, the last ones first.
+
+    The steps of the VMs `needed` are kept.
+    """
     end, sources = Placement(cluster, rules), []
     for vm, pm, variant in steps:
         sources.append((int(end.bin_of[vm]), int(end.variant_of[vm])))
@@ -501,6 +615,8 @@ def without_useless(cluster: Cluster, rules: Rules, steps: Sequence[Transfer]) -
     kept, now = list(steps), end.objective()
     for i in reversed(range(len(steps))):
         vm, pm, variant = steps[i]
+        if vm in needed:
+            continue
         fewer = kept[:i] + kept[i + 1 :]
         is_last = (int(end.bin_of[vm]), int(end.variant_of[vm])) == (pm, variant)
         if is_last:
@@ -510,12 +626,13 @@ def without_useless(cluster: Cluster, rules: Rules, steps: Sequence[Transfer]) -
             kept, now = fewer, changed
         elif is_last:
             end.move(vm, pm, variant)
-    return kept if len(kept) == len(steps) else without_useless(cluster, rules, kept)  # others may have lost their use
+    # Others may have lost their use.
+    return kept if len(kept) == len(steps) else without_useless(cluster, rules, kept, needed)
 
 
 def _stays_legal(cluster: Cluster, rules: Rules, steps: Sequence[Transfer], i: int, vm: int, source: int) -> bool:
     """Return whether the steps are legal after the i-th has been dropped, so that its VM stays on the source."""
-    grouped = bool((cluster.group_of[vm] >= 0).any())
+    grouped = bool((cluster.group_of[vm] >= 0).any()) or vm in cluster.spreads_of
     if not grouped and not any(one == vm or pm == source for one, pm, _ in steps[i:]):
         return True  # nobody needs the room
     return replayed(cluster, rules, steps) is not None
@@ -525,21 +642,32 @@ def with_preferences(cluster: Cluster, rules: Rules, steps: list[Transfer], seco
     """Return the steps with other targets where these keep preferences at no higher objective, within `seconds`."""
     if not cluster.preferences or not steps:
         return steps
-    concerned = {vm for rule in cluster.preferences for vm in (*rule.vms, *rule.others)}
-    until, (value, broken) = perf_counter() + seconds, _outcome(cluster, rules, steps)
+    until = perf_counter() + seconds
+    end = replayed(cluster, rules, steps)
+    if end is None:
+        return steps
+    broken = _broken(end)
+
+    def is_concerned(name: str) -> bool:
+        return any(name in rule.vms or name in rule.others for rule in cluster.preferences if rule.name in broken)
+
     for i, (vm, _, variant) in enumerate(steps):
-        targets = np.flatnonzero(cluster.active & cluster.allowed[cluster.class_of[vm]]).tolist()
-        for pm in targets if cluster.vm_ids[vm] in concerned else ():
+        is_open = cluster.active & cluster.allowed[cluster.class_of[vm]] & rooms(end.demand(vm, variant), end.free)
+        if rules.empty_weight:  # an emptied machine may be dearer than another, which the objective does not see
+            is_open &= end.n_held > 0
+        for pm in np.flatnonzero(is_open).tolist():
             if not broken or perf_counter() > until:
                 return steps
+            if not is_concerned(cluster.vm_ids[vm]):
+                break
+
             changed = [*steps[:i], (vm, pm, variant), *steps[i + 1 :]]
-            found, breaks = _outcome(cluster, rules, changed)
-            if found <= value + TOLERANCE and breaks < broken:
-                steps, value, broken = changed, found, breaks
+            other_end = replayed(cluster, rules, changed)
+            if other_end is None or other_end.objective() > end.objective() + TOLERANCE:
+                continue
+            breaks = _broken(other_end)
+            if sum(map(len, breaks.values())) < sum(map(len, broken.values())):
+                steps = changed
+                end = other_end
+                broken = breaks
     return steps
-
-
-def _outcome(cluster: Cluster, rules: Rules, steps: Sequence[Transfer]) -> tuple[float, int]:
-    """Return the objective after the steps (inf if one is not legal) and for how many VMs a preference is broken."""
-    now = replayed(cluster, rules, steps)
-    return (np.inf, 0) if now is None else (now.objective(), sum(map(len, _broken(now).values())))

@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core.console import report_console
 from allocenv.core.files import InputError, write_atomically
-from allocenv.problems.vm.cluster import INT_MAX, Cluster, cells_text, singular
+from allocenv.problems.vm.cluster import INT_MAX, Cluster, Overcommit, cells_text, singular
 from allocenv.problems.vm.model import (
     ALREADY_THERE,
     HOST_DISABLED,
@@ -37,16 +37,20 @@ from allocenv.problems.vm.objective import (
 from allocenv.problems.vm.plan import make_plan, plan_snapshot, without_useless
 from allocenv.problems.vm.plan.drain import held_on
 from allocenv.problems.vm.plan.export import expect_style, export_commands
+from allocenv.problems.vm.plan.repair import with_real_limits
 from allocenv.problems.vm.plan.steps import (
     FALLS_SHORT,
     MAX_TEXT,
+    REPAIRS,
     VERSION,
     Move,
     Pending,
     Plan,
     remarks,
+    violation_lines,
     write_plan,
 )
+from allocenv.problems.vm.plan.violations import Violation, violations_of
 from allocenv.problems.vm.readers import STILL_ENDING, SWITCHES, UNREADY, Field, read_cluster, read_json
 
 DONE = "done"
@@ -90,6 +94,7 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
     Raises:
         InputError: the objective of the plan does not apply to this cluster.
     """
+    snapshot = with_real_limits(snapshot)
     cluster, rules = _as_planned(plan, snapshot)
     place_of = _places(snapshot)
     successors = _successors(plan, snapshot, place_of)
@@ -151,15 +156,19 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
             waiting.append(replace(one, pm=None, reason=obstacle.detail))
     # Leaving a machine that is to be emptied is useful in itself, and so is making room for those that leave.
     wanted = leaving(cluster, plan.drain) if plan.drain else cluster
-    useful = placed_last(wanted, without_useless(wanted, _rules(wanted, "pending") if plan.drain else rules, steps))
+    # The objective sees neither repairs, nor that a large machine is emptied into a small one.
+    legal = {vm_index[verdict.move.vm]: verdict.move for verdict in verdicts if verdict.legal}
+    is_broken = bool(violations_of(now))
+    repairs = {vm: move.reason for vm, move in legal.items() if is_broken and move.reason.startswith(REPAIRS)}
+    emptied = {pm for pm in plan.emptied if rules.empty_weight and pm in pm_index and not now.n_held[pm_index[pm]]}
+    needed = {*repairs, *(vm for vm, move in legal.items() if move.from_pm in emptied)}
+    useful = without_useless(wanted, _rules(wanted, "pending") if plan.drain else rules, steps, needed)
+    useful = placed_last(wanted, useful)
     if seconds and plan.drain:
-        bin_of, variant_of = snapshot.bin_of.copy(), snapshot.variant_of.copy()
-        for step in useful:
-            bin_of[step[0]], variant_of[step[0]] = step[1:]
-        useful += plan_snapshot(snapshot.moved(bin_of, variant_of), seconds=seconds, drain_pms=[*plan.drain]).moves
+        useful += plan_snapshot(snapshot.after(useful), seconds=seconds, drain_pms=[*plan.drain]).moves
     rest = make_plan(
         cluster, rules, plan.objective, useful,
-        found_by=plan.found_by, wave_cap=plan.wave_cap, host_cap=plan.host_cap, drain=plan.drain,
+        found_by=plan.found_by, wave_cap=plan.wave_cap, host_cap=plan.host_cap, drain=plan.drain, repairs=repairs,
     )  # fmt: skip
     why = "found no room elsewhere in time" if seconds else "is not moved by the plan"
     drain = held_on(cluster, plan.drain, useful, snapshot.active, why)
@@ -273,6 +282,8 @@ def run_check(
     done = [verdict for verdict in verdicts if verdict.done]
     needless = [verdict for verdict in verdicts if verdict.status == NOT_NEEDED]
     failed = [verdict for verdict in verdicts if not verdict.legal and verdict not in (*done, *needless)]
+    for line in violation_lines(rest):
+        say(line)
     for verdict in (*done, *needless, *failed):
         say(f"move {verdict.move.order}: {verdict.status}: {verdict.detail}")
     for verdict in verdicts if done else ():
@@ -345,7 +356,7 @@ def read_plan(path: str | Path) -> Plan:
     path = Path(path)
     document = read_json(path / "plan.json" if isdir(path) else path)
     document.get("allocenv_plan").whole(VERSION, VERSION)
-    bound, ratio = document.find("bound"), document.find("overcommit")
+    bound = document.find("bound")
     moves = [_move(found, i + 1) for i, found in enumerate(document.get("moves").each())]
     curve = document.get("curve")
     if len(curve.each()) != len(moves) + 1:
@@ -369,12 +380,27 @@ def read_plan(path: str | Path) -> Plan:
         ),
         known={name: tuple(vm.id() for vm in held.each()) for name, held in document.members("known").items()},
         price=tuple(float(price.decimal(0, 1e12)) for price in document.each("price")),
-        overcommit=None if ratio is None else float(ratio.decimal(1, 1000)),
+        overcommit=_overcommit(document.find("overcommit")),
         allow=tuple(_switch(name) for name in document.each("allow")),
         format=document.text("format"),
         room=tuple(size.id() for size in document.each("room")),
         avoid=tuple(name.id() for name in document.each("avoid")),
+        violations=tuple(_violation(entry) for entry in document.each("violations")),
+        tightened=tuple(rule.id() for rule in document.each("tightened")),
     )
+
+
+def _overcommit(ratio: Field | None) -> Overcommit:
+    if ratio is None:
+        return None
+    if isinstance(ratio.value, dict):
+        return {cluster: float(value.decimal(1, INT_MAX)) for cluster, value in ratio.members().items()}
+    return float(ratio.decimal(1, 1000))
+
+
+def _violation(entry: Field) -> Violation:
+    vms = tuple(vm.id() for vm in entry.each("vms"))
+    return Violation(entry.text("description", limit=INT_MAX), vms, entry.flag("repaired"))
 
 
 def _switch(found: Field) -> str:

@@ -109,10 +109,9 @@ def _why_held(now: Placement, vm: int, emptied: BoolArray, takes: BoolArray, oth
         rules[f"may not join others on the machines with room ({cluster.group_names[group]})"] = full
     if room.any() and np.logical_or.reduce([*rules.values()])[room].all():
         return next((why for why, closed in rules.items() if closed[room].all()), "may run on no machine with room")
-    names = cluster.cell_resources * cluster.n_cells + cluster.host_resources  # of each row of `free`
     open_to_it = ~emptied & takes & allowed
     for name, amount in takes_of(cluster, vm).items():
-        rows = [row for row, of_row in enumerate(names) if in_mib(of_row, 0)[0] == name]
+        rows = [row for row, of_row in enumerate(cluster.row_names) if in_mib(of_row, 0)[0] == name]
         if not (rooms(ways[:, rows], now.free[rows]) & open_to_it).any():
             return f"{otherwise}: no machine open to it has {amount_text(name, amount)} free"
     return otherwise

@@ -24,7 +24,9 @@ The JSON document, version 1:
 | `avoid` | machines that were to receive no VMs |
 | `drain` | machines that were to be emptied; for each, the VMs that stay there and why |
 | `breaks` | preferences (soft rules) that hold now and not after the plan, with the VMs concerned |
-| `overcommit`, `allow` | the ratio and the switches of `--allow` with which the snapshot was read |
+| `violations` | rules that are broken now: `description`, `vms`, and whether the plan has them `repaired` |
+| `tightened` | rules of the search that are stricter than the cluster's own; with any, there is no `bound` |
+| `overcommit`, `allow` | the ratio (if inferred: by cluster) and the switches of `--allow` used in reading |
 | `known` | all pods of each controller whose pods move, so that `plan vm --check` can recognise their successors |
 
 A move has `order` (from 1), `wave` (from 1; moves of a wave may run at once), `vm`, `from` and `to` (each with `pm`
@@ -51,7 +53,7 @@ from rich.text import Text
 from allocenv.core import LongArray
 from allocenv.core.files import one_line, write_atomically
 from allocenv.core.resource_state import rooms
-from allocenv.problems.vm.cluster import Cluster, cells_text
+from allocenv.problems.vm.cluster import Cluster, Overcommit, cells_text
 from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import (
     PLACE,
@@ -63,6 +65,7 @@ from allocenv.problems.vm.objective import (
     resource_of,
     term_rows,
 )
+from allocenv.problems.vm.plan.violations import Violation
 
 VERSION = 1
 MAX_TEXT = 4000  # characters of a source or a reason
@@ -73,6 +76,7 @@ CSV_COLUMNS = (
     "order", "wave", "vm", "takes", "from_pm", "from_cells", "to_pm", "to_cells", "gain", "reason",
 )  # fmt: skip
 HAS_TO_LEAVE = "has to leave "  # reason of moves from machines to drain; the machine follows
+REPAIRS = "repairs "  # reason of moves that mend a broken rule; the rule follows
 Transfer = tuple[int, int, int]  # vm, pm, variant
 Moves = list[Transfer]
 
@@ -122,11 +126,13 @@ class Plan:
     breaks: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     known: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     price: tuple[float, ...] = ()
-    overcommit: float | None = None  # the ratio with which hosts were read, if any
+    overcommit: Overcommit = None  # the ratio with which hosts were read, if any
     allow: tuple[str, ...] = ()  # the switches with which the snapshot was read
     format: str = ""  # of the snapshot
     room: tuple[str, ...] = ()  # sizes of VMs to make room for
     avoid: tuple[str, ...] = ()  # machines that were to receive no VMs
+    violations: tuple[Violation, ...] = ()
+    tightened: tuple[str, ...] = ()
 
     @property
     def before(self) -> float:
@@ -242,6 +248,8 @@ class _Wave:
         groups = self.now.groups(vm)
         touches = {("vm", vm), ("pm", pm), ("pm", source), *(("group", group) for group in groups)}
         cluster = self.now.cluster
+        spreads = {("spread", id(rule)) for rule in cluster.spreads_of.get(vm, ())}
+        touches |= spreads
         budget = cluster.budget_of.get(cluster.vm_ids[vm], "")
         allowed = not budget or self.evicted[budget] < cluster.budget_limits[budget]
         joins = allowed and not self.alone and not touches & self.waiting and self._has_room(step, source)
@@ -250,6 +258,7 @@ class _Wave:
             return False
         # The first step is always legal alone, even if it changes nodes on a host without room for the VM twice.
         self.alone = not joins
+        self.waiting |= spreads  # whether a spread allows a move depends on the moves before it
         self.size += 1
         self.evicted[budget] += 1
         self.moving.add(vm)
@@ -333,8 +342,14 @@ def carry_out(now: Placement, vm: int, pm: int, variant: int) -> Step:
     )
 
 
-def reasons_of(cluster: Cluster, rules: Rules, steps: Sequence[Step], drain: Collection[str] = ()) -> list[str]:
-    """Return one sentence for each step. All VMs have to leave the machines to `drain`."""
+def reasons_of(
+    cluster: Cluster,
+    rules: Rules,
+    steps: Sequence[Step],
+    drain: Collection[str] = (),
+    repairs: Mapping[int, str] | None = None,
+) -> list[str]:
+    """Return one sentence for each step. All VMs have to leave the machines to `drain`; `repairs`: VM -> reason."""
     later: dict[tuple[Any, ...], list[int]] = defaultdict(list)  # what happens where -> the steps, in order
     for i, step in enumerate(steps):
         for win in step.wins:
@@ -346,6 +361,7 @@ def reasons_of(cluster: Cluster, rules: Rules, steps: Sequence[Step], drain: Col
     for i, step in enumerate(steps):
         source, disk = cluster.pm_ids[step.source], cluster.disks.get(cluster.vm_ids[step.vm])
         why = HAS_TO_LEAVE + source if source in drain else _reason(cluster, rules, steps, i, later)
+        why = (repairs or {}).get(step.vm, why)
         found.append(why + (f"; may copy {disk} GiB of disks" if disk else ""))
     return found
 
@@ -452,7 +468,23 @@ def replayed(cluster: Cluster, rules: Rules, steps: Sequence[Transfer]) -> Place
 
 FALLS_SHORT = 3  # exit status
 MOST_ROWS = 40  # per table
-_UUID = re.compile(r" \([0-9a-f-]{36}\)$")  # of OpenStack's servers: the files have it, a terminal no room for it
+_UUID = re.compile(r" \([0-9a-f-]{36}\)")  # of OpenStack's servers: the files have it, a terminal no room for it
+
+
+def without_uuid(text: str) -> str:
+    """Return the text without the ids that follow the names of OpenStack's servers."""
+    return _UUID.sub("", text)
+
+
+def violation_lines(plan: Plan) -> list[str]:
+    """Return the lines above a plan that list the rules which are broken now, first those that stay so."""
+    lines = [
+        f"  {without_uuid(violation.description)}: {'repaired by the plan' if violation.repaired else 'NOT repaired'}"
+        for violation in sorted(plan.violations, key=lambda violation: violation.repaired)
+    ]
+    if len(lines) > MOST_ROWS:
+        lines[MOST_ROWS:] = [f"  and {len(lines) - MOST_ROWS} more: see plan.json"]
+    return ["Rules that are broken now:", *lines] if lines else []
 
 
 def plan_table(plan: Plan, most: int = MOST_ROWS) -> Table:
@@ -471,7 +503,7 @@ def plan_table(plan: Plan, most: int = MOST_ROWS) -> Table:
         source, target = (cells_text(c) if has_cells else "" for c in (move.from_cells, move.to_cells))
         places = f"{move.from_pm} {source}".strip(), f"{move.to_pm} {target}".strip()
         texts = (
-            _UUID.sub("", move.vm),
+            without_uuid(move.vm),
             *(domain.sub("", text) for text in (*places, *([why] if any(reasons) else []))),
         )
         table.add_row(str(move.order), str(move.wave), *map(Text, texts))  # names are not markup
@@ -483,12 +515,10 @@ def plan_table(plan: Plan, most: int = MOST_ROWS) -> Table:
 def remarks(plan: Plan) -> list[str]:
     """Return the lines below the moves: VMs that wait or hold a machine that is to be emptied, preferences broken."""
     lines = [f"{one.vm}: {'' if one.pm or plan.room else 'waits: '}{one.reason}" for one in plan.pending]
-    lines += [
-        f"{pm} keeps {_UUID.sub('', vm)}: it {why}" for pm, held in plan.drain.items() for vm, why in held.items()
-    ]
+    lines += [f"{pm} keeps {without_uuid(vm)}: it {why}" for pm, held in plan.drain.items() for vm, why in held.items()]
     if len(lines) > MOST_ROWS:
         lines[MOST_ROWS:] = [f"and {len(lines) - MOST_ROWS} more: see plan.json"]
     for rule, vms in plan.breaks.items():
-        some = ", ".join(_UUID.sub("", vm) for vm in vms[:3]) + (f" and {len(vms) - 3} more" if len(vms) > 3 else "")
+        some = ", ".join(without_uuid(vm) for vm in vms[:3]) + (f" and {len(vms) - 3} more" if len(vms) > 3 else "")
         lines.append(f"Breaks a preference that holds now, {rule}: {some}")
     return lines
