@@ -9,7 +9,7 @@ import pytest
 from vm_examples import random_cluster
 
 from allocenv.cli.problems.vm import _verdict
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Preference, build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, PlacementRule, build_cluster
 from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import closed
 from allocenv.problems.vm.plan import plan_snapshot
@@ -171,7 +171,7 @@ def test_every_step_is_legal_on_machines_of_any_kind(seed: int) -> None:
 
 def test_preferences_are_kept_where_that_costs_nothing_and_else_told() -> None:
     where = {name: name for name in "abc"}
-    apart = Preference("apart", ("v", "w"), where, ("v", "w"), most=0)
+    apart = PlacementRule("apart", ("v", "w"), where, ("v", "w"), most=0)
     vms = [vm("v", "a", 2), vm("w", "b", 2)]
 
     def broken(*pms: PM) -> dict:
@@ -193,10 +193,10 @@ def test_preferences_are_kept_where_that_costs_nothing_and_else_told() -> None:
 )
 def test_a_preference_holds_for_some_vms(rule: dict, kept: set[str]) -> None:
     vms = ("x", "y", "z")
-    found = Preference("p", vms, {"a": "1", "b": "1", "c": "2"}, vms, **rule)
+    found = PlacementRule("p", vms, {"a": "1", "b": "1", "c": "2"}, vms, **rule)
     assert found.kept({"x": "a", "y": "b", "z": "c"}) == kept
     assert found.kept(dict.fromkeys(vms, "a")) == (set() if "most" in rule else set(vms))
-    assert Preference("near", vms, {"a": ""}).kept({"x": "a", "y": "b", "z": "c"}) == {"x"}
+    assert PlacementRule("near", vms, {"a": ""}).kept({"x": "a", "y": "b", "z": "c"}) == {"x"}
 
 
 def test_groups_hold_while_their_members_leave() -> None:

@@ -59,7 +59,7 @@ def anti(key: str, **labels: str) -> Json:
 
 def test_daemons_do_not_hold_a_node_and_emptying_is_what_a_small_cluster_can_gain() -> None:
     daemons = [pod(f"proxy-{name}", name, "100m", owner="DaemonSet") for name in "abc"]
-    plan = plan_for(A, B, C, *daemons, pod("x-1", "a"), pod("x-2", "b"), pod("x-3", "c"))
+    plan = plan_for(A, B, C, *daemons, pod("x-1", "a"), pod("y-1", "b"), pod("z-1", "c"))
     assert plan.objective == "empty"
     assert len(plan.emptied) == 2
     assert len(plan.moves) == 2
@@ -234,7 +234,7 @@ def test_disks_stay_in_their_zone() -> None:
     nodes = [node(name, labels={ZONE: zone}) for name, zone in (("a1", "a"), ("a2", "a"), ("b1", "b"))]
     data = [claim("data", "pv"), volume("pv", "b")]
     db = pod("db-1", "b1", owner="StatefulSet", spec={"volumes": [disk("data")]})
-    plan = plan_for(*nodes, *data, db, pod("x-1", "a1"), pod("x-2", "a2"))
+    plan = plan_for(*nodes, *data, db, pod("x-1", "a1"), pod("y-1", "a2"))
     assert len(plan.emptied) == 2
     assert all(move.to_pm == "b1" for move in plan.moves)
 
@@ -301,7 +301,7 @@ def test_memory_that_fits_to_the_last_byte_fits(offered: str, asked: tuple[str, 
     [(0.3, 1, ""), (2, 2, ""), (0.9, 2, "the plan empties 2 machines, not 3"), (3, 2, "2 machines, not 3")],
 )
 def test_a_goal_is_a_share_or_number_of_machines_to_empty(goal: float, emptied: int, told: str) -> None:
-    pods = [pod("x-1", "a"), pod("x-2", "b"), pod("x-3", "c")]
+    pods = [pod("x-1", "a"), pod("y-1", "b"), pod("z-1", "c")]
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, B, C, *pods)))
     planned = plan_snapshot(
         snapshot, "empty", seconds=60.0, goal=goal, solvers_for=lambda _: {"exact": SOLVERS["exact"]}
@@ -486,7 +486,8 @@ def test_preferences_of_pods_that_a_plan_breaks_are_told(spec: Json, told: str) 
     plan = plan_for(node("a", labels=ssd), node("b"), pods[0], pod("y-1", "b", owner=None), drain_pms=["a"])
     assert bool(plan.breaks) == ("node" in told)  # alone, web-a only misses its disk
     plan = plan_for(node("a", labels=ssd), node("b"), node("c", "0"), *pods, drain_pms=["a"])
-    (rule,) = plan.breaks
+    rule, replicas = plan.breaks
+    assert replicas == "ReplicaSet default/web on more than one node"
     assert rule.startswith(told)
     assert "default/web-a" in plan.breaks[rule]
 

@@ -317,7 +317,9 @@ def test_a_node_that_ends_or_is_not_ready_or_too_full_takes_nobody() -> None:
     ends = node("d")
     ends["metadata"]["deletionTimestamp"] = "2026-12-18T15:00:00Z"
     cluster = read(sick, full, node("c"), ends, pod("p", "b"), pod("q", "b"))
-    assert cluster.active.tolist() == [False, False, True, False]
+    assert cluster.active.tolist() == [False, True, True, False]
+    assert [overload.pm for overload in cluster.overloads] == [cluster.pm_ids[1]]
+    assert not cluster.allowed[cluster.class_of, 1].any()
     assert cluster.capacity[0].tolist() == [8000, 2000, 8000, 8000]  # b counts as exactly full
 
 

@@ -111,12 +111,10 @@ def test_a_host_that_sells_more_than_it_has_takes_no_more_unless_its_ratio_is_na
     (tmp_path / "vms.csv").write_text("id,pm,cpu,memory_gib\nv,a,20,1\nw,a,20,1\nx,b,1,1\n")
     (tmp_path / "pms.csv").write_text("id,cpu,memory_gib\na,32,64\nb,32,64\n")
     cluster = read_cluster(tmp_path)
-    assert cluster.active.tolist() == [False, True]
-    assert [cluster.stays[name].split(" (")[0] for name in ("v", "w")] == [
-        "run on a host that sells more than it has"
-    ] * 2
-    assert "a: more cores sold or in use than there is" in cluster.notes[0]
-    assert "--overcommit" in cluster.notes[0]
+    assert cluster.can_move.all()
+    assert cluster.capacity[0, 0] == cluster.used[0, 0]
+    (overload,) = cluster.overloads
+    assert overload.description == "a sells 40 cores but has 32 cores (if it may, name its ratio with --overcommit)"
     leaving = closed(cluster, ["a"])
     assert leaving.can_move.all()
     assert leaving.allowed[leaving.class_of].tolist() == [[False, True]] * 3  # nobody enters

@@ -241,8 +241,9 @@ def test_hosts_that_sell_more_than_they_have_take_part_once_their_ratio_is_named
     servers = [server(i, "nova1") for i in range(1, 6)] + [server(6, "nova2")]
     hosts = [hypervisor("nova1", (20, 41_472)), hypervisor("nova2", (4, 8704))]
     folder = openstack(tmp_path, hosts, servers)
-    assert read_cluster(folder).can_move.sum() == 1
+    assert [overload.pm for overload in read_cluster(folder).overloads] == ["nova1"]
     cluster = read_cluster(folder, overcommit=4)
+    assert not cluster.overloads
     assert cluster.can_move.all()
     assert cluster.capacity[0].tolist() == [64_000, 64_000]
 
@@ -273,7 +274,7 @@ def test_a_plan_still_holds_while_it_is_carried_out(tmp_path):
     rows = [node("pve1", maxmem=256 * GIB), node("pve2", maxmem=256 * GIB), node("pve3", maxmem=256 * GIB)]
     write(tmp_path, resources=[*rows, *guests])
     plan = plan_snapshot(read_cluster(tmp_path), "empty", seconds=0.2).document
-    assert plan.overcommit == 1.5
+    assert plan.overcommit == {"the cluster": 1.5}
     assert len(plan.moves) == 2
     first = plan.moves[0]
     moved = [{**one, "node": first.to_pm} if first.vm.startswith(f"{one['id']} ") else one for one in guests]
@@ -286,9 +287,9 @@ def test_a_balanced_cluster_that_sells_more_than_it_has_can_still_empty_a_host(t
     """Each of four nodes sells 24 vCPUs for 16 cores, so that 96 have to fit on 48."""
     guests = [guest(100 * i + k, f"pve{i}") for i in range(4) for k in range(6)]
     write(tmp_path, resources=[*(node(f"pve{i}", maxmem=256 * GIB) for i in range(4)), *guests])
-    cluster = read_cluster(tmp_path)
-    assert cluster.overcommit == 2.5
-    assert "up to 2.5 vCPUs a core, so that one can be emptied" in cluster.notes[0]
+    cluster = read_cluster(tmp_path, drain=["pve0"])
+    assert cluster.overcommit == {"the cluster": 2.5}
+    assert "or urgent moves need (see --overcommit): 2.5" in cluster.notes[0]
     assert len(plan_snapshot(cluster, drain_pms=["pve0"], seconds=0.2).document.moves) == 6
 
 
@@ -313,7 +314,7 @@ def test_proxmox_empties_a_node_by_commands_that_any_node_can_run(tmp_path):
     ]  # fmt: skip
     (tmp_path / "x.json").write_text(json.dumps(rows))
     cluster = read_cluster(tmp_path / "x.json")
-    assert cluster.capacity[:, 0].tolist() == [16_000, int(0.95 * 64 * 1024)]
+    assert cluster.capacity[:, 0].tolist() == [16_000, int(0.95 * 64 * 1024), 0.8 * 16_000]
     assert "Stopped guests and templates (1) are not planned for" in cluster.notes[0]
     plan = plan_snapshot(cluster, "empty", seconds=0.2).document
     (move,) = plan.moves
