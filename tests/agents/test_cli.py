@@ -27,7 +27,7 @@ def test_a_plan_is_made_of_every_format(cli, tmp_path, name, named):
     source = DATA / SAMPLES[name]
     chosen = ("--format", name) if named else ()
     status, out, err = cli("plan", "vm", "--input", source, "--out", "here", *QUICK, *chosen)
-    assert (status, err) == (0, "")
+    assert (status, err) == (3 if name == "kubernetes" else 0, "")  # its pending pod finds no room
     assert sorted(path.name for path in (tmp_path / "here").iterdir()) == [
         "before_after.png", "curve.csv", "plan.csv", "plan.json",
     ]  # fmt: skip

@@ -145,7 +145,8 @@ def main(share: float) -> None:
         for file in (vms, pods):
             command = [*allocenv, "plan", "vm", "--input", file, "--time", "5s", "--max-moves", "500", "--no-table"]
             began, before = time.perf_counter(), resource.getrusage(resource.RUSAGE_CHILDREN)
-            done = subprocess.run([*command, "--out", f"{folder}/plan"], capture_output=True, text=True, check=True)
+            done = subprocess.run([*command, "--out", f"{folder}/plan"], capture_output=True, text=True, check=False)
+            assert done.returncode in (0, 3), done.stderr  # 3: some pods still wait
             spent, after = time.perf_counter() - began, resource.getrusage(resource.RUSAGE_CHILDREN)
             cpu = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
             print(f"{file.name}, {file.stat().st_size / 1e6:.0f} MB: {spent:.1f} s, of CPU {cpu:.1f} s")

@@ -17,7 +17,6 @@ from allocenv.core.clock import perf_counter, run_milp
 from allocenv.core.rollout import never
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, worth_of
-from allocenv.problems.vm.solvers import is_small
 from allocenv.problems.vm.solvers.layout import BIN, copied
 from allocenv.problems.vm.solvers.ordering import order_moves
 from allocenv.problems.vm.solvers.packing import Packing
@@ -69,7 +68,7 @@ def save(
     began = perf_counter()
     until = deadline = began + seconds
     if exact and search.fits_model(seconds):
-        until = began + min(SEARCH_SHARE * seconds, SMALL_SECONDS if is_small(cluster, rules) else np.inf)
+        until = began + min(SEARCH_SHARE * seconds, SMALL_SECONDS if search.fits_model(SMALL_SECONDS) else np.inf)
     start = _State(search.packing, np.bincount(cluster.bin_of, minlength=cluster.n_pms) == 0, [])  # empty ones stay so
     best, bound = search.empty_more(start, until, stop), np.inf
     for share in ROOM_SHARES:  # the best choice if VMs could be cut into pieces, with ever more room to spare
