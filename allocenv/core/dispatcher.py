@@ -33,14 +33,11 @@ from typing import IO, Any
 import numba
 import numpy as np
 from numba import types
-from numba.core import cgutils, compiler, config, serialize
+from numba.core import compiler, config, serialize
 from numba.core.caching import _Cache
 from numba.core.codegen import JITCodeLibrary
 from numba.core.compiler_lock import global_compiler_lock
-from numba.core.compiler_machinery import register_pass
-from numba.core.lowering import Lower
 from numba.core.registry import CPUDispatcher
-from numba.core.typed_passes import NativeLowering
 
 from allocenv.core.clock import paused
 from allocenv.core.files import cache_folder, hold_lock
@@ -255,46 +252,6 @@ class _Flags(compiler.Flags):  # type: ignore[misc]
         return isinstance(other, _Flags) and self._values == other._values
 
 
-class _FieldLower(Lower):  # type: ignore[misc]
-    """Lowering that loads a single field for `state.field`; numba loads all the arrays of the NamedTuple each time.
-
-    It counts no references, so it is only for kernels with `_nrt=False`.
-    """
-
-    def lower_expr(self, resty: Any, expr: Any) -> Any:
-        address = self._address(expr.value.name) if expr.op == "getattr" else None
-        kind = self.typeof(expr.value.name) if address is not None else None
-        if not isinstance(kind, types.BaseNamedTuple) or expr.attr not in kind.fields:
-            return super().lower_expr(resty, expr)
-        index = kind.fields.index(expr.attr)
-        value = self.builder.load(cgutils.gep_inbounds(self.builder, address, 0, index))
-        return self.context.cast(self.builder, value, kind[index], resty)
-
-    def _address(self, name: str) -> Any:
-        """Return where the variable is in memory, or None if it need not be there any more."""
-        if name not in self._blk_local_varmap:
-            return self.getvar(name)
-        value, before = self._blk_local_varmap[name], self.builder.block.instructions
-        just_loaded = before and before[-1] is value and value.opname == "load"
-        return value.operands[0] if just_loaded else None
-
-
-@register_pass(mutates_CFG=True, analysis_only=False)
-class _FieldLowering(NativeLowering):  # type: ignore[misc]
-    _name = "field_lowering"
-    lowering_class = _FieldLower
-
-
-class _Compiler(compiler.Compiler):  # type: ignore[misc]
-    def define_pipelines(self) -> Any:
-        pipelines = super().define_pipelines()
-        for pipeline in pipelines:
-            passes = pipeline.passes
-            pipeline.passes = [(_FieldLowering if step is NativeLowering else step, name) for step, name in passes]
-            pipeline.finalize()
-        return pipelines
-
-
 class _Library(JITCodeLibrary):  # type: ignore[misc]
     """Code whose functions are optimised lightly on their own: the passes over the whole module do it again."""
 
@@ -335,7 +292,7 @@ class InnerDispatcher(CPUDispatcher):  # type: ignore[misc]
     library: type[_Library] = _InlineLibrary
 
     def __init__(self, py_func: Any, locals: Any = None, targetoptions: Any = None) -> None:
-        super().__init__(py_func, locals or {}, targetoptions or {}, _Compiler)  # numba 0.61 takes no None
+        super().__init__(py_func, locals or {}, targetoptions or {})  # numba 0.61 takes no None
         self._cache = KernelCache(self, _tell)
         self._compiler._customize_flags = _Flags
 
