@@ -42,7 +42,8 @@ class _Pause:
 
     def __init__(self) -> None:
         self.cpu = 0.0  # processor seconds of all pauses that have ended
-        self._depth = 0
+        self._threads: set[int] = set()  # those inside a pause
+        self._lock = threading.Lock()
         self._state: tuple[float, float | None] = 0.0, None  # total before, start; other threads read both
 
     def seconds(self) -> float:
@@ -52,18 +53,25 @@ class _Pause:
 
     @contextmanager
     def __call__(self) -> Iterator[None]:
-        """Stop the clock in all threads. Only the thread that holds numba's compiler lock may do so."""
+        """Stop the clock in all threads. Pauses may be nested, and those of several threads may overlap."""
+        thread = threading.get_ident()
+        if thread in self._threads:
+            yield
+            return
+
         cpu = time.thread_time()
-        if not self._depth:
-            self._state = self._state[0], time.perf_counter()
-        self._depth += 1
+        with self._lock:
+            if not self._threads:
+                self._state = self._state[0], time.perf_counter()
+            self._threads.add(thread)
         try:
             yield
         finally:
-            self._depth -= 1
-            if not self._depth:
-                self._state = self.seconds(), None
+            with self._lock:
+                self._threads.remove(thread)
                 self.cpu += time.thread_time() - cpu
+                if not self._threads:
+                    self._state = self.seconds(), None
 
 
 paused = _Pause()

@@ -10,7 +10,8 @@ Numba's own cache recompiles a kernel when its file changes, but not when a help
 NamedTuple changes in another file: it then runs the old machine code. Here the key of an entry is a digest of the
 bytecode of the kernel and of every kernel it calls, of the constants they read and of the layout of its arguments.
 So an edit recompiles only what depends on it, an entry is never outdated, checkouts share their entries, and processes
-that need the same kernel at the same time compile it once.
+that need the same kernel at the same time compile it once. An entry begins with a checksum, and a damaged one is
+compiled again.
 
 The folder is `$NUMBA_CACHE_DIR/allocenv`, else one in the user's cache. If it is not writable, kernels are compiled at
 every start.
@@ -20,11 +21,11 @@ import gc
 import logging
 import os
 import pickle
-import secrets
 import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from enum import Enum
 from hashlib import blake2b
 from pathlib import Path
 from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
@@ -40,11 +41,12 @@ from numba.core.compiler_lock import global_compiler_lock
 from numba.core.registry import CPUDispatcher
 
 from allocenv.core.clock import paused
-from allocenv.core.files import cache_folder, hold_lock
+from allocenv.core.files import cache_folder, check_sum, hold_lock, write_atomically
 
 _log = logging.getLogger("allocenv")
 
 UNUSED_SECONDS = 30 * 24 * 3600.0  # entries that were not loaded for this long are removed
+CHECKSUM_BYTES = 16
 
 
 class KernelCache(_Cache):  # type: ignore[misc]
@@ -93,14 +95,21 @@ class KernelCache(_Cache):  # type: ignore[misc]
 
     @staticmethod
     def _load(path: Path, target: Any) -> Any:
+        """Return the machine code of an entry, or None if it is missing or damaged."""
         try:
-            data = path.read_bytes()
-            os.utime(path)
-        except PermissionError:
-            pass  # raised by utime: the folder belongs to another user
+            content = path.read_bytes()
         except OSError:
             return None
-        return compiler.CompileResult._rebuild(target, *pickle.loads(data))
+
+        # A flipped bit in machine code would unpickle without an error, and then run.
+        payload = content[CHECKSUM_BYTES:]
+        if content[:CHECKSUM_BYTES] != _checksum(path, payload):
+            _say_once(f"Damaged kernels in {path.parent} are compiled again.")
+            return None
+
+        with suppress(OSError):  # the folder may be read-only
+            os.utime(path)
+        return compiler.CompileResult._rebuild(target, *pickle.loads(payload))
 
     def save_overload(self, signature: Any, result: Any) -> None:
         """Store the machine code atomically."""
@@ -108,11 +117,9 @@ class KernelCache(_Cache):  # type: ignore[misc]
         if result.library.has_dynamic_globals or result.lifted:
             return
         path = self._path(signature, result.codegen)
-        beside = path.with_name(f"{path.name}.{secrets.token_hex(4)}")
+        payload = serialize.dumps(result._reduce())
         try:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            beside.write_bytes(serialize.dumps(result._reduce()))
-            os.replace(beside, path)
+            write_atomically(path, _checksum(path, payload) + payload)
         except OSError as error:
             _say_once(f"Kernels are compiled at every start: {path.parent} cannot be written ({error.strerror}). "
                       "Set NUMBA_CACHE_DIR to a folder that can.")  # fmt: skip
@@ -130,36 +137,49 @@ class KernelCache(_Cache):  # type: ignore[misc]
         name = self._dispatcher.py_func.__name__
         arguments = signature if isinstance(signature, tuple) else signature.args
         digest = blake2b(self._frozen, digest_size=16)
-        digest.update(repr((_VERSIONS, codegen.magic_tuple(), [_layout(kind) for kind in arguments])).encode())
+        settings = config.OPT, bool(config.BOUNDSCHECK), config.DEBUGINFO_DEFAULT
+        layouts = [_layout(kind) for kind in arguments]
+        digest.update(repr((_VERSIONS, settings, codegen.magic_tuple(), layouts)).encode())
         return cache_folder() / f"{name}-{digest.hexdigest()}.kernel"
+
+
+def _checksum(path: Path, payload: bytes) -> bytes:
+    """Return the checksum of an entry. It covers the name, so that no entry passes for another."""
+    return blake2b(path.name.encode() + payload, digest_size=CHECKSUM_BYTES).digest()
 
 
 def frozen_in(dispatcher: Any) -> bytes:
     """Return a digest of everything but the argument types that determines a kernel's machine code."""
-    parts, ahead = {}, [dispatcher]
-    while ahead:
-        one = ahead.pop()
-        name = _name(one.py_func)
-        if name not in parts:
-            called: list[Any] = []
-            values = [_value(value, called) for value in _read_by(one.py_func)]
-            parts[name] = repr((sorted(one.targetoptions.items()), _code(one.py_func.__code__), values))
-            ahead += called
-    return blake2b(repr(sorted(parts.items())).encode(), digest_size=16).digest()
+    parts = []
+    kernels = [dispatcher]
+    for kernel in kernels:  # `_value` appends those that it calls
+        function = kernel.py_func
+        values = [_value(value, kernels) for value in _read_by(function)]
+        parts.append((_name(function), sorted(kernel.targetoptions.items()), _code(function.__code__), values))
+    return blake2b(repr(parts).encode(), digest_size=16).digest()
 
 
-def _read_by(function: Any) -> Iterator[Any]:
-    """Yield the globals, attributes of modules, closure cells and defaults that a function reads."""
-    yield function.__defaults__
-    for cell in function.__closure__ or ():
-        yield cell.cell_contents
-    names = function.__code__.co_names
-    for name in names:
-        if name in function.__globals__:
-            value = function.__globals__[name]
-            yield value
-            if isinstance(value, ModuleType):
-                yield from (getattr(value, each) for each in names if hasattr(value, each))
+def _read_by(function: Any) -> list[Any]:
+    """Return the defaults, closure cells, globals and attributes of modules that a function reads."""
+    names = list(_names_in(function.__code__))
+    values = [function.__defaults__]
+    values += [cell.cell_contents for cell in function.__closure__ or ()]
+    values += [function.__globals__[name] for name in names if name in function.__globals__]
+
+    searched = {np}  # its version is part of the key
+    for value in values:  # grows, so that `package.module.CONSTANT` is reached
+        if isinstance(value, ModuleType) and value not in searched:
+            searched.add(value)
+            values += [getattr(value, name) for name in names if hasattr(value, name)]
+    return values
+
+
+def _names_in(code: CodeType) -> Iterator[str]:
+    """Yield the names of the globals and attributes that a function and its nested functions use."""
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _names_in(constant)
 
 
 def _code(code: CodeType) -> tuple[Any, ...]:
@@ -172,21 +192,24 @@ def _code(code: CodeType) -> tuple[Any, ...]:
 
 
 def _value(value: Any, called: list[Any]) -> Any:
-    """Return the value in a form that is equal exactly if the machine code is; append kernels to `called`."""
+    """Return the value in a form that is equal exactly if the machine code is; append new kernels to `called`."""
     if hasattr(value, "py_func"):
-        called.append(value)
-        return _name(value.py_func)
+        if value not in called:
+            called.append(value)
+        return "kernel", called.index(value)  # not its name, which the kernels of one factory share
     if isinstance(value, np.ndarray):
         return value.dtype.str, value.shape, value.tobytes()
     if isinstance(value, tuple | list):
         return type(value).__name__, getattr(value, "_fields", ()), [_value(each, called) for each in value]
+    if isinstance(value, type) and issubclass(value, Enum):
+        return _name(value), repr(value.__members__)
     if isinstance(value, type):
         return _name(value), getattr(value, "_fields", ())
     if isinstance(value, FunctionType | BuiltinFunctionType | np.ufunc):
         return getattr(value, "__name__", "")
     if isinstance(value, ModuleType):
         return value.__name__
-    if value is None or isinstance(value, bool | int | float | complex | str | bytes | np.generic):
+    if value is None or isinstance(value, bool | int | float | complex | str | bytes | np.generic | Enum | types.Type):
         return type(value).__name__, repr(value)
     return _name(type(value))
 
@@ -225,8 +248,8 @@ def _say_once(text: str) -> None:
         _log.warning(text)
 
 
-FORMAT = 2  # raised whenever the format of entries changes
-_VERSIONS = FORMAT, numba.__version__, np.__version__, sys.version_info[:2], numba.config.OPT
+# This file decides how kernels are compiled and stored.
+_VERSIONS = check_sum(Path(__file__)), numba.__version__, np.__version__, sys.version_info[:2]
 _cleaned = False
 _said: set[str] = set()
 

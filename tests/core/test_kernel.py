@@ -1,14 +1,18 @@
 """Compiled kernels: cached under the name of all that is frozen in them, and compiled no more than needed."""
 
+import json
 import os
 import subprocess
 import sys
+from enum import IntEnum
 from pathlib import Path
+from types import ModuleType
 
 import numpy as np
 import pytest
 
 from allocenv.core import kernel as kernels
+from allocenv.core.clock import paused
 from allocenv.core.dispatcher import frozen_in
 from allocenv.core.kernel import interpreted, kernel
 
@@ -112,7 +116,9 @@ def test_with_another_numba_kernels_are_compiled_the_plain_way(monkeypatch, tmp_
         return helper(x) * 2
 
     assert not hasattr(entry, "twin")
+    paused_before = paused.seconds()
     assert entry(3) == 8
+    assert paused.seconds() > paused_before  # compiling does not count against time limits
 
 
 @pytest.mark.parametrize(("problem", "most"), [("vm", 45), ("storage", 65)])
@@ -169,3 +175,78 @@ def test_an_interpreted_kernel_compiles_nothing_and_takes_arrays():
     assert plain(np.array([7, 8, 9])).tolist() == [4, 5, 5]
     assert (half_and_one.signatures, half.signatures) == ([], [])
     assert half_and_one(7) == 4
+
+
+def digest_of(body: str, constant: int) -> bytes:
+    """Return the digest of a kernel with this body, which can reach the constant in several ways."""
+
+    def adder(amount):
+        return kernel(lambda x: x + amount)
+
+    package = ModuleType("package")
+    package.module = ModuleType("module")
+    package.module.LIMIT = constant
+    scope = {"K": constant, "package": package, "Mode": IntEnum("Mode", {"FAST": constant})}
+    scope |= {"add_one": adder(1), "add_constant": adder(constant)}
+    return frozen_in(kernel(eval(f"lambda x: {body}", scope)))
+
+
+@pytest.mark.parametrize("body", ["(lambda: K)()", "package.module.LIMIT", "Mode.FAST", "add_constant(x) + add_one(x)"])
+def test_a_constant_is_part_of_the_key_however_the_kernel_reaches_it(body):
+    assert digest_of(body, 3) == digest_of(body, 3)
+    assert digest_of(body, 3) != digest_of(body, 4)
+
+
+OUT_OF_RANGE = """
+import numpy as np
+from allocenv.core.kernel import inlined, kernel
+
+@inlined
+def element(values, index):
+    return values[index]
+
+@kernel
+def entry(values):
+    return element(values, 5)
+
+try:
+    print(entry(np.arange(10)[:3]))
+except IndexError:
+    print("IndexError")
+"""
+
+
+@pytest.mark.parametrize("plain", ["0", "1"], ids=["dispatcher", "fallback"])
+def test_bounds_checks_can_be_switched_on_and_off_with_a_warm_cache(plain, tmp_path):
+    script = tmp_path / "script.py"
+    script.write_text(OUT_OF_RANGE)
+    environment = {**os.environ, "NUMBA_CACHE_DIR": str(tmp_path), "ALLOCENV_PLAIN_NUMBA": plain}
+
+    for checks, expected in (("0", "5"), ("1", "IndexError"), ("0", "5")):
+        environment["NUMBA_BOUNDSCHECK"] = checks
+        assert subprocess.check_output([sys.executable, script], env=environment, text=True).strip() == expected
+
+
+EPISODES = """
+import json
+import allocenv
+
+rewards = {}
+for name in ("vm", "storage", "task", "budget"):
+    env = allocenv.make(name)
+    env.reset(seed=0)
+    env.action_space.seed(0)
+    steps = [env.step(env.action_space.sample()) for _ in range(3)]
+    rewards[name] = [float(step[1]) for step in steps]
+print(json.dumps(rewards))
+"""
+
+
+def test_environments_step_alike_without_the_compiler(tmp_path, capsys):
+    environment = {**os.environ, "NUMBA_CACHE_DIR": str(tmp_path), "NUMBA_DISABLE_JIT": "1"}
+    as_python = json.loads(subprocess.check_output([sys.executable, "-c", EPISODES], env=environment))
+    assert not list(tmp_path.iterdir())
+
+    exec(EPISODES, {})
+    for name, rewards in json.loads(capsys.readouterr().out).items():
+        assert as_python[name] == pytest.approx(rewards, rel=1e-5), name
