@@ -24,6 +24,14 @@ EXACT_FROM = 0.5  # seconds; with less, an exact solver is not worth starting
 WARM_SHARE, WARM_MOST = 0.15, 1.0  # search before the exact solver starts: share of the limit, at most seconds
 
 
+class NoPlanError(ValueError):
+    """The solvers gave no answer. An empty plan in its place would claim that there is nothing to gain."""
+
+
+class OutOfTimeError(NoPlanError):
+    """No solver is broken, but the time limit was too short for a plan."""
+
+
 @dataclass
 class Found:
     """Best plan of a run, with its history."""
@@ -65,10 +73,10 @@ def plan(
         listener: called on every improvement.
 
     A solver that fails, or returns a plan that the environment rejects, is logged in one line; the others continue.
-    If all fail, the plan is empty.
 
     Raises:
         ValueError: `seconds` is not positive.
+        NoPlanError: no solver finished, or some failed and the others found no plan, nor a proof that none helps.
     """
     if not seconds > 0:
         raise ValueError(f"Expected a positive time limit, got {seconds} s.")
@@ -99,6 +107,8 @@ class _Portfolio:
         self.listener = listener
         self.lock = threading.Lock()
         self.proven = threading.Event()
+        self.failures: dict[str, str] = {}  # solver -> reason
+        self.any_succeeded = False
         nothing = np.zeros((0, 2), np.int32)
         idle = replay(problem, instance, nothing)
         cost = float(idle.costs[0])
@@ -125,7 +135,21 @@ class _Portfolio:
         else:
             self._together([(name, solvers[name]) for name in parts["anytime"]], 1, self.left)
         self.found.seconds = min(perf_counter() - self.began, self.limit)  # an interrupt puts the clock forward
+        self._check_answered()
         return self.found
+
+    def _check_answered(self) -> None:
+        """Raise NoPlanError if the plan may be empty only because solvers failed or ran out of time."""
+        if self.found.history or self.found.proven:
+            return
+
+        # Another solver's success is not enough here: it may only compute a bound.
+        if self.failures:
+            first_reason = next(iter(self.failures.values()))
+            names = ", ".join(self.failures)
+            raise NoPlanError(f"No plan was found, and these solvers failed: {names} ({first_reason}).")
+        if not self.any_succeeded:
+            raise OutOfTimeError("No plan was found: no solver finished within the time limit. Allow more time.")
 
     def _together(self, entries: list[tuple[str, SolverSpec]], stream: int, seconds: float) -> None:
         """Run anytime solvers on all workers, cycling through them if there are more workers than solvers."""
@@ -158,8 +182,11 @@ class _Portfolio:
         try:
             options = SolverOptions(seconds, rng, start, self.proven.is_set)
             self._keep(name, entry.solver(self.problem, self.instance, options))
+            self.any_succeeded = True
         except Exception as error:  # one failing solver does not end the run
             reason = one_line(f"{type(error).__name__}: {error}", 200)
+            if not isinstance(error, OutOfTimeError):
+                self.failures[name] = reason
             _log.warning("Solver %s failed and is left out: %s", name, reason)
             _log.debug("Solver %s", name, exc_info=True)
 
@@ -176,7 +203,7 @@ class _Portfolio:
             at = int(np.argmax(checked.illegal))
             raise ValueError(f"Solver {name} returned a plan whose action {at} is illegal; this is a bug.")
         if checked.refused and not checked.cut_off:
-            raise ValueError(f"{checked.refused}; with more time it may be complete")
+            raise OutOfTimeError(f"{checked.refused}; with more time it may be complete")
         cost = float(checked.costs[-1])
         rank = (float(checked.cut_off), *self.problem.sort_key(checked.costs, checked.rewards))  # finished ones first
         now = perf_counter() - self.began
@@ -204,7 +231,10 @@ def as_solver(solvers: Mapping[str, SolverSpec], workers: int | None = None) -> 
     """Return the whole portfolio as one solver, for comparison with its members."""
 
     def solve(problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        found = plan(problem, instance, options.seconds, options.draw_seed(), workers, solvers)
+        try:
+            found = plan(problem, instance, options.seconds, options.draw_seed(), workers, solvers)
+        except OutOfTimeError:  # evaluations try very short limits on purpose, and judge what was done by then
+            return Solution(np.zeros((0, 2), np.int32), np.inf, found_by="planner: out of time")
         best = found.solution
         return Solution(best.actions, best.objective, found.bound, f"planner: {best.found_by}", found.seconds)
 

@@ -12,7 +12,7 @@ from waiting import HUNG, wait_until
 from allocenv.core.clock import perf_counter
 from allocenv.core.rollout import Solution, SolverOptions, SolverSpec
 from allocenv.heuristics import HEURISTICS
-from allocenv.planner import EXACT_FROM, WARM_MOST, as_solver, plan
+from allocenv.planner import EXACT_FROM, WARM_MOST, NoPlanError, as_solver, plan
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers import SOLVERS
 
@@ -93,9 +93,23 @@ def test_a_solver_that_fails_costs_nothing_but_itself(part, solver, told, caplog
     assert any("Solver bad failed" in line and told in line for line in caplog.messages)
 
 
-def test_where_all_fail_nothing_is_done():
-    found = run(bad=(Failing(), "quick"), worse=(Failing(), "anytime"))
-    assert len(found.solution.actions) == 0
+def test_where_all_fail_there_is_no_plan():
+    with pytest.raises(NoPlanError, match=r"failed: bad, worse \(RecursionError: too deep"):
+        run(bad=(Failing(), "quick"), worse=(Failing(), "anytime"))
+
+
+def test_after_a_failure_an_empty_plan_needs_a_proof():
+    with pytest.raises(NoPlanError, match="failed: bad"):
+        run(bad=(Failing(), "quick"), bound=(Fake(0, bound=-3.0), "quick"))
+    assert run(bad=(Failing(), "quick"), bound=(Fake(0, bound=0.0), "quick")).proven
+
+
+def test_where_no_solver_starts_there_is_no_plan():
+    with pytest.raises(NoPlanError, match="Allow more time"):
+        run(1e-9, good=(Fake(2), "quick"))
+
+    evaluated = as_solver({"good": SolverSpec(Fake(2), "quick")})
+    assert len(evaluated(Toy(), ROOM, SolverOptions(1e-9, np.random.default_rng(0))).actions) == 0
 
 
 @pytest.mark.wall_clock  # by the counted one there is only one thread
@@ -144,7 +158,7 @@ def test_with_little_time_the_exact_solver_is_not_asked():
 
 def test_solvers_of_no_part_are_not_asked():
     other = Fake(3)
-    run(other=(other, "none"))
+    run(other=(other, "none"), asked=(Fake(0), "quick"))
     assert other.seconds == []
 
 
