@@ -44,4 +44,5 @@ def fio_json(
                         "write": side if write else idle,
                     }
                 )
-    return json.dumps({"fio version": "fio-3.36", "global options": {"ioengine": "libaio"}, "jobs": jobs})
+    options = {"ioengine": "libaio", "direct": "1"}
+    return json.dumps({"fio version": "fio-3.36", "global options": options, "jobs": jobs})

@@ -9,11 +9,9 @@ service time; waiting for m others averages it (Fenton-Wilkinson).
 import json
 import math
 import os
-import re
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Any, NamedTuple
 
 import numpy as np
 from rich.console import Console
@@ -23,12 +21,10 @@ from scipy.special import ndtri
 
 from allocenv.core import Array
 from allocenv.core.console import report_console
-from allocenv.core.files import InputError, one_line, read_text, write_atomically
+from allocenv.core.files import InputError, one_line, write_atomically
+from allocenv.problems.storage.readers.fio import Measurement, read_fio
 from allocenv.problems.storage.rules import MEAN_SQRT_DISTANCE, Device
 
-PAGE = 4096
-SYNCHRONOUS = {"sync", "psync", "vsync", "pvsync", "pvsync2", "mmap"}  # engines that ignore iodepth
-TOTAL = "All clients"  # total over the jobs of `fio --client`, not a job
 # Job file to measure a device: one I/O at a time, several block sizes, separate reads and writes; sequential for disks.
 JOB_FILE = """\
 ; Three minutes, on a file of the device, which fio makes. For a hard disk size= should be that of your data.
@@ -66,137 +62,6 @@ bs=128k
 rw=write
 bs=128k
 """
-_UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
-
-
-class Measurement(NamedTuple):
-    """Measured latency of the reads or the writes of one job."""
-
-    job: str
-    write: bool
-    random: bool
-    pages: int  # of 4 KiB per I/O
-    depth: int  # I/Os in flight
-    mean_us: float
-    p99_us: float  # NaN: fio was configured with other percentiles
-    span_gb: float  # size of the file, over which a disk seeks; 0: not given
-
-
-def read_fio(path: str | os.PathLike[str]) -> tuple[list[Measurement], list[str]]:
-    """Return the measurements of a file, and the jobs left out with the reason: failed, or mixed reads and writes.
-
-    Raises:
-        InputError: the file is not fio's JSON, or a field has an invalid value.
-    """
-    source = os.fspath(path)
-    data = _document(source, read_text(source))
-    name = "client_stats" if isinstance(data.get("client_stats"), list) else "jobs"  # of fio --client
-    shared = data.get("global options", {})
-    found, left_out = [], []
-    for i, job in enumerate(_field(source, "", data, name, list)):
-        where = f"{name}[{i}]"
-        options = {**_mapping(source, "global options", shared)}
-        options.update(_mapping(source, f"{where}.job options", _mapping(source, where, job).get("job options", {})))
-        label, mode = str(job.get("jobname", i)), str(options.get("rw", options.get("readwrite", "read")))
-        if name == "client_stats" and label == TOTAL:
-            continue
-        if job.get("error", 0):
-            left_out.append(f"{label} (failed with error {one_line(str(job['error']), 40)})")
-            continue
-        if "rw" in mode or mode == "readwrite" or "bssplit" in options:
-            left_out.append(f"{label} (mixes {'block sizes' if 'bssplit' in options else 'reads and writes'})")
-            continue
-        for write, side in enumerate(("read", "write")):
-            measured = _mapping(source, f"{where}.{side}", job.get(side, {}))
-            if measured.get("total_ios", 0) or measured.get("io_bytes", 0):
-                found.append(_measurement(source, f"{where}.{side}", label, bool(write), mode, options, measured))
-    return found, left_out
-
-
-def _document(source: str, text: str) -> dict[str, Any]:
-    """Return the last JSON object in the text that holds jobs.
-
-    Messages may surround it, and progress reports may precede it.
-    """
-    expected, error = "the JSON of fio --output-format=json", ""
-    found: Any = None
-    at = text.find("{")
-    while at >= 0:
-        try:
-            one, end = json.JSONDecoder().raw_decode(text, at)
-        except (ValueError, RecursionError) as problem:
-            error = error or str(problem)
-            end = at + 1
-            if found is None and text.startswith(("{\n", '{"', "{ "), at):
-                raise InputError(source, "content", error, expected) from None
-        else:
-            found = one if found is None or "jobs" in one or "client_stats" in one else found
-        at = text.find("{", end)
-    if found is None:
-        raise InputError(source, "content", error or one_line(text.strip(), 40), expected)
-    return _mapping(source, "content", found)
-
-
-def _measurement(
-    source: str, where: str, name: str, write: bool, mode: str, options: dict[str, Any], measured: dict[str, Any]
-) -> Measurement:
-    scale, latency = 1e-3, measured.get("clat_ns")
-    for key, unit in (("lat_ns", 1e-3), ("clat", 1.0)):  # lat_percentiles=1; fio 2
-        other = measured.get(key)
-        if isinstance(other, dict) and (latency is None or "percentile" not in latency) and "percentile" in other:
-            scale, latency = unit, other
-    where = f"{where}.clat_ns"
-    latency = _mapping(source, where, latency)
-    mean = _positive(source, f"{where}.mean", latency.get("mean")) * scale
-    p99 = math.nan
-    for key, value in _mapping(source, f"{where}.percentile", latency.get("percentile", {})).items():
-        if key.rstrip("0") == "99.":
-            p99 = _positive(source, f"{where}.percentile.{key}", value) * scale
-    sizes = str(options.get("bs", options.get("blocksize", "4k"))).split(",")
-    size = _size(source, sizes[min(int(write), len(sizes) - 1)])
-    engine = str(options.get("ioengine", ""))
-    depth = 1 if engine in SYNCHRONOUS else _count(source, "iodepth", options.get("iodepth", 1))
-    depth *= _count(source, "numjobs", options.get("numjobs", 1))
-    span = re.fullmatch(r"([0-9]{1,15})([kmgt]?)(i?b)?", str(options.get("size", "")).lower())
-    span_gb = int(span[1]) * 1024 ** ("kmgt".find(span[2] or " ") + 1) / 1e9 if span else 0.0
-    return Measurement(name, write, "rand" in mode, -(-size // PAGE), depth, mean, p99, span_gb)
-
-
-def _size(source: str, text: str) -> int:
-    """Parse one of fio's sizes: `4096`, `4k`, `1M`, `4KiB`."""
-    bare = text.strip().lower().removesuffix("ib").removesuffix("b")
-    unit = bare[-1:] if bare[-1:] in ("k", "m", "g") else ""
-    number = bare.removesuffix(unit)
-    if not (number.isascii() and number.isdigit() and int(number[:12]) > 0 and len(number) < 12):
-        raise InputError(source, "bs", text, "a size as 4k")
-    return int(number) * _UNITS[unit]
-
-
-def _count(source: str, field: str, value: Any) -> int:
-    text = str(value)
-    if not (text.isascii() and text.isdigit() and 0 < len(text) < 7 and int(text) > 0):
-        raise InputError(source, field, value, "a number of at least 1")
-    return int(text)
-
-
-def _positive(source: str, field: str, value: Any) -> float:
-    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < 1e18:
-        raise InputError(source, field, value, "a number above 0")
-    return float(value)
-
-
-def _mapping(source: str, field: str, value: Any) -> dict[str, Any]:
-    if not isinstance(value, dict):
-        raise InputError(source, field, value, "an object")
-    return value
-
-
-def _field(source: str, where: str, value: Any, name: str, kind: type) -> Any:
-    inner = _mapping(source, where or "content", value).get(name)
-    if not isinstance(inner, kind):
-        raise InputError(source, f"{where}{name}", inner, f"a {kind.__name__}")
-    return inner
-
 
 DISK, HEAD_US = 3.0, 1000.0  # a disk's random I/O is this many times slower than sequential, and by this time
 TRACK_US = 1000.0  # seek to the next track, which fio does not measure
@@ -232,7 +97,7 @@ class Fit:
     device: Device  # its seeks are those over the whole disk, if only a part of it was measured
     at_once: tuple[float, float]  # reads and writes served in parallel; `Device` itself serves one after the other
     rows: tuple[Row, ...]
-    left_out: tuple[str, ...]  # jobs that failed, or mix reads and writes
+    left_out: tuple[str, ...]  # jobs, each with the reason
 
     @property
     def worst_mean(self) -> float:
@@ -278,7 +143,7 @@ def fit_device(
         raise ValueError(f"Expected rpm > 0, got {rpm}.")
     paths = [paths] if isinstance(paths, str | os.PathLike) else list(paths)
     rows: list[Measurement] = []
-    left_out: list[str] = []
+    left_out: list[tuple[str, str]] = []
     for path in paths:
         found, mixed = read_fio(path)
         rows += found
@@ -287,15 +152,15 @@ def fit_device(
     for write, word in enumerate(("reads", "writes")):
         sizes = {m.pages for m in rows if m.write == bool(write) and m.depth == 1}
         if len(sizes) < 2:
-            deep = [f"{m.job} ({m.depth} in flight)" for m in rows if m.depth > 1]
-            unfit = one_line(", ".join(left_out + deep), 150)
+            deep = [(m.job, f"{m.depth} in flight") for m in rows if m.depth > 1]
+            unfit = _by_reason(left_out + deep)
             expected = f"{word} of at least two block sizes with iodepth=1" + (f"; left out: {unfit}" if unfit else "")
             raise TooFewJobs(source, "jobs", f"{len(sizes)} block sizes", expected)
     alone = [m for m in rows if m.depth == 1]
     disk = _has_head(alone, source)
     at_random = [m for m in alone if m.random]
     if not disk and {len({m.pages for m in at_random if m.write == write}) > 1 for write in (False, True)} == {True}:
-        left_out += [f"{m.job} (sequential, which only disks need)" for m in rows if not m.random]
+        left_out += [(m.job, "sequential, which only disks need") for m in rows if not m.random]
         alone, rows = at_random, [m for m in rows if m.random]
     first, further, moving = _service_times(alone, source, disk)
     rotation = min(30e6 / rpm, moving)
@@ -319,8 +184,21 @@ def fit_device(
         tuple(
             Row(m, _mean(m, device, at_once), _p99(m, device, at_once, np.array([sigmas[m.write]]))[0]) for m in rows
         ),
-        tuple(left_out),
+        tuple(f"{job} ({reason})" for job, reason in left_out),
     )
+
+
+def _by_reason(left_out: list[tuple[str, str]]) -> str:
+    """Return each reason for leaving jobs out once, with its first job, so that all fit into a line."""
+    jobs_by_reason: dict[str, list[str]] = {}
+    for job, reason in left_out:
+        jobs_by_reason.setdefault(reason, []).append(job)
+
+    phrases = []
+    for reason, (first, *others) in jobs_by_reason.items():
+        more = f" and {len(others)} more like it" if others else ""
+        phrases.append(f"{one_line(first, 40)} ({reason}){more}")
+    return ", ".join(phrases)
 
 
 def _service_times(
@@ -480,6 +358,8 @@ def _print_fit(fit: Fit, console: Console) -> None:
         markup=False,
     )
     console.print(f"Largest error: mean {fit.worst_mean:.1%}, p99 {fit.worst_p99:.1%}.", soft_wrap=True)
+    if not all(row.measured.direct for row in fit.rows):
+        console.print("Caution: without direct=1, the page cache may have served some I/O. Measure again with it.")
     if fit.left_out:
         console.print(f"Left out: {one_line(', '.join(fit.left_out), 1000)}.", soft_wrap=True, markup=False)
 

@@ -141,7 +141,10 @@ WRONG = {
     "a mean of text": (changed(mean="fast"), "jobs[0].read.clat_ns.mean: found 'fast', expected a number above 0"),
     "a negative mean": (changed(mean=-1), "jobs[0].read.clat_ns.mean: found -1"),
     "a percentile of none": (changed(percentile={"99.000000": None}), "percentile.99.000000: found None"),
-    "a size of text": (changed(options={"bs": "big"}), "bs: found 'big', expected a size"),
+    "a size of text": (
+        changed(options={"bs": "big"}).replace("io_bytes", "unmeasured"),
+        "bs: found 'big', expected a size",
+    ),
     "a depth of none": (changed(options={"iodepth": "0"}), "iodepth: found '0', expected a number of at least 1"),
 }
 
