@@ -11,7 +11,12 @@ import typer
 from allocenv.core.results import Comparison
 
 TraceName = Annotated[str, typer.Option(help="Trace file or name from `allocenv list storage`, such as cloudphysics.")]
-Format = Annotated[str | None, typer.Option(help="Trace format (default: detected).")]
+Format = Annotated[
+    str | None,
+    typer.Option(
+        help="Trace format (default: detected). Name those without a header: alibaba, arc, fiu, mqsim, tencent."
+    ),
+]
 Columns = Annotated[
     str | None,
     typer.Option(

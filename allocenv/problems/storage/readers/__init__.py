@@ -1,8 +1,8 @@
 """Reading of block traces: files in published formats and in those of common tools, and known traces by name.
 
-A new format of columns is a line in `text.py`, any other a function in `formats.py`. Both need their name in `_reader`
-and their detection in `detect_format`; `write.py` holds the writers. Every error names the file, the line or record,
-the field, the value found and what was expected.
+A new format of columns is a line in `layouts.py`. Any other is a function in `formats.py`, with its name in `_reader`
+and its detection in `detect_format`; `write.py` holds the writers. Every error names the file, the line or record, the
+field, the value found and what was expected.
 """
 
 import os
@@ -19,6 +19,8 @@ from allocenv.core import Array, BoolArray, LongArray
 from allocenv.core.console import report_console
 from allocenv.core.files import InputError, data_file, one_line
 from allocenv.problems.storage.readers import text
+from allocenv.problems.storage.readers.columns import header_columns, is_irrelevant, named_columns
+from allocenv.problems.storage.readers.layouts import LAYOUT_NAMES, detect_layout, layout_columns
 from allocenv.problems.storage.readers.text import SECTOR, Bad, Found, Raw, Units, bare_name, head, number_in
 from allocenv.problems.storage.rules import PAGE_BYTES, Trace
 
@@ -37,9 +39,12 @@ class Read:
 
 FORMATS = (
     "blkparse", "blktrace", "fio_iolog2", "fio_iolog3", "msr", "oracle_general", "spc", "table", "u32le", "vscsi",
-    "vscsi1", "vscsi2",
+    "vscsi1", "vscsi2", *LAYOUT_NAMES,
 )  # fmt: skip
-KNOWN = "a trace of MSR Cambridge, blkparse, blktrace, fio, libCacheSim or SPC; or say what the columns are"
+KNOWN = (
+    "a trace of MSR Cambridge, blkparse, blktrace, fio, libCacheSim or SPC; or name its layout "
+    f"(--format {'|'.join(LAYOUT_NAMES)}), or describe it with --columns (see --help)"
+)
 
 
 def read_trace(path: str | os.PathLike[str], format: str | None = None, **options: bool | int | str | None) -> Trace:
@@ -77,9 +82,7 @@ def read_requests(
     name = format or ("columns" if columns else detect_format(source))
     by_header = format is None and columns is None and name == "columns"
     if by_header:
-        from allocenv.problems.storage.readers.columns import likely_columns
-
-        columns = likely_columns(source)[0]
+        columns = header_columns(source)[0]
     read, units = _reader(source, name, columns)
     raw, bad, others, note = read(source, max_requests, skip_bad)
     raw, more = sound(raw, units, source, skip_bad, sort)
@@ -87,10 +90,12 @@ def read_requests(
     if not len(raw.number) and bad.first is not None:
         raise bad.first
     trace = to_trace(raw, units, source, bare_name(source).partition(".")[0], PAGE_BYTES)
-    if name in ("columns", "msr", "spc", "table"):
+    if name in ("columns", "msr", "spc", "table", *LAYOUT_NAMES):
         expect_sectors(raw, units, source)
     if by_header:
         note = f"Its header names the columns: {columns}. For other units, use --columns."
+    if raw.write is None:
+        note = f"{note} Nothing in it tells writes from reads: all requests are taken for reads.".strip()
     return Read(trace, name, bad.n, str(bad.first or ""), others, note)
 
 
@@ -104,10 +109,10 @@ def _of_columns(columns: text.Columns) -> tuple[Reader, Units]:
 def _reader(source: str, name: str, columns: str | None) -> tuple[Reader, Units]:
     """Return the reader of a format or of the columns that the user describes, and the units of its numbers."""
     if columns is not None:
-        from allocenv.problems.storage.readers.columns import named_columns
-
         return _of_columns(named_columns(source, columns))
     block_bytes = PAGE_BYTES if "oltp" in bare_name(source).lower() else SECTOR  # ARC's OLTP has pages as blocks
+    if name in LAYOUT_NAMES:
+        return _of_columns(layout_columns(source, name, block_bytes))
     if name in ("msr", "spc"):
         return _of_columns(text.MSR if name == "msr" else text.SPC)
     if name == "table":
@@ -140,7 +145,7 @@ def detect_format(path: str) -> str:
     """Return the name of a file's format, from its first bytes or else its name.
 
     A text format is accepted only if the numbers are plausible for it. The format is `columns` if a header
-    leaves no doubt about them; otherwise the user is asked for them (`--columns`), with a guess.
+    leaves no doubt about them; otherwise the user is asked for a layout or the columns.
 
     Raises:
         InputError: the format is unknown, or the file cannot be read.
@@ -159,15 +164,13 @@ def detect_format(path: str) -> str:
             return "blktrace"
         if ".vscsi" in name or formats.vscsi_version(first):
             return formats.vscsi_version(first) or "vscsi1"
-    found = None if b"\0" in first else _text_format(first.decode("utf-8-sig", "replace"))
+    found = None if b"\0" in first else detect_layout(path) or _text_format(first.decode("utf-8-sig", "replace"))
     if found is None:
-        from allocenv.problems.storage.readers.columns import likely_columns
-
-        likely, clear = ("", False) if b"\0" in first else likely_columns(path)
+        likely, clear = ("", False) if b"\0" in first else header_columns(path)
         if clear:
             return "columns"
-        hint = f": --columns {likely} (a guess: check units and codes)" if likely else " with --columns"
-        raise InputError(path, "content", first.partition(b"\n")[0][:40], KNOWN + hint)
+        advice = f"a header without doubt; its names suggest --columns {likely} (check or fill in units and codes)"
+        raise InputError(path, "content", first.partition(b"\n")[0][:40], advice if likely else KNOWN)
     return found
 
 
@@ -177,8 +180,9 @@ def _text_format(content: str) -> str | None:
         return None
     if lines[0].startswith("fio version"):
         return {"fio version 2 iolog": "fio_iolog2", "fio version 3 iolog": "fio_iolog3"}.get(lines[0])
-    if text.table(lines[0]) is not None:
-        return "table"
+    if (table := text.table(lines[0])) is not None:
+        skipped = [name for name, role in zip(table.names, table.roles, strict=True) if not role]
+        return "table" if all(map(is_irrelevant, skipped)) else None
     if not any(c.isdigit() for c in lines[0]) and len(lines) > 1:
         header = tuple(field.strip().lower() for field in lines[0].split(","))
         if len(header) > 1 and header != tuple(name.lower() for name in text.MSR.names):

@@ -30,6 +30,7 @@ from allocenv.core.files import InputError
 from allocenv.core.kernel import inlined, kernel
 
 BLOCK_BYTES = 1 << 22
+HEAD_BYTES = 1 << 14
 _GZIP, _XZ, _ZSTD = b"\x1f\x8b", b"\xfd7zXZ\x00", b"\x28\xb5\x2f\xfd"
 
 
@@ -44,7 +45,7 @@ def blocks(path: str, size: int = BLOCK_BYTES) -> Iterator[bytes]:
             yield block
 
 
-def head(path: str, size: int = 1 << 14) -> bytes:
+def head(path: str, size: int = HEAD_BYTES) -> bytes:
     """Return the first `size` decompressed bytes."""
     return next(blocks(path, size), b"")
 
@@ -200,6 +201,7 @@ class Columns(NamedTuple):
     exact: bool = False  # whether further fields are an error
     header: int | None = None  # lines before the first request; None: detected
     width: int = 0  # fields of most lines between blanks; more are in a skipped name, such as that of a process
+    footer: bytes = b""  # message with which a tool ends its output
 
 
 def columns_of(text: str, names: Sequence[str] = (), exact: bool = False) -> Columns:
@@ -264,7 +266,8 @@ def read_columns(path: str, columns: Columns, limit: int | None, skip_bad: bool)
     table = np.array([[kinds.get(role, NUMBER), digits, ROWS.get(role, -1)] for role, digits in rows], np.int64)
     codes, cursor = np.array(columns.codes, np.int64), np.zeros(DATE + 7, np.int64)
     parts, first, left = [], None, np.iinfo(np.int64).max if limit is None else limit
-    for text in whole_lines(path, cursor, columns.header):
+    for lines in whole_lines(path, cursor, columns.header):
+        text = lines.replace(columns.footer, b"")
         cursor[AT] = 0
         room = min(left, text.count(b"\n"))
         out, numbers = np.empty((len(ROWS), room), np.int64), np.empty(room, np.int64)

@@ -167,17 +167,17 @@ def test_blank_lines_are_neither_requests_nor_left_out(tmp_path):
     assert (len(read.trace), read.others) == (2, 1)
 
 
-def test_sizes_in_bytes_are_not_guessed_to_be_the_offsets_of_a_small_device(tmp_path):
+def test_columns_without_a_header_are_not_guessed(tmp_path):
     path = tmp_path / "t.csv"
     path.write_text("".join(f"{i},4096,{i * 37 % 101},R\n" for i in range(60)))
-    with pytest.raises(InputError, match=r"--columns time:us,size,offset:512,op "):
+    with pytest.raises(InputError, match=r"--format alibaba.*--columns \(see --help"):
         read_requests(path)
 
 
 def test_columns_with_names_of_their_own_are_not_taken_for_msr(tmp_path):
     path = tmp_path / "t.csv"
     path.write_text("ts_ms,host,device,rw,lba,bytes,latency\n" + "1,stor,0,Write,13144,4096,0\n" * 30)
-    with pytest.raises(InputError, match=r"--columns time:ms,volume,-,op,offset:512,size"):
+    with pytest.raises(InputError, match=r"--columns time:ms,volume,volume,op,offset:512,size"):
         read_requests(path)
 
 
@@ -204,10 +204,10 @@ def test_a_table_is_read_where_its_header_leaves_no_doubt(header, tmp_path):
 @pytest.mark.parametrize(
     ("header", "row", "columns"),
     [
-        ("time_ms,rw,offset,length", "{i},1,{at},4096", "time:ms,op:0=read,offset,size"),
+        ("time_ms,rw,offset,length", "{i},1,{at},4096", "time:ms,op:CODE=read,offset,size"),
         ("time_ms,is_read,offset,length", "{i},0,{at},4096", "time:ms,op:1=read,offset,size"),
-        ("when_ms,rw,lba,bytes", "{i},WS,{at},4096", "time:ms,op,offset,size"),
-        ("time,op,offset,size", "{i},w,{at},4096", "time:us,op,offset,size"),  # its unit is unknown
+        ("when_ms,rw,lba,bytes", "{i},WS,{at},4096", "time:ms,op,offset:512,size"),
+        ("time,op,offset,size", "{i},w,{at},4096", "time:UNIT,op,offset,size"),  # its unit is unknown
     ],
 )
 def test_a_trace_of_writes_is_not_guessed_to_be_one_of_reads(header, row, columns, tmp_path):
@@ -249,14 +249,15 @@ TOOLS = {  # 60 requests of 4 KiB, a second apart, a third of them writes
 
 
 @pytest.mark.parametrize("columns", TOOLS)
-def test_what_common_tools_print_is_guessed_and_read(columns, tmp_path):
+def test_what_common_tools_print_is_read(columns, tmp_path):
     header, row = TOOLS[columns]
     ops, names = ("R", "RA", "WS", "RM", "RSM", "FWFS"), ("mysqld", "DOM Worker", "kworker/u8:2", "?")
     lines = [row.format(i=i, op=ops[i % 6], name=names[i % 4], sector=8 * (i * 7 % 60 + 1)) for i in range(60)]
     (tmp_path / "t").write_text(header + "\n".join(lines) + "\n")
-    with pytest.raises(InputError, match=re.escape(f"--columns {columns} ")):
-        read_requests(tmp_path / "t")
-    x = read_requests(tmp_path / "t", columns=columns).trace.requests
+    if header == VENDOR:
+        with pytest.raises(InputError, match=re.escape(f"--columns {columns} ")):
+            read_requests(tmp_path / "t")
+    x = read_requests(tmp_path / "t", columns=None if header == BIOSNOOP else columns).trace.requests
     assert x.time.tolist() == [i * 10**9 for i in range(60)]
     assert x.write.tolist() == [False, False, True, False, False, True] * 10
     assert x.address[x.first].tolist() == [i * 7 % 60 + 1 for i in range(60)]
