@@ -159,6 +159,26 @@ def test_a_cache_that_fills_up_is_not_advised_and_a_larger_one_with_a_caution(cl
         assert text in " ".join(out.split())
 
 
+def test_limits_of_the_devices_are_named_where_they_are_exceeded(cli, tmp_path):
+    """1,000 writes of 128 KiB. M needs 285 us for each, and H is rated for 130 MB/s."""
+
+    def limits(interval_ns, size):
+        index = np.arange(1000)
+        writes = Trace.of("t", index * interval_ns, index % 10 * 2**18, np.full(1000, 2**17), np.ones(1000, np.bool_))
+        write_trace(writes, tmp_path / "w.csv", "msr")
+        options = ("--stack", "lvm", "--loop", "closed", "--fast", size, "--out", "advice")
+        out = " ".join(cli("plan", "storage", "--trace", "w.csv", *options)[1].split())
+        sentences = json.loads((tmp_path / "advice" / "plan.json").read_text())["exceeded_limits"]
+        assert all(sentence in out for sentence in sentences)
+        return sentences
+
+    assert limits(2_000_000, "100GB") == []
+    size, load, wear = limits(200_000, "500GB")
+    assert "500 GB does not fit on H (375 GB)" in size
+    assert "M alone needs 1.4 times" in load
+    assert "151.0 drive writes per day, rated for 30" in wear
+
+
 def test_a_short_trace_gives_figures_but_no_advice(cli, trace, tmp_path):
     status, out, _ = cli("plan", "storage", "--trace", trace, "--stack", "lvm", "--out", "advice")
     told = json.loads((tmp_path / "advice" / "plan.json").read_text())["stacks"]["lvm"]

@@ -24,7 +24,7 @@ from allocenv.core.console import progress_bar, report_console, summary_table
 from allocenv.core.files import choose, expect_folder, write_atomically
 from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.readers import Input
-from allocenv.problems.storage.rules import System, Trace, parse_shares
+from allocenv.problems.storage.rules import DAY_US, System, Trace, parse_shares
 from allocenv.problems.storage.simulation import FEW, Fixed, Replayer, Summary, measured
 from allocenv.problems.storage.stacks import (
     NAMES,
@@ -53,6 +53,7 @@ class Latency(NamedTuple):
     usual: float  # pages move in the background
     waiting: float  # requests wait for the moves they cause
     slow_load: float | None = None  # open loop: work of the slow device / time in which the requests arrive
+    cache_written_gb: float = 0.0
 
     @property
     def overloaded(self) -> bool:
@@ -66,8 +67,9 @@ class Latency(NamedTuple):
     @classmethod
     def mean(cls, parts: "Sequence[Latency]") -> "Latency":
         """Return the latency over parts of the same length. The slow device has to keep up in each of them."""
-        usual, waiting, loads = zip(*parts, strict=True)
-        return cls(fmean(usual), fmean(waiting), None if loads[0] is None else max(loads))
+        usual, waiting, loads, written = zip(*parts, strict=True)
+        slow_load = None if loads[0] is None else max(loads)
+        return cls(fmean(usual), fmean(waiting), slow_load, sum(written))
 
     def gains(self, other: "Latency") -> bool:
         """Return whether it is faster than the other by more than noise, and does not only delay an overload."""
@@ -121,7 +123,8 @@ def simulated(
         load = found.load[1] * found.seconds / max(arriving, 1e-9)
     if setting is None:
         return Latency(found.mean, found.mean, load)
-    return Latency(found.mean, summary("charged").mean if found.mean <= limit else math.inf, load)
+    waiting = summary("charged").mean if found.mean <= limit else math.inf
+    return Latency(found.mean, waiting, load, found.written_gb[0])
 
 
 def turned(trace: Trace) -> Trace:
@@ -228,10 +231,45 @@ def commands(advice: Advice) -> list[str]:
     return commands_of(advice.setting)
 
 
+def exceeded_limits(trace: Trace, system: System, advices: Sequence[Advice]) -> list[str]:
+    """Return a sentence for each limit of a device that the trace or a recommended setting exceeds."""
+    fast, slow = system.devices
+    sentences = []
+
+    size = system.shares[0]  # bytes, or a share of the touched data
+    cache_gb = (size if size > 1 else size * trace.n_pages * trace.page_bytes) / 1e9
+    if cache_gb > fast.gigabytes:
+        sentences.append(f"A cache of {cache_gb:,.4g} GB does not fit on {fast.name} ({fast.gigabytes:,.4g} GB).")
+
+    ticks = np.diff(np.unique(trace.requests.time))
+    if not advices or not len(ticks) or len(trace) < FEW:
+        return sentences
+    seconds = float(ticks.sum() + ticks.min()) / 1e9  # the last tick of a coarse clock holds requests too
+
+    # In an open loop, an overload is part of the advice itself.
+    load = advices[0].off.usual * 1e-6 * len(trace) / seconds
+    if system.loop == "closed" and load > 1:
+        sentences.append(
+            f"{slow.name} alone needs {load:.1f} times as long for the requests as they take to arrive, unless it "
+            "serves several at once. The latencies leave that wait out; --loop open includes it."
+        )
+
+    for advice in advices:
+        dwpd = advice.latency.cache_written_gb / fast.gigabytes * DAY_US / (seconds * 1e6)
+        if dwpd > fast.dwpd:
+            sentences.append(
+                f"{advice.stack.title} would wear out {fast.name} early if this load lasts all day: "
+                f"{dwpd:,.1f} drive writes per day, rated for {fast.dwpd:g}."
+            )
+    return sentences
+
+
 def _print(console: Console, trace: Trace, system: System, found: list[Advice], skipped: dict[str, str]) -> None:
     say = partial(console.print, highlight=False)
     if found:
         say(_assumed(trace, system))
+        for sentence in exceeded_limits(trace, system, found):
+            say(f"Caution: {sentence}")
         title = f"{trace.name}: mean latency of {len(trace):,} requests, us"
         if len(trace) < FEW:
             rows = [(a.stack.title, f"{a.off.usual:,.1f}", f"{a.default.usual:,.1f}") for a in found]
@@ -347,5 +385,6 @@ def _document(trace: Trace, system: System, found: dict[str, Advice], skipped: d
             }
             for name, a in found.items()
         },
+        "exceeded_limits": exceeded_limits(trace, system, list(found.values())),
         "not_simulated": skipped,
     }
