@@ -4,7 +4,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 MARK := $(VENV)/.installed
 
-.PHONY: setup kubernetes demo test check constraints bench readme docs clean
+.PHONY: setup kubernetes demo test kernels check constraints bench readme docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
@@ -30,6 +30,11 @@ demo: setup  ## train briefly, judge the agent beside rules and the optimum, pla
 
 test: setup  ## run the tests; ARGS='-m data' only those that need real data
 	PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest -q -n 2 --dist loadgroup $(ARGS)
+
+kernels: setup  ## the dynamics tests with bounds checks, and a plan on the fallback for other versions of numba
+	NUMBA_BOUNDSCHECK=1 $(BIN)/python -m pytest -q tests/core/test_resource_state.py tests/problems/*/test_*dynamics.py \
+		tests/problems/budget/test_budget_sequential.py
+	.ci/fallback task
 
 check: setup  ## ruff, mypy, import contracts
 	$(BIN)/ruff check .
