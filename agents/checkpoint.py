@@ -10,7 +10,7 @@ import os
 import random
 import re
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -20,9 +20,10 @@ import torch
 from safetensors import SafetensorError, safe_open
 from safetensors.numpy import save_file
 
-from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.config import ConfigError, RunConfig, read_toml
 from allocenv.core import Array, Sizes
-from allocenv.core.files import check_sum, provenance, read_text, write_atomically
+from allocenv.core.checksums import read_verified, with_checksum
+from allocenv.core.files import check_sum, provenance, write_atomically
 
 SCORE = "objective"  # of an evaluation; lower is better
 INVALID = "invalid"  # share of its episodes that are unfinished or have an illegal action
@@ -78,7 +79,8 @@ def write_checkpoint(folder: Path, header: Header, tree: Mapping[str, Any]) -> N
     _flush(temporary / _ARRAYS)
     fields = header._asdict() | {"sizes": header.sizes._asdict()}
     state = {**fields, "arrays": check_sum(temporary / _ARRAYS), "tree": plain}
-    write_json(temporary / _STATE, {"format": FORMAT, "sum": check_sum(json.dumps(state)), "state": state})
+    document = {"format": FORMAT, "sum": check_sum(json.dumps(state)), "state": state}
+    write_atomically(temporary / _STATE, json.dumps(document, indent=1))
     shutil.rmtree(folder, ignore_errors=True)
     temporary.rename(folder)
     _flush(folder.parent)
@@ -134,7 +136,8 @@ class Checkpoints:
         write_checkpoint(written, header._replace(best=best), tree)
         earlier = [folder for folder in self.newest_first() if folder.name < written.name]
         needed = {written, *earlier[: self.keep - 1]}
-        needed |= {written if best else next(filter(_is_best, earlier), written)}
+        if not best:
+            needed.update(_possibly_best(earlier))
         for folder in self.folder.iterdir():
             if folder.is_dir() and folder not in needed:
                 shutil.rmtree(folder)
@@ -178,9 +181,20 @@ def _is_best(folder: Path) -> bool:
         return False
 
 
-def write_json(file: Path, value: Any) -> None:
-    """Write a value as JSON atomically and flush it to disk."""
-    write_atomically(file, json.dumps(value, indent=1))
+def _possibly_best(newest_first: Iterable[Path]) -> Iterator[Path]:
+    """Yield the best checkpoint, after any newer ones whose header is damaged: these may have been better."""
+    for folder in newest_first:
+        try:
+            if read_header(folder).best:
+                yield folder
+                return
+        except CheckpointError:
+            yield folder
+
+
+def write_json(file: Path, document: Mapping[str, Any]) -> None:
+    """Write a JSON object with its checksum, atomically."""
+    write_atomically(file, json.dumps(with_checksum(document), indent=1))
 
 
 def _flush(path: Path) -> None:
@@ -209,7 +223,9 @@ def _read_state(file: Path) -> dict[str, Any]:
     if document.get("format") != FORMAT:
         raise CheckpointError(file, "format", document.get("format"), FORMAT)
     state = document.get("state")
-    if not isinstance(state, dict) or (found := check_sum(json.dumps(state))) != document.get("sum"):
+    if not isinstance(state, dict):
+        raise CheckpointError(file, "state", type(state).__name__, "a JSON object: the file is damaged")
+    if (found := check_sum(json.dumps(state))) != document.get("sum"):
         raise CheckpointError(file, "check sum", found, f"{document.get('sum')}: the file is damaged")
     return state
 
@@ -298,8 +314,19 @@ def undisturbed() -> Iterator[None]:
 
 
 def find_checkpoint(folder: Path, which: str) -> Path:
-    """Return a checkpoint of the run; `best` falls back to the last one if nothing was evaluated."""
+    """Return a checkpoint of the run; `best` falls back to the last one if nothing was evaluated.
+
+    Raises:
+        CheckpointError: there is none, the run's config has changed, or damage hides which one is best.
+    """
+    _check_config_unchanged(folder)
     checkpoints = Checkpoints(folder / "checkpoints")
+    if which == "best":
+        for candidate in _possibly_best(checkpoints.newest_first()):
+            if not _is_best(candidate):
+                expected = "a whole one, as it may be the best (delete its folder to use another)"
+                raise CheckpointError(candidate / _STATE, "checkpoint", "damaged", expected)
+
     found = checkpoints.find(which) or (checkpoints.find("last") if which == "best" else None)
     if found is None:
         raise CheckpointError(checkpoints.folder, "checkpoint", None, f"one called {which!r}")
@@ -322,6 +349,7 @@ def expect_same_run(folder: Path, config: RunConfig) -> None:
     file = folder / "config.toml"
     if not file.is_file():
         return
+    _check_config_unchanged(folder)
     then, now = (dict(flatten(c.to_dict())) for c in (RunConfig.load(file), config))
     for key in sorted(then.keys() | now.keys()):
         if key not in _FREE and then.get(key) != now.get(key):
@@ -333,12 +361,32 @@ def expect_same_run(folder: Path, config: RunConfig) -> None:
             )
 
 
+def _fixed_settings(config_file: Path) -> dict[str, Any]:
+    """Return the entries of a config file that a run cannot change, under dotted keys."""
+    return {key: value for key, value in flatten(read_toml(config_file)) if key not in _FREE}
+
+
+def _check_config_unchanged(folder: Path) -> None:
+    """Raise CheckpointError if config.toml differs from the manifest. Cut short, it would load with defaults."""
+    recorded = _read_own(folder / "run.json").get("settings")
+    if recorded is None:
+        return
+
+    file = folder / "config.toml"
+    settings = _fixed_settings(file)
+    for key in sorted(recorded.keys() | settings.keys()):
+        if settings.get(key) != recorded.get(key):
+            expected = f"{recorded.get(key)!r} as in training (see run.json): the file is damaged or was edited"
+            raise CheckpointError(file, key, settings.get(key), expected)
+
+
 def write_run_files(folder: Path, config: RunConfig, start: Path | None) -> None:
     """Write the config, and add a session, resumed from the checkpoint `start` or fresh, to the manifest."""
     write_atomically(folder / "config.toml", config.to_toml())
     sessions = _read_own(folder / "run.json").get("sessions", []) if start else []
     session = {**provenance(), "seed": config.seed, "resumed_from": start.name if start else None}
-    write_json(folder / "run.json", {"sessions": [*sessions, session]})
+    settings = _fixed_settings(folder / "config.toml")
+    write_json(folder / "run.json", {"sessions": [*sessions, session], "settings": settings})
 
 
 def has_no_progress(folder: Path) -> bool:
@@ -360,10 +408,9 @@ def has_no_progress(folder: Path) -> bool:
 def _read_own(file: Path) -> dict[str, Any]:
     """Return what the run wrote to the file, or {} if it cannot be read: training does not depend on it."""
     try:
-        found = json.loads(read_text(file))
+        return read_verified(file)
     except ValueError:
         return {}
-    return found if isinstance(found, dict) else {}
 
 
 def read_baselines(folder: Path) -> dict[str, float]:

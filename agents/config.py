@@ -310,7 +310,7 @@ def _read_values(config: str | os.PathLike[str] | Mapping[str, Any]) -> tuple[di
         name = REGISTRY[name].config
 
     path = find_config(name)
-    return _read_toml(path), str(path), path.stem
+    return read_toml(path), str(path), path.stem
 
 
 def _plain_value(value: Any) -> Any:
@@ -324,7 +324,8 @@ def _plain_value(value: Any) -> Any:
     return value.item() if isinstance(value, np.generic) else value
 
 
-def _read_toml(path: Path) -> dict[str, Any]:
+def read_toml(path: Path) -> dict[str, Any]:
+    """Return the tables of a TOML file. Raises ConfigError."""
     try:
         return tomllib.loads(read_text(path))
     except RecursionError:

@@ -24,7 +24,8 @@ from allocenv.agents.train import Validation
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.two_stage.generalist import GeneralistAgent
 from allocenv.core import Array, Problem
-from allocenv.core.files import read_text, write_atomically
+from allocenv.core.checksums import read_verified, with_checksum
+from allocenv.core.files import check_sum, write_atomically
 from allocenv.core.rollout import rollout
 
 
@@ -39,8 +40,8 @@ def export_run(run: Path, which: str, name: str, folder: Path, only: Sequence[st
     """
     agent = TrainedAgent.from_run(run, which).build()
     config = RunConfig.load(run / "config.toml")
-    sessions = json.loads(read_text(run / "run.json"))["sessions"]
-    results = json.loads(read_text(run / "results.json"))["evaluations"]
+    sessions = read_verified(run / "run.json")["sessions"]
+    results = read_verified(run / "results.json")["evaluations"]
     card = {
         "problem": config.problem,
         "agent": config.agent,
@@ -90,7 +91,8 @@ def _write(named: Mapping[str, torch.Tensor], name: str, card: dict[str, Any], f
     path = folder / f"{name}.safetensors"
     write_atomically(path, save(weights))
     count = sum(value.numel() for value in weights.values())
-    write_atomically(folder / f"{name}.json", json.dumps({**card, "parameters": count}, indent=1) + "\n")
+    card = with_checksum({**card, "parameters": count, "weights_checksum": check_sum(path)})
+    write_atomically(folder / f"{name}.json", json.dumps(card, indent=1) + "\n")
     return path
 
 

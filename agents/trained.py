@@ -1,6 +1,5 @@
 """Agents trained by allocenv: a config and weights, from a run, a checkpoint or an exported file. None holds code."""
 
-import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -18,7 +17,8 @@ from allocenv.agents.config import RunConfig, param_texts
 from allocenv.agents.pretrained import FOLDER, stored_names
 from allocenv.agents.registry import build_agent
 from allocenv.core import Array, Instance, Problem
-from allocenv.core.files import InputError, fingerprint, read_text
+from allocenv.core.checksums import read_verified
+from allocenv.core.files import InputError, check_sum, fingerprint
 from allocenv.core.rollout import Policy
 from allocenv.evaluation.leakage import trained_on
 from allocenv.problems import PROBLEMS, are_related, built_in
@@ -60,9 +60,8 @@ class TrainedAgent(Agent):
     def from_weights(cls, file: Path) -> "TrainedAgent":
         """Read a .safetensors file and the card beside it, as `allocenv export weights` writes them."""
         card_file = file.with_suffix(".json")
-        text = read_text(card_file)
+        card = read_verified(card_file)
         try:
-            card = json.loads(text)
             values = dict(card["config"])
         except (ValueError, KeyError, TypeError) as error:
             raise InputError(str(card_file), "config", str(error), "a card of `allocenv export weights`") from None
@@ -71,6 +70,10 @@ class TrainedAgent(Agent):
             weights = load_file(file)
         except SafetensorError as error:
             raise InputError(str(file), "content", str(error), "a complete safetensors file") from None
+
+        checksum = check_sum(file)
+        if card.get("weights_checksum", checksum) != checksum:
+            raise InputError(str(file), "checksum", checksum, f"that in {card_file.name}: the file is damaged")
 
         is_pretrained = file.parent.samefile(FOLDER)
         return cls(RunConfig.from_dict(values, str(card_file)), weights, file.stem, card if is_pretrained else None)

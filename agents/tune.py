@@ -23,6 +23,7 @@ from rich.table import Table
 from allocenv.agents.checkpoint import NO_PLAN, score
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.train import Evaluate, RunResult, Validation, train
+from allocenv.core.checksums import read_verified
 from allocenv.core.console import png, report_console
 from allocenv.core.files import hold_lock, read_text, write_atomically
 
@@ -64,7 +65,7 @@ def expect_same_search(folder: Path, config: RunConfig, engine: str) -> None:
 
 def lowest(result: RunResult) -> float:
     """Return the lowest score among the evaluations of a run."""
-    return min(map(score, json.loads(read_text(result.folder / "results.json"))["evaluations"]))
+    return min(map(score, read_verified(result.folder / "results.json")["evaluations"]))
 
 
 def best_of(trials: Iterable[Trial]) -> Trial | None:

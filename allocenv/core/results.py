@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 import numpy as np
 
 from allocenv.core import ORACLE, Array
+from allocenv.core.checksums import CHECKSUM, read_verified, with_checksum
 from allocenv.core.files import InputError, read_text, write_atomically
 
 if TYPE_CHECKING:
@@ -121,7 +122,7 @@ def write_results(results: Results, folder: Path) -> list[Path]:
     writer.writeheader()
     writer.writerows(flat)
     document = {**asdict(results), "format": FORMAT, "rows": [_plain(row.to_dict()) for row in results.rows]}
-    write_atomically(folder / FILE, json.dumps(document, indent=1) + "\n")
+    write_atomically(folder / FILE, json.dumps(with_checksum(document), indent=1) + "\n")
     write_atomically(folder / "rows.csv", text.getvalue())
     written = [folder / FILE, folder / "rows.csv"]
     parquet = _parquet(flat, columns)
@@ -148,6 +149,7 @@ def read_results(path: Path) -> Results:
     if found != FORMAT:
         raise InputError(str(file), "format", found, f"{FORMAT!r}, as `allocenv evaluate --out` writes it")
     del document["format"]
+    document.pop(CHECKSUM, None)
     document = {"columns": [], "note": "", **document}  # missing in files of version 0.1
     texts = dict.fromkeys(("problem", "instances", "objective", "note"), str)
     kinds: dict[str, type] = {"rows": list, "columns": list, **texts}
@@ -161,6 +163,7 @@ def read_results(path: Path) -> Results:
     if not rows:
         raise InputError(str(file), "rows", "none", "at least one row")
     _expect_whole(rows, str(file))
+    read_verified(file)
     return Results(**{**document, "rows": rows, "columns": tuple(Column(**each) for each in columns)})
 
 

@@ -304,7 +304,11 @@ class Allocator:
             made._kind, made._make = (kind, estimator) if estimator is not None else _estimator(kind, forget, False)
         except (KeyError, TypeError) as error:
             raise ValueError(f"{os.fspath(path)}: expected a state written by Allocator.save: {error}.") from None
-        made.load_arrays(state)
+
+        try:
+            made.load_arrays(state)
+        except ValueError as error:
+            raise ValueError(f"{os.fspath(path)}: {error}") from None
         return made
 
     def _load(self, state: Mapping[str, Any]) -> None:

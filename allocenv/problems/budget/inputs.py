@@ -6,6 +6,7 @@ A state is arrays and strings, in .npz or .json, without pickle.
 import json
 import os
 import zipfile
+import zlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from io import BytesIO
 from pathlib import Path
@@ -15,7 +16,8 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.files import InputError, read_text, write_atomically
+from allocenv.core.checksums import read_verified, with_checksum
+from allocenv.core.files import InputError, write_atomically
 
 PromptId = str | int | tuple["PromptId", ...]
 PLAIN = (str, int)
@@ -197,7 +199,7 @@ def _tupled(prompt: Any) -> Any:
 
 Saved = dict[str, Array | str]
 KINDS = "iufb"
-NOT_OURS = (ValueError, KeyError, TypeError, AttributeError, EOFError, zipfile.BadZipFile, NotImplementedError)
+NOT_OURS = (ValueError, KeyError, TypeError, AttributeError, EOFError, zipfile.BadZipFile, RuntimeError, zlib.error)
 
 
 def write_state(path: str | os.PathLike[str], state: Saved) -> None:
@@ -213,7 +215,7 @@ def read_state(path: str | os.PathLike[str]) -> Saved:
     """
     source = os.fspath(path)
     try:
-        return _from_json(read_text(source)) if source.endswith(".json") else _from_npz(Path(source).read_bytes())
+        return from_plain(read_verified(source)) if source.endswith(".json") else _from_npz(Path(source).read_bytes())
     except InputError:
         raise
     except OSError as error:
@@ -235,6 +237,10 @@ def _npz(state: Saved) -> bytes:
 
 
 def _from_npz(data: bytes) -> Saved:
+    # NumPy reads only as much as an array's header says, so it may never reach the checksum at the end.
+    if damaged := zipfile.ZipFile(BytesIO(data)).testzip():
+        raise ValueError(f"{damaged} is damaged")
+
     with np.load(BytesIO(data), allow_pickle=False) as packed:
         found = {name: packed[name] for name in packed.files}
     return {
@@ -259,11 +265,7 @@ def from_plain(state: Mapping[str, Any]) -> Saved:
 
 
 def _json(state: Saved) -> str:
-    return json.dumps(plain(state), ensure_ascii=False) + "\n"
-
-
-def _from_json(text: str) -> Saved:
-    return from_plain(json.loads(text))
+    return json.dumps(with_checksum(plain(state)), ensure_ascii=False) + "\n"
 
 
 def _array(value: dict[str, Any]) -> Array:

@@ -21,6 +21,7 @@ import numpy as np
 import typer
 
 from allocenv.core import Array, IntArray, LongArray
+from allocenv.core.checksums import read_verified, with_checksum
 from allocenv.core.console import progress_bar, report_console
 from allocenv.core.files import InputError, read_text, write_atomically
 from allocenv.core.kernel import kernel
@@ -62,7 +63,8 @@ def choices(policy: PlacementPolicy, bins: Array) -> LongArray:
 
 def save_policy(policy: PlacementPolicy, path: str | os.PathLike[str]) -> None:
     """Write the policy as JSON."""
-    write_atomically(path, json.dumps({name: array.tolist() for name, array in policy._asdict().items()}) + "\n")
+    document = {name: array.tolist() for name, array in policy._asdict().items()}
+    write_atomically(path, json.dumps(with_checksum(document)) + "\n")
 
 
 def load_policy(path: str | os.PathLike[str]) -> PlacementPolicy:
@@ -84,6 +86,7 @@ def load_policy(path: str | os.PathLike[str]) -> PlacementPolicy:
     for name, array, largest in zip(PlacementPolicy._fields, arrays, (LARGEST_WEIGHT, LARGEST_BIAS), strict=True):
         if np.abs(array).max() > largest:
             raise InputError(source, name, int(array.flat[np.abs(array).argmax()]), f"numbers up to {largest}")
+    read_verified(source)
     return PlacementPolicy(*(array.astype(np.int32) for array in arrays))
 
 

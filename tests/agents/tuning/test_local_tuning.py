@@ -99,7 +99,7 @@ def test_a_killed_trial_goes_on_where_it_was(config, folder, tmp_path):
     assert killed.returncode == -signal.SIGKILL
     trials = tune_locally(RunConfig.load(file), folder, 3, judged_by(1.0), progress=False)
     assert [t.state for t in trials] == [COMPLETE] * 3
-    assert (folder / "trial-0001/run.json").read_text().count('"seed"') == 2  # sessions
+    assert (folder / "trial-0001/run.json").read_text().count('"resumed_from"') == 2  # sessions
 
 
 def test_values_that_do_not_go_together_fail_and_the_search_goes_on(tiny, folder):

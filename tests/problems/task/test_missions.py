@@ -301,6 +301,7 @@ def test_who_takes_over_from_the_absent_keeps_the_times(tmp_path):
     people = [{"id": name} for name in ("Ana", "Ben")]
     tasks = [{"id": f"{i}", "work": 30, "time_window": [40 * i, 40 * i + 300], "entity": "Ana"} for i in range(4)]
     plan, _ = planned({"entities": people, "tasks": tasks}, tmp_path)
+    del plan["checksum"]
     plan["tasks"][2]["starts"] += 7
     for way in plan["tasks"][2]["team"]:
         way["leaves"] = way["arrives"] = 87

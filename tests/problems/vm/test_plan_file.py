@@ -13,6 +13,7 @@ from greedy_moves import greedy_moves
 from rich.console import Console
 from small_clusters import random_cluster, random_moves
 
+from allocenv.core.checksums import with_checksum
 from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import PM, VM, Cluster, build_cluster
 from allocenv.problems.vm.objective import Objective, Rules, compile_rules
@@ -180,4 +181,4 @@ def test_a_broken_plan_file_names_the_field(tmp_path: Path, change: dict, field:
 
 
 def test_the_sample_is_what_this_version_writes() -> None:
-    assert plan_json(read_plan(SAMPLE)) == SAMPLE.read_text()
+    assert plan_json(read_plan(SAMPLE)) == json.dumps(with_checksum(json.loads(SAMPLE.read_text())), indent=1) + "\n"

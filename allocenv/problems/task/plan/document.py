@@ -25,8 +25,10 @@ from rich import box
 from rich.table import Table
 from rich.text import Text
 
+from allocenv.core.checksums import with_checksum
 from allocenv.core.files import one_line, write_atomically
 
+EDITABLE = ("absent",)  # fields of plan.json that its checksum leaves out
 VERSION = 1
 COLUMNS = ("entity", "from", "to", "leaves", "way", "arrives", "starts", "done", "with")
 START, HOME = "start", "home"  # in `from` and `to`
@@ -131,7 +133,7 @@ def plan_json(plan: Plan) -> str:
         "returns": [asdict(one) for one in plan.returns], "detours": [asdict(one) for one in plan.detours],
         "absent": plan.absent, "unserved": [asdict(one) for one in plan.unserved], "violations": plan.violations,
     }  # fmt: skip
-    return json.dumps(content, indent=1) + "\n"
+    return json.dumps(with_checksum(content, EDITABLE), indent=1) + "\n"
 
 
 def _known(figure: float | None) -> float | None:

@@ -8,12 +8,12 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
+from allocenv.core.checksums import read_verified
 from allocenv.core.clock import perf_counter
 from allocenv.core.files import InputError, did_you_mean, one_line
-from allocenv.problems.task.plan.document import Detour, Member, Plan, Service
+from allocenv.problems.task.plan.document import EDITABLE, Detour, Member, Plan, Service
 from allocenv.problems.task.plan.mission import FieldMission, plan_of
 from allocenv.problems.task.plan.violations import find_violations
-from allocenv.problems.task.readers import read_document
 from allocenv.problems.task.solvers.routing import plan_routing
 from allocenv.problems.task.solvers.routing.schedule import Routing, Timing
 
@@ -58,7 +58,7 @@ class Begun(NamedTuple):
 
 def read_jobs(path: Path) -> tuple[list[Job], list[str]]:
     """Return the tasks and other journeys of a plan.json by their start, and who is absent. Raises InputError."""
-    content = read_document(str(path))
+    content = read_verified(path, EDITABLE)
     try:
         ways = [*content["returns"], *content.get("detours", ())]
         jobs = [Job(way.get("task", ""), float(way["arrives"]), _team([way]), False) for way in ways]

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from allocenv.core.checksums import read_verified
 from allocenv.core.console import report_console
 from allocenv.core.files import InputError, write_atomically
 from allocenv.problems.vm.cluster import INT_MAX, Cluster, cells_text, singular
@@ -340,7 +341,7 @@ def read_plan(path: str | Path) -> Plan:
     """Read a plan from its JSON file or from the folder it was written to.
 
     Raises:
-        InputError: a file that is not a plan of this version, or a field that is missing or of the wrong type.
+        InputError: the file is damaged or no plan of this version, or a field is missing or of the wrong type.
     """
     path = Path(path)
     document = read_json(path / "plan.json" if isdir(path) else path)
@@ -350,7 +351,7 @@ def read_plan(path: str | Path) -> Plan:
     curve = document.get("curve")
     if len(curve.each()) != len(moves) + 1:
         raise InputError(curve.source, curve.name, f"{len(curve.value)} numbers", f"{len(moves) + 1}: moves + 1")
-    return Plan(
+    plan = Plan(
         source=document.text("source", limit=MAX_TEXT),
         objective=_objective(document.get("objective")),
         curve=tuple(float(value.decimal(-1e9, 1e9)) for value in curve.each()),
@@ -375,6 +376,8 @@ def read_plan(path: str | Path) -> Plan:
         room=tuple(size.id() for size in document.each("room")),
         avoid=tuple(name.id() for name in document.each("avoid")),
     )
+    read_verified(document.source)  # last, since an error that names a field helps more
+    return plan
 
 
 def _switch(found: Field) -> str:

@@ -26,6 +26,7 @@ The JSON document, version 1:
 | `breaks` | preferences (soft rules) that hold now and not after the plan, with the VMs concerned |
 | `overcommit`, `allow` | the ratio and the switches of `--allow` with which the snapshot was read |
 | `known` | all pods of each controller whose pods move, so that `plan vm --check` can recognise their successors |
+| `checksum` | of the other fields, to detect damage; delete it if you edit the plan |
 
 A move has `order` (from 1), `wave` (from 1; moves of a wave may run at once), `vm`, `from` and `to` (each with `pm`
 and `cells`, the NUMA nodes or GPUs), `takes` (the VM's resources in millicores, MiB, milli-GPUs, others as counted),
@@ -49,6 +50,7 @@ from rich.table import Table
 from rich.text import Text
 
 from allocenv.core import LongArray
+from allocenv.core.checksums import with_checksum
 from allocenv.core.files import one_line, write_atomically
 from allocenv.core.resource_state import rooms
 from allocenv.problems.vm.cluster import Cluster, cells_text
@@ -173,7 +175,7 @@ def plan_json(plan: Plan) -> str:
     for move in document["moves"]:
         for end in ("from", "to"):
             move[end] = {"pm": move.pop(f"{end}_pm"), "cells": move.pop(f"{end}_cells")}
-    return json.dumps(document, indent=1) + "\n"
+    return json.dumps(with_checksum(document), indent=1) + "\n"
 
 
 def plan_csv(plan: Plan) -> str:

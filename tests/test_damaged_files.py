@@ -1,0 +1,243 @@
+"""Each kind of file that we write and read back, when damaged, gives the right result or one line that names it."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from allocenv import Allocator, load
+from allocenv.agents.checkpoint import CheckpointError, Checkpoints, find_checkpoint, read_checkpoint, read_header
+from allocenv.agents.config import RunConfig
+from allocenv.agents.train import train
+from allocenv.cli.app import app
+from allocenv.core.checksums import read_verified, with_checksum
+from allocenv.core.results import Results, Row, read_results, write_results
+from allocenv.evaluation import ResultCache, local_pool, run_resumable
+from allocenv.problems.storage.export import PlacementPolicy, harmonia_levels, load_policy, save_policy
+from allocenv.problems.task.plan.replan import read_jobs
+from allocenv.problems.vm.plan.check import read_plan
+from allocenv.problems.vm.plan.steps import write_plan
+
+Written = tuple[list[Path], Callable[[], object]]  # the files, and a function that returns what they lead to
+
+PLACES = 40  # at which a file is damaged in each way
+SLOW_PLACES = 2  # where reading it means training
+RUN = {
+    "problem": "vm",
+    "agent": "ppo",
+    "params": {"n_pms": 3, "max_moves": 4},
+    "train": {"n_envs": 2, "total_steps": 32, "checkpoint_every": 16, "eval_every": 16, "figures": False},
+    "agent_params": {"n_steps": 8, "batch_size": 16, "n_epochs": 1, "width": 8},
+}
+
+
+def flipped(content: bytes, index: int) -> bytes:
+    return content[:index] + bytes([content[index] ^ 1]) + content[index + 1 :]
+
+
+def damaged_versions(content: bytes, places: int) -> Iterator[bytes]:
+    """Yield the content emptied, truncated and corrupted, also in ways that leave it parseable."""
+    rng = np.random.default_rng(0)
+    yield b""
+    yield bytes(len(content))  # as after a power cut
+    yield flipped(content, len(content) - 1)  # in the last tensor
+    for index in rng.integers(len(content), size=places):
+        yield content[:index]
+        yield content[: content.rfind(b"\n", 0, index) + 1]
+        yield flipped(content, index)
+
+    digits = [match.start() for match in re.finditer(rb"\d", content)]
+    for index in rng.permutation(digits)[:places]:
+        yield flipped(content, index)  # to another digit
+
+
+def command(*arguments: object) -> None:
+    app([str(argument) for argument in arguments], standalone_mode=False)
+
+
+def agent_in(path: Path) -> object:
+    """Return all that decides how a saved agent acts."""
+    agent = load(path)
+    weights = {name: weight.tolist() for name, weight in agent.weights.items()}
+    return weights, agent.config.params, agent.config.agent_params
+
+
+def train_until_worse(run: Path) -> None:
+    """Train a run with three checkpoints, of which the second is the best."""
+    objectives = iter([2.0, 1.0, 3.0])
+    train(RunConfig.from_dict(RUN), run, progress=False, evaluate=lambda _: {"objective": next(objectives)})
+
+
+def best_checkpoint(folder: Path) -> Written:
+    train_until_worse(folder)
+    return [*find_checkpoint(folder, "best").iterdir(), folder / "config.toml"], lambda: agent_in(folder)
+
+
+def exported_weights(folder: Path) -> Written:
+    train_until_worse(folder / "run")
+    command("export", "weights", folder / "run", "--name", "agent", "--out", folder)
+    return list(folder.glob("agent.*")), lambda: agent_in(folder / "agent.safetensors")
+
+
+def run_state(folder: Path) -> Written:
+    run = folder / "run"
+    train_until_worse(run)
+    longer = RunConfig.from_dict({**RUN, "train": {**RUN["train"], "total_steps": 48}})
+
+    def resume():
+        copy = folder / "copy"
+        shutil.rmtree(copy, ignore_errors=True)
+        shutil.copytree(run, copy)
+        train(longer, copy, progress=False, evaluate=lambda _: {"objective": 3.0})
+        return agent_in(find_checkpoint(copy, "last")), read_verified(copy / "results.json")
+
+    return [
+        *find_checkpoint(run, "last").iterdir(),
+        run / "config.toml",
+        run / "run.json",
+        run / "results.json",
+    ], resume
+
+
+def shards(folder: Path) -> Written:
+    cache = ResultCache(folder, "key", print)
+
+    def evaluate():
+        with local_pool(float) as pool:
+            return list(run_resumable(pool, ["0.125"], cache))
+
+    evaluate()
+    return list(cache.folder.iterdir()), evaluate
+
+
+def results(folder: Path) -> Written:
+    row = Row("greedy", "first", 0.5, 0.25, 0.125, 3, True, 1.0, 1.0)
+    files = write_results(Results("vm", "default", "cost", [row], {"greedy": "rule"}), folder)
+    return files[:1], lambda: repr(read_results(folder))
+
+
+def vm_plan(folder: Path) -> Written:
+    write_plan(read_plan(Path(__file__).parent / "data" / "vm" / "plan.json"), folder)
+    return [folder / "plan.json"], lambda: read_plan(folder)
+
+
+def task_plan(folder: Path) -> Written:
+    command("data", "generate", "task", "--out", folder / "mission.json")
+    command("plan", "task", "--input", folder / "mission.json", "--time", "100ms", "--out", folder)
+    return [folder / "plan.json"], lambda: read_jobs(folder / "plan.json")
+
+
+def allocator_state(name: str, folder: Path) -> Written:
+    allocator = Allocator()
+    allocator.observe(["a", "b"], [1, 4], [8, 8], allow_new=True)
+    allocator.save(folder / name)
+    return [folder / name], lambda: repr(Allocator.load(folder / name).state_dict())
+
+
+def storage_policy(folder: Path) -> Written:
+    file = folder / "policy.json"
+    save_policy(PlacementPolicy(np.ones((1, len(harmonia_levels(2))), np.int32), np.ones(1, np.int32)), file)
+    return [file], lambda: repr(load_policy(file))
+
+
+@pytest.mark.parametrize(
+    ("write", "places"),
+    [
+        (best_checkpoint, PLACES),
+        (exported_weights, PLACES),
+        (run_state, SLOW_PLACES),
+        (shards, PLACES),
+        (results, PLACES),
+        (vm_plan, PLACES),
+        (task_plan, PLACES),
+        pytest.param(partial(allocator_state, "state.npz"), PLACES, id="allocator_npz"),
+        pytest.param(partial(allocator_state, "state.json"), PLACES, id="allocator_json"),
+        (storage_policy, PLACES),
+    ],
+)
+def test_a_damaged_file_gives_the_right_result_or_one_line(write, places, tmp_path):
+    files, read = write(tmp_path)
+    expected = read()
+    assert files
+
+    messages = []
+    for file in files:
+        original = file.read_bytes()
+        for content in damaged_versions(original, places):
+            file.write_bytes(content)
+            try:
+                assert read() == expected, file
+            except ValueError as error:  # the command line prints these and exits with 2
+                messages.append((file.name, str(error)))
+        file.write_bytes(original)
+
+    assert [message for name, message in messages if name not in message or "\n" in message] == []
+
+
+KERNELS = """
+from allocenv.core.kernel import kernel
+
+@kernel
+def emptied(x): return x + 0x1234567
+
+@kernel
+def truncated(x): return x + 0x1234567
+
+@kernel
+def corrupted(x): return x + 0x1234567
+
+for function in (emptied, truncated, corrupted):
+    print(hex(function(0)), "loaded" if function.stats.cache_hits else "compiled")
+"""
+
+
+@pytest.mark.parametrize("plain", ["0", "1"], ids=["dispatcher", "fallback"])
+def test_damaged_kernels_are_compiled_again(plain, tmp_path):
+    script = tmp_path / "script.py"
+    script.write_text(KERNELS)
+    environment = {**os.environ, "NUMBA_CACHE_DIR": str(tmp_path), "ALLOCENV_PLAIN_NUMBA": plain}
+    run = partial(subprocess.check_output, [sys.executable, script], env=environment, text=True)
+    run()
+
+    constant = (0x1234567).to_bytes(4, "little")
+    damages = {
+        "emptied": lambda content: b"",
+        "truncated": lambda content: content[: len(content) // 2],
+        # Where the machine code holds the constant as it is, the entry still loads, and adds another number.
+        "corrupted": lambda content: flipped(content, max(content.find(constant), 0)),
+    }
+    for name, damage in damages.items():
+        for entry in tmp_path.rglob(f"*{name}-*"):
+            if entry.suffix != ".sum":
+                entry.write_bytes(damage(entry.read_bytes()))
+
+    assert run() == "0x1234567 compiled\n" * 3
+    assert run() == "0x1234567 loaded\n" * 3
+
+
+def test_a_damaged_best_checkpoint_is_not_forgotten_when_training_goes_on(tmp_path):
+    train_until_worse(tmp_path)
+    best = find_checkpoint(tmp_path, "best")
+    header = read_header(best)
+    (best / "state.json").write_text('{"format": 2}')
+    with pytest.raises(CheckpointError, match="damaged"):
+        read_checkpoint(best)
+
+    Checkpoints(best.parent, keep=1).save(header._replace(step=99), {})
+    with pytest.raises(CheckpointError, match=best.name):
+        find_checkpoint(tmp_path, "best")
+
+
+def test_a_document_may_be_reformatted_and_edited_where_that_is_meant(tmp_path):
+    document = with_checksum({"value": 1.0, "absent": ["Ana"], "name": "Zoë"}, editable=["absent"])
+    file = tmp_path / "plan.json"
+    file.write_text(json.dumps({**document, "value": 1, "absent": []}, sort_keys=True, indent=4))
+    assert read_verified(file, editable=["absent"]) == {"value": 1, "absent": [], "name": "Zoë"}
