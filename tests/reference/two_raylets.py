@@ -1,13 +1,9 @@
 """A Ray cluster of two raylets of one CPU each on this machine."""
 
-import os
+import re
+from pathlib import Path
 
-import pytest
 from waiting import HUNG
-
-needs_four_cores = pytest.mark.skipif(
-    (os.cpu_count() or 1) < 4, reason="kills processes of a two-machine cluster at work: needs 4 cores"
-)
 
 
 def two_raylets(tries=3):
@@ -27,3 +23,22 @@ def two_raylets(tries=3):
             return two_raylets(tries - 1)
         raise
     return made
+
+
+def raylet_of(node):
+    """Return the process id of a node's raylet."""
+    return node.all_processes["raylet"][0].process.pid
+
+
+def workers_of(cluster, title):
+    """Return the process ids of the cluster's workers whose title, that of their task or actor, contains `title`."""
+    raylets = [raylet_of(node) for node in cluster.list_all_nodes()]
+    workers = []
+    for process in Path("/proc").glob("[0-9]*"):
+        try:
+            parent = int(re.search(r"PPid:\s+(\d+)", (process / "status").read_text())[1])
+            if parent in raylets and re.match(rf"ray::\S*{title}", (process / "cmdline").read_text()):
+                workers.append(int(process.name))
+        except (OSError, TypeError):
+            continue  # it has ended
+    return workers

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -11,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from two_raylets import needs_four_cores, two_raylets
+from two_raylets import raylet_of, two_raylets, workers_of
 from waiting import wait_until
 
 from allocenv.core.results import read_results
@@ -58,23 +57,6 @@ def shards(folder):
     return list(Path(folder, "shards").glob("*/*.json"))
 
 
-def workers(raylet):
-    """Processes of a raylet that do an evaluation's tasks."""
-    found = []
-    for status in Path("/proc").glob("[0-9]*/status"):
-        try:
-            parent = int(re.search(r"PPid:\s+(\d+)", status.read_text())[1])
-            if parent == raylet and "_do" in (status.parent / "cmdline").read_text():
-                found.append(int(status.parent.name))
-        except (OSError, TypeError):
-            continue  # it has ended
-    return found
-
-
-def raylet_of(node):
-    return node.all_processes["raylet"][0].process.pid
-
-
 class Killer(threading.Thread):
     """Kills who `find` finds (the first of them) as soon as a shard is written."""
 
@@ -117,17 +99,14 @@ def test_another_problem_too(evaluated, on_ray):
     assert rows("one") == rows("many")
 
 
-@needs_four_cores
 def test_a_worker_that_is_killed_is_replaced(evaluated, cluster, on_ray, alone):
-    nodes = (cluster.head_node, *cluster.worker_nodes)
-    killer = Killer("hit", lambda: [worker for node in nodes for worker in workers(raylet_of(node))])
+    killer = Killer("hit", lambda: workers_of(cluster, "_do"))
     evaluated("hit", *VM, *on_ray)
     assert killer.killed is not None
     assert killer.finished_by_then < MEETINGS
     assert rows("hit") == alone
 
 
-@needs_four_cores
 def test_a_killed_driver_goes_on_where_it_was(evaluated, on_ray, alone, tmp_path):
     command = [sys.executable, "-m", "allocenv", "evaluate", *map(str, VM), "--out", str(tmp_path / "x")]
     driver = subprocess.Popen([*command, *on_ray], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -146,7 +125,6 @@ def test_a_killed_driver_goes_on_where_it_was(evaluated, on_ray, alone, tmp_path
     assert not shards("x")
 
 
-@needs_four_cores
 def test_a_raylet_that_is_killed_is_done_without(evaluated, cluster, on_ray, alone):
     node = next(iter(cluster.worker_nodes))
     killer = Killer("lost", lambda: [raylet_of(node)])  # on a busy machine its worker may only be starting by then

@@ -11,7 +11,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 import torch
-from two_raylets import needs_four_cores, two_raylets
+from two_raylets import two_raylets, workers_of
 from waiting import HUNG, wait_until
 
 from allocenv.agents.checkpoint import Checkpoints, read_header
@@ -113,18 +113,23 @@ def objective(config):
     return evaluate
 
 
-@needs_four_cores
-def test_a_killed_driver_goes_on_by_the_same_command(cluster, tiny, tmp_path):
+def test_a_killed_runner_is_replaced_and_a_killed_driver_goes_on_by_the_same_command(cluster, tiny, tmp_path):
     file = tmp_path / "small.toml"
     file.write_text(longer(tiny("ppo", checkpoint_every=UNIT), 400 * UNIT).to_toml())
     on = ("--engine", "ray", "--address", cluster.address, "--no-progress", "--out", tmp_path)
     run = tmp_path / "vm/ppo/default"
     command = [sys.executable, "-m", "allocenv", "train", str(file), *map(str, on)]
     driver = subprocess.Popen(command)
-    wait_until(lambda: reached(run) >= 2 * UNIT or driver.poll() is not None)
-    assert driver.poll() is None
-    driver.kill()
-    driver.wait()
+    try:
+        wait_until(lambda: reached(run) >= 2 * UNIT or driver.poll() is not None)
+        (runner,) = workers_of(cluster, "Runner")
+        os.kill(runner, signal.SIGKILL)
+        beyond_its_work = reached(run) + 3 * UNIT
+        wait_until(lambda: reached(run) >= beyond_its_work or driver.poll() is not None)
+        assert driver.poll() is None
+    finally:
+        driver.kill()
+        driver.wait()
     saved = reached(run)
     total = (saved // UNIT + 3) * UNIT
     longer_still = ["--learners", "1", "--set", f"train.total_steps={total}"]
