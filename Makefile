@@ -4,7 +4,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 MARK := $(VENV)/.installed
 
-.PHONY: setup kubernetes demo test kernels check constraints bench readme docs clean
+.PHONY: setup kubernetes demo test kernels check constraints bench readme notebooks docs clean
 .DEFAULT_GOAL := help
 
 help:  ## what there is
@@ -52,6 +52,9 @@ bench: setup  ## speeds of environments and searches, by pytest-benchmark, on an
 readme: setup  ## write every table of the problems' pages by the command below it (20 minutes, idle machine, $$ALLOCENV_DATA)
 	grep -hoE '^`allocenv evaluate [^`]* --readme [^`]*' allocenv/problems/*/README.md | sed 's|^`|$(BIN)/|' | sh -ex
 	$(BIN)/python tests/benchmarks/headline.py
+
+notebooks: setup  ## execute the notebooks and store their outputs (five minutes, $$ALLOCENV_DATA)
+	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python notebooks/execute.py notebooks/*.ipynb
 
 docs: setup  ## build the documentation site from READMEs, notebooks and docstrings into out/docs
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[docs]'

@@ -2,13 +2,18 @@
 
 import ast
 import json
+import re
 from pathlib import Path
 
 import pytest
 
+import allocenv
+
 FOLDER = Path(__file__).parents[1] / "notebooks"
 NOTEBOOKS = sorted(FOLDER.glob("*.ipynb"))
 WORDS = 95  # of a cell of prose at most
+MAX_BYTES = 300_000
+LOCAL_PATH = re.compile(r"(?<!\w)/(home|Users|root|tmp|var|work)/")
 
 
 def cells(path, kind):
@@ -16,15 +21,46 @@ def cells(path, kind):
 
 
 @pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
-def test_no_output_is_stored(path):
-    assert all(cell["outputs"] == [] and cell["execution_count"] is None for cell in cells(path, "code"))
+def test_outputs_are_those_of_one_whole_run_with_real_data(path):
+    code = cells(path, "code")
+    outputs = [output for cell in code for output in cell["outputs"]]
+
+    assert [cell["execution_count"] for cell in code] == list(range(1, len(code) + 1)), "run `make notebooks`"
+    assert outputs
+    assert all(output["output_type"] != "error" for output in outputs)
+    assert "No real data" not in json.dumps(outputs)
 
 
 @pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
-def test_prose_is_short_and_code_is_python(path):
+def test_outputs_are_small_and_free_of_paths_and_progress(path):
+    assert path.stat().st_size < MAX_BYTES
+
+    for output in (output for cell in cells(path, "code") for output in cell["outputs"]):
+        texts = [content for kind, content in output.get("data", {}).items() if kind.startswith("text/")]
+        text = "".join("".join(lines) for lines in [output.get("text", ""), *texts])
+        assert output.get("name") != "stderr"
+        assert "\x1b" not in text
+        assert not LOCAL_PATH.search(text)
+
+
+@pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
+def test_only_public_names_are_used(path):
+    names = set()
+    for node in ast.walk(ast.parse("\n".join("".join(cell["source"]) for cell in cells(path, "code")))):
+        if isinstance(node, ast.Import):
+            names |= {alias.name for alias in node.names}
+        elif isinstance(node, ast.ImportFrom):
+            names |= {f"{node.module}.{alias.name}" for alias in node.names}
+        elif isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name):
+            names.add(f"{node.value.id}.{node.attr}")
+
+    ours = {name.removeprefix("allocenv.") for name in names if name.startswith("allocenv.")}
+    assert ours <= set(allocenv.__all__)
+
+
+@pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
+def test_prose_is_short(path):
     assert all(len("".join(cell["source"]).split()) <= WORDS for cell in cells(path, "markdown"))
-    for cell in cells(path, "code"):
-        ast.parse("".join(line for line in cell["source"] if not line.startswith("%")))
 
 
 def test_each_notebook_is_in_the_readme():

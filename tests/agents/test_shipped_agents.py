@@ -35,7 +35,7 @@ def test_it_acts_legally_and_better_than_chance(name):
 def test_weights_of_another_preset_or_shape_are_not_offered():
     task = PROBLEMS.find("task")
     agents = {"preassign", "maskable_ppo"}
-    assert pretrained_solvers(task("rbf", action="entity")).keys() == {"preassign"}
+    assert pretrained_solvers(task("rbf", observation="raw")).keys() == {"preassign"}
     assert "maskable_ppo" in pretrained_solvers(type("Extended", (task,), {})("rbf"))
     assert pretrained_solvers(task("rbf")).keys() == {"two_stage", "generalist", "maskable_ppo"}
     assert not pretrained_solvers(task("rbf", teacher_score=True))
