@@ -59,7 +59,7 @@ def anti(key: str, **labels: str) -> Json:
 
 def test_daemons_do_not_hold_a_node_and_emptying_is_what_a_small_cluster_can_gain() -> None:
     daemons = [pod(f"proxy-{name}", name, "100m", owner="DaemonSet") for name in "abc"]
-    plan = plan_for(A, B, C, *daemons, pod("x-1", "a"), pod("x-2", "b"), pod("x-3", "c"))
+    plan = plan_for(A, B, C, *daemons, pod("x-1", "a"), pod("y-1", "b"), pod("z-1", "c"))
     assert plan.objective == "empty"
     assert len(plan.emptied) == 2
     assert len(plan.moves) == 2
@@ -234,7 +234,7 @@ def test_disks_stay_in_their_zone() -> None:
     nodes = [node(name, labels={ZONE: zone}) for name, zone in (("a1", "a"), ("a2", "a"), ("b1", "b"))]
     data = [claim("data", "pv"), volume("pv", "b")]
     db = pod("db-1", "b1", owner="StatefulSet", spec={"volumes": [disk("data")]})
-    plan = plan_for(*nodes, *data, db, pod("x-1", "a1"), pod("x-2", "a2"))
+    plan = plan_for(*nodes, *data, db, pod("x-1", "a1"), pod("y-1", "a2"))
     assert len(plan.emptied) == 2
     assert all(move.to_pm == "b1" for move in plan.moves)
 
@@ -301,7 +301,7 @@ def test_memory_that_fits_to_the_last_byte_fits(offered: str, asked: tuple[str, 
     [(0.3, 1, ""), (2, 2, ""), (0.9, 2, "the plan empties 2 machines, not 3"), (3, 2, "2 machines, not 3")],
 )
 def test_a_goal_is_a_share_or_number_of_machines_to_empty(goal: float, emptied: int, told: str) -> None:
-    pods = [pod("x-1", "a"), pod("x-2", "b"), pod("x-3", "c")]
+    pods = [pod("x-1", "a"), pod("y-1", "b"), pod("z-1", "c")]
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, B, C, *pods)))
     planned = plan_snapshot(
         snapshot, "empty", seconds=60.0, goal=goal, solvers_for=lambda _: {"exact": SOLVERS["exact"]}
@@ -383,28 +383,27 @@ def test_a_large_snapshot_is_read_by_another_process_to_the_same_plan(tmp_path: 
         run_plan(file, tmp_path / "large", "1s")
 
 
-CASES = Path("/work/shared/cases")  # clusters after public questions, where they are at hand
+CASES = Path(__file__).parents[2] / "data" / "cases" / "vm"  # clusters after public questions
 
 
-@pytest.mark.skipif(not CASES.exists(), reason="needs the cases from the field")
 @pytest.mark.parametrize(
     ("file", "n_moves", "emptied", "placed"),
     [
-        ("vm/01_small_nodes.json", 8, 4, 0),
-        ("vm/01b_small_nodes_no_daemons.json", 8, 4, 0),
-        ("vm/02_gpu_pending.json", 2, 0, 1),
-        ("vm/02b_gpu_pending_shm.json", 0, 0, 0),
-        ("vm/02c_gpu_gang.json", 0, 0, 0),
-        ("vm/03_swap_anti_affinity.json", 4, 2, 0),
-        ("vm/04_pdb.json", 0, 0, 0),
-        ("vm/05_do_not_disrupt.json", 0, 0, 0),
-        ("vm/06_host_port.json", 0, 0, 0),
-        ("vm/07_zonal_disk_readme.json", 0, 0, 0),
-        ("vm/07b_zonal_disk_pv.json", 0, 0, 0),
-        ("vm/16_overcommit", 0, 0, 0),
-        ("vm/19_mesh_emptydir.json", 0, 0, 0),
-        ("vm/20_pending_needs_cores_too.json", 1, 0, 1),
-        ("vm/21_after_wave_one.json", 1, 0, 1),
+        ("01_small_nodes.json", 8, 4, 0),
+        ("01b_small_nodes_no_daemons.json", 8, 4, 0),
+        ("02_gpu_pending.json", 2, 0, 1),
+        ("02b_gpu_pending_shm.json", 0, 0, 0),
+        ("02c_gpu_gang.json", 0, 0, 0),
+        ("03_swap_anti_affinity.json", 4, 2, 0),
+        ("04_pdb.json", 0, 0, 0),
+        ("05_do_not_disrupt.json", 0, 0, 0),
+        ("06_host_port.json", 0, 0, 0),
+        ("07_zonal_disk_readme.json", 0, 0, 0),
+        ("07b_zonal_disk_pv.json", 0, 0, 0),
+        ("16_overcommit", 0, 0, 0),
+        ("19_mesh_emptydir.json", 0, 0, 0),
+        ("20_pending_needs_cores_too.json", 1, 0, 1),
+        ("21_after_wave_one.json", 1, 0, 1),
         ("kubernetes/01_one_move.json", 1, 0, 1),
         ("kubernetes/02_priority_first.json", 2, 0, 1),
         ("kubernetes/03_host_port.json", 1, 0, 1),
@@ -430,9 +429,9 @@ def test_cases_from_the_field(file: str, n_moves: int, emptied: int, placed: int
 
 
 PINNED = {
-    "vm/02b_gpu_pending_shm.json", "vm/02c_gpu_gang.json", "vm/04_pdb.json", "vm/05_do_not_disrupt.json",
-    "vm/07_zonal_disk_readme.json", "vm/07b_zonal_disk_pv.json", "vm/19_mesh_emptydir.json",
-    "vm/20_pending_needs_cores_too.json", "kubernetes/05_budget_of_none.json", "kubernetes/06_spread_over_zones.json",
+    "02b_gpu_pending_shm.json", "02c_gpu_gang.json", "04_pdb.json", "05_do_not_disrupt.json",
+    "07_zonal_disk_readme.json", "07b_zonal_disk_pv.json", "19_mesh_emptydir.json",
+    "20_pending_needs_cores_too.json", "kubernetes/05_budget_of_none.json", "kubernetes/06_spread_over_zones.json",
     "kubernetes/07_disks_have_zones.json", "kubernetes/07b_disks_not_in_the_file.json",
 }  # fmt: skip
 
@@ -487,7 +486,8 @@ def test_preferences_of_pods_that_a_plan_breaks_are_told(spec: Json, told: str) 
     plan = plan_for(node("a", labels=ssd), node("b"), pods[0], pod("y-1", "b", owner=None), drain_pms=["a"])
     assert bool(plan.breaks) == ("node" in told)  # alone, web-a only misses its disk
     plan = plan_for(node("a", labels=ssd), node("b"), node("c", "0"), *pods, drain_pms=["a"])
-    (rule,) = plan.breaks
+    rule, replicas = plan.breaks
+    assert replicas == "ReplicaSet default/web on more than one node"
     assert rule.startswith(told)
     assert "default/web-a" in plan.breaks[rule]
 
