@@ -72,7 +72,7 @@ class AllocVecEnv(VecEnv):
         self._reseed: int | None = None
         self._seen: dict[str, Array] = {}
         super().__init__(n_envs, *self._spaces())
-        self.metadata = {"render_modes": RENDER_MODES, "render_fps": RENDER_FPS}
+        self.metadata: dict[str, Any] = {"render_modes": RENDER_MODES, "render_fps": RENDER_FPS}
 
     def reset(self) -> dict[str, Array]:
         """Start a new episode in every row; after `seed`, with new generators."""

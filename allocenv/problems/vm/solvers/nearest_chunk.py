@@ -65,11 +65,12 @@ class NearestChunk:
         return scores
 
     def _score_targets(self, placements: FloatArray) -> FloatArray:
-        return (
+        scores: FloatArray = (
             PRIORITY * placements[..., TOTAL_GAIN]
             + self.distance_weight * placements[..., TARGET_DISTANCE]
             - self.left_over_weight * placements[..., TARGET_LEFT_OVER]
         )
+        return scores
 
     def solve(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
         """Follow the rule for one episode, and drop the moves at its end that do not pay."""
