@@ -31,7 +31,6 @@ from allocenv.evaluation.output import (
     lines,
     margin,
     profile,
-    reference_of,
     title_of,
 )
 
@@ -249,7 +248,7 @@ Intervals are 95 % BCa bootstrap intervals over instances.</p>
 <nav aria-label="Contents"><ul>{"".join(links)}</ul></nav>
 </header>
 <main>
-{_summary(chapters, names, reference) if chapters else ""}
+{_summary(chapters, names) if chapters else ""}
 {"".join(parts)}
 {_training(curves)}
 {"".join(_search(search, f"search{i}") for i, search in enumerate(searches))}
@@ -264,18 +263,17 @@ def _anchors(chapters: Sequence[Chapter]) -> list[tuple[str, str]]:
     return [(f"part{i}", f"{c.results.problem}: {c.results.instances}") for i, c in enumerate(chapters)]
 
 
-def _summary(chapters: Sequence[Chapter], names: Sequence[tuple[str, str]], reference: str | None) -> str:
+def _summary(chapters: Sequence[Chapter], names: Sequence[tuple[str, str]]) -> str:
     """Return a table of the best non-oracle contender of each comparison."""
     rows = []
     for chapter, (at, title) in zip(chapters, names, strict=True):
         results = chapter.results
-        best = reference_of(results.final(), _wanted(results, reference))
-        line = next(each for each in lines(results) if each.contender == best)
+        line = min(lines(results), key=lambda line: (not line.counts, line.kind == "oracle", line.objective.mean))
         factor, digits, unit = gap_unit(results)
         found = [
             f'<th scope="row"><a href="#{at}">{escape(title)}</a></th>',
             f"<td>{len(results.labels)}</td>",
-            f'<td class="word">{escape(best)} ({KINDS.get(line.kind, line.kind)})</td>',
+            f'<td class="word">{escape(line.contender)} ({KINDS.get(line.kind, line.kind)})</td>',
             f"<td>{escape(str(line.objective))}</td>",
             f"<td>{factor * line.gap:.{digits}f}{unit}</td>",
             f"<td>{line.wall:.3g}</td>",
@@ -322,9 +320,10 @@ def _chapter(chapter: Chapter, at: str, title: str, reference: str | None) -> st
 
 def _table(results: Results, found: Sequence[Line], at: str, heads: Sequence[str]) -> str:
     """Return the comparison table, best first; it is sortable if scripts are enabled."""
+    labels = [escape(head).replace(" %", "&nbsp;%") for head in heads]
     buttons = "".join(
-        f'<th scope="col"{_word(i < _WORDS)}><button type="button">{escape(head)}</button></th>'
-        for i, head in enumerate(heads)
+        f'<th scope="col"{_word(i < _WORDS)}><button type="button">{label}</button></th>'
+        for i, label in enumerate(labels)
     )
     body = "".join(f"<tr>{_row(cells(line, results), _values(line))}</tr>" for line in found)
     return (
@@ -344,7 +343,7 @@ def _row(texts: Sequence[str], values: Sequence[float]) -> str:
 
 def _number(text: str) -> str:
     """Return a table cell with its interval on a second line, so that all columns fit on the screen."""
-    return re.sub(r"\[.*\]", r'<span class="interval">\g<0></span>', escape(text))
+    return re.sub(r" (\[.*\])(.*)", r'\2 <span class="interval">\1</span>', escape(text))
 
 
 def _values(line: Line) -> tuple[float, ...]:

@@ -66,6 +66,10 @@ def test_what_was_found_stands_in_it(report):
     assert text.count("<img alt=") == 4
 
 
+def test_the_summary_names_the_best_contender_whatever_the_reference(tmp_path):
+    assert "annealing (search)" in page([Chapter(made_up("vm", 0), tmp_path)], reference="greedy")
+
+
 def test_it_loads_without_a_word_on_the_console_its_tables_sort_and_its_charts_are_whole(report):
     seen = browse(
         report,
