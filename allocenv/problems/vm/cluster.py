@@ -124,7 +124,7 @@ class Cluster:
     overloads: tuple[Overload, ...] = field(default=(), compare=False)
     hard_rules: tuple[PlacementRule, ...] = field(default=(), compare=False)  # at least those that are broken now
     spreads: tuple[PlacementRule, ...] = field(default=(), compare=False)  # judged move by move: see `plan/repair.py`
-    replicas: tuple[tuple[str, ...], ...] = field(default=(), compare=False)  # pods to keep on more than one node
+    replicas: tuple[tuple[str, ...], ...] = field(default=(), compare=False)  # VMs to keep on at least two machines
     tightened: tuple[str, ...] = field(default=(), compare=False)  # rules that are stricter here than in reality
 
     @property

@@ -142,6 +142,11 @@ def test_replicas_stay_on_two_nodes_unless_allowed_together():
     assert "ReplicaSet kube-system/coredns on more than one node" in plan.breaks
 
 
+def test_a_cluster_keeps_a_second_host_for_failover():
+    assert len(plan_for(CASES / "rv_old").emptied) == 1
+    assert len(plan_for(CASES / "rv_old", allow=("replicas-together",)).emptied) == 2
+
+
 def test_the_idle_gpu_node_is_emptied():
     assert routes(plan_for(CASES / "gpu_node_idle.json")) == ["gpu1>n1", "gpu1>n2"]
 

@@ -37,7 +37,7 @@ def with_replicas_apart(cluster: Cluster) -> Cluster:
         group_scope=np.append(cluster.group_scope, [HOST] * len(replica_sets)).astype(np.int32),
         group_limit=np.append(cluster.group_limit, [len(vms) - 1 for vms in replica_sets]).astype(np.int32),
         group_names=(*cluster.group_names, *["replicas"] * len(replica_sets)),
-        tightened=(*cluster.tightened, "replicas on two nodes (see --allow replicas-together)"),
+        tightened=(*cluster.tightened, "a second machine for failover (see --allow replicas-together)"),
     )
 
 

@@ -111,7 +111,8 @@ def read_cluster(
             gc.enable()
     # The groups of a Kubernetes snapshot may be stricter than its rules, so its reader judges the rules themselves.
     broken = [] if name == "kubernetes" else broken_groups(cluster)
-    return replace(cluster, format=name, hard_rules=(*cluster.hard_rules, *broken))
+    replicas = () if REPLICAS_TOGETHER in allow else cluster.replicas
+    return replace(cluster, format=name, replicas=replicas, hard_rules=(*cluster.hard_rules, *broken))
 
 
 def detect_format(path: Path) -> tuple[str, bytes | None]:

@@ -114,6 +114,7 @@ def build_from_hosts(
         overcommit=overcommit,
         overloads=tuple(overloads),
         preferences=tuple(failover),
+        replicas=tuple(rule.vms for rule in failover if len(rule.vms) > 1),  # a cluster on one host has no failover
         largest_vm=cores,
         notes=tuple(notes),
         tightened=("headroom on hosts",),

@@ -29,7 +29,6 @@ from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Waiting, full
 from allocenv.problems.vm.objective import amount_text, build_with_waiting, exact_name, in_mib
 from allocenv.problems.vm.placement_rules import Overload, PlacementRule, not_all_together, only_on
 from allocenv.problems.vm.readers import (
-    REPLICAS_TOGETHER,
     STILL_ENDING,
     UNEVEN,
     UNREADY,
@@ -160,7 +159,7 @@ def read_kubernetes(
         cluster,
         notes=tuple(notes),
         preferences=(*between.preferences(), *_replica_preferences(replicas, nodes)),
-        replicas=() if REPLICAS_TOGETHER in allow else tuple(replicas.values()),
+        replicas=tuple(replicas.values()),
         overloads=tuple(machines.overloads(records)),
         hard_rules=(*between.broken, *_node_affinities(misplaced.values(), nodes)),
         spreads=tuple(between.spreads),

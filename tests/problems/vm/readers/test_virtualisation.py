@@ -313,7 +313,7 @@ def test_proxmox_empties_a_node_by_commands_that_any_node_can_run(tmp_path):
         guest(102, "pve1", status="stopped"), {"id": "storage/pve1/nfs", "type": "storage", "node": "pve1"},
     ]  # fmt: skip
     (tmp_path / "x.json").write_text(json.dumps(rows))
-    cluster = read_cluster(tmp_path / "x.json")
+    cluster = read_cluster(tmp_path / "x.json", allow=["replicas-together"])
     assert cluster.capacity[:, 0].tolist() == [16_000, int(0.95 * 64 * 1024), 0.8 * 16_000]
     assert "Stopped guests and templates (1) are not planned for" in cluster.notes[0]
     plan = plan_snapshot(cluster, "empty", seconds=0.2).document
@@ -356,13 +356,16 @@ def test_proxmox_empties_a_node_in_maintenance_with_containers_if_they_may_resta
 def test_proxmox_rules_of_ha_hold(tmp_path):
     guests = [guest(number, f"pve{number - 99}", hastate="started") for number in (100, 101, 102)]
     write(tmp_path, resources=[*(node(f"pve{i}") for i in (1, 2, 3)), *guests], rules=[])
-    assert len(plan_snapshot(read_cluster(tmp_path), "empty", seconds=0.2).document.moves) == 2
+    assert (
+        len(plan_snapshot(read_cluster(tmp_path, allow=["replicas-together"]), "empty", seconds=0.2).document.moves)
+        == 2
+    )
     apart = {"rule": "apart", "type": "resource-affinity", "affinity": "negative", "resources": "vm:100,vm:101,vm:102"}
     write(tmp_path, rules=[apart])
-    assert not plan_snapshot(read_cluster(tmp_path), "empty", seconds=0.2).document.moves
+    assert not plan_snapshot(read_cluster(tmp_path, allow=["replicas-together"]), "empty", seconds=0.2).document.moves
     pinned = {"rule": "pin", "type": "node-affinity", "nodes": "pve1:2,pve2", "resources": "vm:101,vm:102"}
     write(tmp_path, rules=[{**apart, "disable": 1}, pinned])
-    moves = plan_snapshot(read_cluster(tmp_path), "empty", seconds=0.2).document.moves
+    moves = plan_snapshot(read_cluster(tmp_path, allow=["replicas-together"]), "empty", seconds=0.2).document.moves
     assert {move.to_pm for move in moves} == {"pve1"}
 
 
@@ -391,7 +394,7 @@ def test_fewer_migrations_come_before_less_memory_copied(tmp_path):
     """Either node can be emptied: by one large guest, or by two small ones."""
     large = guest(100, "pve1", maxmem=32 * GIB)
     write(tmp_path, resources=[node("pve1"), node("pve2"), large, guest(101, "pve2"), guest(102, "pve2")])
-    (move,) = plan_snapshot(read_cluster(tmp_path), "empty", seconds=1.0).document.moves
+    (move,) = plan_snapshot(read_cluster(tmp_path, allow=["replicas-together"]), "empty", seconds=1.0).document.moves
     assert move.from_pm == "pve1"
 
 
@@ -399,7 +402,7 @@ def test_of_equal_plans_the_one_that_copies_less_memory_is_chosen(tmp_path):
     """Either node can be emptied by one move."""
     large = guest(100, "pve1", maxmem=32 * GIB)
     write(tmp_path, resources=[node("pve1"), node("pve2"), large, guest(101, "pve2")])
-    (move,) = plan_snapshot(read_cluster(tmp_path), "empty", seconds=0.2).document.moves
+    (move,) = plan_snapshot(read_cluster(tmp_path, allow=["replicas-together"]), "empty", seconds=0.2).document.moves
     assert move.from_pm == "pve2"
 
 
