@@ -19,7 +19,7 @@ NAMED = {  # words in common column names
     "volume": ("volume", "device", "disk", "lun", "dev", "host", "hostname", "vol"),
     "-": ("response", "latency", "service", "wait", "pid", "comm", "process"),
 }
-ROW_NUMBERS = ([], ["id"], ["index"], ["request", "id"])  # words of the names of columns that number the rows
+ROW_NUMBERS = ("", "id", "index", "request id")  # names of columns that number the rows
 IN_SECTORS = {"lba", "lbn", "sector", "sectors"}
 IN_BLOCKS = IN_SECTORS | {"block", "blocks", "count"}  # of 512 or 4096 bytes
 SIZES = {"kb": 1 << 10, "ki": 1 << 10, "mb": 1 << 20, "mi": 1 << 20}  # `KiB` is split into two words
@@ -100,7 +100,7 @@ def header_columns(path: str) -> tuple[str, bool]:
 def is_irrelevant(name: str) -> bool:
     """Return whether a column of this name can be skipped without changing the requests."""
     words = _words(name)
-    return words in ROW_NUMBERS or bool(set(words) & set(NAMED["-"]))
+    return " ".join(words) in ROW_NUMBERS or bool(set(words) & set(NAMED["-"]))
 
 
 def _is_clear(role: str, name: str, column: list[str]) -> bool:
