@@ -9,7 +9,7 @@ from allocenv.core import Problem
 from allocenv.core.rollout import Batch
 from allocenv.heuristics import random_legal
 from allocenv.problems import PROBLEMS, REGISTRY
-from allocenv.wrappers import as_dict, observation_space
+from allocenv.wrappers import as_dict, state_space
 
 OTHER_FORMS = {
     "task by entities": PROBLEMS["task"](action="entity"),
@@ -193,7 +193,7 @@ def test_a_saved_batch_goes_on_exactly(name, problems):
 
 @every
 def test_observations_are_fresh_float32_arrays_inside_the_space(name, problems):
-    batch, space = start(problems[name]), observation_space(problems[name].sizes)
+    batch, space = start(problems[name]), state_space(problems[name].sizes)
     first = batch.observe()
     kept = [array.copy() for array in first]
     for _ in play(batch, steps=STEPS):
