@@ -182,8 +182,7 @@ def evaluate(
 
         lineup = line_up(agents)
 
-    all_agents = [agent for members in lineup.values() for agent in members]
-    setting = choose_setting(problem, {**(params or {}), **more_params}, instances, limit, all_agents)
+    setting = choose_setting(problem, {**(params or {}), **more_params}, instances, limit, lineup)
     baselines = against if isinstance(against, str) else ",".join(against)
     job = EvaluationJob(setting, lineup, baselines, seconds, seed, seeds)
     return run_evaluation(job, choice, reference, folder, animate)

@@ -7,7 +7,7 @@ from itertools import islice
 from typing import Any, NamedTuple
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.config import build_problem, without_seed
+from allocenv.agents.config import build_problem
 from allocenv.core import Instance, Problem, full_name
 from allocenv.core.files import one_line
 from allocenv.evaluation.benchmark import with_room_for
@@ -33,14 +33,15 @@ def choose_setting(
     problem: str | Problem,
     params: Mapping[str, Any],
     instances: str | os.PathLike[str] | Sequence[Instance],
-    limit: int | None = None,
-    agents: Sequence[Agent] = (),
+    limit: int | None,
+    lineup: Mapping[str, Sequence[Agent]],
 ) -> Setting:
     """Return the setting for the arguments of `allocenv.evaluate`.
 
     Raises:
         ValueError: an unknown problem, parameter or instance set, or a parameter that would have no effect.
     """
+    agents = [agent for seeds in lineup.values() for agent in seeds]
     problem_class = PROBLEMS.find(problem) if isinstance(problem, str) else type(problem)
     set_name = os.fspath(instances) if isinstance(instances, str | os.PathLike) else GIVEN
     if set_name != GIVEN and _is_source(set_name, problem_class):
@@ -72,7 +73,7 @@ def choose_setting(
         check_params_used(problem, params, set_name)
 
     versioned = GIVEN if set_name == GIVEN else full_name(set_name, version_of(problem))
-    return Setting(name, fitted, all_params, versioned, labelled, _notes(problem, all_params, agents))
+    return Setting(name, fitted, all_params, versioned, labelled, _notes(problem, all_params, lineup))
 
 
 def _is_source(name: str, problem_class: type[Problem]) -> bool:
@@ -115,15 +116,15 @@ def _changed_fields(problem: Any) -> dict[str, Any]:
     return {key: value for key, value in plain.items() if value != getattr(type(problem), key, None)}
 
 
-def _notes(problem: Problem, params: Mapping[str, Any], agents: Sequence[Agent]) -> list[str]:
+def _notes(problem: Problem, params: Mapping[str, Any], lineup: Mapping[str, Sequence[Agent]]) -> list[str]:
     """Return the parameters in use, and those in which an agent's training differed."""
     notes = [f"Parameters: {_listed(params)}."] if params else []
-    for agent in agents:
+    for name, (agent, *_) in lineup.items():
         trained = agent.training_params(type(problem)) or agent.required_params(type(problem))
         differing = {key: value for key, value in trained.items() if getattr(problem, key, None) != value}
         if differing:
-            notes.append(f"{without_seed(agent.name)} was trained with {_listed(differing)}.")
-    return list(dict.fromkeys(notes))
+            notes.append(f"{name} was trained with {_listed(differing)}.")
+    return notes
 
 
 def _listed(params: Mapping[str, Any]) -> str:

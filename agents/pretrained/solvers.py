@@ -48,11 +48,15 @@ def _unmet(offer: Mapping[str, Any], problem: Problem) -> dict[str, Any]:
 
 
 def _two_stage_solvers(name: str, problem: Problem) -> dict[str, SolverSpec]:
-    """Return solvers for one greedy episode, for the best of many, and for a search guided by the network."""
+    """Return solvers for one greedy episode, for the best of many, and for a search guided by the network.
+
+    The planner starts from `two_stage_pruned`: a greedy episode that moves no item twice and is cut at its best step.
+    """
     network = two_stage_network(name)
     greedy = PolicySolver(lambda problem, rng: TwoStagePolicy(network), "two_stage_greedy")
     solvers = {
-        "two_stage_greedy": SolverSpec(greedy, "quick", learnt=True),
+        "two_stage_greedy": SolverSpec(greedy, "none", learnt=True),
+        "two_stage_pruned": SolverSpec(TwoStageSolver(network, 1, "two_stage_pruned"), "quick", learnt=True),
         "two_stage": SolverSpec(TwoStageSolver(network), "anytime", learnt=True),
     }
 

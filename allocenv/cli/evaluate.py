@@ -27,6 +27,7 @@ def evaluate_instances(
         list[str] | None,
         typer.Option(
             "--agent",
+            "--policies",
             help=f"An agent to include: {AGENT_SOURCES}. Repeatable. A folder of runs stands for all of them, and "
             "seeds of one config share a row. NAME=AGENT names the row; agents with the same NAME are its seeds.",
         ),

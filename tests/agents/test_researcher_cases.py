@@ -17,7 +17,8 @@ BUDGET = ("evaluate", "budget", "--against", "even", "--limit", 2)
 
 
 @pytest.fixture(autouse=True)
-def _files(tmp_path):
+def _files(tmp_path, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "100")  # names wrap in narrower tables
     shutil.copytree(CASES, tmp_path, dirs_exist_ok=True)
 
 

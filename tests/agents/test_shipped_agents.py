@@ -20,8 +20,9 @@ def test_they_are_of_known_problems():
 @pytest.mark.parametrize("name", OFFERED)
 def test_it_acts_legally_and_better_than_chance(name):
     card = OFFERED[name]
-    chosen = [instance for _, instance in list(PROBLEMS.find(card["problem"])().instance_set("default"))[:N]]
-    problem = PROBLEMS.find(card["problem"])(**card["offer"]["params"]).for_instances(chosen)
+    problem = PROBLEMS.find(card["problem"])(**card["offer"]["params"])
+    chosen = [instance for _, instance in list(problem.instance_set("default"))[:N]]
+    problem = problem.for_instances(chosen)
     agent = pretrained_solvers(problem)[card["agent"]].solver
     found = []
     for solver in (agent, PolicySolver(lambda problem, rng: HEURISTICS["random"](rng))):

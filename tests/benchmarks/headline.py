@@ -27,11 +27,11 @@ class Entry(NamedTuple):
     stored: str  # folder in tests/data/readme
     digits: int
     idle: str | None = None  # the contender that does nothing; None: the objective before any action
-    searching_agents: tuple[str, ...] = ()  # keep the best of many tries, so they are not policies
+    searches: tuple[str, ...] = ()  # neither rules nor policies, whatever their kind: they choose among tries
 
 
 ENTRIES = (
-    Entry("VM rescheduling", "vm-instances", 4, searching_agents=("two_stage", "two_stage_guided")),
+    Entry("VM rescheduling", "vm-instances", 4, searches=("pop", "two_stage", "two_stage_guided", "two_stage_pruned")),
     Entry("Hybrid storage", "storage-instances", 3, idle="in_place"),
     Entry("Task allocation", "task-instances-teams", 2),
     Entry("Reasoning budget", "budget-instances", 4, idle="even"),
@@ -50,10 +50,10 @@ def how_it_learned(problem: str, agent: str) -> str:
 def row_of(entry: Entry) -> list[str]:
     """Return the cells of a problem."""
     results = read_results(ROOT / "tests" / "data" / "readme" / entry.stored).final()
-    rule = next(line for line in lines(results) if line.kind == "rule")
+    rule = next(line for line in lines(results) if line.kind == "rule" and line.contender not in entry.searches)
     ranked = [line for line in lines(results, rule.contender) if line.counts]
     search = next(line for line in ranked if line.kind in ("search", "exact", "oracle"))
-    agent = next(line for line in ranked if line.kind == "agent" and line.contender not in entry.searching_agents)
+    agent = next(line for line in ranked if line.kind == "agent" and line.contender not in entry.searches)
 
     def cell(line: Line) -> str:
         return f"{line.objective.mean:.{entry.digits}f}<br>`{line.contender}`, {1000 * line.wall:,.0f}&nbsp;ms"

@@ -127,7 +127,7 @@ def outcomes(found: Scheduled) -> dict[str, Outcome]:
     results = {"default scheduler": Outcome(len(found.held), False, runs / total, 0, 0.0)}
     waits = [] if cluster is None else waits_of(cluster).tolist()
     problem = None if cluster is None else VM.on(cluster, objective="pending", max_moves=MOVES + sum(waits))
-    for name in ("two_stage_greedy", "ejection", "room", "exact"):
+    for name in ("two_stage_pruned", "ejection", "room", "exact"):
         moves, seconds = [], 0.0
         if problem is not None:
             solver = {**problem.solvers, **pretrained_solvers(problem)}[name].solver

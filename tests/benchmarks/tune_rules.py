@@ -2,6 +2,7 @@
 
 python tests/benchmarks/tune_rules.py vm        # nearest_chunk; needs the real data
 python tests/benchmarks/tune_rules.py storage   # frequency
+python tests/benchmarks/tune_rules.py task      # tuned_patience, for whole teams
 """
 
 import argparse
@@ -14,6 +15,8 @@ from allocenv.core.rollout import SolverOptions, rollout
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulation import second_half
 from allocenv.problems.storage.solvers.frequency import FrequencyPolicy, FrequencyReplayer, Settings
+from allocenv.problems.task.problem import Task
+from allocenv.problems.task.solvers.tuned_patience import TunedPatience
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.nearest_chunk import NearestChunk
 
@@ -58,8 +61,19 @@ def tune_storage():
     print_best("latency / Fast-Only on windows", grid, on_windows)
 
 
+def tune_task():
+    problem = Task()
+    missions = [mission for _, mission in problem.instance_set("training")]
+
+    def cost(rule):
+        return fmean(episode.cost for episode in rollout(problem, missions, rule.policy()))
+
+    grid = product((0.2, 0.3, 0.4, 0.5, 0.6, 0.8), (0.0, 0.1, 0.2, 0.4, 0.6), (0.0, 0.05, 0.1, 0.2, 0.3))
+    print_best("cost minus value", starmap(TunedPatience, grid), cost)
+
+
 if __name__ == "__main__":
-    tuners = {"vm": tune_vm, "storage": tune_storage}
+    tuners = {"vm": tune_vm, "storage": tune_storage, "task": tune_task}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("problem", choices=tuners)
     tuners[parser.parse_args().problem]()

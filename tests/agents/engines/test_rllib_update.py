@@ -96,8 +96,8 @@ def test_what_was_learnt_under_rllib_acts_the_same_here(rolled_out, name):
     if name == "two_stage":
         there.stage_two = here.stage_two  # both ask the same batch for the placements
     masks = {"action_masks": agent.env.action_masks()} if name == "maskable_ppo" else {}
-    seen = agent.env.observe()
-    first, second = (policy.predict(seen, deterministic=True, **masks)[0] for policy in (here, there))
+    obs, _ = here.obs_to_tensor(agent.env.observe())
+    first, second = (policy(obs, deterministic=True, **masks)[0] for policy in (here, there))
     np.testing.assert_array_equal(first, second)
 
 

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-import allocenv.agents.two_stage as module
+import allocenv.agents.two_stage.solver as module
 from allocenv.agents.two_stage import GuidedSolver, TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.solver import trajectory
 from allocenv.core.rollout import Solution, SolverOptions, replay

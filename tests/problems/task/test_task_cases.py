@@ -154,7 +154,7 @@ def test_routes_are_followed_to_their_end_however_short_the_limit():
 @pytest.mark.wall_clock
 @pytest.mark.parametrize("name", ["patience", "oracle_search"])
 def test_no_solver_judges_by_an_episode_that_was_cut_off(name):
-    problem = Task()
+    problem = Task(action="entity")
     rng = np.random.default_rng(0)
     mission = problem.draw(rng)
     hurried = problem.solvers[name].solver(problem, mission, SolverOptions(1e-9, rng))

@@ -113,7 +113,7 @@ def test_the_shipped_agent_lets_more_pods_run_than_the_default_scheduler_with_pr
         found = scheduled(Cell(8, 4, 4, 1.0), index)
         cluster = read_kubernetes(Path("x"), json.dumps(snapshot(found))).placing
         problem = VM.on(cluster, objective="pending")
-        agent = pretrained_solvers(problem)["two_stage_greedy"].solver
+        agent = pretrained_solvers(problem)["two_stage_pruned"].solver
         moves = moves_of(problem, agent(problem, cluster, SolverOptions(np.inf, np.random.default_rng(0))).actions)
         replay(cluster, moves)
         better += bool(places_of(cluster)[cluster.bin_of[moves[:, 0]]].any())  # nobody is thrown out for them
@@ -122,5 +122,5 @@ def test_the_shipped_agent_lets_more_pods_run_than_the_default_scheduler_with_pr
 
 def test_the_agent_for_other_objectives_is_not_offered_for_this_one():
     pending, chunks = (pretrained_solvers(VM(objective=name, n_pms=4)) for name in ("pending", "cpu:16"))
-    widths = [each["two_stage_greedy"].solver.network.embed_bin.shape for each in (pending, chunks)]
+    widths = [each["two_stage_pruned"].solver.network.embed_bin.shape for each in (pending, chunks)]
     assert widths[0] != widths[1]

@@ -18,6 +18,7 @@ from allocenv.problems.task.solvers.rounds import GeneticPolicy
 from allocenv.problems.task.solvers.routes import WAITING, EarliestStart, follow_routes
 from allocenv.problems.task.solvers.search import search, upper_bound
 from allocenv.problems.task.solvers.teams import RULES, Rule, TeamPolicy, tune_patience
+from allocenv.problems.task.solvers.tuned_patience import TunedPatience
 
 if TYPE_CHECKING:
     from allocenv.problems.task.problem import Task
@@ -61,6 +62,7 @@ PROPOSAL_SOLVERS: dict[str, SolverSpec] = {  # where actions are whole teams
         PolicySolver(lambda problem, _: BestProposal(shipped(problem.preset)), "learnt"), "quick", True
     ),
     "patience": SolverSpec(PolicySolver(lambda *_: BestProposal(patience()), "patience"), "quick"),
+    "tuned_patience": SolverSpec(PolicySolver(lambda *_: TunedPatience().policy(), "tuned_patience"), "quick"),
     "greedy": SolverSpec(PolicySolver(lambda *_: BestProposal(patience(1e3)), "greedy"), "quick"),
     "oracle_bound": TEAM_SOLVERS["oracle_bound"],
 }
