@@ -23,6 +23,7 @@ from allocenv.core.files import between_marks, expect_folder, machine, read_text
 from allocenv.core.results import Column, Results, Row, write_results
 
 RESAMPLES = 5_000
+NEAR_ZERO = 0.1  # share of the objective before any action
 
 
 class Interval(NamedTuple):
@@ -188,14 +189,21 @@ def gaps(results: Results, contender: str) -> Array:
     """
     if not counts(results, contender):
         return np.full((len(results.labels), len(results.seeds)), np.nan)
+    differences = by_instance(results, contender) - best_known(results)[:, None]
+    return differences / (_gap_scale(results) or 1.0)
+
+
+def _gap_scale(results: Results) -> float:
+    """Return the size of the mean best known, or 0 if it is so near zero that percentages of it would say little."""
     best = best_known(results)
-    scale = abs(float(np.nanmean(best))) if np.isfinite(best).any() else 1.0
-    return (by_instance(results, contender) - best[:, None]) / (scale or 1.0)
+    scale = abs(float(np.nanmean(best))) if np.isfinite(best).any() else 0.0
+    start = abs(float(np.mean([row.start for row in results.rows])))
+    return 0.0 if scale < NEAR_ZERO * start else scale
 
 
 def gap_unit(results: Results) -> tuple[float, int, str]:
-    """Return factor, digits and unit of printed gaps: percentages or, where the best known is zero, differences."""
-    return (100.0, 2, " %") if np.nansum(best_known(results.final())) else (1.0, 4, "")
+    """Return factor, digits and unit of printed gaps: percentages or, near a best known of zero, differences."""
+    return (100.0, 2, " %") if _gap_scale(results.final()) else (1.0, 4, "")
 
 
 def reference_of(results: Results, wanted: str | None = None) -> str:

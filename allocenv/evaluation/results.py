@@ -28,9 +28,9 @@ class Results(records.Results):
         """Return the table, best method first, with the names as its index.
 
         Its columns are `kind`; `seeds`, the number of trainings; the mean `objective` with its 95 % interval from `low`
-        to `high`, over trainings if there are several and else over instances; `gap` to the best known, as a share; the
-        paired `difference` to the reference with `difference_low` and `difference_high`; mean wall `seconds` per
-        instance; and `valid`, false after an illegal action or leakage.
+        to `high`, over trainings if there are several and else over instances; `gap` to the best known, as a share
+        (as a difference if that is near zero); the paired `difference` to the reference with `difference_low` and
+        `difference_high`; mean wall `seconds` per instance; and `valid`, false after an illegal action or leakage.
 
         Args:
             per_instance: instead, return a row for each method, training (`run`), instance and seed, with the
