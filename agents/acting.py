@@ -10,7 +10,8 @@ from typing import Any, TypeAlias
 import numpy as np
 
 from allocenv.core import Array, Instance, IntArray, Problem
-from allocenv.core.rollout import Batch, Policy
+from allocenv.core.batch import Batch
+from allocenv.core.rollout import Policy
 from allocenv.wrappers import (
     NOTHING,
     PLACEMENT,

@@ -22,8 +22,10 @@ from safetensors.numpy import save_file
 
 from allocenv.agents.config import ConfigError, RunConfig, read_toml
 from allocenv.core import Array, Sizes
-from allocenv.core.checksums import read_verified, with_checksum
-from allocenv.core.files import check_sum, provenance, write_atomically
+from allocenv.utils.checksums import read_verified, with_checksum
+from allocenv.utils.hashing import check_sum
+from allocenv.utils.io import write_atomically
+from allocenv.utils.provenance import provenance
 
 SCORE = "objective"  # of an evaluation; lower is better
 INVALID = "invalid"  # share of its episodes that are unfinished or have an illegal action

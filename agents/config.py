@@ -30,9 +30,11 @@ import numpy as np
 
 from allocenv.agents.registry import AGENTS, FORMER_AGENTS, agent_class
 from allocenv.core import Problem
-from allocenv.core.files import InputError, did_you_mean, read_text
-from allocenv.core.imports import import_path, is_import_path
-from allocenv.problems import PROBLEMS, REGISTRY
+from allocenv.problems.registry import PROBLEMS, REGISTRY
+from allocenv.utils.errors import InputError
+from allocenv.utils.imports import import_path, is_import_path
+from allocenv.utils.io import read_text
+from allocenv.utils.spelling import did_you_mean
 
 DEFAULT_AGENT = "maskable_ppo"  # trains on every problem without further settings
 MAX_SEED = 499_999  # evaluation instances use seeds from 500,000 (`instance_sets`, `INSTANCE_SEEDS`)

@@ -18,7 +18,7 @@ from tensorboard.backend.event_processing.event_accumulator import EventAccumula
 from torch.utils.tensorboard import SummaryWriter
 
 from allocenv.agents.checkpoint import SCORE, flatten
-from allocenv.core.files import hold_lock
+from allocenv.utils.locks import hold_lock
 
 
 class Curves:

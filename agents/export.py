@@ -24,9 +24,10 @@ from allocenv.agents.train import Validation
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.two_stage.generalist import GeneralistAgent
 from allocenv.core import Array, Problem
-from allocenv.core.checksums import read_verified, with_checksum
-from allocenv.core.files import check_sum, write_atomically
 from allocenv.core.rollout import rollout
+from allocenv.utils.checksums import read_verified, with_checksum
+from allocenv.utils.hashing import check_sum
+from allocenv.utils.io import write_atomically
 
 
 def export_run(run: Path, which: str, name: str, folder: Path, only: Sequence[str] = ()) -> Path:

@@ -14,8 +14,8 @@ from allocenv.agents.pretrained import FOLDER, cards
 from allocenv.agents.runs import find_runs, is_run
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.trained import TrainedAgent
-from allocenv.core.files import did_you_mean
-from allocenv.core.imports import import_object, is_import_path
+from allocenv.utils.imports import import_object, is_import_path
+from allocenv.utils.spelling import did_you_mean
 
 
 def load(source: Any) -> Agent:

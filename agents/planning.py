@@ -11,14 +11,14 @@ import numpy as np
 from allocenv.agents.acting import Agent
 from allocenv.agents.config import build_problem
 from allocenv.core import Instance, Problem
-from allocenv.core.console import report_console
-from allocenv.core.files import write_atomically
-from allocenv.core.rollout import Solution, SolverOptions, SolverSpec
+from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.evaluation.benchmark import draw_plan, with_room_for
 from allocenv.evaluation.instances import instances_of
 from allocenv.heuristics import solvers_of
 from allocenv.planner import plan
-from allocenv.problems import PROBLEMS
+from allocenv.problems.registry import PROBLEMS
+from allocenv.utils.console import report_console
+from allocenv.utils.io import write_atomically
 
 
 def run_plan(

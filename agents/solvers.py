@@ -7,7 +7,8 @@ import torch
 from allocenv.agents.acting import Agent
 from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.core import Instance, Problem
-from allocenv.core.rollout import PolicySolver, Solution, Solver, SolverOptions
+from allocenv.core.rollout import PolicySolver
+from allocenv.core.solver import Solution, Solver, SolverOptions
 from allocenv.evaluation.leakage import is_visible
 
 

@@ -52,11 +52,18 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.curves import Curves, evaluation_tag
 from allocenv.agents.preflight import check_run
 from allocenv.agents.registry import build_agent
-from allocenv.core import INSTANCE_SEEDS, ORACLE, Problem
-from allocenv.core.clock import Background, counted
-from allocenv.core.console import TrainingProgress
-from allocenv.core.files import InputError, code_fingerprint, fingerprint, hold_lock, one_line
-from allocenv.core.rollout import Batch, Policy, PolicySolver, Solution, SolverOptions, SolverSpec, rollout
+from allocenv.core import Problem
+from allocenv.core.batch import Batch
+from allocenv.core.clock import counted
+from allocenv.core.instance_sets import INSTANCE_SEEDS
+from allocenv.core.rollout import Policy, PolicySolver, rollout
+from allocenv.core.solver import ORACLE, Solution, SolverOptions, SolverSpec
+from allocenv.utils.console import TrainingProgress
+from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.hashing import fingerprint
+from allocenv.utils.locks import hold_lock
+from allocenv.utils.process import Background
+from allocenv.utils.provenance import code_fingerprint
 
 Evaluate = Callable[[Policy], Mapping[str, float]]
 Report = Callable[[int, float], None]  # step, lowest `score` so far

@@ -17,11 +17,12 @@ from allocenv.agents.config import RunConfig, param_texts
 from allocenv.agents.pretrained import FOLDER, stored_names
 from allocenv.agents.registry import build_agent
 from allocenv.core import Array, Instance, Problem
-from allocenv.core.checksums import read_verified
-from allocenv.core.files import InputError, check_sum, fingerprint
 from allocenv.core.rollout import Policy
 from allocenv.evaluation.leakage import trained_on
-from allocenv.problems import PROBLEMS, are_related, built_in
+from allocenv.problems.registry import PROBLEMS, are_related, built_in
+from allocenv.utils.checksums import read_verified
+from allocenv.utils.errors import InputError
+from allocenv.utils.hashing import check_sum, fingerprint
 from allocenv.wrappers import sequential_space
 from allocenv.wrappers.single import AllocEnv
 

@@ -23,9 +23,11 @@ from rich.table import Table
 from allocenv.agents.checkpoint import NO_PLAN, score
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.train import Evaluate, RunResult, Validation, train
-from allocenv.core.checksums import read_verified
-from allocenv.core.console import png, report_console
-from allocenv.core.files import hold_lock, read_text, write_atomically
+from allocenv.utils.checksums import read_verified
+from allocenv.utils.console import report_console
+from allocenv.utils.io import read_text, write_atomically
+from allocenv.utils.locks import hold_lock
+from allocenv.utils.plotting import png
 
 FILE, PICTURE, BEST = "trials.csv", "trials.png", "best.toml"
 COMPLETE, PRUNED, FAILED, RUNNING = "complete", "pruned", "failed", "running"

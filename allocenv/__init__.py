@@ -8,9 +8,9 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
-from allocenv.problems import PROBLEMS as PROBLEMS
-from allocenv.problems import make_problem as make_problem
-from allocenv.problems import register_environments
+from allocenv.problems.registry import PROBLEMS as PROBLEMS
+from allocenv.problems.registry import make_problem as make_problem
+from allocenv.problems.registry import register_environments
 
 if TYPE_CHECKING:
     from allocenv.agents.acting import Agent as Agent
@@ -22,16 +22,16 @@ if TYPE_CHECKING:
     from allocenv.api import train as train
     from allocenv.core import Problem as Problem
     from allocenv.core import Sizes as Sizes
-    from allocenv.core.files import MissingData as MissingData
-    from allocenv.core.rollout import Batch as Batch
+    from allocenv.core.batch import Batch as Batch
     from allocenv.core.rollout import Policy as Policy
     from allocenv.core.rollout import PolicySolver as PolicySolver
-    from allocenv.core.rollout import Solution as Solution
-    from allocenv.core.rollout import SolverSpec as SolverSpec
+    from allocenv.core.solver import Solution as Solution
+    from allocenv.core.solver import SolverSpec as SolverSpec
     from allocenv.evaluation.results import Results as Results
     from allocenv.heuristics import HEURISTICS as HEURISTICS
     from allocenv.planner import plan as plan
     from allocenv.problems.budget.allocator import Allocator as Allocator
+    from allocenv.utils.paths import MissingData as MissingData
     from allocenv.wrappers.sb3 import make_sb3 as make_sb3
     from allocenv.wrappers.single import make as make
     from allocenv.wrappers.single import make_sequential as make_sequential
@@ -50,7 +50,7 @@ _LAZY = {
     "PolicySolver": "allocenv.core.rollout",
     "SolverSpec": "allocenv.core.rollout",
     "Solution": "allocenv.core.rollout",
-    "MissingData": "allocenv.core.files",
+    "MissingData": "allocenv.utils.io",
     "Allocator": "allocenv.problems.budget.allocator",
     "Batch": "allocenv.core.rollout",
     "Policy": "allocenv.core.rollout",

@@ -18,8 +18,9 @@ from allocenv.agents.evaluation.job import EvaluationJob
 from allocenv.agents.evaluation.runner import run_evaluation
 from allocenv.agents.evaluation.setting import choose_setting
 from allocenv.core import Instance, Problem
-from allocenv.core.files import check_sum, expect_folder
 from allocenv.evaluation.results import Results
+from allocenv.utils.hashing import check_sum
+from allocenv.utils.io import expect_folder
 
 PathLike: TypeAlias = str | os.PathLike[str]
 MAX_SECONDS = 1e6

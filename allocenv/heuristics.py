@@ -4,8 +4,11 @@ from collections.abc import Callable
 
 import numpy as np
 
-from allocenv.core import BoolArray, FloatArray, IntArray, Outcome, Problem, State, named_arrays
-from allocenv.core.rollout import Batch, Policy, PolicySolver, SolverSpec
+from allocenv.core import BoolArray, FloatArray, IntArray, Outcome, Problem, State
+from allocenv.core.arrays import named_arrays
+from allocenv.core.batch import Batch
+from allocenv.core.rollout import Policy, PolicySolver
+from allocenv.core.solver import SolverSpec
 
 AT_ONCE = 64  # actions that `greedy` simulates at once, each on its own copy of the instance
 

@@ -16,8 +16,9 @@ import numpy as np
 
 from allocenv.core import Instance, Problem
 from allocenv.core.clock import is_counted, perf_counter
-from allocenv.core.files import one_line
-from allocenv.core.rollout import Solution, Solver, SolverOptions, SolverSpec, replay
+from allocenv.core.replay import replay
+from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
+from allocenv.utils.errors import one_line
 
 _log = logging.getLogger(__name__)
 EXACT_FROM = 0.5  # seconds; with less, an exact solver is not worth starting

@@ -21,7 +21,7 @@ from typing import Any
 
 from ray.tune.registry import register_env
 
-from allocenv.problems import REGISTRY
+from allocenv.problems.registry import REGISTRY
 from allocenv.wrappers.single import make, make_sequential
 from allocenv.wrappers.vector import make_vec
 

@@ -1,19 +1,21 @@
-"""What all tests share: the slow twins of `tests/reference` on the path, no result that depends on a clock, and a
-skip where real data is missing."""
+"""What all tests share: the counted clock, the command line, and a skip where real data is missing."""
 
+import math
+import os
 import sys
 from collections.abc import Generator
-from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from allocenv.cli.app import main
 from allocenv.core.clock import counted
-from allocenv.core.files import MissingData, data_folder
+from allocenv.utils.paths import MissingData, data_folder
 
-sys.path.insert(0, str(Path(__file__).parent / "reference"))
-settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile("untimed")
+# `make test` must give everybody the same result. The weekly workflow explores, with HYPOTHESIS_PROFILE=explore.
+settings.register_profile("explore", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=False)
+settings.register_profile("repeatable", settings.get_profile("explore"), derandomize=True, database=None)
+settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "repeatable"))
 
 
 @pytest.fixture(autouse=True)
@@ -27,6 +29,41 @@ def _counted_clock(request):
     else:
         with counted():
             yield
+
+
+@pytest.fixture
+def cli(monkeypatch, capsys, tmp_path):
+    """Run the command line in an empty folder: exit status, standard output, standard error."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("allocenv.utils.console.LINE_SECONDS", math.inf)  # or a slow machine tells of its progress
+
+    def call(*arguments):
+        monkeypatch.setattr(sys, "argv", ["allocenv", *map(str, arguments)])
+        try:
+            main()
+            status = 0
+        except SystemExit as end:
+            status = int(end.code or 0)
+        return status, *capsys.readouterr()
+
+    return call
+
+
+@pytest.fixture
+def fails(cli, tmp_path):
+    """Expect one line on standard error, exit status 2 and no file."""
+
+    def call(*arguments):
+        before = sorted(tmp_path.rglob("*"))
+        status, _, err = cli(*arguments)
+        assert status == 2
+        assert err.startswith("Error: ")
+        assert err.count("\n") == 1
+        assert err.strip().isprintable()
+        assert sorted(tmp_path.rglob("*")) == before
+        return err
+
+    return call
 
 
 def _skip_without_data(item: pytest.Item) -> Generator[None, object, object]:

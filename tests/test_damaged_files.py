@@ -18,13 +18,13 @@ from allocenv.agents.checkpoint import CheckpointError, Checkpoints, find_checkp
 from allocenv.agents.config import RunConfig
 from allocenv.agents.train import train
 from allocenv.cli.app import app
-from allocenv.core.checksums import read_verified, with_checksum
 from allocenv.core.results import Results, Row, read_results, write_results
 from allocenv.evaluation import ResultCache, local_pool, run_resumable
 from allocenv.problems.storage.export import PlacementPolicy, harmonia_levels, load_policy, save_policy
 from allocenv.problems.task.plan.replan import read_jobs
 from allocenv.problems.vm.plan.check import read_plan
 from allocenv.problems.vm.plan.steps import write_plan
+from allocenv.utils.checksums import read_verified, with_checksum
 
 Written = tuple[list[Path], Callable[[], object]]  # the files, and a function that returns what they lead to
 
@@ -183,7 +183,7 @@ def test_a_damaged_file_gives_the_right_result_or_one_line(write, places, tmp_pa
 
 
 KERNELS = """
-from allocenv.core.kernel import kernel
+from allocenv.jit import kernel
 
 @kernel
 def emptied(x): return x + 0x1234567

@@ -9,7 +9,7 @@ import gymnasium
 import pytest
 
 import allocenv
-from allocenv.problems import REGISTRY
+from allocenv.problems.registry import REGISTRY
 
 
 def run(code):

@@ -2,13 +2,13 @@
 
 import numpy as np
 import pytest
-from toy_problem import Toy
 
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.heuristics import HEURISTICS, first_fit, greedy
 from allocenv.problems.vm.cluster import PM, build_cluster
 from allocenv.problems.vm.cluster import VM as Record
 from allocenv.problems.vm.problem import VM
+from tests.support.toy_problem import Toy
 
 every = pytest.mark.parametrize("name", HEURISTICS)
 

@@ -5,16 +5,16 @@ import time
 
 import numpy as np
 import pytest
-from small_clusters import random_cluster
-from toy_problem import Toy
-from waiting import HUNG, wait_until
 
 from allocenv.core.clock import perf_counter
-from allocenv.core.rollout import Solution, SolverOptions, SolverSpec
+from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.heuristics import HEURISTICS
 from allocenv.planner import EXACT_FROM, WARM_MOST, NoPlanError, as_solver, plan
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers import SOLVERS
+from tests.support.small_clusters import random_cluster
+from tests.support.toy_problem import Toy
+from tests.support.waiting import HUNG, wait_until
 
 ROOM = np.array([2, 1])  # of the toy's two bins: all three items can be placed
 PLACE = [[0, 0], [1, 0], [2, 1]]  # (item, bin)

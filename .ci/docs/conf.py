@@ -4,8 +4,9 @@ from pathlib import Path
 
 import numpy as np
 
-from allocenv.core.rollout import Batch, SolverOptions
-from allocenv.problems import REGISTRY, make_problem
+from allocenv.core.batch import Batch
+from allocenv.core.solver import SolverOptions
+from allocenv.problems.registry import REGISTRY, make_problem
 from allocenv.wrappers.page import environment_page
 
 ENVIRONMENTS = "out/environments"  # generated pages: Sphinx reads only files below the repository's root

@@ -13,8 +13,9 @@ from contextlib import contextmanager
 from hashlib import blake2b
 from typing import Any, cast
 
-from allocenv.core.files import code_fingerprint, one_line
 from allocenv.evaluation import Done, Job, Pool, Task, Ticket, Work, do_chunk
+from allocenv.utils.errors import one_line
+from allocenv.utils.provenance import code_fingerprint
 
 OBJECT_STORE_BYTES = 200_000_000  # on this machine; only parameters, rows and weights are transferred
 

@@ -10,15 +10,17 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.config import param_texts
 from allocenv.agents.evaluation.setting import Setting
 from allocenv.agents.pretrained.solvers import needed_params, pretrained_solvers
-from allocenv.core import ORACLE
 from allocenv.core.clock import counted
-from allocenv.core.files import choose, code_fingerprint, fingerprint
-from allocenv.core.rollout import PolicySolver, Solver, SolverOptions, SolverSpec
+from allocenv.core.rollout import PolicySolver
+from allocenv.core.solver import ORACLE, Solver, SolverOptions, SolverSpec
 from allocenv.evaluation import Show
 from allocenv.evaluation.benchmark import Benchmark, Contender, within
 from allocenv.evaluation.leakage import is_visible
 from allocenv.heuristics import random_legal, solvers_of
 from allocenv.planner import as_solver
+from allocenv.utils.hashing import fingerprint
+from allocenv.utils.provenance import code_fingerprint
+from allocenv.utils.spelling import choose
 
 SAMPLED = "_sampled"  # ends the name of an agent's best of many trajectories
 SHORTER = (0.01, 0.1)  # shares of the time limit at which searches also run, to show quality over time

@@ -5,14 +5,16 @@ from pathlib import Path
 
 from allocenv.agents.engines import Choice
 from allocenv.agents.evaluation.job import SAMPLED, EvaluationJob
-from allocenv.core.console import progress_bar, report_console
-from allocenv.core.files import fingerprint, one_line, provenance
 from allocenv.core.results import Results as Records
 from allocenv.evaluation import SHARDS, ResultCache, show_rows
 from allocenv.evaluation.benchmark import Benchmark, draw_plan
 from allocenv.evaluation.leakage import TRAINED_ON_THESE, warnings_of
 from allocenv.evaluation.output import save
 from allocenv.evaluation.results import Results
+from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.errors import one_line
+from allocenv.utils.hashing import fingerprint
+from allocenv.utils.provenance import provenance
 
 
 def run_evaluation(

@@ -8,11 +8,12 @@ from typing import Any, NamedTuple
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.config import build_problem
-from allocenv.core import Instance, Problem, full_name
-from allocenv.core.files import one_line
+from allocenv.core import Instance, Problem
+from allocenv.core.instance_sets import full_name
 from allocenv.evaluation.benchmark import with_room_for
 from allocenv.evaluation.instances import TEST, check_params_used, instances_of, is_test, version_of
-from allocenv.problems import PROBLEMS, built_in, sets_of
+from allocenv.problems.registry import PROBLEMS, built_in, sets_of
+from allocenv.utils.errors import one_line
 from allocenv.wrappers import as_problem
 
 GIVEN = "given"  # the name of instances that the caller passed as objects

@@ -24,7 +24,8 @@ from allocenv.agents.preassign.plans import Plans
 from allocenv.agents.preassign.replay import Replay
 from allocenv.agents.preassign.teams import preassigned, selected
 from allocenv.core import LongArray, Problem
-from allocenv.core.rollout import Batch, Policy
+from allocenv.core.batch import Batch
+from allocenv.core.rollout import Policy
 from allocenv.wrappers import as_dict
 
 

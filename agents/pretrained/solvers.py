@@ -7,9 +7,10 @@ from typing import Any
 from allocenv.agents.pretrained.catalog import FOLDER, cards, two_stage_network
 from allocenv.agents.two_stage import GuidedSolver, TwoStagePolicy, TwoStageSolver
 from allocenv.core import Instance, Problem
-from allocenv.core.rollout import PolicySolver, Solution, Solver, SolverOptions, SolverSpec
+from allocenv.core.rollout import PolicySolver
+from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.evaluation.leakage import is_visible
-from allocenv.problems import built_in
+from allocenv.problems.registry import built_in
 
 
 def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:

@@ -10,7 +10,7 @@ from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
 
 from allocenv.agents.sb3.base import OffPolicyAgent, OnPolicyAgent, SB3Agent
 from allocenv.agents.sb3.params import SetPPOParams, params_class
-from allocenv.core.imports import import_subclass
+from allocenv.utils.imports import import_subclass
 
 
 class PPOAgent(OnPolicyAgent):

@@ -18,7 +18,7 @@ from stable_baselines3.common.vec_env import VecNormalize
 
 from allocenv.agents.acting import Agent, Observations, misfit, shapes_of
 from allocenv.core import Array, Problem, Sizes
-from allocenv.core.files import InputError
+from allocenv.utils.errors import InputError
 from allocenv.wrappers import n_choices, observation_space, sequential_space
 
 

@@ -12,7 +12,7 @@ from torch import nn, optim
 
 from allocenv.agents.sb3.params import WIDTH, PolicyParams
 from allocenv.agents.sb3.policies import SetPolicy, SetQPolicy, SetQuantilePolicy
-from allocenv.core.imports import import_subclass, is_import_path
+from allocenv.utils.imports import import_subclass, is_import_path
 
 # An algorithm's own "MlpPolicy" -> the set policy with the same interface.
 SET_POLICIES = {

@@ -35,8 +35,10 @@ from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy, pl
 from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.agents.two_stage.ppo import StageTwo, TwoStageActorCritic, TwoStageBuffer
 from allocenv.core import Array, BoolArray, FloatArray, Instance, IntArray, Problem
-from allocenv.core.imports import import_subclass
-from allocenv.core.rollout import Batch, Policy, replay
+from allocenv.core.batch import Batch
+from allocenv.core.replay import replay
+from allocenv.core.rollout import Policy
+from allocenv.utils.imports import import_subclass
 
 
 @dataclass(frozen=True)

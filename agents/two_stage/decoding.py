@@ -11,7 +11,7 @@ import numpy as np
 from allocenv.agents.acting import Agent, Observations
 from allocenv.agents.two_stage.inference import FORBIDDEN
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation, Problem
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.wrappers import PLACEMENT, from_dict
 
 STOP_ABOVE = 0.8

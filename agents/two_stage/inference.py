@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation
-from allocenv.core.kernel import kernel
+from allocenv.jit import kernel
 
 CLIP = 8.0  # bound of attention scores before exp: avoids a search for the maximum
 FORBIDDEN = -1e9  # logit of masked options

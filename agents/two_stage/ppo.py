@@ -19,7 +19,7 @@ from torch import Tensor
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, ForwardPass
 from allocenv.agents.two_stage.decoding import placements_of
 from allocenv.core import Array, BoolArray, FloatArray
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 
 MASK, FEATURES = "placement_mask", "placement_features"
 

@@ -7,8 +7,9 @@ import numpy as np
 
 from allocenv.agents.two_stage.decoding import Decodable, TwoStagePolicy
 from allocenv.core import Array, Instance, IntArray, Problem
+from allocenv.core.batch import Batch
 from allocenv.core.clock import is_counted, perf_counter
-from allocenv.core.rollout import Batch, Solution, Solver, SolverOptions
+from allocenv.core.solver import Solution, Solver, SolverOptions
 
 STEP_SECONDS, ROW_SECONDS = 4e-4, 4e-4  # of decoding per step and per row, between two checks of the clock
 ROWS = 24  # parallel trajectories: enough to share the cost of a step, few enough for the CPU caches

@@ -14,7 +14,7 @@ from allocenv.cli.list import list_command
 from allocenv.cli.train import train_command
 from allocenv.cli.tune import tune_command
 from allocenv.core.clock import ended_by_interrupt
-from allocenv.core.files import one_line
+from allocenv.utils.errors import one_line
 
 app = typer.Typer(
     name="allocenv",

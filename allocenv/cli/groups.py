@@ -9,7 +9,7 @@ import typer.core
 
 from allocenv.cli.evaluate import EPISODES, evaluate_instances, own_evaluation
 from allocenv.cli.plan import plan_instance
-from allocenv.problems import PROBLEMS, REGISTRY
+from allocenv.problems.registry import PROBLEMS, REGISTRY
 
 WITH_COMMANDS = ("vm", "storage", "task", "budget", "experts")  # the modules of `cli/problems`
 

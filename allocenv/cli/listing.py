@@ -8,10 +8,10 @@ from rich.table import Table
 from allocenv.agents.config import trainable
 from allocenv.agents.pretrained import cards
 from allocenv.agents.registry import AGENTS
-from allocenv.core.console import report_console
 from allocenv.evaluation.leakage import HasOverlap
 from allocenv.heuristics import solvers_of
-from allocenv.problems import PROBLEMS, REGISTRY, part_of, sets_of
+from allocenv.problems.registry import PROBLEMS, REGISTRY, part_of, sets_of
+from allocenv.utils.console import report_console
 from allocenv.wrappers.page import environment_page
 
 DRAWN_SETS = {  # of a problem without sets of its own

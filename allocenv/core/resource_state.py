@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.kernel import inlined, kernel
+from allocenv.core.types import Array, BoolArray, IntArray, LongArray
+from allocenv.jit.decorators import inlined, kernel
 
 UNPLACED = -1
 NOBODY = -1

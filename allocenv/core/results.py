@@ -8,20 +8,19 @@ import io
 import itertools
 import json
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from allocenv.core import ORACLE, Array
-from allocenv.core.checksums import CHECKSUM, read_verified, with_checksum
-from allocenv.core.files import InputError, read_text, write_atomically
+from allocenv.utils.checksums import CHECKSUM, read_verified, with_checksum
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import read_text, write_atomically
 
 if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
+    pass
 
 FORMAT = "allocenv-results-1"
 FILE = "results.json"
@@ -251,87 +250,3 @@ def _parquet(rows: Sequence[Mapping[str, Any]], columns: Sequence[str]) -> bytes
 def contenders_of(rows: Sequence[Row]) -> list[str]:
     """Return the names of the contenders, in order of appearance."""
     return list(dict.fromkeys(row.contender for row in rows))
-
-
-def leaders(results: Results, always: Sequence[str] = (), count: int = 8) -> list[str]:
-    """Return the contenders to draw, at most `count`: those in `always`, then the best others."""
-    means = {name: np.mean([r.objective for r in results.rows if r.contender == name]) for name in results.contenders}
-    ranked = sorted(means, key=lambda name: float(means[name]))
-    kept = [name for name in always if name in means]
-    return [*kept, *(name for name in ranked if name not in kept)][:count]
-
-
-Progress: TypeAlias = Callable[[float], None]  # receives the share of a run that is done
-
-
-class ContenderSpec(NamedTuple):
-    """Registry entry of a policy or rule. Names of those that know the future begin with `oracle_`."""
-
-    make: Callable[..., Any]  # creates it for one run; its arguments depend on the problem
-    what: str
-    learnt: bool = False
-    trained_before: bool = False  # on the first half of the data, so that only the second half is valid for evaluation
-
-    def kind(self, name: str) -> str:
-        """Return the kind of the contender: `oracle`, `agent` or `rule`."""
-        return "oracle" if name.startswith(ORACLE) else "agent" if self.learnt else "rule"
-
-
-class Run(NamedTuple):
-    """Result of one contender with one seed."""
-
-    objective: float  # minimised
-    decisions: int
-    figures: Mapping[str, float]
-    curves: Mapping[str, Sequence[float]] = {}  # for charts; stored for the first seed
-
-
-class Picture(NamedTuple):
-    """Figure with its caption."""
-
-    caption: str
-    figure: "Figure"
-
-
-@dataclass(frozen=True)
-class Comparison:
-    """Contenders on the same data, under the same rules."""
-
-    results: Results  # without rows; its `kinds` name the contenders, its `columns` are those of the table
-    run: Callable[[str, int, Progress], Run]  # contender, seed
-    draw: Callable[[Results], Mapping[str, Picture]] = lambda results: {}  # file name -> picture
-    prepare: Callable[[str], object] = lambda contender: None  # compiles what it needs
-    complete: Callable[[Sequence[Row]], Sequence[Row]] = field(default=list)  # adds figures that compare rows
-    warn: Callable[[Sequence[Row]], Mapping[str, str]] = lambda rows: {}  # contender -> why its figures do not count
-
-
-COLOURS = ("#1f5fa8", "#f58025", "#2e8b57", "#b03060", "#7a5ca8", "#8c6d31", "#3fb6c6", "#888888")
-GREY = "#555555"  # of a line to compare the others with
-
-
-def panels(title: str, n: int = 1) -> "tuple[Figure, list[Axes]]":
-    """Return a figure with n empty charts side by side."""
-    from matplotlib.figure import Figure
-
-    figure = Figure(figsize=(8.5 if n == 1 else 5.75 * n, 4), layout="constrained")
-    figure.suptitle(title, fontsize=9)
-    charts = list(figure.subplots(1, n, squeeze=False)[0])
-    for axes in charts:
-        axes.spines[["top", "right"]].set_visible(False)
-        axes.set_axisbelow(True)
-        axes.grid(axis="y", color="#dddddd", linewidth=0.6)
-    return figure, charts
-
-
-def plot_lines(axes: "Axes", x: Array, lines: Mapping[str, Array], plain: str = "", marker: str = "") -> None:
-    """Plot name -> [len(x)]: dashed for contenders that know the future, grey and dotted for `plain`."""
-    colours = iter(COLOURS)
-    for name, y in lines.items():
-        colour = GREY if name == plain else next(colours)
-        style = ":" if name == plain else "--" if name.startswith(ORACLE) else "-"
-        axes.plot(x, y, color=colour, linestyle=style, marker=marker, markersize=3, linewidth=1.4, label=name)
-
-
-def add_legend(axes: "Axes") -> None:
-    """Add a legend beside the chart."""
-    axes.legend(frameon=False, fontsize=8, loc="upper left", bbox_to_anchor=(1.0, 1.0))

@@ -21,9 +21,10 @@ from rich.box import SIMPLE_HEAD
 from rich.progress import BarColumn, DownloadColumn, Progress, SpinnerColumn, TaskID, TextColumn
 from rich.table import Table
 
-from allocenv.core.console import report_console
-from allocenv.core.files import MAX_BYTES, data_folder, has_data, pack, unpack, write_atomically
 from allocenv.datasets import DATASETS, Dataset, convert
+from allocenv.utils.console import report_console
+from allocenv.utils.io import MAX_BYTES, pack, unpack, write_atomically
+from allocenv.utils.paths import data_folder, has_data
 
 FILES, ARCHIVES = "https://raw.githubusercontent.com", "https://github.com"
 FEW = 3  # more files come as one archive: the host limits how many single files anonymous clients fetch an hour

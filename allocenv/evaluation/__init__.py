@@ -22,11 +22,15 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol, TypeAlias
 
-from allocenv.core.clock import Usage
-from allocenv.core.console import progress_bar, report_console
-from allocenv.core.files import check_sum, code_fingerprint, fingerprint, one_line, provenance, write_atomically
-from allocenv.core.results import Comparison, Results, Row
+from allocenv.core.comparison import Comparison
+from allocenv.core.results import Results, Row
 from allocenv.evaluation import output
+from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.errors import one_line
+from allocenv.utils.hashing import check_sum, fingerprint
+from allocenv.utils.io import write_atomically
+from allocenv.utils.profiling import Usage
+from allocenv.utils.provenance import code_fingerprint, provenance
 
 Task: TypeAlias = str
 Work: TypeAlias = Callable[[Task], Any]  # Any: a JSON value
@@ -309,7 +313,7 @@ def run_comparison(
         results = compare(comparison, seed, seeds, processes, show, cache)
 
     def draw(results: Results) -> dict[str, tuple[str, bytes]]:
-        from allocenv.core.console import png
+        from allocenv.utils.plotting import png
 
         return {name: (caption, png(figure)) for name, (caption, figure) in comparison.draw(results).items()}
 

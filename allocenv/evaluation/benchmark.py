@@ -14,12 +14,16 @@ from typing import Any
 import numpy as np
 
 from allocenv.core import Instance, Problem
-from allocenv.core.clock import Usage, counted
-from allocenv.core.console import pixels, png
-from allocenv.core.files import one_line
+from allocenv.core.batch import Batch
+from allocenv.core.clock import counted
+from allocenv.core.replay import replay
 from allocenv.core.results import PICTURE, Row
-from allocenv.core.rollout import Batch, Policy, PolicySolver, Solution, Solver, SolverOptions, replay
+from allocenv.core.rollout import Policy, PolicySolver
+from allocenv.core.solver import Solution, Solver, SolverOptions
 from allocenv.evaluation import Pool, ResultCache, Task, local_pool, run_jobs
+from allocenv.utils.errors import one_line
+from allocenv.utils.plotting import pixels, png
+from allocenv.utils.profiling import Usage
 
 Solve = Callable[[Problem, Instance, np.random.Generator], Solution]
 

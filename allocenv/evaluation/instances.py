@@ -7,9 +7,9 @@ from typing import Any
 import numpy as np
 
 from allocenv.core import Instance, Problem
-from allocenv.core.files import fingerprint
 from allocenv.evaluation.leakage import HasOverlap
-from allocenv.problems import sets_of
+from allocenv.problems.registry import sets_of
+from allocenv.utils.hashing import fingerprint
 
 TEST = "test"  # drawn with the problem's parameters; no training has seen them or chosen a checkpoint by them
 PROBES = 3  # draws that show whether a parameter has an effect

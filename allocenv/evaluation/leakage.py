@@ -9,11 +9,12 @@ from typing import Protocol, runtime_checkable
 
 import numpy as np
 
-from allocenv.core import ORACLE, Instance, IntArray, Observation, Problem
+from allocenv.core import Instance, IntArray, Observation, Problem
+from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
-from allocenv.core.files import fingerprint
-from allocenv.core.rollout import Batch
+from allocenv.core.solver import ORACLE
 from allocenv.evaluation.benchmark import Solve, with_room_for
+from allocenv.utils.hashing import fingerprint
 
 READS_THE_FUTURE = "READS THE FUTURE"
 DOES_NOT_REPEAT = "DOES NOT REPEAT"  # not deterministic, so leakage cannot be checked

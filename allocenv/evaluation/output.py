@@ -18,9 +18,10 @@ from rich.table import Table
 from scipy.special import ndtr, ndtri, stdtrit
 
 from allocenv.core import Array
-from allocenv.core.console import report_console, summary_table
-from allocenv.core.files import between_marks, expect_folder, machine, read_text, write_atomically
 from allocenv.core.results import Column, Results, Row, write_results
+from allocenv.utils.console import report_console, summary_table
+from allocenv.utils.io import between_marks, expect_folder, read_text, write_atomically
+from allocenv.utils.provenance import machine
 
 RESAMPLES = 5_000
 NEAR_ZERO = 0.1  # share of the objective before any action

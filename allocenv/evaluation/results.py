@@ -4,8 +4,8 @@ import io
 from typing import TYPE_CHECKING
 
 from allocenv.core import results as records
-from allocenv.core.console import WIDTH, report_console
 from allocenv.evaluation.output import lines, markdown_table, print_table
+from allocenv.utils.console import WIDTH, report_console
 
 if TYPE_CHECKING:
     import pandas

@@ -16,8 +16,8 @@ import numpy as np
 from gymnasium import spaces
 
 from allocenv.core import Array, BoolArray, FloatArray, Instance, IntArray, Observation, Outcome, Problem, Sizes
-from allocenv.core.rollout import Batch
-from allocenv.problems import make_problem
+from allocenv.core.batch import Batch
+from allocenv.problems.registry import make_problem
 
 # Features are scaled to about [-1, 1]. The bound is finite because environment checkers reject infinity.
 FEATURE_BOUND = 1000.0
@@ -334,7 +334,7 @@ def rendered(mode: str | None, text: Callable[[], str], figure: Callable[[], Any
     if mode == "ansi":
         return text()
     if mode == "rgb_array":
-        from allocenv.core.console import pixels
+        from allocenv.utils.plotting import pixels
 
         return pixels(figure())
     if mode == HUMAN:

@@ -7,7 +7,7 @@ from gymnasium import spaces
 from pettingzoo import ParallelEnv
 
 from allocenv.core import Array, Observation, Problem
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.wrappers import (
     HUMAN,
     RENDER_FPS,

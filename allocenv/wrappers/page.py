@@ -6,7 +6,7 @@ from inspect import getdoc
 from typing import Any
 
 from allocenv.core import FeatureNames, Problem
-from allocenv.problems import PROBLEMS, REGISTRY, ProblemSpec
+from allocenv.problems.registry import PROBLEMS, REGISTRY, ProblemSpec
 from allocenv.wrappers import action_space, n_choices, observation_space, sequential_space
 
 SECTIONS = ("Action", "Observation", "Rewards", "Start", "End", "Args", "Source")  # of a problem's docstring

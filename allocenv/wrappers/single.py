@@ -7,7 +7,7 @@ import numpy as np
 from gymnasium import spaces
 
 from allocenv.core import Array, BoolArray, Instance, Observation, Outcome, Problem
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.wrappers import (
     HUMAN,
     RENDER_FPS,

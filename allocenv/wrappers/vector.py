@@ -10,7 +10,7 @@ from gymnasium.vector import AutoresetMode, VectorEnv
 from gymnasium.vector.utils import batch_space
 
 from allocenv.core import Array, BoolArray, Instance, IntArray, Outcome, Problem
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.wrappers import (
     BATCH_MODES,
     RENDER_FPS,

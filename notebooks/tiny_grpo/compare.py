@@ -17,7 +17,7 @@ from pathlib import Path
 import numpy as np
 from scipy.stats import t as student
 
-from allocenv.core.files import between_marks, write_atomically
+from allocenv.utils.io import between_marks, write_atomically
 
 WINDOW = 3
 BASE = "uniform"

@@ -23,7 +23,7 @@ from arithmetic import Questions, Split, solved, split, until_end
 from model import Transformer
 
 from allocenv import Allocator
-from allocenv.core.files import write_atomically
+from allocenv.utils.io import write_atomically
 from allocenv.problems.budget.rewards import grouped_rewards
 from allocenv.problems.budget.solvers.rules import make_rule
 

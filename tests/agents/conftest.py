@@ -1,12 +1,8 @@
-"""The command line as tests call it, and a run small enough for a test."""
-
-import math
-import sys
+"""A training run small enough for a test."""
 
 import pytest
 
 from allocenv.agents.config import RunConfig
-from allocenv.cli.app import main
 
 PARAMS = {
     "ppo": {"n_steps": 8, "batch_size": 16, "n_epochs": 2, "width": 8},
@@ -51,38 +47,3 @@ def tiny():
         )
 
     return make
-
-
-@pytest.fixture
-def cli(monkeypatch, capsys, tmp_path):
-    """Run the command line in an empty folder: exit status, standard output, standard error."""
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("allocenv.core.console.LINE_SECONDS", math.inf)  # or a slow machine tells of its progress
-
-    def call(*arguments):
-        monkeypatch.setattr(sys, "argv", ["allocenv", *map(str, arguments)])
-        try:
-            main()
-            status = 0
-        except SystemExit as end:
-            status = int(end.code or 0)
-        return status, *capsys.readouterr()
-
-    return call
-
-
-@pytest.fixture
-def fails(cli, tmp_path):
-    """Expect one line on standard error, exit status 2 and no file."""
-
-    def call(*arguments):
-        before = sorted(tmp_path.rglob("*"))
-        status, _, err = cli(*arguments)
-        assert status == 2
-        assert err.startswith("Error: ")
-        assert err.count("\n") == 1
-        assert err.strip().isprintable()
-        assert sorted(tmp_path.rglob("*")) == before
-        return err
-
-    return call

@@ -3,7 +3,7 @@
 import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig
-from allocenv.core.files import InputError
+from allocenv.utils.errors import InputError
 
 TEXT = """
 problem = "vm"

@@ -7,7 +7,7 @@ import pytest
 
 from allocenv.agents.comparison import learning_curves, read_training
 from allocenv.agents.train import train
-from allocenv.core.files import InputError
+from allocenv.utils.errors import InputError
 
 FIGURES = {"objective": 0.25}
 

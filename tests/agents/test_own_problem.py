@@ -11,8 +11,10 @@ from gymnasium.utils.env_checker import check_env
 import allocenv
 from allocenv.agents.checkpoint import score
 from allocenv.agents.train import Validation, reference_lines
-from allocenv.core.files import fingerprint
-from allocenv.core.rollout import Batch, PolicySolver, SolverSpec
+from allocenv.core.batch import Batch
+from allocenv.core.rollout import PolicySolver
+from allocenv.core.solver import SolverSpec
+from allocenv.utils.hashing import fingerprint
 
 README = (Path(allocenv.__file__).parent / "problems" / "README.md").read_text()
 NAME = "packing:Packing"

@@ -13,8 +13,8 @@ from allocenv.agents.preassign.replay import Replay
 from allocenv.agents.preassign.teams import preassigned, selected
 from allocenv.agents.train import train
 from allocenv.agents.trained import TrainedAgent
-from allocenv.core.rollout import Batch
-from allocenv.problems import make_problem
+from allocenv.core.batch import Batch
+from allocenv.problems.registry import make_problem
 from allocenv.problems.task.solvers.rounds import look
 from allocenv.wrappers import as_dict
 

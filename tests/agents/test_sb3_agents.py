@@ -6,7 +6,7 @@ from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.acting import ObservationPolicy
 from allocenv.agents.registry import agent_class
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 
 MASKED = [
     "ppo",

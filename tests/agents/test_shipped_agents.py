@@ -5,9 +5,11 @@ import pytest
 
 from allocenv.agents.pretrained import cards
 from allocenv.agents.pretrained.solvers import pretrained_solvers
-from allocenv.core.rollout import PolicySolver, SolverOptions, replay
+from allocenv.core.replay import replay
+from allocenv.core.rollout import PolicySolver
+from allocenv.core.solver import SolverOptions
 from allocenv.heuristics import HEURISTICS
-from allocenv.problems import PROBLEMS
+from allocenv.problems.registry import PROBLEMS
 
 OFFERED = {name: card for name, card in cards().items() if "offer" in card}
 N = 4  # instances

@@ -3,8 +3,8 @@
 import pytest
 
 from allocenv.agents.config import FOLDER, RunConfig, config_names, find_config, trainable
-from allocenv.core.files import InputError
-from allocenv.problems import REGISTRY
+from allocenv.problems.registry import REGISTRY
+from allocenv.utils.errors import InputError
 
 
 @pytest.mark.parametrize("problem", REGISTRY)

@@ -7,10 +7,10 @@ import sys
 import urllib.request
 
 import pytest
-from browser import visit
-from waiting import HUNG, wait_until
 
 from allocenv.agents.curves import Curves
+from tests.support.browser import visit
+from tests.support.waiting import HUNG, wait_until
 
 RATES = {"run": 1e-2, "slow": 1e-3}
 

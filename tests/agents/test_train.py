@@ -15,8 +15,8 @@ from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.algorithms import PPOAgent
 from allocenv.agents.train import train
 from allocenv.agents.trained import TrainedAgent
-from allocenv.core.files import InputError
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
+from allocenv.utils.errors import InputError
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from allocenv import Allocator, make_problem
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
 from allocenv.problems.budget.allocation import allocate
 from allocenv.problems.budget.values import VALUES, beta

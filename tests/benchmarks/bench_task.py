@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.problems.task.instance_sets import PRESET_RANGES, Generated
 from allocenv.problems.task.mission import PRESET_RULES
 from allocenv.problems.task.problem import Task

@@ -6,7 +6,7 @@ pytest -o python_files='bench_*.py' tests/benchmarks/bench_vm.py
 import numpy as np
 import pytest
 
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.problems.vm.instances import calibrated
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.annealing import anneal

@@ -1,6 +1,6 @@
 """How much any agent could still gain over `signal_index` on rollout budgets, early and late in training.
 
-python tests/benchmarks/budget_headroom.py [LEARNERS]     (about a minute of one core for 256)
+python -m tests.benchmarks.budget_headroom [LEARNERS]     (about a minute of one core for 256)
 
 Episodes: gain of the mean success rate. `look_ahead` knows as much as `signal_index`, but also weighs what the next
 outcomes will tell (an index as Gittins defined it: the price of a rollout at which going on just pays). `oracle_signal`
@@ -15,9 +15,10 @@ import sys
 
 import numpy as np
 
-from allocenv.core.kernel import inlined, kernel
+from allocenv.core.batch import Batch
 from allocenv.core.resource_state import UNPLACED
-from allocenv.core.rollout import Batch, rollout
+from allocenv.core.rollout import rollout
+from allocenv.jit import inlined, kernel
 from allocenv.problems.budget.instance_sets import Instance
 from allocenv.problems.budget.learner import draw_learner, draw_traits
 from allocenv.problems.budget.model import legal

@@ -1,6 +1,6 @@
 """Plans for random clusters, carried out by their exported scripts on a real control plane.
 
-python tests/benchmarks/carry_out.py FIRST LAST [FOLDER]     (half a minute a cluster; see `control_plane.py`)
+python -m tests.benchmarks.carry_out FIRST LAST [FOLDER]     (half a minute a cluster; see `control_plane.py`)
 
 Kubernetes' own controllers make the pods and its scheduler places them. A plan has come out if the script succeeds,
 every node holds the pods planned for it, and `plan vm --check` agrees.
@@ -14,9 +14,8 @@ import tempfile
 from collections import Counter
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parents[1] / "reference"))
-from control_plane import ControlPlane, Json, control_plane, disruption_budget, workload
-from kubernetes_clusters import HOST, ZONE, claim, disk, node, volume
+from tests.support.control_plane import ControlPlane, Json, control_plane, disruption_budget, workload
+from tests.support.kubernetes_clusters import HOST, ZONE, claim, disk, node, volume
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 PLAN = (sys.executable, "-m", "allocenv", "plan", "vm")

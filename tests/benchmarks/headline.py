@@ -4,9 +4,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from allocenv.agents.pretrained import cards
-from allocenv.core.files import between_marks, write_atomically
 from allocenv.core.results import read_results
 from allocenv.evaluation.output import Line, by_instance, lines
+from allocenv.utils.io import between_marks, write_atomically
 
 ROOT = Path(__file__).parents[2]
 HEADERS = (

@@ -1,6 +1,6 @@
 """Wall time and gap of `allocenv plan vm --time 5s --max-moves 500` on large clusters, reading and writing included.
 
-python tests/benchmarks/large.py [SHARE]     (of 10,000 machines with 68,000 VMs, and of 5,000 nodes with 50,000 pods)
+python -m tests.benchmarks.large [SHARE]     (of 10,000 machines with 68,000 VMs, and of 5,000 nodes with 50,000 pods)
 """
 
 import json

@@ -1,7 +1,7 @@
 """How many waiting pods run after a plan, on the benchmark of "Priority Matters" (arXiv 2511.08373).
 
-python tests/benchmarks/pending.py COUNT [NODES,PODS,PRIORITIES,USE ...]     (about 1 s of one core an instance)
-python tests/benchmarks/pending.py contenders COUNT                         (about 4 s an instance)
+python -m tests.benchmarks.pending COUNT [NODES,PODS,PRIORITIES,USE ...]     (about 1 s of one core an instance)
+python -m tests.benchmarks.pending contenders COUNT                         (about 4 s an instance)
 
 Of the instances in which pods wait after the default scheduler has done what it can, it counts those in which the plan
 runs more pods, compared by priority from the highest; those in which this is proven to be impossible; and the plans
@@ -21,17 +21,16 @@ from typing import NamedTuple
 
 import numpy as np
 
-sys.path.insert(0, str(Path(__file__).parents[1] / "reference"))
-from priority_matters import Cell, Scheduled, scheduled, snapshot
-
 from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core.clock import counted
-from allocenv.core.rollout import SolverOptions, replay
+from allocenv.core.replay import replay
+from allocenv.core.solver import SolverOptions
 from allocenv.problems.vm.plan import Planned, plan_snapshot
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.readers.kubernetes import read_kubernetes
 from allocenv.problems.vm.solvers import moves_of
 from allocenv.problems.vm.solvers.room import waits_of
+from tests.support.priority_matters import Cell, Scheduled, scheduled, snapshot
 
 CELLS = [Cell(*cell) for cell in product((4, 8, 16, 32), (4, 8), (1, 2, 4), (0.9, 0.95, 1.0, 1.05))]
 MOVES = 50  # of running pods

@@ -1,22 +1,19 @@
 """How much more is saved than by Karpenter's "Balanced" consolidation at no more disruption.
 
-python tests/benchmarks/savings.py [COUNT] [SECONDS]     (about SECONDS of one core a cluster)
+python -m tests.benchmarks.savings [COUNT] [SECONDS]     (about SECONDS of one core a cluster)
 
 First as it runs in a cluster. Then against an ideal Karpenter, whose pods land on the fullest nodes with room: with
 the lowest disruption first, as it ranks nodes, and with the best score first, as it may do one day.
 """
 
 import sys
-from pathlib import Path
 
 import numpy as np
-
-sys.path.insert(0, str(Path(__file__).parents[1] / "reference"))
-from karpenter import balanced, priced_cluster
 
 from allocenv.core.clock import counted
 from allocenv.problems.vm.problem import problem_of
 from allocenv.problems.vm.solvers.savings import save
+from tests.support.karpenter import balanced, priced_cluster
 
 CONTENDERS = (
     ("Karpenter", False, False),

@@ -1,8 +1,8 @@
 """Tune the baseline rules by grid search on the validation instances, and print the best settings.
 
-python tests/benchmarks/tune_rules.py vm        # nearest_chunk; needs the real data
-python tests/benchmarks/tune_rules.py storage   # frequency
-python tests/benchmarks/tune_rules.py task      # tuned_patience, for whole teams
+python -m tests.benchmarks.tune_rules vm        # nearest_chunk; needs the real data
+python -m tests.benchmarks.tune_rules storage   # frequency
+python -m tests.benchmarks.tune_rules task      # tuned_patience, for whole teams
 """
 
 import argparse
@@ -11,7 +11,8 @@ from statistics import fmean, geometric_mean
 
 import numpy as np
 
-from allocenv.core.rollout import SolverOptions, rollout
+from allocenv.core.rollout import rollout
+from allocenv.core.solver import SolverOptions
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulation import second_half
 from allocenv.problems.storage.solvers.frequency import FrequencyPolicy, FrequencyReplayer, Settings

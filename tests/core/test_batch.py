@@ -7,7 +7,7 @@ import pytest
 
 from allocenv import make_problem
 from allocenv.core import Observation, Sizes
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 
 
 class Count(NamedTuple):

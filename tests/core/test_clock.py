@@ -8,10 +8,12 @@ from contextvars import copy_context
 import numpy as np
 import pytest
 
-from allocenv.core.clock import SECONDS_PER_CHECK, Usage, counted, ended_by_interrupt, is_counted, paused, perf_counter
-from allocenv.core.rollout import SolverOptions
+from allocenv.core.clock import SECONDS_PER_CHECK, counted, ended_by_interrupt, is_counted, perf_counter
+from allocenv.core.solver import SolverOptions
 from allocenv.planner import as_solver
 from allocenv.problems.vm.problem import VM
+from allocenv.utils.pause import paused
+from allocenv.utils.profiling import Usage
 
 
 @pytest.mark.wall_clock

@@ -4,7 +4,6 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from resource_state_reference import Twin
 
 from allocenv.core.resource_state import (
     NOBODY,
@@ -21,6 +20,7 @@ from allocenv.core.resource_state import (
     touch,
     touch_last,
 )
+from tests.reference.resource_state_reference import Twin
 
 RESOURCES, BINS, ITEMS = 2, 3, 4
 TOUCHES = ("no", "front", "end")

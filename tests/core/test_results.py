@@ -7,8 +7,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from allocenv.core.files import InputError
 from allocenv.core.results import FILE, Column, Results, Row, read_results, write_results
+from allocenv.utils.errors import InputError
 
 ROW = Row("greedy", "i", 0.5, 0.4, -np.inf, 3, True, 0.25, 0.5, figures={"placed": 2.0})
 RESULTS = Results(

@@ -202,7 +202,7 @@ def test_data_sets_are_chosen_by_name_problem_and_path():
 @pytest.mark.data
 @pytest.mark.parametrize("name", [name for name in chosen([]) if name != "grpo"])  # whose file may have a column more
 def test_the_data_folder_holds_what_is_published(name):
-    from allocenv.core.files import data_file
+    from allocenv.utils.paths import data_file
 
     contents = [data_file(file).read_bytes() for file in DATASETS[name].files]
     assert contents_sum(DATASETS[name].files, contents) == DATASETS[name].content_sha256

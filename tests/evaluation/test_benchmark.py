@@ -5,15 +5,16 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from toy_problem import Toy
 
 from allocenv.core.clock import perf_counter
-from allocenv.core.files import machine
 from allocenv.core.results import contenders_of
-from allocenv.core.rollout import PolicySolver, Solution, SolverOptions
+from allocenv.core.rollout import PolicySolver
+from allocenv.core.solver import Solution, SolverOptions
 from allocenv.evaluation import ResultCache, local_pool
 from allocenv.evaluation.benchmark import Benchmark, Contender, acting, judge, run_benchmark, within
 from allocenv.heuristics import first_fit, random_legal
+from allocenv.utils.provenance import machine
+from tests.support.toy_problem import Toy
 
 ROOMS = [("one", np.array([1, 0])), ("three", np.array([2, 1]))]
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from allocenv.core.results import Column, Comparison, Results, Run
+from allocenv.core.comparison import Comparison, Run
+from allocenv.core.results import Column, Results
 from allocenv.evaluation import ResultCache, compare
 from allocenv.evaluation.output import markdown_table
 

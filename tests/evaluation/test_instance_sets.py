@@ -12,8 +12,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.core import bare_name, full_name
-from allocenv.problems import PROBLEMS, part_of
+from allocenv.core.instance_sets import bare_name, full_name
+from allocenv.problems.registry import PROBLEMS, part_of
 
 STORED = Path(__file__).parents[1] / "data" / "instance_sets.json"
 JUDGED = ("default", "validation", "training")  # not every problem has all

@@ -4,14 +4,14 @@ from dataclasses import dataclass
 
 import numpy as np
 import pytest
-from toy_problem import Toy
 
-from allocenv.core.files import fingerprint
-from allocenv.core.rollout import Solution
+from allocenv.core.solver import Solution
 from allocenv.evaluation.benchmark import acting, judge, within
 from allocenv.evaluation.leakage import DOES_NOT_REPEAT, READS_THE_FUTURE, reads_the_future, trained_on, warnings_of
 from allocenv.heuristics import first_fit, random_legal
-from allocenv.problems import PROBLEMS
+from allocenv.problems.registry import PROBLEMS
+from allocenv.utils.hashing import fingerprint
+from tests.support.toy_problem import Toy
 
 
 @dataclass(frozen=True)
@@ -155,7 +155,7 @@ def test_another_future_looks_the_same_at_first_and_is_another(name):
 
 
 def one_observation(problem, instance):
-    from allocenv.core.rollout import Batch
+    from allocenv.core.batch import Batch
 
     batch = Batch(problem.for_instances([instance]), 1)
     batch.load([instance])

@@ -2,11 +2,11 @@
 
 import numpy as np
 import pytest
-from toy_problem import Toy
 
 from allocenv.agents.train import BOUND, Validation, reference_lines, verdict
-from allocenv.core.rollout import Solution, SolverSpec
-from allocenv.problems import make_problem
+from allocenv.core.solver import Solution, SolverSpec
+from allocenv.problems.registry import make_problem
+from tests.support.toy_problem import Toy
 
 NOWHERE = np.zeros((0, 2), np.int32)
 SMALL = {

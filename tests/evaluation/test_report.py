@@ -2,10 +2,10 @@
 
 import numpy as np
 import pytest
-from browser import browse
 
 from allocenv.core.results import PICTURE, Results, Row
 from allocenv.evaluation.report import Chapter, Curve, page
+from tests.support.browser import browse
 
 CONTENDERS = {
     "annealing": "search", "exact": "exact", "planner": "planner", "two_stage": "agent", "greedy": "rule",

@@ -2,14 +2,14 @@
 
 import numpy as np
 import pytest
-from toy_problem import Toy
 
 from allocenv.agents.config import MAX_SEED, ConfigError, RunConfig
 from allocenv.agents.train import Validation
-from allocenv.core import INSTANCE_SEEDS
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
+from allocenv.core.instance_sets import INSTANCE_SEEDS
 from allocenv.heuristics import first_fit, random_legal
 from allocenv.problems.vm.problem import VM
+from tests.support.toy_problem import Toy
 
 
 class Recorded(Toy):

@@ -6,9 +6,9 @@ import pytest
 
 import allocenv
 from allocenv.core import Problem
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
-from allocenv.problems import PROBLEMS, REGISTRY
+from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.wrappers import as_dict, state_space
 
 OTHER_FORMS = {

@@ -3,7 +3,7 @@
 Written from the docstrings of `dynamics.serve_cached` and `stacks/admission.py`, not from the kernels.
 """
 
-from storage_reference import READ, WRITE, SlowDevice
+from tests.reference.storage_reference import READ, WRITE, SlowDevice
 
 
 class SlowCache:

@@ -1,9 +1,9 @@
 """The features of `observation_pending.py` by their descriptions, slow and obvious: every pair of VMs is tried."""
 
 import numpy as np
-from vm_reference import destinations, free, groups, is_legal, may_move, others
 
 from allocenv.problems.vm.objective import places_of
+from tests.reference.vm_reference import destinations, free, groups, is_legal, may_move, others
 
 
 class Features:

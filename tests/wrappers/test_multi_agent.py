@@ -9,11 +9,11 @@ import pytest
 pytest.importorskip("pettingzoo")
 from pettingzoo.test import api_test, parallel_api_test, parallel_seed_test
 from pettingzoo.utils.conversions import parallel_to_aec
-from toy_problem import Toy
 
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.problems.storage.problem import Storage
 from allocenv.wrappers.multi_agent import MultiAgentEnv
+from tests.support.toy_problem import Toy
 
 PARAMS = {"mode": "joint", "episode": 40, "candidates": 3, "stride": 10}
 

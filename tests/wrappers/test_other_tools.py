@@ -15,7 +15,7 @@ from stable_baselines3.common import env_checker
 from stable_baselines3.common.env_util import make_vec_env
 from stable_baselines3.common.vec_env import VecNormalize
 
-from allocenv.problems import REGISTRY
+from allocenv.problems.registry import REGISTRY
 from allocenv.wrappers import RENDER_MODES
 
 SMALL = {  # parameters that keep episodes short and kernels few

@@ -7,7 +7,7 @@ import pytest
 
 import allocenv
 from allocenv.core import FeatureNames
-from allocenv.problems import PROBLEMS, REGISTRY
+from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.wrappers.page import environment_page, sections
 
 ORDER = [

@@ -8,12 +8,12 @@ import pytest
 from sb3_contrib.common.maskable.utils import get_action_masks, is_masking_supported
 from stable_baselines3.common.evaluation import evaluate_policy
 from stable_baselines3.common.monitor import Monitor
-from toy_problem import Toy
 
-from allocenv.core.rollout import Batch
-from allocenv.problems import make_problem
+from allocenv.core.batch import Batch
+from allocenv.problems.registry import make_problem
 from allocenv.wrappers import as_dict
 from allocenv.wrappers.sb3 import AllocVecEnv, make_sb3
+from tests.support.toy_problem import Toy
 
 N = 3
 TINY = {"n_pms": 3, "max_moves": 4}

@@ -4,11 +4,11 @@ import gymnasium
 import numpy as np
 import pytest
 from gymnasium.utils.env_checker import check_env
-from toy_problem import Toy
 
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.wrappers import Sequential
 from allocenv.wrappers.single import SequentialEnv
+from tests.support.toy_problem import Toy
 
 ROOMS = np.array([1, 2])
 

@@ -4,11 +4,11 @@ import gymnasium
 import numpy as np
 import pytest
 from gymnasium.utils.env_checker import check_env
-from toy_problem import Toy
 
 from allocenv.core import Problem
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.wrappers.single import AllocEnv
+from tests.support.toy_problem import Toy
 
 
 def begin(seed=0, **options):

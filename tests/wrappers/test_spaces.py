@@ -2,11 +2,11 @@
 
 import numpy as np
 import pytest
-from toy_problem import Toy
 
 from allocenv.core import Observation, Sizes
 from allocenv.problems.vm.problem import VM
 from allocenv.wrappers import as_dict, as_pairs, as_problem, observation_space, row
+from tests.support.toy_problem import Toy
 
 SIZES = Sizes(slots=3, bins=2, variants=2, slot_features=5, bin_features=4, context=6, placement_features=7)
 

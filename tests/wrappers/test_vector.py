@@ -6,11 +6,11 @@ import pytest
 from gymnasium.error import ResetNeeded
 from gymnasium.vector import AutoresetMode, SyncVectorEnv
 from gymnasium.wrappers.vector import DictInfoToList, RecordEpisodeStatistics
-from toy_problem import Toy
 
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.wrappers.single import AllocEnv
 from allocenv.wrappers.vector import AllocVectorEnv
+from tests.support.toy_problem import Toy
 
 PLACE = np.array([[0, 0], [1, 1], [2, 1]])  # places all three items where the rooms are (1, 2)
 ROOMS = np.array([1, 2])

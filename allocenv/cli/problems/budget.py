@@ -5,8 +5,8 @@ from typing import Annotated
 
 import typer
 
-from allocenv.core.files import expect_folder
-from allocenv.core.results import Comparison
+from allocenv.core.comparison import Comparison
+from allocenv.utils.io import expect_folder
 
 
 def plan_command(
@@ -70,10 +70,10 @@ def evaluate_command(
 
     Outcomes are drawn from the success rates of the run, and are the same for all rules.
     """
-    from allocenv.core.files import choose
     from allocenv.problems.budget.evaluation import Setting, compare_rules, rates_of
     from allocenv.problems.budget.readers import REAL_RUN
     from allocenv.problems.budget.solvers.rules import RULES
+    from allocenv.utils.spelling import choose
 
     names = choose(rules, RULES, "--rules")
     part = part or ("held-out" if run is None else "all")

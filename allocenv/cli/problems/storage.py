@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
-from allocenv.core.results import Comparison
+from allocenv.core.comparison import Comparison
 
 TraceName = Annotated[str, typer.Option(help="Trace file or name from `allocenv list storage`, such as cloudphysics.")]
 Format = Annotated[

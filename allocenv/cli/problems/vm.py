@@ -14,10 +14,12 @@ from typing import TYPE_CHECKING, Annotated, Any
 import numpy as np
 import typer
 
-from allocenv.core.clock import Background, parse_seconds, perf_counter
-from allocenv.core.files import expect_folder, one_line, write_atomically
+from allocenv.core.clock import parse_seconds, perf_counter
 from allocenv.problems.vm.cluster import Cluster, singular
 from allocenv.problems.vm.readers import SWITCHES, read_cluster
+from allocenv.utils.errors import one_line
+from allocenv.utils.io import expect_folder, write_atomically
+from allocenv.utils.process import Background
 
 if TYPE_CHECKING:
     from allocenv.problems.vm.plan import Planned
@@ -171,7 +173,8 @@ def run_plan(
     """
     from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
-    from allocenv.core.console import prepare_drawing, report_console
+    from allocenv.utils.console import report_console
+    from allocenv.utils.plotting import prepare_drawing
 
     console = report_console()
     if export is not None:
@@ -251,9 +254,9 @@ def _read(input: Path, *options: Any) -> Cluster:
 
 def _write_extras(planned: "Planned", cluster: Cluster, out: Path, export: str | None) -> tuple[list[Path], list[str]]:
     """Write the curve, the exported commands (if requested) and the figure; return written paths and error messages."""
-    from allocenv.core.console import png
     from allocenv.problems.vm.plan.picture import draw_small_plan
     from allocenv.problems.vm.render import figure_of_plan
+    from allocenv.utils.plotting import png
 
     document, moves = planned.document, planned.moves
     curve: dict[str, Sequence[float]] = {"moves": range(len(document.curve)), "objective": document.curve}

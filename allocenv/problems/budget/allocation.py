@@ -38,7 +38,7 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.kernel import inlined, kernel
+from allocenv.jit import inlined, kernel
 from allocenv.problems.budget.values import (
     GRADIENT,
     VARIANCE,

@@ -22,8 +22,9 @@ from typing import Any, NamedTuple, Protocol
 import numpy as np
 from numpy.typing import ArrayLike
 
-from allocenv.core import Array, LongArray, copy_arrays, load_arrays
-from allocenv.core.kernel import inlined, kernel
+from allocenv.core import Array, LongArray
+from allocenv.core.arrays import copy_arrays, load_arrays
+from allocenv.jit import inlined, kernel
 from allocenv.problems.budget.values import Belief, beta
 
 PASSES = 4  # the pool's moments average over about this many visits of every prompt

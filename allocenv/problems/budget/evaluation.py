@@ -17,20 +17,9 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.core.files import InputError, fingerprint, read_text
-from allocenv.core.results import (
-    Column,
-    Comparison,
-    Picture,
-    Progress,
-    Results,
-    Row,
-    Run,
-    add_legend,
-    leaders,
-    panels,
-    plot_lines,
-)
+from allocenv.core.charts import add_legend, panels, plot_lines
+from allocenv.core.comparison import Comparison, Picture, Progress, Run, leaders
+from allocenv.core.results import Column, Results, Row
 from allocenv.problems.budget.readers import (
     ABSENT,
     RealRun,
@@ -41,6 +30,9 @@ from allocenv.problems.budget.readers import (
 )
 from allocenv.problems.budget.solvers.rules import RULES, Played, Rule, make_rule, play
 from allocenv.problems.budget.values import VALUES, known, worth
+from allocenv.utils.errors import InputError
+from allocenv.utils.hashing import fingerprint
+from allocenv.utils.io import read_text
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

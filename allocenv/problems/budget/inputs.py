@@ -16,8 +16,9 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.checksums import read_verified, with_checksum
-from allocenv.core.files import InputError, write_atomically
+from allocenv.utils.checksums import read_verified, with_checksum
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import write_atomically
 
 PromptId = str | int | tuple["PromptId", ...]
 PLAIN = (str, int)

@@ -5,7 +5,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import bare_name
+from allocenv.core.instance_sets import bare_name
 from allocenv.problems.budget.learner import REAL_RUN, Learner, draw_learner, draw_traits
 
 LEARNERS = 16

@@ -22,8 +22,9 @@ from typing import Annotated, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, IntArray, LongArray, blank
-from allocenv.core.kernel import inlined, kernel
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.core.arrays import blank
+from allocenv.jit import inlined, kernel
 
 
 class SimulatorParams(NamedTuple):
@@ -40,7 +41,7 @@ class SimulatorParams(NamedTuple):
     slip_steps: float  # after which that has fallen to 1/e
 
 
-# Fitted by tests/reference/learner_fit.py
+# Fitted by tests/support/learner_fit.py
 REAL_RUN = SimulatorParams(
     first_wins=0.321,
     first_losses=0.569,

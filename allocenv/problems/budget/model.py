@@ -14,9 +14,11 @@ from typing import Annotated, Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import ILLEGAL_REWARD, Array, IntArray, LongArray, blank, named_arrays
-from allocenv.core.kernel import inlined, kernel
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.core.arrays import blank, named_arrays
+from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.core.resource_state import UNPLACED, ResourceState, clear, empty_resource_state, fits, place, remove
+from allocenv.jit import inlined, kernel
 from allocenv.problems.budget.estimators import LEAST_GROUPS, PASSES, START, fitted_beta
 from allocenv.problems.budget.instance_sets import Instance
 from allocenv.problems.budget.learner import (

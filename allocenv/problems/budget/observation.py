@@ -6,8 +6,8 @@ updated with the current batch's outcomes so far.
 
 import numpy as np
 
-from allocenv.core.kernel import inlined, kernel
 from allocenv.core.resource_state import UNPLACED
+from allocenv.jit import inlined, kernel
 from allocenv.problems.budget.model import ALL_RIGHT, ALL_WRONG, BOTH, legal, over
 
 SLOT_FEATURES = (

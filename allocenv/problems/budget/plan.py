@@ -18,14 +18,16 @@ from rich.table import Table
 from scipy.special import betainc
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.console import png, report_console
-from allocenv.core.files import one_line, write_atomically
-from allocenv.core.results import COLOURS, GREY, panels
+from allocenv.core.charts import COLOURS, GREY, panels
 from allocenv.problems.budget.allocation import allocate
 from allocenv.problems.budget.allocator import Allocator
 from allocenv.problems.budget.readers import History, read_history
 from allocenv.problems.budget.solvers.rules import spread_evenly
 from allocenv.problems.budget.values import VALUES, Belief, mean, worth
+from allocenv.utils.console import report_console
+from allocenv.utils.errors import one_line
+from allocenv.utils.io import write_atomically
+from allocenv.utils.plotting import png
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

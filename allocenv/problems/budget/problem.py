@@ -18,7 +18,7 @@ from allocenv.core import (
     Sizes,
     resource_state,
 )
-from allocenv.core.rollout import SolverSpec
+from allocenv.core.solver import SolverSpec
 from allocenv.problems.budget import model, observation, render
 from allocenv.problems.budget.instance_sets import Instance, draw_instance, instance_set
 from allocenv.problems.budget.learner import REAL_RUN

@@ -29,10 +29,13 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.files import InputError, as_text, data_file, nearest, one_line, read_content, read_text
-from allocenv.core.tables import read_records
 from allocenv.problems.budget.questions import Question, details_of, merged_group_notes, name_questions
 from allocenv.problems.budget.rewards import correct_rollouts
+from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.io import as_text, read_content, read_text
+from allocenv.utils.paths import data_file
+from allocenv.utils.spelling import nearest
+from allocenv.utils.tables import read_records
 
 FORMS = ("correct", "rollouts"), ("pass_rate", "rollouts"), ("reward",), ("correct",)  # beside prompt_id
 OUTCOMES = ("correct", "pass_rate", "rollouts", "reward")

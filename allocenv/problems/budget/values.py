@@ -24,7 +24,7 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from allocenv.core import Array, LongArray
-from allocenv.core.kernel import inlined, kernel
+from allocenv.jit import inlined, kernel
 
 GRADIENT, HIT, VARIANCE = range(3)
 FIRST = (1, 0, 2)  # by shape: levels up to this one are worth nothing

@@ -5,7 +5,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, IntArray, bare_name
+from allocenv.core import Array, IntArray
+from allocenv.core.instance_sets import bare_name
 from allocenv.problems.experts.eplb import eplb
 
 SPREAD = 0.85  # standard deviation of the logarithm of the loads, as in issue 22 of github.com/deepseek-ai/EPLB

@@ -19,9 +19,6 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray
-from allocenv.core.console import report_console, summary_table
-from allocenv.core.files import InputError, read_text, write_atomically
-from allocenv.core.tables import read_cells
 from allocenv.problems.experts.diagnosis import load_warnings, placement_flaws
 from allocenv.problems.experts.eplb import eplb
 from allocenv.problems.experts.instance_sets import DRIFTS, drifted
@@ -33,6 +30,10 @@ from allocenv.problems.experts.placement import (
     place_afresh,
     place_incrementally,
 )
+from allocenv.utils.console import report_console, summary_table
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import read_text, write_atomically
+from allocenv.utils.tables import read_cells
 
 LOADS, MAP = "logical_count", "physical_to_logical_map"
 COLUMNS = ["layer", "expert", "tokens"]

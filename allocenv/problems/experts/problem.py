@@ -8,7 +8,8 @@ from typing import Any
 import numpy as np
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Problem, Sizes
-from allocenv.core.rollout import SolverSpec, rollout
+from allocenv.core.rollout import rollout
+from allocenv.core.solver import SolverSpec
 from allocenv.problems.experts import observation
 from allocenv.problems.experts.instance_sets import DRIFTS, Layer, drifted, instance_set
 from allocenv.problems.experts.model import State, copy_expert, gpu_loads, legal

@@ -9,7 +9,8 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.kernel import kernel, merged, next_bits, seeded
+from allocenv.jit import kernel, merged
+from allocenv.jit.random import next_bits, seeded
 from allocenv.problems.experts.model import settled
 
 ROUNDS = 4  # of undoing and descending again; a layer of 288 slots takes 5 to 10 ms

@@ -8,8 +8,11 @@ from typing import Any
 import numpy as np
 
 from allocenv.core import IntArray
+from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
-from allocenv.core.rollout import Batch, PolicySolver, Solution, Solver, SolverOptions, SolverSpec, better, replay
+from allocenv.core.replay import better, replay
+from allocenv.core.rollout import PolicySolver
+from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.experts.eplb import eplb, replicate
 from allocenv.problems.experts.instance_sets import Layer
 from allocenv.problems.experts.model import gpu_loads, legal, level, loads_after, settled

@@ -16,9 +16,10 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple
 import numpy as np
 from safetensors.numpy import load
 
-from allocenv.core import Array, IntArray, LongArray, blank
-from allocenv.core.kernel import inlined, kernel
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.core.arrays import blank
 from allocenv.core.resource_state import NOBODY, touch_last
+from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.model import NEVER, READ, STAY, WRITE, next_target, serve_on_tiers
 from allocenv.problems.storage.rules import FREE, MEAN_SQRT_DISTANCE, Trace
 

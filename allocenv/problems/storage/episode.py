@@ -18,8 +18,8 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
-from allocenv.core.kernel import inlined, kernel, merged
 from allocenv.core.resource_state import NOBODY
+from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.admission import Reuse, gain_in_hindsight, has_choice, make_way, record
 from allocenv.problems.storage.model import (
     NEVER,

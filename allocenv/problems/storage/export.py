@@ -21,16 +21,17 @@ import numpy as np
 import typer
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.checksums import read_verified, with_checksum
-from allocenv.core.console import progress_bar, report_console
-from allocenv.core.files import InputError, read_text, write_atomically
-from allocenv.core.kernel import kernel
+from allocenv.jit import kernel
 from allocenv.problems.storage.c_header import check_name, header_of
 from allocenv.problems.storage.model import STAY, serve
 from allocenv.problems.storage.readers import Input
 from allocenv.problems.storage.rules import System, Trace, parse_shares
 from allocenv.problems.storage.simulation import Fixed, Simulation, hindsight_tuned, measured, second_half
 from allocenv.problems.storage.solvers.learner import harmonia_levels, observe_for_harmonia, size_bin
+from allocenv.utils.checksums import read_verified, with_checksum
+from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import read_text, write_atomically
 
 LARGEST_WEIGHT, LARGEST_BIAS = 1 << 21, 1 << 30  # a score of 7 features in up to 64 bins then fits 32 bits
 

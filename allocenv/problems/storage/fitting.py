@@ -20,10 +20,11 @@ from scipy.optimize import linprog
 from scipy.special import ndtri
 
 from allocenv.core import Array
-from allocenv.core.console import report_console
-from allocenv.core.files import InputError, one_line, write_atomically
 from allocenv.problems.storage.readers.fio import Measurement, read_fio
 from allocenv.problems.storage.rules import MEAN_SQRT_DISTANCE, Device
+from allocenv.utils.console import report_console
+from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.io import write_atomically
 
 # Job file to measure a device: one I/O at a time, several block sizes, separate reads and writes; sequential for disks.
 JOB_FILE = """\

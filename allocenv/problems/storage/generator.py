@@ -13,7 +13,7 @@ import numpy as np
 import typer
 
 from allocenv.core import LongArray
-from allocenv.core.kernel import kernel
+from allocenv.jit import kernel
 from allocenv.problems.storage.readers.write import expect_format, write_trace
 from allocenv.problems.storage.rules import PAGE_BYTES, Trace
 
@@ -257,7 +257,7 @@ FIGURES = {  # names and formats for printing `statistics`
 
 def print_statistics(trace: Trace, format: str) -> None:
     """Print the statistics of a trace; `format` is that of its file."""
-    from allocenv.core.console import report_console, summary_table
+    from allocenv.utils.console import report_console, summary_table
 
     rows = [
         (what, "no clock" if np.isnan(value) else pattern.format(value))

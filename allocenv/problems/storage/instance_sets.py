@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Protocol
 
 import numpy as np
 
-from allocenv.core import Array, bare_name
+from allocenv.core import Array
+from allocenv.core.instance_sets import bare_name
 from allocenv.datasets import DATASETS
 from allocenv.problems.storage.readers import find_trace
 from allocenv.problems.storage.rules import Trace

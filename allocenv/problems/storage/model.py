@@ -19,8 +19,8 @@ from typing import Annotated, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, IntArray, LongArray, blank
-from allocenv.core.kernel import inlined, kernel, merged, next_bits, seeded
+from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.core.arrays import blank
 from allocenv.core.resource_state import (
     ResourceState,
     empty_resource_state,
@@ -30,6 +30,8 @@ from allocenv.core.resource_state import (
     touch,
     touch_last,
 )
+from allocenv.jit import inlined, kernel, merged
+from allocenv.jit.random import next_bits, seeded
 from allocenv.problems.storage.rules import BACKGROUND, CHARGED, FREE, MEAN_SQRT_DISTANCE, WEAR_CREDIT_US, Rules
 
 READ, WRITE = 0, 1

@@ -15,9 +15,9 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.core import blank
-from allocenv.core.kernel import inlined, kernel, merged
+from allocenv.core.arrays import blank
 from allocenv.core.resource_state import NOBODY
+from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.admission import FEATURES as ADMISSION_FEATURES
 from allocenv.problems.storage.admission import describe_choice
 from allocenv.problems.storage.episode import (

@@ -20,8 +20,6 @@ from typing import Any, NamedTuple
 import numpy as np
 from rich.console import Console
 
-from allocenv.core.console import progress_bar, report_console, summary_table
-from allocenv.core.files import choose, expect_folder, write_atomically
 from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.readers import Input
 from allocenv.problems.storage.rules import DAY_US, System, Trace, parse_shares
@@ -40,6 +38,9 @@ from allocenv.problems.storage.stacks import (
     rule_of,
     size_text,
 )
+from allocenv.utils.console import progress_bar, report_console, summary_table
+from allocenv.utils.io import expect_folder, write_atomically
+from allocenv.utils.spelling import choose
 
 MARGIN = 0.02  # smaller relative gains on a half do not make a setting a candidate
 TIE = 0.01  # smaller relative gains over both halves are noise

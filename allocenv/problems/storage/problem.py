@@ -19,12 +19,11 @@ from allocenv.core import (
     Outcome,
     Problem,
     Sizes,
-    blank,
-    named_arrays,
     resource_state,
 )
-from allocenv.core.kernel import direct
-from allocenv.core.rollout import SolverSpec
+from allocenv.core.arrays import blank, named_arrays
+from allocenv.core.solver import SolverSpec
+from allocenv.jit import direct
 from allocenv.problems.storage import admission, episode, model, observation, render
 from allocenv.problems.storage.episode import MODES, REWARDS, Episode, Form
 from allocenv.problems.storage.instance_sets import (

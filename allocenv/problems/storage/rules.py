@@ -14,8 +14,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, Immutable, IntArray, LongArray
-from allocenv.core.files import InputError, read_text
+from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.core.problem import Immutable
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import read_text
 
 PAGE_BYTES = 4096
 

@@ -17,7 +17,8 @@ from typing import NamedTuple, Protocol
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.kernel import inlined, kernel, next_bits, seeded
+from allocenv.jit import inlined, kernel
+from allocenv.jit.random import next_bits, seeded
 from allocenv.problems.storage.model import STAY, State, begin, empty_state, may_migrate, migrate, reset_totals, serve
 from allocenv.problems.storage.rules import Rules, System, Trace
 

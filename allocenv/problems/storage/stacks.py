@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.kernel import inlined, kernel
+from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.model import STAY, serve
 from allocenv.problems.storage.rules import PAGE_BYTES
 from allocenv.problems.storage.simulation import Simulation

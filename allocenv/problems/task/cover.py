@@ -10,8 +10,9 @@ from typing import Annotated, Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, LongArray, blank
-from allocenv.core.kernel import kernel, merged
+from allocenv.core import Array, BoolArray, LongArray
+from allocenv.core.arrays import blank
+from allocenv.jit import kernel, merged
 
 _EPSILON = 1e-9
 MAX_PIVOTS = 1000

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import numpy as np
 
-from allocenv.core import Array, bare_name
+from allocenv.core import Array
+from allocenv.core.instance_sets import bare_name
 from allocenv.problems.task.mission import ROUTING, Mission, build_mission
 from allocenv.problems.task.model import Shape
 from allocenv.problems.task.paper import almighty, published

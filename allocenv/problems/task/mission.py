@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.files import InputError
+from allocenv.utils.errors import InputError
 
 NO_OWNER = -1
 MAX_AMOUNT = 10**8  # of an ability: keeps sums over a fleet well within an int32

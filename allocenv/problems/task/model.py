@@ -14,8 +14,8 @@ from typing import Annotated, Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, IntArray, LongArray, blank
-from allocenv.core.kernel import inlined, kernel, merged
+from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.core.arrays import blank
 from allocenv.core.resource_state import (
     NOBODY,
     UNPLACED,
@@ -25,6 +25,7 @@ from allocenv.core.resource_state import (
     place,
     remove,
 )
+from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.task.cover import Workspace, cover_cost
 from allocenv.problems.task.mission import CHEBYSHEV, MANHATTAN, NO_OWNER, NONE, Mission, Rules, travel_times
 

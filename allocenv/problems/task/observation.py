@@ -10,8 +10,8 @@ hundreds of pointers and lengths are passed on the stack.
 
 import numpy as np
 
-from allocenv.core.kernel import inlined, kernel, merged
 from allocenv.core.resource_state import UNPLACED
+from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.task.model import (
     CLOSED,
     EMPTY,

@@ -22,10 +22,10 @@ from typing import Annotated, Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, IntArray, blank
-from allocenv.core.files import data_file, read_text
-from allocenv.core.kernel import kernel
+from allocenv.core import Array, BoolArray, IntArray
+from allocenv.core.arrays import blank
 from allocenv.core.resource_state import UNPLACED
+from allocenv.jit import kernel
 from allocenv.problems.task.mission import Mission, build_mission
 from allocenv.problems.task.model import (
     CLOSED,
@@ -39,6 +39,8 @@ from allocenv.problems.task.model import (
     settle,
     step_row,
 )
+from allocenv.utils.io import read_text
+from allocenv.utils.paths import data_file
 
 FILE = "task/taskalloc_presets.json"
 REFILL_EVERY = 5

@@ -17,10 +17,10 @@ from allocenv.core import (
     Outcome,
     Problem,
     Sizes,
-    named_arrays,
     resource_state,
 )
-from allocenv.core.rollout import SolverSpec
+from allocenv.core.arrays import named_arrays
+from allocenv.core.solver import SolverSpec
 from allocenv.problems.task import model, observation, paper, proposals, raw_observation, render
 from allocenv.problems.task.cover import Workspace, workspace
 from allocenv.problems.task.instance_sets import Given, Source, find_source, instance_set, ranges_of

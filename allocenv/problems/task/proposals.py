@@ -12,9 +12,10 @@ from typing import Annotated, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, FloatArray, IntArray, blank
-from allocenv.core.kernel import kernel, merged
-from allocenv.core.rollout import Batch
+from allocenv.core import Array, BoolArray, FloatArray, IntArray
+from allocenv.core.arrays import blank
+from allocenv.core.batch import Batch
+from allocenv.jit import kernel, merged
 from allocenv.problems.task.model import (
     CLOSED,
     EMPTY,

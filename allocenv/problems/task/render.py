@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from allocenv.core import Array, IntArray
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.problems.task.mission import Mission, Rules
 from allocenv.problems.task.model import CLOSED, EMPTY, OPEN, State
 

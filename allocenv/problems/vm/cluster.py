@@ -15,8 +15,8 @@ from typing import Any
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.files import InputError
 from allocenv.problems.vm.placement_rules import Overload, PlacementRule
+from allocenv.utils.errors import InputError
 
 INT_MAX = 2**31 - 1
 MAX_VARIANTS = 512

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import numpy as np
 
-from allocenv.core import bare_name
-from allocenv.core.files import data_file
+from allocenv.core.instance_sets import bare_name
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.instances import MADE_UP, Overfull, calibrated, churned
 from allocenv.problems.vm.model import Shape, shape_for
+from allocenv.utils.paths import data_file
 
 VERSION = 1  # increment whenever the instances of a name change
 # Name -> description, for `allocenv list vm`.

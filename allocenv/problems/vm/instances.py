@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.core import BoolArray, IntArray, LongArray
-from allocenv.core.kernel import kernel
 from allocenv.core.resource_state import has_room_in
+from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Waiting, build_cluster
 from allocenv.problems.vm.model import Shape
 from allocenv.problems.vm.objective import MAX_PRIORITY_WEIGHT, UNITS, with_places

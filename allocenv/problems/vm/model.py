@@ -16,7 +16,6 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
-from allocenv.core.kernel import inlined, interpreted, kernel
 from allocenv.core.resource_state import (
     UNPLACED,
     ResourceState,
@@ -29,6 +28,7 @@ from allocenv.core.resource_state import (
     remove,
     rooms,
 )
+from allocenv.jit import inlined, interpreted, kernel
 from allocenv.problems.vm.cluster import Cluster, cells_text
 from allocenv.problems.vm.objective import (
     FINE,

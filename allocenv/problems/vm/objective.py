@@ -25,8 +25,8 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.files import one_line
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Group, Waiting, build_cluster
+from allocenv.utils.errors import one_line
 
 # Stored amount of one user-facing unit of a resource.
 UNITS = {"cpu": 1000, "memory": 1024, "gpu": 1000}  # cores -> millicores, GiB -> MiB, GPUs -> milli-GPUs

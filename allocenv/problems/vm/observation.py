@@ -14,8 +14,8 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import FloatArray, IntArray, Observation, Sizes
-from allocenv.core.kernel import inlined, kernel
 from allocenv.core.resource_state import NOBODY
+from allocenv.jit import inlined, kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import Shape, State, has_legal_move, legal, worth
 from allocenv.problems.vm.objective import ON_HOST, Rules

@@ -15,8 +15,8 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation
-from allocenv.core.kernel import inlined, kernel
 from allocenv.core.resource_state import NOBODY
+from allocenv.jit import inlined, kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import Shape, State, legal, permits
 from allocenv.problems.vm.objective import Rules, places_of

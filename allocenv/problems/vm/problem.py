@@ -23,7 +23,7 @@ from allocenv.core import (
     Sizes,
     resource_state,
 )
-from allocenv.core.rollout import SolverSpec
+from allocenv.core.solver import SolverSpec
 from allocenv.problems.vm import model
 from allocenv.problems.vm.cluster import MAX_COST, Cluster
 from allocenv.problems.vm.objective import (

@@ -10,10 +10,10 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from two_raylets import raylet_of, two_raylets, workers_of
-from waiting import wait_until
 
 from allocenv.core.results import read_results
+from tests.support.two_raylets import raylet_of, two_raylets, workers_of
+from tests.support.waiting import wait_until
 
 ray = pytest.importorskip("ray")
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("ray")]

@@ -11,14 +11,14 @@ from dataclasses import replace
 import numpy as np
 import pytest
 import torch
-from two_raylets import two_raylets, workers_of
-from waiting import HUNG, wait_until
 
 from allocenv.agents.checkpoint import Checkpoints, read_header
 from allocenv.agents.engines import ray_builder
 from allocenv.agents.train import train
 from allocenv.agents.trained import TrainedAgent
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
+from tests.support.two_raylets import two_raylets, workers_of
+from tests.support.waiting import HUNG, wait_until
 
 ray = pytest.importorskip("ray")
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("ray"), pytest.mark.filterwarnings("default")]

@@ -9,7 +9,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("ray"), pytest.mark.filt
 
 def test_every_problem_has_its_names():
     import allocenv.rllib
-    from allocenv.problems import REGISTRY
+    from allocenv.problems.registry import REGISTRY
 
     names = allocenv.rllib.register()
     assert names == [f"allocenv/{name}{form}" for name in REGISTRY for form in ("", "-sequential")]

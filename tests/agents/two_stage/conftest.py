@@ -5,7 +5,7 @@ import torch
 
 from allocenv.agents.two_stage.base_network import Widths
 from allocenv.agents.two_stage.network import TwoStageNetwork
-from allocenv.problems import make_problem
+from allocenv.problems.registry import make_problem
 
 
 @pytest.fixture

@@ -2,12 +2,12 @@
 
 import numpy as np
 import pytest
-from toy_problem import Toy
 
 from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.inference import Scorer
-from allocenv.core.rollout import Batch
-from allocenv.problems import make_problem
+from allocenv.core.batch import Batch
+from allocenv.problems.registry import make_problem
+from tests.support.toy_problem import Toy
 
 
 class Ageing(Toy):

@@ -17,8 +17,11 @@ from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.base_network import ForwardPass
 from allocenv.agents.two_stage.inference import Scorer
-from allocenv.core.rollout import Batch, SolverOptions, replay, rollout
-from allocenv.problems import make_problem
+from allocenv.core.batch import Batch
+from allocenv.core.replay import replay
+from allocenv.core.rollout import rollout
+from allocenv.core.solver import SolverOptions
+from allocenv.problems.registry import make_problem
 
 PARAMS = {"vm": "n_pms = 6\nmax_moves = 3", "task": 'action = "team"\nn_tasks = 3\nhorizon = 20\nstep_limit = 30'}
 SMALL = ["train.total_steps=16", "train.n_envs=2"]

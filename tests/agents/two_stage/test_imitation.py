@@ -5,11 +5,11 @@ from math import log
 import numpy as np
 import pytest
 import torch
-from toy_problem import Toy
 
 from allocenv.agents.two_stage.agent import Examples, ExpertEpisodes, Imitation, Imitator, any_of, without_duplicates
-from allocenv.core.rollout import Batch
-from allocenv.problems import make_problem
+from allocenv.core.batch import Batch
+from allocenv.problems.registry import make_problem
+from tests.support.toy_problem import Toy
 
 
 class Taught(Toy):

@@ -4,7 +4,6 @@ from typing import NamedTuple
 
 import pytest
 import torch
-import two_stage_reference
 from torch import Tensor
 from torch.nn.functional import pad
 
@@ -12,6 +11,7 @@ from allocenv.agents.two_stage.base_network import ForwardPass, Widths
 from allocenv.agents.two_stage.inference import Scorer
 from allocenv.agents.two_stage.network import FORBIDDEN, TwoStageNetwork
 from allocenv.core import Observation
+from tests.reference import two_stage_reference
 
 VARIANTS = 2
 

@@ -10,8 +10,8 @@ from allocenv.agents.two_stage.base_network import Widths
 from allocenv.agents.two_stage.decoding import _hold_back, placements_of
 from allocenv.agents.two_stage.inference import FORBIDDEN
 from allocenv.agents.two_stage.network import TwoStageNetwork
-from allocenv.core.rollout import Batch
-from allocenv.problems import make_problem
+from allocenv.core.batch import Batch
+from allocenv.problems.registry import make_problem
 
 
 @pytest.fixture(scope="module")

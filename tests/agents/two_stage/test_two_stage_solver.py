@@ -6,7 +6,8 @@ import pytest
 import allocenv.agents.two_stage.solver as module
 from allocenv.agents.two_stage import GuidedSolver, TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.solver import trajectory
-from allocenv.core.rollout import Solution, SolverOptions, replay
+from allocenv.core.replay import replay
+from allocenv.core.solver import Solution, SolverOptions
 
 RANDOM = np.random.default_rng
 

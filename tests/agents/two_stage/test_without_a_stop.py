@@ -11,8 +11,10 @@ from allocenv import Problem, Sizes
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.two_stage import TwoStageSolver
 from allocenv.agents.two_stage.agent import ExpertEpisodes, TwoStageAgent, TwoStageParams
+from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
-from allocenv.core.rollout import Batch, SolverOptions, replay
+from allocenv.core.replay import replay
+from allocenv.core.solver import SolverOptions
 
 JOBS = np.array([1.0, 4.0, 3.0, 2.0])
 

@@ -5,7 +5,7 @@ import itertools
 import numpy as np
 import pytest
 
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.problems.budget.best_of_n.instance_sets import SAMPLES, Tasks, first_pass, read_humaneval
 from allocenv.problems.budget.best_of_n.problem import RULES, BestOfN
 

@@ -1,6 +1,5 @@
 """The exact allocation at equal costs, against dynamic programming over all levels."""
 
-import budget_reference as slow
 import numpy as np
 import pytest
 from hypothesis import given, settings
@@ -8,6 +7,7 @@ from hypothesis import strategies as st
 
 from allocenv.problems.budget.allocation import allocate, take_largest
 from allocenv.problems.budget.values import GRADIENT, VALUES, Belief, beta, known, next_gains, worth, worth_table
+from tests.reference import budget_reference as slow
 
 INFOGAIN = VALUES["infogain"]
 

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from allocenv.core.files import InputError
 from allocenv.problems.budget.plan import PlanOptions, run_plan
 from allocenv.problems.budget.readers import read_history
+from allocenv.utils.errors import InputError
 
 CASES = Path(__file__).parents[2] / "data" / "cases" / "budget"
 

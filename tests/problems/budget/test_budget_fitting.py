@@ -2,10 +2,10 @@
 
 import numpy as np
 import pytest
-from learner_fit import figures, fitted_beta, judge, judge_full
 
 from allocenv.problems.budget.learner import REAL_RUN
 from allocenv.problems.budget.readers import ABSENT, read_real_run, tuning_half
+from tests.support.learner_fit import figures, fitted_beta, judge, judge_full
 
 
 def test_figures_are_those_of_a_hand_made_pool():

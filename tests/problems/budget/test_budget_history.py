@@ -6,9 +6,9 @@ import json
 import numpy as np
 import pytest
 
-from allocenv.core.files import InputError
 from allocenv.problems.budget.evaluation import rates_of
 from allocenv.problems.budget.readers import ABSENT, read_history, read_real_run, true_rates
+from allocenv.utils.errors import InputError
 
 CSV = "prompt_id,correct,rollouts,tokens\na,3,8,5210\nb,0,8,\na,8,8,100\n"
 JSONL = """{"prompt_id": "a", "correct": 3, "rollouts": 8, "tokens": 5210}

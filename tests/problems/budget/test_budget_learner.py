@@ -4,8 +4,6 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from learner_fit import learn_evenly
-from learner_reference import SlowLearner
 
 from allocenv.problems.budget.estimators import DiscountedBeta
 from allocenv.problems.budget.learner import (
@@ -23,6 +21,8 @@ from allocenv.problems.budget.learner import (
     update,
 )
 from allocenv.problems.budget.model import empty_beliefs, observe_batch
+from tests.reference.learner_reference import SlowLearner
+from tests.support.learner_fit import learn_evenly
 
 PROMPTS, BATCH = 11, 4
 

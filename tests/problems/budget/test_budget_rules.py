@@ -4,7 +4,6 @@ import re
 
 import numpy as np
 import pytest
-from budget_reference import best_total
 
 from allocenv.problems.budget.allocation import take_largest
 from allocenv.problems.budget.solvers.rules import (
@@ -15,6 +14,7 @@ from allocenv.problems.budget.solvers.rules import (
     published_gains,
     spread_evenly,
 )
+from tests.reference.budget_reference import best_total
 
 every = pytest.mark.parametrize("name", RULES)
 P = np.random.default_rng(0).beta(0.4, 0.7, 30)

@@ -4,7 +4,8 @@ import numpy as np
 import pytest
 
 from allocenv import Allocator
-from allocenv.core.rollout import Batch, rollout
+from allocenv.core.batch import Batch
+from allocenv.core.rollout import rollout
 from allocenv.problems.budget.instance_sets import Instance
 from allocenv.problems.budget.learner import REAL_RUN, Traits, draw_learner
 from allocenv.problems.budget.model import GAINED, HARD, HARD_MET, LARGEST, ROLLOUTS

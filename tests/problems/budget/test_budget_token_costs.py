@@ -1,6 +1,5 @@
 """Allocation by tokens against dynamic programming and its own bound."""
 
-import budget_reference as slow
 import numpy as np
 import pytest
 from hypothesis import given, settings
@@ -8,6 +7,7 @@ from hypothesis import strategies as st
 
 from allocenv.problems.budget.allocation import allocate, allocate_tokens
 from allocenv.problems.budget.values import VALUES, beta, known, worth_table
+from tests.reference import budget_reference as slow
 
 INFOGAIN, GRADIENT = VALUES["infogain"], VALUES["gradient"]
 

@@ -1,6 +1,5 @@
 """Values and what one more rollout adds, against numerical integration."""
 
-import budget_reference as slow
 import numpy as np
 import pytest
 
@@ -15,6 +14,7 @@ from allocenv.problems.budget.values import (
     worth,
     worth_table,
 )
+from tests.reference import budget_reference as slow
 
 SHAPES = [
     ("gradient", 1, 2),

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
 from allocenv.problems.experts.eplb import eplb, replicate
 from allocenv.problems.experts.instance_sets import Layer, instance_set

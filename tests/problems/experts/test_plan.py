@@ -5,9 +5,9 @@ import json
 import numpy as np
 import pytest
 
-from allocenv.core.files import InputError
 from allocenv.problems.experts.model import imbalance
 from allocenv.problems.experts.plan import MAP, PlanOptions, read_loads, read_placement, run_generate, run_plan
+from allocenv.utils.errors import InputError
 
 LOADS = [[90, 12, 40, 61], [0, 0, 0, 0]]
 FORMS = {

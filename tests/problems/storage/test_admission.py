@@ -4,12 +4,10 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from storage_admission_reference import SlowReuse
-from storage_reference import SlowStorage
 
 from allocenv.core import resource_state
-from allocenv.core.kernel import kernel
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
+from allocenv.jit import kernel
 from allocenv.problems.storage.admission import (
     FEATURES,
     LearntAdmission,
@@ -29,6 +27,8 @@ from allocenv.problems.storage.rules import PAGE_BYTES, System, Trace
 from allocenv.problems.storage.simulation import Fixed, Simulation, second_half
 from allocenv.problems.storage.solvers import POLICIES
 from allocenv.problems.storage.solvers.registry import AdmissionPolicy
+from tests.reference.storage_admission_reference import SlowReuse
+from tests.reference.storage_reference import SlowStorage
 
 
 def trace_of(first, pages=1, write=False):

@@ -4,12 +4,12 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from storage_best_placement import least_latency
 
 from allocenv.core.resource_state import check
 from allocenv.problems.storage.rules import PAGE_BYTES, Device, System, Trace
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.eviction import Clairvoyant, cost_aware, future_of, worth_of
+from tests.reference.storage_best_placement import least_latency
 
 FAST, SLOW = Device("fast", 10, 20, 1, 2), Device("slow", 100, 300, 5, 7)
 

@@ -2,7 +2,6 @@
 
 import numpy as np
 import pytest
-from cache_reference import S3Fifo as SlowS3Fifo
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -11,6 +10,7 @@ from allocenv.problems.storage.readers import find_trace
 from allocenv.problems.storage.rules import PAGE_BYTES, Device, System, Trace
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.eviction import MAIN, SMALL, S3Fifo, access, empty_queues
+from tests.reference.cache_reference import S3Fifo as SlowS3Fifo
 
 FAST, SLOW = Device("fast", 10, 20, 1, 2), Device("slow", 100, 300, 5, 7)
 

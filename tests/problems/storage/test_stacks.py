@@ -4,7 +4,6 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from storage_cache_reference import SlowAdmission, SlowCache
 
 from allocenv.core import resource_state
 from allocenv.problems.storage.plan import advise, commands
@@ -14,6 +13,7 @@ from allocenv.problems.storage.simulation import Simulation, second_half
 from allocenv.problems.storage.solvers import POLICIES
 from allocenv.problems.storage.solvers.eviction import S3Fifo
 from allocenv.problems.storage.stacks import STACKS, Admission, Admitting, commands_of, default_of, rule_of
+from tests.reference.storage_cache_reference import SlowAdmission, SlowCache
 
 
 def trace_of(first, pages=1, write=False, time=None):

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from allocenv.core.files import InputError
 from allocenv.problems.storage.fitting import TooFewJobs, fit_device, run_fit
 from allocenv.problems.storage.readers import read_requests
 from allocenv.problems.storage.readers.fio import read_fio
 from allocenv.problems.storage.readers.layouts import LAYOUT_NAMES
+from allocenv.utils.errors import InputError
 
 CASES = Path(__file__).parents[2] / "data" / "cases" / "storage"
 

@@ -6,13 +6,13 @@ import numpy as np
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
-from storage_reference import SlowStorage
 
 from allocenv.core import resource_state
-from allocenv.core.kernel import kernel
+from allocenv.jit import kernel
 from allocenv.problems.storage.model import STAY, begin, empty_state, may_migrate, migrate, serve
 from allocenv.problems.storage.rules import DEVICES, PAGE_BYTES, WEAR_CREDIT_US, Device, System, Trace
 from allocenv.problems.storage.simulation import Fixed, Simulation
+from tests.reference.storage_reference import SlowStorage
 
 # Endurance that a few pages use up: 0.48 x 4.1 MB a day are 480 pages, 20 of them in the first hour.
 FRAIL = Device("frail", 20, 30, 3, 4, gigabytes=0.0041, dwpd=0.48)

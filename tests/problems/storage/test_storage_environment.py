@@ -4,7 +4,8 @@ import numpy as np
 import pytest
 
 import allocenv
-from allocenv.core.rollout import Batch, replay
+from allocenv.core.batch import Batch
+from allocenv.core.replay import replay
 from allocenv.heuristics import random_legal
 from allocenv.problems.storage.instance_sets import Given, Window, second_half_windows
 from allocenv.problems.storage.problem import Storage

@@ -9,11 +9,9 @@ import numpy as np
 import pytest
 import torch
 import typer
-from storage_header import FLAGS, chosen_in_c, find_compiler, run_c
 
 from allocenv.agents.export import CONVERTERS, onnx_bytes, torchscript_bytes
 from allocenv.cli.problems.storage import export_command
-from allocenv.core.files import InputError
 from allocenv.evaluation import compare
 from allocenv.problems.storage.c_header import header_of
 from allocenv.problems.storage.export import (
@@ -30,6 +28,8 @@ from allocenv.problems.storage.rules import System, Trace
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers import choose_policies, compare_policies
 from allocenv.problems.storage.solvers.learner import harmonia_levels, long_bin, size_bin
+from allocenv.utils.errors import InputError
+from tests.support.storage_header import FLAGS, chosen_in_c, find_compiler, run_c
 
 needs_compiler = pytest.mark.skipif(find_compiler() is None, reason="needs a C compiler: cc, gcc or clang")
 

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from fio_output import fio_json
 
-from allocenv.core.files import InputError
 from allocenv.problems.storage.fitting import TooFewJobs, fit_device
 from allocenv.problems.storage.rules import DEVICES, Device
+from allocenv.utils.errors import InputError
+from tests.support.fio_output import fio_json
 
 FLASH = Device("flash", 80, 25, 7.3, 8.0, read_sigma=0.3, write_sigma=0.6)
 DISK = Device(

@@ -3,14 +3,14 @@
 import re
 
 import pytest
-from storage_files import example
 
-from allocenv.core.files import InputError
 from allocenv.problems.storage.fitting import write_device
 from allocenv.problems.storage.instance_sets import REAL
 from allocenv.problems.storage.readers import find_trace, known_traces
 from allocenv.problems.storage.readers.write import write_trace
 from allocenv.problems.storage.rules import DEVICES, Device, read_device
+from allocenv.utils.errors import InputError
+from tests.support.storage_files import example
 
 
 @pytest.mark.data

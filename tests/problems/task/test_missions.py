@@ -7,17 +7,17 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from missions import Judge, drawn_mission, most_value
 from rich.console import Console
 from typer.testing import CliRunner
 
 from allocenv.cli.app import app
-from allocenv.core.files import InputError
 from allocenv.problems.task.plan import PlanOptions, example_mission, plan_mission, run_plan
 from allocenv.problems.task.plan.document import plan_json
 from allocenv.problems.task.plan.figure import plan_figure
 from allocenv.problems.task.plan.replan import Now
 from allocenv.problems.task.readers import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, read_mission_file
+from allocenv.utils.errors import InputError
+from tests.support.missions import Judge, drawn_mission, most_value
 
 PEOPLE = {"Ana": (1, 0), "Ben": (1, 0), "Cleo": (0, 1), "Dan": (0, 1), "Eve": (1, 1)}
 JOBS = {  # electricians, plumbers, x, y, minutes

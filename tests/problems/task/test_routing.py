@@ -5,7 +5,6 @@ from itertools import pairwise
 
 import numpy as np
 import pytest
-import routing_reference
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -16,6 +15,7 @@ from allocenv.problems.task.solvers.routes import routing_of
 from allocenv.problems.task.solvers.routing import most_value, plan_routing
 from allocenv.problems.task.solvers.routing.schedule import Routing, layout_of
 from allocenv.problems.task.solvers.routing.search import anneal
+from tests.reference import routing_reference
 
 SEEDS = st.integers(0, 2**32)
 

@@ -7,18 +7,18 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from missions import Judge, drawn_mission
 from rich.console import Console
 from typer.testing import CliRunner
 
 from allocenv.cli.app import app
-from allocenv.core.files import InputError
-from allocenv.core.rollout import SolverOptions
+from allocenv.core.solver import SolverOptions
 from allocenv.problems.task.plan import PlanOptions, plan_mission
 from allocenv.problems.task.plan.document import plan_json
 from allocenv.problems.task.plan.figure import plan_figure
 from allocenv.problems.task.plan.replan import Now
 from allocenv.problems.task.problem import Task
+from allocenv.utils.errors import InputError
+from tests.support.missions import Judge, drawn_mission
 
 CASES = Path(__file__).parents[2] / "data" / "cases" / "task"
 

@@ -4,11 +4,11 @@ import numpy as np
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from task_reference import Twin
 
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.problems.task.mission import PRESET_RULES, build_mission
 from allocenv.problems.task.problem import Task
+from tests.reference.task_reference import Twin
 
 SIZES = {"n_entities": (3, 9), "n_slots": (1, 4), "n_tasks": (2, 7), "n_abilities": (1, 4)}
 TIMED = {"rbf": 1.0, "material": 0.0, "electric": 0.5, "almighty": 0.0, "dcmrta": 0.0, "heteromrta": 0.4}

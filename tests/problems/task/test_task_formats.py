@@ -5,11 +5,11 @@ import json
 import numpy as np
 import pytest
 
-from allocenv.core.files import InputError
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.readers import read_mission_file
 from allocenv.problems.task.readers.benchmarks import mission_from, read_missions
+from allocenv.utils.errors import InputError
 
 PEOPLE = "id,cost,ability_1,ability_2,x,y\nann,1.5,3,0.5,0,0\nbob,2,4,1,1,2\n"
 JOBS = "id,value,need_1,need_2,x,y,work,arrival\nfirst,10,5,1,2,2,1,3\nsecond,7,9,9,0,1,2,0\n"

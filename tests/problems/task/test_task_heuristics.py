@@ -2,14 +2,15 @@
 
 import numpy as np
 import pytest
-from task_rules import costs, play
 
-from allocenv.core.rollout import Batch, Solution, SolverOptions
+from allocenv.core.batch import Batch
+from allocenv.core.solver import Solution, SolverOptions
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.readers.benchmarks import benchmark
 from allocenv.problems.task.solvers.routes import EarliestStart
 from allocenv.problems.task.solvers.teams import PATIENCES, RULES, Rule, TeamPolicy, tune_patience
+from tests.support.task_rules import costs, play
 
 
 def earned(mission, name, preset="rbf"):

@@ -2,13 +2,13 @@
 
 import numpy as np
 import pytest
-from task_paper_reference import ElectricTwin, GridTwin
-from task_rules import play
 
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.problems.task import paper as published
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.teams import RULES, TeamPolicy
+from tests.reference.task_paper_reference import ElectricTwin, GridTwin
+from tests.support.task_rules import play
 
 
 @pytest.fixture

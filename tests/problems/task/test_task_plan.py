@@ -7,14 +7,14 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.core.console import png
-from allocenv.core.files import InputError
-from allocenv.core.rollout import SolverOptions
+from allocenv.core.solver import SolverOptions
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.plan import PlanOptions, run_plan
 from allocenv.problems.task.plan.episode import IMPOSSIBLE, make_plan
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.render import render_episode
+from allocenv.utils.errors import InputError
+from allocenv.utils.plotting import png
 
 ENTITIES = "id,cost,ability_1,x,y\nann,1,4,0,0\nbob,8,4,0,0\n"
 TASKS = "id,value,need_1,x,y\nroof,10,4,2,0\nmoon,99,50,0,0\n"

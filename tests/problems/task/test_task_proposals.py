@@ -4,17 +4,19 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from task_proposal_features import features
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.pretrained.solvers import pretrained_solvers
-from allocenv.core.rollout import Batch, SolverOptions, rollout
+from allocenv.core.batch import Batch
+from allocenv.core.rollout import rollout
+from allocenv.core.solver import SolverOptions
 from allocenv.heuristics import random_legal
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.proposals import EXTRA_COST, OUTRANKED, SCORE, SHARED, BestProposal
 from allocenv.problems.task.solvers.learnt import earned, patience, shipped
 from allocenv.problems.task.solvers.learnt.features import N_FEATURES
+from tests.reference.task_proposal_features import features
 
 
 @pytest.mark.parametrize("preset", ["rbf", "material", "electric"])

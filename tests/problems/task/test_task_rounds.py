@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.problems.task.mission import build_mission, travel_times
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers import rounds

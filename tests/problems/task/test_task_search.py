@@ -3,7 +3,8 @@
 import numpy as np
 import pytest
 
-from allocenv.core.rollout import SolverOptions, replay
+from allocenv.core.replay import replay
+from allocenv.core.solver import SolverOptions
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.search import cover_costs, search, task_bounds, upper_bound

@@ -5,10 +5,9 @@ import json
 import numpy as np
 import pytest
 from safetensors.numpy import save
-from task_rules import play
 
-from allocenv.core.files import InputError
-from allocenv.core.rollout import Batch, SolverOptions
+from allocenv.core.batch import Batch
+from allocenv.core.solver import SolverOptions
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.learnt import (
@@ -24,6 +23,8 @@ from allocenv.problems.task.solvers.learnt import (
 )
 from allocenv.problems.task.solvers.learnt.features import RETURNING
 from allocenv.problems.task.solvers.teams import RULES
+from allocenv.utils.errors import InputError
+from tests.support.task_rules import play
 
 PRESETS = ("rbf", "material", "electric", "almighty")
 

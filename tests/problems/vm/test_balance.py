@@ -2,8 +2,6 @@
 
 import numpy as np
 import pytest
-import vm_reference as brute
-from vm_crowded_clusters import crowded_cluster, rules_of
 
 from allocenv.core.clock import counted
 from allocenv.problems.vm.cluster import PM, VM, build_cluster
@@ -12,6 +10,8 @@ from allocenv.problems.vm.plan import plan_snapshot
 from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.exact import least_objective, solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
+from tests.reference import vm_reference as brute
+from tests.support.vm_crowded_clusters import crowded_cluster, rules_of
 
 
 def cluster_of(*machines: tuple[int, list[int]]):

@@ -4,10 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-import vm_reference as reference
-from small_clusters import random_cluster, random_moves
 
-from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, build_cluster
 from allocenv.problems.vm.model import (
     ALREADY_THERE,
@@ -28,6 +25,9 @@ from allocenv.problems.vm.plan.check import (
     check_plan,
 )
 from allocenv.problems.vm.plan.steps import Plan
+from allocenv.utils.errors import InputError
+from tests.reference import vm_reference as reference
+from tests.support.small_clusters import random_cluster, random_moves
 
 
 def rules_for(cluster: Cluster, text: str = "cpu:16") -> Rules:

@@ -4,13 +4,13 @@ import signal
 import subprocess
 
 import pytest
-from control_plane import INSTALLED, PROGRAMS, control_plane, disruption_budget, wait_for, workload
-from kubernetes_clusters import ZONE, node
 
 from allocenv.problems.vm.plan import plan_snapshot
 from allocenv.problems.vm.plan.check import check_plan
 from allocenv.problems.vm.plan.export import TAINT, export_commands
 from allocenv.problems.vm.readers import read_cluster
+from tests.support.control_plane import INSTALLED, PROGRAMS, control_plane, disruption_budget, wait_for, workload
+from tests.support.kubernetes_clusters import ZONE, node
 
 pytestmark = [
     pytest.mark.skipif(not INSTALLED, reason=f"needs {', '.join(PROGRAMS)}"),

@@ -7,9 +7,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from kubernetes_clusters import HOST, cluster, node, pod, random_cluster
-from kubernetes_scheduler import Judge
-from troubled_clusters import WRITERS, Guest, Machine, draw, kubernetes, proxmox, table, total, write_json
 
 from allocenv.cli.problems.vm import run_plan
 from allocenv.core.clock import counted
@@ -18,6 +15,9 @@ from allocenv.problems.vm.plan.check import check_plan, read_plan, run_check
 from allocenv.problems.vm.plan.picture import draw_small_plan
 from allocenv.problems.vm.plan.steps import Plan, remarks
 from allocenv.problems.vm.readers import read_cluster
+from tests.reference.kubernetes_scheduler import Judge
+from tests.support.kubernetes_clusters import HOST, cluster, node, pod, random_cluster
+from tests.support.troubled_clusters import WRITERS, Guest, Machine, draw, kubernetes, proxmox, table, total, write_json
 
 CASES = Path(__file__).parents[2] / "data" / "cases" / "vm"
 MEASURED = ("proxmox", "rvtools")

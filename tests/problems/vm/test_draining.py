@@ -6,7 +6,6 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from vm_examples import random_cluster
 
 from allocenv.cli.problems.vm import _verdict
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, PlacementRule, build_cluster
@@ -18,6 +17,7 @@ from allocenv.problems.vm.plan.steps import Plan, write_plan
 from allocenv.problems.vm.problem import problem_of
 from allocenv.problems.vm.readers import read_cluster
 from allocenv.problems.vm.solvers import PLACING, SOLVERS
+from tests.support.vm_examples import random_cluster
 
 
 def drained(cluster: Cluster, *machines: str, max_moves: int = 50) -> Plan:

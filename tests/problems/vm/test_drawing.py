@@ -3,12 +3,12 @@
 import numpy as np
 import pytest
 
-from allocenv.core.console import pixels
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
 from allocenv.problems.vm import render
 from allocenv.problems.vm.cluster import PM, VM, build_cluster
 from allocenv.problems.vm.problem import VM as Problem
+from allocenv.utils.plotting import pixels
 
 CELL = {"cpu": 8000, "memory": 8192}
 

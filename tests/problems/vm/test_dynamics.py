@@ -4,14 +4,14 @@ import numpy as np
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from vm_episode_reference import Twin
-from vm_small_clusters import OBJECTIVES, snapshots
 
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.problems.vm.cluster import PM, VM, Group, build_cluster
 from allocenv.problems.vm.objective import Objective
 from allocenv.problems.vm.observation import BIN_FEATURES, SLOT_FEATURES
 from allocenv.problems.vm.problem import VM as Problem
+from tests.reference.vm_episode_reference import Twin
+from tests.support.vm_small_clusters import OBJECTIVES, snapshots
 
 CPU = 1000  # millicores a core
 

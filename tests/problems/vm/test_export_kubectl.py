@@ -7,10 +7,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from toy_kubernetes import ToyKubernetes
 
 from allocenv.problems.vm.plan.export import export_commands
 from allocenv.problems.vm.plan.steps import Move, Pending, Plan
+from tests.support.toy_kubernetes import ToyKubernetes
 
 pytestmark = pytest.mark.skipif(not shutil.which("kubectl") or not shutil.which("bash"), reason="needs kubectl")
 

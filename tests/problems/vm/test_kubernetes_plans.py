@@ -7,13 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fuzz_kubernetes import refused_steps
-from kubernetes_clusters import DRIVER, ZONE, budget, claim, cluster, disk, node, pod, volume
-from kubernetes_scheduler import Judge
 
 from allocenv.cli.problems import vm as commands
 from allocenv.cli.problems.vm import headlines, run_plan
-from allocenv.core.files import InputError
 from allocenv.problems.vm.plan import plan_snapshot, shortfall
 from allocenv.problems.vm.plan.check import DONE, VM_ELSEWHERE, VM_GONE, check_plan, read_plan, run_check
 from allocenv.problems.vm.plan.steps import Plan
@@ -21,6 +17,10 @@ from allocenv.problems.vm.readers import read_cluster
 from allocenv.problems.vm.readers.kubernetes import read_kubernetes
 from allocenv.problems.vm.render import figure_of_plan
 from allocenv.problems.vm.solvers import PLACING, SOLVERS
+from allocenv.utils.errors import InputError
+from tests.reference.kubernetes_scheduler import Judge
+from tests.support.fuzz_kubernetes import refused_steps
+from tests.support.kubernetes_clusters import DRIVER, ZONE, budget, claim, cluster, disk, node, pod, volume
 
 Json = dict[str, Any]
 

@@ -3,7 +3,8 @@
 import numpy as np
 import pytest
 
-from allocenv.core.rollout import SolverOptions, replay
+from allocenv.core.replay import replay
+from allocenv.core.solver import SolverOptions
 from allocenv.problems.vm.problem import VM
 
 

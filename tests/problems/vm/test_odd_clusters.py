@@ -3,7 +3,8 @@
 import numpy as np
 import pytest
 
-from allocenv.core.rollout import SolverOptions, replay
+from allocenv.core.replay import replay
+from allocenv.core.solver import SolverOptions
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, ClusterError, Group, build_cluster
 from allocenv.problems.vm.objective import Objective, compile_rules
 from allocenv.problems.vm.problem import VM as Rescheduling

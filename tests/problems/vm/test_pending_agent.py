@@ -8,13 +8,10 @@ import numpy as np
 import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
-from priority_matters import Cell, scheduled, snapshot
-from vm_pending_features import Features
-from vm_reference import home, replay
-from vm_small_clusters import snapshots
 
 from allocenv.agents.pretrained.solvers import pretrained_solvers
-from allocenv.core.rollout import Batch, SolverOptions
+from allocenv.core.batch import Batch
+from allocenv.core.solver import SolverOptions
 from allocenv.heuristics import random_legal
 from allocenv.problems.vm.cluster import Waiting
 from allocenv.problems.vm.objective import build_with_waiting, places_of
@@ -23,6 +20,10 @@ from allocenv.problems.vm.readers.kubernetes import read_kubernetes
 from allocenv.problems.vm.solvers import moves_of
 from allocenv.problems.vm.solvers.ejection import eject
 from allocenv.problems.vm.solvers.room import reach
+from tests.reference.vm_pending_features import Features
+from tests.reference.vm_reference import home, replay
+from tests.support.priority_matters import Cell, scheduled, snapshot
+from tests.support.vm_small_clusters import snapshots
 
 
 @settings(max_examples=60)

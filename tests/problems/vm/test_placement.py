@@ -2,8 +2,6 @@
 
 import numpy as np
 import pytest
-import vm_reference as reference
-from small_clusters import random_cluster, random_moves
 
 from allocenv.problems.vm.cluster import PM, VM, Group, build_cluster
 from allocenv.problems.vm.model import (
@@ -16,6 +14,8 @@ from allocenv.problems.vm.model import (
     Placement,
 )
 from allocenv.problems.vm.objective import Objective, Rules, chunks_of, compile_rules, objective_of
+from tests.reference import vm_reference as reference
+from tests.support.small_clusters import random_cluster, random_moves
 
 MIXTURE = "0.5*cpu:16 + 0.3*cpu:32x2 + 0.2*memory:24 + 0.1*gpu:2 + 0.4*empty"
 

@@ -8,19 +8,19 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-import vm_reference as reference
-from greedy_moves import greedy_moves
 from rich.console import Console
-from small_clusters import random_cluster, random_moves
 
-from allocenv.core.checksums import with_checksum
-from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import PM, VM, Cluster, build_cluster
 from allocenv.problems.vm.objective import Objective, Rules, compile_rules
 from allocenv.problems.vm.plan import make_plan
 from allocenv.problems.vm.plan.check import read_plan
 from allocenv.problems.vm.plan.export import STYLES
 from allocenv.problems.vm.plan.steps import EXPORTS, Plan, plan_csv, plan_json, plan_table, write_plan
+from allocenv.utils.checksums import with_checksum
+from allocenv.utils.errors import InputError
+from tests.reference import vm_reference as reference
+from tests.reference.greedy_moves import greedy_moves
+from tests.support.small_clusters import random_cluster, random_moves
 
 SAMPLE = Path(__file__).parents[2] / "data" / "vm" / "plan.json"
 

@@ -2,17 +2,19 @@
 
 import numpy as np
 import pytest
-from small_clusters import random_cluster
-from vm_crowded_clusters import crowded_cluster
 
+from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
-from allocenv.core.rollout import Batch, Solution, SolverOptions, SolverSpec, replay
+from allocenv.core.replay import replay
+from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.planner import plan
 from allocenv.problems.vm.cluster import PM, build_cluster
 from allocenv.problems.vm.cluster import VM as Record
 from allocenv.problems.vm.plan import plan_snapshot
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers import SOLVERS, moves_of, solver, target_of
+from tests.support.small_clusters import random_cluster
+from tests.support.vm_crowded_clusters import crowded_cluster
 
 SECONDS = {"annealing": 0.05, "exact": 20.0}  # the others end by themselves
 OBJECTIVES = ["cpu:4", "cpu:4x2", "0.7*cpu:4 + 0.3*memory:3", "empty", "cpu:3 + 0.5*empty"]

@@ -8,10 +8,6 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from kubernetes_clusters import cluster as listed
-from kubernetes_clusters import node, pod, random_cluster
-from priority_matters import Cell, Scheduled, drawn, scheduled, snapshot
-from small_clusters import random_cluster as random_hosts
 
 from allocenv.problems.vm.cluster import PM, VM, build_cluster
 from allocenv.problems.vm.model import Placement
@@ -26,6 +22,10 @@ from allocenv.problems.vm.solvers import packing
 from allocenv.problems.vm.solvers.ejection import shortened
 from allocenv.problems.vm.solvers.room import make_room
 from allocenv.problems.vm.solvers.savings import save
+from tests.support.kubernetes_clusters import cluster as listed
+from tests.support.kubernetes_clusters import node, pod, random_cluster
+from tests.support.priority_matters import Cell, Scheduled, drawn, scheduled, snapshot
+from tests.support.small_clusters import random_cluster as random_hosts
 
 
 def cluster_of(cell: Cell, index: int):

@@ -6,17 +6,17 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from karpenter import balanced, priced_cluster
-from kubernetes_clusters import cluster, node, pod
-from vm_examples import random_cluster
 
-from allocenv.core.files import InputError
 from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.plan import plan_snapshot
 from allocenv.problems.vm.problem import problem_of
 from allocenv.problems.vm.readers.kubernetes import read_kubernetes, read_prices
 from allocenv.problems.vm.readers.table import read_table
 from allocenv.problems.vm.solvers.savings import disruption_of, save
+from allocenv.utils.errors import InputError
+from tests.support.karpenter import balanced, priced_cluster
+from tests.support.kubernetes_clusters import cluster, node, pod
+from tests.support.vm_examples import random_cluster
 
 TYPE = "node.kubernetes.io/instance-type"
 

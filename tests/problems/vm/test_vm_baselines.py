@@ -2,13 +2,13 @@
 
 import numpy as np
 import pytest
-import vm_reference as brute
-from vm_crowded_clusters import crowded_cluster, rules_of
 
 from allocenv.problems.vm.cluster import PM, Cluster, build_cluster
 from allocenv.problems.vm.instances import calibrated
 from allocenv.problems.vm.objective import objective_of
 from allocenv.problems.vm.solvers.baselines import Scored, filter_score, pop, vector_packing
+from tests.reference import vm_reference as brute
+from tests.support.vm_crowded_clusters import crowded_cluster, rules_of
 
 EVERY = [filter_score, pop, vector_packing]
 OBJECTIVES = ["cpu:4", "cpu:4x2", "0.5*cpu:4 + 0.5*memory:4", "cpu:3 + 0.5*empty"]

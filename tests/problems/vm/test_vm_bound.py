@@ -2,13 +2,13 @@
 
 import numpy as np
 import pytest
-from vm_crowded_clusters import crowded_cluster, rules_of
 
 from allocenv.problems.vm.cluster import PM, VM, build_cluster
 from allocenv.problems.vm.instances import calibrated
 from allocenv.problems.vm.objective import objective_of
 from allocenv.problems.vm.solvers.exact import least_objective, solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
+from tests.support.vm_crowded_clusters import crowded_cluster, rules_of
 
 
 @pytest.mark.parametrize(

@@ -2,9 +2,6 @@
 
 import numpy as np
 import pytest
-import vm_reference as brute
-from vm_crowded_clusters import crowded_cluster, rules_of
-from vm_examples import random_cluster
 
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, objective_of, worth_of
@@ -12,6 +9,9 @@ from allocenv.problems.vm.solvers import exact
 from allocenv.problems.vm.solvers.columns import Generator, lattice_of
 from allocenv.problems.vm.solvers.exact import solve_exact
 from allocenv.problems.vm.solvers.full_model import kinds_of
+from tests.reference import vm_reference as brute
+from tests.support.vm_crowded_clusters import crowded_cluster, rules_of
+from tests.support.vm_examples import random_cluster
 
 SECONDS = 20.0
 OBJECTIVES = ["cpu:4", "cpu:4x2", "0.7*cpu:4 + 0.3*cpu:8x2", "memory:3", "0.5*cpu:4 + 0.5*memory:4", "empty",

@@ -4,11 +4,11 @@ from itertools import product
 
 import numpy as np
 import pytest
-from vm_crowded_clusters import crowded_cluster, rules_of
 
 from allocenv.problems.vm.objective import worth_of
 from allocenv.problems.vm.solvers.columns import Generator, Prices, lattice_of
 from allocenv.problems.vm.solvers.full_model import kinds_of
+from tests.support.vm_crowded_clusters import crowded_cluster, rules_of
 
 
 def generator_of(seed: int, objective: str) -> Generator:

@@ -2,8 +2,6 @@
 
 import numpy as np
 import pytest
-import vm_reference as reference
-from vm_examples import random_cluster, two_node_cluster
 
 from allocenv.problems.vm.objective import Objective, compile_rules
 from allocenv.problems.vm.solvers.layout import (
@@ -19,6 +17,8 @@ from allocenv.problems.vm.solvers.layout import (
     move_gain,
     objective_at,
 )
+from tests.reference import vm_reference as reference
+from tests.support.vm_examples import random_cluster, two_node_cluster
 
 OBJECTIVES = (
     "cpu:16",

@@ -2,11 +2,11 @@
 
 import numpy as np
 import pytest
-import vm_reference as reference
-from vm_examples import random_cluster, two_node_cluster
 
 from allocenv.problems.vm.objective import Objective, compile_rules
 from allocenv.problems.vm.solvers.greedy import greedy
+from tests.reference import vm_reference as reference
+from tests.support.vm_examples import random_cluster, two_node_cluster
 
 
 def rules_for(cluster, objective, **options):

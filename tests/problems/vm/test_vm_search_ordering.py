@@ -1,13 +1,13 @@
 """Plans in an order in which every step is legal."""
 
 import numpy as np
-import vm_reference as reference
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from vm_examples import random_cluster, two_node_cluster
 
 from allocenv.problems.vm.objective import Objective, compile_rules
 from allocenv.problems.vm.solvers.ordering import order_moves
+from tests.reference import vm_reference as reference
+from tests.support.vm_examples import random_cluster, two_node_cluster
 
 
 def rules_for(cluster, objective="cpu:16"):

@@ -2,13 +2,13 @@
 
 import numpy as np
 import pytest
-import vm_reference as reference
-from vm_examples import random_cluster
 
 from allocenv.core.resource_state import has_room_in
 from allocenv.problems.vm.objective import Objective, compile_rules
 from allocenv.problems.vm.solvers.layout import apply, compact, legal
 from allocenv.problems.vm.solvers.places import BUCKETS, places_of, put
+from tests.reference import vm_reference as reference
+from tests.support.vm_examples import random_cluster
 
 
 @pytest.mark.parametrize("n_cells", [1, 2, 3])

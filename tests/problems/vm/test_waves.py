@@ -2,12 +2,12 @@
 
 import numpy as np
 import pytest
-import vm_reference as reference
-from small_clusters import random_cluster, random_moves
 
 from allocenv.problems.vm.cluster import PM, VM, Group, build_cluster
 from allocenv.problems.vm.objective import Objective, compile_rules
 from allocenv.problems.vm.plan.steps import waves_of
+from tests.reference import vm_reference as reference
+from tests.support.small_clusters import random_cluster, random_moves
 
 
 def waves(cluster, steps, **caps) -> list[int]:

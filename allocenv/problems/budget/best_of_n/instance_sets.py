@@ -7,8 +7,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import LongArray, bare_name
-from allocenv.core.files import read_text
+from allocenv.core import LongArray
+from allocenv.core.instance_sets import bare_name
+from allocenv.utils.io import read_text
 
 SAMPLES = 100  # per task
 COUNT = 16  # instances of a set

@@ -10,22 +10,12 @@ from typing import Annotated, Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import (
-    ILLEGAL_REWARD,
-    ORACLE,
-    Array,
-    BoolArray,
-    FeatureNames,
-    FloatArray,
-    IntArray,
-    LongArray,
-    Observation,
-    Outcome,
-    Problem,
-    Sizes,
-    blank,
-)
-from allocenv.core.rollout import Batch, Policy, PolicySolver, SolverSpec, rollout
+from allocenv.core import Array, BoolArray, FeatureNames, FloatArray, IntArray, LongArray, Observation, Sizes
+from allocenv.core.arrays import blank
+from allocenv.core.batch import Batch
+from allocenv.core.problem import ILLEGAL_REWARD, Outcome, Problem
+from allocenv.core.rollout import Policy, PolicySolver, rollout
+from allocenv.core.solver import ORACLE, SolverSpec
 from allocenv.problems.budget import render
 from allocenv.problems.budget.best_of_n.instance_sets import SAMPLES, Tasks, first_pass, instance_set, made_up
 

@@ -3,7 +3,7 @@
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.problems.budget.allocator import Allocator
 from allocenv.problems.budget.estimators import Counts, DiscountedBeta
 from allocenv.problems.budget.model import State

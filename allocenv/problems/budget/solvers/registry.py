@@ -13,9 +13,11 @@ import math
 import numpy as np
 
 from allocenv.core import FloatArray, Instance, IntArray, Problem
-from allocenv.core.kernel import kernel
+from allocenv.core.batch import Batch
 from allocenv.core.resource_state import UNPLACED
-from allocenv.core.rollout import Batch, PolicySolver, SolverSpec, rollout
+from allocenv.core.rollout import PolicySolver, rollout
+from allocenv.core.solver import SolverSpec
+from allocenv.jit import kernel
 from allocenv.problems.budget.model import legal
 from allocenv.problems.budget.observation import posterior
 from allocenv.problems.budget.solvers.allocator_policy import allocator_policy

@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.results import ContenderSpec
+from allocenv.core.comparison import ContenderSpec
 from allocenv.problems.budget.allocation import allocate, take_largest
 from allocenv.problems.budget.estimators import DiscountedBeta, Estimator, ItemResponse, groups_with_rollouts
 from allocenv.problems.budget.values import VALUES, Belief, Value, known, worth_table

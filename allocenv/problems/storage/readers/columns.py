@@ -4,9 +4,9 @@ import math
 import re
 from statistics import mode
 
-from allocenv.core.files import InputError
 from allocenv.problems.storage.readers import text
 from allocenv.problems.storage.readers.text import SECTOR, head, number_in
+from allocenv.utils.errors import InputError
 
 CODES = {"read": "r|.*read|(0x)?[028a]8$", "write": "w|.*write|(0x)?[028a]a$"}  # also those of SCSI
 DATE = re.compile(r"\d+[-./]\d+[-./]\d+[ T]\d+:")

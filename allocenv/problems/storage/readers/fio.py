@@ -11,9 +11,10 @@ import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from allocenv.core.files import InputError, one_line, read_text
 from allocenv.problems.storage.readers.text import SECTOR
 from allocenv.problems.storage.rules import PAGE_BYTES
+from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.io import read_text
 
 DEFAULT_ENGINE = "psync"
 SYNCHRONOUS = {"sync", "psync", "vsync", "pvsync", "pvsync2", "mmap"}  # engines that ignore iodepth

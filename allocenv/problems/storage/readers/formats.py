@@ -13,7 +13,6 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.files import InputError
 from allocenv.problems.storage.readers.text import (
     BLOCK_BYTES,
     SECTOR,
@@ -27,6 +26,7 @@ from allocenv.problems.storage.readers.text import (
     whole_lines,
 )
 from allocenv.problems.storage.rules import PAGE_BYTES
+from allocenv.utils.errors import InputError
 
 
 class Records(NamedTuple):

@@ -7,9 +7,9 @@ file suffix; otherwise the user names it.
 import re
 from typing import NamedTuple
 
-from allocenv.core.files import InputError
 from allocenv.problems.storage.readers.columns import first_lines, named_columns
 from allocenv.problems.storage.readers.text import Columns, bare_name
+from allocenv.utils.errors import InputError
 
 
 class Layout(NamedTuple):

@@ -26,8 +26,8 @@ from typing import IO, Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.files import InputError
-from allocenv.core.kernel import inlined, kernel
+from allocenv.jit import inlined, kernel
+from allocenv.utils.errors import InputError
 
 BLOCK_BYTES = 1 << 22
 HEAD_BYTES = 1 << 14

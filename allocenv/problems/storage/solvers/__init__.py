@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.core.files import check_sum, choose, fingerprint
-from allocenv.core.results import Column, Comparison, ContenderSpec, Picture, Progress, Results, Row, Run, leaders
+from allocenv.core.comparison import Comparison, ContenderSpec, Picture, Progress, Run, leaders
+from allocenv.core.results import Column, Results, Row
 from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.rules import ACCOUNTING_MEANS, System, Trace, idle_us
 from allocenv.problems.storage.simulation import (
@@ -30,6 +30,8 @@ from allocenv.problems.storage.simulation import (
     tuned_before,
     tuned_cde,
 )
+from allocenv.utils.hashing import check_sum, fingerprint
+from allocenv.utils.spelling import choose
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -273,7 +275,7 @@ def plot_latency(curves: Mapping[str, Array], ends: LongArray, reference: str, t
     """Plot the moving mean of the latency: policy -> [P] microseconds, after `ends` [P] requests."""
     from matplotlib.ticker import LogLocator
 
-    from allocenv.core.results import add_legend, panels, plot_lines
+    from allocenv.core.charts import add_legend, panels, plot_lines
 
     figure, (axes,) = panels(title)
     plot_lines(axes, ends, curves, reference)
@@ -290,7 +292,7 @@ def plot_latency(curves: Mapping[str, Array], ends: LongArray, reference: str, t
 
 def plot_sizes(lines: Mapping[str, Array], shares: Sequence[float], reference: str, title: str) -> "Figure":
     """Plot mean latency / Fast-Only, policy -> [S], against the shares [S] of the pages that fit on it."""
-    from allocenv.core.results import add_legend, panels, plot_lines
+    from allocenv.core.charts import add_legend, panels, plot_lines
 
     percent = 100 * np.array(shares)
     figure, (axes,) = panels(title)

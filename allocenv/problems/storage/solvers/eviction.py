@@ -17,8 +17,9 @@ from typing import Annotated, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, IntArray, LongArray, blank
-from allocenv.core.kernel import inlined, kernel
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.core.arrays import blank
+from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.model import STAY, may_write, next_target, serve_by_page
 from allocenv.problems.storage.rules import System, Trace
 from allocenv.problems.storage.simulation import Simulation, measured

@@ -21,8 +21,9 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.core.kernel import inlined, kernel, next_bits, seeded
 from allocenv.core.resource_state import NOBODY, touch_last
+from allocenv.jit import inlined, kernel
+from allocenv.jit.random import next_bits, seeded
 from allocenv.problems.storage.admission import (
     access_us,
     coming_us,

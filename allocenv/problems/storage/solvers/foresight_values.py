@@ -12,8 +12,10 @@ from typing import Annotated, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, LongArray, blank
-from allocenv.core.kernel import inlined, kernel, next_bits
+from allocenv.core import Array, LongArray
+from allocenv.core.arrays import blank
+from allocenv.jit import inlined, kernel
+from allocenv.jit.random import next_bits
 from allocenv.problems.storage.solvers.learner import adam, backward, forward, training_arrays
 
 FEATURES = (

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.kernel import inlined, kernel
+from allocenv.core.batch import Batch
 from allocenv.core.resource_state import NOBODY, touch_last
-from allocenv.core.rollout import Batch
+from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.admission import LONGEST, has_choice
 from allocenv.problems.storage.instance_sets import Window
 from allocenv.problems.storage.model import NEVER, STAY, State, serve_on_tiers
@@ -33,7 +33,7 @@ class Settings(NamedTuple):
     threshold: float  # frequency that suffices while the fastest device has room
 
 
-# The best on the set `validation` and on its whole traces: `python tests/benchmarks/tune_rules.py storage`.
+# The best on the set `validation` and on its whole traces: `python -m tests.benchmarks.tune_rules storage`.
 WINDOW_SETTINGS = Settings(half_life=8.0, margin=2.0, threshold=2.5)
 TRACE_SETTINGS = Settings(half_life=8.0, margin=3.0, threshold=2.5)
 

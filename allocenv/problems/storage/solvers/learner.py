@@ -17,8 +17,10 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, LongArray, blank
-from allocenv.core.kernel import inlined, kernel, next_bits
+from allocenv.core import Array, LongArray
+from allocenv.core.arrays import blank
+from allocenv.jit import inlined, kernel
+from allocenv.jit.random import next_bits
 from allocenv.problems.storage.model import NEVER
 
 if TYPE_CHECKING:

@@ -10,8 +10,10 @@ from typing import TYPE_CHECKING, Any, cast
 import numpy as np
 
 from allocenv.core import Array, FloatArray, IntArray, Observation
+from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
-from allocenv.core.rollout import Batch, Policy, PolicySolver, Rollout, Solution, SolverOptions, SolverSpec, rollout
+from allocenv.core.rollout import Policy, PolicySolver, Rollout, rollout
+from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.problems.storage.admission import (
     FEATURES,
     LearntAdmission,

@@ -22,9 +22,11 @@ from typing import Annotated, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, IntArray, LongArray, blank
-from allocenv.core.kernel import inlined, kernel, next_bits, seeded
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.core.arrays import blank
 from allocenv.core.resource_state import NOBODY
+from allocenv.jit import inlined, kernel
+from allocenv.jit.random import next_bits, seeded
 from allocenv.problems.storage.model import NEVER, STAY, may_migrate, migrate, serve
 from allocenv.problems.storage.rules import System, Trace
 from allocenv.problems.storage.simulation import Simulation

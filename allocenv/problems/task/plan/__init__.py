@@ -10,8 +10,6 @@ from rich.console import Console
 from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
 from allocenv.core.clock import perf_counter
-from allocenv.core.console import png, prepare_drawing, report_console
-from allocenv.core.files import expect_folder, write_atomically
 from allocenv.problems.task.mission import PRESET_RULES
 from allocenv.problems.task.plan.document import Plan, Point, plan_table, time_text, write_plan
 from allocenv.problems.task.plan.figure import plan_figure
@@ -19,6 +17,9 @@ from allocenv.problems.task.plan.mission import FieldMission, field_mission, pla
 from allocenv.problems.task.plan.replan import Now, replan
 from allocenv.problems.task.readers import MissionFile, read_mission_file, read_objective
 from allocenv.problems.task.solvers.routing import most_value, plan_routing
+from allocenv.utils.console import report_console
+from allocenv.utils.io import expect_folder, write_atomically
+from allocenv.utils.plotting import png, prepare_drawing
 
 MOST_LEFT = 30  # tasks that are not served, in the terminal
 

@@ -25,8 +25,9 @@ from rich import box
 from rich.table import Table
 from rich.text import Text
 
-from allocenv.core.checksums import with_checksum
-from allocenv.core.files import one_line, write_atomically
+from allocenv.utils.checksums import with_checksum
+from allocenv.utils.errors import one_line
+from allocenv.utils.io import write_atomically
 
 EDITABLE = ("absent",)  # fields of plan.json that its checksum leaves out
 VERSION = 1

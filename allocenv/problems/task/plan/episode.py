@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from allocenv.core import IntArray
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.model import CLOSED, State, value_at
 from allocenv.problems.task.plan.document import Member, Plan, Service, Unserved

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from allocenv.core.files import one_line
 from allocenv.problems.task.plan.document import HOME, Plan, Point, time_text
+from allocenv.utils.errors import one_line
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

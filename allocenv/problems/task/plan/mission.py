@@ -8,11 +8,11 @@ from typing import Any
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.files import InputError
 from allocenv.problems.task.plan.document import Member, Plan, Service
 from allocenv.problems.task.plan.reasons import reasons
 from allocenv.problems.task.readers import MissionFile, Row, hint
 from allocenv.problems.task.solvers.routing.schedule import Routing, Timing, sorted_by_precedence
+from allocenv.utils.errors import InputError
 
 EARTH_KM = 6371.0088  # mean radius
 ROAD_FACTOR = 1.3  # road by great-circle distance; 1.2 to 1.4 in most countries (Ballou et al., Transp. Res. A, 2002)

@@ -7,7 +7,6 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.core.files import one_line
 from allocenv.problems.task.plan.document import Unserved, time_text
 from allocenv.problems.task.readers import MissionFile, Row
 from allocenv.problems.task.solvers.routing.schedule import (
@@ -18,6 +17,7 @@ from allocenv.problems.task.solvers.routing.schedule import (
     layout_of,
     sorted_by_precedence,
 )
+from allocenv.utils.errors import one_line
 
 EPS = 1e-9
 MOST_HELPED = 200  # tasks for which a plan tells what would help

@@ -8,14 +8,15 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.core.checksums import read_verified
 from allocenv.core.clock import perf_counter
-from allocenv.core.files import InputError, did_you_mean, one_line
 from allocenv.problems.task.plan.document import EDITABLE, Detour, Member, Plan, Service
 from allocenv.problems.task.plan.mission import FieldMission, plan_of
 from allocenv.problems.task.plan.violations import find_violations
 from allocenv.problems.task.solvers.routing import plan_routing
 from allocenv.problems.task.solvers.routing.schedule import Routing, Timing
+from allocenv.utils.checksums import read_verified
+from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.spelling import did_you_mean
 
 EPS = 1e-6
 Planned = Mapping[int, tuple[list[int], float]]  # task -> team, start

@@ -18,10 +18,12 @@ from unicodedata import normalize
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.files import InputError, nearest, read_text
-from allocenv.core.tables import read_records, separator_of, with_point
 from allocenv.problems.task.mission import MAX_AMOUNT
 from allocenv.problems.task.readers.unknown_fields import expected_instead, is_descriptive
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import read_text
+from allocenv.utils.spelling import nearest
+from allocenv.utils.tables import read_records, separator_of, with_point
 
 
 class Field(NamedTuple):

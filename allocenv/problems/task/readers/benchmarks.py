@@ -7,7 +7,6 @@ from typing import Any
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.files import InputError, data_file
 from allocenv.problems.task.mission import NO_OWNER, Mission, build_mission
 from allocenv.problems.task.readers import (
     GAME_FIELDS,
@@ -16,6 +15,8 @@ from allocenv.problems.task.readers import (
     mission_of,
     read_document,
 )
+from allocenv.utils.errors import InputError
+from allocenv.utils.paths import data_file
 
 BENCHMARKS = {"dcmrta": "task/dcmrta_20a50t.json", "heteromrta": "task/heteromrta_15r20t.json"}
 SLOTS = 5  # tasks open at once, unless the file sets it

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from allocenv.core import FloatArray, IntArray
-from allocenv.core.rollout import Policy, PolicySolver, Solution, SolverSpec, rollout
+from allocenv.core.rollout import Policy, PolicySolver, rollout
+from allocenv.core.solver import Solution, SolverSpec
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.proposals import BestProposal
 from allocenv.problems.task.solvers.learnt import LearntPolicy, patience, shipped

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
-from allocenv.core.kernel import kernel, merged, next_bits, seeded
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
+from allocenv.jit import kernel, merged
+from allocenv.jit.random import next_bits, seeded
 from allocenv.problems.task.mission import travel_times
 from allocenv.problems.task.model import OPEN, State
 from allocenv.problems.task.solvers.teams import no_plans, plan_actions

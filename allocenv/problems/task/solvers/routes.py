@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
+from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
-from allocenv.core.rollout import Batch, Solution, SolverOptions, rollout
+from allocenv.core.rollout import rollout
+from allocenv.core.solver import Solution, SolverOptions
 from allocenv.problems.task.mission import Mission, Rules, travel_times
 from allocenv.problems.task.model import CLOSED, OPEN, State, travel
 from allocenv.problems.task.solvers.routing import plan_routing

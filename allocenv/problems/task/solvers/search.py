@@ -17,9 +17,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, copy_arrays, load_arrays
+from allocenv.core import Array
+from allocenv.core.arrays import copy_arrays, load_arrays
+from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
-from allocenv.core.rollout import Batch, Solution, SolverOptions, rollout
+from allocenv.core.rollout import rollout
+from allocenv.core.solver import Solution, SolverOptions
 from allocenv.problems.task.cover import Workspace, cover_cost, workspace
 from allocenv.problems.task.mission import NONE, PAPER_ELECTRIC, Mission, Rules
 from allocenv.problems.task.model import State

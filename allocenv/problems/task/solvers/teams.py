@@ -15,10 +15,12 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, IntArray, LongArray, blank
-from allocenv.core.kernel import inlined, kernel, merged
+from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.core.arrays import blank
+from allocenv.core.batch import Batch
 from allocenv.core.resource_state import NOBODY
-from allocenv.core.rollout import Batch, rollout
+from allocenv.core.rollout import rollout
+from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.model import OPEN, State, contributes, cost_of, cover, is_free, travel, value_at
 

@@ -12,7 +12,7 @@ BUSY = EXCESS + 3  # column of the time until the task is done
 class TunedPatience(NamedTuple):
     """Send a team if its cost exceeds the task's cover cost by less than a tolerated share.
 
-    The defaults are the best on the set `training` of the preset `rbf`: `python tests/benchmarks/tune_rules.py task`.
+    The defaults are the best on the set `training` of the preset `rbf`: `python -m tests.benchmarks.tune_rules task`.
     """
 
     tolerance: float = 0.3

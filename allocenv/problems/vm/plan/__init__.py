@@ -11,7 +11,7 @@ import numpy as np
 from allocenv.core import Array, IntArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import rooms
-from allocenv.core.rollout import Solution, SolverOptions, SolverSpec
+from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.planner import Found, plan
 from allocenv.problems.vm.cluster import Cluster, full_names
 from allocenv.problems.vm.model import Placement

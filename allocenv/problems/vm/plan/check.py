@@ -9,9 +9,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core.checksums import read_verified
-from allocenv.core.console import report_console
-from allocenv.core.files import InputError, write_atomically
 from allocenv.problems.vm.cluster import INT_MAX, Cluster, Overcommit, cells_text, singular
 from allocenv.problems.vm.model import (
     ALREADY_THERE,
@@ -53,6 +50,10 @@ from allocenv.problems.vm.plan.steps import (
 )
 from allocenv.problems.vm.plan.violations import Violation, violations_of
 from allocenv.problems.vm.readers import STILL_ENDING, SWITCHES, UNREADY, Field, read_cluster, read_json
+from allocenv.utils.checksums import read_verified
+from allocenv.utils.console import report_console
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import write_atomically
 
 DONE = "done"
 VM_GONE = "VM gone"

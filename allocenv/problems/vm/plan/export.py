@@ -20,9 +20,9 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from allocenv.core.files import one_line
 from allocenv.problems.vm.cluster import cells_text
 from allocenv.problems.vm.plan.steps import Move, Plan
+from allocenv.utils.errors import one_line
 
 # KubeVirt names the pod of a virtual machine after it: virt-launcher-<name>-<five characters>.
 _LAUNCHER = re.compile(r"virt-launcher-(?P<name>.+)-[a-z0-9]{5}")

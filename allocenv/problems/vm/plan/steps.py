@@ -52,8 +52,6 @@ from rich.table import Table
 from rich.text import Text
 
 from allocenv.core import LongArray
-from allocenv.core.checksums import with_checksum
-from allocenv.core.files import one_line, write_atomically
 from allocenv.core.resource_state import rooms
 from allocenv.problems.vm.cluster import Cluster, Overcommit, cells_text
 from allocenv.problems.vm.model import Placement
@@ -68,6 +66,9 @@ from allocenv.problems.vm.objective import (
     term_rows,
 )
 from allocenv.problems.vm.plan.violations import Violation
+from allocenv.utils.checksums import with_checksum
+from allocenv.utils.errors import one_line
+from allocenv.utils.io import write_atomically
 
 VERSION = 1
 MAX_TEXT = 4000  # characters of a source or a reason

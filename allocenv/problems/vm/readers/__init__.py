@@ -20,9 +20,10 @@ from msgspec import Raw
 from msgspec.json import Decoder, decode
 from msgspec.msgpack import encode
 
-from allocenv.core.files import InputError, as_text, read_content, read_text
-from allocenv.core.tables import read_cells
 from allocenv.problems.vm.cluster import INT_MAX, Cluster, Overcommit, broken_groups
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import as_text, read_content, read_text
+from allocenv.utils.tables import read_cells
 
 FORMATS = ("bytedance", "kubernetes", "openb", "openstack", "proxmox", "rvtools", "table")
 CSV_FORMATS = ("table", "openb")  # their modules have a function `recognises(path, header)`

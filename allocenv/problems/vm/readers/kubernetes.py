@@ -24,7 +24,6 @@ from typing import Any, NamedTuple
 import numpy as np
 from msgspec import Raw
 
-from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Waiting, full_names
 from allocenv.problems.vm.objective import amount_text, build_with_waiting, exact_name, in_mib
 from allocenv.problems.vm.placement_rules import Overload, PlacementRule, not_all_together, only_on
@@ -43,6 +42,7 @@ from allocenv.problems.vm.readers import kubernetes_rules as rules
 from allocenv.problems.vm.readers.kubernetes_dump import lists_in
 from allocenv.problems.vm.readers.kubernetes_neighbours import Neighbours
 from allocenv.problems.vm.readers.kubernetes_rules import Budgets, Node, Pod, Template, Volumes, name_of, of_template
+from allocenv.utils.errors import InputError
 
 KINDS = "nodes,pods,pvc,pv,pdb,csinodes,storageclasses,namespaces"
 BOUND = "may run on no other node by their own rules"

@@ -16,9 +16,10 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.core.files import InputError, read_text
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, build_cluster
 from allocenv.problems.vm.readers import read_rows
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import read_text
 
 NODE_COLUMNS = ("sn", "cpu_milli", "memory_mib", "gpu", "model")
 POD_COLUMNS = (

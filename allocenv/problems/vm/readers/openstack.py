@@ -22,12 +22,12 @@ from os.path import isfile
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Group, Waiting, singular
 from allocenv.problems.vm.objective import build_with_waiting
 from allocenv.problems.vm.placement_rules import PlacementRule, on_one_machine
 from allocenv.problems.vm.readers import SHUT_OFF, Field, few_of, lifted_by, read_json
 from allocenv.problems.vm.readers.hosts import settle_oversold, within_cores
+from allocenv.utils.errors import InputError
 
 FILES = {  # name -> the command that writes it
     "hypervisors.json": "openstack --os-compute-api-version 2.87 hypervisor list --long -f json",

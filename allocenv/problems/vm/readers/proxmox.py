@@ -22,11 +22,11 @@ from os.path import isdir, isfile
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import INT_MAX, VM, Cluster, Group, Overcommit, full_names
 from allocenv.problems.vm.placement_rules import on_one_machine, only_on
 from allocenv.problems.vm.readers import CONTAINER, Field, lifted_by, read_json
 from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
+from allocenv.utils.errors import InputError
 
 RESOURCES, RULES, MEMBERS = "resources.json", "rules.json", "members.json"
 MIB = 2**20

@@ -8,9 +8,10 @@ from os.path import isdir
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.core.files import InputError, read_content, read_text
-from allocenv.core.tables import read_cells
 from allocenv.problems.vm.readers import Row
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import read_content, read_text
+from allocenv.utils.tables import read_cells
 
 Records = Iterable[tuple[int, list[str]]]  # line number and cells
 

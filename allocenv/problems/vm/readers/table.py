@@ -39,12 +39,12 @@ from math import comb
 from os.path import exists, isdir
 from pathlib import Path
 
-from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import MAX_VARIANTS, PM, VM, Cluster, Group, Waiting
 from allocenv.problems.vm.objective import UNITS, build_with_waiting
 from allocenv.problems.vm.placement_rules import only_on
 from allocenv.problems.vm.readers import Row, read_rows
 from allocenv.problems.vm.readers.hosts import settle_oversold
+from allocenv.utils.errors import InputError
 
 PM_COLUMNS = ("id", "cpu", "memory_gib", "numa", "rack", "status", "price", "overcommit")
 VM_COLUMNS = (

@@ -12,7 +12,8 @@ import numpy as np
 
 from allocenv.core import FloatArray, IntArray
 from allocenv.core.clock import counted, perf_counter
-from allocenv.core.rollout import Solution, Solver, SolverOptions, SolverSpec, better, replay
+from allocenv.core.replay import better, replay
+from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Objective, Rules, places_of
 from allocenv.problems.vm.solvers.full_model import FEW_PLACES

@@ -17,9 +17,10 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.core.kernel import kernel, next_bits, seeded
 from allocenv.core.resource_state import has_room_in
-from allocenv.core.rollout import never
+from allocenv.core.solver import never
+from allocenv.jit import kernel
+from allocenv.jit.random import next_bits, seeded
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.solvers.greedy import greedy_moves

@@ -6,8 +6,8 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.core.kernel import interpreted
 from allocenv.core.resource_state import UNPLACED, rooms
+from allocenv.jit import interpreted
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import RACK, Placement
 from allocenv.problems.vm.model import permits as may_run

@@ -21,8 +21,9 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.clock import perf_counter, run_milp
-from allocenv.core.kernel import kernel
+from allocenv.core.clock import perf_counter
+from allocenv.core.mip import run_milp
+from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import constraints_of
 from allocenv.problems.vm.objective import ON_HOST, Rules, Worth, chunks_of, gain_of

@@ -14,9 +14,11 @@ import numpy as np
 from numba.core.compiler_lock import global_compiler_lock
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.clock import paused, perf_counter, run_model
+from allocenv.core.clock import perf_counter
+from allocenv.core.mip import run_model
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, Worth, chunks_of, term_rows
+from allocenv.utils.pause import paused
 
 FEW_PLACES = 300  # of kinds of VMs on machines: so many are usually solved exactly in less than a second
 FIXED = -1  # the kind of a VM that may not move

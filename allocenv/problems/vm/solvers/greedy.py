@@ -10,8 +10,8 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.core.kernel import inlined, kernel, merged
 from allocenv.core.resource_state import UNPLACED, has_room_in, rooms
+from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import RACK, Placement
 from allocenv.problems.vm.model import permits as may_run

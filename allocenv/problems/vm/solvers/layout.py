@@ -13,8 +13,8 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.kernel import inlined, kernel
 from allocenv.core.resource_state import has_room_in, links_of
+from allocenv.jit import inlined, kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import Constraints, constraints_of, count_member
 from allocenv.problems.vm.model import permits as may_run

@@ -9,8 +9,11 @@ from dataclasses import dataclass
 import numpy as np
 
 from allocenv.core import FloatArray, Instance, IntArray, Problem
+from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
-from allocenv.core.rollout import Batch, PolicySolver, Solution, SolverOptions, better, replay
+from allocenv.core.replay import better, replay
+from allocenv.core.rollout import PolicySolver
+from allocenv.core.solver import Solution, SolverOptions
 
 # Columns of `observation.SLOT_FEATURES`.
 SIZE = 0
@@ -32,7 +35,7 @@ PRIORITY = 100.0  # a weight that outranks all tuned ones
 class NearestChunk:
     """Policy that scores the VMs, then the targets of the best VM.
 
-    The defaults tie for the best on the set `validation`: `python tests/benchmarks/tune_rules.py vm`.
+    The defaults tie for the best on the set `validation`: `python -m tests.benchmarks.tune_rules vm`.
 
     Args:
         size_weight: preference for small VMs, which fit into more gaps.

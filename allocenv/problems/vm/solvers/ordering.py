@@ -9,7 +9,8 @@ then is the least valuable move dropped.
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
-from allocenv.core.kernel import inlined, kernel, next_bits, seeded
+from allocenv.jit import inlined, kernel
+from allocenv.jit.random import next_bits, seeded
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.solvers.layout import (

@@ -15,8 +15,9 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.core.kernel import inlined, kernel, next_bits, seeded
-from allocenv.core.rollout import never
+from allocenv.core.solver import never
+from allocenv.jit import inlined, kernel
+from allocenv.jit.random import next_bits, seeded
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.solvers.layout import (

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import LongArray
-from allocenv.core.kernel import kernel
+from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import INT_MAX, Cluster
 from allocenv.problems.vm.solvers.layout import ACTIVE, Layout
 

@@ -13,8 +13,8 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.core.kernel import inlined, kernel
-from allocenv.core.rollout import never
+from allocenv.core.solver import never
+from allocenv.jit import inlined, kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, places_of
 from allocenv.problems.vm.solvers.layout import (

@@ -13,8 +13,9 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.clock import perf_counter, run_milp
-from allocenv.core.rollout import never
+from allocenv.core.clock import perf_counter
+from allocenv.core.mip import run_milp
+from allocenv.core.solver import never
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, worth_of
 from allocenv.problems.vm.solvers.layout import BIN, copied

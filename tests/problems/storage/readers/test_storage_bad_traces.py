@@ -4,11 +4,11 @@ import re
 
 import numpy as np
 import pytest
-from storage_files import example, file_name
 
-from allocenv.core.files import InputError
 from allocenv.problems.storage.readers import read_requests, read_trace
 from allocenv.problems.storage.readers.write import WRITERS, write_trace
+from allocenv.utils.errors import InputError
+from tests.support.storage_files import example, file_name
 
 GOOD = "100,hm,0,Read,0,4096,1"
 BAD_LINES = {

@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from allocenv.core.files import InputError
 from allocenv.problems.storage.readers import Input, read_requests
+from allocenv.utils.errors import InputError
 
 # Each is: a read of 8 KiB at byte 4096, then, 1 s later, a write of 4 KiB at byte 12288. The options that read it.
 FILES = {

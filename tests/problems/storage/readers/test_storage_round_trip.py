@@ -5,10 +5,10 @@ import importlib.util
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from storage_files import ENDS, as_kept, as_read, example, file_name, pages, trace_of
 
 from allocenv.problems.storage.readers import read_requests, read_trace
 from allocenv.problems.storage.readers.write import WRITERS, write_trace
+from tests.support.storage_files import ENDS, as_kept, as_read, example, file_name, pages, trace_of
 
 every = pytest.mark.parametrize("format", WRITERS)
 quick = settings(max_examples=15, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])

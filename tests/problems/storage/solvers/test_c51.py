@@ -8,7 +8,7 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
-from allocenv.core.kernel import seeded
+from allocenv.jit.random import seeded
 from allocenv.problems.storage.solvers.learner import (
     decide,
     empty_learner,

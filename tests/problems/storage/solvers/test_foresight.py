@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from allocenv.core import resource_state
-from allocenv.core.kernel import seeded
+from allocenv.jit.random import seeded
 from allocenv.problems.storage.model import begin, empty_state, serve
 from allocenv.problems.storage.rules import System, Trace
 from allocenv.problems.storage.simulation import Simulation, second_half

@@ -4,8 +4,6 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from storage_frequency_reference import admits, choose_victims
-from storage_reference import SlowStorage
 
 from allocenv.core import resource_state
 from allocenv.core.rollout import rollout
@@ -17,6 +15,8 @@ from allocenv.problems.storage.rules import PAGE_BYTES, System, Trace
 from allocenv.problems.storage.simulation import Simulation, second_half
 from allocenv.problems.storage.solvers import POLICIES
 from allocenv.problems.storage.solvers.frequency import FrequencyPolicy, FrequencyReplayer, Settings
+from tests.reference.storage_frequency_reference import admits, choose_victims
+from tests.reference.storage_reference import SlowStorage
 
 
 @settings(max_examples=40, deadline=None)

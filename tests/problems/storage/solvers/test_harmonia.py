@@ -5,8 +5,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from allocenv.core.kernel import seeded
 from allocenv.core.resource_state import check
+from allocenv.jit.random import seeded
 from allocenv.problems.storage.rules import System, Trace
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.learner import (

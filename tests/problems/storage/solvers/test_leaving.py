@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from allocenv.core.kernel import seeded
+from allocenv.jit.random import seeded
 from allocenv.problems.storage.admission import place_us
 from allocenv.problems.storage.model import begin, empty_state, serve
 from allocenv.problems.storage.rules import System, Trace

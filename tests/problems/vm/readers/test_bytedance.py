@@ -7,10 +7,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.core.files import InputError, data_file, fingerprint
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.readers import read_cluster
 from allocenv.problems.vm.readers.bytedance import read_bytedance, write_bytedance
+from allocenv.utils.errors import InputError
+from allocenv.utils.hashing import fingerprint
+from allocenv.utils.paths import data_file
 
 SAMPLE = Path(__file__).parents[3] / "data" / "vm" / "bytedance.json"
 

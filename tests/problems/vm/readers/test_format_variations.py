@@ -4,8 +4,12 @@ import json
 from pathlib import Path
 
 import pytest
-from kubernetes_clusters import budget, node, pod
-from troubled_clusters import (
+
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.readers import read_cluster
+from allocenv.utils.errors import InputError
+from tests.support.kubernetes_clusters import budget, node, pod
+from tests.support.troubled_clusters import (
     Guest,
     Machine,
     kubernetes,
@@ -16,10 +20,6 @@ from troubled_clusters import (
     write_json,
     write_sheets,
 )
-
-from allocenv.core.files import InputError
-from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.readers import read_cluster
 
 CASES = Path(__file__).parents[3] / "data" / "cases" / "vm"
 MACHINES = [Machine("a"), Machine("b")]

@@ -8,12 +8,12 @@ from unittest.mock import Mock
 
 import numpy as np
 import pytest
-from kubernetes_clusters import random_cluster
 
-from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.readers import Field, kubernetes, read_cluster
 from allocenv.problems.vm.readers.kubernetes import BILLION, billionths, read_kubernetes
+from allocenv.utils.errors import InputError
+from tests.support.kubernetes_clusters import random_cluster
 
 SAMPLE = Path(__file__).parents[3] / "data" / "vm" / "kubernetes.json"
 

@@ -4,13 +4,13 @@ import json
 from pathlib import Path
 
 import pytest
-from fuzz import read_document, run
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.core.files import InputError
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.readers import FORMATS, detect_format, read_cluster
+from allocenv.utils.errors import InputError
+from tests.support.fuzz import read_document, run
 
 DATA = Path(__file__).parents[3] / "data" / "vm"
 

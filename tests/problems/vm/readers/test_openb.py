@@ -6,8 +6,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.core.files import InputError, data_file
 from allocenv.problems.vm.readers import read_cluster
+from allocenv.utils.errors import InputError
+from allocenv.utils.paths import data_file
 
 SAMPLE = Path(__file__).parents[3] / "data" / "vm" / "openb"
 

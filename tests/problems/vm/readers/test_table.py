@@ -5,10 +5,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.core.files import InputError
 from allocenv.problems.vm.objective import closed
 from allocenv.problems.vm.plan import plan_snapshot
 from allocenv.problems.vm.readers import read_cluster
+from allocenv.utils.errors import InputError
 
 SAMPLE = Path(__file__).parents[3] / "data" / "vm" / "table"
 

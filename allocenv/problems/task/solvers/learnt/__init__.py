@@ -11,12 +11,12 @@ from safetensors import SafetensorError
 from safetensors.numpy import load
 
 from allocenv.core import Array, IntArray
-from allocenv.core.files import InputError
-from allocenv.core.rollout import Batch
+from allocenv.core.batch import Batch
 from allocenv.problems.task.mission import EVENTS, Mission
 from allocenv.problems.task.model import State
 from allocenv.problems.task.solvers.learnt.deciding import N_PRICES, N_WEIGHTS, SLOT_TIME, choose, play
 from allocenv.problems.task.solvers.learnt.features import EXCESS, N_FEATURES, Scratch, empty_scratch
+from allocenv.utils.errors import InputError
 
 if TYPE_CHECKING:
     from allocenv.problems.task.problem import Task

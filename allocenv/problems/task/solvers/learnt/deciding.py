@@ -14,7 +14,7 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.core.kernel import kernel
+from allocenv.jit import kernel
 from allocenv.problems.task.cover import cheaper_team, cover_cost
 from allocenv.problems.task.mission import NONE
 from allocenv.problems.task.model import OPEN, STALE, advance, commit, cost_of, cover, is_free, travel

@@ -8,9 +8,10 @@ from typing import Annotated, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, IntArray, LongArray, blank
-from allocenv.core.kernel import inlined, kernel
+from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.core.arrays import blank
 from allocenv.core.resource_state import UNPLACED
+from allocenv.jit import inlined, kernel
 from allocenv.problems.task.model import CLOSED, OPEN, Shape, cost_of, travel, value_at
 
 ROUND_FEATURES = (

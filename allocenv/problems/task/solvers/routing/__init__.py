@@ -7,8 +7,9 @@ from contextvars import copy_context
 
 import numpy as np
 
-from allocenv.core.clock import is_counted, run_milp
-from allocenv.core.rollout import never
+from allocenv.core.clock import is_counted
+from allocenv.core.mip import run_milp
+from allocenv.core.solver import never
 from allocenv.problems.task.solvers.routing.schedule import TOLERANCE, Routing, Timing
 from allocenv.problems.task.solvers.routing.search import anneal
 

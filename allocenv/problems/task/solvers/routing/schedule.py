@@ -21,7 +21,7 @@ from typing import Any, Literal, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.kernel import kernel
+from allocenv.jit import kernel
 
 
 @dataclass(frozen=True, eq=False)

@@ -24,10 +24,12 @@ from typing import Annotated, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, LongArray, blank
+from allocenv.core import Array, BoolArray, LongArray
+from allocenv.core.arrays import blank
 from allocenv.core.clock import perf_counter
-from allocenv.core.kernel import kernel, next_bits, seeded
-from allocenv.core.rollout import never
+from allocenv.core.solver import never
+from allocenv.jit import kernel
+from allocenv.jit.random import next_bits, seeded
 from allocenv.problems.task.solvers.routing.schedule import TOLERANCE, Routing, Timing
 
 HOT, COLD = 0.015, 0.00015  # temperatures of times, as shares of the length of the first plan

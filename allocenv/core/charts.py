@@ -1,0 +1,43 @@
+"""TODO."""
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from allocenv.core.solver import ORACLE
+from allocenv.core.types import Array
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+
+COLOURS = ("#1f5fa8", "#f58025", "#2e8b57", "#b03060", "#7a5ca8", "#8c6d31", "#3fb6c6", "#888888")
+GREY = "#555555"  # of a line to compare the others with
+
+
+def panels(title: str, n: int = 1) -> "tuple[Figure, list[Axes]]":
+    """Return a figure with n empty charts side by side."""
+    from matplotlib.figure import Figure
+
+    figure = Figure(figsize=(8.5 if n == 1 else 5.75 * n, 4), layout="constrained")
+    figure.suptitle(title, fontsize=9)
+    charts = list(figure.subplots(1, n, squeeze=False)[0])
+    for axes in charts:
+        axes.spines[["top", "right"]].set_visible(False)
+        axes.set_axisbelow(True)
+        axes.grid(axis="y", color="#dddddd", linewidth=0.6)
+    return figure, charts
+
+
+def plot_lines(axes: "Axes", x: Array, lines: Mapping[str, Array], plain: str = "", marker: str = "") -> None:
+    """Plot name -> [len(x)]: dashed for contenders that know the future, grey and dotted for `plain`."""
+    colours = iter(COLOURS)
+    for name, y in lines.items():
+        colour = GREY if name == plain else next(colours)
+        style = ":" if name == plain else "--" if name.startswith(ORACLE) else "-"
+        axes.plot(x, y, color=colour, linestyle=style, marker=marker, markersize=3, linewidth=1.4, label=name)
+
+
+def add_legend(axes: "Axes") -> None:
+    """Add a legend beside the chart."""
+    axes.legend(frameon=False, fontsize=8, loc="upper left", bbox_to_anchor=(1.0, 1.0))

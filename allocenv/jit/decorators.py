@@ -1,0 +1,84 @@
+"""Decorators for compiled kernels, and their random numbers.
+
+Kernels are serial over rows `lo..hi` and release the GIL; threads belong to `core/rollout.py`. Kernels never
+allocate: without numba's reference counting (`_nrt=False`) it costs nothing to pass a NamedTuple of arrays to a
+helper; with it, one pair of atomic operations per array and call (ten times slower, measured on VM resets).
+Division follows NumPy (`error_model="numpy"`), which omits Python's check for zero (half the time of a VM reset);
+code that may divide by zero must guard against it.
+Hence: no array expressions and no slice-to-slice copies inside a kernel, only scalars and loops.
+
+CONTRIBUTING.md says how to debug a kernel.
+"""
+
+import os
+from collections.abc import Callable
+from types import FunctionType
+from typing import Any, TypeVar
+
+import numba
+
+from allocenv.jit.fallback import compile_plainly
+
+F = TypeVar("F", bound=Callable[..., Any])
+TRIED = (0, 61), (0, 68)  # the oldest and the newest numba with which `core/dispatcher.py` was tested
+
+
+def kernel(function: F) -> F:
+    """Compile a kernel, cached on disk."""
+    return _compiled(function, _nrt=False, error_model="numpy")
+
+
+def inlined(function: F) -> F:
+    """Compile a small helper that is inlined into its callers."""
+    return _compiled(function, _nrt=False, error_model="numpy", forceinline=True)
+
+
+def merged(function: F) -> F:
+    """Compile a helper with few statements, or with one caller, as part of each kernel that calls it.
+
+    Numba copies the statements into the caller before type inference. A separate function would be compiled on its own
+    and again with each caller.
+    """
+    return _compiled(function, _nrt=False, error_model="numpy", forceinline=True, inline="always")
+
+
+def interpreted(function: F) -> F:
+    """Return the kernel as a plain Python function, together with the helpers it calls.
+
+    For a few calls from Python: nothing is compiled, and an array can take the place of a scalar on which no branch
+    depends.
+    """
+    plain: Any = function.py_func  # type: ignore[attr-defined]
+    helpers = {name: plain.__globals__.get(name) for name in plain.__code__.co_names}
+    known = {name: interpreted(found) for name, found in helpers.items() if hasattr(found, "py_func")}
+    return FunctionType(plain.__code__, {**plain.__globals__, **known}, plain.__name__)  # type: ignore[return-value]
+
+
+def direct(function: Callable[..., Any], *arguments: Any) -> Callable[..., Any]:
+    """Return the kernel compiled for the types of these arguments, without type checks.
+
+    Checking the types of fifty arrays takes 7 us per call, more than a single step. Arguments of any other type or
+    dimension give wrong results.
+    """
+    if numba.config.DISABLE_JIT:
+        return function
+
+    compiled: Any = function
+    signature = tuple(numba.typeof(argument) for argument in arguments)
+    compiled.compile(signature)
+    entry: Callable[..., Any] = compiled.overloads[signature].entry_point
+    return entry
+
+
+def _compiled(function: F, **options: Any) -> F:
+    compiled: Any
+    if numba.config.DISABLE_JIT:
+        compiled = function
+        compiled.py_func = function
+    elif TRIED[0] <= numba.version_info.short <= TRIED[1] and os.environ.get("ALLOCENV_PLAIN_NUMBA") != "1":
+        from allocenv.jit.dispatcher import KernelDispatcher
+
+        compiled = KernelDispatcher(function, targetoptions={"nopython": True, "nogil": True, **options})
+    else:
+        compiled = compile_plainly(function, options)
+    return compiled  # type: ignore[no-any-return]

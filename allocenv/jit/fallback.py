@@ -1,0 +1,94 @@
+"""Fallback that compiles kernels through numba's public interface only, in three times the time.
+
+It serves the versions of numba that `dispatcher.py` was not tested with, and any version if `ALLOCENV_PLAIN_NUMBA=1`.
+It keeps the dispatcher's promises: compiling does not count against time limits, and damaged entries are never run.
+"""
+
+import threading
+from collections.abc import Callable
+from contextlib import AbstractContextManager, suppress
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import numba
+from numba.core import event
+
+from allocenv.utils.hashing import check_sum
+from allocenv.utils.io import write_atomically
+from allocenv.utils.paths import cache_folder
+from allocenv.utils.pause import paused
+from allocenv.utils.provenance import code_fingerprint
+
+ENTRIES = "*/*.nb[ic]"  # numba's index and data files
+
+
+def compile_plainly(function: Callable[..., Any], options: dict[str, Any]) -> Any:
+    """Return `numba.njit(**options)(function)`, cached on disk if there is a usable folder."""
+    # numba notices neither edits in other files nor a change of the bounds checks, so each state has its own folder.
+    suffix = "-boundscheck" if numba.config.BOUNDSCHECK else ""
+    folder = cache_folder() / f"numba-{code_fingerprint()}{suffix}"
+
+    if _prepare(folder):
+        previous_folder = numba.config.CACHE_DIR
+        numba.config.CACHE_DIR = str(folder)
+        try:
+            with suppress(RuntimeError):  # the function has no source file
+                return numba.njit(cache=True, nogil=True, **options)(function)
+        finally:
+            numba.config.CACHE_DIR = previous_folder
+
+    return numba.njit(nogil=True, **options)(function)
+
+
+@cache
+def _prepare(folder: Path) -> bool:
+    """Listen to the compiler and remove damaged entries, once per process. Return whether the folder is usable."""
+    event.register("numba:compiler_lock", _CompilerListener(folder))
+    try:
+        # Given a folder that it cannot write, numba would use `__pycache__`, where entries go stale.
+        write_atomically(folder / "writable", "")
+        for entry in folder.glob(ENTRIES):
+            if not _is_intact(entry):
+                entry.unlink(missing_ok=True)
+    except OSError:
+        return False
+    return True
+
+
+class _CompilerListener(event.Listener, threading.local):  # type: ignore[misc]
+    """Listener that stops the clock while numba compiles or loads a function, and then checksums the new entries."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._pauses: list[AbstractContextManager[None]] = []  # of this thread; numba's lock is re-entrant
+
+    def on_start(self, _: event.Event) -> None:
+        self._pauses.append(paused())
+        self._pauses[-1].__enter__()
+
+    def on_end(self, _: event.Event) -> None:
+        if len(self._pauses) == 1:
+            _write_checksums(self._folder)
+        if self._pauses:  # none if the lock was taken before this listener was registered
+            self._pauses.pop().__exit__(None, None, None)
+
+
+def _write_checksums(folder: Path) -> None:
+    """Write a checksum beside each entry that numba has written since the last call."""
+    for entry in folder.glob(ENTRIES):
+        checksum_file = _checksum_file(entry)
+        with suppress(OSError):  # an entry without a checksum is compiled again
+            if not checksum_file.exists() or checksum_file.stat().st_mtime_ns < entry.stat().st_mtime_ns:
+                write_atomically(checksum_file, check_sum(entry))
+
+
+def _is_intact(entry: Path) -> bool:
+    try:
+        return _checksum_file(entry).read_bytes() == check_sum(entry).encode()
+    except OSError:
+        return False
+
+
+def _checksum_file(entry: Path) -> Path:
+    return entry.with_name(f"{entry.name}.sum")

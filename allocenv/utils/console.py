@@ -1,0 +1,134 @@
+"""Console and progress bars of commands, which print names verbatim.
+
+`rich` reads [brackets] as markup and :words: as emoji; names of machines, pods and files may contain both.
+"""
+
+import os
+import sys
+import textwrap
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from types import TracebackType
+from typing import Any
+
+from rich import box
+from rich.console import Console
+from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn, TimeRemainingColumn
+from rich.status import Status
+from rich.table import Table
+from rich.text import Text
+
+WIDTH = 100  # of tables in a file or a pipe
+LINE_SECONDS = 20.0  # between two lines of progress in a log
+
+
+def report_console(**options: Any) -> Console:
+    """Return a console as wide as the terminal, $COLUMNS or `WIDTH`; `options` are those of `rich.console.Console`."""
+    console = _PlainConsole(markup=False, emoji=False, **options)
+    if not console.is_terminal and "COLUMNS" not in os.environ and "width" not in options:
+        console.width = WIDTH
+    return console
+
+
+def summary_table(
+    title: str,
+    columns: Sequence[str],
+    rows: Iterable[Sequence[str]],
+    caption: str | None = None,
+) -> Table:
+    """Return a table of names and figures that fits a terminal: long names are wrapped, figures never.
+
+    There is room for five or six columns, names first; the rest belongs in the files.
+    """
+    cells = list(rows)
+    table = Table(title=title, caption=caption, box=box.SIMPLE_HEAD)
+    for at, column in enumerate(columns):
+        width = max(map(len, [*column.split(), *(row[at] for row in cells)]))
+        header = column if at == 0 else "\n".join(textwrap.wrap(column, width, break_on_hyphens=False))
+        table.add_column(header, justify="right" if at else "left", no_wrap=at > 0, overflow="fold")
+    for row in cells:
+        table.add_row(*row)
+    return table
+
+
+@contextmanager
+def progress_bar(console: Console) -> Iterator[Callable[[str, float], None]]:
+    """Show a progress bar; yields a function that takes its text and the share done.
+
+    Where the output goes to a file or a pipe, a line is written to stderr every `LINE_SECONDS` instead.
+    """
+    if not (console.is_terminal and console.file.isatty()):  # Jupyter sets FORCE_COLOR, but cannot erase a bar
+        yield _progress_lines()
+        return
+    columns = (TextColumn("{task.description}", markup=False), BarColumn(), TimeElapsedColumn(), TimeRemainingColumn())
+    with Progress(*columns, console=console, transient=True) as progress:
+        task = progress.add_task("", total=1.0)
+        yield lambda text, share: progress.update(task, description=text, completed=share)
+
+
+def _progress_lines() -> Callable[[str, float], None]:
+    last = time.monotonic()
+
+    def show(text: str, share: float) -> None:
+        nonlocal last
+        if time.monotonic() - last >= LINE_SECONDS:
+            last = time.monotonic()
+            print(f"{share:4.0%}  {text}", file=sys.stderr, flush=True)
+
+    return show
+
+
+class TrainingProgress:
+    """Progress bar with speed, recent metrics and time left; silent if not enabled."""
+
+    def __init__(self, enabled: bool, folder: Path, total: int, done: int, logdir: Path) -> None:
+        self._console = report_console(stderr=True, quiet=not enabled)
+        self._bar = Progress(
+            TextColumn("{task.description}", markup=False),
+            BarColumn(),
+            TextColumn("{task.completed:,.0f}/{task.total:,.0f}", markup=False),
+            TextColumn("{task.fields[figures]}", markup=False),
+            TimeRemainingColumn(),
+            console=self._console,
+            transient=True,
+            disable=not enabled,
+        )
+        self._task = self._bar.add_task("", total=total, completed=done, figures="")
+        self._folder, self._done = folder, done
+        self._logdir = logdir
+
+    def __enter__(self) -> "TrainingProgress":
+        at = f", resumed at step {self._done:,}" if self._done else ""
+        self.say(f"Training in {self._folder}{at}. Curves: tensorboard --logdir {self._logdir}")
+        self._bar.start()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._bar.stop()
+
+    def show(self, phase: str, step: int, rate: float, figures: Mapping[str, float]) -> None:
+        """Update the progress bar."""
+        words = [f"{rate:,.0f}/s", *(f"{name} {value:.4g}" for name, value in list(figures.items())[:2])]
+        self._bar.update(self._task, description=phase, completed=step, figures="  ".join(words))
+
+    def say(self, text: str) -> None:
+        """Print a permanent line above the progress bar."""
+        self._console.print(text, highlight=False, soft_wrap=True)
+
+
+class _PlainConsole(Console):
+    def status(self, status: Any, **options: Any) -> Status:
+        """Return a status without markup, which `rich` reads here even if the console has it off."""
+        return _PlainStatus(status, console=self, **options)
+
+
+class _PlainStatus(Status):
+    def __init__(self, status: Any, **options: Any) -> None:
+        super().__init__(Text(status) if isinstance(status, str) else status, **options)
+
+    def update(self, status: Any = None, **options: Any) -> None:
+        super().update(Text(status) if isinstance(status, str) else status, **options)

@@ -1,0 +1,328 @@
+"""Hybrid storage from the command line: traces in, tables, plots and advice out; one clear line for bad input."""
+
+import csv
+import json
+
+import numpy as np
+import pytest
+
+from allocenv.core.results import read_results
+from allocenv.problems.storage.readers import read_trace
+from allocenv.problems.storage.readers.write import write_trace
+from allocenv.problems.storage.rules import PAGE_BYTES, Device, Trace
+from tests.support.fio_output import fio_json
+
+FLASH = Device("flash", 80, 25, 7.3, 8.0, read_sigma=0.3, write_sigma=0.6)
+QUICK = ("--policies", "slow_only,lru,lru_p05")
+MARKED = "before\n<!-- storage:start -->\nold\n<!-- storage:end -->\nafter\n"
+
+
+def written(path, n):
+    """A file of n requests of one page: ten pages, the first of them half of the time."""
+    rng = np.random.default_rng(0)
+    page = np.where(rng.random(n) < 0.5, 0, rng.integers(1, 10, n))
+    write_trace(
+        Trace.of("t", np.arange(n) * 10**6, page * PAGE_BYTES, np.full(n, PAGE_BYTES), rng.random(n) < 0.5), path, "msr"
+    )
+    return path
+
+
+@pytest.fixture
+def trace(tmp_path):
+    return written(tmp_path / "t.csv", 400)
+
+
+def evaluated(cli, trace, *arguments):
+    status, out, err = cli("evaluate", "storage", "--trace", trace, "--out", "figures", *QUICK, *arguments)
+    assert (status, err) == (0, "")
+    return out
+
+
+def test_an_evaluation_names_its_rules_and_writes_what_it_shows(cli, trace, tmp_path):
+    out = evaluated(cli, trace, "--seeds", 2)
+    told = " ".join(out.split())
+    assert "t: 200 requests (the second half), H 10 %, M, moves charged, closed loop: 1 instance, 2 seeds" in told
+    assert "a request that causes moves waits for them" in told
+    assert {"latency.png", "rows.csv", "results.json", "table.md"} <= {
+        path.name for path in (tmp_path / "figures").iterdir()
+    }
+    found = read_results(tmp_path / "figures")
+    told = found.details
+    assert (told["accounting"], told["devices"], told["capacity_pages"]) == ("charged", ["H", "M"], [1, 10])
+    assert [(row.contender, row.seed) for row in found.rows] == [
+        (name, seed) for name in ("slow_only", "lru", "lru_p05") for seed in (0, 1)
+    ]
+    slow = found.rows[0]
+    assert slow.objective == 37  # M takes 37 us, whatever is asked for
+    assert (slow.figures["p99"], slow.figures["promoted"], slow.figures["normalised"]) == (37, 0, 3.7)
+    with open(tmp_path / "figures" / "rows.csv", newline="") as file:
+        rows = list(csv.DictReader(file))
+    assert [float(row["figure_mean"]) for row in rows] == [row.objective for row in found.rows]
+
+
+def test_evaluations_of_traces_can_be_compared_on_a_page(cli, trace, tmp_path):
+    evaluated(cli, trace, "--seeds", 2)
+    status, out, err = cli("compare", "figures", "--html", "page.html")
+    assert (status, err) == (0, "")
+    assert "storage, t: 200 requests (the second half), H 10 %, M" in " ".join(out.split())
+    page = (tmp_path / "page.html").read_text()
+    assert "Latency over the trace" in page
+    assert "/ Fast-Only" in page
+    assert "data:image/png;base64," in page
+
+
+def test_a_size_curve_has_a_figure_for_each_policy_and_size(cli, trace, tmp_path):
+    out = evaluated(cli, trace, "--size-curve", "--moves", "free")
+    assert "1 % 2 % 5 % 10 % 20 % 50 %" in " ".join(out.split())
+    sizes = [f"normalised_at_{share}" for share in (0.01, 0.02, 0.05, 0.1, 0.2, 0.5)]
+    for row in read_results(tmp_path / "figures").rows:
+        latency = [row.figures[size] for size in sizes]
+        assert row.figures["normalised"] == latency[3]  # 10 % is the default
+        if row.contender == "lru":
+            assert latency == sorted(latency, reverse=True)  # with free moves a larger fast device never hurts LRU
+    assert (tmp_path / "figures" / "sizes.png").read_bytes().startswith(b"\x89PNG")
+
+
+def test_results_are_the_same_with_any_number_of_processes(cli, trace, tmp_path):
+    found = []
+    for processes in (1, 2):
+        evaluated(cli, trace, "--seeds", 2, "--processes", processes)
+        rows = read_results(tmp_path / "figures").rows
+        times = ("cpu", "decision_us")
+        found.append([(r.objective, {k: v for k, v in r.figures.items() if k not in times}, r.curves) for r in rows])
+    assert found[0] == found[1]
+
+
+def test_the_table_lands_between_the_marks_of_a_readme(cli, trace, tmp_path):
+    readme = tmp_path / "README.md"
+    readme.write_text(MARKED)
+    evaluated(cli, trace, "--readme", readme)
+    text = readme.read_text()
+    assert text.startswith("before\n<!-- storage:start -->\n| contender |")
+    assert text.endswith("<!-- storage:end -->\nafter\n")
+    assert "old" not in text
+    assert "moves charged" in text
+
+
+def test_advice_is_a_setting_of_each_stack_with_its_commands(cli, tmp_path):
+    trace = written(tmp_path / "t.csv", 1000)
+    status, out, err = cli("plan", "storage", "--trace", trace, "--fast", 0.2, "--out", "advice")
+    assert (status, err) == (0, "")
+    plan = json.loads((tmp_path / "advice" / "plan.json").read_text())
+    assert list(plan["stacks"]) == ["opencas", "bcache", "lvm"]
+    for told in plan["stacks"].values():
+        assert told["latency"]["usual"] <= min(told["off"]["usual"], told["default"]["usual"])
+        assert told["commands"]
+        assert all(command in out for command in told["commands"])
+    assert "ZFS L2ARC: not simulated" in out
+    assert out.splitlines()[-2].startswith("Recommended: ")
+    assert "H, 10 us a page, caches 20 % of the touched data (8 KiB); slow device M, 37 us." in " ".join(out.split())
+    assert max(len(line) for line in out.splitlines() if not line.startswith(("  ", "Written"))) <= 100
+
+
+def test_a_capacity_may_be_a_size(cli, trace, tmp_path):
+    assert "H 100 GB, M" in " ".join(evaluated(cli, trace, "--fast", "100GB").split())
+    assert read_results(tmp_path / "figures").details["capacity_pages"] == [10, 10]  # the trace touches no more
+    evaluated(cli, trace, "--fast", "12 kib")
+    assert read_results(tmp_path / "figures").details["capacity_pages"] == [3, 10]
+    status, out, _ = cli("plan", "storage", "--trace", trace, "--stack", "lvm", "--fast", "8KiB", "--out", "advice")
+    assert status == 0
+    assert "caches 20 % of the touched data (8 KiB)" in " ".join(out.split())
+
+
+def test_a_policy_that_moves_more_than_the_devices_can_do_does_not_count(cli, tmp_path):
+    """Writes to distinct pages every 18.5 us: M needs 37 us for each, also if it is moved there later."""
+    n = 600
+    pages = np.random.default_rng(0).permutation(n)
+    writes = Trace.of("t", np.arange(n) * 18_500, 2 * pages * PAGE_BYTES, np.full(n, PAGE_BYTES), np.ones(n, np.bool_))
+    write_trace(writes, tmp_path / "w.csv", "msr")
+    for moves in ("charged", "background"):
+        out = evaluated(cli, tmp_path / "w.csv", "--loop", "open", "--moves", moves)
+        assert "Warning: lru: a device would need 1.9 times as long" in out
+        assert "lru (DOES NOT COUNT)" in " ".join(out.split())
+        assert "Warning: slow_only" not in out
+
+
+def test_a_cache_that_fills_up_is_not_advised_and_a_larger_one_with_a_caution(cli, tmp_path):
+    n = 1000
+    pages = np.random.default_rng(0).permutation(n)
+    writes = Trace.of("t", np.arange(n) * 18_500, 2 * pages * PAGE_BYTES, np.full(n, PAGE_BYTES), np.ones(n, np.bool_))
+    write_trace(writes, tmp_path / "w.csv", "msr")
+    for size, setting, text in (
+        ("0.1", None, "M needs 2.0 times as long for the requests as they take to arrive"),
+        ("1GB", "as created", "Caution: M alone cannot keep up"),
+    ):
+        options = ("--stack", "lvm", "--loop", "open", "--fast", size, "--out", "advice")
+        status, out, _ = cli("plan", "storage", "--trace", tmp_path / "w.csv", *options)
+        told = json.loads((tmp_path / "advice" / "plan.json").read_text())["stacks"]["lvm"]
+        assert (status, told["setting"], bool(told["commands"])) == (0, setting, setting is not None)
+        assert text in " ".join(out.split())
+
+
+def test_limits_of_the_devices_are_named_where_they_are_exceeded(cli, tmp_path):
+    """1,000 writes of 128 KiB. M needs 285 us for each, and H is rated for 130 MB/s."""
+
+    def limits(interval_ns, size):
+        index = np.arange(1000)
+        writes = Trace.of("t", index * interval_ns, index % 10 * 2**18, np.full(1000, 2**17), np.ones(1000, np.bool_))
+        write_trace(writes, tmp_path / "w.csv", "msr")
+        options = ("--stack", "lvm", "--loop", "closed", "--fast", size, "--out", "advice")
+        out = " ".join(cli("plan", "storage", "--trace", "w.csv", *options)[1].split())
+        sentences = json.loads((tmp_path / "advice" / "plan.json").read_text())["exceeded_limits"]
+        assert all(sentence in out for sentence in sentences)
+        return sentences
+
+    assert limits(2_000_000, "100GB") == []
+    size, load, wear = limits(200_000, "500GB")
+    assert "500 GB does not fit on H (375 GB)" in size
+    assert "M alone needs 1.4 times" in load
+    assert "151.0 drive writes per day, rated for 30" in wear
+
+
+def test_a_short_trace_gives_figures_but_no_advice(cli, trace, tmp_path):
+    status, out, _ = cli("plan", "storage", "--trace", trace, "--stack", "lvm", "--out", "advice")
+    told = json.loads((tmp_path / "advice" / "plan.json").read_text())["stacks"]["lvm"]
+    assert (status, told["setting"], told["commands"]) == (0, None, [])
+    assert f"{told['off']['usual']:.1f}" in out
+    assert "No recommendation: 400 requests are too few" in out
+    assert "lvconvert" not in out
+
+
+def test_advice_may_be_asked_for_one_stack(cli, trace, tmp_path):
+    status, out, _ = cli("plan", "storage", "--trace", trace, "--stack", "bcache", "--out", "advice")
+    assert status == 0
+    assert "Open CAS" not in out
+    assert list(json.loads((tmp_path / "advice" / "plan.json").read_text())["stacks"]) == ["bcache"]
+
+
+def test_any_columns_can_be_named(cli, fails, tmp_path):
+    (tmp_path / "t.csv").write_text(",time_s,op,lba,len\n0,0.5,R,8,16\n1,1.5,W,24,8\n")
+    assert "--columns -,time:s,op,offset:512,size:512" in fails("data", "statistics", "t.csv")
+    status, out, _ = cli("data", "statistics", "t.csv", "--columns", "-,time:s,op,offset:512,size:512")
+    assert status == 0
+    assert "Read 2 requests as columns" in out
+
+
+def test_a_device_far_from_its_measurements_is_written_only_when_told_to(cli, fails, tmp_path):
+    data = json.loads(fio_json(FLASH, n=100))
+    data["jobs"].append(json.loads(json.dumps(data["jobs"][0])))
+    data["jobs"][-1]["read"]["clat_ns"]["mean"] *= 50
+    (tmp_path / "fio.json").write_text(json.dumps(data))
+    assert "d.json is not written" in fails("data", "fit-device", "fio.json", "--out", "d.json")
+    assert cli("data", "fit-device", "fio.json", "--out", "d.json", "--force")[0] == 0
+    assert (tmp_path / "d.json").exists()
+
+
+def test_a_job_file_is_offered_where_measurements_do_not_do(cli, tmp_path):
+    (tmp_path / "fio.json").write_text(fio_json(FLASH, modes=("randrw",), n=100))
+    status, out, err = cli("data", "fit-device", "fio.json", "--out", "d.json")
+    assert status == 2
+    assert "mixes reads and writes" in err
+    assert "[read-4k]\nrw=randread\nbs=4k\n" in out
+
+
+def test_a_fitted_device_can_be_evaluated_on(cli, trace, tmp_path):
+    (tmp_path / "fio.json").write_text(fio_json(FLASH, sizes=(4, 64), n=2000))
+    status, out, err = cli("data", "fit-device", "fio.json", "--out", "flash.json", "--dwpd", 1)
+    assert (status, err) == (0, "")
+    assert "Largest error: mean" in out
+    out = evaluated(cli, trace, "--devices", "H,flash.json")
+    assert "H 10 %, flash" in " ".join(out.split())
+
+
+def test_a_made_up_trace_is_converted_and_described(cli, tmp_path):
+    made = (
+        "data",
+        "generate",
+        "storage",
+        "--like",
+        "prxy_0",
+        "--requests",
+        300,
+        "--out",
+        "made.csv.gz",
+        "--format",
+        "msr",
+    )
+    assert cli(*made)[0] == 0
+    status, out, err = cli("data", "convert", "made.csv.gz", "made.oracleGeneral", "--to", "oracle_general")
+    assert (status, err) == (0, "")
+    assert "does not hold it: times below 1 s, writes" in out
+    before, after = read_trace(tmp_path / "made.csv.gz"), read_trace(tmp_path / "made.oracleGeneral")
+    np.testing.assert_array_equal(before.requests.first, after.requests.first)
+    status, out, _ = cli("data", "statistics", "made.oracleGeneral")
+    assert status == 0
+    assert f"{len(before)}" in out
+
+
+def test_bad_lines_are_left_out_only_when_asked_for_and_counted(cli, fails, trace):
+    trace.write_text(trace.read_text().replace("Read", "Raed", 1))
+    assert "t.csv: line" in fails("evaluate", "storage", "--trace", trace, *QUICK)
+    assert "Left out 1 bad ones; the first: " in evaluated(cli, trace, "--skip-bad")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (("--trace", "nowhere"), "Expected a trace file or one of cloudphysics"),
+        (("--trace", "."), "found 'Is a directory'"),
+        (("--policies", "lruu"), "did you mean `lru`?"),
+        (("--policies", ","), "got none"),
+        (("--policies", "foresight", "--part", "whole"), "trained on the first half"),
+        (("--devices", "H"), "Expected 2 to 8 devices, got 1"),
+        (("--devices", "H,Q"), "got 'Q'"),
+        (("--devices", "H,missing.json"), "missing.json: file"),
+        (("--devices", "H&M&L", "--fast", "0.1"), "Expected a share for each of 2 devices"),
+        (("--fast", "2"), "--fast: expected shares above 0"),
+        (("--fast", "much"), "--fast: expected shares above 0"),
+        (("--fast", "100"), "or sizes such as 100GB or 64GiB; got '100'"),
+        (("--fast", "-5GB"), "--fast: expected shares above 0"),
+        (("--moves", "cheap"), "Expected accounting among charged"),
+        (("--loop", "knot"), "Expected loop"),
+        (("--part", "third"), "--part: expected one of second-half"),
+        (("--budget-mb-s", "0"), "budget_mb_s > 0"),
+        (("--endurance", "nan"), "endurance > 0"),
+        (("--format", "odd"), "format: found 'odd'"),
+        (("--out", "t.csv"), "--out: expected a folder"),
+        (("--readme", "missing.md"), "missing.md: file"),
+        (("--readme", "t.csv"), "storage marks"),
+    ],
+)
+def test_an_evaluation_that_cannot_be_made_is_one_line_and_no_file(fails, trace, arguments, message):
+    given = () if "--trace" in arguments else ("--trace", trace)
+    policies = () if "--policies" in arguments else QUICK
+    assert message in fails("evaluate", "storage", *given, *policies, *arguments)
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        (("plan", "storage", "--trace", "t.csv", "--stack", "magic"), "--stack: expected names among opencas"),
+        (("plan", "storage", "--trace", "t.csv", "--out", "t.csv"), "--out: expected a folder"),
+        (("data", "generate", "storage", "--out", "x", "--like", "magic"), "--like: expected a workload among hm_1"),
+        (("data", "generate", "storage", "--out", "x", "--format", "odd"), "--format: expected a format among"),
+        (("data", "convert", "t.csv", "x", "--to", "odd"), "--to: expected a format among"),
+        (("data", "statistics", "nowhere"), "got 'nowhere'"),
+        (("data", "fit-device", "t.csv", "--out", "x.json"), "t.csv: content"),
+        (("data", "fit-device", "t.csv", "--out", "x"), "--out: expected a .json file"),
+    ],
+)
+def test_what_cannot_be_done_is_one_line_and_no_file(fails, trace, words, message):
+    assert message in fails(*words)
+
+
+def test_a_trace_without_clock_cannot_arrive_by_it(fails, trace, tmp_path):
+    (tmp_path / "untimed.csv").write_text("op,offset_bytes,size_bytes\nR,0,4096\nR,4096,4096\n")
+    assert "it has no clock" in fails("evaluate", "storage", "--trace", "untimed.csv", "--loop", "open", *QUICK)
+
+
+def test_a_policy_that_needs_more_requests_than_there_are_still_runs(cli, tmp_path):
+    write_trace(Trace.of("t", [0], [0], [1], [True]), tmp_path / "one.csv", "msr")
+    evaluated(cli, "one.csv", "--part", "whole")
+
+
+def test_list_names_policies_traces_and_devices(cli):
+    status, out, _ = cli("list", "storage")
+    assert status == 0
+    for name in ("oracle_cost_aware", "cloudphysics_writes", "L_SSD"):
+        assert name in out

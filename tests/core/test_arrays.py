@@ -1,0 +1,28 @@
+"""NamedTuples of arrays are allocated by what their fields say."""
+
+from typing import Annotated, NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, BoolArray, IntArray
+from allocenv.core.arrays import blank
+
+
+class Rows(NamedTuple):
+    inner: object  # no axes
+    held: Annotated[IntArray, "B M+1"]
+    place: Annotated[Array, "B M 2"]
+    over: Annotated[BoolArray, "B"]
+    random: Annotated[Array, "1", np.uint64]
+
+
+def test_arrays_have_the_sizes_and_types_of_their_fields():
+    made = blank(Rows, B=3, M=4)
+    assert made.inner is None
+    assert [(array.shape, array.dtype.name) for array in made[1:]] == [
+        ((3, 5), "int32"),
+        ((3, 4, 2), "float64"),
+        ((3,), "bool"),
+        ((1,), "uint64"),
+    ]
+    assert not any(array.any() for array in made[1:])

@@ -1,0 +1,290 @@
+"""Random small Kubernetes clusters, as `kubectl get ... -o json` prints them, with all rules of the scheduler mixed."""
+
+import random
+from typing import Any
+
+from tests.reference.kubernetes_scheduler import GANG_LABELS, Judge, name_of
+
+Json = dict[str, Any]
+
+ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
+APPS = ("web", "shop", "mail", "db")
+DRIVER = "ebs.csi.aws.com"
+
+
+def node(name: str, cpu: str = "4", memory: str = "16Gi", pods: int = 110, **more: Any) -> Json:
+    """Return a node; `labels`, `annotations`, `taints`, `unschedulable` and further resources by name in `extra`."""
+    amounts = {"cpu": cpu, "memory": memory, "pods": str(pods), **more.get("extra", {})}
+    spec = {key: more[key] for key in ("taints", "unschedulable") if more.get(key)}
+    return {
+        "kind": "Node",
+        "metadata": {
+            "name": name,
+            "labels": {HOST: name, **more.get("labels", {})},
+            "annotations": more.get("annotations", {}),
+        },
+        "spec": spec,
+        "status": {"allocatable": amounts, "capacity": amounts, "conditions": [{"type": "Ready", "status": "True"}]},
+    }
+
+
+def pod(
+    name: str, on: str | None, cpu: str = "1", memory: str = "1Gi", owner: str | None = "ReplicaSet", **more: Any
+) -> Json:
+    """Return a pod on a node, or waiting where `on` is None; `spec`, `labels`, `annotations`, `extra` requests."""
+    metadata: Json = {
+        "name": name,
+        "namespace": more.get("namespace", "default"),
+        "uid": f"uid-{name}",
+        "labels": more.get("labels", {}),
+        "annotations": more.get("annotations", {}),
+    }
+    if owner:
+        app = name.rsplit("-", 1)[0]
+        workload = {"kind": owner, "name": app, "uid": f"uid-{owner}-{app}", "controller": True}
+        metadata["ownerReferences"] = [workload]
+    container: Json = {
+        "name": "main",
+        "resources": {"requests": {"cpu": cpu, "memory": memory, **more.get("extra", {})}},
+        "ports": more.get("ports", []),
+    }
+    spec: Json = {"containers": [container], **more.get("spec", {})}
+    if on is not None:
+        spec["nodeName"] = on
+    return {"kind": "Pod", "metadata": metadata, "spec": spec, "status": {"phase": "Running" if on else "Pending"}}
+
+
+def budget(name: str, app: str, allowed: int, namespace: str = "default") -> Json:
+    return {
+        "kind": "PodDisruptionBudget",
+        "metadata": {"name": name, "namespace": namespace, "generation": 1},
+        "spec": {"selector": {"matchLabels": {"app": app}}, "minAvailable": 1},
+        "status": {"disruptionsAllowed": allowed, "observedGeneration": 1, "currentHealthy": 2, "desiredHealthy": 1},
+    }
+
+
+def claim(name: str, volume: str | None, namespace: str = "default", **spec: Any) -> Json:
+    bound = {"volumeName": volume} if volume else {}
+    return {
+        "kind": "PersistentVolumeClaim",
+        "metadata": {"name": name, "namespace": namespace},
+        "spec": {"accessModes": ["ReadWriteOnce"], "storageClassName": "disk", **bound, **spec},
+    }
+
+
+def volume(name: str, zone: str | None = None, by_label: bool = False) -> Json:
+    spec: Json = {"csi": {"driver": DRIVER, "volumeHandle": name}}
+    if zone and not by_label:
+        term = {"matchExpressions": [{"key": ZONE, "operator": "In", "values": [zone]}]}
+        spec["nodeAffinity"] = {"required": {"nodeSelectorTerms": [term]}}
+    labels = {ZONE: zone} if zone and by_label else {}
+    return {"kind": "PersistentVolume", "metadata": {"name": name, "labels": labels}, "spec": spec}
+
+
+def disk(claim_name: str) -> Json:
+    return {"name": claim_name, "persistentVolumeClaim": {"claimName": claim_name}}
+
+
+def cluster(*items: Json) -> Json:
+    return {"apiVersion": "v1", "kind": "List", "items": list(items)}
+
+
+def _pod_terms(rng: random.Random) -> list[Json]:
+    term: Json = {
+        "labelSelector": {"matchLabels": {"app": rng.choice(APPS)}},
+        "topologyKey": rng.choice((HOST, HOST, ZONE)),
+    }
+    if rng.random() < 0.2:
+        term["namespaces"] = ["default", "prod"]
+    elif rng.random() < 0.2:
+        term["namespaceSelector"] = rng.choice(({}, {"matchLabels": {"team": "a"}}))
+    if rng.random() < 0.2:
+        term["labelSelector"] = {
+            "matchExpressions": [{"key": "app", "operator": "NotIn", "values": [rng.choice(APPS)]}]
+        }
+    return [term]
+
+
+def _random_pod(rng: random.Random, index: int, strange: float) -> tuple[Json, list[Json]]:
+    """Return a pod that is on no node yet, with the claim and volume that it brings."""
+
+    def sometimes(share: float = 1.0) -> bool:
+        return rng.random() < strange * share
+
+    app, space = rng.choice(APPS), rng.choice(("default", "default", "prod"))
+    name = f"{app}-{index}"
+    spec: Json = {}
+    more: Json = {"labels": {"app": app, "tier": rng.choice("ab")}, "namespace": space, "annotations": {}, "spec": spec}
+    brought: list[Json] = []
+    volumes: list[Json] = []
+    if sometimes():
+        port = {"containerPort": 80, "hostPort": rng.choice((80, 443))}
+        more["ports"] = [port | rng.choice(({}, {}, {"protocol": "UDP"}, {"hostIP": "10.0.0.1"}))]
+    if sometimes():
+        spec["nodeSelector"] = {"disk": rng.choice(("ssd", "hdd"))}
+    if sometimes():
+        key, operator, values = rng.choice(
+            (("disk", "NotIn", ["hdd"]), ("size", "Gt", ["4"]), ("size", "Lt", ["8"]), ("disk", "Exists", None))
+        )
+        expression = {"key": key, "operator": operator} | ({"values": values} if values else {})
+        required = {"nodeSelectorTerms": [{"matchExpressions": [expression]}]}
+        spec.setdefault("affinity", {})["nodeAffinity"] = {"requiredDuringSchedulingIgnoredDuringExecution": required}
+    for kind in ("podAntiAffinity", "podAffinity"):
+        if sometimes(1.0 if kind == "podAntiAffinity" else 0.5):
+            spec.setdefault("affinity", {})[kind] = {"requiredDuringSchedulingIgnoredDuringExecution": _pod_terms(rng)}
+    if sometimes():
+        spec["topologySpreadConstraints"] = [
+            {
+                "maxSkew": rng.choice((1, 1, 2)),
+                "topologyKey": rng.choice((HOST, ZONE)),
+                "whenUnsatisfiable": "DoNotSchedule",
+            }
+            | {"labelSelector": {"matchLabels": {"app": app}}}
+            | rng.choice(({}, {}, {"minDomains": 3}, {"nodeTaintsPolicy": "Honor"}, {"matchLabelKeys": ["tier"]}))
+        ]
+    if sometimes():
+        spec["tolerations"] = [rng.choice(({"operator": "Exists"}, {"key": "gpu", "operator": "Exists"}))]
+    if sometimes():
+        spec["initContainers"] = [
+            {"name": "side", "restartPolicy": "Always", "resources": {"requests": {"cpu": "250m"}}},
+            {"name": "prepare", "resources": {"requests": {"cpu": rng.choice(("500m", "3"))}}},
+        ]
+    if sometimes(0.5):
+        spec["overhead"] = {"cpu": "250m", "memory": "100Mi"}
+    if sometimes():
+        bound = rng.random() < 0.9
+        brought.append(claim(f"data-{name}", f"pv-{name}" if bound else None, space))
+        if rng.random() < 0.8:
+            brought.append(volume(f"pv-{name}", rng.choice(("a", "b", None)), by_label=rng.random() < 0.3))
+        if rng.random() < 0.1:
+            brought = []
+        volumes.append(disk(f"data-{name}"))
+    if sometimes():
+        volumes.append(
+            {
+                "name": "tmp",
+                **rng.choice(({"emptyDir": {}}, {"emptyDir": {"medium": "Memory"}}, {"hostPath": {"path": "/x"}})),
+            }
+        )
+    if volumes:
+        spec["volumes"] = volumes
+    if sometimes():
+        mark, value = rng.choice(
+            (
+                ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"),
+                ("cluster-autoscaler.kubernetes.io/safe-to-evict", "true"),
+                ("karpenter.sh/do-not-disrupt", "true"),
+                ("karpenter.sh/do-not-disrupt", "30m"),
+                ("scheduling.k8s.io/group-name", "crew"),
+                ("kubernetes.io/config.mirror", "abc"),
+            )
+        )
+        more["annotations"][mark] = value
+    if sometimes(0.3):
+        more["labels"][rng.choice(GANG_LABELS)] = "crew"
+    if sometimes(0.3):
+        spec["schedulerName"] = "volcano"
+    if sometimes(0.3):
+        spec["resourceClaims"] = [{"name": "gpu", "resourceClaimName": "gpu-claim"}]
+    if sometimes(0.5):
+        more["extra"] = {"nvidia.com/gpu": rng.choice(("0", "1", "2"))}
+    owner = rng.choice(("DaemonSet", "Job", "StatefulSet", None)) if sometimes(2.0) else "ReplicaSet"
+    cpu = rng.choice(("0", "100m", "500m", "1", "1500m", "2"))
+    made = pod(name, None, cpu, rng.choice(("64Mi", "1Gi", "2G", "4Gi")), owner, **more)
+    if sometimes(0.3):
+        made["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+    if sometimes(0.5):
+        given = {"cpu": rng.choice(("100m", "1", "2")), "memory": "1Gi"}
+        made["status"]["containerStatuses"] = [
+            {"name": "main", "resources": {"requests": given}, "allocatedResources": given}
+        ]
+        if rng.random() < 0.3:
+            made["status"]["conditions"] = [{"type": "PodResizePending", "status": "True", "reason": "Infeasible"}]
+    return made, brought
+
+
+def random_cluster(seed: int, waiting: float = 0.0, cordoned: float = 0.0) -> Json:
+    """Return a cluster of 2 to 6 nodes and up to 24 pods.
+
+    `waiting`: share of the pods that are on no node; `cordoned`: share of the nodes closed after their pods had come.
+    """
+    rng = random.Random(seed)
+    strange = rng.choice((0.03, 0.08, 0.2))
+    nodes = []
+    for index in range(rng.randint(2, 6)):
+        labels = {}
+        if rng.random() < 0.9:
+            labels[ZONE] = rng.choice("ab")
+        if rng.random() < 0.8:
+            labels["disk"] = rng.choice(("ssd", "ssd", "hdd"))
+        if rng.random() < 0.7:
+            labels["size"] = rng.choice(("4", "8", "large"))
+        size = rng.choice(("2", "4", "4", "3920m", "8"))
+        taints = [{"key": "gpu", "effect": rng.choice(("NoSchedule", "NoExecute", "PreferNoSchedule"))}]
+        nodes.append(
+            node(
+                f"node-{index}",
+                size,
+                rng.choice(("8Gi", "16Gi")),
+                rng.choice((110, 110, 5)),
+                labels=labels,
+                taints=taints if rng.random() < 0.1 else None,
+                unschedulable=rng.random() < 0.05,
+                extra={"nvidia.com/gpu": "2"} if rng.random() < 0.3 else {},
+            )
+        )
+    others: list[Json] = []
+    if rng.random() < 0.7:
+        others += [{"kind": "Namespace", "metadata": {"name": "default", "labels": {"team": "a"}}}]
+    if rng.random() < 0.7:
+        others += [{"kind": "Namespace", "metadata": {"name": "prod", "labels": {"team": "b"}}}]
+    if rng.random() < 0.5:
+        allocatable = rng.choice(({"count": 1}, {"count": 2}, {}))
+        others += [
+            {"kind": "CSINode", "metadata": {"name": one["metadata"]["name"]}}
+            | {"spec": {"drivers": [{"name": DRIVER, "allocatable": allocatable}]}}
+            for one in nodes
+        ]
+    if rng.random() < 0.5:
+        storage = {"kind": "StorageClass", "metadata": {"name": "disk"}, "provisioner": DRIVER}
+        others.append(storage | {"volumeBindingMode": "WaitForFirstConsumer"})
+    for app in APPS:
+        if rng.random() < 0.25:
+            others.append(budget(f"{app}-budget", app, rng.choice((0, 1, 1, 2)), rng.choice(("default", "prod"))))
+            if rng.random() < 0.1:
+                others[-1]["metadata"]["generation"] = 2
+            if rng.random() < 0.1:
+                others.append(budget(f"{app}-second", app, 1, others[-1]["metadata"]["namespace"]))
+
+    pods: list[Json] = []
+    judge = Judge(cluster(*nodes, *others))
+    for index in range(rng.randint(2, 24)):
+        made, brought = _random_pod(rng, index, strange)
+        if rng.random() < waiting:
+            made["spec"]["priority"] = rng.choice((0, 0, 100))
+            if rng.random() < 0.1:
+                made["status"]["nominatedNodeName"] = rng.choice(nodes)["metadata"]["name"]
+            pods.append(made)
+            others += brought
+            judge.joined(*brought, made)
+            continue
+        judge = judge.joined(*brought, made)
+        names = [one for one in judge.nodes if not (judge.refusal(made, judge.nodes[one]) and rng.random() < 0.97)]
+        if not names:
+            del judge.pods[name_of(made)], judge.at[name_of(made)]
+            continue
+        judge.at[name_of(made)] = made["spec"]["nodeName"] = rng.choice(names)
+        made["status"]["phase"] = "Running"
+        if rng.random() < 0.03:
+            made["status"]["phase"] = "Succeeded"
+        pods.append(made)
+        others += brought
+    for one in nodes if cordoned else ():
+        if rng.random() < cordoned:
+            one["spec"]["unschedulable"] = True
+    items = nodes + others + pods
+    rng.shuffle(items)
+    return cluster(*items)
+
+
+__all__ = ["budget", "claim", "cluster", "disk", "name_of", "node", "pod", "random_cluster", "volume"]
