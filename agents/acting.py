@@ -15,12 +15,12 @@ from allocenv.core.rollout import Policy
 from allocenv.wrappers import (
     NOTHING,
     PLACEMENT,
-    Sequential,
+    TwoStepBatch,
     as_dict,
     as_pairs,
-    is_sequential,
+    is_two_step,
     one_slot_choices,
-    sequential_space,
+    two_step_space,
 )
 from allocenv.wrappers.single import AllocEnv, make
 
@@ -30,7 +30,7 @@ Observations: TypeAlias = Mapping[str, Array]  # of B instances: every array has
 class Agent(ABC):
     """Policy that chooses actions from observations, as a Stable-Baselines3 model does. `allocenv.load` returns one."""
 
-    sequential: bool | None = None  # the form of the environment that it acts in; see `allocenv.make`
+    two_step: bool | None = None  # the form of the environment that it acts in; see `allocenv.make`
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -61,7 +61,7 @@ class Agent(ABC):
         """
         if not isinstance(obs, Mapping) or "context" not in obs:
             raise ValueError(f"{self.name}: expected the dictionary that allocenv observes, got {type(obs).__name__}.")
-        if self.sequential is not False and "action_mask" not in obs:
+        if self.two_step is not False and "action_mask" not in obs:
             raise ValueError(
                 f"{self.name}: expected an observation with `action_mask`, got one for actions that are pairs. "
                 "Use allocenv.make(PROBLEM), or the Gymnasium id with -TwoStep."
@@ -85,7 +85,7 @@ class Agent(ABC):
         """
         if problem is None:
             raise ValueError(f"{self.name}: expected a problem, such as make_env('vm'): this agent does not name one.")
-        return make(problem, sequential=self.sequential, **params)
+        return make(problem, two_step=self.two_step, **params)
 
     def policy(self, problem: Problem) -> Policy:
         """Return a policy for new episodes of a `Batch`; it chooses what `predict` does."""
@@ -124,11 +124,11 @@ class ObservationPolicy:
     def __call__(self, batch: Batch) -> IntArray:
         """Return the actions [B, 2]."""
         sizes = batch.problem.sizes
-        if not is_sequential(batch.problem, self.agent.sequential):
+        if not is_two_step(batch.problem, self.agent.two_step):
             obs = as_dict(batch.observe()) | one_slot_choices(batch)
             return as_pairs(self._act(obs), batch.n, sizes)
 
-        two_steps = Sequential(batch)
+        two_steps = TwoStepBatch(batch)
         slots = self._act(two_steps.observe())
 
         exists = (slots >= 0) & (slots < sizes.slots)
@@ -151,7 +151,7 @@ def shapes_of(arrays: Mapping[str, Any], batched: bool = False) -> str:
 
 def shapes_in(problem: Problem) -> str:
     """Describe the features of a problem's observations, as `shapes_of` does."""
-    return shapes_of(sequential_space(problem.sizes).spaces)
+    return shapes_of(two_step_space(problem.sizes).spaces)
 
 
 def misfit(name: str, expected: str, actual: str, advice: str = "Use the parameters of its training.") -> ValueError:

@@ -23,7 +23,7 @@ class Phase:
 
     name: str
     unit: Callable[[], None]  # run one unit: a rollout and its update, or a chunk of an epoch
-    count: Callable[[], int]  # progress: steps of experience learnt from
+    count: Callable[[], int]  # progress: steps of experience learned from
     total: int  # the phase ends once `count` reaches this
 
     @property
@@ -48,7 +48,7 @@ class Trainable(Protocol):
     def phases(self) -> tuple[Phase, ...]:
         """Training phases, in order."""
 
-    def figures(self) -> dict[str, float]:
+    def metrics(self) -> dict[str, float]:
         """Return recent means for the progress bar, such as `return`."""
 
     def policy(self) -> "Policy":

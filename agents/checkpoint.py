@@ -23,7 +23,7 @@ from safetensors.numpy import save_file
 from allocenv.agents.config import ConfigError, RunConfig, read_toml
 from allocenv.core import Array, Sizes
 from allocenv.utils.checksums import read_verified, with_checksum
-from allocenv.utils.hashing import check_sum
+from allocenv.utils.hashing import checksum
 from allocenv.utils.io import write_atomically
 from allocenv.utils.provenance import provenance
 
@@ -34,7 +34,7 @@ FORMAT = 2
 _STATE, _ARRAYS = "state.json", "arrays.safetensors"
 _NAME = re.compile(r"step-([0-9]{10,})")
 
-# Settings that a resumed run may change: they do not affect what is learnt at which step, unless the rate decays.
+# Settings that a resumed run may change: they do not affect what is learned at which step, unless the rate decays.
 _FREE = {"name"} | {
     f"train.{name}"
     for name in ("total_steps", "checkpoint_every", "keep_checkpoints", "eval_every", "figures", "device")
@@ -80,8 +80,8 @@ def write_checkpoint(folder: Path, header: Header, tree: Mapping[str, Any]) -> N
     save_file(arrays, temporary / _ARRAYS)
     _flush(temporary / _ARRAYS)
     fields = header._asdict() | {"sizes": header.sizes._asdict()}
-    state = {**fields, "arrays": check_sum(temporary / _ARRAYS), "tree": plain}
-    document = {"format": FORMAT, "sum": check_sum(json.dumps(state)), "state": state}
+    state = {**fields, "arrays": checksum(temporary / _ARRAYS), "tree": plain}
+    document = {"format": FORMAT, "sum": checksum(json.dumps(state)), "state": state}
     write_atomically(temporary / _STATE, json.dumps(document, indent=1))
     shutil.rmtree(folder, ignore_errors=True)
     temporary.rename(folder)
@@ -104,7 +104,7 @@ def read_checkpoint(folder: Path, part: str | None = None) -> Any:
         tree = tree[part]
     if not file.is_file():
         raise CheckpointError(file, "the file", None, "to exist")
-    if (found := check_sum(file)) != state["arrays"]:
+    if (found := checksum(file)) != state["arrays"]:
         raise CheckpointError(file, "check sum", found, f"{state['arrays']}: it is truncated or damaged")
     try:
         with safe_open(file, framework="numpy") as arrays:
@@ -227,7 +227,7 @@ def _read_state(file: Path) -> dict[str, Any]:
     state = document.get("state")
     if not isinstance(state, dict):
         raise CheckpointError(file, "state", type(state).__name__, "a JSON object: the file is damaged")
-    if (found := check_sum(json.dumps(state))) != document.get("sum"):
+    if (found := checksum(json.dumps(state))) != document.get("sum"):
         raise CheckpointError(file, "check sum", found, f"{document.get('sum')}: the file is damaged")
     return state
 
@@ -417,7 +417,7 @@ def _read_own(file: Path) -> dict[str, Any]:
 
 def read_baselines(folder: Path) -> dict[str, float]:
     """Return baseline -> its objective on the validation instances of a run; empty if they are not known."""
-    return {name: line[SCORE] for name, line in _read_own(folder / "results.json").get("opponents", {}).items()}
+    return {name: line[SCORE] for name, line in _read_own(folder / "results.json").get("baselines", {}).items()}
 
 
 def remove_run(folder: Path) -> None:

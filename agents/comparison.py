@@ -36,7 +36,7 @@ def run_comparison(
     Results on the same instances share a table. A folder that cannot be read is reported and skipped.
 
     Raises:
-        ValueError: no folder can be read, or the reference is not among the contenders.
+        ValueError: no folder can be read, or the reference is not among the methods.
     """
     chapters, trainings, searches, missing = [], [], [], []
     for folder in _with_contents(folders):
@@ -55,13 +55,13 @@ def run_comparison(
     chapters, curves = joined(chapters), learning_curves(trainings)
     if not (chapters or curves or searches):
         raise ValueError(missing[0])
-    taking_part = {name for chapter in chapters for name in chapter.results.contenders}
+    taking_part = {name for chapter in chapters for name in chapter.results.methods}
     if reference is not None and reference not in taking_part:
         raise ValueError(f"--reference: expected one of {', '.join(sorted(taking_part))}, got {reference!r}.")
     tables = []
     for chapter in chapters:
         results = chapter.results
-        wanted = reference if reference in results.contenders else None
+        wanted = reference if reference in results.methods else None
         tables.append(f"## {results.problem}: {results.instances}\n\n{markdown_table(results, wanted)}")
         if readme is not None:
             insert_table(readme, results, wanted)
@@ -73,7 +73,7 @@ def run_comparison(
     console = report_console()
     for chapter in chapters:
         results = chapter.results
-        print_table(results, reference if reference in results.contenders else None)
+        print_table(results, reference if reference in results.methods else None)
     if curves:
         console.print(_training_table(curves))
     for why in missing:
@@ -115,18 +115,18 @@ def joined(chapters: Sequence[Chapter]) -> list[Chapter]:
 
 
 def _join(one: Chapter, other: Chapter) -> Chapter:
-    """Return the first chapter with the contenders of the other, renamed where the name stands for other results."""
+    """Return the first chapter with the methods of the other, renamed where the name stands for other results."""
     ours, theirs = one.results, other.results
     rows, kinds, warnings = list(ours.rows), dict(ours.kinds), dict(ours.warnings)
-    for name in theirs.contenders:
+    for name in theirs.methods:
         reached, known = (
-            {(row.instance, row.seed, row.limit, row.run): row.objective for row in each if row.contender == name}
+            {(row.instance, row.seed, row.limit, row.run): row.objective for row in each if row.method == name}
             for each in (theirs.rows, rows)
         )
         if reached == known:
             continue
         new = f"{name} ({other.folder})" if known else name
-        rows += [replace(row, contender=new) for row in theirs.rows if row.contender == name]
+        rows += [replace(row, method=new) for row in theirs.rows if row.method == name]
         kinds[new] = theirs.kinds.get(name, "rule")
         warnings |= {new: theirs.warnings[name]} if name in theirs.warnings else {}
     told = {**ours.provenance, "command": f"{ours.command} && {theirs.command}"}

@@ -84,8 +84,8 @@ class Strategy:
         return np.sqrt(np.maximum(values, 1e-12)), vectors
 
 
-class Course(Protocol):
-    """Training interface that a problem supplies as `problem.course(**settings)`."""
+class FitnessFunction(Protocol):
+    """Training interface that a problem supplies as `problem.fitness(**settings)`."""
 
     missions: int
 
@@ -95,11 +95,11 @@ class Course(Protocol):
     def returns(self, numbers: Array, rng: np.random.Generator) -> Array:
         """Return what each parameter vector of [P, n] earns on the same fresh instances: [P, missions]."""
 
-    def parts(self, numbers: Array) -> Mapping[str, Array]:
+    def unflatten(self, numbers: Array) -> Mapping[str, Array]:
         """Return the parameters as named arrays."""
 
-    def whole(self, parts: Mapping[str, Any]) -> Array:
-        """Return the parameter vector of named arrays, the inverse of `parts`."""
+    def flatten(self, parts: Mapping[str, Any]) -> Array:
+        """Return the parameter vector of named arrays, the inverse of `unflatten`."""
 
     def policy(self, numbers: Array) -> Policy:
         """Return the policy with the parameters [n]."""
@@ -109,13 +109,13 @@ class Course(Protocol):
 class EvolutionParams:
     """Parameters of the evolution strategy.
 
-    `course` holds settings of the problem's course. Training steps are episodes.
+    `fitness` holds settings of the problem's fitness. Training steps are episodes.
     """
 
     population: int = 16
     step_size: float = 0.1
     least_step_size: float = 0.02
-    course: dict[str, Any] = field(default_factory=dict)
+    fitness: dict[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         in_range(self, "population", 4, 10_000)
@@ -132,8 +132,8 @@ class EvolutionAgent:
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
         self.config, self.problem, self.logger = config, problem, logger
         params = config.agent_params
-        self.course = course_of(problem, config)
-        self.strategy = Strategy(self.course.start(), params.step_size, params.population, params.least_step_size)
+        self.fitness = fitness_of(problem, config)
+        self.strategy = Strategy(self.fitness.start(), params.step_size, params.population, params.least_step_size)
         self.recent: dict[str, float] = {}
 
     @property
@@ -142,24 +142,24 @@ class EvolutionAgent:
 
     def episodes(self) -> int:
         """Return the number of episodes played."""
-        return self.strategy.generation * (self.strategy.population + 1) * self.course.missions
+        return self.strategy.generation * (self.strategy.population + 1) * self.fitness.missions
 
     def generation(self) -> None:
         """Evaluate a population on fresh instances and update the search distribution."""
         strategy = self.strategy
         rng = np.random.default_rng([self.config.seed, strategy.generation])
         tried = strategy.draw(rng)
-        returns = self.course.returns(np.concatenate([strategy.mean[None], tried]), rng).mean(axis=1)
+        returns = self.fitness.returns(np.concatenate([strategy.mean[None], tried]), rng).mean(axis=1)
         strategy.learn(tried, returns[1:])
         self.recent = {"return": float(returns[1:].mean()), "best": float(returns.max()), "step_size": strategy.size}
         for name, value in self.recent.items():
             self.logger.record(f"rollout/{name}", value)
 
-    def figures(self) -> dict[str, float]:
+    def metrics(self) -> dict[str, float]:
         return self.recent
 
     def policy(self) -> Policy:
-        return self.course.policy(self.strategy.average)
+        return self.fitness.policy(self.strategy.average)
 
     def actor(self) -> Agent:
         raise ValueError(
@@ -176,23 +176,25 @@ class EvolutionAgent:
             setattr(self.strategy, name, value)
 
     def weights(self) -> Mapping[str, Any]:
-        return {name: torch.from_numpy(part) for name, part in self.course.parts(self.strategy.average).items()}
+        return {name: torch.from_numpy(part) for name, part in self.fitness.unflatten(self.strategy.average).items()}
 
     def load_weights(self, weights: Mapping[str, Any]) -> None:
-        self.strategy.mean = self.course.whole({name: part.numpy() for name, part in weights.items()})
+        self.strategy.mean = self.fitness.flatten({name: part.numpy() for name, part in weights.items()})
         self.strategy.average = self.strategy.mean
 
     def close(self) -> None:
         """Do nothing: the agent holds no resources."""
 
 
-def course_of(problem: Any, config: RunConfig) -> Course:
-    """Return the problem's course with the config's settings. Raises ConfigError if it has none or rejects them."""
-    settings = config.agent_params.course
-    if not hasattr(problem, "course"):
-        raise ConfigError(config.name, "agent", config.agent, f"another agent: {config.problem} has no course for it")
+def fitness_of(problem: Any, config: RunConfig) -> FitnessFunction:
+    """Return the problem's fitness with the config's settings. Raises ConfigError if it has none or rejects them."""
+    settings = config.agent_params.fitness
+    if not hasattr(problem, "fitness"):
+        raise ConfigError(config.name, "agent", config.agent, f"another agent: {config.problem} has no fitness for it")
     try:
-        course: Course = problem.course(**settings)
+        fitness: FitnessFunction = problem.fitness(**settings)
     except (TypeError, ValueError) as error:
-        raise ConfigError(config.name, "agent_params.course", settings, f"settings of the course ({error})") from error
-    return course
+        raise ConfigError(
+            config.name, "agent_params.fitness", settings, f"settings of the fitness ({error})"
+        ) from error
+    return fitness

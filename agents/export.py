@@ -26,7 +26,7 @@ from allocenv.agents.two_stage.generalist import GeneralistAgent
 from allocenv.core import Array, Problem
 from allocenv.core.rollout import rollout
 from allocenv.utils.checksums import read_verified, with_checksum
-from allocenv.utils.hashing import check_sum
+from allocenv.utils.hashing import checksum
 from allocenv.utils.io import write_atomically
 
 
@@ -92,7 +92,7 @@ def _write(named: Mapping[str, torch.Tensor], name: str, card: dict[str, Any], f
     path = folder / f"{name}.safetensors"
     write_atomically(path, save(weights))
     count = sum(value.numel() for value in weights.values())
-    card = with_checksum({**card, "parameters": count, "weights_checksum": check_sum(path)})
+    card = with_checksum({**card, "parameters": count, "weights_checksum": checksum(path)})
     write_atomically(folder / f"{name}.json", json.dumps(card, indent=1) + "\n")
     return path
 

@@ -94,8 +94,8 @@ def _agent_spec(agent: Agent, problem: Problem, instance: Instance, seed: int) -
     from allocenv.agents.solvers import episode_solver, sampling_solver  # imports torch
 
     if sampler := sampling_solver(agent, problem):
-        return SolverSpec(sampler, "anytime", learnt=True)
+        return SolverSpec(sampler, "anytime", learned=True)
 
     # The first step of an episode loads much, so it is played outside the time limit.
     solution = episode_solver(agent)(problem, instance, SolverOptions(np.inf, np.random.default_rng(seed)))
-    return SolverSpec(lambda *_: solution, "quick", learnt=True)
+    return SolverSpec(lambda *_: solution, "quick", learned=True)

@@ -69,7 +69,7 @@ Evaluate = Callable[[Policy], Mapping[str, float]]
 Report = Callable[[int, float], None]  # step, lowest `score` so far
 LOCK = "train.lock"
 _FIGURE_SEED = 2**31 - 1
-SECONDS = {"rule": np.inf, "learnt": np.inf, "search": 0.1, "exact": 1.0}  # role -> time limit per instance
+SECONDS = {"rule": np.inf, "learned": np.inf, "search": 0.1, "exact": 1.0}  # role -> time limit per instance
 NOTHING, BOUND = "nothing", "bound"  # lines that do not belong to a solver
 PATIENCE = 0.01  # seconds that a caller waits for the lines before it goes on without them
 
@@ -95,7 +95,7 @@ def train(
     progress: bool = True,
     resume: bool = True,
     evaluate: Evaluate | None = None,
-    opponents: Lines | Callable[[], Iterator[Lines]] | None = None,
+    baselines: Lines | Callable[[], Iterator[Lines]] | None = None,
     build: Build = build_agent,
     report: Report | None = None,
     baselines_folder: Path | None = None,
@@ -106,11 +106,11 @@ def train(
         run_folder: where to write; `config.folder()` if not given.
         resume: continue from the newest complete checkpoint in the folder. False removes the files of an earlier run.
         evaluate: evaluates a policy on validation instances; returns `objective` (lower is better) and other metrics.
-        opponents: name -> metrics as `evaluate` returns them, drawn as lines in the same charts. If they take time to
+        baselines: name -> metrics as `evaluate` returns them, drawn as lines in the same charts. If they take time to
             compute, a function that starts an iterator, advanced after each unit of training (`reference_lines`).
         build: builds the agent here or on a cluster (`engines.ray_builder`); a run can switch between them.
         report: called after every evaluation; an exception that it raises ends the training.
-        baselines_folder: where to draw the lines of `opponents`; by default in the run folder.
+        baselines_folder: where to draw the lines of `baselines`; by default in the run folder.
 
     One Ctrl-C (or SIGTERM) finishes the unit, writes a checkpoint and returns; a second one stops at once.
 
@@ -132,7 +132,7 @@ def train(
         if not resume or has_no_progress(folder):
             remove_run(folder)
         expect_same_run(folder, config)
-        lines = opponents() if callable(opponents) else iter([opponents or {}])
+        lines = baselines() if callable(baselines) else iter([baselines or {}])
         run = _Run(config, problem, folder, evaluate, lines, progress, build, report, baselines_folder)
         try:
             if initial_weights is not None:
@@ -161,7 +161,7 @@ class _Run:
         self.baselines_folder = baselines_folder or folder / "baselines"
         self.config, self.problem, self.folder = config, problem, folder
         self.evaluate, self.report = evaluate, report
-        self.opponents: Lines = {}
+        self.baselines: Lines = {}
         self.lines: Iterator[Lines] | None = lines  # None once they are complete
         self.history: list[dict[str, float]] = []  # one entry per evaluation: its step and metrics
         self.best: float | None = None  # lowest `score` so far
@@ -229,7 +229,7 @@ class _Run:
         if lines is None:
             self.lines = None
         elif lines:
-            self.opponents = lines
+            self.baselines = lines
             self.curves.draw_lines(self.baselines_folder, lines, self.total)
             found = ", ".join(f"{name} {line[SCORE]:.5g}" for name, line in lines.items())
             self.display.say(f"For comparison, on the same instances: {found}.")
@@ -242,7 +242,7 @@ class _Run:
         phase.unit()
         rate = (self.step - before) / (time.perf_counter() - began)
         self.curves.record("time", {"steps_per_second": rate})
-        self.display.show(phase.name, self.step, rate, self.agent.figures())
+        self.display.show(phase.name, self.step, rate, self.agent.metrics())
         train = self.config.train
         over = current_phase(self.phases) is None
         better = (over or is_due(before, self.step, train.eval_every)) and self._judge()
@@ -275,7 +275,7 @@ class _Run:
 
     def _finish(self) -> None:
         if not self.history:  # never evaluated: use the metrics of its training episodes
-            figures = self.agent.figures()
+            figures = self.agent.metrics()
             self.curves.record("final", figures)
             self._name_hparams([f"final/{name}" for name in figures])
         self.curves.flush(self.step)
@@ -283,8 +283,8 @@ class _Run:
             self.display.say(
                 "No checkpoint acts legally to the end of every episode: the best is that with fewest faults."
             )
-        elif self.best is not None and self.opponents:
-            told = f"{self.best:.5g}, {verdict(self.best, self.opponents)}"
+        elif self.best is not None and self.baselines:
+            told = f"{self.best:.5g}, {verdict(self.best, self.baselines)}"
             self.display.say(f"Best validation {self.problem.minimises}: {told}.")
         self.display.say(f"Finished at step {self.step:,}: {self.folder}")
 
@@ -318,8 +318,8 @@ class _Run:
         return {name: value for name, value in self.history[-1].items() if name != "step"} if self.history else {}
 
     def _write_results(self) -> None:
-        opponents = {name: dict(line) for name, line in self.opponents.items()}
-        write_json(self.folder / "results.json", {"evaluations": self.history, "opponents": opponents})
+        baselines = {name: dict(line) for name, line in self.baselines.items()}
+        write_json(self.folder / "results.json", {"evaluations": self.history, "baselines": baselines})
 
     def _result(self, finished: bool, seconds: float) -> RunResult:
         last = find_checkpoint(self.folder, "last")
@@ -373,7 +373,9 @@ class Validation:
 
     def __init__(self, problem: Problem, n: int = 16) -> None:
         self.problem = problem
-        self.instances = [problem.draw(np.random.default_rng([INSTANCE_SEEDS["validation"], i])) for i in range(n)]
+        self.instances = [
+            problem.sample_instance(np.random.default_rng([INSTANCE_SEEDS["validation"], i])) for i in range(n)
+        ]
 
     def __call__(self, policy: Policy) -> dict[str, float]:
         """Return the mean metrics at the end of the episodes, the mean return, and the share of invalid episodes."""
@@ -459,7 +461,7 @@ class _Work:
             if entry.reference:
                 self.roles["rule"][name] = entry
             elif entry.role != "none":
-                role = {"quick": "learnt" if entry.learnt else "rule", "anytime": "search"}.get(entry.role, "exact")
+                role = {"quick": "learned" if entry.learned else "rule", "anytime": "search"}.get(entry.role, "exact")
                 self.roles[role][name] = entry
         if not self.roles["search"] and not self.roles["exact"]:  # then oracles show the room for improvement
             self.roles["search"] = {name: entry for name, entry in solvers.items() if name.startswith(ORACLE)}

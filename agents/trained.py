@@ -22,8 +22,8 @@ from allocenv.evaluation.leakage import trained_on
 from allocenv.problems.registry import PROBLEMS, are_related, built_in
 from allocenv.utils.checksums import read_verified
 from allocenv.utils.errors import InputError
-from allocenv.utils.hashing import check_sum, fingerprint
-from allocenv.wrappers import sequential_space
+from allocenv.utils.hashing import checksum, fingerprint
+from allocenv.wrappers import two_step_space
 from allocenv.wrappers.single import AllocEnv
 
 
@@ -72,9 +72,9 @@ class TrainedAgent(Agent):
         except SafetensorError as error:
             raise InputError(str(file), "content", str(error), "a complete safetensors file") from None
 
-        checksum = check_sum(file)
-        if card.get("weights_checksum", checksum) != checksum:
-            raise InputError(str(file), "checksum", checksum, f"that in {card_file.name}: the file is damaged")
+        actual = checksum(file)
+        if card.get("weights_checksum", actual) != actual:
+            raise InputError(str(file), "checksum", actual, f"that in {card_file.name}: the file is damaged")
 
         is_pretrained = file.parent.samefile(FOLDER)
         return cls(RunConfig.from_dict(values, str(card_file)), weights, file.stem, card if is_pretrained else None)
@@ -111,7 +111,7 @@ class TrainedAgent(Agent):
             return {}
         offer = self.card["adapters"][config.problem] if "adapters" in self.card else self.card.get("offer")
         if offer is None:
-            return {key: value for key, value in config.params.items() if key not in problem_class.draw_params}
+            return {key: value for key, value in config.params.items() if key not in problem_class.sampling_params}
         return dict(offer["params"])
 
     def needs_sizes(self, problem: Problem) -> bool:
@@ -167,7 +167,7 @@ class TrainedAgent(Agent):
     def _actor_for(self, obs: Observations) -> Agent:
         for config in self.configs:
             problem = config.make_problem()
-            if _feature_counts(sequential_space(problem.sizes).spaces) == _feature_counts(obs):
+            if _feature_counts(two_step_space(problem.sizes).spaces) == _feature_counts(obs):
                 return self.build(problem).actor()
         raise self._misfit(self.configs, shapes_of(obs, batched=True))
 

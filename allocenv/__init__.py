@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from allocenv.utils.paths import MissingData as MissingData
     from allocenv.wrappers.sb3 import make_sb3 as make_sb3
     from allocenv.wrappers.single import make as make
-    from allocenv.wrappers.single import make_sequential as make_sequential
+    from allocenv.wrappers.single import make_two_step as make_two_step
     from allocenv.wrappers.vector import make_vec as make_vec
 
 # Public names and their modules, which are imported on first access to keep `import allocenv` fast.
@@ -60,7 +60,7 @@ _LAZY = {
     "HEURISTICS": "allocenv.heuristics",
     "make": "allocenv.wrappers.single",
     "make_sb3": "allocenv.wrappers.sb3",
-    "make_sequential": "allocenv.wrappers.single",
+    "make_two_step": "allocenv.wrappers.single",
     "make_vec": "allocenv.wrappers.vector",
 }
 __all__ = [
@@ -85,7 +85,7 @@ __all__ = [
     "make",
     "make_problem",
     "make_sb3",
-    "make_sequential",
+    "make_two_step",
     "make_vec",
     "plan",
     "train",

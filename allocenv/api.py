@@ -19,8 +19,8 @@ from allocenv.agents.evaluation.runner import run_evaluation
 from allocenv.agents.evaluation.setting import choose_setting
 from allocenv.core import Instance, Problem
 from allocenv.evaluation.results import Results
-from allocenv.utils.hashing import check_sum
-from allocenv.utils.io import expect_folder
+from allocenv.utils.hashing import checksum
+from allocenv.utils.io import validate_folder
 
 PathLike: TypeAlias = str | os.PathLike[str]
 MAX_SECONDS = 1e6
@@ -76,7 +76,7 @@ def train(
 
     folder = run_config.folder(Path(out))
     validation = training.Validation(run_config.make_problem(), run_config.train.n_eval_episodes)
-    validation_key = check_sum(f"{validation.problem!r} {len(validation.instances)}")[:6]
+    validation_key = checksum(f"{validation.problem!r} {len(validation.instances)}")[:6]
     baselines_folder = folder.parents[1] / f"baselines-{validation_key}"
     baselines = partial(training.reference_lines, validation, baselines_folder / "cache")
 
@@ -175,7 +175,7 @@ def evaluate(
     choice = Choice(engine, address, processes)
     folder = None if out is None else Path(out)
     if folder is not None:
-        expect_folder(folder)
+        validate_folder(folder)
 
     lineup = {}
     if agents is not None:

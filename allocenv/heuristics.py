@@ -35,7 +35,7 @@ def greedy(batch: Batch) -> IntArray:
     Simulates every legal action on a copy of the instance. That takes seconds per decision for a few hundred items and
     is too slow beyond. Problems have faster heuristics of their own.
     """
-    scratch = batch.problem.empty(AT_ONCE)
+    scratch = batch.problem.allocate_state(AT_ONCE)
     return np.stack([_best_pair(batch, b, scratch) for b in range(batch.n)])
 
 

@@ -34,7 +34,7 @@ class OutOfTimeError(NoPlanError):
 
 
 @dataclass
-class Found:
+class PlanResult:
     """Best plan of a run, with its history."""
 
     solution: Solution
@@ -61,7 +61,7 @@ def plan(
     workers: int | None = None,
     solvers: Mapping[str, SolverSpec] | None = None,
     listener: Listener | None = None,
-) -> Found:
+) -> PlanResult:
     """Return the best plan that the solvers find within `seconds` of wall time.
 
     Args:
@@ -115,13 +115,13 @@ class _Portfolio:
         cost = float(idle.costs[0])
         self.rank = (0.0, *problem.sort_key(idle.costs, idle.rewards)) if problem.may_stop else (np.inf,)
         reached = np.inf if idle.refused else cost  # an episode that has to be finished is not a plan yet
-        self.found = Found(Solution(nothing, reached, found_by="nothing to do"), start=cost)
+        self.found = PlanResult(Solution(nothing, reached, found_by="nothing to do"), start=cost)
 
     @property
     def left(self) -> float:
         return self.limit - (perf_counter() - self.began)
 
-    def run(self, solvers: Mapping[str, SolverSpec]) -> Found:
+    def run(self, solvers: Mapping[str, SolverSpec]) -> PlanResult:
         parts: dict[str, list[str]] = {"quick": [], "anytime": [], "exact": [], "none": []}
         for name, entry in solvers.items():
             parts[entry.role].append(name)

@@ -82,7 +82,7 @@ CHANGELOG
 def draw_episode(problem):
     """Return a figure of an episode, halfway through the best plan of the problem's quick solvers."""
     rng = np.random.default_rng(0)
-    instance = problem.draw(rng)
+    instance = problem.sample_instance(rng)
     solvers = [spec.solver for spec in problem.solvers.values() if spec.role == "quick"]
     plans = [solver(problem, instance, SolverOptions(np.inf, rng)) for solver in solvers]
     actions = min(plans, key=lambda plan: plan.objective).actions

@@ -62,8 +62,8 @@ class RayAgent:
             model.logger.record(f"train/{name}", value)
         self.local.record_episodes()
 
-    def figures(self) -> dict[str, float]:
-        return self.local.figures()
+    def metrics(self) -> dict[str, float]:
+        return self.local.metrics()
 
     def policy(self) -> Policy:
         return self.local.policy()

@@ -14,7 +14,7 @@ from allocenv.core.clock import counted
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import ORACLE, Solver, SolverOptions, SolverSpec
 from allocenv.evaluation import Show
-from allocenv.evaluation.benchmark import Benchmark, Contender, within
+from allocenv.evaluation.benchmark import Benchmark, Method, within
 from allocenv.evaluation.leakage import is_visible
 from allocenv.heuristics import random_legal, solvers_of
 from allocenv.planner import as_solver
@@ -28,16 +28,16 @@ _USES_TIME = ("search", "exact", "planner")
 _KIND_OF_ROLE = {"quick": "rule", "anytime": "search", "exact": "exact", "none": "rule"}
 
 
-class Method(NamedTuple):
+class Entry(NamedTuple):
     """One row of the table."""
 
     solvers: Sequence[Solver]  # one for each training seed
     kind: str  # one of `benchmark.KINDS`
 
-    def contender(self, seconds: float) -> Contender:
+    def method(self, seconds: float) -> Method:
         """Return the method under a time limit."""
         first, *others = (within(solver, seconds) for solver in self.solvers)
-        return Contender(first, self.kind, seconds, others)
+        return Method(first, self.kind, seconds, others)
 
 
 @dataclass(frozen=True)
@@ -78,7 +78,7 @@ class EvaluationJob:
         rounds = [_round(searches, share * self.seconds) for share in SHORTER]
         return Benchmark(problem, self.setting.instances, [*rounds, _round(methods, self.seconds)])
 
-    def _methods(self) -> dict[str, Method]:
+    def _methods(self) -> dict[str, Entry]:
         """Return the user's agents, then the baselines; an agent that does not fit thus fails before a long wait."""
         methods = self._agents() if self.agents else {}
         for name, baseline in self._baselines().items():
@@ -89,19 +89,19 @@ class EvaluationJob:
             methods[name] = baseline
         return methods
 
-    def _agents(self) -> dict[str, Method]:
+    def _agents(self) -> dict[str, Entry]:
         from allocenv.agents.solvers import episode_solver, sampling_solver  # imports torch
 
         methods = {}
         for name, seeds in self.agents.items():
-            methods[name] = Method([episode_solver(agent) for agent in seeds], "agent")
+            methods[name] = Entry([episode_solver(agent) for agent in seeds], "agent")
 
             samplers = [solver for agent in seeds if (solver := sampling_solver(agent, self.setting.problem))]
             if len(samplers) == len(seeds) and name + SAMPLED not in self.agents:
-                methods[name + SAMPLED] = Method(samplers, "agent")
+                methods[name + SAMPLED] = Entry(samplers, "agent")
         return methods
 
-    def _baselines(self) -> dict[str, Method]:
+    def _baselines(self) -> dict[str, Entry]:
         """Return those of the problem's solvers, the planner and the pretrained agents that `against` names."""
         if self.agents and not self.against.strip(", "):
             return {}
@@ -119,11 +119,11 @@ class EvaluationJob:
                 raise ValueError(f"--against {name}: its weights need --set {' --set '.join(param_texts(needed))}.")
 
         names = choose(self.against, specs, "--against")
-        return {name: Method([specs[name].solver], _kind(name, specs[name])) for name in names}
+        return {name: Entry([specs[name].solver], _kind(name, specs[name])) for name in names}
 
 
-def _round(methods: Mapping[str, Method], seconds: float) -> dict[str, Contender]:
-    return {name: method.contender(seconds) for name, method in methods.items()}
+def _round(methods: Mapping[str, Entry], seconds: float) -> dict[str, Method]:
+    return {name: method.method(seconds) for name, method in methods.items()}
 
 
 def _kind(name: str, spec: SolverSpec) -> str:
@@ -131,4 +131,4 @@ def _kind(name: str, spec: SolverSpec) -> str:
         return "oracle"
     if name == "planner":
         return "planner"
-    return "agent" if spec.learnt else _KIND_OF_ROLE[spec.role]
+    return "agent" if spec.learned else _KIND_OF_ROLE[spec.role]

@@ -30,14 +30,14 @@ def run_evaluation(
         prepare = cache(partial(job.prepare, show))
         with engine.pool(job, prepare) as pool:  # a cluster prepares in parallel
             benchmark = prepare()
-            contenders = benchmark.rounds[-1]
-            if reference is not None and reference not in contenders:
-                raise ValueError(f"--reference: expected one of {', '.join(contenders)}, got {reference!r}.")
+            methods = benchmark.rounds[-1]
+            if reference is not None and reference not in methods:
+                raise ValueError(f"--reference: expected one of {', '.join(methods)}, got {reference!r}.")
 
             show("checking for leakage", 0.0)
             warnings = _leakage(job, benchmark)
 
-            n_solves = sum(len(contender.runs) for round_ in benchmark.rounds for contender in round_.values())
+            n_solves = sum(len(method.runs) for round_ in benchmark.rounds for method in round_.values())
             listener = show_rows(show, len(benchmark.instances) * job.seeds * n_solves)
             rows = benchmark.run(pool, job.seed, job.seeds, listener, shards)
 
@@ -47,7 +47,7 @@ def run_evaluation(
         instances=setting.set_name,
         objective=f"{setting.problem.minimises}, lower is better",
         rows=rows,
-        kinds={name: contender.kind for name, contender in contenders.items()},
+        kinds={name: method.kind for name, method in methods.items()},
         warnings=warnings,
         fingerprints={label: fingerprint(instance) for label, instance in setting.instances},
         params={key: one_line(str(value)) for key, value in setting.params.items()},
@@ -63,11 +63,11 @@ def run_evaluation(
 
 
 def _leakage(job: EvaluationJob, benchmark: Benchmark) -> dict[str, str]:
-    """Return contender -> why its results do not count."""
+    """Return method -> why its results do not count."""
     instances = [instance for _, instance in benchmark.instances]
     warnings: dict[str, str] = {}
-    for name, contender in benchmark.rounds[-1].items():
-        for solve in contender.runs:
+    for name, method in benchmark.rounds[-1].items():
+        for solve in method.runs:
             warnings |= warnings_of(benchmark.problem, instances, {name: solve}, job.seed)
 
     for name, seeds in job.agents.items():
@@ -85,8 +85,8 @@ def _draw_best(results: Records, benchmark: Benchmark, animate: bool) -> dict[st
         return {}
 
     best = min(plans, key=lambda row: row.objective)
-    at_each_limit = [round_[best.contender] for round_ in benchmark.rounds if best.contender in round_]
-    contender = next(contender for contender in at_each_limit if contender.limit == best.limit)
+    at_each_limit = [round_[best.method] for round_ in benchmark.rounds if best.method in round_]
+    method = next(method for method in at_each_limit if method.limit == best.limit)
 
-    pictures = draw_plan(benchmark.problem, instance, contender.runs[best.run], animate)
+    pictures = draw_plan(benchmark.problem, instance, method.runs[best.run], animate)
     return {name: (f"The instance {label} under the best plan found.", content) for name, content in pictures.items()}

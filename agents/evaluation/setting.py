@@ -80,7 +80,7 @@ def choose_setting(
 def _is_source(name: str, problem_class: type[Problem]) -> bool:
     """Return whether the name is a user's file, not an instance set."""
     known = {TEST, *getattr(sets_of(problem_class), "INSTANCE_SETS", ())}
-    return "source" in problem_class.draw_params and name not in known and os.path.exists(name)
+    return "source" in problem_class.sampling_params and name not in known and os.path.exists(name)
 
 
 def _check_labels(instances: Sequence[tuple[str, Instance]]) -> None:
@@ -102,7 +102,7 @@ def _inherited_params(
     if is_test(set_name):
         trainings = [params for agent in agents if (params := agent.training_params(problem_class)) is not None]
         for key, value in trainings[0].items() if trainings else ():
-            is_replaced = "source" in given and key in problem_class.draw_params
+            is_replaced = "source" in given and key in problem_class.sampling_params
             if not is_replaced and all(other.get(key) == value for other in trainings):
                 inherited[key] = value
 

@@ -131,7 +131,7 @@ class PreassignAgent:
             for _ in range(params.updates)
         ]
 
-    def figures(self) -> dict[str, float]:
+    def metrics(self) -> dict[str, float]:
         return self.recent
 
     def policy(self) -> Policy:

@@ -26,7 +26,7 @@ def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:
         if card["agent"] == "two_stage" and is_visible(problem):
             solvers |= _two_stage_solvers(name, problem)
         else:
-            solvers[card["agent"]] = SolverSpec(_LazySolver(name), "none", learnt=True)
+            solvers[card["agent"]] = SolverSpec(_LazySolver(name), "none", learned=True)
     return solvers
 
 
@@ -56,14 +56,14 @@ def _two_stage_solvers(name: str, problem: Problem) -> dict[str, SolverSpec]:
     network = two_stage_network(name)
     greedy = PolicySolver(lambda problem, rng: TwoStagePolicy(network), "two_stage_greedy")
     solvers = {
-        "two_stage_greedy": SolverSpec(greedy, "none", learnt=True),
-        "two_stage_pruned": SolverSpec(TwoStageSolver(network, 1, "two_stage_pruned"), "quick", learnt=True),
-        "two_stage": SolverSpec(TwoStageSolver(network), "anytime", learnt=True),
+        "two_stage_greedy": SolverSpec(greedy, "none", learned=True),
+        "two_stage_pruned": SolverSpec(TwoStageSolver(network, 1, "two_stage_pruned"), "quick", learned=True),
+        "two_stage": SolverSpec(TwoStageSolver(network), "anytime", learned=True),
     }
 
     searches = [spec.solver for spec in problem.solvers.values() if spec.role == "anytime"]
     if searches:
-        solvers["two_stage_guided"] = SolverSpec(GuidedSolver(network, searches[0]), "none", learnt=True)
+        solvers["two_stage_guided"] = SolverSpec(GuidedSolver(network, searches[0]), "none", learned=True)
     return solvers
 
 

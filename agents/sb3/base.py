@@ -29,7 +29,7 @@ class SB3Agent:
 
     algorithm: ClassVar[type[BaseAlgorithm]]
     Params: ClassVar[type[Any]]
-    sequential: ClassVar[bool | None] = None  # the form of the environment; see `allocenv.make`
+    two_step: ClassVar[bool | None] = None  # the form of the environment; see `allocenv.make`
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
         train = config.train
@@ -37,7 +37,7 @@ class SB3Agent:
         set_random_seed(config.seed)  # also seeds networks that `choose_policy` creates
         self.config = config
         self.problem = problem
-        self.env = make_sb3(problem, train.n_envs, config.seed, self.sequential, train.env_threads)
+        self.env = make_sb3(problem, train.n_envs, config.seed, self.two_step, train.env_threads)
 
         policy_class, policy_kwargs = self.choose_policy()
         try:
@@ -89,7 +89,7 @@ class SB3Agent:
             tag = {"r": "ep_rew_mean", "l": "ep_len_mean"}.get(key, key)  # SB3's names
             self.model.logger.record(f"rollout/{tag}", value)
 
-    def figures(self) -> dict[str, float]:
+    def metrics(self) -> dict[str, float]:
         return {"return" if key == "r" else key: value for key, value in self._episode_means().items() if key != "l"}
 
     def policy(self) -> Policy:

@@ -19,7 +19,7 @@ from stable_baselines3.common.vec_env import VecNormalize
 from allocenv.agents.acting import Agent, Observations, misfit, shapes_of
 from allocenv.core import Array, Problem, Sizes
 from allocenv.utils.errors import InputError
-from allocenv.wrappers import n_choices, observation_space, sequential_space
+from allocenv.wrappers import n_choices, observation_space, two_step_space
 
 
 class SB3Model(Agent):
@@ -50,9 +50,9 @@ class SB3Model(Agent):
         self._resized: dict[Sizes, BasePolicy] = {}
 
         if isinstance(network.action_space, spaces.MultiDiscrete):
-            self.sequential = False
+            self.two_step = False
         elif "stage" in space.spaces:
-            self.sequential = True
+            self.two_step = True
 
     @classmethod
     def of(cls, model: BaseAlgorithm, name: str) -> "SB3Model":
@@ -110,14 +110,14 @@ class SB3Model(Agent):
             return self.network
 
         error = misfit(self.name, shapes_of(self.space.spaces), shapes_of(obs, batched=True))
-        if set(obs) != set(self.space) or self.sequential is False:
+        if set(obs) != set(self.space) or self.two_step is False:
             raise error
         if self.normalizer is not None and self.normalizer.norm_obs:
             raise error
 
         sizes = _sizes_of(obs)
         if sizes not in self._resized:
-            space = sequential_space(sizes) if self.sequential else observation_space(sizes)
+            space = two_step_space(sizes) if self.two_step else observation_space(sizes)
             network = _build(type(self.network), space, spaces.Discrete(n_choices(sizes)), self.arguments)
             try:
                 network.load_state_dict(self.network.state_dict(), assign=True)

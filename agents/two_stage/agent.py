@@ -65,7 +65,7 @@ class Imitation:
 
 
 class Examples(NamedTuple):
-    """Steps of an expert: the fields of an `Observation`, then what is to be learnt from them."""
+    """Steps of an expert: the fields of an `Observation`, then what is to be learned from them."""
 
     slots: FloatArray  # [n, S, F]
     bins: FloatArray  # [n, N, G]
@@ -194,7 +194,7 @@ class ExpertEpisodes:
 
     def __init__(self, batch: Batch, rng: np.random.Generator, wander: float) -> None:
         self.batch, self.rng = batch, rng
-        self.instances: list[Instance] = [batch.problem.draw(rng) for _ in range(batch.n)]
+        self.instances: list[Instance] = [batch.problem.sample_instance(rng) for _ in range(batch.n)]
         batch.load(self.instances)
         self.at = 0
         horizon = batch.problem.max_steps
@@ -282,7 +282,7 @@ def _has_snapshot(problem: Problem) -> bool:
 class TwoStageParams(PPOParams):
     """Hyperparameters of the network, of imitation, and of PPO under SB3's names.
 
-    `lessons` are tables of problem parameters that differ from [params]. Each describes a kind of instance to imitate
+    `imitation_variants` are tables of problem parameters that differ from [params]. Each describes a kind of instance to imitate
     on; they take turns, one per episode. Without any, imitation uses the problem itself.
 
     `network` is a subclass of `allocenv.BaseTwoStageNetwork` as `module:Class`, in place of the built-in one. It is
@@ -301,10 +301,10 @@ class TwoStageParams(PPOParams):
     imitation_rows: int = 32
     imitation_epochs: int = 1
     imitation_batch_size: int = 32
-    imitation_wander: float = 0.5
+    imitation_rollin_prob: float = 0.5
     imitation_learning_rate: float = 1e-3
     imitation_value_weight: float = 0.005
-    lessons: tuple[dict[str, Any], ...] = ()
+    imitation_variants: tuple[dict[str, Any], ...] = ()
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -319,7 +319,7 @@ class TwoStageParams(PPOParams):
             rows=self.imitation_rows,
             epochs=self.imitation_epochs,
             batch_size=self.imitation_batch_size,
-            wander=self.imitation_wander,
+            wander=self.imitation_rollin_prob,
             learning_rate=self.imitation_learning_rate,
             value_weight=self.imitation_value_weight,
         )
@@ -330,7 +330,7 @@ class TwoStageAgent(OnPolicyAgent):
 
     algorithm = PPO
     Params = TwoStageParams
-    sequential = False  # its policy makes both choices in one step
+    two_step = False  # its policy makes both choices in one step
 
     def __init__(
         self, config: RunConfig, problem: Problem, logger: Logger, network: BaseTwoStageNetwork | None = None
@@ -371,10 +371,12 @@ class TwoStageAgent(OnPolicyAgent):
         if params.imitation_rounds and type(self.problem).expert is Problem.expert:
             expected = f"0: {self.config.problem} has no `expert` to imitate"
             raise ConfigError(self.config.name, "agent_params.imitation_rounds", params.imitation_rounds, expected)
-        if params.imitation_rounds and params.imitation_wander and not _has_snapshot(self.problem):
+        if params.imitation_rounds and params.imitation_rollin_prob and not _has_snapshot(self.problem):
             expected = f"0: {self.config.problem} has no `snapshot` from which its expert could go on"
-            raise ConfigError(self.config.name, "agent_params.imitation_wander", params.imitation_wander, expected)
-        problems = [self._lesson(lesson) for lesson in params.lessons] or [self.problem]
+            raise ConfigError(
+                self.config.name, "agent_params.imitation_rollin_prob", params.imitation_rollin_prob, expected
+            )
+        problems = [self._lesson(lesson) for lesson in params.imitation_variants] or [self.problem]
         return Imitator(self.network, problems, params.imitation, self.config.seed)
 
     def _lesson(self, changes: dict[str, Any]) -> Problem:
@@ -384,9 +386,11 @@ class TwoStageAgent(OnPolicyAgent):
             changed: Problem = replace(problem, **changes)
         except (TypeError, ValueError) as error:
             expected = f"parameters of {self.config.problem} ({error})"
-            raise ConfigError(self.config.name, "agent_params.lessons", changes, expected) from error
+            raise ConfigError(self.config.name, "agent_params.imitation_variants", changes, expected) from error
         if Widths.of(changed.sizes) != self.network.widths:
-            raise ConfigError(self.config.name, "agent_params.lessons", changes, "as many features as with [params]")
+            raise ConfigError(
+                self.config.name, "agent_params.imitation_variants", changes, "as many features as with [params]"
+            )
         return changed
 
     def choose_policy(self) -> tuple[Any, dict[str, Any]]:

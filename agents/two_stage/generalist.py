@@ -158,7 +158,7 @@ class GeneralistAgent:
             adapter = {name: weight.clone() for name, weight in weights.items() if name not in self.trunk}
             self.best[problem] = {"score": found, "adapter": adapter}
 
-    def figures(self) -> dict[str, float]:
+    def metrics(self) -> dict[str, float]:
         return {}
 
     def policy(self) -> Policy:

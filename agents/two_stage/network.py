@@ -2,7 +2,7 @@
 
 The idea is VMR2L's (EuroSys 2025, section 4): attention within the tree of a bin and its slots, a global view, and
 first a slot, then a placement under its mask. Here the cost is linear: a slot attends to its own bin, a bin to its own
-slots, and a few learnt queries to all bins. The weights do not depend on the number of slots or bins.
+slots, and a few learned queries to all bins. The weights do not depend on the number of slots or bins.
 
 What depends on one tree only (`Trees`) is kept apart from the global view, which enters late and cheaply: after an
 action, only the trees that it touched are encoded again. Slots are many, so linear layers that follow each other are

@@ -14,7 +14,7 @@ def compare_command(
         typer.Argument(help="Folders written by `allocenv evaluate --out`, `train` or `tune`, or above them."),
     ],
     reference: Annotated[
-        str | None, typer.Option(help="Baseline for paired differences (default: the best non-oracle contender).")
+        str | None, typer.Option(help="Baseline for paired differences (default: the best non-oracle method).")
     ] = None,
     html: Annotated[Path, typer.Option(help="HTML report with all tables, charts and figures.")] = Path(
         "out/report.html"

@@ -43,7 +43,7 @@ def evaluate_instances(
     engine: Where = "local",
     address: Address = None,
     reference: Annotated[
-        str | None, typer.Option(help="Baseline for paired differences (default: the best non-oracle contender).")
+        str | None, typer.Option(help="Baseline for paired differences (default: the best non-oracle method).")
     ] = None,
     out: Out = None,
     readme: Readme = None,
@@ -53,7 +53,7 @@ def evaluate_instances(
 ) -> None:
     """Compare heuristics, search, exact solvers and agents on fixed instances.
 
-    Results are reproducible; only measured times differ. The exit status is 1 if a contender's results are invalid: a
+    Results are reproducible; only measured times differ. The exit status is 1 if a method's results are invalid: a
     plan is infeasible, a policy uses future information without the prefix `oracle_`, or an agent was trained on these
     instances.
     """
@@ -89,7 +89,7 @@ def evaluate_instances(
         insert_table(readme, results, name=out.name if out else "")
 
     # General heuristics may be unable to finish a problem of one's own.
-    if results.warnings or not all(row.legal or row.contender in HEURISTICS for row in results.rows):
+    if results.warnings or not all(row.legal or row.method in HEURISTICS for row in results.rows):
         raise typer.Exit(1)
 
 

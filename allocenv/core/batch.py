@@ -27,10 +27,10 @@ class Batch:
             raise ValueError(f"Expected at least 1 thread, got {threads}.")
         self.problem = problem
         self.n = n
-        self.state = problem.empty(n)
+        self.state = problem.allocate_state(n)
         if type(problem).step is Problem.step and not hasattr(self.state, "steps"):
             raise ValueError(
-                f"{type(problem).__name__}.empty: the state needs a field `steps` [B] for `step` to count."
+                f"{type(problem).__name__}.allocate_state: the state needs a field `steps` [B] for `step` to count."
             )
         self.outcome = Outcome(
             np.zeros(n, np.float32), np.zeros(n, np.bool_), np.zeros(n, np.bool_), np.zeros(n, np.bool_)
@@ -52,7 +52,7 @@ class Batch:
     def restart(self, rows: Iterable[int]) -> None:
         """Begin a fresh episode in these rows, each on an instance drawn by its own generator."""
         for b in rows:
-            self.problem.fill(self.state, b, self.problem.draw(self.rngs[b]))
+            self.problem.reset_row(self.state, b, self.problem.sample_instance(self.rngs[b]))
 
     def load(self, instances: Sequence[Instance]) -> None:
         """Begin an episode on the given instances, one per row.
@@ -64,7 +64,7 @@ class Batch:
             raise ValueError(f"Expected {self.n} instances, one a row, got {len(instances)}.")
         for b, instance in enumerate(instances):
             try:
-                self.problem.fill(self.state, b, instance)
+                self.problem.reset_row(self.state, b, instance)
             except ValueError as error:
                 hint = "problem.for_instances([instance]) has room for one of another size"
                 raise ValueError(f"Expected an instance of this problem: {hint} ({error}).") from error

@@ -30,7 +30,7 @@ def panels(title: str, n: int = 1) -> "tuple[Figure, list[Axes]]":
 
 
 def plot_lines(axes: "Axes", x: Array, lines: Mapping[str, Array], plain: str = "", marker: str = "") -> None:
-    """Plot name -> [len(x)]: dashed for contenders that know the future, grey and dotted for `plain`."""
+    """Plot name -> [len(x)]: dashed for methods that know the future, grey and dotted for `plain`."""
     colours = iter(COLOURS)
     for name, y in lines.items():
         colour = GREY if name == plain else next(colours)

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 
 
 def leaders(results: Results, always: Sequence[str] = (), count: int = 8) -> list[str]:
-    """Return the contenders to draw, at most `count`: those in `always`, then the best others."""
-    means = {name: np.mean([r.objective for r in results.rows if r.contender == name]) for name in results.contenders}
+    """Return the methods to draw, at most `count`: those in `always`, then the best others."""
+    means = {name: np.mean([r.objective for r in results.rows if r.method == name]) for name in results.methods}
     ranked = sorted(means, key=lambda name: float(means[name]))
     kept = [name for name in always if name in means]
     return [*kept, *(name for name in ranked if name not in kept)][:count]
@@ -24,25 +24,25 @@ def leaders(results: Results, always: Sequence[str] = (), count: int = 8) -> lis
 Progress: TypeAlias = Callable[[float], None]  # receives the share of a run that is done
 
 
-class ContenderSpec(NamedTuple):
+class MethodSpec(NamedTuple):
     """Registry entry of a policy or rule. Names of those that know the future begin with `oracle_`."""
 
     make: Callable[..., Any]  # creates it for one run; its arguments depend on the problem
     what: str
-    learnt: bool = False
+    learned: bool = False
     trained_before: bool = False  # on the first half of the data, so that only the second half is valid for evaluation
 
     def kind(self, name: str) -> str:
-        """Return the kind of the contender: `oracle`, `agent` or `rule`."""
-        return "oracle" if name.startswith(ORACLE) else "agent" if self.learnt else "rule"
+        """Return the kind of the method: `oracle`, `agent` or `rule`."""
+        return "oracle" if name.startswith(ORACLE) else "agent" if self.learned else "rule"
 
 
 class Run(NamedTuple):
-    """Result of one contender with one seed."""
+    """Result of one method with one seed."""
 
     objective: float  # minimised
     decisions: int
-    figures: Mapping[str, float]
+    metrics: Mapping[str, float]
     curves: Mapping[str, Sequence[float]] = {}  # for charts; stored for the first seed
 
 
@@ -55,11 +55,11 @@ class Picture(NamedTuple):
 
 @dataclass(frozen=True)
 class Comparison:
-    """Contenders on the same data, under the same rules."""
+    """Methods on the same data, under the same rules."""
 
-    results: Results  # without rows; its `kinds` name the contenders, its `columns` are those of the table
-    run: Callable[[str, int, Progress], Run]  # contender, seed
+    results: Results  # without rows; its `kinds` name the methods, its `columns` are those of the table
+    run: Callable[[str, int, Progress], Run]  # method, seed
     draw: Callable[[Results], Mapping[str, Picture]] = lambda results: {}  # file name -> picture
-    prepare: Callable[[str], object] = lambda contender: None  # compiles what it needs
+    prepare: Callable[[str], object] = lambda method: None  # compiles what it needs
     complete: Callable[[Sequence[Row]], Sequence[Row]] = field(default=list)  # adds figures that compare rows
-    warn: Callable[[Sequence[Row]], Mapping[str, str]] = lambda rows: {}  # contender -> why its figures do not count
+    warn: Callable[[Sequence[Row]], Mapping[str, str]] = lambda rows: {}  # method -> why its figures do not count

@@ -61,7 +61,7 @@ class Problem(Immutable, ABC):
     define.
     """
 
-    draw_params: ClassVar[tuple[str, ...]] = ()  # parameters that only `draw` uses; fixed instance sets refuse them
+    sampling_params: ClassVar[tuple[str, ...]] = ()  # parameters that only `draw` uses; fixed instance sets refuse them
 
     @property
     def minimises(self) -> str:
@@ -79,15 +79,15 @@ class Problem(Immutable, ABC):
         """Maximum length of an episode."""
 
     @abstractmethod
-    def draw(self, rng: np.random.Generator) -> Instance:
+    def sample_instance(self, rng: np.random.Generator) -> Instance:
         """Draw a random instance."""
 
     @abstractmethod
-    def empty(self, n: int) -> State:
+    def allocate_state(self, n: int) -> State:
         """Return a NamedTuple of arrays for `n` instances, each [n, ...]."""
 
     @abstractmethod
-    def fill(self, state: State, b: int, instance: Instance) -> None:
+    def reset_row(self, state: State, b: int, instance: Instance) -> None:
         """Begin an episode on the instance in row b."""
 
     @abstractmethod
@@ -187,7 +187,10 @@ class Problem(Immutable, ABC):
         if bare_name(name, 1) not in INSTANCE_SEEDS:
             raise ValueError(f"Expected an instance set, one of {', '.join(INSTANCE_SEEDS)}; got {name!r}.")
         for i in range(20):
-            yield f"{bare_name(name, 1)}-{i}", self.draw(np.random.default_rng([INSTANCE_SEEDS[bare_name(name, 1)], i]))
+            yield (
+                f"{bare_name(name, 1)}-{i}",
+                self.sample_instance(np.random.default_rng([INSTANCE_SEEDS[bare_name(name, 1)], i])),
+            )
 
     def snapshot(self, instance: Instance, state: State, b: int) -> Instance:
         """Return the current state of row b as an instance."""

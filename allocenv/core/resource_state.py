@@ -12,7 +12,7 @@ from allocenv.core.types import Array, BoolArray, IntArray, LongArray
 from allocenv.jit.decorators import inlined, kernel
 
 UNPLACED = -1
-NOBODY = -1
+NO_ITEM = -1
 
 
 class ResourceState(NamedTuple):
@@ -32,10 +32,10 @@ class ResourceState(NamedTuple):
     bin_of: IntArray  # [B, M]        or UNPLACED
     variant_of: IntArray  # [B, M]        or UNPLACED
     n_held: IntArray  # [B, N]        number of items in the bin
-    first_held: IntArray  # [B, N]        the item placed or touched last, or NOBODY
-    last_held: IntArray  # [B, N]        the item at the other end, or NOBODY
-    next_held: IntArray  # [B, M]        the next item of the same bin, or NOBODY
-    prev_held: IntArray  # [B, M]        the one before, or NOBODY
+    first_held: IntArray  # [B, N]        the item placed or touched last, or NO_ITEM
+    last_held: IntArray  # [B, N]        the item at the other end, or NO_ITEM
+    next_held: IntArray  # [B, M]        the next item of the same bin, or NO_ITEM
+    prev_held: IntArray  # [B, M]        the one before, or NO_ITEM
     n_items: IntArray  # [B]
     n_bins: IntArray  # [B]
 
@@ -47,7 +47,7 @@ def empty_resource_state(n: int, items: int, bins: int, resources: int, shapes: 
         return np.zeros((n, *shape), np.int32)
 
     def nobody(*shape: int) -> IntArray:
-        return np.full((n, *shape), NOBODY, np.int32)
+        return np.full((n, *shape), NO_ITEM, np.int32)
 
     return ResourceState(
         capacity=zeros(resources, bins),
@@ -76,7 +76,7 @@ def hold_all(s: ResourceState, b: int, items: int, capacity: Array, dest: int) -
     for array in (s.used, s.n_held):
         array[b] = 0
     for array in (s.bin_of, s.variant_of, s.next_held, s.prev_held, s.first_held, s.last_held):
-        array[b] = NOBODY
+        array[b] = NO_ITEM
     s.n_items[b], s.n_bins[b] = items, len(capacity)
     s.n_variants[b, 0] = s.demand[b, 0, 0, 0] = 1
     s.capacity[b, 0, : len(capacity)] = capacity
@@ -162,8 +162,8 @@ def remove(s, b, item):
     _unlink_piece(s, b, item, item, dest)
     s.bin_of[b, item] = UNPLACED
     s.variant_of[b, item] = UNPLACED
-    s.next_held[b, item] = NOBODY
-    s.prev_held[b, item] = NOBODY
+    s.next_held[b, item] = NO_ITEM
+    s.prev_held[b, item] = NO_ITEM
     s.n_held[b, dest] -= 1
 
 
@@ -228,7 +228,7 @@ def touch_last(s, b, item):
         _unlink_piece(s, b, item, item, dest)
         s.next_held[b, tail] = item
         s.prev_held[b, item] = tail
-        s.next_held[b, item] = NOBODY
+        s.next_held[b, item] = NO_ITEM
         s.last_held[b, dest] = item
 
 
@@ -237,8 +237,8 @@ def _link_piece(s, b, front, back, dest):
     """Insert linked items, from `front` to `back`, at the front of a bin's list."""
     head = s.first_held[b, dest]
     s.next_held[b, back] = head
-    s.prev_held[b, front] = NOBODY
-    if head != NOBODY:
+    s.prev_held[b, front] = NO_ITEM
+    if head != NO_ITEM:
         s.prev_held[b, head] = back
     else:
         s.last_held[b, dest] = back
@@ -249,11 +249,11 @@ def _link_piece(s, b, front, back, dest):
 def _unlink_piece(s, b, front, back, dest):
     """Remove linked items, from `front` to `back`, from a bin's list."""
     before, after = s.prev_held[b, front], s.next_held[b, back]
-    if before == NOBODY:
+    if before == NO_ITEM:
         s.first_held[b, dest] = after
     else:
         s.next_held[b, before] = after
-    if after != NOBODY:
+    if after != NO_ITEM:
         s.prev_held[b, after] = before
     else:
         s.last_held[b, dest] = before
@@ -265,7 +265,7 @@ def place_all(s: ResourceState, b: int, bin_of: IntArray, variant_of: IntArray) 
     for array in (s.used, s.n_held):
         array[b] = 0
     for array in (s.bin_of, s.variant_of, s.next_held, s.prev_held):
-        array[b] = NOBODY
+        array[b] = NO_ITEM
     s.bin_of[b, :m], s.variant_of[b, :m] = bin_of, variant_of
     taken = s.demand[b, s.shape_of[b, :m], variant_of]
     for r in range(taken.shape[1]):
@@ -275,18 +275,18 @@ def place_all(s: ResourceState, b: int, bin_of: IntArray, variant_of: IntArray) 
 
 
 def links_of(bin_of: IntArray | LongArray, n_bins: int) -> tuple[LongArray, LongArray, LongArray, LongArray]:
-    """Return the links of the bins' lists: first of each bin, next of each item, last, previous; NOBODY if none.
+    """Return the links of the bins' lists: first of each bin, next of each item, last, previous; NO_ITEM if none.
 
     Each list starts with the bin's last item.
     """
-    first, last = np.full(n_bins, NOBODY), np.full(n_bins, NOBODY)
-    after, before = np.full(len(bin_of), NOBODY), np.full(len(bin_of), NOBODY)
+    first, last = np.full(n_bins, NO_ITEM), np.full(n_bins, NO_ITEM)
+    after, before = np.full(len(bin_of), NO_ITEM), np.full(len(bin_of), NO_ITEM)
     order = np.argsort(bin_of, kind="stable")
     bins = bin_of[order]
     joined = bins[1:] == bins[:-1]
     after[order[1:][joined]], before[order[:-1][joined]] = order[:-1][joined], order[1:][joined]
-    first[bin_of[before == NOBODY]] = np.flatnonzero(before == NOBODY)
-    last[bin_of[after == NOBODY]] = np.flatnonzero(after == NOBODY)
+    first[bin_of[before == NO_ITEM]] = np.flatnonzero(before == NO_ITEM)
+    last[bin_of[after == NO_ITEM]] = np.flatnonzero(after == NO_ITEM)
     return first, after, last, before
 
 
@@ -298,10 +298,10 @@ def clear(s, b):
             s.used[b, r, n] = 0
     s.bin_of[b, :] = UNPLACED
     s.variant_of[b, :] = UNPLACED
-    s.next_held[b, :] = NOBODY
-    s.prev_held[b, :] = NOBODY
-    s.first_held[b, :] = NOBODY
-    s.last_held[b, :] = NOBODY
+    s.next_held[b, :] = NO_ITEM
+    s.prev_held[b, :] = NO_ITEM
+    s.first_held[b, :] = NO_ITEM
+    s.last_held[b, :] = NO_ITEM
     s.n_held[b, :] = 0
 
 
@@ -330,14 +330,14 @@ def check_holding(s: ResourceState, b: int) -> None:
         held = np.flatnonzero(s.bin_of[b, : s.n_items[b]] == dest)
         _expect(sorted(linked) == held.tolist(), b, f"the links of bin {dest} name the items it holds")
         _expect(len(linked) == s.n_held[b, dest], b, f"`n_held` counts the items of bin {dest}")
-        last = linked[-1] if linked else NOBODY
+        last = linked[-1] if linked else NO_ITEM
         _expect(last == s.last_held[b, dest], b, f"`last_held` ends the list of bin {dest}")
 
 
 def _linked(s: ResourceState, b: int, dest: int) -> list[int]:
     items: list[int] = []
     item = int(s.first_held[b, dest])
-    while item != NOBODY and len(items) <= s.n_items[b]:
+    while item != NO_ITEM and len(items) <= s.n_items[b]:
         items.append(item)
         item = int(s.next_held[b, item])
     return items

@@ -29,13 +29,13 @@ PICTURE = "picture.png"  # of the first instance under the best plan
 
 @dataclass(frozen=True)
 class Row:
-    """Result of one contender on one instance."""
+    """Result of one method on one instance."""
 
-    contender: str
+    method: str
     instance: str
     start: float  # objective before any action; NaN: unknown
     objective: float  # after the plan, as the environment computes it
-    bound: float  # proven by this contender; -inf: none
+    bound: float  # proven by this method; -inf: none
     decisions: int
     legal: bool  # the environment accepted every action
     wall: float  # seconds; NaN, as below: not measured
@@ -57,7 +57,7 @@ class Column:
     """Column of a problem's own table: the mean of a figure over the seeds, with half its 95 % interval."""
 
     header: str
-    figure: str  # one of `Row.figures`
+    figure: str  # one of `Row.metrics`
     digits: int = 1
     scale: float = 1.0
     interval: bool = True
@@ -66,14 +66,14 @@ class Column:
 
 @dataclass(frozen=True)
 class Results:
-    """Results of all contenders on a named instance set of a problem."""
+    """Results of all methods on a named instance set of a problem."""
 
     problem: str
     instances: str  # the named set
     objective: str  # what is minimised, in words
     rows: Sequence[Row]
-    kinds: Mapping[str, str]  # contender -> one of `benchmark.KINDS`
-    warnings: Mapping[str, str] = field(default_factory=dict)  # contender -> why its figures do not count
+    kinds: Mapping[str, str]  # method -> one of `benchmark.KINDS`
+    warnings: Mapping[str, str] = field(default_factory=dict)  # method -> why its figures do not count
     fingerprints: Mapping[str, str] = field(default_factory=dict)  # instance -> content hash
     params: Mapping[str, Any] = field(default_factory=dict)  # parameters of the problem that differ from the defaults
     provenance: Mapping[str, Any] = field(default_factory=dict)
@@ -83,8 +83,8 @@ class Results:
     note: str = ""  # explains these columns
 
     @property
-    def contenders(self) -> list[str]:
-        return contenders_of(self.rows)
+    def methods(self) -> list[str]:
+        return methods_of(self.rows)
 
     @property
     def labels(self) -> list[str]:
@@ -99,16 +99,16 @@ class Results:
     def command(self) -> str:
         return str(self.provenance.get("command", ""))
 
-    def n_runs(self, contender: str) -> int:
-        """Return the number of training seeds that a contender stands for."""
-        return len({row.run for row in self.rows if row.contender == contender})
+    def n_runs(self, method: str) -> int:
+        """Return the number of training seeds that a method stands for."""
+        return len({row.run for row in self.rows if row.method == method})
 
     def final(self) -> "Results":
-        """Return the results with only the longest time limit of each contender."""
+        """Return the results with only the longest time limit of each method."""
         most: dict[str, float] = {}
         for row in self.rows:
-            most[row.contender] = max(most.get(row.contender, -np.inf), row.limit)
-        kept = [row for row in self.rows if row.limit == most[row.contender]]
+            most[row.method] = max(most.get(row.method, -np.inf), row.limit)
+        kept = [row for row in self.rows if row.limit == most[row.method]]
         return Results(**{**{f.name: getattr(self, f.name) for f in fields(self)}, "rows": kept})
 
 
@@ -175,7 +175,7 @@ _KINDS = {
     float: "a number",
 }
 _TYPES: dict[str, type] = {
-    **dict.fromkeys(("contender", "instance", "refused"), str),
+    **dict.fromkeys(("method", "instance", "refused"), str),
     **dict.fromkeys(("start", "objective", "wall", "cpu", "bound", "limit", "peak_mb"), float),
     **dict.fromkeys(("decisions", "seed", "run"), int),
     "legal": bool,
@@ -211,16 +211,16 @@ def _checked(values: Any, kinds: Mapping[str, type], source: str, where: str) ->
 
 
 def _expect_whole(rows: Sequence[Row], source: str) -> None:
-    """Raise InputError unless each contender has exactly one row per run, limit, instance and seed."""
-    met = [(row.contender, row.run, row.limit, row.instance, row.seed) for row in rows]
+    """Raise InputError unless each method has exactly one row per run, limit, instance and seed."""
+    met = [(row.method, row.run, row.limit, row.instance, row.seed) for row in rows]
     labels, seeds = {row.instance for row in rows}, {row.seed for row in rows}
     known = set(met)
     if len(known) < len(met):
         raise InputError(source, "rows", next(one for one in met if met.count(one) > 1), "each row once")
-    for contender, run, limit in {one[:3] for one in met}:
+    for method, run, limit in {one[:3] for one in met}:
         for label, seed in itertools.product(labels, seeds):
-            if (contender, run, limit, label, seed) not in known:
-                raise InputError(source, "rows", f"none of {contender} on {label}, seed {seed}", "one of everybody")
+            if (method, run, limit, label, seed) not in known:
+                raise InputError(source, "rows", f"none of {method} on {label}, seed {seed}", "one of everybody")
 
 
 def _plain(row: dict[str, Any]) -> dict[str, Any]:
@@ -247,6 +247,6 @@ def _parquet(rows: Sequence[Mapping[str, Any]], columns: Sequence[str]) -> bytes
     return buffer.getvalue()
 
 
-def contenders_of(rows: Sequence[Row]) -> list[str]:
-    """Return the names of the contenders, in order of appearance."""
-    return list(dict.fromkeys(row.contender for row in rows))
+def methods_of(rows: Sequence[Row]) -> list[str]:
+    """Return the names of the methods, in order of appearance."""
+    return list(dict.fromkeys(row.method for row in rows))

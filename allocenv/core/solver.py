@@ -73,7 +73,7 @@ class SolverSpec(NamedTuple):
 
     solver: Solver
     role: Literal["quick", "anytime", "exact", "none"]
-    learnt: bool = False
+    learned: bool = False
     reference: bool = False  # a rule outside the portfolio that still competes for the reference line of a training
 
 

@@ -27,7 +27,7 @@ from allocenv.core.results import Results, Row
 from allocenv.evaluation import output
 from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.errors import one_line
-from allocenv.utils.hashing import check_sum, fingerprint
+from allocenv.utils.hashing import checksum, fingerprint
 from allocenv.utils.io import write_atomically
 from allocenv.utils.profiling import Usage
 from allocenv.utils.provenance import code_fingerprint, provenance
@@ -191,8 +191,8 @@ class ResultCache:
     def write(self, results: Mapping[Task, Any]) -> None:
         """Store the results of some tasks."""
         text = json.dumps(results)
-        document = {"format": FORMAT, "key": self.key, "sum": check_sum(text), "results": results}
-        write_atomically(self.folder / f"{check_sum(json.dumps(list(results)))}.json", json.dumps(document) + "\n")
+        document = {"format": FORMAT, "key": self.key, "sum": checksum(text), "results": results}
+        write_atomically(self.folder / f"{checksum(json.dumps(list(results)))}.json", json.dumps(document) + "\n")
 
     def remove(self) -> None:
         """Delete the cache, once the run has written its results."""
@@ -210,7 +210,7 @@ class ResultCache:
             raise ValueError(f"expected a shard of format {FORMAT!r}")
         if document.get("key") != self.key:
             raise ValueError(f"key: found {document.get('key')!r}, expected {self.key!r}")
-        if document.get("sum") != check_sum(json.dumps(results)):
+        if document.get("sum") != checksum(json.dumps(results)):
             raise ValueError("its check sum is not that of its results")
         return results
 
@@ -245,9 +245,9 @@ def compare(
     show: Show = lambda text, share: None,
     cache: ResultCache | None = None,
 ) -> Results:
-    """Run every contender with `seeds` seeds from `seed` on. Only times depend on the number of processes."""
+    """Run every method with `seeds` seeds from `seed` on. Only times depend on the number of processes."""
     names, results = list(comparison.results.kinds), comparison.results
-    (instance,) = results.fingerprints  # the data, which all contenders share
+    (instance,) = results.fingerprints  # the data, which all methods share
     jobs = [f"{one}/{name}" for name in names for one in range(seed, seed + seeds)]
     for name in names:
         show(f"{name}: compiling", 0.0)
@@ -265,7 +265,7 @@ def compare(
             run = comparison.run(name, int(number), progress)
         row = Row(
             name, instance, math.nan, run.objective, -math.inf, run.decisions, True, used.wall, used.cpu, int(number),
-            peak_mb=used.peak_mb, figures=run.figures, curves=run.curves if int(number) == seed else {},
+            peak_mb=used.peak_mb, metrics=run.metrics, curves=run.curves if int(number) == seed else {},
         )  # fmt: skip
         return [row.to_dict()]
 
@@ -282,9 +282,7 @@ def compare(
 def show_rows(show: Show, total: int) -> Callable[[Row], None]:
     """Return a listener that shows each row as it comes, and the share of all rows that are done."""
     done = itertools.count(1)
-    return lambda row: show(
-        f"{row.instance}: {row.contender} {row.objective:.4f} in {row.wall:.2f} s", next(done) / total
-    )
+    return lambda row: show(f"{row.instance}: {row.method} {row.objective:.4f} in {row.wall:.2f} s", next(done) / total)
 
 
 def run_jobs(

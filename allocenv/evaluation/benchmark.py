@@ -1,4 +1,4 @@
-"""Benchmark of contenders on the same instances: objective, time and legality of each plan.
+"""Benchmark of methods on the same instances: objective, time and legality of each plan.
 
 Solvers run under the counted clock (`core/clock.py`): a limit of one second is one second of work on the reference
 machine. The same evaluation thus gives the same results every time, on any machine and in any number of processes.
@@ -28,7 +28,7 @@ from allocenv.utils.profiling import Usage
 Solve = Callable[[Problem, Instance, np.random.Generator], Solution]
 
 KINDS = {
-    "agent": "learnt",
+    "agent": "learned",
     "rule": "rule",
     "search": "search",
     "exact": "exact solver",
@@ -64,7 +64,7 @@ def acting(make: Callable[[np.random.Generator], Policy]) -> Solve:
 
 
 @dataclass(frozen=True)
-class Contender:
+class Method:
     """Solver or policy under comparison."""
 
     solve: Solve
@@ -79,16 +79,16 @@ class Contender:
 
 @dataclass(frozen=True)
 class Benchmark:
-    """Benchmark of contenders on the same instances, in rounds with different contenders and time limits.
+    """Benchmark of methods on the same instances, in rounds with different methods and time limits.
 
-    A job is one instance with one seed for all contenders of a round, named `round/instance/seed`. Each contender draws
+    A job is one instance with one seed for all methods of a round, named `round/instance/seed`. Each method draws
     from a generator seeded `[seed, instance]`, so results depend neither on the order of jobs nor on their worker.
     Measured times assume that the machine runs nothing but the workers.
     """
 
     problem: Problem
     instances: Sequence[tuple[str, Instance]]
-    rounds: Sequence[Mapping[str, Contender]]
+    rounds: Sequence[Mapping[str, Method]]
 
     def __call__(self, job: Task) -> list[dict[str, Any]]:
         """Run a job; return its rows as JSON."""
@@ -96,10 +96,10 @@ class Benchmark:
         label, instance = self.instances[i]
 
         rows = []
-        for name, contender in self.rounds[number].items():
-            for run, solve in enumerate(contender.runs):
+        for name, method in self.rounds[number].items():
+            for run, solve in enumerate(method.runs):
                 rng = np.random.default_rng([seed, i])
-                row = judge(self.problem, label, instance, name, solve, rng, seed, contender.limit)
+                row = judge(self.problem, label, instance, name, solve, rng, seed, method.limit)
                 rows.append(replace(row, run=run).to_dict())
         return rows
 
@@ -125,18 +125,18 @@ class Benchmark:
 def run_benchmark(
     problem: Problem,
     instances: Iterable[tuple[str, Instance]],
-    contenders: Mapping[str, Solve | Contender],
+    methods: Mapping[str, Solve | Method],
     seed: int = 0,
     listener: Callable[[Row], None] | None = None,
     seeds: int = 1,
     processes: int = 1,
 ) -> list[Row]:
-    """Run every contender on every instance, with `seeds` seeds from `seed` on; see `Benchmark`.
+    """Run every method on every instance, with `seeds` seeds from `seed` on; see `Benchmark`.
 
     Raises:
         ValueError: more than one process where processes cannot be forked.
     """
-    taking_part = {name: each if isinstance(each, Contender) else Contender(each) for name, each in contenders.items()}
+    taking_part = {name: each if isinstance(each, Method) else Method(each) for name, each in methods.items()}
     benchmark = Benchmark(problem, list(instances), [taking_part])
     with local_pool(benchmark, processes) as pool:
         return benchmark.run(pool, seed, seeds, listener)
@@ -152,9 +152,9 @@ def judge(
     seed: int = 0,
     limit: float = np.inf,
 ) -> Row:
-    """Run one contender on one instance and replay its plan; only the contender's own time is measured.
+    """Run one method on one instance and replay its plan; only the method's own time is measured.
 
-    If the contender raises an error, its row does not count and says why. The work of the others is not lost.
+    If the method raises an error, its row does not count and says why. The work of the others is not lost.
     """
     failure = ""
     with counted(), Usage() as used:
@@ -169,7 +169,7 @@ def judge(
     if len(solution.actions) == 0 and solution.objective == solution.bound:  # no plan, only a bound
         reached = solution.bound
     return Row(
-        contender=name,
+        method=name,
         instance=label,
         start=float(checked.costs[0]),
         objective=reached,
@@ -181,7 +181,7 @@ def judge(
         seed=seed,
         limit=limit,
         peak_mb=used.peak_mb,
-        figures=checked.metrics,
+        metrics=checked.metrics,
         refused=failure or checked.refused,
     )
 
@@ -191,10 +191,10 @@ FRAMES = 60  # at most; longer episodes skip steps
 FRAME_SECONDS, LAST_SECONDS = 0.25, 2.0
 
 
-def draw_plan(problem: Problem, instance: Instance, contender: Solve, animate: bool = False) -> dict[str, bytes]:
-    """Draw the instance after the contender's plan and, with `animate`, step by step; return the files' contents."""
+def draw_plan(problem: Problem, instance: Instance, method: Solve, animate: bool = False) -> dict[str, bytes]:
+    """Draw the instance after the method's plan and, with `animate`, step by step; return the files' contents."""
     with counted():
-        actions = contender(problem, instance, np.random.default_rng([0, 0])).actions
+        actions = method(problem, instance, np.random.default_rng([0, 0])).actions
     steps = np.asarray(actions, np.int32).reshape(-1, 2)
     batch = Batch(problem, 1)
     batch.load([instance])

@@ -49,7 +49,7 @@ def check_params_used(problem: Problem, params: Mapping[str, Any], instances: st
     defaults = {field.name: field.default for field in fields(dataclass)}
 
     for name, value in params.items():
-        if name not in problem.draw_params or value == instances:
+        if name not in problem.sampling_params or value == instances:
             continue
         if not is_test(instances):
             raise ValueError(
@@ -65,4 +65,4 @@ def check_params_used(problem: Problem, params: Mapping[str, Any], instances: st
 
 
 def _probe(problem: Problem) -> str:
-    return fingerprint([problem.draw(np.random.default_rng(seed)) for seed in range(PROBES)])
+    return fingerprint([problem.sample_instance(np.random.default_rng(seed)) for seed in range(PROBES)])

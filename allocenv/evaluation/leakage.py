@@ -1,6 +1,6 @@
 """Checks for leakage, in addition to the replay of every plan by the environment.
 
-A contender not named `oracle_...` must not know the future: if the hidden part of an instance changes, it must act the
+A method not named `oracle_...` must not know the future: if the hidden part of an instance changes, it must act the
 same until it can observe the change. And a trained policy must not be evaluated on its training instances.
 """
 
@@ -47,17 +47,17 @@ class HasOverlap(Protocol):
         """Return whether the two instances share data."""
 
 
-def reads_the_future(problem: Problem, instances: Sequence[Instance], contender: Solve, seed: int = 0) -> bool:
-    """Return whether the contender acts differently if only unobservable data changes.
+def reads_the_future(problem: Problem, instances: Sequence[Instance], method: Solve, seed: int = 0) -> bool:
+    """Return whether the method acts differently if only unobservable data changes.
 
     Replays the actions before the first difference between its two plans. If the observations were the same until then,
-    the contender used hidden data.
+    the method used hidden data.
     """
     if not isinstance(problem, HasHiddenFuture):
         return False
     for i, instance in enumerate(instances[:LOOKED_AT]):
         other = problem.resample_future(instance, np.random.default_rng([seed, i]))
-        plans = [_plan(problem, each, contender, [seed, i]) for each in (instance, other)]
+        plans = [_plan(problem, each, method, [seed, i]) for each in (instance, other)]
         shortest = min(map(len, plans))
         differ = np.flatnonzero((plans[0][:shortest] != plans[1][:shortest]).any(axis=1))
         if len(differ) and _look_the_same(problem, instance, other, plans[0][: int(differ[0])]):
@@ -65,16 +65,16 @@ def reads_the_future(problem: Problem, instances: Sequence[Instance], contender:
     return False
 
 
-def repeats(problem: Problem, instance: Instance, contender: Solve, seed: int = 0) -> bool:
-    """Return whether the contender repeats its plan on the same instance with the same seed."""
-    one, again = (_plan(problem, instance, contender, [seed, 0]) for _ in range(2))
+def repeats(problem: Problem, instance: Instance, method: Solve, seed: int = 0) -> bool:
+    """Return whether the method repeats its plan on the same instance with the same seed."""
+    one, again = (_plan(problem, instance, method, [seed, 0]) for _ in range(2))
     return np.array_equal(one, again)
 
 
-def _plan(problem: Problem, instance: Instance, contender: Solve, seed: Sequence[int]) -> IntArray:
-    """Return the contender's actions on the instance: [n, 2]."""
+def _plan(problem: Problem, instance: Instance, method: Solve, seed: Sequence[int]) -> IntArray:
+    """Return the method's actions on the instance: [n, 2]."""
     with counted():
-        actions = contender(with_room_for(problem, [instance]), instance, np.random.default_rng(seed)).actions
+        actions = method(with_room_for(problem, [instance]), instance, np.random.default_rng(seed)).actions
     return np.asarray(actions, np.int32).reshape(-1, 2)
 
 
@@ -98,7 +98,7 @@ def _equal(one: Observation, other: Observation) -> bool:
 
 def trained_on(problem: Problem, training: Problem, instances: Iterable[Instance], seed: int) -> bool:
     """Return whether training with this seed starts episodes on evaluation instances or on parts of their data."""
-    drawn = [training.draw(np.random.default_rng([seed, row])) for row in range(TRAINING_DRAWS)]
+    drawn = [training.sample_instance(np.random.default_rng([seed, row])) for row in range(TRAINING_DRAWS)]
     if isinstance(problem, HasOverlap):
         return any(problem.overlap(one, other) for one in instances for other in drawn)
     known = {fingerprint(each) for each in drawn}
@@ -106,11 +106,11 @@ def trained_on(problem: Problem, training: Problem, instances: Iterable[Instance
 
 
 def warnings_of(
-    problem: Problem, instances: Sequence[Instance], contenders: Mapping[str, Solve], seed: int = 0
+    problem: Problem, instances: Sequence[Instance], methods: Mapping[str, Solve], seed: int = 0
 ) -> dict[str, str]:
-    """Return contender -> why its figures do not count; oracles, which may know the future, are not checked."""
+    """Return method -> why its figures do not count; oracles, which may know the future, are not checked."""
     found = {}
-    for name, each in contenders.items():
+    for name, each in methods.items():
         if isinstance(problem, HasHiddenFuture) and not name.startswith(ORACLE):
             if not repeats(problem, instances[0], each, seed):
                 found[name] = DOES_NOT_REPEAT

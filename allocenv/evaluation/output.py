@@ -1,4 +1,4 @@
-"""Results as tables, one row per contender, and as files: for the terminal, a README, the report and other tools.
+"""Results as tables, one row per method, and as files: for the terminal, a README, the report and other tools.
 
 The bootstrap resamples instances, each with all its values (Agarwal et al., "Deep reinforcement learning at the
 edge of the statistical precipice", NeurIPS 2021, sections 4.1 to 4.3). `scipy.stats` gives the same intervals,
@@ -20,7 +20,7 @@ from scipy.special import ndtr, ndtri, stdtrit
 from allocenv.core import Array
 from allocenv.core.results import Column, Results, Row, write_results
 from allocenv.utils.console import report_console, summary_table
-from allocenv.utils.io import between_marks, expect_folder, read_text, write_atomically
+from allocenv.utils.io import between_marks, read_text, validate_folder, write_atomically
 from allocenv.utils.provenance import machine
 
 RESAMPLES = 5_000
@@ -119,23 +119,23 @@ def _corrected(levels: Array, value: float, again: Array, values: Array, statist
 
 
 HEADERS = (
-    "contender", "kind", "objective (95 %)", "gap to best", "IQM of gaps (95 %)", "against {}", "better than it",
+    "method", "kind", "objective (95 %)", "gap to best", "IQM of gaps (95 %)", "against {}", "better than it",
     "best on", "proven", "decisions", "wall s", "cpu s", "peak MB",
 )  # fmt: skip
-README = ("contender", "kind", "objective (95 %)", "gap to best", "against {}", "best on", "proven", "wall s", "cpu s")
+README = ("method", "kind", "objective (95 %)", "gap to best", "against {}", "best on", "proven", "wall s", "cpu s")
 
 
 class Line(NamedTuple):
-    """Summary of one contender over all instances."""
+    """Summary of one method over all instances."""
 
-    contender: str
+    method: str
     kind: str
     objective: Interval
     gap: float  # mean objective / mean best known - 1
     iqm: Interval  # interquartile mean of the gaps of single instances, shares of the mean best known
     difference: Interval  # of the objective to the reference, paired by instance
     better: Interval  # probability of the lower objective on an instance
-    won: float  # share of instances on which no contender was better
+    won: float  # share of instances on which no method was better
     proven: int
     decisions: float
     wall: float  # mean seconds
@@ -147,50 +147,48 @@ class Line(NamedTuple):
     n_runs: int = 1  # training seeds; with several, the interval of `objective` is over them
 
 
-def by_instance(results: Results, contender: str, what: str = "objective") -> Array:
-    """Return one figure of a contender, [instances, seeds], averaged over its training seeds."""
-    means: Array = by_run(results, contender, what).mean(axis=0)
+def by_instance(results: Results, method: str, what: str = "objective") -> Array:
+    """Return one figure of a method, [instances, seeds], averaged over its training seeds."""
+    means: Array = by_run(results, method, what).mean(axis=0)
     return means
 
 
-def by_run(results: Results, contender: str, what: str = "objective") -> Array:
-    """Return one figure of a contender, [training seeds, instances, seeds]."""
-    values = {
-        (row.run, row.instance, row.seed): getattr(row, what) for row in results.rows if row.contender == contender
-    }
+def by_run(results: Results, method: str, what: str = "objective") -> Array:
+    """Return one figure of a method, [training seeds, instances, seeds]."""
+    values = {(row.run, row.instance, row.seed): getattr(row, what) for row in results.rows if row.method == method}
     axes = (sorted({run for run, _, _ in values}), results.labels, results.seeds)
     table = np.array([values[key] for key in itertools.product(*axes)], np.float64)
     return table.reshape([len(axis) for axis in axes])
 
 
-def seed_margin(results: Results, contender: str) -> float:
-    """Return half the 95 % interval of a contender's mean objective over its training seeds; 0 for a single one."""
-    return margin(by_run(results, contender).mean(axis=(1, 2)))
+def seed_margin(results: Results, method: str) -> float:
+    """Return half the 95 % interval of a method's mean objective over its training seeds; 0 for a single one."""
+    return margin(by_run(results, method).mean(axis=(1, 2)))
 
 
 def best_known(results: Results) -> Array:
     """Return the lowest objective of a valid plan for each instance, [instances]; NaN where there is none."""
     best = dict.fromkeys(results.labels, np.nan)
     for row in results.rows:
-        if row.legal and row.contender not in results.warnings:
+        if row.legal and row.method not in results.warnings:
             best[row.instance] = float(np.fmin(best[row.instance], row.objective))
     return np.array(list(best.values()))
 
 
-def counts(results: Results, contender: str) -> bool:
-    """Return whether the contender is ranked: all its plans are legal, and it has no warning."""
-    legal = all(row.legal for row in results.rows if row.contender == contender)
-    return legal and contender not in results.warnings
+def counts(results: Results, method: str) -> bool:
+    """Return whether the method is ranked: all its plans are legal, and it has no warning."""
+    legal = all(row.legal for row in results.rows if row.method == method)
+    return legal and method not in results.warnings
 
 
-def gaps(results: Results, contender: str) -> Array:
-    """Return the contender's gaps to the best known, [instances, seeds], as shares of the mean best known.
+def gaps(results: Results, method: str) -> Array:
+    """Return the method's gaps to the best known, [instances, seeds], as shares of the mean best known.
 
-    NaN for a contender that does not count.
+    NaN for a method that does not count.
     """
-    if not counts(results, contender):
+    if not counts(results, method):
         return np.full((len(results.labels), len(results.seeds)), np.nan)
-    differences = by_instance(results, contender) - best_known(results)[:, None]
+    differences = by_instance(results, method) - best_known(results)[:, None]
     return differences / (_gap_scale(results) or 1.0)
 
 
@@ -211,9 +209,9 @@ def reference_of(results: Results, wanted: str | None = None) -> str:
     """Return the baseline for paired differences: `wanted`, the evaluation's own, or the best valid non-oracle.
 
     Raises:
-        ValueError: `wanted` is not a contender.
+        ValueError: `wanted` is not a method.
     """
-    names = results.contenders
+    names = results.methods
     if wanted is not None:
         if wanted not in names:
             raise ValueError(f"--reference: expected one of {', '.join(names)}, got {wanted!r}.")
@@ -225,10 +223,10 @@ def reference_of(results: Results, wanted: str | None = None) -> str:
 
 
 def lines(results: Results, reference: str | None = None) -> list[Line]:
-    """Return a summary of each contender, sorted by mean objective, best first; last, those that do not count."""
+    """Return a summary of each method, sorted by mean objective, best first; last, those that do not count."""
     results = results.final()
     reference = reference_of(results, reference)
-    found = [_line(results, name, reference) for name in results.contenders]
+    found = [_line(results, name, reference) for name in results.methods]
     return sorted(found, key=lambda line: (not line.counts, line.objective.mean))
 
 
@@ -239,7 +237,7 @@ def _units(values: Array) -> Array:
 
 
 def _line(results: Results, name: str, reference: str) -> Line:
-    rows = [row for row in results.rows if row.contender == name]
+    rows = [row for row in results.rows if row.method == name]
     ours, above = _units(by_instance(results, name)), gaps(results, name)
     theirs = _units(by_instance(results, reference))
 
@@ -254,7 +252,7 @@ def _line(results: Results, name: str, reference: str) -> Line:
         difference = difference.widened(math.hypot(half, seed_margin(results, reference)))
 
     return Line(
-        contender=name,
+        method=name,
         kind=results.kinds.get(name, "rule"),
         objective=objective,
         gap=float(above.mean()),
@@ -276,7 +274,7 @@ def _line(results: Results, name: str, reference: str) -> Line:
 
 def _own(column: Column, rows: Sequence[Row]) -> tuple[float, str]:
     """Return the mean of a problem's figure, and its text such as `4.21 ± 0.03`."""
-    values = column.scale * np.array([row.figures.get(column.figure, np.nan) for row in rows])
+    values = column.scale * np.array([row.metrics.get(column.metric, np.nan) for row in rows])
     mean, half = float(values.mean()), round(margin(values), column.digits) if column.interval else 0.0
     return mean, f"{mean:,.{column.digits}f}" + (f" ± {half:,.{column.digits}f}" if half > 0 else "")
 
@@ -288,11 +286,11 @@ def headers(results: Results, reference: str | None = None) -> tuple[str, ...]:
 
 
 def named(line: Line, warnings: Mapping[str, str]) -> str:
-    """Return the contender's name, its number of seeds and, in capitals, why its figures do not count."""
-    why = [*([] if line.legal else ["ILLEGAL"]), *([warnings[line.contender]] if line.contender in warnings else [])]
+    """Return the method's name, its number of seeds and, in capitals, why its figures do not count."""
+    why = [*([] if line.legal else ["ILLEGAL"]), *([warnings[line.method]] if line.method in warnings else [])]
     if line.n_runs > 1:
         why.insert(0, f"{line.n_runs} seeds")
-    return f"{line.contender} ({', '.join(why)})" if why else line.contender
+    return f"{line.method} ({', '.join(why)})" if why else line.method
 
 
 def _mean_over_seeds(line: Line) -> str:
@@ -354,19 +352,19 @@ def terminal_table(results: Results, reference: str | None = None) -> Table:
     unfair = dict.fromkeys(results.warnings, "DOES NOT COUNT")
     if results.columns:
         shown = [i for i, column in enumerate(results.columns) if column.brief]
-        heads = ("contender", *(results.columns[i].header for i in shown))
+        heads = ("method", *(results.columns[i].header for i in shown))
         found = [(named(line, unfair), *(line.own[i][1] for i in shown)) for line in lines(results)]
         intervals = " ±: half the 95 % interval over seeds." if len(results.seeds) > 1 else ""
         return summary_table(title_of(results), heads, found, caption=results.note + intervals)
     theirs = reference_of(results.final(), reference)
     factor, digits, unit = gap_unit(results)
-    columns = ("contender", "objective", "gap to best", "difference (95 %)", "wall s")
+    columns = ("method", "objective", "gap to best", "difference (95 %)", "wall s")
     rows = [
         (
             named(line, unfair),
             _mean_over_seeds(line),
             f"{factor * line.gap:.{digits}f}{unit}" if line.counts else "–",
-            _difference_range(line, results) if line.counts and line.contender != theirs else "",
+            _difference_range(line, results) if line.counts and line.method != theirs else "",
             f"{line.wall:.3g}",
         )
         for line in lines(results, reference)
@@ -380,10 +378,10 @@ def terminal_table(results: Results, reference: str | None = None) -> Table:
 
 
 def faults(results: Results) -> list[str]:
-    """Return a sentence for each contender whose figures do not count."""
+    """Return a sentence for each method whose figures do not count."""
     told = [f"{name}: {why.lower()}; its figures do not count." for name, why in results.warnings.items()]
-    for name in results.contenders:
-        broken = [row for row in results.rows if row.contender == name and not row.legal]
+    for name in results.methods:
+        broken = [row for row in results.rows if row.method == name and not row.legal]
         if broken:
             where = f"{len({row.instance for row in broken})} of {len(results.labels)} instances"
             why = f", such as {broken[0].instance}, {broken[0].refused}" if broken[0].refused else ""
@@ -432,7 +430,7 @@ def marks_of(problem: str, own: bool = False) -> str:
 def expect_targets(out: Path | None, readme: Path | None, marks: str) -> None:
     """Raise ValueError where results could not be written, before a long run starts."""
     if out is not None:
-        expect_folder(out)
+        validate_folder(out)
     if readme is not None:
         between_marks(readme, "", marks)
 
@@ -470,7 +468,7 @@ def insert_table(readme: Path, results: Results, reference: str | None = None, n
 
 
 def print_table(results: Results, reference: str | None = None, console: Console | None = None) -> None:
-    """Print the table, and a warning for each contender whose figures do not count."""
+    """Print the table, and a warning for each method whose figures do not count."""
     console = console or report_console()
     console.print(terminal_table(results, reference))
     for line in results.details.get("notes", ()):

@@ -38,13 +38,13 @@ COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8
 MARKERS = ("o", "s", "^", "D", "v", "P", "X", "*")
 DASHES = (":", "--", "-.", (0, (1, 4)), (0, (9, 3)), (0, (6, 2, 1, 2, 1, 2)))  # of reference lines
 INK = "#010203"  # replaced by the page's own colour
-MOST = 8  # maximum number of contenders in a chart
+MOST = 8  # maximum number of methods in a chart
 SIZE = (7.2, 3.6)  # inches
 
 
 def shown(lines: Sequence[Line]) -> list[str]:
-    """Return the contenders to show in a chart: the best ones, and the last for scale."""
-    names = [line.contender for line in lines if line.counts] or [line.contender for line in lines]
+    """Return the methods to show in a chart: the best ones, and the last for scale."""
+    names = [line.method for line in lines if line.counts] or [line.method for line in lines]
     return names if len(names) <= MOST else [*names[: MOST - 1], names[-1]]
 
 
@@ -54,8 +54,8 @@ def quality_over_time(results: Results, lines: Sequence[Line]) -> str:
     with _chart("time") as (axes, out):
         for name, style in zip(shown(lines), _styles(), strict=False):
             points = []
-            for limit in sorted({row.limit for row in results.rows if row.contender == name}):
-                rows = [row for row in results.rows if row.contender == name and row.limit == limit]
+            for limit in sorted({row.limit for row in results.rows if row.method == name}):
+                rows = [row for row in results.rows if row.method == name and row.limit == limit]
                 points.append((np.mean([row.wall for row in rows]), _mean_gap(results, rows)))
             axes.plot(*zip(*points, strict=True), label=name, clip_on=False, **style)
             highest = np.nanmax([highest, *(gap for _, gap in points)])
@@ -68,7 +68,7 @@ def quality_over_time(results: Results, lines: Sequence[Line]) -> str:
 
 
 def profiles(results: Results, lines: Sequence[Line]) -> str:
-    """Plot the share of instances on which a contender's gap is at most x."""
+    """Plot the share of instances on which a method's gap is at most x."""
     final = results.final()
     of = {name: gap_unit(results)[0] * gaps(final, name).mean(axis=1) for name in shown(lines)}
     top = max(1e-3, float(np.nanmax([np.nanquantile(values, 0.95) for values in of.values()])))
@@ -84,7 +84,7 @@ def profiles(results: Results, lines: Sequence[Line]) -> str:
 
 
 def by_instance_chart(results: Results, lines: Sequence[Line]) -> str:
-    """Plot the gap of every contender on every instance."""
+    """Plot the gap of every method on every instance."""
     final, highest = results.final(), 0.0
     with _chart("instances") as (axes, out):
         for (i, name), style in zip(enumerate(shown(lines)), _styles(), strict=False):
@@ -125,8 +125,8 @@ def learning_curves(title: str, curves: Sequence[Curve], unit: Literal["steps", 
             spread = np.array([margin(values) for values in curve.values])
             if spread.any():
                 axes.fill_between(progress, mean - spread, mean + spread, color=style["color"], alpha=0.2, lw=0)
-        for (opponent, value), dash in zip(marks.items(), itertools.cycle(DASHES), strict=False):
-            axes.axhline(value, color=INK, linestyle=dash, linewidth=1, label=opponent)
+        for (baseline, value), dash in zip(marks.items(), itertools.cycle(DASHES), strict=False):
+            axes.axhline(value, color=INK, linestyle=dash, linewidth=1, label=baseline)
         axes.set_xlabel(f"{unit} of training")
         axes.xaxis.set_major_formatter("{x:,.10g}")
         axes.locator_params(axis="x", nbins=5)
@@ -153,7 +153,7 @@ def _styles() -> Iterator[dict[str, Any]]:
 
 
 def _symlog(axes: Any, which: str, highest: float) -> None:
-    """Set a log scale that is linear below one percent, where the best contenders lie; leave room for markers."""
+    """Set a log scale that is linear below one percent, where the best methods lie; leave room for markers."""
     getattr(axes, f"set_{which}scale")("symlog", linthresh=1.0)
     getattr(axes, f"set_{which}lim")(-0.15, 1.5 * max(1.0, highest))
 
@@ -264,7 +264,7 @@ def _anchors(chapters: Sequence[Chapter]) -> list[tuple[str, str]]:
 
 
 def _summary(chapters: Sequence[Chapter], names: Sequence[tuple[str, str]]) -> str:
-    """Return a table of the best non-oracle contender of each comparison."""
+    """Return a table of the best non-oracle method of each comparison."""
     rows = []
     for chapter, (at, title) in zip(chapters, names, strict=True):
         results = chapter.results
@@ -273,7 +273,7 @@ def _summary(chapters: Sequence[Chapter], names: Sequence[tuple[str, str]]) -> s
         found = [
             f'<th scope="row"><a href="#{at}">{escape(title)}</a></th>',
             f"<td>{len(results.labels)}</td>",
-            f'<td class="word">{escape(line.contender)} ({KINDS.get(line.kind, line.kind)})</td>',
+            f'<td class="word">{escape(line.method)} ({KINDS.get(line.kind, line.kind)})</td>',
             f"<td>{escape(str(line.objective))}</td>",
             f"<td>{factor * line.gap:.{digits}f}{unit}</td>",
             f"<td>{line.wall:.3g}</td>",
@@ -296,8 +296,8 @@ def _summary(chapters: Sequence[Chapter], names: Sequence[tuple[str, str]]) -> s
 
 
 def _wanted(results: Results, reference: str | None) -> str | None:
-    """Return the reference if it is one of the contenders."""
-    return reference if reference in results.contenders else None
+    """Return the reference if it is one of the methods."""
+    return reference if reference in results.methods else None
 
 
 def _chapter(chapter: Chapter, at: str, title: str, reference: str | None) -> str:

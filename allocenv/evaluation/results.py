@@ -43,7 +43,7 @@ class Results(records.Results):
 
         summaries = [
             {
-                "contender": line.contender,
+                "method": line.method,
                 "kind": line.kind,
                 "seeds": line.n_runs,
                 "objective": line.objective.mean,
@@ -58,4 +58,4 @@ class Results(records.Results):
             }
             for line in lines(self)
         ]
-        return pandas.DataFrame(summaries).set_index("contender")
+        return pandas.DataFrame(summaries).set_index("method")

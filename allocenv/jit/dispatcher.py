@@ -40,7 +40,7 @@ from numba.core.codegen import JITCodeLibrary
 from numba.core.compiler_lock import global_compiler_lock
 from numba.core.registry import CPUDispatcher
 
-from allocenv.utils.hashing import check_sum
+from allocenv.utils.hashing import checksum
 from allocenv.utils.io import write_atomically
 from allocenv.utils.locks import hold_lock
 from allocenv.utils.paths import cache_folder
@@ -252,7 +252,7 @@ def _say_once(text: str) -> None:
 
 
 # This file decides how kernels are compiled and stored.
-_VERSIONS = check_sum(Path(__file__)), numba.__version__, np.__version__, sys.version_info[:2]
+_VERSIONS = checksum(Path(__file__)), numba.__version__, np.__version__, sys.version_info[:2]
 _cleaned = False
 _said: set[str] = set()
 

@@ -14,7 +14,7 @@ from typing import Any
 import numba
 from numba.core import event
 
-from allocenv.utils.hashing import check_sum
+from allocenv.utils.hashing import checksum
 from allocenv.utils.io import write_atomically
 from allocenv.utils.paths import cache_folder
 from allocenv.utils.pause import paused
@@ -80,12 +80,12 @@ def _write_checksums(folder: Path) -> None:
         checksum_file = _checksum_file(entry)
         with suppress(OSError):  # an entry without a checksum is compiled again
             if not checksum_file.exists() or checksum_file.stat().st_mtime_ns < entry.stat().st_mtime_ns:
-                write_atomically(checksum_file, check_sum(entry))
+                write_atomically(checksum_file, checksum(entry))
 
 
 def _is_intact(entry: Path) -> bool:
     try:
-        return _checksum_file(entry).read_bytes() == check_sum(entry).encode()
+        return _checksum_file(entry).read_bytes() == checksum(entry).encode()
     except OSError:
         return False
 

@@ -156,7 +156,7 @@ def register_environments() -> None:
         if spec.two_step:
             gymnasium.register(
                 f"allocenv/{spec.two_step_title}",
-                entry_point="allocenv.wrappers.single:SequentialEnv",
-                vector_entry_point="allocenv.wrappers.vector:SequentialVectorEnv",
+                entry_point="allocenv.wrappers.single:TwoStepEnv",
+                vector_entry_point="allocenv.wrappers.vector:TwoStepVectorEnv",
                 kwargs={"problem": name},
             )

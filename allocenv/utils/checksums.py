@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from allocenv.utils.errors import InputError
-from allocenv.utils.hashing import check_sum
+from allocenv.utils.hashing import checksum
 from allocenv.utils.io import read_text
 
 CHECKSUM = "checksum"
@@ -46,7 +46,7 @@ def _checksum(document: Mapping[str, Any], editable: Collection[str]) -> str:
     """Return a checksum that survives reformatting: other indentation, sorted keys, or 1 for 1.0 as jq writes it."""
     text = json.dumps({key: value for key, value in document.items() if key not in (CHECKSUM, *editable)})
     content = json.loads(text, parse_float=_plain_number)
-    return check_sum(json.dumps(content, sort_keys=True))
+    return checksum(json.dumps(content, sort_keys=True))
 
 
 def _plain_number(text: str) -> float:

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 
-def check_sum(content: str | Path) -> str:
+def checksum(content: str | Path) -> str:
     """Return the checksum of a text, or of a file's bytes, as 16 hexadecimal digits."""
     digest = blake2b(digest_size=8)
     if isinstance(content, str):

@@ -101,7 +101,7 @@ def write_atomically(path: str | os.PathLike[str], content: str | bytes) -> None
         raise
 
 
-def expect_folder(out: Path) -> None:
+def validate_folder(out: Path) -> None:
     """Raise ValueError if the folder of the option --out is a file, before a long run starts."""
     if out.exists() and not out.is_dir():
         raise ValueError(f"--out: expected a folder, got {out}, which is a file.")

@@ -75,7 +75,7 @@ def action_masks(batch: Batch, slot_mask: BoolArray) -> BoolArray:
     """Return the masks in sb3-contrib's format: the parts of an action side by side, one row per instance.
 
     With one slot, the masks are exact: [B, N * V]. For pairs, they are [B, S + N * V]: slots are exact, by slot_mask
-    [B, S], but every placement counts as possible, because legality depends on the slot. Sequential choices are exact.
+    [B, S], but every placement counts as possible, because legality depends on the slot. TwoStepBatch choices are exact.
     """
     sizes = batch.problem.sizes
     if sizes.slots == 1:
@@ -104,9 +104,9 @@ def one_slot_choices(batch: Batch) -> dict[str, Array]:
     return {"placements": batch.placement_features(slots), "action_mask": batch.placement_mask(slots).view(np.int8)}
 
 
-def is_sequential(problem: Problem, sequential: bool | None = None) -> bool:
+def is_two_step(problem: Problem, two_step: bool | None = None) -> bool:
     """Return whether slot and placement are chosen in two steps; by default, where exact masks need that."""
-    return problem.sizes.slots > 1 if sequential is None else sequential
+    return problem.sizes.slots > 1 if two_step is None else two_step
 
 
 def row(arrays: dict[str, Array], b: int) -> dict[str, Array]:
@@ -205,7 +205,7 @@ def n_choices(sizes: Sizes) -> int:
     return max(sizes.slots, sizes.placements)
 
 
-def sequential_space(sizes: Sizes) -> spaces.Dict:
+def two_step_space(sizes: Sizes) -> spaces.Dict:
     """Return the observation space of one instance, with the progress of its two-step action."""
     return spaces.Dict(
         {
@@ -217,7 +217,7 @@ def sequential_space(sizes: Sizes) -> spaces.Dict:
     )
 
 
-class Sequential:
+class TwoStepBatch:
     """Batch that takes slot and placement in two steps.
 
     A slot that cannot be chosen is accepted, but then no placement is legal. The penalty comes with the second choice,
@@ -267,7 +267,7 @@ class Sequential:
         return outcome
 
     def observe(self) -> dict[str, Array]:
-        """Return the observation in fresh arrays, named as in `sequential_space`, each with B rows."""
+        """Return the observation in fresh arrays, named as in `two_step_space`, each with B rows."""
         observation = self.batch.observe()
         return {
             **as_dict(observation),

@@ -7,7 +7,7 @@ from typing import Any
 
 from allocenv.core import FeatureNames, Problem
 from allocenv.problems.registry import PROBLEMS, REGISTRY, ProblemSpec
-from allocenv.wrappers import action_space, n_choices, observation_space, sequential_space
+from allocenv.wrappers import action_space, n_choices, observation_space, two_step_space
 
 SECTIONS = ("Action", "Observation", "Rewards", "Start", "End", "Args", "Source")  # of a problem's docstring
 KEYS = {
@@ -38,7 +38,7 @@ def environment_page(name: str, picture: str | None = None) -> str:
     problem = kind()
     spec = REGISTRY[name]
     env_id = spec.two_step_title if spec.two_step else spec.title
-    space = sequential_space(problem.sizes) if spec.two_step else observation_space(problem.sizes)
+    space = two_step_space(problem.sizes) if spec.two_step else observation_space(problem.sizes)
 
     description, texts = sections(getdoc(kind) or "")
     missing = [f"`{title}:`" for title in SECTIONS if title not in texts]
@@ -88,7 +88,7 @@ def _describe_action_space(problem: Problem, spec: ProblemSpec) -> str:
 
     return (
         f"{summary} An action is a pair (slot, placement),\n"
-        "chosen in two steps; the reward comes with the second. With `sequential=False`, or as\n"
+        "chosen in two steps; the reward comes with the second. With `two_step=False`, or as\n"
         f"`allocenv/{spec.title}`, the pair is one step of `{action_space(problem.sizes)}`. That form\n"
         "has no exact mask, and lacks the keys `placements`, `action_mask`, `stage` and `chosen`."
     )

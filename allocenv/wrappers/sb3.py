@@ -15,21 +15,21 @@ from allocenv.core.batch import Batch
 from allocenv.wrappers import (
     RENDER_FPS,
     RENDER_MODES,
-    Sequential,
+    TwoStepBatch,
     action_masks,
     action_space,
     as_dict,
     as_pairs,
     as_problem,
     expect_render_mode,
-    is_sequential,
+    is_two_step,
     metric_infos,
     n_choices,
     observation_space,
     one_slot_choices,
     render_row,
     row,
-    sequential_space,
+    two_step_space,
 )
 
 
@@ -37,17 +37,17 @@ def make_sb3(
     problem: str | Problem,
     n_envs: int = 16,
     seed: int = 0,
-    sequential: bool | None = None,
+    two_step: bool | None = None,
     threads: int = 1,
     render_mode: str | None = None,
     **params: Any,
 ) -> "AllocVecEnv":
     """Create the VecEnv of a problem, given as an object or by its name with parameters.
 
-    By default actions are Discrete and exactly masked; `sequential` and `render_mode` are as in `make`.
+    By default actions are Discrete and exactly masked; `two_step` and `render_mode` are as in `make`.
     """
     problem = as_problem(problem, params)
-    env_class = SequentialVecEnv if is_sequential(problem, sequential) else AllocVecEnv
+    env_class = TwoStepVecEnv if is_two_step(problem, two_step) else AllocVecEnv
     return env_class(problem, n_envs, seed, threads, render_mode)
 
 
@@ -115,7 +115,7 @@ class AllocVecEnv(VecEnv):
         return seen, rewards, dones, infos
 
     def action_masks(self) -> BoolArray:
-        """Return the masks of `wrappers.action_masks`: [B, number of logits]; with `sequential=True` they are exact."""
+        """Return the masks of `wrappers.action_masks`: [B, number of logits]; with `two_step=True` they are exact."""
         return action_masks(self.batch, self._seen["slot_mask"].view(np.bool_))
 
     def env_method(
@@ -196,14 +196,14 @@ class AllocVecEnv(VecEnv):
         return as_dict(self._observation) | one_slot_choices(self.batch)
 
 
-class SequentialVecEnv(AllocVecEnv):
+class TwoStepVecEnv(AllocVecEnv):
     """VecEnv that takes slot and placement as two choices of one Discrete space, under exact masks."""
 
     def __init__(
         self, problem: Problem, n_envs: int, seed: int = 0, threads: int = 1, render_mode: str | None = None
     ) -> None:
         super().__init__(problem, n_envs, seed, threads, render_mode)
-        self._halves = Sequential(self.batch)
+        self._halves = TwoStepBatch(self.batch)
 
     def action_masks(self) -> BoolArray:
         """Return the mask of legal choices: [B, max(S, N * V)]."""
@@ -219,7 +219,7 @@ class SequentialVecEnv(AllocVecEnv):
 
     def _spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
         sizes = self.problem.sizes
-        return sequential_space(sizes), spaces.Discrete(n_choices(sizes))
+        return two_step_space(sizes), spaces.Discrete(n_choices(sizes))
 
     def _reset(self, seed: int | None) -> None:
         self._halves.reset(seed)

@@ -12,19 +12,19 @@ from allocenv.wrappers import (
     HUMAN,
     RENDER_FPS,
     RENDER_MODES,
-    Sequential,
+    TwoStepBatch,
     action_masks,
     action_space,
     as_pairs,
     as_problem,
     checked_seed,
     expect_render_mode,
-    is_sequential,
+    is_two_step,
     metric_infos,
     n_choices,
     observation_space,
     render_row,
-    sequential_space,
+    two_step_space,
 )
 
 Observed = dict[str, Array]
@@ -37,7 +37,7 @@ class AllocEnv(gymnasium.Env[Observed, Any]):
     Action: the pair (slot, placement) as MultiDiscrete([S, N * V]); the placement alone, Discrete(N * V), if the
     problem has one slot. An illegal action never raises: it does nothing, is penalised and sets `info["illegal"]`.
     Which placements are legal depends on the slot, which a mask of MultiDiscrete cannot express: call
-    `placement_mask(slot)` between the two choices, or use `SequentialEnv`.
+    `placement_mask(slot)` between the two choices, or use `TwoStepEnv`.
 
     `info` is flat and holds NumPy values, from the reset on: `illegal` (bool, shape ()), `metrics/objective` and the
     problem's other metrics (float64), and `slot_mask` (int8 [S]: slots with at least one legal placement) or, if there
@@ -159,7 +159,7 @@ def _instance(options: dict[str, Any] | None) -> Any:
     return options.get("instance")
 
 
-class SequentialEnv(AllocEnv):
+class TwoStepEnv(AllocEnv):
     """Gymnasium environment that takes slot and placement in two steps: Discrete(max(S, N * V)).
 
     The observation gains `stage` (0: choose a slot, 1: choose its placement), `chosen` (the slot, or -1),
@@ -170,26 +170,26 @@ class SequentialEnv(AllocEnv):
 
     def __init__(self, problem: str | Problem, render_mode: str | None = None, **params: Any) -> None:
         super().__init__(problem, render_mode, **params)
-        self.sequential = Sequential(self.batch)
-        self.observation_space = sequential_space(self.problem.sizes)
+        self.two_step = TwoStepBatch(self.batch)
+        self.observation_space = two_step_space(self.problem.sizes)
         self.action_space = spaces.Discrete(n_choices(self.problem.sizes))
 
     def action_masks(self) -> BoolArray:
         """Return the mask of legal choices: [max(S, N * V)]."""
-        mask: BoolArray = self.sequential.action_masks()[0]
+        mask: BoolArray = self.two_step.action_masks()[0]
         return mask
 
     def _begin(self, instance: Instance | None) -> None:
         if instance is None:
-            self.sequential.reset()
+            self.two_step.reset()
         else:
-            self.sequential.load([instance])
+            self.two_step.load([instance])
 
     def _carry_out(self, action: Any) -> Outcome:
-        return self.sequential.step(np.asarray(action)[None])
+        return self.two_step.step(np.asarray(action)[None])
 
     def _observe(self) -> Observed:
-        return {name: array[0] for name, array in self.sequential.observe().items()}
+        return {name: array[0] for name, array in self.two_step.observe().items()}
 
     def _info(self, seen: Observed, illegal: bool) -> Info:
         info = metric_infos(self.problem.metrics(self.batch.state, 0))
@@ -197,14 +197,14 @@ class SequentialEnv(AllocEnv):
 
 
 def make(
-    problem: str | Problem, render_mode: str | None = None, *, sequential: bool | None = None, **params: Any
+    problem: str | Problem, render_mode: str | None = None, *, two_step: bool | None = None, **params: Any
 ) -> AllocEnv:
     """Create a Gymnasium environment: by default with Discrete actions, whose exact mask is in the observation.
 
     Args:
         problem: a name such as `vm`, `module:Class`, or a `Problem`.
         render_mode: `ansi`, `rgb_array`, `human` or None.
-        sequential: whether slot and placement are chosen in two steps; by default, if there are several slots. With
+        two_step: whether slot and placement are chosen in two steps; by default, if there are several slots. With
             False an action is the pair (slot, placement), for which no mask is exact.
         params: parameters of a named problem; `allocenv list PROBLEM` shows them.
 
@@ -212,10 +212,10 @@ def make(
         ValueError: an unknown problem, render mode or value of a parameter.
     """
     problem = as_problem(problem, params)
-    env_class = SequentialEnv if is_sequential(problem, sequential) else AllocEnv
+    env_class = TwoStepEnv if is_two_step(problem, two_step) else AllocEnv
     return env_class(problem, render_mode)
 
 
-def make_sequential(problem: str | Problem, render_mode: str | None = None, **params: Any) -> SequentialEnv:
+def make_two_step(problem: str | Problem, render_mode: str | None = None, **params: Any) -> TwoStepEnv:
     """Create a Gymnasium environment that takes slot and placement in two Discrete steps, each under its exact mask."""
-    return SequentialEnv(problem, render_mode, **params)
+    return TwoStepEnv(problem, render_mode, **params)

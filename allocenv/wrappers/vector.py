@@ -15,7 +15,7 @@ from allocenv.wrappers import (
     BATCH_MODES,
     RENDER_FPS,
     Seeds,
-    Sequential,
+    TwoStepBatch,
     action_masks,
     action_space,
     as_dict,
@@ -23,14 +23,14 @@ from allocenv.wrappers import (
     as_problem,
     expect_render_mode,
     from_dict,
-    is_sequential,
+    is_two_step,
     n_choices,
     observation_space,
     one_slot_choices,
     render_row,
     row,
     row_generators,
-    sequential_space,
+    two_step_space,
     vector_metric_infos,
     whole_seed,
 )
@@ -185,7 +185,7 @@ class AllocVectorEnv(VectorEnv[Observed, Any, Array]):
         if len(instances) != len(rows):
             raise ValueError(f"Expected {len(rows)} instances, one for each row to reset, got {len(instances)}.")
         for b, instance in zip(rows, instances, strict=True):
-            self.problem.fill(self.batch.state, b, instance)
+            self.problem.reset_row(self.batch.state, b, instance)
 
     def _restart_at_once(self, rows: list[int], illegal: BoolArray) -> tuple[Observed, Infos]:
         seen = self._observe()
@@ -218,36 +218,36 @@ class AllocVectorEnv(VectorEnv[Observed, Any, Array]):
         return mask
 
 
-class SequentialVectorEnv(AllocVectorEnv):
-    """Vector environment with the two-step actions of `SequentialEnv`; everything else is as in `AllocVectorEnv`.
+class TwoStepVectorEnv(AllocVectorEnv):
+    """Vector environment with the two-step actions of `TwoStepEnv`; everything else is as in `AllocVectorEnv`.
 
     `infos["action_mask"]` repeats the masks of the observation.
     """
 
     def __init__(self, problem: str | Problem, num_envs: int = 1, *args: Any, **params: Any) -> None:
         super().__init__(problem, num_envs, *args, **params)
-        self.sequential = Sequential(self.batch)
+        self.two_step = TwoStepBatch(self.batch)
 
     def action_masks(self) -> BoolArray:
         """Return the mask of legal choices: [B, max(S, N * V)]."""
-        return self.sequential.action_masks()
+        return self.two_step.action_masks()
 
     def _spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
         sizes = self.problem.sizes
-        return sequential_space(sizes), spaces.Discrete(n_choices(sizes))
+        return two_step_space(sizes), spaces.Discrete(n_choices(sizes))
 
     def _begin(self, rows: list[int], instances: Sequence[Instance] | None) -> None:
         super()._begin(rows, instances)
-        self.sequential.expect_slots(rows)
+        self.two_step.expect_slots(rows)
 
     def _carry_out(self, actions: Any, over: list[int]) -> Outcome:
-        return self.sequential.step(actions)  # no effect in ended rows, which expect a slot
+        return self.two_step.step(actions)  # no effect in ended rows, which expect a slot
 
     def _restart(self, rows: list[int]) -> None:
-        self.sequential.restart(rows)
+        self.two_step.restart(rows)
 
     def _observe(self) -> Observed:
-        return self.sequential.observe()
+        return self.two_step.observe()
 
     def _observe_again(self, seen: Observed, rows: list[int]) -> Observed:
         return self._observe()
@@ -260,13 +260,13 @@ def make_vec(
     threads: int = 1,
     render_mode: str | None = None,
     *,
-    sequential: bool | None = None,
+    two_step: bool | None = None,
     **params: Any,
 ) -> AllocVectorEnv:
     """Create a native Gymnasium vector environment of `num_envs` instances.
 
-    `problem`, `sequential` and `params` are as in `make`, the other arguments as in `AllocVectorEnv`.
+    `problem`, `two_step` and `params` are as in `make`, the other arguments as in `AllocVectorEnv`.
     """
     problem = as_problem(problem, params)
-    env_class = SequentialVectorEnv if is_sequential(problem, sequential) else AllocVectorEnv
+    env_class = TwoStepVectorEnv if is_two_step(problem, two_step) else AllocVectorEnv
     return env_class(problem, num_envs, autoreset_mode, threads, render_mode)

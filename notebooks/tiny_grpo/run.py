@@ -3,7 +3,7 @@
     python notebooks/tiny_grpo/run.py --allocator posterior --seed 0 --steps 480 --out out/tiny_grpo
 
 One thread, CPU. The supervised start is trained once per folder. Groups without a gradient are left out, and the
-optimiser steps once per `--mini-batch` of the other rollouts, so a step that brings more signal is learnt from longer,
+optimiser steps once per `--mini-batch` of the other rollouts, so a step that brings more signal is learned from longer,
 whatever the allocator. A run that was stopped goes on exactly where it was; more `--steps` lengthen it. Writes
 ALLOCATOR-SEED.csv: share of solved answers on the trained pool and on unseen questions, by rollouts spent;
 `compare.py` reads them.

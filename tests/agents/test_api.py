@@ -44,7 +44,7 @@ def play(agent, env, instance):
 
 
 def objectives(results, name):
-    return results.to_pandas(per_instance=True).query("contender == @name").objective.tolist()
+    return results.to_pandas(per_instance=True).query("method == @name").objective.tolist()
 
 
 def small_model(env, algorithm=MaskablePPO, policy=allocenv.SetPolicy):
@@ -55,7 +55,7 @@ def small_model(env, algorithm=MaskablePPO, policy=allocenv.SetPolicy):
 def test_a_pretrained_agent_scores_in_gymnasium_as_in_evaluate(name, problem):
     agent = allocenv.load(name)
     env = agent.make_env(problem, **{"storage": {"episode": 300}, "budget": {"updates": 2}}.get(problem, {}))
-    instances = [env.problem.draw(np.random.default_rng([777, index])) for index in range(2)]
+    instances = [env.problem.sample_instance(np.random.default_rng([777, index])) for index in range(2)]
 
     results = allocenv.evaluate(env.problem, {"agent": name}, against=[], instances=instances, seconds=0.01)
     assert [play(agent, env, instance) for instance in instances] == pytest.approx(objectives(results, "agent"))
@@ -128,7 +128,7 @@ def test_predict_takes_a_batch_whose_rows_are_at_different_stages():
     assert actions.tolist() == [agent.predict(first)[0], agent.predict(second)[0]]
 
     with pytest.raises(ValueError, match="-TwoStep"):
-        agent.predict(allocenv.make("vm", n_pms=6, sequential=False).reset()[0])
+        agent.predict(allocenv.make("vm", n_pms=6, two_step=False).reset()[0])
 
 
 def test_normalised_observations_are_normalised_again_or_refused(tmp_path):

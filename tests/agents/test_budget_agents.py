@@ -28,4 +28,4 @@ def test_both_configs_train_and_are_judged_beside_the_rules(cli, tmp_path):
     agents = [part for run in runs for part in ("--agent", run)]
     status, _, err = cli("evaluate", "budget", *agents, "--against", "even", "--limit", 2, "--out", "figures")
     assert (status, err) == (0, "")
-    assert set(read_results(tmp_path / "figures").contenders) == {"even", *(f"{name}:{name}-seed0" for name in OF)}
+    assert set(read_results(tmp_path / "figures").methods) == {"even", *(f"{name}:{name}-seed0" for name in OF)}

@@ -104,8 +104,12 @@ def test_a_file_that_is_no_toml_is_named(tmp_path):
         ("ppo", "agent_params.gamma=1.5", r"gamma from 0 to 1, got 1.5"),
         ("ppo", "agent_params.gamma=nan", r"gamma from 0 to 1, got nan"),
         ("two_stage", "agent_params.n_queries=0", r"n_queries >= 1, got 0"),
-        ("two_stage", "agent_params.imitation_wander=2.0", r"wander in \[0, 1\]"),
-        ("two_stage", "agent_params.lessons=[3]", r"agent_params.lessons: found \[3\], expected a list"),
+        ("two_stage", "agent_params.imitation_rollin_prob=2.0", r"wander in \[0, 1\]"),
+        (
+            "two_stage",
+            "agent_params.imitation_variants=[3]",
+            r"agent_params.imitation_variants: found \[3\], expected a list",
+        ),
         ("ppo", "train.device='abacus'", r"device such as cpu"),
         ("ppo", "seed=-1", r"seed: found -1, expected an integer from 0"),
         ("ppo", "params.source=3", r"params.source: found 3, expected a string"),
@@ -121,7 +125,9 @@ def test_what_no_training_could_use_is_refused(tmp_path, agent, override, messag
 
 def test_whatever_is_in_a_lesson_reads_back_equal(tmp_path):
     path = tmp_path / "config.toml"
-    path.write_text('problem = "vm"\nagent = "two_stage"\nagent_params = {lessons = [{}, {"a b" = [1, 2024-01-02]}]}')
+    path.write_text(
+        'problem = "vm"\nagent = "two_stage"\nagent_params = {imitation_variants = [{}, {"a b" = [1, 2024-01-02]}]}'
+    )
     config = RunConfig.load(path)
     path.write_text(config.to_toml())
     assert RunConfig.load(path) == config

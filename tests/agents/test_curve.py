@@ -14,7 +14,7 @@ FIGURES = {"objective": 0.25}
 
 def test_a_curve_has_its_reference_lines_though_nothing_has_changed(tiny, tmp_path):
     train(
-        tiny(total_steps=16), tmp_path, progress=False, evaluate=lambda policy: FIGURES, opponents={"greedy": FIGURES}
+        tiny(total_steps=16), tmp_path, progress=False, evaluate=lambda policy: FIGURES, baselines={"greedy": FIGURES}
     )
     training = read_training(tmp_path)
     assert {each.objective for each in training.evaluations} == {0.25} == set(training.marks.values())

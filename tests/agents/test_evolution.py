@@ -15,7 +15,7 @@ def small(**changes):
         "agent": "evolution",
         "params": {"n_tasks": 6, "action": "entity"},
         "train": {"total_steps": 90, "figures": False, "checkpoint_every": 30},
-        "agent_params": {"population": 4, "step_size": 0.2, "course": {"missions": 6, "patience": 0.05}},
+        "agent_params": {"population": 4, "step_size": 0.2, "fitness": {"missions": 6, "patience": 0.05}},
     }
     return RunConfig.from_dict(values | changes)
 
@@ -45,9 +45,9 @@ def test_a_short_training_improves(tmp_path):
     config = small(train={"total_steps": 900, "figures": False})
     train(config, tmp_path, progress=False)
     agent = TrainedAgent.from_run(tmp_path, "last").build()
-    both = np.stack([agent.course.start(), agent.strategy.mean])
-    start, learnt = agent.course.returns(both, np.random.default_rng(99)).mean(axis=1)
-    assert learnt > start
+    both = np.stack([agent.fitness.start(), agent.strategy.mean])
+    start, learned = agent.fitness.returns(both, np.random.default_rng(99)).mean(axis=1)
+    assert learned > start
 
 
 def test_the_same_seed_gives_the_same_numbers_and_a_resumed_run_too(tmp_path):
@@ -64,8 +64,8 @@ def test_the_same_seed_gives_the_same_numbers_and_a_resumed_run_too(tmp_path):
 
 
 def test_a_problem_without_a_course_and_wrong_settings_are_named(tmp_path):
-    with pytest.raises(ConfigError, match="no course"):
+    with pytest.raises(ConfigError, match="no fitness"):
         train(small(problem="vm", params={}), tmp_path, progress=False)
-    wrong = {"course": {"misions": 3}}
-    with pytest.raises(ConfigError, match="course"):
+    wrong = {"fitness": {"misions": 3}}
+    with pytest.raises(ConfigError, match="fitness"):
         train(small(agent_params=wrong), tmp_path / "b", progress=False)

@@ -54,7 +54,9 @@ def test_a_subclass_of_the_built_in_network_acts_by_its_own_code():
     for network_class in (allocenv.TwoStageNetwork, Same, Contrary):
         network = network_class(Widths.of(problem.sizes))
         network.load_state_dict(allocenv.load("vm_two_stage").weights)
-        (episode,) = rollout(problem, [problem.draw(np.random.default_rng(0))], TwoStagePolicy(network.for_decoding()))
+        (episode,) = rollout(
+            problem, [problem.sample_instance(np.random.default_rng(0))], TwoStagePolicy(network.for_decoding())
+        )
         costs.append(episode.cost)
 
     assert costs[0] == costs[1] < costs[2]

@@ -66,8 +66,8 @@ def test_it_has_the_whole_command_line(packing, cli, tmp_path):
     assert status == 0
     assert "\noracle\\_planner & oracle & " in (tmp_path / "table.tex").read_text()
     assert out.count("bins used, lower is better") == 1
-    contenders = re.findall(r"^ +(\w+) +\d", out, re.M)
-    assert sorted(contenders) == ["best_fit", "first_fit", "greedy", "oracle_planner", "random"]
+    methods = re.findall(r"^ +(\w+) +\d", out, re.M)
+    assert sorted(methods) == ["best_fit", "first_fit", "greedy", "oracle_planner", "random"]
     status, out, _ = cli("plan", NAME, *small, "--time", 0.2)
     assert status == 0
     assert "bins used 8.0000 -> " in out
@@ -127,7 +127,7 @@ def test_a_state_that_does_not_count_its_steps_is_refused_at_the_start(fails, mo
     code = LATE.replace("    steps: np.ndarray\n", "").replace("State(np.zeros(n, int), ", "State(")
     (tmp_path / "uncounted.py").write_text(code)
     monkeypatch.syspath_prepend(str(tmp_path))
-    assert "Late.empty: the state needs a field `steps`" in fails("plan", "uncounted:Late", "--time", 0.2)
+    assert "Late.allocate_state: the state needs a field `steps`" in fails("plan", "uncounted:Late", "--time", 0.2)
 
 
 LATE = """
@@ -150,7 +150,7 @@ class Late(Problem):
     is_over = lambda self, state, b: state.done[b] == 3
     cost = lambda self, state, b: float(state.done[b])
 
-    def fill(self, state, b, instance):
+    def reset_row(self, state, b, instance):
         state.done[b] = state.steps[b] = 0
 
     def placement_mask(self, state, slots, out, lo, hi):

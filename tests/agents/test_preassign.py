@@ -153,7 +153,7 @@ def test_a_resumed_run_ends_at_the_same_weights(tmp_path):
 
 def test_missions_are_decided_alike_alone_and_together(network):
     problem = make_problem("task", n_entities=8, n_slots=2, n_tasks=4, n_abilities=2, observation="raw")
-    missions = [problem.draw(np.random.default_rng(i)) for i in range(3)]
+    missions = [problem.sample_instance(np.random.default_rng(i)) for i in range(3)]
 
     def nets(chosen):
         batch = Batch(problem, len(chosen))
@@ -223,7 +223,7 @@ def play(agent, params, state=None, keeps_state=True, deterministic=True, explor
     """Return the net value on a fixed mission and the last state; the episode must end by legal actions."""
     env = agent.make_env(**params)
     rng = np.random.default_rng([777, 0])
-    obs, info = env.reset(options={"instance": env.problem.draw(rng)})
+    obs, info = env.reset(options={"instance": env.problem.sample_instance(rng)})
 
     terminated = False
     while not terminated:

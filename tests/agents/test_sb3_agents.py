@@ -30,7 +30,7 @@ def test_an_agent_learns_in_units_and_acts_on_a_batch(tiny, name):
     phase.unit()
     assert phase.count() == 16
     assert not phase.ended
-    assert {"return", "objective"} <= agent.figures().keys()
+    assert {"return", "objective"} <= agent.metrics().keys()
     batch = Batch(agent.problem, 3)
     batch.reset(1)
     actions = agent.policy()(batch)
@@ -56,7 +56,7 @@ def test_the_learning_of_an_agent_can_be_saved_and_gone_on_with(tiny, name):
 def test_no_action_is_illegal_in_training_or_after_it(tiny, name):
     agent = build(tiny(name))
     agent.unit()
-    assert agent.figures()["illegal"] == 0
+    assert agent.metrics()["illegal"] == 0
 
     batch = Batch(agent.problem, 8)
     batch.reset(0)

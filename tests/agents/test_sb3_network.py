@@ -7,7 +7,7 @@ from torch.nn.functional import pad
 
 from allocenv.agents.sb3.extractor import FORBIDDEN, SetExtractor
 from allocenv.core import Sizes
-from allocenv.wrappers import PLACEMENT, SLOT, observation_space, sequential_space
+from allocenv.wrappers import PLACEMENT, SLOT, observation_space, two_step_space
 
 SIZES = Sizes(slots=5, bins=3, variants=2, slot_features=4, bin_features=3, context=2, placement_features=3)
 WIDTH = 8
@@ -29,12 +29,12 @@ def random_observation(space):
 @pytest.fixture
 def extractor():
     torch.manual_seed(0)
-    return SetExtractor(sequential_space(SIZES), WIDTH)
+    return SetExtractor(two_step_space(SIZES), WIDTH)
 
 
 @pytest.fixture
 def obs():
-    return random_observation(sequential_space(SIZES))
+    return random_observation(two_step_space(SIZES))
 
 
 def test_slot_scores_follow_a_permutation_of_the_slots(extractor, obs):
@@ -63,7 +63,7 @@ def test_placement_scores_follow_a_permutation_of_the_bins(extractor, obs):
 
 
 def test_rows_of_padding_change_nothing_and_weights_fit_a_larger_instance(extractor, obs):
-    larger = SetExtractor(sequential_space(SIZES._replace(slots=7, bins=4)), WIDTH)
+    larger = SetExtractor(two_step_space(SIZES._replace(slots=7, bins=4)), WIDTH)
     larger.load_state_dict(extractor.state_dict())
     padded = obs | {
         "slots": pad(obs["slots"], (0, 0, 0, 2)),

@@ -1,4 +1,4 @@
-"""SB3's agents on task allocation from the shipped configs: trained, gone on with, judged among its opponents."""
+"""SB3's agents on task allocation from the shipped configs: trained, gone on with, judged among its baselines."""
 
 import json
 from pathlib import Path
@@ -47,7 +47,7 @@ def test_the_bound_is_a_line_of_the_comparison(cli, tmp_path):
     status, _, err = cli("evaluate", "task", *what, "--out", tmp_path)
     assert (status, err) == (0, "")
     results = read_results(tmp_path)
-    assert [(row.contender, row.objective) for row in results.rows] == [
+    assert [(row.method, row.objective) for row in results.rows] == [
         ("greedy", pytest.approx(-35)), ("oracle_bound", pytest.approx(-35))
     ]  # fmt: skip
     assert results.kinds["oracle_bound"] == "oracle"

@@ -34,7 +34,7 @@ def objective(policy):
 def test_a_run_draws_returns_losses_speed_and_opponents_in_shared_charts(tiny, tmp_path, monkeypatch):
     config = tiny(total_steps=64, figures=True)
     monkeypatch.setattr(type(config.make_problem()), "render_figure", lambda *_: Figure(), raising=False)
-    train(config, tmp_path, progress=False, evaluate=objective, opponents={"greedy": {"objective": 0.5}})
+    train(config, tmp_path, progress=False, evaluate=objective, baselines={"greedy": {"objective": 0.5}})
     mine = read(tmp_path / "tensorboard")
     tags = set(mine.Tags()["scalars"])
     assert {"rollout/vm/ep_rew_mean", "rollout/vm/objective", "time/vm/steps_per_second", "eval/vm/objective"} <= tags

@@ -1,4 +1,4 @@
-"""The real TensorBoard, in a browser: the charts of a run are there, opponents in the same ones, and runs compared."""
+"""The real TensorBoard, in a browser: the charts of a run are there, baselines in the same ones, and runs compared."""
 
 import json
 import socket

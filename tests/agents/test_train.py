@@ -35,7 +35,7 @@ def judge(tiny):
 
 def test_a_run_leaves_all_that_is_needed_to_repeat_and_judge_it(tiny, judge, tmp_path):
     config = tiny(total_steps=64)
-    result = train(config, tmp_path / "run", progress=False, evaluate=judge, opponents={"greedy": {"objective": 0.5}})
+    result = train(config, tmp_path / "run", progress=False, evaluate=judge, baselines={"greedy": {"objective": 0.5}})
     assert (result.step, result.finished) == (64, True)
     assert RunConfig.load(tmp_path / "run/config.toml") == config
     (session,) = json.loads((tmp_path / "run/run.json").read_text())["sessions"]
@@ -43,7 +43,7 @@ def test_a_run_leaves_all_that_is_needed_to_repeat_and_judge_it(tiny, judge, tmp
     assert session["versions"]["torch"] == torch.__version__
     results = json.loads((tmp_path / "run/results.json").read_text())
     assert [entry["step"] for entry in results["evaluations"]] == [0, 32, 64]
-    assert results["opponents"] == {"greedy": {"objective": 0.5}}
+    assert results["baselines"] == {"greedy": {"objective": 0.5}}
     assert result.metrics == {k: v for k, v in results["evaluations"][-1].items() if k != "step"}
     best = min(results["evaluations"], key=lambda entry: entry["objective"])
     assert read_header(result.best).step == best["step"]
@@ -145,10 +145,10 @@ def test_reference_lines_come_in_while_the_agent_learns(tiny, judge, tmp_path):
         torch.rand(5)
         yield {"greedy": {"objective": 0.5}}
 
-    with_lines = train(tiny(total_steps=16), tmp_path / "with", False, evaluate=judge, opponents=lines)
+    with_lines = train(tiny(total_steps=16), tmp_path / "with", False, evaluate=judge, baselines=lines)
     without = train(tiny(total_steps=16), tmp_path / "without", False, evaluate=judge)
     found = json.loads((tmp_path / "with/results.json").read_text())
-    assert found["opponents"] == {"greedy": {"objective": 0.5}}  # though the training was over before
+    assert found["baselines"] == {"greedy": {"objective": 0.5}}  # though the training was over before
     first, second = (TrainedAgent.from_run(run.folder, "last").weights for run in (with_lines, without))
     assert all(torch.equal(first[name], second[name]) for name in first)
 
@@ -158,7 +158,7 @@ def test_a_solver_that_fails_costs_its_lines_and_not_the_training(tiny, judge, t
         yield {}
         raise KeyError("no such machine")
 
-    assert train(tiny(total_steps=16), tmp_path, True, evaluate=judge, opponents=lines).finished
+    assert train(tiny(total_steps=16), tmp_path, True, evaluate=judge, baselines=lines).finished
     assert "No reference lines: KeyError: 'no such machine'" in capsys.readouterr().err
 
 

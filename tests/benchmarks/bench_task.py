@@ -7,7 +7,7 @@ from allocenv.core.batch import Batch
 from allocenv.problems.task.instance_sets import PRESET_RANGES, Generated
 from allocenv.problems.task.mission import PRESET_RULES
 from allocenv.problems.task.problem import Task
-from allocenv.problems.task.solvers.learnt import LearntPolicy, shipped
+from allocenv.problems.task.solvers.learnt import LinearPolicy, shipped
 from allocenv.problems.task.solvers.routes import routing_of
 from allocenv.problems.task.solvers.routing.search import anneal
 from allocenv.problems.task.solvers.teams import RULES, TeamPolicy
@@ -28,7 +28,7 @@ def played(batch, policy):
 @pytest.mark.parametrize("n", ROWS)
 def test_reset(benchmark, n):
     batch = Batch(Task(action="entity"), n)
-    missions = [batch.problem.draw(np.random.default_rng(b)) for b in range(n)]
+    missions = [batch.problem.sample_instance(np.random.default_rng(b)) for b in range(n)]
     benchmark(batch.load, missions)
 
 
@@ -56,12 +56,12 @@ def test_observe_after_a_step(benchmark, n):
 
 
 def test_episode_of_the_learnt_policy(benchmark):
-    batch, policy = Batch(Task(action="entity"), 64), LearntPolicy(shipped("rbf"))
+    batch, policy = Batch(Task(action="entity"), 64), LinearPolicy(shipped("rbf"))
     benchmark.pedantic(lambda: played(batch, policy), rounds=5, warmup_rounds=1)
 
 
 @pytest.mark.parametrize("preset", ["dcmrta", "heteromrta"])
 def test_tries_of_the_routing_search(benchmark, preset):
-    mission = Generated(preset, PRESET_RANGES[preset]).draw(np.random.default_rng(0))
+    mission = Generated(preset, PRESET_RANGES[preset]).sample_instance(np.random.default_rng(0))
     problem = routing_of(mission, PRESET_RULES[preset].speed)
     benchmark.pedantic(lambda: anneal(problem, 60.0, 0, tries=2000), rounds=5)

@@ -42,7 +42,7 @@ def legal_actions(batch):
 
 
 def test_reset_of_a_row(benchmark, batch, cluster):
-    benchmark(lambda: batch.problem.fill(batch.state, 0, cluster))
+    benchmark(lambda: batch.problem.reset_row(batch.state, 0, cluster))
 
 
 @pytest.mark.parametrize("observed", [False, True])

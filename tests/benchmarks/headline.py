@@ -17,7 +17,7 @@ HEADERS = (
     "best learned",
     "learned by",
 )
-LINEAR_RULES = ("learnt", "admission")  # solvers with the weights of an `evolution` run
+LINEAR_RULES = ("linear_cma", "admission")  # solvers with the weights of an `evolution` run
 
 
 class Entry(NamedTuple):
@@ -26,7 +26,7 @@ class Entry(NamedTuple):
     title: str
     stored: str  # folder in tests/data/readme
     digits: int
-    idle: str | None = None  # the contender that does nothing; None: the objective before any action
+    idle: str | None = None  # the method that does nothing; None: the objective before any action
     searches: tuple[str, ...] = ()  # neither rules nor policies, whatever their kind: they choose among tries
 
 
@@ -50,15 +50,15 @@ def how_it_learned(problem: str, agent: str) -> str:
 def row_of(entry: Entry) -> list[str]:
     """Return the cells of a problem."""
     results = read_results(ROOT / "tests" / "data" / "readme" / entry.stored).final()
-    rule = next(line for line in lines(results) if line.kind == "rule" and line.contender not in entry.searches)
-    ranked = [line for line in lines(results, rule.contender) if line.counts]
+    rule = next(line for line in lines(results) if line.kind == "rule" and line.method not in entry.searches)
+    ranked = [line for line in lines(results, rule.method) if line.counts]
     search = next(line for line in ranked if line.kind in ("search", "exact", "oracle"))
-    agent = next(line for line in ranked if line.kind == "agent" and line.contender not in entry.searches)
+    agent = next(line for line in ranked if line.kind == "agent" and line.method not in entry.searches)
 
     def cell(line: Line) -> str:
-        return f"{line.objective.mean:.{entry.digits}f}<br>`{line.contender}`, {1000 * line.wall:,.0f}&nbsp;ms"
+        return f"{line.objective.mean:.{entry.digits}f}<br>`{line.method}`, {1000 * line.wall:,.0f}&nbsp;ms"
 
-    idle = by_instance(results, entry.idle) if entry.idle else by_instance(results, rule.contender, "start")
+    idle = by_instance(results, entry.idle) if entry.idle else by_instance(results, rule.method, "start")
     is_tie = agent.difference.low <= 0 <= agent.difference.high
     return [
         f"[{entry.title}](allocenv/problems/{results.problem}/README.md): {results.objective.rpartition(',')[0]}",
@@ -66,7 +66,7 @@ def row_of(entry: Entry) -> list[str]:
         cell(rule),
         cell(search),
         cell(agent) + ("<br>ties with the rule" if is_tie else ""),
-        how_it_learned(results.problem, agent.contender),
+        how_it_learned(results.problem, agent.method),
     ]
 
 

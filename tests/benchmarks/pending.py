@@ -1,13 +1,13 @@
 """How many waiting pods run after a plan, on the benchmark of "Priority Matters" (arXiv 2511.08373).
 
 python -m tests.benchmarks.pending COUNT [NODES,PODS,PRIORITIES,USE ...]     (about 1 s of one core an instance)
-python -m tests.benchmarks.pending contenders COUNT                         (about 4 s an instance)
+python -m tests.benchmarks.pending methods COUNT                         (about 4 s an instance)
 
 Of the instances in which pods wait after the default scheduler has done what it can, it counts those in which the plan
 runs more pods, compared by priority from the highest; those in which this is proven to be impossible; and the plans
 proven optimal in both aims. Every move is replayed in millicores and bytes.
 
-`contenders` compares the learnt agent, one greedy trajectory, with the default scheduler, the search and the exact
+`methods` compares the learned agent, one greedy trajectory, with the default scheduler, the search and the exact
 solver on COUNT instances of each number of nodes.
 """
 
@@ -87,7 +87,7 @@ def measure(cell: Cell, count: int, seconds: float = 1.0) -> None:
 
 
 class Outcome(NamedTuple):
-    """What a contender achieves on an instance."""
+    """What a method achieves on an instance."""
 
     nodes: int
     better: bool  # than the default scheduler: more pods run, compared by priority from the highest
@@ -97,7 +97,7 @@ class Outcome(NamedTuple):
 
 
 def compare(count: int) -> None:
-    """Print the table of contenders."""
+    """Print the table of methods."""
     results: dict[str, list[Outcome]] = {}
     for nodes in (4, 8, 16, 32):
         cells = cycle([cell for cell in CELLS if cell.nodes == nodes])
@@ -108,7 +108,7 @@ def compare(count: int) -> None:
             index += 1
             for name, outcome in outcomes(found).items():
                 results.setdefault(name, []).append(outcome)
-    heads = ["contender", "pods running", "more run on 4 nodes", "8", "16", "32", "moves", "CPU s", "at most"]
+    heads = ["method", "pods running", "more run on 4 nodes", "8", "16", "32", "moves", "CPU s", "at most"]
     print(f"| {' | '.join(heads)} |\n| --- |{' ---: |' * (len(heads) - 1)}")
     for name, all_ in results.items():
         shares = [np.mean([one.better for one in all_ if one.nodes == nodes]) for nodes in (4, 8, 16, 32)]
@@ -118,7 +118,7 @@ def compare(count: int) -> None:
 
 
 def outcomes(found: Scheduled) -> dict[str, Outcome]:
-    """Return what each contender achieves, given an instance as the default scheduler leaves it."""
+    """Return what each method achieves, given an instance as the default scheduler leaves it."""
     cluster = read_kubernetes(Path("x"), json.dumps(snapshot(found))).placing
     weight = [one.priority for one in found.sets]
     total = sum(one.priority * one.replicas for one in found.sets)
@@ -144,7 +144,7 @@ def outcomes(found: Scheduled) -> dict[str, Outcome]:
 
 
 if __name__ == "__main__":
-    if sys.argv[1] == "contenders":
+    if sys.argv[1] == "methods":
         outcomes(scheduled(Cell(4, 4, 4, 1.0), 0))  # compiles
         compare(int(sys.argv[2]))
         sys.exit()

@@ -15,7 +15,7 @@ from allocenv.problems.vm.problem import problem_of
 from allocenv.problems.vm.solvers.savings import save
 from tests.support.karpenter import balanced, priced_cluster
 
-CONTENDERS = (
+METHODS = (
     ("Karpenter", False, False),
     ("if its pods landed on the fullest nodes", False, True),
     ("and it took the best scores first", True, True),
@@ -23,7 +23,7 @@ CONTENDERS = (
 
 
 def main(count: int, seconds: float) -> None:
-    for name, by_score, best_fit in CONTENDERS:
+    for name, by_score, best_fit in METHODS:
         saved = []
         for seed in range(count):
             cluster = priced_cluster(seed)

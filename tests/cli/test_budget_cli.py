@@ -129,20 +129,20 @@ def test_an_evaluation_writes_what_it_shows(cli, tmp_path, run):
     )
     found = read_results(tmp_path / "figures")
     assert {*found.pictures, "rows.csv"} <= {path.name for path in (tmp_path / "figures").iterdir()}
-    assert set(found.contenders) == {"uniform", "oracle_exact", "posterior", "knapsack_rl"}
-    curves = {row.contender: row.curves for row in found.rows if row.seed == 0}
+    assert set(found.methods) == {"uniform", "oracle_exact", "posterior", "knapsack_rl"}
+    curves = {row.method: row.curves for row in found.rows if row.seed == 0}
     assert sum(curves["posterior"]["rollouts_by_rate"]) == 40 * 4 * 8
     assert curves["posterior"]["rollouts_by_visit"] == [0, 0, 320, 320, 320, 320]
     assert curves["uniform"]["rollouts_by_rate"] == [8 * n for n in curves["posterior"]["prompts_by_rate"]]
     with open(tmp_path / "figures" / "rows.csv", newline="") as file:
         rows = list(csv.DictReader(file))
     assert len(rows) == 4 * 2
-    assert [float(row["figure_value"]) for row in rows] == [-row.objective for row in found.rows]
+    assert [float(row["metric_value"]) for row in rows] == [-row.objective for row in found.rows]
     status, out, err = cli("compare", "figures", "--html", "page.html")
     assert (status, err) == (0, "")
     assert "Where the rollouts went by success rate" in (tmp_path / "page.html").read_text()
     readme = (tmp_path / "README.md").read_text()
-    assert readme.startswith("before\n<!-- budget:start -->\n| contender |")
+    assert readme.startswith("before\n<!-- budget:start -->\n| method |")
     assert readme.endswith("<!-- budget:end -->\nafter\n")
     assert "old" not in readme
 

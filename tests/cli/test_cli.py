@@ -203,7 +203,7 @@ def test_evaluate_compares_and_writes_what_it_shows(cli, tmp_path):
     assert f"`allocenv {' '.join(arguments)}`; 1 instance, 95 %" in table
     with open(tmp_path / "figures" / "rows.csv", newline="") as file:
         (row,) = csv.DictReader(file)
-    assert row["contender"] == "greedy"
+    assert row["method"] == "greedy"
     assert row["legal"] == "True"
     assert 0 < float(row["objective"]) < float(row["start"])
 

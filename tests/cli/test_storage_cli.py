@@ -49,15 +49,15 @@ def test_an_evaluation_names_its_rules_and_writes_what_it_shows(cli, trace, tmp_
     found = read_results(tmp_path / "figures")
     told = found.details
     assert (told["accounting"], told["devices"], told["capacity_pages"]) == ("charged", ["H", "M"], [1, 10])
-    assert [(row.contender, row.seed) for row in found.rows] == [
+    assert [(row.method, row.seed) for row in found.rows] == [
         (name, seed) for name in ("slow_only", "lru", "lru_p05") for seed in (0, 1)
     ]
     slow = found.rows[0]
     assert slow.objective == 37  # M takes 37 us, whatever is asked for
-    assert (slow.figures["p99"], slow.figures["promoted"], slow.figures["normalised"]) == (37, 0, 3.7)
+    assert (slow.metrics["p99"], slow.metrics["promoted"], slow.metrics["normalised"]) == (37, 0, 3.7)
     with open(tmp_path / "figures" / "rows.csv", newline="") as file:
         rows = list(csv.DictReader(file))
-    assert [float(row["figure_mean"]) for row in rows] == [row.objective for row in found.rows]
+    assert [float(row["metric_mean"]) for row in rows] == [row.objective for row in found.rows]
 
 
 def test_evaluations_of_traces_can_be_compared_on_a_page(cli, trace, tmp_path):
@@ -76,9 +76,9 @@ def test_a_size_curve_has_a_figure_for_each_policy_and_size(cli, trace, tmp_path
     assert "1 % 2 % 5 % 10 % 20 % 50 %" in " ".join(out.split())
     sizes = [f"normalised_at_{share}" for share in (0.01, 0.02, 0.05, 0.1, 0.2, 0.5)]
     for row in read_results(tmp_path / "figures").rows:
-        latency = [row.figures[size] for size in sizes]
-        assert row.figures["normalised"] == latency[3]  # 10 % is the default
-        if row.contender == "lru":
+        latency = [row.metrics[size] for size in sizes]
+        assert row.metrics["normalised"] == latency[3]  # 10 % is the default
+        if row.method == "lru":
             assert latency == sorted(latency, reverse=True)  # with free moves a larger fast device never hurts LRU
     assert (tmp_path / "figures" / "sizes.png").read_bytes().startswith(b"\x89PNG")
 
@@ -89,7 +89,7 @@ def test_results_are_the_same_with_any_number_of_processes(cli, trace, tmp_path)
         evaluated(cli, trace, "--seeds", 2, "--processes", processes)
         rows = read_results(tmp_path / "figures").rows
         times = ("cpu", "decision_us")
-        found.append([(r.objective, {k: v for k, v in r.figures.items() if k not in times}, r.curves) for r in rows])
+        found.append([(r.objective, {k: v for k, v in r.metrics.items() if k not in times}, r.curves) for r in rows])
     assert found[0] == found[1]
 
 
@@ -98,7 +98,7 @@ def test_the_table_lands_between_the_marks_of_a_readme(cli, trace, tmp_path):
     readme.write_text(MARKED)
     evaluated(cli, trace, "--readme", readme)
     text = readme.read_text()
-    assert text.startswith("before\n<!-- storage:start -->\n| contender |")
+    assert text.startswith("before\n<!-- storage:start -->\n| method |")
     assert text.endswith("<!-- storage:end -->\nafter\n")
     assert "old" not in text
     assert "moves charged" in text

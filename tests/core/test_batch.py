@@ -20,13 +20,13 @@ class Countdown:
 
     sizes = Sizes(slots=2, bins=1, variants=1, slot_features=1, bin_features=1, context=1, placement_features=1)
 
-    def empty(self, n):
+    def allocate_state(self, n):
         return Count(np.zeros(n, np.int64), np.zeros(n, np.int64))
 
-    def draw(self, rng):
+    def sample_instance(self, rng):
         return int(rng.integers(1, 1000))
 
-    def fill(self, state, b, instance):
+    def reset_row(self, state, b, instance):
         state.left[b], state.seen[b] = instance, 0
 
     def step(self, state, actions, out, lo, hi):
@@ -152,7 +152,7 @@ def test_an_empty_observation_holds_no_slot_and_no_holder():
 
 
 def test_an_instance_of_another_size_is_refused_with_what_to_do():
-    larger = make_problem("vm", n_pms=9).draw(np.random.default_rng(0))
+    larger = make_problem("vm", n_pms=9).sample_instance(np.random.default_rng(0))
     small = make_problem("vm", n_pms=4)
     with pytest.raises(ValueError, match=r"for_instances.* has room .*could not broadcast"):
         Batch(small, 1).load([larger])

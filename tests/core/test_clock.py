@@ -73,7 +73,7 @@ def test_other_threads_keep_the_machines_clock_unless_they_copy_the_context():
 @pytest.mark.parametrize("name", ["annealing", "exact", "pop", "filter_score", "vector_packing", "planner"])
 def test_by_the_counted_clock_a_solver_finds_the_same_again(name):
     problem = VM(n_pms=12, max_moves=6)
-    instance = problem.draw(np.random.default_rng(3))
+    instance = problem.sample_instance(np.random.default_rng(3))
     solver = as_solver(problem.solvers) if name == "planner" else problem.solvers[name].solver
     found = []
     for _ in range(2):

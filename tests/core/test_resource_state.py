@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from allocenv.core.resource_state import (
-    NOBODY,
+    NO_ITEM,
     UNPLACED,
     check,
     clear,
@@ -130,7 +130,7 @@ def test_pieces_of_a_list_move_and_come_forward_as_their_items_would_one_by_one(
 def linked(state, bin_, row=1):
     """The items of a bin in the order of its links."""
     items, item = [], state.first_held[row, bin_]
-    while item != NOBODY:
+    while item != NO_ITEM:
         items.append(int(item))
         item = state.next_held[row, item]
     return items

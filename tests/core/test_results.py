@@ -10,9 +10,9 @@ import pytest
 from allocenv.core.results import FILE, Column, Results, Row, read_results, write_results
 from allocenv.utils.errors import InputError
 
-ROW = Row("greedy", "i", 0.5, 0.4, -np.inf, 3, True, 0.25, 0.5, figures={"placed": 2.0})
+ROW = Row("greedy", "i", 0.5, 0.4, -np.inf, 3, True, 0.25, 0.5, metrics={"placed": 2.0})
 RESULTS = Results(
-    "vm", "default", "fragment rate", [ROW, replace(ROW, contender="exact", bound=0.2, limit=1.0, peak_mb=7.5)],
+    "vm", "default", "fragment rate", [ROW, replace(ROW, method="exact", bound=0.2, limit=1.0, peak_mb=7.5)],
     {"greedy": "rule", "exact": "exact"}, fingerprints={"i": "ab12"}, provenance={"command": "allocenv evaluate vm"},
     columns=(Column("VMs placed", "placed", digits=0),), note="More is better.",
 )  # fmt: skip
@@ -26,15 +26,15 @@ def test_what_is_written_is_read_back(tmp_path):
     assert np.isnan(first.peak_mb)
     assert replace(first, peak_mb=0) == replace(ROW, peak_mb=0)
     assert second == RESULTS.rows[1]
-    assert read_results(tmp_path / FILE).contenders == ["greedy", "exact"]
+    assert read_results(tmp_path / FILE).methods == ["greedy", "exact"]
 
 
 def test_the_table_has_a_line_a_row_and_a_column_a_figure(tmp_path):
     write_results(RESULTS, tmp_path)
     with open(tmp_path / "rows.csv", newline="") as file:
         told = list(csv.DictReader(file))
-    assert [line["contender"] for line in told] == ["greedy", "exact"]
-    assert [float(line["figure_placed"]) for line in told] == [2.0, 2.0]
+    assert [line["method"] for line in told] == ["greedy", "exact"]
+    assert [float(line["metric_placed"]) for line in told] == [2.0, 2.0]
 
 
 def test_parquet_is_written_where_it_can_be(tmp_path):

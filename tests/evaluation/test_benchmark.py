@@ -1,4 +1,4 @@
-"""A benchmark: all contenders on the same instances, judged by the environment."""
+"""A benchmark: all methods on the same instances, judged by the environment."""
 
 import time
 from dataclasses import replace
@@ -7,11 +7,11 @@ import numpy as np
 import pytest
 
 from allocenv.core.clock import perf_counter
-from allocenv.core.results import contenders_of
+from allocenv.core.results import methods_of
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, SolverOptions
 from allocenv.evaluation import ResultCache, local_pool
-from allocenv.evaluation.benchmark import Benchmark, Contender, acting, judge, run_benchmark, within
+from allocenv.evaluation.benchmark import Benchmark, Method, acting, judge, run_benchmark, within
 from allocenv.heuristics import first_fit, random_legal
 from allocenv.utils.provenance import machine
 from tests.support.toy_problem import Toy
@@ -48,22 +48,22 @@ def test_a_row_holds_the_contenders_own_time():
 def test_everybody_meets_every_instance_in_order():
     heard = []
     rows = run_benchmark(Toy(), ROOMS, {"a": returning([]), "b": returning([[0, 0]])}, listener=heard.append)
-    assert [(row.instance, row.contender) for row in rows] == [
+    assert [(row.instance, row.method) for row in rows] == [
         ("one", "a"), ("one", "b"), ("three", "a"), ("three", "b"),
     ]  # fmt: skip
     assert heard == rows
-    assert contenders_of(rows) == ["a", "b"]
+    assert methods_of(rows) == ["a", "b"]
 
 
 def test_a_contenders_randomness_depends_on_seed_and_instance_alone():
     drawn = {}
 
     def drawing(name):
-        def contender(problem, instance, rng):
+        def method(problem, instance, rng):
             drawn.setdefault(name, []).append(float(rng.random()))
             return Solution(np.zeros((0, 2), np.int32), 0.0)
 
-        return contender
+        return method
 
     run_benchmark(Toy(), ROOMS, {"first": drawing("first"), "second": drawing("second")}, seed=1)
     run_benchmark(Toy(), ROOMS, {"alone": drawing("alone")}, seed=1)
@@ -77,7 +77,7 @@ def test_a_policy_acts_to_the_end_of_the_episode():
     rows = run_benchmark(Toy(), ROOMS, {"first_fit": acting(lambda rng: first_fit), "random": acting(random_legal)})
     assert [row.objective for row in rows] == [-1, -1, -3, -3]  # the toy cannot be played badly, only slowly
     assert all(row.legal for row in rows)
-    assert [row.decisions for row in rows if row.contender == "first_fit"] == [1, 3]
+    assert [row.decisions for row in rows if row.method == "first_fit"] == [1, 3]
 
 
 def test_a_solver_is_held_to_its_seconds():
@@ -105,8 +105,8 @@ def test_the_machine_is_named():
 
 
 def test_processes_find_what_one_finds():
-    contenders = {"first_fit": acting(lambda rng: first_fit), "random": acting(random_legal)}
-    alone, together = (run_benchmark(Toy(), ROOMS, contenders, seed=3, seeds=2, processes=n) for n in (1, 2))
+    methods = {"first_fit": acting(lambda rng: first_fit), "random": acting(random_legal)}
+    alone, together = (run_benchmark(Toy(), ROOMS, methods, seed=3, seeds=2, processes=n) for n in (1, 2))
     timeless = [[replace(row, wall=0, cpu=0, peak_mb=0) for row in rows] for rows in (alone, together)]
     assert timeless[0] == timeless[1]
     assert [row.seed for row in alone] == [3, 3, 4, 4, 3, 3, 4, 4]
@@ -133,7 +133,7 @@ def test_a_row_holds_the_memory_that_a_contender_needed():
 
 def test_a_row_holds_the_problems_own_figures():
     (row,) = run_benchmark(Toy(), ROOMS[1:], {"first_fit": acting(lambda rng: first_fit)})
-    assert row.figures["placed"] == 3
+    assert row.metrics["placed"] == 3
 
 
 def test_a_contest_that_was_stopped_goes_on_where_it_was(tmp_path):
@@ -147,7 +147,7 @@ def test_a_contest_that_was_stopped_goes_on_where_it_was(tmp_path):
 
     def held(folder):
         kept = ResultCache(tmp_path / folder, "key", lambda line: None)
-        rounds = [{"x": Contender(stopping)}]
+        rounds = [{"x": Method(stopping)}]
         with local_pool(benchmark := Benchmark(Toy(), ROOMS, rounds)) as pool:
             return [replace(row, wall=0, cpu=0, peak_mb=0) for row in benchmark.run(pool, 0, 2, cache=kept)]
 

@@ -1,4 +1,4 @@
-"""A problem's own comparison: every contender with every seed, in any number of processes, after any interruption."""
+"""A problem's own comparison: every method with every seed, in any number of processes, after any interruption."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def run(name, seed, progress):
 @pytest.mark.parametrize("processes", [1, 2])
 def test_all_run_with_all_seeds_and_curves_are_kept_once(processes):
     rows = compare(Comparison(RESULTS, run), seed=3, seeds=2, processes=processes).rows
-    assert [(row.contender, row.seed, row.objective) for row in rows] == [
+    assert [(row.method, row.seed, row.objective) for row in rows] == [
         ("good", 3, 4.0), ("good", 4, 5.0), ("bad", 3, 6.0), ("bad", 4, 7.0),
     ]  # fmt: skip
     assert [row.curves for row in rows] == [{"costs": [4.0, 4.0]}, {}, {"costs": [6.0, 6.0]}, {}]
@@ -33,7 +33,7 @@ def test_all_run_with_all_seeds_and_curves_are_kept_once(processes):
 def test_the_table_has_the_problems_columns_and_the_best_first():
     table = markdown_table(compare(Comparison(RESULTS, run), seeds=2))
     assert table.splitlines() == [
-        "| contender | cost | share % |",
+        "| method | cost | share % |",
         "| --- | ---: | ---: |",
         "| good | 1.5 ± 6.4 | 50 |",  # 12.706 / 2, by Student's t with one degree of freedom
         "| bad | 3.5 ± 6.4 | 50 |",

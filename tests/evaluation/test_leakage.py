@@ -18,11 +18,11 @@ from tests.support.toy_problem import Toy
 class Weather(Toy):
     """The toy with a third number in each instance, tomorrow's weather, which nothing shows."""
 
-    def draw(self, rng):
+    def sample_instance(self, rng):
         return rng.integers(1, 3, 3)
 
-    def fill(self, state, b, instance):
-        super().fill(state, b, instance[:2])
+    def reset_row(self, state, b, instance):
+        super().reset_row(state, b, instance[:2])
 
     def for_instances(self, instances):
         return self
@@ -45,8 +45,8 @@ def test_who_acts_by_what_nobody_can_know_is_caught():
 
 
 def test_who_acts_by_what_is_to_be_seen_is_not():
-    contenders = {"first_fit": acting(lambda rng: first_fit), "random": acting(random_legal)}
-    assert warnings_of(Weather(), [FINE, STORM], contenders) == {}
+    methods = {"first_fit": acting(lambda rng: first_fit), "random": acting(random_legal)}
+    assert warnings_of(Weather(), [FINE, STORM], methods) == {}
 
 
 def test_who_draws_from_elsewhere_is_told_from_who_reads_the_future():
@@ -69,8 +69,8 @@ def test_who_acts_otherwise_after_the_future_has_shown_itself_is_not_caught():
             super().step(state, actions, out, lo, hi)
             state.room[0, 1] = self.__dict__["weather"]
 
-        def fill(self, state, b, instance):
-            super().fill(state, b, instance)
+        def reset_row(self, state, b, instance):
+            super().reset_row(state, b, instance)
             self.__dict__["weather"] = instance[2]
 
         def for_instances(self, instances):
@@ -101,7 +101,7 @@ def test_a_training_on_the_judged_instances_is_caught():
     class Few(Toy):
         first: int = 0
 
-        def draw(self, rng):
+        def sample_instance(self, rng):
             return np.array([1, 1 + int(rng.integers(3)) + 10 * self.first])
 
     judged = [np.array([1, 2]), np.array([1, 3])]

@@ -8,9 +8,9 @@ from allocenv.core.results import Results, Row
 from allocenv.evaluation.output import README, lines, markdown_table, reference_of, terminal_table
 
 
-def row(contender, instance, objective, **other):
+def row(method, instance, objective, **other):
     values = {"start": 0.5, "bound": -np.inf, "decisions": 4, "legal": True, "wall": 0.25, "cpu": 0.5} | other
-    return Row(contender=contender, instance=instance, objective=objective, **values)
+    return Row(method=method, instance=instance, objective=objective, **values)
 
 
 def results(*rows, kinds=None, warnings=None):
@@ -28,7 +28,7 @@ ROWS = results(
 
 
 def test_contenders_are_listed_best_first():
-    assert [line.contender for line in lines(ROWS)] == ["exact", "greedy"]
+    assert [line.method for line in lines(ROWS)] == ["exact", "greedy"]
 
 
 def test_a_line_sums_a_contender_up():
@@ -45,7 +45,7 @@ def test_a_line_sums_a_contender_up():
 def test_who_plans_illegally_is_compared_with_nobody():
     case = results(row("cheat", "i", 0.1, legal=False), row("honest", "i", 0.2), row("slow", "i", 0.3))
     honest, slow, cheat = lines(case)
-    assert (honest.contender, honest.gap, honest.won) == ("honest", 0, 1)
+    assert (honest.method, honest.gap, honest.won) == ("honest", 0, 1)
     assert slow.difference.mean == pytest.approx(0.1)
     assert np.isnan(cheat.gap)
     assert "| cheat (ILLEGAL) | rule | 0.1000 [0.1000, 0.1000] | – | – | – | – |" in markdown_table(case)
@@ -59,7 +59,7 @@ def test_a_table_of_illegal_plans_alone_has_no_gap():
 
 def test_where_the_best_is_zero_the_gap_is_the_difference():
     case = results(row("a", "i", 0.0), row("b", "i", 0.2))
-    assert {line.contender: line.gap for line in lines(case)} == {"a": 0, "b": 0.2}
+    assert {line.method: line.gap for line in lines(case)} == {"a": 0, "b": 0.2}
     assert "| 0.2000 | +0.2000 [" in markdown_table(case)  # 0.2 is no percentage of zero
 
 
@@ -87,7 +87,7 @@ def test_the_terminal_shows_the_same_cells():
 
 def test_differences_are_paired_by_instance():
     # To b, a lies 0.1 lower on every instance, however different the instances are.
-    found = {line.contender: line for line in lines(
+    found = {line.method: line for line in lines(
         results(row("a", "i", 0.1), row("b", "i", 0.2), row("a", "j", 5.1), row("b", "j", 5.2)), "b"
     )}  # fmt: skip
     assert found["a"].difference.mean == pytest.approx(-0.1)
@@ -117,14 +117,14 @@ def test_a_cheat_is_not_the_best_known_and_is_named_one():
 
 def test_of_several_limits_the_longest_counts():
     case = results(row("a", "i", 0.4, limit=0.1), row("a", "i", 0.2, limit=1.0), row("b", "i", 0.3))
-    assert {line.contender: line.objective.mean for line in lines(case)} == {"a": 0.2, "b": 0.3}
+    assert {line.method: line.objective.mean for line in lines(case)} == {"a": 0.2, "b": 0.3}
 
 
 def test_seeds_are_averaged_within_their_instance():
     case = results(
         row("a", "i", 0.1), row("a", "i", 0.3, seed=1), row("b", "i", 0.2), row("b", "i", 0.2, seed=1),
     )  # fmt: skip
-    found = {line.contender: line for line in lines(case, "b")}
+    found = {line.method: line for line in lines(case, "b")}
     assert found["a"].objective.mean == pytest.approx(0.2)
     assert found["a"].difference.mean == pytest.approx(0.0)
     assert found["a"].won == 0.5  # of the two runs; 0.3 is above the best known, 0.1

@@ -42,7 +42,7 @@ def test_the_best_solver_of_each_part_becomes_a_line():
         {
             "weak": SolverSpec(reaching(-5.0), "quick"),
             "strong": SolverSpec(reaching(-6.0), "quick"),
-            "trained": SolverSpec(reaching(-5.5), "quick", learnt=True),
+            "trained": SolverSpec(reaching(-5.5), "quick", learned=True),
             "search": SolverSpec(reaching(1.0, improves=True), "anytime"),
             "exact": SolverSpec(reaching(2.0, improves=True), "exact", ),
             "baseline": SolverSpec(reaching(-99.0), "none"),

@@ -7,18 +7,18 @@ from allocenv.core.results import PICTURE, Results, Row
 from allocenv.evaluation.report import Chapter, Curve, page
 from tests.support.browser import browse
 
-CONTENDERS = {
+METHODS = {
     "annealing": "search", "exact": "exact", "planner": "planner", "two_stage": "agent", "greedy": "rule",
     "oracle_search": "oracle", "first_fit": "rule", "best_fit": "rule", "random <b>": "rule", "peek": "rule",
 }  # fmt: skip
 
 
 def made_up(problem, seed):
-    """Ten contenders on twelve instances, the searches with three limits."""
+    """Ten methods on twelve instances, the searches with three limits."""
     rng = np.random.default_rng(seed)
     rows = []
     for limit in (0.01, 0.1, 1.0):
-        for k, (name, kind) in enumerate(CONTENDERS.items()):
+        for k, (name, kind) in enumerate(METHODS.items()):
             if limit == 1.0 or kind in ("search", "exact", "planner"):
                 for i in range(12):
                     objective = 0.3 + 0.02 * k / limit**0.1 + float(rng.normal(0, 0.01))
@@ -27,7 +27,7 @@ def made_up(problem, seed):
                     )
     told = {"command": f"allocenv evaluate {problem}", "machine": "2 x something", "seed": 0}
     return Results(
-        problem, "default", "an objective, lower is better", rows, CONTENDERS, {"peek": "READS THE FUTURE"},
+        problem, "default", "an objective, lower is better", rows, METHODS, {"peek": "READS THE FUTURE"},
         {f"i{i}": f"{i:016x}" for i in range(12)}, {}, told, {PICTURE: "The instance i0 under the best plan."},
     )  # fmt: skip
 

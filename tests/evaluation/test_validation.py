@@ -15,9 +15,9 @@ from tests.support.toy_problem import Toy
 class Recorded(Toy):
     """The toy that notes which generators draw its instances."""
 
-    def draw(self, rng):
+    def sample_instance(self, rng):
         self.__dict__.setdefault("drawn", []).append(tuple(rng.integers(2**63, size=2).tolist()))
-        return super().draw(np.random.default_rng(0))
+        return super().sample_instance(np.random.default_rng(0))
 
 
 def test_they_are_always_the_same():
@@ -49,7 +49,7 @@ def test_training_on_t1_does_not_begin_with_t1_itself():
     # NumPy makes the same generator of `seed` and of [seed, 0], the first row of a batch.
     problem = VM(source="t1")
     _, judged = next(problem.instance_set("t1"))
-    drawn = problem.draw(np.random.default_rng([0, 0]))
+    drawn = problem.sample_instance(np.random.default_rng([0, 0]))
     assert (judged.n_vms, judged.bin_of.tolist()) != (drawn.n_vms, drawn.bin_of.tolist())
 
 

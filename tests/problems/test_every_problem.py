@@ -131,7 +131,7 @@ def test_no_episode_is_longer_than_it_says(name, problems):
 @every
 def test_row_zero_of_a_batch_is_the_single_environment(name, problems):
     env, batch, rng = (
-        allocenv.make(problems[name], sequential=False),
+        allocenv.make(problems[name], two_step=False),
         Batch(problems[name], 3),
         np.random.default_rng(0),
     )
@@ -217,7 +217,7 @@ def test_features_of_legal_placements_are_finite_and_about_one(name, problems):
 @every
 def test_an_instance_as_it_stands_can_be_begun_again(name, problems):
     batch = start(problems[name], n=1)
-    instance = problems[name].draw(np.random.default_rng(3))
+    instance = problems[name].sample_instance(np.random.default_rng(3))
     batch.load([instance])
     rng = np.random.default_rng(0)
     for _ in range(5):
@@ -230,7 +230,7 @@ def test_an_instance_as_it_stands_can_be_begun_again(name, problems):
 
 @every
 def test_the_experts_plan_is_legal_and_earns_what_it_says(name, problems):
-    batch, instance = start(problems[name], n=1), problems[name].draw(np.random.default_rng(3))
+    batch, instance = start(problems[name], n=1), problems[name].sample_instance(np.random.default_rng(3))
     plan, rewards = problems[name].expert(instance, 5, np.random.default_rng(0))
     again, _ = problems[name].expert(instance, 5, np.random.default_rng(0))
     np.testing.assert_array_equal(plan, again)

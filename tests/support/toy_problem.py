@@ -35,14 +35,14 @@ class Toy(Problem):
     def max_steps(self):
         return self.steps
 
-    def empty(self, n):
+    def allocate_state(self, n):
         return State(np.full((n, ITEMS), -1, np.int32), np.zeros((n, BINS), np.int32), np.zeros(n, np.int32))
 
-    def draw(self, rng):
+    def sample_instance(self, rng):
         """The room of the two bins."""
         return rng.integers(1, ROOM + 1, BINS)
 
-    def fill(self, state, b, instance):
+    def reset_row(self, state, b, instance):
         state.bin_of[b], state.room[b], state.steps_left[b] = -1, instance, self.steps
 
     def item(self, state, b, slot):

@@ -163,7 +163,7 @@ def test_every_declared_mode_draws(name, mode, capsys):
 
 @pytest.mark.parametrize("name", MASKED)
 def test_maskable_ppo_takes_no_illegal_action(name):
-    """10,000 actions (1,000 but for the first id) of a policy that has learnt next to nothing: the masks do it."""
+    """10,000 actions (1,000 but for the first id) of a policy that has learned next to nothing: the masks do it."""
     envs = make_vec_env(name, n_envs=20, seed=0, env_kwargs=small(name))
     model = MaskablePPO("MultiInputPolicy", envs, n_steps=4, batch_size=80, n_epochs=1, seed=0)
     model.learn(80)

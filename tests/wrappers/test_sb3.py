@@ -92,26 +92,26 @@ def test_an_illegal_action_is_reported_and_does_not_raise(problem):
     assert all(info["illegal"] for info in infos)
 
 
-@pytest.mark.parametrize("sequential", [False, True])
-def test_going_on_from_a_saved_state_repeats_what_followed(problem, sequential):
+@pytest.mark.parametrize("two_step", [False, True])
+def test_going_on_from_a_saved_state_repeats_what_followed(problem, two_step):
     def steps(env, count):
         rng = np.random.default_rng(0)
         seen = env.observe()
         for _ in range(count):
-            masks = np.stack(env.env_method("action_masks")) if sequential else None
+            masks = np.stack(env.env_method("action_masks")) if two_step else None
             actions = (
-                np.array([rng.choice(np.flatnonzero(mask)) for mask in masks]) if sequential else legal_pairs(env.batch)
+                np.array([rng.choice(np.flatnonzero(mask)) for mask in masks]) if two_step else legal_pairs(env.batch)
             )
             seen, rewards, _, infos = env.step(actions)
         return seen, rewards, [info.get("episode", {}).get("r") for info in infos]
 
-    env = make_sb3(problem, N, sequential=sequential)
+    env = make_sb3(problem, N, two_step=two_step)
     env.seed(2)
     env.reset()
-    steps(env, 3)  # for a sequential one: between the two halves of a pair
+    steps(env, 3)  # for a two_step one: between the two halves of a pair
     saved = env.state_dict()
     seen, rewards, returns = steps(env, 9)
-    other = make_sb3(problem, N, sequential=sequential)
+    other = make_sb3(problem, N, two_step=two_step)
     other.reset()
     other.load_state_dict(saved)
     seen_again, rewards_again, returns_again = steps(other, 9)
@@ -120,10 +120,10 @@ def test_going_on_from_a_saved_state_repeats_what_followed(problem, sequential):
     assert returns == returns_again
 
 
-@pytest.mark.parametrize("sequential", [False, True])
+@pytest.mark.parametrize("two_step", [False, True])
 @pytest.mark.parametrize("copied", [copy.deepcopy, lambda env: pickle.loads(pickle.dumps(env))])
-def test_a_copy_goes_on_as_the_original_and_apart_from_it(problem, sequential, copied):
-    env = make_sb3(problem, N, sequential=sequential, threads=2)
+def test_a_copy_goes_on_as_the_original_and_apart_from_it(problem, two_step, copied):
+    env = make_sb3(problem, N, two_step=two_step, threads=2)
     env.reset()
     actions = [np.array([env.action_space.sample() for _ in range(N)]) for _ in range(100)]
     env.step(actions[0])
@@ -137,7 +137,7 @@ def test_a_copy_goes_on_as_the_original_and_apart_from_it(problem, sequential, c
 
 
 def test_sequential_masks_are_exact_at_both_stages(problem):
-    env = make_sb3(problem, N, sequential=True)
+    env = make_sb3(problem, N, two_step=True)
     env.reset()
     assert is_masking_supported(env)
     sizes = problem.sizes
@@ -186,13 +186,13 @@ def test_what_single_environments_would_have_is_refused(problem):
     assert not env.has_attr("nothing")
 
 
-@pytest.mark.parametrize("sequential", [False, True])
-def test_it_renders_in_the_mode_that_it_was_made_with(sequential):
-    pictured = make_sb3(Toy(), 2, sequential=sequential, render_mode="rgb_array")
+@pytest.mark.parametrize("two_step", [False, True])
+def test_it_renders_in_the_mode_that_it_was_made_with(two_step):
+    pictured = make_sb3(Toy(), 2, two_step=two_step, render_mode="rgb_array")
     pictured.reset()
     np.testing.assert_array_equal(pictured.render(), np.vstack(pictured.get_images()))
 
-    written = make_sb3(Toy(), 2, sequential=sequential, render_mode="ansi")
+    written = make_sb3(Toy(), 2, two_step=two_step, render_mode="ansi")
     written.reset()
     assert written.render() == Toy().render_text(written.batch.state, 0)
 

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from allocenv.core.comparison import Comparison
-from allocenv.utils.io import expect_folder
+from allocenv.utils.io import validate_folder
 
 
 def plan_command(
@@ -46,7 +46,7 @@ def plan_command(
     """Allocate the next rollouts to prompts based on their history, and report the gain over equal groups."""
     from allocenv.problems.budget.plan import PlanOptions, run_plan
 
-    expect_folder(out)
+    validate_folder(out)
     run_plan(history, PlanOptions(total, rule, value, low, up, costs, forget), out, columns)
 
 

@@ -18,7 +18,7 @@ from allocenv.core.clock import parse_seconds, perf_counter
 from allocenv.problems.vm.cluster import Cluster, singular
 from allocenv.problems.vm.readers import SWITCHES, read_cluster
 from allocenv.utils.errors import one_line
-from allocenv.utils.io import expect_folder, write_atomically
+from allocenv.utils.io import validate_folder, write_atomically
 from allocenv.utils.process import Background
 
 if TYPE_CHECKING:
@@ -96,7 +96,7 @@ def plan_command(
     host_cap: Annotated[int, typer.Option(min=1, help="Maximum concurrent migrations per host, in and out.")] = 2,
     export: Annotated[str | None, typer.Option(help=f"Also write the migration commands for {STYLES}.")] = None,
     format: Annotated[str | None, typer.Option(help=f"Input format: {FORMATS} (default: detected).")] = None,
-    learnt: Annotated[bool, typer.Option(help="Also try the pretrained two-stage policy.")] = False,
+    learned: Annotated[bool, typer.Option(help="Also try the pretrained two-stage policy.")] = False,
     seed: Annotated[int, typer.Option(min=0, help="Random seed.")] = 0,
     table: Annotated[bool, typer.Option(help="Print the table of migrations.")] = True,
     check: Annotated[
@@ -135,7 +135,7 @@ def plan_command(
     if (drain or room) and len(names := [name for name, value in given.items() if value not in (None, [])]) > 1:
         raise ValueError(f"{names[0]} is an objective of its own: leave out {' and '.join(names[1:])}.")
     complete = run_plan(
-        input, out, time, _pretrained if learnt else None, export=export, table=table, format=format,
+        input, out, time, _pretrained if learned else None, export=export, table=table, format=format,
         allow=allow or (), prices=prices, overcommit=overcommit,
         objective=objective, max_moves=max_moves, seed=seed, drain_pms=drain or (), room=room or (), avoid=avoid or (),
         goal=goal, wave_cap=wave_cap, host_cap=host_cap, worth=worth,
@@ -154,7 +154,7 @@ def run_plan(
     input: Path,
     out: Path,
     time: str,
-    learnt: Callable[[Any], Mapping[str, Any]] | None = None,
+    learned: Callable[[Any], Mapping[str, Any]] | None = None,
     *,
     export: str | None = None,
     table: bool = True,
@@ -168,7 +168,7 @@ def run_plan(
     """Make a plan, write its files into `out`, and print a report. Return whether all drains and goals are reached.
 
     Args:
-        learnt: returns the trained policies that plan for a problem, by name.
+        learned: returns the trained policies that plan for a problem, by name.
         options: those of `plan_snapshot`.
     """
     from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
@@ -181,7 +181,7 @@ def run_plan(
         from allocenv.problems.vm.plan.export import expect_style
 
         expect_style(export)
-    expect_folder(out)
+    validate_folder(out)
     seconds, began = parse_seconds(time), perf_counter()
     snapshot = _read(input, format, allow, prices, overcommit, drain_pms)
     if export is not None:
@@ -200,7 +200,7 @@ def run_plan(
             snapshot,
             seconds=seconds,
             drain_pms=drain_pms,
-            solvers_for=lambda problem: {**problem.solvers, **(learnt(problem) if learnt else {})},
+            solvers_for=lambda problem: {**problem.solvers, **(learned(problem) if learned else {})},
             listener=lambda problem, cost: progress.update(task, description=f"{problem.objective} {cost:.4f}"),
             **options,
         )

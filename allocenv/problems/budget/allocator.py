@@ -142,7 +142,7 @@ class Allocator:
         tokens: ArrayLike | None = None,
         allow_new: bool = False,
     ) -> None:
-        """Learn from counts of correct rollouts, [M] each. On an error nothing is learnt.
+        """Learn from counts of correct rollouts, [M] each. On an error nothing is learned.
 
         Outcomes may be reported in parts, down to single rollouts: a group counts once all its allocated rollouts are
         reported, or when its prompt is allocated again.
@@ -177,7 +177,7 @@ class Allocator:
         rollout_ids: Sequence[Any] | None = None,
         allow_new: bool = False,
     ) -> None:
-        """Learn from the reward of each rollout, in any order and on any scale. On an error nothing is learnt.
+        """Learn from the reward of each rollout, in any order and on any scale. On an error nothing is learned.
 
         As in GRPO, only the differences between the rewards of one prompt matter. Groups of equal rewards give no
         gradient. If a format reward is added to correctness, report correctness alone.
@@ -238,7 +238,7 @@ class Allocator:
         return {"prompts_known": float(len(self._ids)), **self._promised(), **self._observed}
 
     def state_dict(self) -> dict[str, Any]:
-        """Return all that was learnt, from which another allocator continues bit for bit.
+        """Return all that was learned, from which another allocator continues bit for bit.
 
         It holds only strings, numbers and lists, which JSON and `torch.save` with the default `torch.load` restore.
         """

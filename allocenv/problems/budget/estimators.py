@@ -60,7 +60,7 @@ class Estimator(Protocol):
         """Return the current belief about the rates [M]."""
 
     def state_dict(self) -> dict[str, Array]:
-        """Return a copy of all that was learnt."""
+        """Return a copy of all that was learned."""
         return copy_arrays(self.state)
 
     def load_state_dict(self, saved: dict[str, Array]) -> None:

@@ -218,7 +218,7 @@ def compare_rules(
         return Run(-found.comparable_value, decisions, found._asdict(), lists)
 
     def draw(results: Results) -> dict[str, Picture]:
-        curves = {row.contender: {k: np.array(v) for k, v in row.curves.items()} for row in results.rows if row.curves}
+        curves = {row.method: {k: np.array(v) for k, v in row.curves.items()} for row in results.rows if row.curves}
         shown = {name: curves[name] for name in leaders(results, (LOWEST, BEST, "knapsack_rl"))}
         return {
             "rollouts_by_rate.png": Picture("Where the rollouts went by success rate", _by_rate(shown, results)),
@@ -247,13 +247,13 @@ def compare_rules(
 
 def _with_gaps(rows: Sequence[Row]) -> list[Row]:
     """Add the share of the gap between uniform and the oracle that each rule closes."""
-    cost = {(row.contender, row.seed): row.objective for row in rows}
+    cost = {(row.method, row.seed): row.objective for row in rows}
 
     def gap(row: Row) -> float:
         lowest, best = cost[LOWEST, row.seed], cost[BEST, row.seed]
         return (lowest - row.objective) / (lowest - best)
 
-    return [replace(row, figures={**row.figures, "gap": gap(row)}) for row in rows]
+    return [replace(row, metrics={**row.metrics, "gap": gap(row)}) for row in rows]
 
 
 Curves = Mapping[str, Mapping[str, Array]]  # rule -> name -> values

@@ -2,7 +2,7 @@
 
     p_i = sigmoid(s (a_i theta + d_i - b_i))
 
-theta is the ability common to all prompts, a_i the slope of prompt i, b_i its difficulty, d_i what was learnt
+theta is the ability common to all prompts, a_i the slope of prompt i, b_i its difficulty, d_i what was learned
 from the prompt itself, s the sharpening. For a batch with n_i rollouts of which k_i are correct:
 
     s_i = sqrt(k_i/n_i (1 - k_i/n_i))          the size of a GRPO group's mean gradient, for a Bernoulli logit
@@ -89,10 +89,10 @@ class LearnerState(NamedTuple):
 
     slope: Annotated[Array, "B P"]  # a_i
     ease: Annotated[Array, "B P"]  # -b_i, logits
-    learnt: Annotated[Array, "B P"]  # d_i, logits
+    learned: Annotated[Array, "B P"]  # d_i, logits
     length: Annotated[Array, "B P"]  # mean tokens of a correct rollout; their mean over prompts is 1
     ability: Annotated[Array, "B"]  # theta, logits
-    progress: Annotated[Array, "B"]  # all that was learnt, mean over prompts, logits
+    progress: Annotated[Array, "B"]  # all that was learned, mean over prompts, logits
     mean_rate: Annotated[Array, "B"]  # mean success rate of the pool
     steps: Annotated[LongArray, "B"]  # updates so far
     order: Annotated[IntArray, "B P"]  # the prompts in the order of this pass
@@ -162,7 +162,7 @@ def put_learner(s: LearnerState, b: int, learner: Learner) -> None:
     if len(learner.ease) != s.ease.shape[1]:
         raise ValueError(f"Expected a learner with {s.ease.shape[1]} prompts, got {len(learner.ease)}.")
     s.slope[b], s.ease[b], s.length[b] = learner.slope, learner.ease, learner.length
-    s.learnt[b], s.ability[b], s.progress[b], s.steps[b] = 0.0, 0.0, 0.0, 0
+    s.learned[b], s.ability[b], s.progress[b], s.steps[b] = 0.0, 0.0, 0.0, 0
     s.signal[b] = s.effective[b] = 0.0
     s.order[b], s.place[b] = np.arange(s.order.shape[1]), s.order.shape[1]
     s.directness[b] = learner.kind.directness
@@ -197,7 +197,7 @@ def common(params, s, b):
 @inlined
 def rate_of(s, b, i, ability, sharp, top):
     """Return the success rate of prompt i."""
-    logit = s.slope[b, i] * ability + s.learnt[b, i] + s.ease[b, i]
+    logit = s.slope[b, i] * ability + s.learned[b, i] + s.ease[b, i]
     return top / (1.0 + np.exp(-logit * (1.0 + sharp if logit > 0.0 else 1.0)))
 
 
@@ -294,7 +294,7 @@ def update(params, s, b):
         own = s.directness[b] * push * s.ease.shape[1] / (signal * total)
         for j in range(m):
             if 0 < s.correct[b, j] < s.rollouts[b, j]:
-                s.learnt[b, s.prompt[b, j]] += own * s.rollouts[b, j] * group_size(s, b, j)
+                s.learned[b, s.prompt[b, j]] += own * s.rollouts[b, j] * group_size(s, b, j)
     s.steps[b] += 1
     s.mean_rate[b] = mean_rate(params, s, b)
     return s.mean_rate[b] - before

@@ -1,4 +1,4 @@
-"""Sequential allocation of rollouts as a Problem: parameters, and glue for the other modules of this folder."""
+"""TwoStepBatch allocation of rollouts as a Problem: parameters, and glue for the other modules of this folder."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -37,7 +37,7 @@ MOST_LEVEL = 1000
 
 @dataclass(frozen=True)
 class Budget(Problem):
-    """Sequential allocation of rollouts to the prompts of a training step, with outcomes seen in between.
+    """TwoStepBatch allocation of rollouts to the prompts of a training step, with outcomes seen in between.
 
     The learner is simulated (`learner.py`), fitted to a real GRPO run.
 
@@ -134,8 +134,8 @@ class Budget(Problem):
 
     def resample_future(self, instance: Instance, rng: np.random.Generator) -> Instance:
         """Return the same learner with the same history, but different outcomes and noise from now on."""
-        state = self.empty(1)
-        self.fill(state, 0, instance)
+        state = self.allocate_state(1)
+        self.reset_row(state, 0, instance)
         state.learner.random[0, 0] = rng.integers(1, 2**62) | 1
         return self.snapshot(instance, state, 0)
 
@@ -156,15 +156,15 @@ class Budget(Problem):
     def instance_set(self, name: str) -> Iterator[tuple[str, Instance]]:
         return instance_set(name, self.prompts, self.warm)
 
-    def empty(self, n: int) -> State:
+    def allocate_state(self, n: int) -> State:
         return model.empty_state(n, self.prompts, self.batch, self.pools, self.levels, self.form)
 
-    def draw(self, rng: np.random.Generator) -> Instance:
+    def sample_instance(self, rng: np.random.Generator) -> Instance:
         if self.instances:
             return self.instances[int(rng.integers(len(self.instances)))]
         return draw_instance(rng, self.prompts, self.warm)
 
-    def fill(self, state: State, b: int, instance: Instance) -> None:
+    def reset_row(self, state: State, b: int, instance: Instance) -> None:
         model.fill(REAL_RUN, self.form, state, b, instance, self.max_steps)
 
     def step(self, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:

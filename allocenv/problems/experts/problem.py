@@ -78,16 +78,16 @@ class Experts(Problem):
     def max_steps(self) -> int:
         return self.max_copies
 
-    def draw(self, rng: np.random.Generator) -> Layer:
+    def sample_instance(self, rng: np.random.Generator) -> Layer:
         correlation = rng.uniform(min(DRIFTS.values()), max(DRIFTS.values()))
         return drifted(rng, self.experts, self.slots, self.gpus, correlation)
 
-    def empty(self, n: int) -> State:
+    def allocate_state(self, n: int) -> State:
         slots, numbers = np.zeros((2, n, self.slots), np.int32), np.zeros((2, n), np.int64)
         load, copies = np.zeros((n, self.experts)), np.ones((n, self.experts), np.int64)
         return State(load, slots[0], slots[1], copies, numbers[0], np.zeros(n, np.bool_), numbers[1])
 
-    def fill(self, state: State, b: int, instance: Layer) -> None:
+    def reset_row(self, state: State, b: int, instance: Layer) -> None:
         state.load[b] = instance.loads * self.gpus / instance.loads.sum()
         state.held[b], state.placement[b] = instance.held, instance.placement
         state.copies[b] = np.bincount(instance.placement, minlength=self.experts)

@@ -1,7 +1,7 @@
 """Admission decision: is it worth moving the pages of the next request to the fastest device?
 
 Pages that move up have to save more time there than their moves cost. How often pages are used before they leave again
-is learnt online: accesses are sorted into kinds, by the earlier accesses of the page, the time since the last one, and
+is learned online: accesses are sorted into kinds, by the earlier accesses of the page, the time since the last one, and
 type and size of the request, and the uses that follow are counted for each kind. A page leaves at the age of the
 least recently used page of the device (Che et al., "Hierarchical Web caching systems", IEEE JSAC 2002). Neighbouring
 pages leave with it by the same I/O if that makes room at a lower cost per page, as when a log is cleaned (Rosenblum and
@@ -18,7 +18,7 @@ from safetensors.numpy import load
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import blank
-from allocenv.core.resource_state import NOBODY, touch_last
+from allocenv.core.resource_state import NO_ITEM, touch_last
 from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.model import NEVER, READ, STAY, WRITE, next_target, serve_on_tiers
 from allocenv.problems.storage.rules import FREE, MEAN_SQRT_DISTANCE, Trace
@@ -159,7 +159,7 @@ def next_uses(trace: Trace) -> LongArray:
 def leaving_age(rules, s, b):
     """Return the number of requests after which a page without access leaves the fastest device."""
     last = s.alloc.last_held[b, 0]
-    if last == NOBODY:
+    if last == NO_ITEM:
         return 1e9
     return (s.at[b] - s.last_access[b, last]) * rules.capacity[0] / s.alloc.used[b, 0, 0]
 
@@ -231,7 +231,7 @@ def stakes(x, rules, s, r, b):
         missing += s.alloc.bin_of[b, page] != 0
     saving = max(access_us(rules, slowest, op, missing, False) - access_us(rules, 0, op, n, False), 1e-3)
     moves, lost, last = 0.0, 0.0, s.alloc.last_held[b, 0]
-    if last != NOBODY:
+    if last != NO_ITEM:
         begin, end, moves, lost = _run_around(x, rules, s, r, b, last)
         share = missing / (end - begin) * (s.alloc.used[b, 0, 0] / rules.capacity[0]) ** FILLING
         moves, lost = share * moves, share * lost
@@ -292,11 +292,11 @@ def make_way(x, rules, s, r, b):
     free, page = rules.capacity[0] - s.alloc.used[b, 0, 0], s.alloc.last_held[b, 0]
     for own in range(x.first[t], x.first[t] + x.pages[t]):
         free -= s.alloc.bin_of[b, own] != 0
-    while free < 0 and page != NOBODY:
+    while free < 0 and page != NO_ITEM:
         before = s.alloc.prev_held[b, page]
         if _may_leave(x, s, r, b, page):
             begin, end, _, _ = _run_around(x, rules, s, r, b, page)
-            while before != NOBODY and begin <= before < end:
+            while before != NO_ITEM and begin <= before < end:
                 before = s.alloc.prev_held[b, before]
             for k in range(end - 1, begin - 1, -1):
                 touch_last(s.alloc, b, k)
@@ -382,7 +382,7 @@ def shipped_weights() -> Array:
     return weights
 
 
-class LearntAdmission:
+class LearnedAdmission:
     """Admission by weights [F], as a Replayer; by default the shipped ones."""
 
     tiers_only = True

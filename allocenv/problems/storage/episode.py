@@ -18,7 +18,7 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
-from allocenv.core.resource_state import NOBODY
+from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.admission import Reuse, gain_in_hindsight, has_choice, make_way, record
 from allocenv.problems.storage.model import (
@@ -76,7 +76,7 @@ class Progress(NamedTuple):
     steps_left: Annotated[LongArray, "B"]  # 0: the episode has ended
     rest: Annotated[Array, "B"]  # latency of the remaining requests if the idle slowest device served them
     rest_baseline: Annotated[Array, "B"]  # the same on the fastest device with unlimited capacity
-    candidates: Annotated[IntArray, "B C"]  # pages, or NOBODY
+    candidates: Annotated[IntArray, "B C"]  # pages, or NO_ITEM
     moves_left: Annotated[LongArray, "B"]  # migrations left until the candidates are chosen anew
     since: Annotated[LongArray, "B"]  # requests since the candidates were chosen
     course: Annotated[Array, "B PARTS"]  # sum of latencies in each part of the window
@@ -132,7 +132,7 @@ def find_moves(rules, s, w, legal, b):
     """Write the legal targets of the candidates into `legal` [B, S, D]."""
     for slot in range(1, legal.shape[1]):
         page = w.candidates[b, slot - 1]
-        possible = page != NOBODY and w.moves_left[b] > 0 and w.steps_left[b] > 0
+        possible = page != NO_ITEM and w.moves_left[b] > 0 and w.steps_left[b] > 0
         for d in range(legal.shape[2]):
             legal[b, slot, d] = possible and may_migrate(rules, s, b, page, d)
 
@@ -163,7 +163,7 @@ def act(x, rules, form, s, w, r, allowed, b, slot, device, out, warm, migrates, 
                 serve_next(x, rules, form, s, w, r, b, device, warm, migrates, admits)
             if migrates and slot > 0:
                 migrate(x, rules, s, b, w.candidates[b, slot - 1], device)
-                w.candidates[b, slot - 1] = NOBODY
+                w.candidates[b, slot - 1] = NO_ITEM
                 w.moves_left[b] -= 1
             if form.reward == LATENCY:
                 gained = (before - s.latency[b]) / form.slow_us / (form.stride if form.mode == MIGRATION else 1)
@@ -215,12 +215,12 @@ def choose_candidates(s, w, b):
     n = candidates.shape[1]
     w.since[b], w.moves_left[b] = 0, n
     for i in range(n):
-        candidates[b, i] = NOBODY
+        candidates[b, i] = NO_ITEM
     promotions = (n + 1) // 2
     for d in range(1, devices):
         page = s.alloc.first_held[b, d]
         for _ in range(LOOKED_AT):
-            if n == 0 or page == NOBODY or s.last_access[b, page] == NEVER:
+            if n == 0 or page == NO_ITEM or s.last_access[b, page] == NEVER:
                 break
             _insert(s.accesses, candidates, b, page, promotions)
             page = s.alloc.next_held[b, page]
@@ -228,7 +228,7 @@ def choose_candidates(s, w, b):
     for d in range(devices - 1):
         until = promotions + (n - promotions) * (d + 1) // (devices - 1)
         page = s.alloc.last_held[b, d]
-        while i < until and page != NOBODY:
+        while i < until and page != NO_ITEM:
             candidates[b, i] = page
             page = s.alloc.prev_held[b, page]
             i += 1
@@ -236,14 +236,14 @@ def choose_candidates(s, w, b):
     for k in range(promotions, n):
         for j in range(promotions):
             if candidates[b, k] == candidates[b, j]:
-                candidates[b, k] = NOBODY
+                candidates[b, k] = NO_ITEM
 
 
 @inlined
 def _insert(accesses, candidates, b, page, n):
     """Insert the page into the first n candidates if it is among the most often requested; ties keep their order."""
     i = n
-    while i > 0 and (candidates[b, i - 1] == NOBODY or accesses[b, candidates[b, i - 1]] < accesses[b, page]):
+    while i > 0 and (candidates[b, i - 1] == NO_ITEM or accesses[b, candidates[b, i - 1]] < accesses[b, page]):
         if i < n:
             candidates[b, i] = candidates[b, i - 1]
         i -= 1

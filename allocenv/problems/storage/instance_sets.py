@@ -80,7 +80,7 @@ class Source(Protocol):
     def longest(self) -> int:
         """Return the largest number of requests of a window."""
 
-    def draw(self, rng: np.random.Generator) -> Window:
+    def sample_instance(self, rng: np.random.Generator) -> Window:
         """Draw a window."""
 
 
@@ -96,7 +96,7 @@ class FirstHalves:
     def longest(self) -> int:
         return min(self.length, max(map(len, self.traces)))
 
-    def draw(self, rng: np.random.Generator) -> Window:
+    def sample_instance(self, rng: np.random.Generator) -> Window:
         trace = self.traces[int(rng.integers(len(self.traces))) if len(self.traces) > 1 else 0]
         begin = int(rng.integers(max(len(trace) // 2 - self.length, 0) + 1))
         return window_at(trace, begin, self.length, self.warm)
@@ -120,7 +120,7 @@ class Given:
     def longest(self) -> int:
         return max(len(window) for window in self.windows)
 
-    def draw(self, rng: np.random.Generator) -> Window:
+    def sample_instance(self, rng: np.random.Generator) -> Window:
         return self.windows[int(rng.integers(len(self.windows)))]
 
 

@@ -16,7 +16,7 @@ from typing import Any
 import numpy as np
 
 from allocenv.core.arrays import blank
-from allocenv.core.resource_state import NOBODY
+from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.admission import FEATURES as ADMISSION_FEATURES
 from allocenv.problems.storage.admission import describe_choice
@@ -182,7 +182,7 @@ def _describe_devices(x, rules, form, s, began, bins, b):
         for op in (READ, WRITE):
             row[2 + op] = timing.first[op, d] / (timing.first[op, d] + slow_us)
         row[4] = min(busy[b, d] / elapsed, 1.0) if elapsed > 0.0 else 0.0
-        row[5] = 1.0 if tail == NOBODY else _since(at, last_access[b, tail])
+        row[5] = 1.0 if tail == NO_ITEM else _since(at, last_access[b, tail])
         row[6] = min(written[b, d] / (rules.wear[d] * (clock + WEAR_CREDIT_US)), 1.0)
 
 

@@ -39,13 +39,13 @@ from allocenv.problems.storage.stacks import (
     size_text,
 )
 from allocenv.utils.console import progress_bar, report_console, summary_table
-from allocenv.utils.io import expect_folder, write_atomically
+from allocenv.utils.io import validate_folder, write_atomically
 from allocenv.utils.spelling import choose
 
 MARGIN = 0.02  # smaller relative gains on a half do not make a setting a candidate
 TIE = 0.01  # smaller relative gains over both halves are noise
 TRIED = 2  # maximum settings chosen on each half
-LEARNT_ON = 300_000  # requests: the last ones of the half are used
+LEARNED_ON = 300_000  # requests: the last ones of the half are used
 
 
 class Latency(NamedTuple):
@@ -168,7 +168,7 @@ def advise(trace: Trace, system: System, stack: Stack) -> Advice:
 def _chosen(trace: Trace, middle: int, system: System, stack: Stack) -> list[Setting]:
     """Return the settings that gain most on the requests before `middle`, best first."""
     default = default_of(stack)
-    part = trace.part(max(0, middle - LEARNT_ON), middle)
+    part = trace.part(max(0, middle - LEARNED_ON), middle)
     off, usual = simulated(part, system, None), simulated(part, system, default)
     goal = (1 - MARGIN) * min(off.usual, usual.usual)
     known = {default: usual}
@@ -197,7 +197,7 @@ def run_advice(source: Input, devices: str, fast: str | None, loop: str | None, 
         ValueError: an unknown stack, a number of devices other than two, or a trace that is too short.
     """
     names = choose(stacks, NAMES, "--stack")
-    expect_folder(out)
+    validate_folder(out)
     system = System.named(devices, parse_shares(fast), loop=loop or "closed", kind="cache")
     read = source.read()
     times = read.trace.requests.time

@@ -38,7 +38,7 @@ from allocenv.problems.storage.instance_sets import (
 from allocenv.problems.storage.rules import FREE, WEAR_CREDIT_US, Requests, Rules, System, Trace, idle_us
 
 if TYPE_CHECKING:
-    from allocenv.problems.storage.solvers.registry import AdmissionCourse
+    from allocenv.problems.storage.solvers.registry import AdmissionFitness
 
 LIMITS = {"episode": (1, 10**9), "candidates": (1, 1000), "stride": (1, 10**9), "warm": (0, 10**9)}
 
@@ -232,11 +232,11 @@ class Storage(Problem):
 
         return expert(self, instance, steps)
 
-    def course(self, **settings: Any) -> "AdmissionCourse":
+    def fitness(self, **settings: Any) -> "AdmissionFitness":
         """Return the training task of the agent `evolution`. Raises ValueError in modes other than `admission`."""
-        from allocenv.problems.storage.solvers.registry import AdmissionCourse
+        from allocenv.problems.storage.solvers.registry import AdmissionFitness
 
-        return AdmissionCourse(self, **settings)
+        return AdmissionFitness(self, **settings)
 
     def for_instances(self, instances: Sequence[Window]) -> "Storage":
         return replace(self, source=Given(tuple(instances)))
@@ -244,15 +244,15 @@ class Storage(Problem):
     def instance_set(self, name: str) -> Iterator[tuple[str, Window]]:
         return instance_set(self, name)
 
-    def empty(self, n: int) -> Episode:
+    def allocate_state(self, n: int) -> Episode:
         return self._empty(n, max(len(stage.requests.address) for stage in self.stages))
 
-    draw_params = ("source",)
+    sampling_params = ("source",)
 
-    def draw(self, rng: np.random.Generator) -> Window:
-        return self.windows.draw(rng)
+    def sample_instance(self, rng: np.random.Generator) -> Window:
+        return self.windows.sample_instance(rng)
 
-    def fill(self, state: Episode, b: int, instance: Window) -> None:
+    def reset_row(self, state: Episode, b: int, instance: Window) -> None:
         which = self._which(instance.trace)
         x, rules, form, warm_rules, step = self.stages[which]
         if instance.saved is not None:
@@ -356,7 +356,7 @@ class Storage(Problem):
     def _empty(self, n: int, pages: int) -> Episode:
         slots, devices = self.sizes.slots, self.sizes.bins
         window = blank(episode.Progress, B=n, C=slots - 1, PARTS=episode.PARTS)
-        window.candidates[:] = resource_state.NOBODY
+        window.candidates[:] = resource_state.NO_ITEM
         seen = observation.empty_seen(n, slots, devices, self.form.mode)
         reuse = admission.empty_reuse(n, pages if self.mode == "admission" else 0)
         return Episode(model.empty_state(n, pages, devices), window, seen, reuse)

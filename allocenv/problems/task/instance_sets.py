@@ -25,7 +25,7 @@ class Source(Protocol):
     def shape(self) -> Shape:
         """Largest sizes of its missions."""
 
-    def draw(self, rng: np.random.Generator) -> Mission:
+    def sample_instance(self, rng: np.random.Generator) -> Mission:
         """Draw a mission."""
 
 
@@ -48,7 +48,7 @@ class Given:
             max(m.n_abilities for m in self.missions),
         )
 
-    def draw(self, rng: np.random.Generator) -> Mission:
+    def sample_instance(self, rng: np.random.Generator) -> Mission:
         return self.missions[int(rng.integers(len(self.missions)))]
 
 
@@ -94,7 +94,7 @@ class Generated:
     def shape(self) -> Shape:
         return self.sizes.shape
 
-    def draw(self, rng: np.random.Generator) -> Mission:
+    def sample_instance(self, rng: np.random.Generator) -> Mission:
         m, t, q, k = (
             low if low == high else int(rng.integers(low, high + 1))
             for low, high in (self.sizes.entities, self.sizes.slots, self.sizes.tasks, self.sizes.abilities)
@@ -284,7 +284,7 @@ def instance_set(problem: "Task", name: str) -> Iterator[tuple[str, Mission]]:
     if name in seeds:
         source, (seed, n) = Generated(preset, PRESET_RANGES[preset]), seeds[name]
         for i in range(n):
-            yield f"{name}-{i}", source.draw(np.random.default_rng([seed, i]))
+            yield f"{name}-{i}", source.sample_instance(np.random.default_rng([seed, i]))
     elif name == "published" and preset not in ROUTING:
         yield f"{preset}-published", published(preset, faithful=problem.mode == "paper")
     elif name == "benchmark" and preset in ROUTING:

@@ -17,7 +17,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.arrays import blank
 from allocenv.core.resource_state import (
-    NOBODY,
+    NO_ITEM,
     UNPLACED,
     ResourceState,
     clear,
@@ -251,7 +251,7 @@ def close(rules, s, b, t):
     """Close the complete team of slot t: members that have not left yet leave now, and the task's end is fixed."""
     last = s.now[b]
     i = np.int64(s.alloc.first_held[b, t])
-    while i != NOBODY:
+    while i != NO_ITEM:
         if not rules.single:
             s.arrives[b, i] = s.now[b] + travel(rules, s, b, i, t)
         last = max(last, s.arrives[b, i])
@@ -278,7 +278,7 @@ def release(rules, s, b, i, t):
 @merged
 def complete(rules, s, b, t):
     """Finish the task in slot t: free its team at the task and empty the slot. The caller adds the reward."""
-    while s.alloc.first_held[b, t] != NOBODY:
+    while s.alloc.first_held[b, t] != NO_ITEM:
         release(rules, s, b, np.int64(s.alloc.first_held[b, t]), t)
     task = s.task[b, t]
     if s.q_owner[b, task] >= 0:
@@ -336,7 +336,7 @@ def next_event(rules, s, b):
             has_room = True
         elif rules.single:
             i = np.int64(s.alloc.first_held[b, t])
-            while i != NOBODY:
+            while i != NO_ITEM:
                 when = min(when, s.arrives[b, i] + rules.wait_limit)
                 i = np.int64(s.alloc.next_held[b, i])
     if has_room and s.next_task[b] < s.n_tasks[b]:
@@ -372,8 +372,8 @@ def advance(rules, s, b):
             s.collected[b] += s.worth[b, t]
             complete(rules, s, b, t)
         elif s.phase[b, t] == OPEN:
-            i: Any = np.int64(s.alloc.first_held[b, t]) if rules.single else np.int64(NOBODY)
-            while i != NOBODY:
+            i: Any = np.int64(s.alloc.first_held[b, t]) if rules.single else np.int64(NO_ITEM)
+            while i != NO_ITEM:
                 following = np.int64(s.alloc.next_held[b, i])
                 if s.arrives[b, i] + rules.wait_limit <= now:  # it has reached its wait limit
                     s.team_cost[b, t] -= cost_of(s, b, i, t)
@@ -423,7 +423,7 @@ def step_row(rules, s, b, slot, placement, out):
         commit(rules, s, b, slot, placement)
         return False
     if placement < s.phase.shape[1]:  # disband a forming team: its members stay where they are
-        while s.alloc.first_held[b, placement] != NOBODY:
+        while s.alloc.first_held[b, placement] != NO_ITEM:
             remove(s.alloc, b, np.int64(s.alloc.first_held[b, placement]))
         s.team_cost[b, placement] = 0.0
         return False

@@ -26,7 +26,7 @@ from allocenv.problems.task.cover import Workspace, workspace
 from allocenv.problems.task.instance_sets import Given, Source, find_source, instance_set, ranges_of
 from allocenv.problems.task.mission import EVENTS, Mission, Rules, rules_of, shuffled
 from allocenv.problems.task.paper import Paper
-from allocenv.problems.task.solvers.learnt import TeamCourse, shipped
+from allocenv.problems.task.solvers.learnt import TeamFitness, shipped
 from allocenv.problems.task.solvers.learnt.features import Scratch, empty_scratch
 from allocenv.problems.task.solvers.search import task_bounds
 
@@ -88,7 +88,7 @@ class Task(Problem):
         observation: `derived`: ratios and cover costs, whose number fits any mission. `raw`: costs, abilities, needs
             and positions in natural units, as the agent `preassign` needs them (see `raw_observation.py`); it implies
             `action="entity"`, and needs teams that leave together.
-        teacher_score: with team actions, also observe how the policy `learnt` scores each team. An agent can then copy
+        teacher_score: with team actions, also observe how the policy `linear_cma` scores each team. An agent can then copy
             that policy without learning anything, so its runs are labelled `teacher_score`.
         gamma_per_time: rewards earned at time t are multiplied by `gamma_per_time ** t` (semi-Markov discounting).
         step_limit: maximum number of actions in an episode.
@@ -263,9 +263,9 @@ class Task(Problem):
 
         return expert(self, instance, steps)
 
-    def course(self, **settings: Any) -> TeamCourse:
-        """Return the training task of the agent `evolution`: this problem's learnt policy."""
-        return TeamCourse(self, **settings)
+    def fitness(self, **settings: Any) -> TeamFitness:
+        """Return the training task of the agent `evolution`: this problem's learned policy."""
+        return TeamFitness(self, **settings)
 
     def for_instances(self, instances: Sequence[Mission]) -> "Task":
         return replace(self, source=Given(tuple(instances)))
@@ -273,19 +273,19 @@ class Task(Problem):
     def instance_set(self, name: str) -> Iterator[tuple[str, Mission]]:
         return instance_set(self, name)
 
-    def empty(self, n: int) -> Episode:
+    def allocate_state(self, n: int) -> Episode:
         shape = self.shape
         work = workspace(n, shape.entities, shape.abilities)
         of_teams = shape if self.sends_teams else model.Shape(0, 0, 0, 0)
         teams = empty_scratch(n, of_teams), proposals.empty_proposals(n, of_teams)
         return Episode(model.empty_state(n, shape), work, paper.empty_paper(n, self.published, shape.slots), *teams)
 
-    draw_params = ("source", "n_entities", "n_slots", "n_tasks", "n_abilities", "arrivals")
+    sampling_params = ("source", "n_entities", "n_slots", "n_tasks", "n_abilities", "arrivals")
 
-    def draw(self, rng: np.random.Generator) -> Mission:
-        return self.missions.draw(rng)
+    def sample_instance(self, rng: np.random.Generator) -> Mission:
+        return self.missions.sample_instance(rng)
 
-    def fill(self, state: Episode, b: int, instance: Mission) -> None:
+    def reset_row(self, state: Episode, b: int, instance: Mission) -> None:
         model.fill(state.model, self.rules, b, instance, self.step_limit)
         if self.published is not None:
             paper.begin(self.published, self.rules, state.model, state.paper, b)

@@ -2,7 +2,7 @@
 
 Finding the cheapest team is a covering problem, which branch and bound solves better than a network. What is left to
 learn is which team leaves first, and when a cheaper one is worth waiting for. Teams and their features are those of the
-policy `learnt`, the teacher in imitation. Its score gives its choice away, so it is observed only with `teacher_score`.
+policy `linear_cma`, the teacher in imitation. Its score gives its choice away, so it is observed only with `teacher_score`.
 
 Slot t is the team for task slot t, which is its only placement; the last slot waits. Times are in tenths of the
 horizon, costs and values in units of the mission's mean task value.
@@ -49,7 +49,7 @@ SLOT_FEATURES = (
     "is the slot that waits",
 )
 TEACHER_FEATURES = (  # follow SLOT_FEATURES, with `teacher_score`
-    "score of the policy `learnt`, x 4 (-2 to 2)",
+    "score of the policy `linear_cma`, x 4 (-2 to 2)",
     "teams with a higher score that a member is in, mean by cost (up to 4)",
 )
 BIN_FEATURES = (
@@ -73,7 +73,7 @@ class Proposals(NamedTuple):
     """Proposed teams of B rows. Their members are in `Scratch.team`."""
 
     legal: Annotated[BoolArray, "B T"]  # a team is proposed: it earns something, and is done before the horizon
-    features: Annotated[FloatArray, "B T F"]  # of the policy `learnt`
+    features: Annotated[FloatArray, "B T F"]  # of the policy `linear_cma`
     bound: Annotated[Array, "B Q"]  # the most that each task can earn before it decays
 
 

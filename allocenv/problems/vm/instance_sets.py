@@ -41,7 +41,7 @@ class Drawn:
     def limits(self) -> Shape:
         return shape_for(self.example, int(SPARE * self.example.n_vms) + 16)
 
-    def draw(self, rng: np.random.Generator) -> Cluster:
+    def sample_instance(self, rng: np.random.Generator) -> Cluster:
         for _ in range(MAX_DRAWS):
             cluster = self.make(rng)
             if cluster.n_vms <= self.limits.vms:
@@ -114,7 +114,7 @@ def instance_set(name: str, places_vms: bool = False) -> Iterator[tuple[str, Clu
     elif name in ("default", "pending"):
         for seed in range(20):
             source = Overfull((4, 8, 16, 32)[seed % 4])
-            yield f"pending-{seed}", source.draw(np.random.default_rng([500_000, seed]))
+            yield f"pending-{seed}", source.sample_instance(np.random.default_rng([500_000, seed]))
     elif name in ("t1", "validation"):
         base = real_snapshot("medium")
         for seed in range(20) if name == "t1" else range(2000, 2010):

@@ -360,7 +360,7 @@ class Overfull:
 
     @cached_property
     def example(self) -> Cluster:
-        return self.draw(np.random.default_rng(0))
+        return self.sample_instance(np.random.default_rng(0))
 
     @property
     def most_waiting(self) -> int:
@@ -373,7 +373,7 @@ class Overfull:
             pods, pms, resources, shapes=pods, variants=1, classes=2, groups=0, groups_of_a_vm=0, terms=0, loads=0
         )
 
-    def draw(self, rng: np.random.Generator) -> Cluster:
+    def sample_instance(self, rng: np.random.Generator) -> Cluster:
         while True:
             pods = self.n_pms * int(rng.integers(4, MOST_PODS + 1))
             sets = np.repeat(np.arange(pods), rng.integers(1, 5, pods))[:pods]  # of each pod

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import FloatArray, IntArray, Observation, Sizes
-from allocenv.core.resource_state import NOBODY
+from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import Shape, State, has_legal_move, legal, worth
@@ -210,11 +210,11 @@ def renew(rules, scale, s, f, b):
             continue
         s.changed[b, pm] = False
         for k in range(scale.cells):
-            f.leavers[b, k, pm] = fewest_leavers(scale, a, s.movable, b, k, pm, NOBODY)
+            f.leavers[b, k, pm] = fewest_leavers(scale, a, s.movable, b, k, pm, NO_ITEM)
         describe_machine(scale, a, s.active, f.leavers, f.bucket, f.bins, b, pm)
         here = worth(rules, s, b, pm, 0, -1, -1)
         vm = a.first_held[b, pm]
-        while vm != NOBODY:
+        while vm != NO_ITEM:
             shape, variant = a.shape_of[b, vm], a.variant_of[b, vm]
             row = f.slots[b, vm]
             describe_vm(scale, a, s.movable, row, b, vm, pm, shape, variant)
@@ -237,22 +237,22 @@ def fewest_leavers(scale, a, movable, b, k, pm, but):
     x = scale.chunk
     r = scale.row + k * scale.stride
     have = max(a.capacity[b, r, pm] - a.used[b, r, pm], 0) % x
-    if but != NOBODY:
+    if but != NO_ITEM:
         have += a.demand[b, a.shape_of[b, but], a.variant_of[b, but], r] % x
         if have >= x:
             have -= x
-    last_size, last_vm = x, NOBODY  # the VM that left last
+    last_size, last_vm = x, NO_ITEM  # the VM that left last
     for n in range(1, NEVER):
-        size, leaver = 0, NOBODY
+        size, leaver = 0, NO_ITEM
         vm = a.first_held[b, pm]
-        while vm != NOBODY:
+        while vm != NO_ITEM:
             if vm != but and movable[b, vm]:
                 its = a.demand[b, a.shape_of[b, vm], a.variant_of[b, vm], r] % x
                 after_last = its < last_size or (its == last_size and vm > last_vm)
                 if after_last and (its > size or (its == size and vm < leaver)):
                     size, leaver = its, vm
             vm = a.next_held[b, vm]
-        if leaver == NOBODY:
+        if leaver == NO_ITEM:
             return NEVER
         have += size
         if have >= x:

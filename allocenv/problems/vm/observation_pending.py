@@ -15,7 +15,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation
-from allocenv.core.resource_state import NOBODY
+from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import Shape, State, legal, permits
@@ -324,7 +324,7 @@ def _describe_machine(s, f, slots, row, b, pm):
     row[3], row[6] = _best_fit(s, f, b, WAITING, pm), _lack(s, f, b)
     seen = 0
     vm = a.first_held[b, pm]
-    while vm != NOBODY:
+    while vm != NO_ITEM:
         shape, variant = a.shape_of[b, vm], a.variant_of[b, vm]
         _change_room(s, f, b, shape, variant, 1)
         slots[vm, 5], slots[vm, 8] = f.lets_in[b, vm], _lack(s, f, b)
@@ -333,7 +333,7 @@ def _describe_machine(s, f, slots, row, b, pm):
             slots[vm, 6] = max(slots[vm, 6], slots[vm, 5])
             seen += 1
             other = a.next_held[b, vm]
-            while other != NOBODY and seen <= MOST:
+            while other != NO_ITEM and seen <= MOST:
                 if f.ways[b, other] > 0:
                     _change_room(s, f, b, a.shape_of[b, other], a.variant_of[b, other], 1)
                     both = _best_fit(s, f, b, WAITING, pm)
@@ -400,7 +400,7 @@ def _describe_placement(s, f, row, b, vm, pm, variant):
     row[4], row[6] = _best_fit(s, f, b, WAITING, pm), _best_fit(s, f, b, BLOCKERS, pm)
     row[5], row[7] = row[4], _lack(s, f, b)
     other = a.first_held[b, pm]
-    while other != NOBODY:
+    while other != NO_ITEM:
         if other != vm and s.movable[b, other]:
             _change_room(s, f, b, a.shape_of[b, other], a.variant_of[b, other], 1)
             row[5] = max(row[5], _best_fit(s, f, b, WAITING, pm))

@@ -54,7 +54,7 @@ class Source(Protocol):
     def limits(self) -> model.Shape:
         """Upper bounds of the array sizes of all clusters. `terms` is 0 because it depends on the objective."""
 
-    def draw(self, rng: np.random.Generator) -> Cluster: ...
+    def sample_instance(self, rng: np.random.Generator) -> Cluster: ...
 
 
 @dataclass(frozen=True)
@@ -76,7 +76,7 @@ class Given:
     def limits(self) -> model.Shape:
         return model.Shape(*(max(sizes) for sizes in zip(*(model.shape_for(c) for c in self.clusters), strict=True)))
 
-    def draw(self, rng: np.random.Generator) -> Cluster:
+    def sample_instance(self, rng: np.random.Generator) -> Cluster:
         return self.clusters[int(rng.integers(len(self.clusters)))] if len(self.clusters) > 1 else self.example
 
 
@@ -242,15 +242,15 @@ class VM(Problem):
 
         return instance_set(name, self.places_vms)
 
-    def empty(self, n: int) -> Episode:
+    def allocate_state(self, n: int) -> Episode:
         return Episode(model.empty_state(n, self.shape), self.observer.empty(n))
 
-    draw_params = ("source", "n_pms")
+    sampling_params = ("source", "n_pms")
 
-    def draw(self, rng: np.random.Generator) -> Cluster:
-        return self.clusters.draw(rng)
+    def sample_instance(self, rng: np.random.Generator) -> Cluster:
+        return self.clusters.sample_instance(rng)
 
-    def fill(self, state: Episode, b: int, instance: Cluster) -> None:
+    def reset_row(self, state: Episode, b: int, instance: Cluster) -> None:
         model.fill(state.model, self.rules, b, instance, self.max_moves)
         self.observer.fill(state.seen, b, instance)
 

@@ -12,7 +12,7 @@ def test_every_problem_has_its_names():
     from allocenv.problems.registry import REGISTRY
 
     names = allocenv.rllib.register()
-    assert names == [f"allocenv/{name}{form}" for name in REGISTRY for form in ("", "-sequential")]
+    assert names == [f"allocenv/{name}{form}" for name in REGISTRY for form in ("", "-two-step")]
 
 
 def test_rllibs_own_runner_steps_a_batch_of_environments():

@@ -74,14 +74,14 @@ def test_after_a_move_only_two_bins_of_each_row_are_encoded_again(problem, netwo
 
 
 def test_a_row_that_begins_another_instance_is_encoded_again(network_for):
-    smaller, larger = (make_problem("vm", n_pms=n).draw(np.random.default_rng(0)) for n in (4, 12))
+    smaller, larger = (make_problem("vm", n_pms=n).sample_instance(np.random.default_rng(0)) for n in (4, 12))
     both = make_problem("vm", max_moves=6).for_instances([smaller, larger])
     batch, policy = Batch(both, 6), sampling(network_for(both))
     batch.load([larger] * 6)
     for row, instance in ((2, smaller), (2, larger), (0, smaller)):
         for _ in range(2):
             batch.step(policy(batch))
-        both.fill(batch.state, row, instance)
+        both.reset_row(batch.state, row, instance)
         expect_as_encoded_afresh(policy, batch)
 
 
@@ -122,7 +122,7 @@ def test_sampling_is_decided_by_its_generator(problem, network):
 
 
 def test_row_0_of_a_sampled_batch_is_the_greedy_one(problem, network):
-    instance = problem.draw(np.random.default_rng(1))
+    instance = problem.sample_instance(np.random.default_rng(1))
     alone, together = Batch(problem, 1), Batch(problem, 6)
     alone.load([instance])
     together.load([instance] * 6)
@@ -134,7 +134,7 @@ def test_row_0_of_a_sampled_batch_is_the_greedy_one(problem, network):
 
 def test_one_choice_a_stage_leaves_the_greedy_one_to_every_row(problem, network):
     batch = Batch(problem, 4)
-    batch.load([problem.draw(np.random.default_rng(1))] * 4)
+    batch.load([problem.sample_instance(np.random.default_rng(1))] * 4)
     actions = sampling(network, slot_choices=1, placement_choices=1)(batch)
     assert (actions == actions[0]).all()
 

@@ -98,7 +98,7 @@ def test_a_run_resumes_exactly_and_serves_each_of_its_problems(config, tmp_path,
         TrainedAgent.from_run(whole.folder).build(task).policy(),
         TwoStagePolicy(pretrained.two_stage_network("both", "task")),
     )
-    mission = task.draw(np.random.default_rng(0))
+    mission = task.sample_instance(np.random.default_rng(0))
     np.testing.assert_array_equal(*(rollout(task, [mission], policy)[0].actions for policy in policies))
 
 
@@ -113,7 +113,7 @@ def test_configs_that_cannot_share_a_trunk_are_refused(configs):
 )
 def test_the_shipped_generalist_improves_each_problem(name, params):
     problem, rng = make_problem(name, **params), np.random.default_rng(0)
-    instance = problem.draw(rng)
+    instance = problem.sample_instance(rng)
     plan = pretrained_solvers(problem)["generalist"].solver(problem, instance, SolverOptions(10.0, rng))
     played = replay(problem, instance, plan.actions)
     assert not played.illegal.any()

@@ -99,8 +99,8 @@ def test_a_stop_is_not_acceptable_before_it_is_next():
 
 
 def test_lessons_take_turns(network_for, monkeypatch):
-    drawn, draw = [], Taught.draw
-    monkeypatch.setattr(Taught, "draw", lambda self, rng: (drawn.append(self.steps), draw(self, rng))[1])
+    drawn, draw = [], Taught.sample_instance
+    monkeypatch.setattr(Taught, "sample_instance", lambda self, rng: (drawn.append(self.steps), draw(self, rng))[1])
     learner = imitator(network_for(Taught()), [Taught(), Taught(steps=4)], rows=3)
     for _ in range(2):
         learner.run_round()
@@ -147,11 +147,13 @@ def test_slots_that_look_the_same_count_as_one():
 
 
 def test_every_step_is_learnt_once_an_epoch(network_for, monkeypatch):
-    learnt = []
-    monkeypatch.setattr(Imitator, "_learn", lambda self, examples: learnt.append(examples.actions[:, 0].tolist()) or {})
+    learned = []
+    monkeypatch.setattr(
+        Imitator, "_learn", lambda self, examples: learned.append(examples.actions[:, 0].tolist()) or {}
+    )
     imitator(network_for(Taught()), [Taught(steps=2)], rows=5, epochs=3, batch_size=4, wander=0.0).run_round()
-    assert sorted(map(len, learnt)) == [3] * 6 + [4] * 3
-    assert np.bincount(np.concatenate(learnt)).tolist() == [15, 15]
+    assert sorted(map(len, learned)) == [3] * 6 + [4] * 3
+    assert np.bincount(np.concatenate(learned)).tolist() == [15, 15]
 
 
 def test_a_round_in_which_the_expert_never_acts_changes_nothing(network_for, monkeypatch):

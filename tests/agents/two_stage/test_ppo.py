@@ -59,7 +59,7 @@ def test_the_sum_over_every_episode_stays():
 
 @pytest.fixture
 def collected(tiny):
-    """An agent, and the buffer of one rollout it has not learnt from."""
+    """An agent, and the buffer of one rollout it has not learned from."""
     config = tiny("two_stage")
     agent = agent_class("two_stage")(config, config.make_problem(), Logger(None, []))
     model = agent.model

@@ -53,15 +53,15 @@ def test_other_slots_keep_their_placements(problem):
 
 
 def test_imitation_learns_nothing_that_gives_a_team_up(problem, network):
-    learnt = []
+    learned = []
 
     class Watched(Imitator):
         def _learn(self, examples):
-            learnt.append(examples.actions)
+            learned.append(examples.actions)
             return super()._learn(examples)
 
     Watched(network, [problem], Imitation(rounds=1, rows=4)).run_round()
-    actions = np.concatenate(learnt)
+    actions = np.concatenate(learned)
     slot, placement = problem.noop_action
     assert len(actions) > 20
     assert (actions[actions[:, 0] == slot, 1] == placement).all()

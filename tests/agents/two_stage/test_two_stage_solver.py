@@ -20,7 +20,7 @@ def network(network):
 
 @pytest.fixture
 def instance(problem):
-    return problem.draw(RANDOM(5))
+    return problem.sample_instance(RANDOM(5))
 
 
 def greedy_episode(problem, instance, network):
@@ -40,7 +40,7 @@ def greedy_episode(problem, instance, network):
 
 @pytest.mark.parametrize("seed", range(4))
 def test_a_trajectory_is_cut_where_it_stood_best(problem, network, seed):
-    instance = problem.draw(RANDOM(seed))
+    instance = problem.sample_instance(RANDOM(seed))
     actions, costs = greedy_episode(problem, instance, network)
     objective, taken = trajectory(network, problem, instance, 1, None, lambda: False)
     assert objective == costs.min()
@@ -68,7 +68,7 @@ def test_the_plan_leads_to_the_objective_it_states(problem, instance, network):
 
 
 def test_more_trajectories_are_never_worse(problem, network):
-    instance = problem.draw(RANDOM(4))
+    instance = problem.sample_instance(RANDOM(4))
     objectives = [
         TwoStageSolver(network, n)(problem, instance, SolverOptions(60, RANDOM(0))).objective for n in (1, 5, 49)
     ]

@@ -32,13 +32,13 @@ class Makespan(Problem):
     max_steps = 4
     sizes = property(lambda self: Sizes(4, 2, 1, slot_features=1, bin_features=1, context=self.context))
 
-    def draw(self, rng):
+    def sample_instance(self, rng):
         return JOBS
 
-    def empty(self, n):
+    def allocate_state(self, n):
         return State(np.zeros((n, 4)), np.zeros((n, 2)), np.zeros(n, int))
 
-    def fill(self, state, b, instance):
+    def reset_row(self, state, b, instance):
         state.jobs[b], state.loads[b], state.steps[b] = instance, 0, 0
 
     def placement_mask(self, state, slots, out, lo, hi):
@@ -93,7 +93,11 @@ def test_an_expert_without_a_legal_plan_is_refused(plan):
 
 
 @pytest.mark.parametrize(
-    ("params", "told"), [({}, "no `snapshot`"), ({"imitation_wander": 0.0, "lessons": ({"context": 1},)}, "lessons")]
+    ("params", "told"),
+    [
+        ({}, "no `snapshot`"),
+        ({"imitation_rollin_prob": 0.0, "imitation_variants": ({"context": 1},)}, "imitation_variants"),
+    ],
 )
 def test_what_cannot_be_imitated_is_refused_before_the_training(params, told):
     config = RunConfig("makespan", "two_stage", agent_params=TwoStageParams(**params))

@@ -78,14 +78,14 @@ def test_a_group_of_one_kind_teaches_nothing():
     s.rollouts[0], s.correct[0] = 8, [0, 8, 0, 8]
     update(REAL_RUN._replace(slips=0.0), s, 0)
     assert s.ability[0] == 0.0
-    assert not s.learnt.any()
+    assert not s.learned.any()
 
 
 def test_a_direct_learner_gains_where_it_trained_and_nowhere_else():
     s, _ = started(Traits(1.0, 1.0, False))
     s.rollouts[0], s.correct[0] = 8, [4, 0, 0, 0]
     update(REAL_RUN, s, 0)
-    assert np.flatnonzero(s.learnt[0]).tolist() == [s.prompt[0, 0]]
+    assert np.flatnonzero(s.learned[0]).tolist() == [s.prompt[0, 0]]
 
 
 def test_a_plain_learner_steps_in_proportion_to_its_signal_and_a_noiseless_normalised_one_does_not():

@@ -20,8 +20,8 @@ def replayed(rates, rules, seeds=1, **how):
     """Rule -> figure -> one value per seed."""
     rows = compare(compare_rules(rates, rules, Setting(**how)), seeds=seeds).rows
     return {
-        name: {figure: np.array([row.figures[figure] for row in rows if row.contender == name]) for figure in first}
-        for name, first in {row.contender: row.figures for row in rows}.items()
+        name: {figure: np.array([row.metrics[figure] for row in rows if row.method == name]) for figure in first}
+        for name, first in {row.method: row.metrics for row in rows}.items()
     }
 
 

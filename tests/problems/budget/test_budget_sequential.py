@@ -1,4 +1,4 @@
-"""Sequential allocation by hand: what an action draws, what stop spends, what is legal, who earns more."""
+"""TwoStepBatch allocation by hand: what an action draws, what stop spends, what is legal, who earns more."""
 
 import numpy as np
 import pytest
@@ -127,7 +127,7 @@ def test_signal_goes_where_rewards_differ_most():
 def test_signal_earns_more_than_equal_groups_and_less_than_with_known_rates():
     """The gain of the mean rate over 8 learners of every kind; never an illegal action, whatever the pools."""
     problem = Budget(prompts=64, updates=20, pools=3)
-    instances = [problem.draw(np.random.default_rng(seed)) for seed in range(8)]
+    instances = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(8)]
     gained = {}
     for policy in (even, signal_index, oracle_signal):
         batch = Batch(problem, 8)

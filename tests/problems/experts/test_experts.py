@@ -88,7 +88,7 @@ def test_eplb_keeps_groups_of_experts_on_a_node():
 @given(st.integers(0, 10_000))
 def test_the_compiled_descent_is_the_greedy_rule(seed):
     problem = Experts(20, 4, 6, 9)
-    layer = problem.draw(np.random.default_rng(seed))
+    layer = problem.sample_instance(np.random.default_rng(seed))
     batch = Batch(problem, 1)
     batch.load([layer])
     costs, action = [batch.costs()[0]], greedy(batch)
@@ -102,7 +102,7 @@ def test_the_compiled_descent_is_the_greedy_rule(seed):
 
 @given(st.integers(0, 10_000), st.integers(1, 9))
 def test_the_search_keeps_to_the_limit_and_to_its_seed_and_never_loses(seed, limit):
-    layer = Experts(20, 4, 6, 9).draw(np.random.default_rng(seed))
+    layer = Experts(20, 4, 6, 9).sample_instance(np.random.default_rng(seed))
     found = rebalance(layer.loads, layer.held, 6, limit, enough=0.0, seed=seed)
     assert np.count_nonzero(found != layer.held) <= limit
     assert set(found) == set(range(20))

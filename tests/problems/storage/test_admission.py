@@ -1,4 +1,4 @@
-"""The learnt admission: its features, its decisions in the simulator and in the environment, its training."""
+"""The learned admission: its features, its decisions in the simulator and in the environment, its training."""
 
 import numpy as np
 import pytest
@@ -10,7 +10,7 @@ from allocenv.core.batch import Batch
 from allocenv.jit import kernel
 from allocenv.problems.storage.admission import (
     FEATURES,
-    LearntAdmission,
+    LearnedAdmission,
     describe_choice,
     empty_reuse,
     forget_uses,
@@ -115,7 +115,7 @@ def test_the_environment_and_the_simulator_decide_alike():
     """Over the same 3,000 requests from the same start, the same pages move."""
     trace, weights = find_trace("hm_1").head(3000), np.eye(len(FEATURES))[0]
     run = Simulation(trace, System.named("H&M"))
-    run.run(LearntAdmission(weights))
+    run.run(LearnedAdmission(weights))
     problem = Storage.on(Window(trace, 0, 3000), mode="admission", episode=3000)
     batch = Batch(problem, 1)
     batch.reset()
@@ -142,15 +142,17 @@ def test_moves_that_never_pay_are_stopped():
     """Weights that admit everything, on reads that never come again: 47 to 94 us instead of 37 without the limit."""
     scan, always = trace_of(np.arange(200_000)), np.eye(len(FEATURES))[-1]
     system = System.named("H&M")
-    assert second_half(scan, system, LearntAdmission(always)).mean <= 1.03 * second_half(scan, system, Fixed(STAY)).mean
+    assert (
+        second_half(scan, system, LearnedAdmission(always)).mean <= 1.03 * second_half(scan, system, Fixed(STAY)).mean
+    )
 
 
 @pytest.mark.parametrize("name", ["rsrch_0", "src1_0", "usr_0"])
 def test_the_shipped_weights_beat_random_admission(name):
     """On traces of another seed than the training's, and on workloads that it did not have."""
     trace, system = find_trace(name, 7), System.named("H&M")
-    random, learnt = (POLICIES[one].make(trace, system, 0) for one in ("lru_p05", "admission"))
-    assert second_half(trace, system, learnt).mean < 0.95 * second_half(trace, system, random).mean
+    random, learned = (POLICIES[one].make(trace, system, 0) for one in ("lru_p05", "admission"))
+    assert second_half(trace, system, learned).mean < 0.95 * second_half(trace, system, random).mean
 
 
 def test_only_mode_admission_has_a_course():
@@ -160,4 +162,4 @@ def test_only_mode_admission_has_a_course():
     start = course.start()
     returns = course.returns(np.stack([start, -start]), np.random.default_rng(0))
     assert returns.shape == (2, 2)
-    np.testing.assert_array_equal(course.whole(course.parts(start)), start)
+    np.testing.assert_array_equal(course.flatten(course.unflatten(start)), start)

@@ -195,7 +195,7 @@ def test_a_window_of_another_trace_is_refused():
 def test_training_windows_and_judging_windows_are_of_different_halves():
     problem = Storage(episode=100, mode="placement")
     trace = problem.windows.traces[0]
-    drawn = [problem.draw(np.random.default_rng(i)) for i in range(50)]
+    drawn = [problem.sample_instance(np.random.default_rng(i)) for i in range(50)]
     assert max(window.end for window in drawn) <= len(trace) // 2
     assert min(window.begin for window in second_half_windows(trace, 5, 100, 100)) >= len(trace) // 2
 
@@ -213,7 +213,7 @@ def test_the_default_instances_need_no_data_and_do_not_overlap():
 @pytest.mark.parametrize("rule", RULES)
 def test_every_rule_plays_a_window_to_its_end_legally(mode, rule):
     problem = Storage(mode=mode, episode=60)
-    window = problem.draw(np.random.default_rng(0))
+    window = problem.sample_instance(np.random.default_rng(0))
     played = replay(problem, window, play(problem, window, RULES[rule], np.random.default_rng(0)).actions)
     assert not played.illegal.any()
     assert len(played.rewards) >= 60
@@ -221,7 +221,7 @@ def test_every_rule_plays_a_window_to_its_end_legally(mode, rule):
 
 def test_a_plan_is_the_best_of_the_rules():
     problem = Storage(episode=60, mode="placement")
-    window = problem.draw(np.random.default_rng(0))
+    window = problem.sample_instance(np.random.default_rng(0))
     found = allocenv.plan(problem, window, seconds=20, workers=1)
     ends = [
         play(problem, window, rule, np.random.default_rng(0)).cost

@@ -43,7 +43,7 @@ def drawn(seed):
     kind = seed % 3
     if kind < 2:
         robots, tasks, skills = ((5, 5), (8, 8), (1, 1)) if kind == 0 else ((6, 6), (7, 7), (3, 3))
-        mission = Generated(("dcmrta", "heteromrta")[kind], Ranges(robots, (0, 0), tasks, skills)).draw(rng)
+        mission = Generated(("dcmrta", "heteromrta")[kind], Ranges(robots, (0, 0), tasks, skills)).sample_instance(rng)
         return routing_of(mission, PRESET_RULES["dcmrta"].speed)
     ability = rng.integers(0, 3, (5, 3))
     need = np.minimum(rng.integers(0, 5, (7, 3)), ability.sum(0))

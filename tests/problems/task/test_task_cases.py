@@ -145,7 +145,9 @@ def test_each_route_has_its_own_colour_and_name_on_a_map(tmp_path):
 def test_routes_are_followed_to_their_end_however_short_the_limit():
     problem = Task("dcmrta")
     rng = np.random.default_rng(0)
-    solution = problem.solvers["oracle_routing"].solver(problem, problem.draw(rng), SolverOptions(0.001, rng))
+    solution = problem.solvers["oracle_routing"].solver(
+        problem, problem.sample_instance(rng), SolverOptions(0.001, rng)
+    )
 
     assert solution.objective < problem.rules.horizon
     assert problem.minimises == "makespan"
@@ -156,7 +158,7 @@ def test_routes_are_followed_to_their_end_however_short_the_limit():
 def test_no_solver_judges_by_an_episode_that_was_cut_off(name):
     problem = Task(action="entity")
     rng = np.random.default_rng(0)
-    mission = problem.draw(rng)
+    mission = problem.sample_instance(rng)
     hurried = problem.solvers[name].solver(problem, mission, SolverOptions(1e-9, rng))
     greedy = problem.solvers["greedy"].solver(problem, mission, SolverOptions(np.inf, rng))
 

@@ -28,7 +28,7 @@ def test_a_random_episode_goes_as_in_the_plain_python_twin(preset, seed, swap):
     commit = ("team" if PRESET_RULES[preset].single else "single") if swap else None
     problem = small(preset, commit=commit, horizon=60.0)
     rng = np.random.default_rng(seed)
-    missions = [problem.draw(rng) for _ in range(3)]
+    missions = [problem.sample_instance(rng) for _ in range(3)]
     batch = Batch(problem, 3)
     batch.load(missions)
     twins = [Twin(mission, problem.rules) for mission in missions]

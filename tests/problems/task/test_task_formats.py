@@ -53,7 +53,7 @@ def test_a_problem_begins_at_a_file(tmp_path):
     (tmp_path / "mission.json").write_text(json.dumps(record()))
     problem = Task(source=str(tmp_path / "mission.json"))
     assert problem.sizes.slots == 3
-    assert problem.draw(np.random.default_rng(0)).entity_names == ("a", "b")
+    assert problem.sample_instance(np.random.default_rng(0)).entity_names == ("a", "b")
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ def earned(mission, name, preset="rbf"):
 
 def test_the_rules_find_the_optimum_of_the_almighty_trap():
     """The generalist alone on the task of 20, a specialist on each of eight of 3: 20 + 24 - 9."""
-    mission = Task("almighty").draw(np.random.default_rng(0))
+    mission = Task("almighty").sample_instance(np.random.default_rng(0))
     for name in ("greedy", "rate"):
         assert earned(mission, name, "almighty") == 35.0
 
@@ -44,7 +44,7 @@ def test_a_loss_is_not_sent():
 
 def test_random_teams_differ_by_seed_and_agree_for_one():
     problem = Task("rbf", n_tasks=6, action="entity")
-    missions = [problem.draw(np.random.default_rng(0))] * 6
+    missions = [problem.sample_instance(np.random.default_rng(0))] * 6
     first, again = (play(problem, missions, RULES["random_teams"], seed=1) for _ in range(2))
     np.testing.assert_array_equal(first, again)
     assert len(set(first)) > 1
@@ -53,7 +53,7 @@ def test_random_teams_differ_by_seed_and_agree_for_one():
 def test_every_rule_acts_legally_at_any_batch_size_alike():
     problem = Task("rbf", n_entities=(5, 30), n_slots=(1, 6), n_tasks=(3, 8), n_abilities=(1, 5), action="entity")
     rng = np.random.default_rng(0)
-    missions = [problem.draw(rng) for _ in range(4)]
+    missions = [problem.sample_instance(rng) for _ in range(4)]
     for name, rule in RULES.items():
         together = play(problem, missions, rule)
         if name != "random_teams":
@@ -68,7 +68,7 @@ def test_every_rule_acts_legally_at_any_batch_size_alike():
 
 def test_tuning_takes_the_patience_that_earns_most():
     problem = Task("rbf", n_entities=20, n_tasks=8, action="entity")
-    missions = [problem.draw(np.random.default_rng(i)) for i in range(3)]
+    missions = [problem.sample_instance(np.random.default_rng(i)) for i in range(3)]
     best = tune_patience(problem, missions)
     nets = {d: -play(problem, missions, Rule(RULES["patience"].kind, d)).mean() for d in PATIENCES}
     assert nets[best.amount] == max(nets.values())
@@ -93,7 +93,7 @@ def test_earliest_start_reaches_its_known_makespans(preset, mean):
 
 def test_solvers_return_what_they_were_given_where_it_is_no_worse():
     problem = Task("rbf", n_entities=10, n_tasks=4, action="entity")
-    mission = problem.draw(np.random.default_rng(0))
+    mission = problem.sample_instance(np.random.default_rng(0))
     here = problem.for_instances([mission])
     found = [
         entry.solver(here, mission, SolverOptions(0.05, np.random.default_rng(0)))

@@ -127,7 +127,7 @@ def test_teams_of_the_model_earn_what_the_published_step_pays(presets, preset):
 def test_the_heuristics_reach_their_known_levels_on_the_published_rbf():
     """Known: random 27.7, greedy 56.9, patience 68.0, with another team builder."""
     problem = Task(preset="rbf", mode="paper")
-    mission = problem.draw(np.random.default_rng(0))
+    mission = problem.sample_instance(np.random.default_rng(0))
     assert -play(problem, [mission] * 8, RULES["random_teams"]).mean() == pytest.approx(27.7, abs=4)
     assert -play(problem, [mission], RULES["greedy"])[0] == pytest.approx(56.9, abs=3)
     assert -play(problem, [mission], RULES["patience"])[0] > 62

@@ -33,7 +33,7 @@ def test_a_plan_tells_when_each_leaves_and_arrives():
 
 def test_a_plan_adds_up_to_what_the_environment_pays():
     problem = Task("rbf", n_entities=10, n_tasks=8, action="entity")
-    mission = problem.draw(np.random.default_rng(0))
+    mission = problem.sample_instance(np.random.default_rng(0))
     held = problem.for_instances([mission])
     solution = held.solvers["greedy"].solver(held, mission, SolverOptions(10.0, np.random.default_rng(0)))
     plan = make_plan(held, mission, solution.actions, source="here")

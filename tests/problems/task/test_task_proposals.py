@@ -24,7 +24,11 @@ from tests.reference.task_proposal_features import features
 def test_a_random_episode_earns_what_its_teams_earn_entity_by_entity(preset, seed):
     problem = Task(preset, n_entities=(8, 30), n_slots=(2, 6), n_tasks=(5, 40), arrivals=seed / 4, action="team")
     rng = np.random.default_rng(seed)
-    teams, entities, mission = Batch(problem, 1), Batch(replace(problem, action="entity"), 1), problem.draw(rng)
+    teams, entities, mission = (
+        Batch(problem, 1),
+        Batch(replace(problem, action="entity"), 1),
+        problem.sample_instance(rng),
+    )
     teams.load([mission])
     entities.load([mission])
     ours, theirs, total = teams.state.model, entities.state.model, 0.0
@@ -101,19 +105,19 @@ def test_teams_are_refused_where_they_do_not_leave_together(params):
 @pytest.mark.parametrize("preset", ["rbf", "material", "electric", "almighty"])
 def test_teams_are_the_default_where_they_leave_together(preset):
     problem = Task(preset)
-    mission = problem.draw(np.random.default_rng(0))
+    mission = problem.sample_instance(np.random.default_rng(0))
 
     assert problem == Task(preset, action="team")
     assert rollout(problem, [mission], BestProposal(shipped(preset)))[0].cost < 0
 
 
-@pytest.mark.parametrize("name", ["learnt", "greedy", "round_genetic"])
+@pytest.mark.parametrize("name", ["linear_cma", "greedy", "round_genetic"])
 def test_policies_that_form_their_own_teams_refuse_team_actions(name):
     rng = np.random.default_rng(0)
     solver = Task(action="entity").solvers[name].solver
 
     with pytest.raises(ValueError, match="Expected action='entity'"):
-        solver(Task(), Task().draw(rng), SolverOptions(1.0, rng))
+        solver(Task(), Task().sample_instance(rng), SolverOptions(1.0, rng))
 
 
 def test_the_shipped_networks_beat_the_best_rule():
@@ -129,6 +133,6 @@ def test_the_shipped_networks_beat_the_best_rule():
 
 def test_the_learnt_weights_earn_as_much_by_teams_as_by_entities_on_small_fleets():
     problem = Task(n_entities=20, n_slots=3, action="team")
-    missions = [problem.draw(np.random.default_rng(seed)) for seed in range(100)]
+    missions = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(100)]
     by_teams = -np.mean([each.cost for each in rollout(problem, missions, BestProposal(shipped("rbf")))])
     assert by_teams == pytest.approx(earned(Task(), missions, shipped("rbf")[None]).mean(), rel=0.01)

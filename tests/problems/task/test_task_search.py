@@ -21,7 +21,7 @@ def waiting_pays():
 @pytest.mark.parametrize("seed", range(3))
 def test_the_search_keeps_to_the_bound_and_its_actions_replay(seed):
     problem = Task("rbf", **SMALL, action="entity")
-    mission = problem.draw(np.random.default_rng(seed))
+    mission = problem.sample_instance(np.random.default_rng(seed))
     held = problem.for_instances([mission])
     found = search(held, mission, SolverOptions(1.0, np.random.default_rng(0)), most=256)
     assert -found.objective <= upper_bound(held, mission) + 1e-9

@@ -1,4 +1,4 @@
-"""What the learnt policy sends, and what its numbers come from."""
+"""What the learned policy sends, and what its numbers come from."""
 
 import json
 
@@ -12,7 +12,7 @@ from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.learnt import (
     PARTS,
-    LearntPolicy,
+    LinearPolicy,
     as_parts,
     earned,
     from_parts,
@@ -33,7 +33,7 @@ def acted(problem, missions, numbers):
     """The nets of missions that the policy acts on, choice by choice."""
     batch = Batch(problem.for_instances(missions), len(missions))
     batch.load(missions)
-    policy = LearntPolicy(numbers)
+    policy = LinearPolicy(numbers)
     while not batch.state.model.over.all():
         outcome = batch.step(policy(batch))
         assert not outcome.illegal[~batch.state.model.over].any()
@@ -97,7 +97,7 @@ def test_a_policy_can_wait_for_the_cheap_who_are_about_to_return():
 
 def test_acting_choice_by_choice_earns_what_playing_in_one_go_does():
     problem = Task(n_entities=(10, 40), n_slots=(2, 6), n_tasks=(5, 12), n_abilities=(1, 4), action="entity")
-    missions = [problem.draw(np.random.default_rng(i)) for i in range(4)]
+    missions = [problem.sample_instance(np.random.default_rng(i)) for i in range(4)]
     numbers = shipped("rbf")
     together = earned(problem, missions, numbers[None])[0]
     np.testing.assert_allclose(acted(problem, missions, numbers), together)
@@ -106,9 +106,9 @@ def test_acting_choice_by_choice_earns_what_playing_in_one_go_does():
 
 def test_a_second_episode_of_the_same_row_starts_afresh():
     problem = Task(n_tasks=6, action="entity")
-    missions = [problem.draw(np.random.default_rng(i)) for i in range(2)]
+    missions = [problem.sample_instance(np.random.default_rng(i)) for i in range(2)]
     batch = Batch(problem.for_instances(missions), 1)
-    policy = LearntPolicy(shipped("rbf"))
+    policy = LinearPolicy(shipped("rbf"))
     found = []
     for mission in missions:
         batch.load([mission])
@@ -123,7 +123,7 @@ def test_shipped_numbers_earn_what_their_card_says(preset):
     """On the first three validation instances of the card."""
     card = json.loads(shipped_file(preset).with_suffix(".json").read_text())
     problem = Task(preset, action="entity")
-    missions = [problem.draw(np.random.default_rng([900_000, i])) for i in range(3)]
+    missions = [problem.sample_instance(np.random.default_rng([900_000, i])) for i in range(3)]
     np.testing.assert_allclose(-earned(problem, missions, shipped(preset)[None])[0], card["reproduce"])
 
 
@@ -152,7 +152,7 @@ def test_the_published_material_preset_is_played_well_in_both_modes():
 
 def test_the_trap_of_the_generalist_is_avoided_whatever_the_seed():
     problem = Task("almighty", action="entity")
-    missions = [problem.draw(np.random.default_rng(seed)) for seed in range(10)]
+    missions = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(10)]
     assert (earned(problem, missions, shipped("almighty")[None]) == 35.0).all()
 
 
@@ -164,14 +164,14 @@ def test_a_task_that_nobody_can_cover_is_left_alone():
 def test_routing_is_refused():
     problem = Task("dcmrta")
     with pytest.raises(ValueError, match="teams leave together"):
-        earned(problem, [problem.draw(np.random.default_rng(0))], patience()[None])
-    assert "learnt" not in problem.solvers
+        earned(problem, [problem.sample_instance(np.random.default_rng(0))], patience()[None])
+    assert "linear_cma" not in problem.solvers
 
 
 def test_the_solver_plans_what_the_policy_earns():
     problem = Task(n_tasks=6, action="entity")
-    mission = problem.draw(np.random.default_rng(0))
-    found = problem.solvers["learnt"].solver(
+    mission = problem.sample_instance(np.random.default_rng(0))
+    found = problem.solvers["linear_cma"].solver(
         problem.for_instances([mission]), mission, SolverOptions(10.0, np.random.default_rng(0))
     )
     assert found.objective == pytest.approx(-earned(problem, [mission], shipped("rbf")[None])[0, 0])
@@ -199,13 +199,13 @@ def test_a_wrong_file_is_named(tmp_path):
 
 
 def test_the_course_starts_at_patience_and_varies_sizes_and_load():
-    course = Task(n_tasks=4, action="entity").course(missions=4, varied=0.5)
-    np.testing.assert_array_equal(course.start(), patience())
-    np.testing.assert_array_equal(Task(n_tasks=4, action="entity").course(start_at="shipped").start(), shipped("rbf"))
-    shares = course.returns(np.stack([course.start()] * 2), np.random.default_rng(0))
+    fitness = Task(n_tasks=4, action="entity").fitness(missions=4, varied=0.5)
+    np.testing.assert_array_equal(fitness.start(), patience())
+    np.testing.assert_array_equal(Task(n_tasks=4, action="entity").fitness(start_at="shipped").start(), shipped("rbf"))
+    shares = fitness.returns(np.stack([fitness.start()] * 2), np.random.default_rng(0))
     assert shares.shape == (2, 4)
     np.testing.assert_array_equal(shares[0], shares[1])
-    varied = course.varied_mission(np.random.default_rng(0))
+    varied = fitness.varied_mission(np.random.default_rng(0))
     assert (varied.n_entities, varied.slots) != (60, 5)
     assert varied.n_abilities == 3
     assert len(varied.impossible) == 0

@@ -61,7 +61,7 @@ def test_a_resource_of_the_whole_machine_is_drawn_by_machine():
 
 def test_a_row_and_the_clusters_it_stands_for_are_drawn_alike():
     problem = Problem(n_pms=5)
-    instance = problem.draw(np.random.default_rng(0))
+    instance = problem.sample_instance(np.random.default_rng(0))
     batch = Batch(problem, 1)
     batch.load([instance])
     rng = np.random.default_rng(0)
@@ -83,7 +83,7 @@ def test_chunks_too_large_for_a_bin_a_unit_share_bins():
 @pytest.mark.parametrize(("n_pms", "objective"), [(1, "cpu:16"), (40, "cpu:64x2"), (300, "empty")])
 def test_a_figure_is_drawn_at_any_size(n_pms, objective):
     problem = Problem(n_pms=n_pms, objective=objective)
-    cluster = problem.draw(np.random.default_rng(0))
+    cluster = problem.sample_instance(np.random.default_rng(0))
     picture = pixels(render.figure_before_after(cluster, problem.rules, cluster))
     assert picture.shape == (682, 1210, 3)
     assert picture.std() > 10

@@ -10,7 +10,7 @@ from allocenv.problems.vm.problem import VM
 
 def play(problem, name, seed):
     rng = np.random.default_rng(seed)
-    cluster = problem.draw(rng)
+    cluster = problem.sample_instance(rng)
     solution = problem.solvers[name].solver(problem, cluster, SolverOptions(np.inf, rng))
     return replay(problem, cluster, solution.actions)
 

@@ -66,7 +66,7 @@ def test_features_are_what_their_descriptions_say(snapshot, seed):
 def test_in_every_cluster_drawn_somebody_waits(n_pms):
     problem, rng = VM(objective="pending", n_pms=n_pms), np.random.default_rng(0)
     for _ in range(20):
-        cluster = problem.draw(rng)
+        cluster = problem.sample_instance(rng)
         place = places_of(cluster)
         assert (~place).sum() == n_pms
         assert place.any()
@@ -79,7 +79,7 @@ def test_one_move_is_found_where_it_is_enough():
     rng, problem = np.random.default_rng(1), VM(objective="pending", n_pms=4)
     enough = 0
     for _ in range(60):
-        cluster = problem.draw(rng)
+        cluster = problem.sample_instance(rng)
         if places_of(cluster).sum() > 1:
             continue
         best, found = (f(cluster, problem.rules) for f in (search, ejections))
@@ -101,7 +101,7 @@ def ejections(cluster, rules):
 
 def test_the_expert_places_important_vms_and_moves_others_only_for_them():
     problem, rng = VM(objective="pending", n_pms=8, max_moves=40), np.random.default_rng(1)
-    cluster = problem.draw(rng)
+    cluster = problem.sample_instance(rng)
     actions, rewards = problem.expert(cluster, 40, rng)
     waited = places_of(cluster)[cluster.bin_of[actions[:, 0]]]
     assert waited[-1]

@@ -110,15 +110,15 @@ class BestOfN(Problem):
     def steps_left(self, state: State, b: int) -> int:
         return int(state.steps_left[b])
 
-    def empty(self, n: int) -> State:
+    def allocate_state(self, n: int) -> State:
         return blank(State, B=n, T=self.tasks)
 
-    def draw(self, rng: np.random.Generator) -> Tasks:
+    def sample_instance(self, rng: np.random.Generator) -> Tasks:
         if self.instances:
             return self.instances[int(rng.integers(len(self.instances)))]
         return made_up(rng, self.tasks, self.prior)
 
-    def fill(self, state: State, b: int, instance: Tasks) -> None:
+    def reset_row(self, state: State, b: int, instance: Tasks) -> None:
         state.passing[b], state.needed[b], state.used[b] = instance
         state.stopped[b] = state.illegal[b] = 0
         state.steps_left[b] = self.max_steps - instance.used.sum()

@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.comparison import ContenderSpec
+from allocenv.core.comparison import MethodSpec
 from allocenv.problems.budget.allocation import allocate, take_largest
 from allocenv.problems.budget.estimators import DiscountedBeta, Estimator, ItemResponse, groups_with_rollouts
 from allocenv.problems.budget.values import VALUES, Belief, Value, known, worth_table
@@ -410,51 +410,49 @@ def _chunks(among: BoolArray, chunk: int, left: int, rng: np.random.Generator) -
 
 INFOGAIN = VALUES["infogain"]
 RULES = {  # name -> rule for P prompts and their true rates, which only oracles use
-    "uniform": ContenderSpec(lambda n, rates: Uniform(), "the same group for every prompt (GRPO, 2402.03300)"),
-    "dapo": ContenderSpec(
+    "uniform": MethodSpec(lambda n, rates: Uniform(), "the same group for every prompt (GRPO, 2402.03300)"),
+    "dapo": MethodSpec(
         lambda n, rates: DapoFilter(), "equal groups; other prompts replace those without a gradient (2503.14476)"
     ),
-    "knapsack_rl": ContenderSpec(
+    "knapsack_rl": MethodSpec(
         lambda n, rates: KnapsackRL(n), "knapsack over the latest 16 rewards, as published (Knapsack RL, 2509.25849)"
     ),
-    "gvm": ContenderSpec(
+    "gvm": MethodSpec(
         lambda n, rates: Gvm(n),
         "rollouts in proportion to 1 / sqrt(p + a/p) of accepted prompts (GVM-RAFT, 2505.02391)",
     ),
-    "reinforce_ada_positive": ContenderSpec(
+    "reinforce_ada_positive": MethodSpec(
         lambda n, rates: ReinforceAda(balanced=False), "rounds until 2 are correct (Reinforce-Ada, 2510.04996)"
     ),
-    "reinforce_ada_balance": ContenderSpec(
+    "reinforce_ada_balance": MethodSpec(
         lambda n, rates: ReinforceAda(balanced=True),
         "rounds until 2 are correct and 2 wrong (Reinforce-Ada, 2510.04996)",
     ),
-    "vip": ContenderSpec(
+    "vip": MethodSpec(
         lambda n, rates: ExpectedValue(DiscountedBeta(n), VALUES["variance"]),
         "least variance of the gradient; Beta posteriors instead of a Gaussian process (VIP, 2602.01601)",
     ),
-    "hora": ContenderSpec(
+    "hora": MethodSpec(
         lambda n, rates: ExpectedValue(DiscountedBeta(n), VALUES["hit"], base=0.5),
         "half an equal group for all, the rest for the most first successes (HORA, 2605.07114)",
     ),
-    "pilot_commit": ContenderSpec(
+    "pilot_commit": MethodSpec(
         lambda n, rates: PilotCommit(), "a pilot of 16; then skip, defer or commit 48 more (Pilot-Commit, 2605.26606)"
     ),
-    "cero": ContenderSpec(
-        lambda n, rates: Cero(n), "logarithmic utility of rollouts over epochs (like CERO, 2606.05606)"
-    ),
-    "posterior": ContenderSpec(
+    "cero": MethodSpec(lambda n, rates: Cero(n), "logarithmic utility of rollouts over epochs (like CERO, 2606.05606)"),
+    "posterior": MethodSpec(
         lambda n, rates: ExpectedValue(DiscountedBeta(n), INFOGAIN),
         "exact knapsack under a discounted Beta for each prompt (ours; value: 2509.25849)",
     ),
-    "rasch": ContenderSpec(
+    "rasch": MethodSpec(
         lambda n, rates: ExpectedValue(ItemResponse(n), INFOGAIN),
         "exact knapsack under an item-response model with one common ability (ours; value: 2509.25849)",
     ),
-    "oracle_rasch_twice": ContenderSpec(
+    "oracle_rasch_twice": MethodSpec(
         lambda n, rates: ToldTwice(ItemResponse(n), INFOGAIN, rates),
         "`rasch`, told the outcomes of twice its rollouts (ours; value: 2509.25849)",
     ),
-    "oracle_exact": ContenderSpec(
+    "oracle_exact": MethodSpec(
         lambda n, rates: KnownRates(rates, INFOGAIN), "exact knapsack at the true rates (value: 2509.25849)"
     ),
 }

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.core.comparison import Comparison, ContenderSpec, Picture, Progress, Run, leaders
+from allocenv.core.comparison import Comparison, MethodSpec, Picture, Progress, Run, leaders
 from allocenv.core.results import Column, Results, Row
 from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.rules import ACCOUNTING_MEANS, System, Trace, idle_us
@@ -30,7 +30,7 @@ from allocenv.problems.storage.simulation import (
     tuned_before,
     tuned_cde,
 )
-from allocenv.utils.hashing import check_sum, fingerprint
+from allocenv.utils.hashing import checksum, fingerprint
 from allocenv.utils.spelling import choose
 
 if TYPE_CHECKING:
@@ -43,52 +43,50 @@ def _of(module: str) -> Any:
 
 
 POLICIES = {
-    "slow_only": ContenderSpec(lambda *_: Fixed(STAY), "every page stays on the slowest device"),
-    "lru": ContenderSpec(
+    "slow_only": MethodSpec(lambda *_: Fixed(STAY), "every page stays on the slowest device"),
+    "lru": MethodSpec(
         lambda *_: Selective(ADMISSIONS["lru"]), "every page to the fastest device, least recently used out"
     ),
-    "lru_p05": ContenderSpec(
-        lambda *_: Selective(ADMISSIONS["lru_p05"]), "LRU, 5 % of the requests admitted at random"
-    ),
-    "s3fifo": ContenderSpec(
+    "lru_p05": MethodSpec(lambda *_: Selective(ADMISSIONS["lru_p05"]), "LRU, 5 % of the requests admitted at random"),
+    "s3fifo": MethodSpec(
         lambda *_: _of("eviction").S3Fifo(), "every page to the fastest device, S3-FIFO says which leaves"
     ),
-    "frequency": ContenderSpec(
+    "frequency": MethodSpec(
         lambda trace, *_: _of("frequency").FrequencyReplayer(trace),
         "admits pages that are used more often than the one that would leave, as TinyLFU does",
     ),
-    "tuned_lru": ContenderSpec(tuned_before, "selective LRU: the best setting on the first half", trained_before=True),
-    "cde": ContenderSpec(
+    "tuned_lru": MethodSpec(tuned_before, "selective LRU: the best setting on the first half", trained_before=True),
+    "cde": MethodSpec(
         lambda trace, system, _: tuned_cde(trace, system),
         "hot or random writes up, cold sequential ones down",
         trained_before=True,
     ),
-    "hps": ContenderSpec(lambda trace, *_: HPS(epoch_of(trace)), "by epochs: pages used above a threshold"),
-    "oracle_tuned_lru": ContenderSpec(hindsight_tuned, "selective LRU: the best setting on the half it is judged on"),
-    "oracle_cost_aware": ContenderSpec(
+    "hps": MethodSpec(lambda trace, *_: HPS(epoch_of(trace)), "by epochs: pages used above a threshold"),
+    "oracle_tuned_lru": MethodSpec(hindsight_tuned, "selective LRU: the best setting on the half it is judged on"),
+    "oracle_cost_aware": MethodSpec(
         lambda trace, system, _: _of("eviction").cost_aware(trace, system),
         "the future known: pages used next, and often enough to pay for their move; tuned on the half it is judged on",
     ),
-    "sibyl": ContenderSpec(
+    "sibyl": MethodSpec(
         lambda *run: _of("sibyl_harmonia").Sibyl(*run),
         "Sibyl (ISCA 2022): C51 chooses each request's device, learning online",
-        learnt=True,
+        learned=True,
     ),
-    "admission": ContenderSpec(
-        lambda *_: import_module("allocenv.problems.storage.admission").LearntAdmission(),
+    "admission": MethodSpec(
+        lambda *_: import_module("allocenv.problems.storage.admission").LearnedAdmission(),
         "ours: admits requests whose pages are expected to save more than they cost, learning their reuse online",
-        learnt=True,
+        learned=True,
     ),
-    "foresight": ContenderSpec(
+    "foresight": MethodSpec(
         lambda *run: _of("foresight").Foresight.taught(*run),
-        "ours: values learnt on the first half and online, rules in shadows",
-        learnt=True,
+        "ours: values learned on the first half and online, rules in shadows",
+        learned=True,
         trained_before=True,
     ),
-    "harmonia": ContenderSpec(
+    "harmonia": MethodSpec(
         lambda *run: _of("sibyl_harmonia").Harmonia(*run),
         "Harmonia (2025): one Q-network places, one migrates, learning online",
-        learnt=True,
+        learned=True,
     ),
 }
 
@@ -110,7 +108,7 @@ COLUMNS = (
 )
 
 
-def choose_policies(names: str, part: str = PARTS[0]) -> dict[str, ContenderSpec]:
+def choose_policies(names: str, part: str = PARTS[0]) -> dict[str, MethodSpec]:
     """Return the policies of a comma-separated text, which may name exported ones, `NAME.json`.
 
     `all`: all that can be evaluated on the part.
@@ -132,18 +130,18 @@ def choose_policies(names: str, part: str = PARTS[0]) -> dict[str, ContenderSpec
     return {name: policy for name, policy in chosen.items() if name not in trained}
 
 
-def _exported(path: str) -> ContenderSpec:
+def _exported(path: str) -> MethodSpec:
     """Return a policy that `allocenv export storage` wrote. Raises InputError."""
     from allocenv.problems.storage.export import Exported, load_policy
 
     policy = load_policy(path)
-    return ContenderSpec(lambda trace, system, seed: Exported(policy, system), "an exported policy", learnt=True)
+    return MethodSpec(lambda trace, system, seed: Exported(policy, system), "an exported policy", learned=True)
 
 
 def compare_policies(
     trace: Trace,
     system: System,
-    policies: Mapping[str, ContenderSpec],
+    policies: Mapping[str, MethodSpec],
     part: str = PARTS[0],
     with_sizes: bool = False,
     source: Mapping[str, object] | None = None,
@@ -188,7 +186,7 @@ def compare_policies(
 
     def draw(results: Results) -> dict[str, Picture]:
         names = leaders(results, ("slow_only", "lru", "lru_p05"))
-        found = {row.contender: np.array(row.curves["latency_us"]) for row in results.rows if row.curves}
+        found = {row.method: np.array(row.curves["latency_us"]) for row in results.rows if row.curves}
         curves = {name: found[name] for name in names}
         curves[FAST_ONLY] = moving_mean(idle_us(trace.requests, rules.timing, 0)[begin:])
         ends = begin + _points(len(trace) - begin)
@@ -198,7 +196,7 @@ def compare_policies(
             caption = "Mean latency against the share of the pages that the fastest device holds"
             title = f"{trace.name}, moves {system.accounting}, {system.loop} loop"
             lines = {
-                name: np.mean([[r.figures[_at(s)] for s in SIZES] for r in results.rows if r.contender == name], axis=0)
+                name: np.mean([[r.metrics[_at(s)] for s in SIZES] for r in results.rows if r.method == name], axis=0)
                 for name in names
             }
             lines[FAST_ONLY] = np.ones(len(SIZES))
@@ -223,7 +221,7 @@ def compare_policies(
             "capacity_pages": rules.capacity.tolist(), "accounting": system.accounting, "loop": system.loop,
             "budget_mb_s": system.budget_mb_s, "endurance": system.endurance,
             "source": dict(source or {}),
-            "exported": {name: check_sum(Path(name)) for name in policies if name.endswith(".json")},
+            "exported": {name: checksum(Path(name)) for name in policies if name.endswith(".json")},
         },
         columns=(*COLUMNS[:2], *sizes, *(replace(each, brief=False) for each in COLUMNS[2:])) if sizes else COLUMNS,
         note=f"Moves {system.accounting}: {ACCOUNTING_MEANS[system.accounting]}.{explained}{few}{seeks}",
@@ -235,8 +233,8 @@ def _overloaded(rows: Sequence[Row]) -> dict[str, str]:
     """Return the policies whose moves are never done: devices do more work than time passes, and no request waits."""
     loads: dict[str, float] = {}
     for row in rows:
-        busiest = max(value for name, value in row.figures.items() if name.startswith("load_"))
-        loads[row.contender] = max(busiest, loads.get(row.contender, 0.0))
+        busiest = max(value for name, value in row.metrics.items() if name.startswith("load_"))
+        loads[row.method] = max(busiest, loads.get(row.method, 0.0))
     return {
         name: f"a device would need {load:.1f} times as long for all requests and page moves"
         for name, load in loads.items()

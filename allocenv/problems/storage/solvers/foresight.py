@@ -21,7 +21,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.core.resource_state import NOBODY, touch_last
+from allocenv.core.resource_state import NO_ITEM, touch_last
 from allocenv.jit import inlined, kernel
 from allocenv.jit.random import next_bits, seeded
 from allocenv.problems.storage.admission import (
@@ -390,7 +390,7 @@ def asset_us(rules, s, b, p, history, price, size):
     for device in range(rules.capacity.size - 1):
         held = 0.0
         page = s.alloc.first_held[b, device]
-        while page != NOBODY:
+        while page != NO_ITEM:
             held += max(value_of(p, history, page, view), 0.0)
             page = s.alloc.next_held[b, page]
         asset += held * saving_us(rules, device, READ, 1, False) / saving_us(rules, 0, READ, 1, False)

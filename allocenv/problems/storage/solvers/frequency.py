@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.batch import Batch
-from allocenv.core.resource_state import NOBODY, touch_last
+from allocenv.core.resource_state import NO_ITEM, touch_last
 from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.admission import LONGEST, has_choice
 from allocenv.problems.storage.instance_sets import Window
@@ -166,7 +166,7 @@ def _choose_victims(requests: Requests, rules: Rules, state: State, evicted_for:
         free -= state.alloc.bin_of[0, page] != 0
 
     victim = state.alloc.last_held[0, 0]
-    while free < 0 and victim != NOBODY:
+    while free < 0 and victim != NO_ITEM:
         next_victim = state.alloc.prev_held[0, victim]
         if _may_leave(requests, state, evicted_for, victim, 0.0):
             begin, end = _run_around(requests, state, evicted_for, victim)

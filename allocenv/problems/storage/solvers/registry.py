@@ -16,7 +16,7 @@ from allocenv.core.rollout import Policy, PolicySolver, Rollout, rollout
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.problems.storage.admission import (
     FEATURES,
-    LearntAdmission,
+    LearnedAdmission,
     shipped_weights,
 )
 from allocenv.problems.storage.instance_sets import Window
@@ -127,7 +127,7 @@ SOLVERS: dict[str, SolverSpec] = {
     "oracle_reuse": SolverSpec(oracle_reuse, "none"),
 }
 ADMISSION_SOLVERS = {  # of mode `admission`
-    "admission": SolverSpec(PolicySolver(lambda *_: AdmissionPolicy(shipped_weights())), "quick", learnt=True),
+    "admission": SolverSpec(PolicySolver(lambda *_: AdmissionPolicy(shipped_weights())), "quick", learned=True),
     "frequency": SolverSpec(frequency, "quick"),
 }
 
@@ -135,15 +135,15 @@ ADMISSION_SOLVERS = {  # of mode `admission`
 def expert(problem: "Storage", window: Window, steps: int) -> tuple[IntArray, FloatArray]:
     """Return actions [n, 2] and rewards [n] of the next `steps` steps of `admission` or the best rule."""
     if problem.mode == "admission":
-        (learnt,) = rollout(problem, [window], AdmissionPolicy(shipped_weights()), steps)
-        return learnt.actions, learnt.rewards
+        (learned,) = rollout(problem, [window], AdmissionPolicy(shipped_weights()), steps)
+        return learned.actions, learned.rewards
     played = [play(problem, window, rule, np.random.default_rng(0), steps) for rule in RULES.values()]
     best = min(played, key=lambda each: each.cost)
     return best.actions, best.rewards
 
 
 @dataclass(frozen=True)
-class AdmissionCourse:
+class AdmissionFitness:
     """Training task of the agent `evolution`: windows of the problem's traces, on systems of several kinds."""
 
     problem: "Storage"
@@ -171,17 +171,21 @@ class AdmissionCourse:
         """Return the time saved by the weight vectors, as a share of that without moves: [P, missions]."""
         found = np.zeros((len(numbers), self.missions))
         for i in range(self.missions):
-            window, devices, share = self.problem.draw(rng), rng.choice(self.devices), rng.choice(self.shares)
+            window, devices, share = (
+                self.problem.sample_instance(rng),
+                rng.choice(self.devices),
+                rng.choice(self.shares),
+            )
             system = replace(self.problem.system, devices=System.named(devices).devices, shares=(float(share),))
             trace = window.trace.part(window.begin - window.warm, window.end).head(window.warm + len(window))
             found[:, i] = [saved(weights, trace, window.warm, system) for weights in numbers]
         penalty: Array = self.decay * ((numbers - self.start()) ** 2).sum(axis=1, keepdims=True)
         return found - penalty
 
-    def parts(self, numbers: Array) -> dict[str, Array]:
+    def unflatten(self, numbers: Array) -> dict[str, Array]:
         return {"weights": numbers}
 
-    def whole(self, parts: Mapping[str, Any]) -> Array:
+    def flatten(self, parts: Mapping[str, Any]) -> Array:
         return np.asarray(parts["weights"], np.float64)
 
     def policy(self, numbers: Array) -> "AdmissionPolicy":
@@ -191,7 +195,7 @@ class AdmissionCourse:
 def saved(weights: Array, trace: Trace, begin: int, system: System) -> float:
     """Return the time saved from request `begin` on, as a share of that without moves."""
     in_place = idle_us(trace.part(begin, len(trace)).requests, system.rules(trace).timing, -1)
-    return 1.0 - measured(trace, system, LearntAdmission(weights), begin).mean / float(in_place.mean())
+    return 1.0 - measured(trace, system, LearnedAdmission(weights), begin).mean / float(in_place.mean())
 
 
 @dataclass(frozen=True)

@@ -24,7 +24,7 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import blank
-from allocenv.core.resource_state import NOBODY
+from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
 from allocenv.jit.random import next_bits, seeded
 from allocenv.problems.storage.model import NEVER, STAY, may_migrate, migrate, serve
@@ -240,7 +240,7 @@ class MigrationState(NamedTuple):
 def empty_migration(learner: Learner, memory: Memory, pages: int) -> MigrationState:
     """Return a migration agent before its first batch."""
     state = blank(MigrationState, X=CANDIDATES, F=len(learner.levels), QUEUE=QUEUE, M=pages)
-    state.queue[:] = NOBODY
+    state.queue[:] = NO_ITEM
     return state._replace(learner=learner, memory=memory)
 
 
@@ -310,7 +310,7 @@ def _add_cold(rules, s, b, a):
     for device in range(levels):
         page = s.alloc.last_held[b, device]
         for _ in range(max(COLD // levels, 1)):
-            if page != NOBODY:
+            if page != NO_ITEM:
                 a.page[a.size[0]] = page
                 a.size[0] += 1
                 page = s.alloc.prev_held[b, page]
@@ -322,7 +322,7 @@ def _add_hot(s, b, a):
     begin = a.size[0]
     for k in range(1, QUEUE + 1):
         page = a.queue[(a.queued[0] - k) % QUEUE]
-        if page == NOBODY or s.alloc.bin_of[b, page] == 0 or _chosen(a, page):
+        if page == NO_ITEM or s.alloc.bin_of[b, page] == 0 or _chosen(a, page):
             continue
         if a.size[0] < CANDIDATES:
             a.size[0] += 1

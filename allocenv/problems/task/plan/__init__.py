@@ -18,7 +18,7 @@ from allocenv.problems.task.plan.replan import Now, replan
 from allocenv.problems.task.readers import MissionFile, read_mission_file, read_objective
 from allocenv.problems.task.solvers.routing import most_value, plan_routing
 from allocenv.utils.console import report_console
-from allocenv.utils.io import expect_folder, write_atomically
+from allocenv.utils.io import validate_folder, write_atomically
 from allocenv.utils.plotting import png, prepare_drawing
 
 MOST_LEFT = 30  # tasks that are not served, in the terminal
@@ -43,7 +43,7 @@ class PlanOptions(NamedTuple):
 
 def run_plan(input: Path, out: Path, options: PlanOptions) -> Plan:
     """Plan the mission, write the result into the folder `out` and print a summary."""
-    expect_folder(out)
+    validate_folder(out)
     if not 0 < options.seconds < 1e6:
         raise ValueError(f"--seconds: expected a positive number, got {options.seconds}.")
     if input.suffix.lower() in (".csv", ".tsv", ".txt") and options.tasks is None:

@@ -1,1 +1,1 @@
-"""Solvers of task allocation: rules, learnt policies, search and the exact solver; `registry.py` lists them."""
+"""Solvers of task allocation: rules, learned policies, search and the exact solver; `registry.py` lists them."""

@@ -1,4 +1,4 @@
-"""Solvers of task allocation by name: rules, the learnt policy, search and the bound.
+"""Solvers of task allocation by name: rules, the learned policy, search and the bound.
 
 Solvers that know future tasks have names starting with `oracle_`. The planner is given all tasks of a mission, so it
 may use them.
@@ -14,7 +14,7 @@ from allocenv.core.rollout import Policy, PolicySolver, rollout
 from allocenv.core.solver import Solution, SolverSpec
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.proposals import BestProposal
-from allocenv.problems.task.solvers.learnt import LearntPolicy, patience, shipped
+from allocenv.problems.task.solvers.learnt import LinearPolicy, patience, shipped
 from allocenv.problems.task.solvers.rounds import GeneticPolicy
 from allocenv.problems.task.solvers.routes import WAITING, EarliestStart, follow_routes
 from allocenv.problems.task.solvers.search import search, upper_bound
@@ -47,8 +47,8 @@ def _starts_early(name: str, waiting: float) -> SolverSpec:
 
 TEAM_SOLVERS: dict[str, SolverSpec] = {
     # the best quick solver first, in case time is short
-    "learnt": SolverSpec(
-        PolicySolver(lambda problem, _: LearntPolicy(shipped(problem.preset)), "learnt"), "quick", True
+    "linear_cma": SolverSpec(
+        PolicySolver(lambda problem, _: LinearPolicy(shipped(problem.preset)), "linear_cma"), "quick", True
     ),
     **{name: _follows(name, rule) for name, rule in RULES.items()},
     "tuned_patience": SolverSpec(
@@ -59,8 +59,8 @@ TEAM_SOLVERS: dict[str, SolverSpec] = {
     "oracle_bound": SolverSpec(bound, "none"),
 }
 PROPOSAL_SOLVERS: dict[str, SolverSpec] = {  # where actions are whole teams
-    "learnt": SolverSpec(
-        PolicySolver(lambda problem, _: BestProposal(shipped(problem.preset)), "learnt"), "quick", True
+    "linear_cma": SolverSpec(
+        PolicySolver(lambda problem, _: BestProposal(shipped(problem.preset)), "linear_cma"), "quick", True
     ),
     "patience": SolverSpec(PolicySolver(lambda *_: BestProposal(patience()), "patience"), "quick"),
     "tuned_patience": SolverSpec(PolicySolver(lambda *_: TunedPatience().policy(), "tuned_patience"), "quick"),
@@ -76,10 +76,10 @@ ROUTE_SOLVERS: dict[str, SolverSpec] = {
 def expert(problem: "Task", mission: Mission, steps: int) -> tuple[IntArray, FloatArray]:
     """Return the first `steps` actions [n, 2] of an expert, and their rewards [n].
 
-    The expert is the learnt policy; for routing presets it is the best earliest-start rule on this mission.
+    The expert is the learned policy; for routing presets it is the best earliest-start rule on this mission.
     """
     policies: list[Policy] = [EarliestStart(waiting) for waiting in WAITING.values()]
     if not problem.rules.single:
-        policies = [(BestProposal if problem.sends_teams else LearntPolicy)(shipped(problem.preset))]
+        policies = [(BestProposal if problem.sends_teams else LinearPolicy)(shipped(problem.preset))]
     best = min((rollout(problem, [mission], policy)[0] for policy in policies), key=lambda played: played.cost)
     return best.actions[:steps], best.rewards[:steps]

@@ -18,7 +18,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.arrays import blank
 from allocenv.core.batch import Batch
-from allocenv.core.resource_state import NOBODY
+from allocenv.core.resource_state import NO_ITEM
 from allocenv.core.rollout import rollout
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.task.mission import Mission
@@ -70,9 +70,9 @@ def gather(s, d, b, t):
     for r in range(s.n_abilities[b]):
         d.sums[b, r] = s.alloc.used[b, r, t]
     n: Any = np.int64(0)
-    while not enough(s, d, b, t, np.int64(NOBODY)):
+    while not enough(s, d, b, t, np.int64(NO_ITEM)):
         i = most_useful(s, d, b, t)
-        if i == NOBODY:
+        if i == NO_ITEM:
             return np.int64(-1)
         n = join(s, d, b, t, n, i)
     return n
@@ -83,7 +83,7 @@ def enough(s, d, b, t, but):
     """Return whether the sums cover the need of slot t without one member."""
     for r in range(s.n_abilities[b]):
         have = d.sums[b, r]
-        if but != NOBODY:
+        if but != NO_ITEM:
             have -= s.alloc.demand[b, but, 0, r]
         if have < s.alloc.capacity[b, r, t]:
             return False
@@ -92,8 +92,8 @@ def enough(s, d, b, t, but):
 
 @merged
 def most_useful(s, d, b, t):
-    """Return the free entity that brings the most worth of lacking abilities per price, or NOBODY."""
-    best: Any = np.int64(NOBODY)
+    """Return the free entity that brings the most worth of lacking abilities per price, or NO_ITEM."""
+    best: Any = np.int64(NO_ITEM)
     most = 0.0
     for i in range(s.n_entities[b]):
         if not d.free[b, i] or d.team[b, t, i]:

@@ -12,7 +12,7 @@ from allocenv.core import Array, IntArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import rooms
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
-from allocenv.planner import Found, plan
+from allocenv.planner import PlanResult, plan
 from allocenv.problems.vm.cluster import Cluster, full_names
 from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import (
@@ -78,7 +78,7 @@ class Planned(NamedTuple):
     """A plan for a snapshot, and the data it was made from."""
 
     document: Plan
-    found: Found
+    found: PlanResult
     problem: VM
     cluster: Cluster  # the snapshot as the plan sees it: see `as_planned`
     moves: Moves
@@ -183,7 +183,7 @@ class _Result(NamedTuple):
 
     repairs: Sequence[Repair]
     start: Cluster  # after the repairs, as the solvers saw it
-    found: Found
+    found: PlanResult
     moves: Moves
     saved: "Saved | None" = None
 
@@ -193,8 +193,8 @@ class _Result(NamedTuple):
         return int(to_leave[self.start.after(self.moves).bin_of].sum())
 
 
-def _no_moves() -> Found:
-    return Found(Solution(np.zeros((0, 2), np.int32), 0.0, optimal=True), start=0.0)
+def _no_moves() -> PlanResult:
+    return PlanResult(Solution(np.zeros((0, 2), np.int32), 0.0, optimal=True), start=0.0)
 
 
 def _solve(
@@ -205,7 +205,7 @@ def _solve(
     drain_pms: Sequence[str],
     worth: float,
     seed: int,
-    search: Callable[..., tuple[Found, Moves]],
+    search: Callable[..., tuple[PlanResult, Moves]],
     repairs: Sequence[Repair],
     seconds: float,
 ) -> _Result:
@@ -243,19 +243,24 @@ def _solve(
     return _Result(repairs, cluster, found, moves, saved)
 
 
-def _save(cluster: Cluster, problem: VM, seconds: float, seed: int, worth: float) -> tuple[Found, Moves, "Saved"]:
+def _save(cluster: Cluster, problem: VM, seconds: float, seed: int, worth: float) -> tuple[PlanResult, Moves, "Saved"]:
     """Empty the machines whose price is worth the disruption."""
     from allocenv.problems.vm.solvers.savings import save
 
     saved = save(cluster, problem.rules, problem.max_moves, seconds, seed, worth=worth)
     moves = [(int(vm), int(pm), int(variant)) for vm, pm, variant in saved.moves]
-    found = Found(Solution(np.zeros((0, 2), np.int32), 0.0, found_by="savings"), 0.0, seconds=saved.seconds)
+    found = PlanResult(Solution(np.zeros((0, 2), np.int32), 0.0, found_by="savings"), 0.0, seconds=saved.seconds)
     return found, moves, saved
 
 
 def _empty_by_size(
-    cluster: Cluster, problem: VM, sizes: Array, seconds: float, seed: int, search: Callable[..., tuple[Found, Moves]]
-) -> tuple[Found, Moves, "Saved"]:
+    cluster: Cluster,
+    problem: VM,
+    sizes: Array,
+    seconds: float,
+    seed: int,
+    search: Callable[..., tuple[PlanResult, Moves]],
+) -> tuple[PlanResult, Moves, "Saved"]:
     """Empty as much capacity as possible. The solvers and agents that count machines take part with their best plan."""
 
     def rank(moves: Moves) -> tuple[float, float]:
@@ -279,7 +284,7 @@ def _search(
     seed: int,
     solvers_for: Callable[[VM], Mapping[str, SolverSpec]],
     listener: Callable[[VM, float], None] | None,
-) -> tuple[Found, Moves]:
+) -> tuple[PlanResult, Moves]:
     """Run the planner, and return what it found and its moves: those of waiting VMs last, useless ones left out."""
 
     def tell(at: float, who: str, cost: float) -> None:
@@ -416,7 +421,7 @@ def shortfall(planned: Planned) -> str:
     return f"The goal was missed: the plan empties {round(emptied)} machines, not {round(wanted + 0.5)}."
 
 
-def _left_waiting(snapshot: Cluster, document: Plan, found: Found, max_moves: int) -> list[Pending]:
+def _left_waiting(snapshot: Cluster, document: Plan, found: PlanResult, max_moves: int) -> list[Pending]:
     """Return the VMs that the plan leaves waiting, with the reason."""
     placed = {one.vm for one in document.pending}
     stay = f"; {len(snapshot.stays)} of {snapshot.n_vms} may not move" if snapshot.stays else ""

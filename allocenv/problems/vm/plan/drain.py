@@ -7,7 +7,7 @@ import numpy as np
 
 from allocenv.core import BoolArray, LongArray
 from allocenv.core.resource_state import rooms
-from allocenv.planner import Found
+from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster import Cluster, singular
 from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import BALANCED, Objective, amount_text, compile_rules, in_mib, is_place, places_of
@@ -25,8 +25,8 @@ def drained(
     max_moves: int,
     seconds: float,
     seed: int,
-    search: Callable[..., tuple[Found, Moves]],
-) -> tuple[Found, Moves]:
+    search: Callable[..., tuple[PlanResult, Moves]],
+) -> tuple[PlanResult, Moves]:
     """Search several times for moves by which all VMs leave, each time with fewer moves of others than before.
 
     In `leaving`, the VMs of the machines to be emptied wait for others, as `objective.leaving` returns it.

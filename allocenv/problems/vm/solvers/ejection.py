@@ -2,7 +2,7 @@
 
 For each waiting VM, the important ones first, it finds the machine from which the fewest VMs have to leave, all of
 which find room elsewhere. A victim may in turn eject one VM (ejection chains: Glover, Discrete Applied Mathematics 65,
-1996). It takes milliseconds, and the learnt policy imitates it. `room.py` places more VMs, with more moves.
+1996). It takes milliseconds, and the learned policy imitates it. `room.py` places more VMs, with more moves.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""Learnt policy for batches, its evaluation on whole missions, and its weights with their files."""
+"""Learned policy for batches, its evaluation on whole missions, and its weights with their files."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -26,7 +26,7 @@ PARTS = {"score": N_FEATURES, "prices": N_PRICES, "slot_time": len(SLOT_TIME)}
 EARLIER = {"score": 26, "slot_time": 0}  # sizes in files from before some weights existed, which are zero there
 
 
-class LearntPolicy:
+class LinearPolicy:
     """Policy with one weight vector [N_WEIGHTS]."""
 
     def __init__(self, numbers: Array) -> None:
@@ -48,7 +48,7 @@ class LearntPolicy:
 
 
 def expect_teams(problem: "Task") -> None:
-    """Raise ValueError if entities leave one by one: the learnt policy sends whole teams."""
+    """Raise ValueError if entities leave one by one: the learned policy sends whole teams."""
     if problem.rules.single:
         raise ValueError(f"Expected a problem whose teams leave together, got the preset {problem.preset!r}.")
 
@@ -56,17 +56,17 @@ def expect_teams(problem: "Task") -> None:
 def earned(problem: "Task", missions: Sequence[Mission], numbers: Array) -> Array:
     """Return the net value that each weight vector [P, N_WEIGHTS] earns on each mission: [P, missions].
 
-    This supports only event-driven time. For missions in paper mode, run `LearntPolicy` on a batch.
+    This supports only event-driven time. For missions in paper mode, run `LinearPolicy` on a batch.
     """
     expect_teams(problem)
     if problem.rules.stepping != EVENTS:
         raise ValueError(f"Expected mode 'fixed', got {problem.mode!r}.")
     held = replace(problem, action="entity", teacher_score=False).for_instances(missions)
     rows = len(numbers) * len(missions)
-    state = held.empty(rows)
+    state = held.allocate_state(rows)
     model: State = state.model
     for b in range(rows):
-        held.fill(state, b, missions[b % len(missions)])
+        held.reset_row(state, b, missions[b % len(missions)])
     nets = np.zeros(rows)
     which = np.repeat(np.arange(len(numbers)), len(missions))
     scratch = empty_scratch(rows, held.shape)
@@ -107,7 +107,7 @@ def from_parts(parts: Mapping[str, Array], file: str = "numbers") -> Array:
 def read_numbers(path: Path) -> Array:
     """Read weights from a safetensors file. Raises InputError."""
     if not path.is_file():
-        raise InputError(str(path), "the file", None, "numbers of a learnt policy (safetensors)")
+        raise InputError(str(path), "the file", None, "numbers of a learned policy (safetensors)")
     try:
         parts = load(path.read_bytes())
     except (SafetensorError, KeyError) as error:
@@ -132,8 +132,8 @@ LEAST = 0.05  # lowest unit of returns, as a share of the value of all tasks
 
 
 @dataclass(frozen=True)
-class TeamCourse:
-    """Training task of the agent `evolution`: the weights of a problem's learnt policy.
+class TeamFitness:
+    """Training task of the agent `evolution`: the weights of a problem's learned policy.
 
     `varied` is the share of missions with another number of entities, slots and tasks, and with larger or smaller
     needs, than the problem's own. They teach the policy to use the features pressure and load.
@@ -172,7 +172,7 @@ class TeamCourse:
     def returns(self, numbers: Array, rng: np.random.Generator) -> Array:
         """Return the net values of the weight vectors on new missions, relative to the first vector: [P, missions]."""
         varied = round(self.varied * self.missions)
-        drawn = [self.problem.draw(rng) for _ in range(self.missions - varied)]
+        drawn = [self.problem.sample_instance(rng) for _ in range(self.missions - varied)]
         drawn += [self.varied_mission(rng) for _ in range(varied)]
         nets = earned(self.problem, drawn, numbers)
         least = LEAST * np.array([mission.value.sum() for mission in drawn])
@@ -185,17 +185,17 @@ class TeamCourse:
         fleet, slots, tasks, factor = (np.exp(rng.uniform(*np.log(ends))) for ends in (FLEET, SLOTS, TASKS, NEEDS))
         n_slots = max(round(slots * shape.slots), 1)
         sizes = {"n_entities": max(round(fleet * shape.entities), 1), "n_slots": n_slots}
-        mission = replace(self.problem, **sizes, n_tasks=max(round(tasks * n_slots), 1)).draw(rng)
+        mission = replace(self.problem, **sizes, n_tasks=max(round(tasks * n_slots), 1)).sample_instance(rng)
         most = np.floor(LARGEST_NEED * mission.ability.sum(axis=0))
         need = np.maximum(np.minimum(np.rint(mission.need * factor), most), 1).astype(np.int32)
         value = mission.value * need.sum(axis=1) / mission.need.sum(axis=1)
         return replace(mission, need=need, value=value)
 
-    def parts(self, numbers: Array) -> dict[str, Array]:
+    def unflatten(self, numbers: Array) -> dict[str, Array]:
         return as_parts(numbers)
 
-    def whole(self, parts: Mapping[str, Any]) -> Array:
+    def flatten(self, parts: Mapping[str, Any]) -> Array:
         return from_parts({name: np.asarray(part) for name, part in parts.items()})
 
-    def policy(self, numbers: Array) -> LearntPolicy:
-        return LearntPolicy(numbers)
+    def policy(self, numbers: Array) -> LinearPolicy:
+        return LinearPolicy(numbers)

@@ -1,4 +1,4 @@
-"""Planning of rounds with learnt weights, and evaluation of many weight vectors on whole missions.
+"""Planning of rounds with learned weights, and evaluation of many weight vectors on whole missions.
 
 The policy builds the cheapest team for every open task and sends the one with the highest score. It rebuilds the other
 teams from the remaining entities until no score is above 0, and then waits. Each row of `weights` is one weight vector:

@@ -1,4 +1,4 @@
-"""Features of rounds and teams for the learnt policy; their number does not depend on the problem's sizes.
+"""Features of rounds and teams for the learned policy; their number does not depend on the problem's sizes.
 
 Times are in tenths of the horizon. A team's cost is relative to the cheapest cover of its task by the whole fleet, as
 in the patience rule.

@@ -6,99 +6,99 @@ import pytest
 from gymnasium.utils.env_checker import check_env
 
 from allocenv.core.batch import Batch
-from allocenv.wrappers import Sequential
-from allocenv.wrappers.single import SequentialEnv
+from allocenv.wrappers import TwoStepBatch
+from allocenv.wrappers.single import TwoStepEnv
 from tests.support.toy_problem import Toy
 
 ROOMS = np.array([1, 2])
 
 
 def begin(n=1):
-    sequential = Sequential(Batch(Toy(), n))
-    sequential.load([ROOMS] * n)
-    return sequential
+    two_step = TwoStepBatch(Batch(Toy(), n))
+    two_step.load([ROOMS] * n)
+    return two_step
 
 
 def test_first_the_slot_then_its_placement():
-    sequential = begin(2)
-    seen = sequential.observe()
+    two_step = begin(2)
+    seen = two_step.observe()
     assert seen["stage"].tolist() == [[0], [0]]
     assert seen["chosen"].tolist() == [[-1], [-1]]
     assert seen["action_mask"].tolist() == [[1, 1, 1]] * 2
     assert not seen["placements"].any()
-    outcome = sequential.step(np.array([2, 0]))
+    outcome = two_step.step(np.array([2, 0]))
     assert outcome.rewards.tolist() == [0.0, 0.0]
-    seen = sequential.observe()
+    seen = two_step.observe()
     assert seen["stage"].tolist() == [[1], [1]]
     assert seen["chosen"].tolist() == [[2], [0]]
     assert seen["action_mask"].tolist() == [[1, 1, 0]] * 2  # two placements; the third choice never exists
     assert seen["placements"][0, :, 0].tolist() == [0.5, 1.0]
-    outcome = sequential.step(np.array([1, 0]))
+    outcome = two_step.step(np.array([1, 0]))
     assert outcome.rewards.tolist() == [3.0, 1.0]
-    assert sequential.observe()["chosen"].tolist() == [[-1], [-1]]
+    assert two_step.observe()["chosen"].tolist() == [[-1], [-1]]
 
 
 def test_the_second_mask_is_exact_for_the_chosen_slot():
-    sequential = begin()
+    two_step = begin()
     for choice in (0, 0, 1):  # item 0 fills bin 0; then slot 1
-        sequential.step(np.array([choice]))
-    assert sequential.action_masks().tolist() == [[False, True, False]]
+        two_step.step(np.array([choice]))
+    assert two_step.action_masks().tolist() == [[False, True, False]]
 
 
 @pytest.mark.parametrize("slot", [0, 7, -3])
 def test_nothing_is_legal_after_a_slot_that_cannot_be_chosen(slot):
-    sequential = begin()
+    two_step = begin()
     for choice in (0, 0):
-        sequential.step(np.array([choice]))
-    assert sequential.step(np.array([slot])).rewards[0] == 0  # placed already, or no slot at all
-    assert not sequential.action_masks().any()
-    assert SequentialEnv(Toy()).observation_space["chosen"].contains(sequential.observe()["chosen"][0])
-    outcome = sequential.step(np.array([1]))
+        two_step.step(np.array([choice]))
+    assert two_step.step(np.array([slot])).rewards[0] == 0  # placed already, or no slot at all
+    assert not two_step.action_masks().any()
+    assert TwoStepEnv(Toy()).observation_space["chosen"].contains(two_step.observe()["chosen"][0])
+    outcome = two_step.step(np.array([1]))
     assert (outcome.rewards[0], outcome.illegal[0]) == (-1.0, True)
-    assert sequential.stage == 0
+    assert two_step.stage == 0
 
 
 def test_a_placement_that_does_not_exist_is_illegal():
-    sequential = begin()
-    sequential.step(np.array([0]))
-    assert sequential.step(np.array([2])).illegal[0]
+    two_step = begin()
+    two_step.step(np.array([0]))
+    assert two_step.step(np.array([2])).illegal[0]
 
 
 def test_two_choices_are_one_step_of_the_batch():
-    sequential, batch = Sequential(Batch(Toy(), 3)), Batch(Toy(), 3)
-    sequential.reset(seed=3)
+    two_step, batch = TwoStepBatch(Batch(Toy(), 3)), Batch(Toy(), 3)
+    two_step.reset(seed=3)
     batch.reset(seed=3)
     rng = np.random.default_rng(0)
     for _ in range(6):
         pairs = rng.integers(0, [3, 2], (3, 2))
-        sequential.step(pairs[:, 0])
-        for one, other in zip(sequential.step(pairs[:, 1]), batch.step(pairs), strict=True):
+        two_step.step(pairs[:, 0])
+        for one, other in zip(two_step.step(pairs[:, 1]), batch.step(pairs), strict=True):
             np.testing.assert_array_equal(one, other)
 
 
 def test_a_row_may_restart_while_another_is_within_its_pair():
-    sequential = begin(2)
-    sequential.step(np.array([0, 1]))
-    sequential.restart([0])
-    assert sequential.observe()["chosen"].tolist() == [[-1], [1]]
-    outcome = sequential.step(np.array([2, 0]))  # row 0 chooses a slot, row 1 places item 1
+    two_step = begin(2)
+    two_step.step(np.array([0, 1]))
+    two_step.restart([0])
+    assert two_step.observe()["chosen"].tolist() == [[-1], [1]]
+    outcome = two_step.step(np.array([2, 0]))  # row 0 chooses a slot, row 1 places item 1
     assert outcome.rewards.tolist() == [0.0, 2.0]
-    assert sequential.observe()["chosen"].tolist() == [[2], [-1]]
-    assert sequential.observe()["slot_bin"].tolist() == [[-1, -1, -1], [-1, 0, -1]]
+    assert two_step.observe()["chosen"].tolist() == [[2], [-1]]
+    assert two_step.observe()["slot_bin"].tolist() == [[-1, -1, -1], [-1, 0, -1]]
 
 
 def test_a_reset_forgets_the_half_made_pair():
-    sequential = begin()
-    sequential.step(np.array([0]))
-    sequential.reset()
-    assert sequential.stage == 0
+    two_step = begin()
+    two_step.step(np.array([0]))
+    two_step.reset()
+    assert two_step.stage == 0
 
 
 def test_it_goes_on_where_it_was_saved_even_within_a_pair():
-    sequential = begin(2)
-    sequential.step(np.array([2, 1]))
-    saved = sequential.state_dict()
-    expected = sequential.step(np.array([1, 1])).rewards.tolist()
+    two_step = begin(2)
+    two_step.step(np.array([2, 1]))
+    saved = two_step.state_dict()
+    expected = two_step.step(np.array([1, 1])).rewards.tolist()
     other = begin(2)
     other.load_state_dict(saved)
     assert other.observe()["chosen"].tolist() == [[2], [1]]
@@ -112,11 +112,11 @@ def test_choices_of_a_wrong_shape_are_refused():
 
 @pytest.mark.filterwarnings("ignore:.*spec:UserWarning")  # the toy has no id to be made anew from
 def test_gymnasiums_checker_has_nothing_to_say():
-    check_env(SequentialEnv(Toy()))
+    check_env(TwoStepEnv(Toy()))
 
 
 def test_the_environment_masks_every_choice():
-    env = SequentialEnv(Toy())
+    env = TwoStepEnv(Toy())
     assert env.action_space == gymnasium.spaces.Discrete(3)
     _, info = env.reset(seed=0, options={"instance": ROOMS})
     ended = False
