@@ -15,7 +15,7 @@ from allocenv.agents.curves import evaluation_tag, read_scalars, with_problem
 from allocenv.agents.runs import group_names, group_seeds
 from allocenv.agents.tune import FILE as TRIALS
 from allocenv.agents.tune import PICTURE, read_trials
-from allocenv.core.results import FILE, read_results
+from allocenv.core.result_files import FILE, read_results
 from allocenv.evaluation.output import insert_table, margin, markdown_table, print_table
 from allocenv.evaluation.report import Chapter, Curve, Search, page
 from allocenv.utils.console import report_console, summary_table

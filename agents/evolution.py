@@ -5,7 +5,7 @@ It suits policies that choose among compiled proposals: returns need no gradient
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any
 
 import numpy as np
 import torch
@@ -16,6 +16,8 @@ from allocenv.agents.base import Phase
 from allocenv.agents.config import ConfigError, RunConfig, in_range
 from allocenv.core import Array, Problem
 from allocenv.core.rollout import Policy
+from allocenv.core.spec import FitnessFunction
+from allocenv.problems.registry import spec_of
 
 AVERAGED = 25  # generations
 
@@ -82,27 +84,6 @@ class Strategy:
         """Return the standard deviations along the principal axes [n], and the axes as columns [n, n]."""
         values, vectors = np.linalg.eigh(self.spread)
         return np.sqrt(np.maximum(values, 1e-12)), vectors
-
-
-class FitnessFunction(Protocol):
-    """Training interface that a problem supplies as `problem.fitness(**settings)`."""
-
-    missions: int
-
-    def start(self) -> Array:
-        """Return the initial parameters: [n]."""
-
-    def returns(self, numbers: Array, rng: np.random.Generator) -> Array:
-        """Return what each parameter vector of [P, n] earns on the same fresh instances: [P, missions]."""
-
-    def unflatten(self, numbers: Array) -> Mapping[str, Array]:
-        """Return the parameters as named arrays."""
-
-    def flatten(self, parts: Mapping[str, Any]) -> Array:
-        """Return the parameter vector of named arrays, the inverse of `unflatten`."""
-
-    def policy(self, numbers: Array) -> Policy:
-        """Return the policy with the parameters [n]."""
 
 
 @dataclass(frozen=True)
@@ -189,10 +170,11 @@ class EvolutionAgent:
 def fitness_of(problem: Any, config: RunConfig) -> FitnessFunction:
     """Return the problem's fitness with the config's settings. Raises ConfigError if it has none or rejects them."""
     settings = config.agent_params.fitness
-    if not hasattr(problem, "fitness"):
+    make_fitness = spec_of(problem).fitness
+    if make_fitness is None:
         raise ConfigError(config.name, "agent", config.agent, f"another agent: {config.problem} has no fitness for it")
     try:
-        fitness: FitnessFunction = problem.fitness(**settings)
+        fitness: FitnessFunction = make_fitness(problem, **settings)
     except (TypeError, ValueError) as error:
         raise ConfigError(
             config.name, "agent_params.fitness", settings, f"settings of the fitness ({error})"

@@ -14,9 +14,8 @@ from allocenv.core import Instance, Problem
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.evaluation.benchmark import draw_plan, with_room_for
 from allocenv.evaluation.instances import instances_of
-from allocenv.heuristics import solvers_of
-from allocenv.planner import plan
-from allocenv.problems.registry import PROBLEMS
+from allocenv.planner import run_portfolio
+from allocenv.problems.registry import PROBLEMS, solvers_of
 from allocenv.utils.console import report_console
 from allocenv.utils.io import write_atomically
 
@@ -53,7 +52,7 @@ def run_plan(
     if agent is not None:
         solvers = {agent.name: _agent_spec(agent, problem, instance, seed), **solvers}
     with console.status(f"planning {label}"):
-        found = plan(problem, instance, seconds, seed, solvers=solvers)
+        found = run_portfolio(problem, instance, solvers, seconds, seed)
     best = found.solution
     if found.cut_off:
         raise ValueError(

@@ -9,7 +9,6 @@ from allocenv.agents.two_stage import TwoStagePolicy, TwoStageSolver
 from allocenv.core import Instance, Problem
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, Solver, SolverOptions
-from allocenv.evaluation.leakage import is_visible
 
 
 def episode_solver(agent: Agent) -> Solver:
@@ -22,7 +21,7 @@ def sampling_solver(agent: Agent, problem: Problem) -> Solver | None:
 
     There is none for other agents, nor where part of an instance is hidden: keeping the best would be hindsight.
     """
-    if not is_visible(problem):
+    if not problem.fully_observable:
         return None
     policy = agent.policy(problem)
     if not isinstance(policy, TwoStagePolicy):

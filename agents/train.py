@@ -51,6 +51,7 @@ from allocenv.agents.checkpoint import (
 from allocenv.agents.config import RunConfig
 from allocenv.agents.curves import Curves, evaluation_tag
 from allocenv.agents.preflight import check_run
+from allocenv.agents.progress import TrainingProgress
 from allocenv.agents.registry import build_agent
 from allocenv.core import Problem
 from allocenv.core.batch import Batch
@@ -58,7 +59,7 @@ from allocenv.core.clock import counted
 from allocenv.core.instance_sets import INSTANCE_SEEDS
 from allocenv.core.rollout import Policy, PolicySolver, rollout
 from allocenv.core.solver import ORACLE, Solution, SolverOptions, SolverSpec
-from allocenv.utils.console import TrainingProgress
+from allocenv.problems.registry import solvers_of
 from allocenv.utils.errors import InputError, one_line
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.locks import hold_lock
@@ -448,7 +449,6 @@ class _Work:
     """Job that runs all solvers on one validation instance per task."""
 
     def __init__(self, validation: Validation) -> None:
-        from allocenv.heuristics import solvers_of
 
         self.problem, self.instances = validation.problem, validation.instances
         solvers = dict(solvers_of(self.problem))

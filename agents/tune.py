@@ -27,7 +27,7 @@ from allocenv.utils.checksums import read_verified
 from allocenv.utils.console import report_console
 from allocenv.utils.io import read_text, write_atomically
 from allocenv.utils.locks import hold_lock
-from allocenv.utils.plotting import png
+from allocenv.utils.plotting import to_png
 
 FILE, PICTURE, BEST = "trials.csv", "trials.png", "best.toml"
 COMPLETE, PRUNED, FAILED, RUNNING = "complete", "pruned", "failed", "running"
@@ -136,7 +136,7 @@ def _picture(trials: Sequence[Trial], keys: Sequence[str]) -> bytes:
         axes.set_xlabel(key)
         axes.spines[["top", "right"]].set_visible(False)
     figure.axes[0].set_ylabel("validation objective")
-    return png(figure)
+    return to_png(figure)
 
 
 _STATES = {TrialState.COMPLETE: COMPLETE, TrialState.PRUNED: PRUNED, TrialState.FAIL: FAILED}

@@ -8,8 +8,10 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
+from allocenv.core.spec import ProblemSpec as ProblemSpec
 from allocenv.problems.registry import PROBLEMS as PROBLEMS
 from allocenv.problems.registry import make_problem as make_problem
+from allocenv.problems.registry import register as register
 from allocenv.problems.registry import register_environments
 
 if TYPE_CHECKING:
@@ -19,6 +21,7 @@ if TYPE_CHECKING:
     from allocenv.agents.two_stage.network import TwoStageNetwork as TwoStageNetwork
     from allocenv.api import evaluate as evaluate
     from allocenv.api import load as load
+    from allocenv.api import plan as plan
     from allocenv.api import train as train
     from allocenv.core import Problem as Problem
     from allocenv.core import Sizes as Sizes
@@ -29,7 +32,6 @@ if TYPE_CHECKING:
     from allocenv.core.solver import SolverSpec as SolverSpec
     from allocenv.evaluation.results import Results as Results
     from allocenv.heuristics import HEURISTICS as HEURISTICS
-    from allocenv.planner import plan as plan
     from allocenv.problems.budget.allocator import Allocator as Allocator
     from allocenv.utils.paths import MissingData as MissingData
     from allocenv.wrappers.sb3 import make_sb3 as make_sb3
@@ -48,15 +50,15 @@ _LAZY = {
     "BaseTwoStageNetwork": "allocenv.agents.two_stage.base_network",
     "TwoStageNetwork": "allocenv.agents.two_stage.network",
     "PolicySolver": "allocenv.core.rollout",
-    "SolverSpec": "allocenv.core.rollout",
-    "Solution": "allocenv.core.rollout",
-    "MissingData": "allocenv.utils.io",
+    "SolverSpec": "allocenv.core.solver",
+    "Solution": "allocenv.core.solver",
+    "MissingData": "allocenv.utils.paths",
     "Allocator": "allocenv.problems.budget.allocator",
-    "Batch": "allocenv.core.rollout",
+    "Batch": "allocenv.core.batch",
     "Policy": "allocenv.core.rollout",
     "Problem": "allocenv.core",
     "Sizes": "allocenv.core",
-    "plan": "allocenv.planner",
+    "plan": "allocenv.api",
     "HEURISTICS": "allocenv.heuristics",
     "make": "allocenv.wrappers.single",
     "make_sb3": "allocenv.wrappers.sb3",
@@ -74,6 +76,7 @@ __all__ = [
     "Policy",
     "PolicySolver",
     "Problem",
+    "ProblemSpec",
     "Results",
     "SetPolicy",
     "Sizes",
@@ -88,6 +91,7 @@ __all__ = [
     "make_two_step",
     "make_vec",
     "plan",
+    "register",
     "train",
 ]
 

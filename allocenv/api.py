@@ -1,4 +1,4 @@
-"""The public functions `train`, `load` and `evaluate`. The command line is a thin layer over them.
+"""The public functions `train`, `load`, `evaluate` and `plan`. The command line is a thin layer over them.
 
 Torch takes seconds to import, so each function imports what needs it.
 """
@@ -18,7 +18,10 @@ from allocenv.agents.evaluation.job import EvaluationJob
 from allocenv.agents.evaluation.runner import run_evaluation
 from allocenv.agents.evaluation.setting import choose_setting
 from allocenv.core import Instance, Problem
+from allocenv.core.solver import SolverSpec
 from allocenv.evaluation.results import Results
+from allocenv.planner import Listener, PlanResult, run_portfolio
+from allocenv.problems.registry import solvers_of
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import validate_folder
 
@@ -187,3 +190,33 @@ def evaluate(
     baselines = against if isinstance(against, str) else ",".join(against)
     job = EvaluationJob(setting, lineup, baselines, seconds, seed, seeds)
     return run_evaluation(job, choice, reference, folder, animate)
+
+
+def plan(
+    problem: Problem,
+    instance: Instance,
+    seconds: float = 5.0,
+    seed: int = 0,
+    workers: int | None = None,
+    solvers: Mapping[str, SolverSpec] | None = None,
+    listener: Listener | None = None,
+) -> PlanResult:
+    """Return the best plan that a portfolio of solvers finds for one instance within a time limit.
+
+    A solver that fails, or returns a plan that the environment rejects, is logged in one line; the others continue.
+
+    Args:
+        problem: the problem to plan for.
+        instance: the instance to solve.
+        seconds: the wall-time limit. A proof of optimality ends the run early.
+        seed: of all randomness. Under a time limit, results still depend on the machine's speed.
+        workers: the number of threads; by default one per core.
+        solvers: the portfolio by name; by default the problem's. Quick solvers run in this order.
+        listener: called with the seconds, solver and objective of every improvement.
+
+    Raises:
+        ValueError: `seconds` is not positive; or no solver finished; or some failed, and the others found neither a
+            plan nor a proof that none helps.
+    """
+    portfolio = solvers_of(problem) if solvers is None else solvers
+    return run_portfolio(problem, instance, portfolio, seconds, seed, workers, listener)

@@ -1,95 +1,102 @@
-"""Heuristic policies for any problem. Problem-specific ones live in the problem's own `heuristics.py`."""
+"""Heuristic policies that work on any problem. A problem's own, faster ones are in its folder `solvers`."""
 
 from collections.abc import Callable
 
 import numpy as np
 
-from allocenv.core import BoolArray, FloatArray, IntArray, Outcome, Problem, State
+from allocenv.core import BoolArray, FloatArray, IntArray, Outcome, State
 from allocenv.core.arrays import named_arrays
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import Policy, PolicySolver
 from allocenv.core.solver import SolverSpec
 
-AT_ONCE = 64  # actions that `greedy` simulates at once, each on its own copy of the instance
+SCRATCH_ROWS = 64  # actions that `greedy` simulates at once, each on its own copy of the episode
 
 
 def random_legal(rng: np.random.Generator) -> Policy:
-    """Return a policy that draws a random slot, then a random legal placement for it."""
+    """Return a policy that chooses a random slot, then a random legal placement for it."""
 
     def policy(batch: Batch) -> IntArray:
-        slots = _draw(rng, batch.observe().slot_mask)
-        return np.stack([slots, _draw(rng, batch.placement_mask(slots))], axis=1)
+        slots = _sample_masked(rng, batch.observe().slot_mask)
+        placements = _sample_masked(rng, batch.placement_mask(slots))
+        return np.stack([slots, placements], axis=1)
 
     return policy
 
 
 def first_fit(batch: Batch) -> IntArray:
-    """Choose the first slot with a legal placement, and its first legal placement."""
+    """Choose the first slot that has a legal placement, and its first legal placement."""
     slots = batch.observe().slot_mask.argmax(axis=1).astype(np.int32)
-    return np.stack([slots, batch.placement_mask(slots).argmax(axis=1).astype(np.int32)], axis=1)
+    placements = batch.placement_mask(slots).argmax(axis=1).astype(np.int32)
+    return np.stack([slots, placements], axis=1)
 
 
 def greedy(batch: Batch) -> IntArray:
-    """Choose the action with the highest reward; break ties in favour of ending the episode, then by order.
+    """Choose the action with the highest reward. Ties go to an action that ends the episode, then to the first.
 
-    Simulates every legal action on a copy of the instance. That takes seconds per decision for a few hundred items and
-    is too slow beyond. Problems have faster heuristics of their own.
+    It simulates every legal action on a copy of the episode, which takes seconds per decision for a few hundred items.
     """
-    scratch = batch.problem.allocate_state(AT_ONCE)
-    return np.stack([_best_pair(batch, b, scratch) for b in range(batch.n)])
+    scratch = batch.problem.allocate_state(SCRATCH_ROWS)
+    return np.stack([_best_action(batch, row, scratch) for row in range(batch.n)])
 
 
-def _best_pair(batch: Batch, b: int, scratch: State) -> IntArray:
-    pairs = _legal_pairs(batch, b, scratch)
-    if len(pairs) == 0:
+def _best_action(batch: Batch, row: int, scratch: State) -> IntArray:
+    actions = _legal_actions(batch, row, scratch)
+    if len(actions) == 0:
         return np.array(batch.problem.noop_action, np.int32)
-    rewards, ends = _outcomes(batch, b, pairs, scratch)
-    best: IntArray = pairs[np.lexsort((np.arange(len(pairs)), ~ends, -rewards))[0]]
+
+    rewards, ends_episode = _simulate(batch, row, actions, scratch)
+    ranking = np.lexsort((np.arange(len(actions)), ~ends_episode, -rewards))
+    best: IntArray = actions[ranking[0]]
     return best
 
 
-def _legal_pairs(batch: Batch, b: int, scratch: State) -> IntArray:
-    """Return every legal action of row b: [n, 2]."""
-    _copy_row(batch.state, b, scratch)
-    found = [np.zeros((0, 2), np.int32)]
-    for slots in _chunks(np.flatnonzero(batch.observe().slot_mask[b]).astype(np.int32)):
-        mask = np.zeros((AT_ONCE, batch.problem.sizes.placements), np.bool_)
+def _legal_actions(batch: Batch, row: int, scratch: State) -> IntArray:
+    """Return every legal action of the row, [n, 2]."""
+    _copy_row(batch.state, row, scratch)
+    legal_slots = np.flatnonzero(batch.observe().slot_mask[row]).astype(np.int32)
+
+    actions = [np.zeros((0, 2), np.int32)]
+    for slots in _chunks(legal_slots):
+        mask = np.zeros((SCRATCH_ROWS, batch.problem.sizes.placements), np.bool_)
         batch.problem.placement_mask(scratch, slots, mask, 0, len(slots))
-        which, placements = np.nonzero(mask)
-        found.append(np.stack([slots[which], placements], axis=1).astype(np.int32))
-    return np.concatenate(found)
+        scratch_rows, placements = np.nonzero(mask)
+        actions.append(np.stack([slots[scratch_rows], placements], axis=1).astype(np.int32))
+    return np.concatenate(actions)
 
 
-def _outcomes(batch: Batch, b: int, pairs: IntArray, scratch: State) -> tuple[FloatArray, BoolArray]:
-    """Return the reward of each action in row b, and whether it ends the episode: [n], [n]."""
-    out = Outcome(np.zeros(AT_ONCE, np.float32), *(np.zeros(AT_ONCE, np.bool_) for _ in range(3)))
-    rewards, ends = [], []
-    for some in _chunks(pairs):
-        _copy_row(batch.state, b, scratch)
-        batch.problem.step(scratch, some, out, 0, len(some))
-        rewards.append(out.rewards[: len(some)].copy())
-        ends.append((out.terminated | out.truncated)[: len(some)])
-    return np.concatenate(rewards), np.concatenate(ends)
+def _simulate(batch: Batch, row: int, actions: IntArray, scratch: State) -> tuple[FloatArray, BoolArray]:
+    """Return the reward [n] that each action [n, 2] would get in the row, and whether it would end the episode [n]."""
+    outcome = Outcome.zeros(SCRATCH_ROWS)
+    rewards = []
+    ends_episode = []
+
+    for chunk in _chunks(actions):
+        _copy_row(batch.state, row, scratch)
+        batch.problem.step(scratch, chunk, outcome, 0, len(chunk))
+        rewards.append(outcome.rewards[: len(chunk)].copy())
+        ends_episode.append((outcome.terminated | outcome.truncated)[: len(chunk)])
+    return np.concatenate(rewards), np.concatenate(ends_episode)
 
 
-def _copy_row(state: State, b: int, scratch: State) -> None:
-    """Make every row of the scratch state a copy of row b."""
+def _copy_row(state: State, row: int, scratch: State) -> None:
+    """Make every row of the scratch state a copy of one row of the state."""
     for (_, source), (_, target) in zip(named_arrays(state), named_arrays(scratch), strict=True):
-        target[:] = source[b]
+        target[:] = source[row]
 
 
 def _chunks(array: IntArray) -> list[IntArray]:
-    return [np.ascontiguousarray(array[i : i + AT_ONCE]) for i in range(0, len(array), AT_ONCE)]
+    return [np.ascontiguousarray(array[start : start + SCRATCH_ROWS]) for start in range(0, len(array), SCRATCH_ROWS)]
 
 
-def _draw(rng: np.random.Generator, mask: BoolArray) -> IntArray:
-    """Draw one True entry of each row, uniformly at random: [B]."""
-    chance = rng.random(mask.shape)
-    drawn: IntArray = np.where(mask, chance, -1.0).argmax(axis=1).astype(np.int32)
-    return drawn
+def _sample_masked(rng: np.random.Generator, mask: BoolArray) -> IntArray:
+    """Return the index [B] of one True entry in each row of the mask [B, n], chosen uniformly."""
+    scores = np.where(mask, rng.random(mask.shape), -1.0)
+    indices: IntArray = scores.argmax(axis=1).astype(np.int32)
+    return indices
 
 
-# Name -> factory. Each run creates its own policy; random ones draw from the given generator.
+# Each run builds its own policy, and a random one draws from that run's generator.
 HEURISTICS: dict[str, Callable[[np.random.Generator], Policy]] = {
     "random": random_legal,
     "first_fit": lambda rng: first_fit,
@@ -97,12 +104,8 @@ HEURISTICS: dict[str, Callable[[np.random.Generator], Policy]] = {
 }
 
 
-def solvers_of(problem: Problem) -> dict[str, SolverSpec]:
-    """Return the problem's own solvers; problems from outside allocenv also keep the general heuristics."""
-    general = {name: _as_solver(name) for name in HEURISTICS}
-    built_in = type(problem).__module__.startswith("allocenv.")
-    return {**({} if built_in and problem.solvers else general), **problem.solvers}
-
-
 def _as_solver(name: str) -> SolverSpec:
     return SolverSpec(PolicySolver(lambda problem, rng: HEURISTICS[name](rng), name), "quick")
+
+
+GENERAL_SOLVERS = {name: _as_solver(name) for name in HEURISTICS}

@@ -1,28 +1,39 @@
-"""Anytime planner: a portfolio of heuristics, search, an exact solver and trained policies within a time limit.
+"""The anytime planner: a portfolio of heuristics, search, an exact solver and trained policies within a time limit.
 
-Quick solvers run first, then search on every core. The best solution warm-starts the exact solver, which runs
+Quick solvers run first, then search runs on every core. The best solution warm-starts the exact solver, which runs
 alongside the search and ends the run once it has proven the optimum. The incumbent is always kept.
 """
 
+import itertools
 import logging
 import os
 import threading
-from collections.abc import Callable, Mapping
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 import numpy as np
 
 from allocenv.core import Instance, Problem
 from allocenv.core.clock import is_counted, perf_counter
 from allocenv.core.replay import replay
-from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
+from allocenv.core.solver import BOUND_TOLERANCE, Solution, Solver, SolverOptions, SolverSpec
 from allocenv.utils.errors import one_line
 
+MIN_EXACT_SECONDS = 0.5  # with a shorter time limit, an exact solver is not worth starting
+WARM_START_SHARE = 0.15  # of the time limit, for search before the exact solver starts
+MAX_WARM_START_SECONDS = 1.0
+RANK_TOLERANCE = 1e-12  # a smaller improvement is rounding noise
+
+# Each run of a solver gets the generator [seed, stream].
+FIRST_SEARCH_STREAM = 1000
+SEARCH_BESIDE_EXACT_STREAM = 2000
+
 _log = logging.getLogger(__name__)
-EXACT_FROM = 0.5  # seconds; with less, an exact solver is not worth starting
-WARM_SHARE, WARM_MOST = 0.15, 1.0  # search before the exact solver starts: share of the limit, at most seconds
+
+Listener = Callable[[float, str, float], None]  # called with the seconds, solver and objective of every improvement
 
 
 class NoPlanError(ValueError):
@@ -35,113 +46,212 @@ class OutOfTimeError(NoPlanError):
 
 @dataclass
 class PlanResult:
-    """Best plan of a run, with its history."""
+    """The best plan of a run, with its history."""
 
     solution: Solution
-    start: float  # objective before any action
-    bound: float = -np.inf
+    start: float  # the objective before any action
+    bound: float = -np.inf  # the highest lower bound of any solver
     history: list[tuple[float, str, float]] = field(default_factory=list)  # (seconds, solver, objective)
-    seconds: float = 0.0
-    cut_off: bool = False  # no plan finishes the episode within the problem's `max_steps`; this is the best unfinished
+    seconds: float = 0.0  # the duration of the run
+    cut_off: bool = False  # no plan finishes the episode within `max_steps`; this is the best unfinished one
 
     @property
     def proven(self) -> bool:
-        """Return whether the plan is proven optimal."""
-        return self.solution.optimal or self.solution.objective <= self.bound + 1e-9
+        """Whether the plan is proven optimal."""
+        return self.solution.optimal or self.solution.objective <= self.bound + BOUND_TOLERANCE
 
 
-Listener = Callable[[float, str, float], None]  # called on every improvement: seconds, solver, objective
-
-
-def plan(
+def run_portfolio(
     problem: Problem,
     instance: Instance,
-    seconds: float = 5.0,
+    solvers: Mapping[str, SolverSpec],
+    seconds: float,
     seed: int = 0,
     workers: int | None = None,
-    solvers: Mapping[str, SolverSpec] | None = None,
     listener: Listener | None = None,
 ) -> PlanResult:
-    """Return the best plan that the solvers find within `seconds` of wall time.
-
-    Args:
-        problem: the problem to plan for; its `solvers` are the default portfolio.
-        instance: the instance to solve.
-        seconds: wall time; a proof of optimality ends the run early.
-        seed: of all randomness; under a time limit, results still depend on the machine's speed.
-        workers: threads; default: one per core. Always one under the counted clock (`core/clock.py`).
-        solvers: name -> spec; quick ones run in this order.
-        listener: called on every improvement.
-
-    A solver that fails, or returns a plan that the environment rejects, is logged in one line; the others continue.
-
-    Raises:
-        ValueError: `seconds` is not positive.
-        NoPlanError: no solver finished, or some failed and the others found no plan, nor a proof that none helps.
-    """
+    """Return the best plan that the solvers find in time. `allocenv.plan` describes the arguments and errors."""
     if not seconds > 0:
         raise ValueError(f"Expected a positive time limit, got {seconds} s.")
-    if solvers is None:
-        from allocenv.heuristics import solvers_of
 
-        solvers = solvers_of(problem)
-    threads = 1 if is_counted() else workers or os.cpu_count() or 1
-    portfolio = _Portfolio(problem, instance, seconds, seed, threads, listener)
-    return portfolio.run(solvers)
+    if is_counted():
+        workers = 1  # several threads would advance the counted clock in an unpredictable order
+    portfolio = _Portfolio(problem, instance, solvers, seconds, seed, workers or os.cpu_count() or 1, listener)
+    return portfolio.run()
+
+
+def as_solver(solvers: Mapping[str, SolverSpec], workers: int | None = None) -> Solver:
+    """Return the whole portfolio as one solver, for comparison with its members."""
+
+    def solve(problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
+        try:
+            result = run_portfolio(problem, instance, solvers, options.seconds, options.draw_seed(), workers)
+        except OutOfTimeError:  # evaluations try very short limits on purpose
+            return Solution(np.zeros((0, 2), np.int32), np.inf, found_by="planner: out of time")
+
+        best = result.solution
+        return Solution(best.actions, best.objective, result.bound, f"planner: {best.found_by}", result.seconds)
+
+    return solve
+
+
+class _Job(NamedTuple):
+    """One run of a solver."""
+
+    name: str
+    stream: int
+    seconds: float
 
 
 class _Portfolio:
-    """One planning run; the threads share its best solution under a lock."""
+    """One planning run. Its threads share the incumbent under a lock."""
 
     def __init__(
         self,
         problem: Problem,
         instance: Instance,
+        solvers: Mapping[str, SolverSpec],
         seconds: float,
         seed: int,
         workers: int,
         listener: Listener | None,
     ) -> None:
-        self.problem, self.instance, self.seed, self.workers = problem, instance, seed, workers
-        self.began = perf_counter()
-        self.limit = seconds
+        self.problem = problem
+        self.instance = instance
+        self.solvers = solvers
+        self.time_limit = seconds
+        self.seed = seed
+        self.workers = workers
         self.listener = listener
+
+        self.start_time = perf_counter()
         self.lock = threading.Lock()
         self.proven = threading.Event()
         self.failures: dict[str, str] = {}  # solver -> reason
         self.any_succeeded = False
-        nothing = np.zeros((0, 2), np.int32)
-        idle = replay(problem, instance, nothing)
-        cost = float(idle.costs[0])
-        self.rank = (0.0, *problem.sort_key(idle.costs, idle.rewards)) if problem.may_stop else (np.inf,)
-        reached = np.inf if idle.refused else cost  # an episode that has to be finished is not a plan yet
-        self.found = PlanResult(Solution(nothing, reached, found_by="nothing to do"), start=cost)
 
-    @property
-    def left(self) -> float:
-        return self.limit - (perf_counter() - self.began)
+        # The first incumbent is the empty plan. It is invalid if the episode has to be finished.
+        no_actions = np.zeros((0, 2), np.int32)
+        unchanged = replay(problem, instance, no_actions)
+        initial_cost = float(unchanged.costs[0])
+        objective = np.inf if unchanged.refused else initial_cost
+        self.result = PlanResult(Solution(no_actions, objective, found_by="nothing to do"), start=initial_cost)
+        self.best_rank: tuple[float, ...] = (np.inf,)
+        if problem.may_stop:
+            self.best_rank = (0.0, *problem.sort_key(unchanged.costs, unchanged.rewards))
 
-    def run(self, solvers: Mapping[str, SolverSpec]) -> PlanResult:
-        parts: dict[str, list[str]] = {"quick": [], "anytime": [], "exact": [], "none": []}
-        for name, entry in solvers.items():
-            parts[entry.role].append(name)
-        for name in parts["quick"]:
-            self._solve(name, solvers[name], 0, self.left)
-        exact = parts["exact"] if self.limit >= EXACT_FROM else []
-        if exact:
-            warm = min(WARM_SHARE * self.limit, WARM_MOST)
-            if self.limit - self.left < warm:  # otherwise the instance is so large that a bound needs the time
-                self._together([(name, solvers[name]) for name in parts["anytime"]], 1, min(warm, self.left))
-            self._beside(exact[0], solvers, parts["anytime"])
+    def run(self) -> PlanResult:
+        for name in self._with_role("quick"):
+            self._solve(_Job(name, 0, self._seconds_left()))
+
+        exact_solvers = self._with_role("exact")
+        if exact_solvers and self.time_limit >= MIN_EXACT_SECONDS:
+            warm_start_seconds = min(WARM_START_SHARE * self.time_limit, MAX_WARM_START_SECONDS)
+            # If the quick solvers took longer than that, the instance is so large that the bound needs all the time.
+            if self.time_limit - self._seconds_left() < warm_start_seconds:
+                self._search(min(warm_start_seconds, self._seconds_left()))
+            self._solve_exactly(exact_solvers[0])
         else:
-            self._together([(name, solvers[name]) for name in parts["anytime"]], 1, self.left)
-        self.found.seconds = min(perf_counter() - self.began, self.limit)  # an interrupt puts the clock forward
-        self._check_answered()
-        return self.found
+            self._search(self._seconds_left())
 
-    def _check_answered(self) -> None:
+        # An interrupt puts the clock far forward.
+        self.result.seconds = min(perf_counter() - self.start_time, self.time_limit)
+        self._validate_answered()
+        return self.result
+
+    def _with_role(self, role: str) -> list[str]:
+        return [name for name, spec in self.solvers.items() if spec.role == role]
+
+    def _seconds_left(self) -> float:
+        return self.time_limit - (perf_counter() - self.start_time)
+
+    def _search(self, seconds: float) -> None:
+        """Run the anytime solvers on all workers, repeating them if there are more workers than solvers."""
+        searches = self._with_role("anytime")
+        if not searches or seconds <= 0:
+            return
+
+        names = itertools.islice(itertools.cycle(searches), max(self.workers, len(searches)))
+        jobs = [_Job(name, stream, seconds) for stream, name in enumerate(names, FIRST_SEARCH_STREAM)]
+        self._run_in_threads(jobs, self.workers)
+
+    def _solve_exactly(self, name: str) -> None:
+        """Run the exact solver until the time limit or a proof, with search on one more worker."""
+        jobs = [_Job(name, 0, self._seconds_left())]
+
+        searches = self._with_role("anytime")
+        if searches and self.workers > 1:
+            jobs.append(_Job(searches[0], SEARCH_BESIDE_EXACT_STREAM, self._seconds_left()))
+        self._run_in_threads(jobs, len(jobs))
+
+    def _run_in_threads(self, jobs: Sequence[_Job], n_threads: int) -> None:
+        with ThreadPoolExecutor(n_threads) as pool:
+            # The context carries the choice of clock into the threads.
+            futures = [pool.submit(copy_context().run, self._solve, job) for job in jobs]
+            for future in futures:
+                future.result()
+
+    def _solve(self, job: _Job) -> None:
+        if job.seconds <= 0 or self.proven.is_set():
+            return
+
+        has_plan = len(self.result.solution.actions) > 0 and not self.result.cut_off
+        options = SolverOptions(
+            seconds=job.seconds,
+            rng=np.random.default_rng([self.seed, job.stream]),
+            start=self.result.solution if has_plan else None,
+            stop=self.proven.is_set,
+        )
+
+        try:
+            solution = self.solvers[job.name].solver(self.problem, self.instance, options)
+            self._offer(job.name, solution)
+            self.any_succeeded = True
+        except Exception as error:  # one failing solver does not end the run
+            reason = one_line(f"{type(error).__name__}: {error}", 200)
+            if not isinstance(error, OutOfTimeError):
+                self.failures[job.name] = reason
+            _log.warning("Solver %s failed and is left out: %s", job.name, reason)
+            _log.debug("Solver %s", job.name, exc_info=True)
+
+    def _offer(self, name: str, solution: Solution) -> None:
+        """Keep a solver's solution and bound where they are better than the known ones."""
+        is_incumbent = solution.actions is self.result.solution.actions
+        if solution.optimal or not is_incumbent:
+            self._keep_if_better(name, solution)
+
+        with self.lock:
+            self.result.bound = max(self.result.bound, solution.bound)
+            if self.result.proven:
+                self.proven.set()
+
+    def _keep_if_better(self, name: str, solution: Solution) -> None:
+        """Replay a solution, and make it the incumbent if it ranks better. Raises ValueError if it is invalid."""
+        replayed = replay(self.problem, self.instance, solution.actions)
+        if replayed.illegal.any():
+            step = int(np.argmax(replayed.illegal))
+            raise ValueError(f"Solver {name} returned a plan whose action {step} is illegal; this is a bug.")
+        if replayed.refused and not replayed.cut_off:
+            raise OutOfTimeError(f"{replayed.refused}; with more time it may be complete")
+
+        cost = float(replayed.costs[-1])
+        rank = (float(replayed.cut_off), *self.problem.sort_key(replayed.costs, replayed.rewards))  # finished first
+        elapsed = perf_counter() - self.start_time
+
+        with self.lock:
+            improves = rank < self.best_rank and not np.allclose(rank, self.best_rank, rtol=0.0, atol=RANK_TOLERANCE)
+            if improves or (solution.optimal and rank <= self.best_rank):
+                self.best_rank = rank
+                self.result.cut_off = replayed.cut_off
+                self.result.solution = Solution(solution.actions, cost, solution.bound, name, elapsed, solution.optimal)
+            if improves:
+                self.result.history.append((elapsed, name, cost))
+                if self.listener is not None:
+                    self.listener(elapsed, name, cost)
+
+    def _validate_answered(self) -> None:
         """Raise NoPlanError if the plan may be empty only because solvers failed or ran out of time."""
-        if self.found.history or self.found.proven:
+        if self.result.history or self.result.proven:
             return
 
         # Another solver's success is not enough here: it may only compute a bound.
@@ -151,92 +261,3 @@ class _Portfolio:
             raise NoPlanError(f"No plan was found, and these solvers failed: {names} ({first_reason}).")
         if not self.any_succeeded:
             raise OutOfTimeError("No plan was found: no solver finished within the time limit. Allow more time.")
-
-    def _together(self, entries: list[tuple[str, SolverSpec]], stream: int, seconds: float) -> None:
-        """Run anytime solvers on all workers, cycling through them if there are more workers than solvers."""
-        if not entries or seconds <= 0:
-            return
-        with ThreadPoolExecutor(self.workers) as pool:
-            turns = (entries[i % len(entries)] for i in range(max(self.workers, len(entries))))
-            _wait([self._submit(pool, *turn, stream * 1000 + i, seconds) for i, turn in enumerate(turns)])
-
-    def _beside(self, exact: str, solvers: Mapping[str, SolverSpec], anytime: list[str]) -> None:
-        """Run the exact solver, with search on one more worker, until the limit or a proof."""
-        with ThreadPoolExecutor(2) as pool:
-            jobs = [self._submit(pool, exact, solvers[exact], 0, self.left)]
-            if anytime and self.workers > 1:
-                jobs.append(self._submit(pool, anytime[0], solvers[anytime[0]], 2000, self.left))
-            _wait(jobs)
-
-    def _submit(
-        self, pool: ThreadPoolExecutor, name: str, spec: SolverSpec, stream: int, seconds: float
-    ) -> "Future[None]":
-        """Run a solver in another thread, under the same clock."""
-        context = copy_context()
-        return pool.submit(lambda: context.run(self._solve, name, spec, stream, seconds))
-
-    def _solve(self, name: str, entry: SolverSpec, stream: int, seconds: float) -> None:
-        if seconds <= 0 or self.proven.is_set():
-            return
-        rng = np.random.default_rng([self.seed, stream])
-        start = self.found.solution if len(self.found.solution.actions) and not self.found.cut_off else None
-        try:
-            options = SolverOptions(seconds, rng, start, self.proven.is_set)
-            self._keep(name, entry.solver(self.problem, self.instance, options))
-            self.any_succeeded = True
-        except Exception as error:  # one failing solver does not end the run
-            reason = one_line(f"{type(error).__name__}: {error}", 200)
-            if not isinstance(error, OutOfTimeError):
-                self.failures[name] = reason
-            _log.warning("Solver %s failed and is left out: %s", name, reason)
-            _log.debug("Solver %s", name, exc_info=True)
-
-    def _keep(self, name: str, solution: Solution) -> None:
-        """Record a better solution or bound, after the environment has checked its cost and legality."""
-        if solution.actions is self.found.solution.actions and not solution.optimal:  # already checked
-            with self.lock:
-                self.found.bound = max(self.found.bound, solution.bound)
-                if self.found.proven:
-                    self.proven.set()
-            return
-        checked = replay(self.problem, self.instance, solution.actions)
-        if checked.illegal.any():
-            at = int(np.argmax(checked.illegal))
-            raise ValueError(f"Solver {name} returned a plan whose action {at} is illegal; this is a bug.")
-        if checked.refused and not checked.cut_off:
-            raise OutOfTimeError(f"{checked.refused}; with more time it may be complete")
-        cost = float(checked.costs[-1])
-        rank = (float(checked.cut_off), *self.problem.sort_key(checked.costs, checked.rewards))  # finished ones first
-        now = perf_counter() - self.began
-        with self.lock:
-            self.found.bound = max(self.found.bound, solution.bound)
-            better = rank < self.rank and not np.allclose(rank, self.rank, rtol=0.0, atol=1e-12)
-            if better or (solution.optimal and rank <= self.rank):
-                self.rank, self.found.cut_off = rank, checked.cut_off
-                optimal = solution.optimal
-                self.found.solution = Solution(solution.actions, cost, solution.bound, name, now, optimal)
-            if better:
-                self.found.history.append((now, name, cost))
-                if self.listener is not None:
-                    self.listener(now, name, cost)
-            if self.found.proven:
-                self.proven.set()
-
-
-def _wait(jobs: list["Future[None]"]) -> None:
-    for job in jobs:
-        job.result()
-
-
-def as_solver(solvers: Mapping[str, SolverSpec], workers: int | None = None) -> Solver:
-    """Return the whole portfolio as one solver, for comparison with its members."""
-
-    def solve(problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        try:
-            found = plan(problem, instance, options.seconds, options.draw_seed(), workers, solvers)
-        except OutOfTimeError:  # evaluations try very short limits on purpose, and judge what was done by then
-            return Solution(np.zeros((0, 2), np.int32), np.inf, found_by="planner: out of time")
-        best = found.solution
-        return Solution(best.actions, best.objective, found.bound, f"planner: {best.found_by}", found.seconds)
-
-    return solve

@@ -18,7 +18,8 @@ from allocenv.agents.checkpoint import CheckpointError, Checkpoints, find_checkp
 from allocenv.agents.config import RunConfig
 from allocenv.agents.train import train
 from allocenv.cli.app import app
-from allocenv.core.results import Results, Row, read_results, write_results
+from allocenv.core.result_files import read_results, write_results
+from allocenv.core.results import Results, Row
 from allocenv.evaluation import ResultCache, local_pool, run_resumable
 from allocenv.problems.storage.export import PlacementPolicy, harmonia_levels, load_policy, save_policy
 from allocenv.problems.task.plan.replan import read_jobs

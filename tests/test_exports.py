@@ -72,7 +72,7 @@ def test_an_unknown_problem_gets_a_hint(make):
 
 def test_every_problem_is_registered_with_both_entry_points():
     for line in REGISTRY.values():
-        spec = gymnasium.spec(f"allocenv/{line.title}")
+        spec = gymnasium.spec(f"allocenv/{line.env_name}")
         assert spec.entry_point
         assert spec.vector_entry_point
 

@@ -6,12 +6,13 @@ import time
 import numpy as np
 import pytest
 
+from allocenv import plan
 from allocenv.core.clock import perf_counter
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.heuristics import HEURISTICS
-from allocenv.planner import EXACT_FROM, WARM_MOST, NoPlanError, as_solver, plan
+from allocenv.planner import MAX_WARM_START_SECONDS, MIN_EXACT_SECONDS, NoPlanError, as_solver
 from allocenv.problems.vm.problem import VM
-from allocenv.problems.vm.solvers import SOLVERS
+from allocenv.problems.vm.solvers.registry import SOLVERS
 from tests.support.small_clusters import random_cluster
 from tests.support.toy_problem import Toy
 from tests.support.waiting import HUNG, wait_until
@@ -47,7 +48,7 @@ def run(seconds=0.3, workers=2, seed=0, listener=None, **entries):
 
 @pytest.mark.parametrize("parts", [("quick", "anytime"), ("anytime", "quick"), ("quick", "exact"), ("quick", "quick")])
 def test_the_best_is_kept_whoever_found_it_and_whoever_comes_later(parts):
-    found = run(EXACT_FROM, good=(Fake(2), parts[0]), bad=(Fake(1), parts[1]), worst=(Fake(0), "anytime"))
+    found = run(MIN_EXACT_SECONDS, good=(Fake(2), parts[0]), bad=(Fake(1), parts[1]), worst=(Fake(0), "anytime"))
     assert found.solution.objective == -2
     assert found.solution.found_by == "good"
     assert found.solution.actions.tolist() == PLACE[:2]
@@ -88,7 +89,7 @@ class Failing(Fake):
     ],
 )
 def test_a_solver_that_fails_costs_nothing_but_itself(part, solver, told, caplog):
-    found = run(EXACT_FROM, good=(Fake(2), "quick"), bad=(solver, part), other=(Fake(1), "anytime"))
+    found = run(MIN_EXACT_SECONDS, good=(Fake(2), "quick"), bad=(solver, part), other=(Fake(1), "anytime"))
     assert found.solution.objective == -2
     assert any("Solver bad failed" in line and told in line for line in caplog.messages)
 
@@ -117,7 +118,7 @@ def test_a_proof_ends_the_search_beside_it():
     beside, stopped = threading.Event(), []
 
     def search(problem, instance, options):
-        if options.seconds > 2 * WARM_MOST:  # not the call before the exact solver starts
+        if options.seconds > 2 * MAX_WARM_START_SECONDS:  # not the call before the exact solver starts
             beside.set()
             stopped.append(wait_until(options.stop))
         return Fake(1)(problem, instance, options)
@@ -133,14 +134,14 @@ def test_a_proof_ends_the_search_beside_it():
 
 
 def test_a_bound_proves_what_another_solver_found():
-    found = run(EXACT_FROM, search=(Fake(3), "anytime"), exact=(Fake(0, bound=-3.0), "exact"))
+    found = run(MIN_EXACT_SECONDS, search=(Fake(3), "anytime"), exact=(Fake(0, bound=-3.0), "exact"))
     assert found.solution.found_by == "search"
     assert found.bound == -3
     assert found.proven
 
 
 def test_a_looser_bound_proves_nothing():
-    found = run(EXACT_FROM, search=(Fake(3), "anytime"), exact=(Fake(0, bound=-3.1), "exact"))
+    found = run(MIN_EXACT_SECONDS, search=(Fake(3), "anytime"), exact=(Fake(0, bound=-3.1), "exact"))
     assert not found.proven
 
 
@@ -152,7 +153,7 @@ def test_after_a_proof_nobody_is_asked():
 
 def test_with_little_time_the_exact_solver_is_not_asked():
     exact = Fake(3)
-    run(EXACT_FROM / 2, quick=(Fake(1), "quick"), exact=(exact, "exact"))
+    run(MIN_EXACT_SECONDS / 2, quick=(Fake(1), "quick"), exact=(exact, "exact"))
     assert exact.seconds == []
 
 
@@ -206,7 +207,7 @@ def test_a_time_limit_is_positive(seconds):
 
 def test_as_one_solver_it_hands_on_plan_and_bound():
     entries = {"search": SolverSpec(Fake(3), "anytime"), "exact": SolverSpec(Fake(0, bound=-3.0), "exact")}
-    solution = as_solver(entries, 1)(Toy(), ROOM, SolverOptions(EXACT_FROM, np.random.default_rng(0)))
+    solution = as_solver(entries, 1)(Toy(), ROOM, SolverOptions(MIN_EXACT_SECONDS, np.random.default_rng(0)))
     assert solution.objective == -3
     assert solution.proven
     assert solution.found_by == "planner: search"

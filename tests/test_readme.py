@@ -11,7 +11,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.core.results import read_results
+from allocenv.core.result_files import read_results
 from allocenv.evaluation.output import markdown_table, marks_of
 
 ROOT = Path(__file__).parents[1]

@@ -6,7 +6,7 @@ import numpy as np
 
 from allocenv.core.batch import Batch
 from allocenv.core.solver import SolverOptions
-from allocenv.problems.registry import REGISTRY, make_problem
+from allocenv.problems.registry import REGISTRY, make_problem, solvers_of
 from allocenv.wrappers.page import environment_page
 
 ENVIRONMENTS = "out/environments"  # generated pages: Sphinx reads only files below the repository's root
@@ -83,7 +83,7 @@ def draw_episode(problem):
     """Return a figure of an episode, halfway through the best plan of the problem's quick solvers."""
     rng = np.random.default_rng(0)
     instance = problem.sample_instance(rng)
-    solvers = [spec.solver for spec in problem.solvers.values() if spec.role == "quick"]
+    solvers = [spec.solver for spec in solvers_of(problem).values() if spec.role == "quick"]
     plans = [solver(problem, instance, SolverOptions(np.inf, rng)) for solver in solvers]
     actions = min(plans, key=lambda plan: plan.objective).actions
 
@@ -106,7 +106,7 @@ def write_environment_pages(app):
 def add_navigation(app, page, source):
     """Add the navigation to the first page, which shows none on GitHub."""
     if page == root_doc:
-        entries = [f"{spec.title} <{ENVIRONMENTS}/{name}>" for name, spec in REGISTRY.items()]
+        entries = [f"{spec.env_name} <{ENVIRONMENTS}/{name}>" for name, spec in REGISTRY.items()]
         source[0] += PAGES.replace("ENVIRONMENT_PAGES", "\n".join(entries))
 
 

@@ -15,12 +15,12 @@ from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import ORACLE, Solver, SolverOptions, SolverSpec
 from allocenv.evaluation import Show
 from allocenv.evaluation.benchmark import Benchmark, Method, within
-from allocenv.evaluation.leakage import is_visible
-from allocenv.heuristics import random_legal, solvers_of
+from allocenv.heuristics import random_legal
 from allocenv.planner import as_solver
+from allocenv.problems.registry import solvers_of
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.provenance import code_fingerprint
-from allocenv.utils.spelling import choose
+from allocenv.utils.spelling import parse_names
 
 SAMPLED = "_sampled"  # ends the name of an agent's best of many trajectories
 SHORTER = (0.01, 0.1)  # shares of the time limit at which searches also run, to show quality over time
@@ -107,7 +107,7 @@ class EvaluationJob:
             return {}
 
         problem = self.setting.problem
-        planner = "planner" if is_visible(problem) else f"{ORACLE}planner"  # keeping the best try is hindsight
+        planner = "planner" if problem.fully_observable else f"{ORACLE}planner"  # keeping the best try is hindsight
         specs = {
             "random": SolverSpec(PolicySolver(lambda problem, rng: random_legal(rng)), "none"),
             **solvers_of(problem),
@@ -118,7 +118,7 @@ class EvaluationJob:
             if name not in specs and (needed := needed_params(name, problem)):
                 raise ValueError(f"--against {name}: its weights need --set {' --set '.join(param_texts(needed))}.")
 
-        names = choose(self.against, specs, "--against")
+        names = parse_names(self.against, specs, "--against")
         return {name: Entry([specs[name].solver], _kind(name, specs[name])) for name in names}
 
 

@@ -12,7 +12,7 @@ from allocenv.core import Instance, Problem
 from allocenv.core.instance_sets import full_name
 from allocenv.evaluation.benchmark import with_room_for
 from allocenv.evaluation.instances import TEST, check_params_used, instances_of, is_test, version_of
-from allocenv.problems.registry import PROBLEMS, built_in, sets_of
+from allocenv.problems.registry import PROBLEMS, built_in, spec_of
 from allocenv.utils.errors import one_line
 from allocenv.wrappers import as_problem
 
@@ -79,7 +79,7 @@ def choose_setting(
 
 def _is_source(name: str, problem_class: type[Problem]) -> bool:
     """Return whether the name is a user's file, not an instance set."""
-    known = {TEST, *getattr(sets_of(problem_class), "INSTANCE_SETS", ())}
+    known = {TEST, *spec_of(problem_class).instance_sets}
     return "source" in problem_class.sampling_params and name not in known and os.path.exists(name)
 
 

@@ -9,8 +9,7 @@ from allocenv.agents.two_stage import GuidedSolver, TwoStagePolicy, TwoStageSolv
 from allocenv.core import Instance, Problem
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
-from allocenv.evaluation.leakage import is_visible
-from allocenv.problems.registry import built_in
+from allocenv.problems.registry import built_in, solvers_of
 
 
 def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:
@@ -23,7 +22,7 @@ def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:
         if any(getattr(problem.sizes, key) != size for key, size in offer["sizes"].items()):
             continue
 
-        if card["agent"] == "two_stage" and is_visible(problem):
+        if card["agent"] == "two_stage" and problem.fully_observable:
             solvers |= _two_stage_solvers(name, problem)
         else:
             solvers[card["agent"]] = SolverSpec(_LazySolver(name), "none", learned=True)
@@ -61,7 +60,7 @@ def _two_stage_solvers(name: str, problem: Problem) -> dict[str, SolverSpec]:
         "two_stage": SolverSpec(TwoStageSolver(network), "anytime", learned=True),
     }
 
-    searches = [spec.solver for spec in problem.solvers.values() if spec.role == "anytime"]
+    searches = [spec.solver for spec in solvers_of(problem).values() if spec.role == "anytime"]
     if searches:
         solvers["two_stage_guided"] = SolverSpec(GuidedSolver(network, searches[0]), "none", learned=True)
     return solvers

@@ -38,6 +38,7 @@ from allocenv.core import Array, BoolArray, FloatArray, Instance, IntArray, Prob
 from allocenv.core.batch import Batch
 from allocenv.core.replay import replay
 from allocenv.core.rollout import Policy
+from allocenv.problems.registry import spec_of
 from allocenv.utils.imports import import_subclass
 
 
@@ -263,8 +264,10 @@ class ExpertEpisodes:
 
     def _plan(self, b: int) -> None:
         problem, state = self.batch.problem, self.batch.state
-        here = problem.snapshot(self.instances[b], state, b) if _has_snapshot(problem) else self.instances[b]
-        plan, rewards = map(np.asarray, problem.expert(here, problem.steps_left(state, b), self.rng))
+        here = problem.snapshot(self.instances[b], state, b) if problem.has_snapshot else self.instances[b]
+        expert = spec_of(problem).expert
+        assert expert is not None
+        plan, rewards = map(np.asarray, expert(problem, here, problem.steps_left(state, b), self.rng))
         name = f"{type(problem).__name__}.expert"
         if plan.size and (plan.shape, rewards.shape) != ((len(plan), 2), (len(plan),)):
             raise ValueError(f"{name}: expected actions [n, 2] and rewards [n], got {plan.shape} and {rewards.shape}.")
@@ -272,10 +275,6 @@ class ExpertEpisodes:
         if self.at == 0 and (refused := replay(problem, self.instances[b], plan).refused):
             raise ValueError(f"{name}: expected a legal plan, but {refused}.")
         self.plans[b], self.rewards[b] = plan, rewards
-
-
-def _has_snapshot(problem: Problem) -> bool:
-    return type(problem).snapshot is not Problem.snapshot
 
 
 @dataclass(frozen=True)
@@ -368,10 +367,10 @@ class TwoStageAgent(OnPolicyAgent):
     @cached_property
     def imitator(self) -> Imitator:
         params = self.config.agent_params
-        if params.imitation_rounds and type(self.problem).expert is Problem.expert:
+        if params.imitation_rounds and spec_of(self.problem).expert is None:
             expected = f"0: {self.config.problem} has no `expert` to imitate"
             raise ConfigError(self.config.name, "agent_params.imitation_rounds", params.imitation_rounds, expected)
-        if params.imitation_rounds and params.imitation_rollin_prob and not _has_snapshot(self.problem):
+        if params.imitation_rounds and params.imitation_rollin_prob and not self.problem.has_snapshot:
             expected = f"0: {self.config.problem} has no `snapshot` from which its expert could go on"
             raise ConfigError(
                 self.config.name, "agent_params.imitation_rollin_prob", params.imitation_rollin_prob, expected

@@ -68,7 +68,7 @@ class TwoStagePolicy:
         scores = self._scorer.slot_logits(seen)
         if self.barred is not None:
             scores[self.barred] = FORBIDDEN
-        if _has_stop_slot(batch.problem):
+        if batch.problem.has_stop_slot:
             _hold_back(scores, batch.problem.noop_action[0])
         slots = self._pick(scores, self.slot_choices)
         logits = self._scorer.placement_logits(slots, batch.placement_features(slots), placements_of(batch, slots))
@@ -116,7 +116,7 @@ class TwoStageActor(Agent):
             chosen = np.zeros(n_rows, np.int32)
         mask = obs["action_mask"][:, :n_placements].astype(bool) & is_placing[:, None]
 
-        if _has_stop_slot(self.problem):
+        if self.problem.has_stop_slot:
             stop = self._stop_action(n_slots, n_placements)
             _hold_back(slot_logits, stop[0])
             _allow_only_stop(mask, chosen, stop)
@@ -148,7 +148,7 @@ def placements_of(batch: Batch, slots: IntArray) -> BoolArray:
     where it was, and could repeat that forever.
     """
     mask = batch.placement_mask(slots)
-    if _has_stop_slot(batch.problem):
+    if batch.problem.has_stop_slot:
         _allow_only_stop(mask, slots, batch.problem.noop_action)
     return mask
 
@@ -158,11 +158,6 @@ def _allow_only_stop(mask: BoolArray, slots: IntArray, stop: tuple[int, int]) ->
     stopping = slots == stop[0]
     mask[stopping] = False
     mask[stopping, stop[1]] = True
-
-
-def _has_stop_slot(problem: Problem) -> bool:
-    """Return whether the slot of `noop_action` is for stopping, not an item."""
-    return problem.slots_persist and type(problem).noop_action is not Problem.noop_action
 
 
 def _hold_back(scores: FloatArray, stop: int) -> None:

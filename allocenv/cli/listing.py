@@ -1,6 +1,5 @@
 """Output of `allocenv list`: all that there is, and the page of one problem, in the order of Gymnasium's own pages."""
 
-from collections.abc import Mapping
 from inspect import getdoc
 
 from rich.table import Table
@@ -8,9 +7,7 @@ from rich.table import Table
 from allocenv.agents.config import trainable
 from allocenv.agents.pretrained import cards
 from allocenv.agents.registry import AGENTS
-from allocenv.evaluation.leakage import HasOverlap
-from allocenv.heuristics import solvers_of
-from allocenv.problems.registry import PROBLEMS, REGISTRY, part_of, sets_of
+from allocenv.problems.registry import PROBLEMS, REGISTRY, solvers_of, spec_of
 from allocenv.utils.console import report_console
 from allocenv.wrappers.page import environment_page
 
@@ -27,7 +24,7 @@ def print_all() -> None:
     table = Table("problem", "Gymnasium id", "what it is", title="Problems")
     for name, line in REGISTRY.items():
         summary = (getdoc(PROBLEMS[name]) or "").split("\n\n")[0].replace("\n", " ")
-        table.add_row(name, f"allocenv/{line.title}", summary)
+        table.add_row(name, f"allocenv/{line.env_name}", summary)
     console.print(table)
     console.print(f"Agents: {', '.join(AGENTS)}")
     console.print(f"Shipped weights: {', '.join(cards()) or 'none'}")
@@ -43,13 +40,12 @@ def print_problem(name: str) -> None:
     console.print(page, soft_wrap=True, highlight=False)
     console.print(f"Solvers: {', '.join(f'{n} ({entry.role})' for n, entry in solvers_of(problem).items())}")
     console.print(f"Configs: {', '.join(f'{n} ({agent})' for n, agent in trainable(name).items()) or 'none'}")
-    sets = sets_of(kind)
+    spec = spec_of(kind)
     found = {
-        **(DRAWN_SETS if sets is None else sets.INSTANCE_SETS),
-        **({} if isinstance(problem, HasOverlap) else FRESH),
+        **(spec.instance_sets or DRAWN_SETS),
+        **({} if problem.instances_share_data else FRESH),
     }
-    catalogue: Mapping[str, Mapping[str, str]] = getattr(part_of(name, "catalogue"), "CATALOGUE", {})
-    for title, lines in {"Instance sets": found, **catalogue}.items():
+    for title, lines in {"Instance sets": found, **spec.catalogue}.items():
         table = Table("name", "what it is", title=title)
         for line in lines.items():
             table.add_row(*line)

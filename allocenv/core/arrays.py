@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 Record = TypeVar("Record")
 
 
-def blank(kind: type[Record], **sizes: int) -> Record:
+def allocate_arrays(kind: type[Record], **sizes: int) -> Record:
     """Return a NamedTuple of arrays of zeros, whose fields say their axes: `Annotated[IntArray, "B M+1"]`.
 
     Args:

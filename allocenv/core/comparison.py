@@ -28,7 +28,7 @@ class MethodSpec(NamedTuple):
     """Registry entry of a policy or rule. Names of those that know the future begin with `oracle_`."""
 
     make: Callable[..., Any]  # creates it for one run; its arguments depend on the problem
-    what: str
+    description: str
     learned: bool = False
     trained_before: bool = False  # on the first half of the data, so that only the second half is valid for evaluation
 

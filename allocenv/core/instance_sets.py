@@ -1,36 +1,33 @@
-"""TODO."""
+"""Names and versions of the fixed instance sets on which methods are evaluated.
+
+A set is called `t1`, or `t1-v1` where only that version will do. A problem raises its version whenever the content of
+a set changes, so that results of different versions are never confused.
+"""
 
 import re
-from typing import (
-    TYPE_CHECKING,
-)
 
-if TYPE_CHECKING:
-    pass
+# The sets of a problem that defines none. Training uses smaller seeds, so it never sees these instances.
+INSTANCE_SEEDS = {"default": 500_000, "validation": 900_000}
+INSTANCES_PER_SET = 20
 
-
-INSTANCE_SEEDS = {
-    "default": 500_000,
-    "validation": 900_000,
-}  # training draws by smaller ones, and chooses by the latter
-
-_VERSIONED = re.compile(r"(.+)-v(\d+)")  # an instance set is called `t1`, or `t1-v1` where only that version will do
+_VERSIONED_NAME = re.compile(r"(?P<name>.+)-v(?P<version>\d+)")
 
 
 def bare_name(name: str, version: int) -> str:
-    """Return the name without its version.
+    """Return the name of a set without its version.
 
     Raises:
-        ValueError: the name asks for a version that is not installed.
+        ValueError: the name asks for another version than the installed one, `version`.
     """
-    found = _VERSIONED.fullmatch(name)
-    if found is None:
+    match = _VERSIONED_NAME.fullmatch(name)
+    if match is None:
         return name
-    if int(found[2]) != version:
-        raise ValueError(f"Expected {found[1]}-v{version}, the version of this installation; got {name}.")
-    return found[1]
+
+    if int(match["version"]) != version:
+        raise ValueError(f"Expected {match['name']}-v{version}, the version of this installation; got {name}.")
+    return match["name"]
 
 
 def full_name(name: str, version: int) -> str:
-    """Return the name with its version. Raises ValueError as `bare_name`."""
+    """Return the name of a set with its version. Raises ValueError as `bare_name` does."""
     return f"{bare_name(name, version)}-v{version}"

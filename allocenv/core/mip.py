@@ -16,7 +16,7 @@ CPU_CHECK_SECONDS = 0.02  # seconds between two checks of the processor time
 MODEL_SECONDS = 3_600.0  # wall-time limit under the counted clock
 
 
-def run_model(solver: Any, model: Any, seconds: float, busy: bool = False) -> Any:
+def run_cp_sat(solver: Any, model: Any, seconds: float, busy: bool = False) -> Any:
     """Run a CP-SAT solver for `seconds` and return its status; the counted clock uses its deterministic time.
 
     `busy`: limit this process's processor time instead, so that other load on the machine does not matter.

@@ -1,223 +1,282 @@
-"""TODO."""
+"""The base class of all problems. Environments, agents, evaluation and planning use nothing else of a problem.
+
+An action is a pair (slot, placement). A slot is an item as the agent sees it, and a placement is
+`bin * n_variants + variant`. The state holds B episodes, one per row. Methods that take `lo` and `hi` work on the rows
+`lo <= row < hi`, so that `Batch` can divide the rows among threads.
+"""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import fields
-from typing import (
-    TYPE_CHECKING,
-    Any,
-    ClassVar,
-    NamedTuple,
-    TypeVar,
-)
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple
 
 import numpy as np
+from typing_extensions import Self, TypeVar
 
-from allocenv.core.instance_sets import INSTANCE_SEEDS, bare_name
+from allocenv.core.immutable import Immutable
+from allocenv.core.instance_sets import INSTANCE_SEEDS, INSTANCES_PER_SET, bare_name
 from allocenv.core.observation import FeatureNames, Observation, Sizes
-from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
+from allocenv.core.types import Array, BoolArray, FloatArray, IntArray
 
 if TYPE_CHECKING:
-    from allocenv.core.solver import SolverSpec
-
+    from matplotlib.figure import Figure
 
 ILLEGAL_REWARD = -1.0
 
+StateT = TypeVar("StateT", default=Any)
+InstanceT = TypeVar("InstanceT", default=Any)
+
 
 class Outcome(NamedTuple):
-    """Result of one step for each row, written by the kernels."""
+    """The result of one step in each row."""
 
     rewards: FloatArray  # [B]
     terminated: BoolArray  # [B]  the episode has ended by the problem's own rule
-    truncated: BoolArray  # [B]  it was cut off
-    illegal: BoolArray  # [B]  the action was illegal: nothing was done, a penalty was given
+    truncated: BoolArray  # [B]  the episode was cut off
+    illegal: BoolArray  # [B]  the action was illegal, so it was penalised and had no effect
+
+    @classmethod
+    def zeros(cls, n_rows: int) -> "Outcome":
+        """Return an outcome for `step` to write into."""
+        return cls(
+            rewards=np.zeros(n_rows, np.float32),
+            terminated=np.zeros(n_rows, np.bool_),
+            truncated=np.zeros(n_rows, np.bool_),
+            illegal=np.zeros(n_rows, np.bool_),
+        )
 
 
-Self = TypeVar("Self", bound="Immutable")
+class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
+    """An allocation problem: its instances, legal actions and their effects.
 
+    A subclass is a frozen dataclass whose fields are the problem's parameters. It defines the abstract members, and
+    either `act` and `is_over` or, for speed, `step`. Everything else is optional. Solvers and experts are not part of
+    a problem: see `ProblemSpec`.
 
-class Immutable:
-    """Frozen dataclass whose cached properties depend on its fields alone.
-
-    A copy is the object itself, so copying an environment copies neither traces nor compiled code. A pickle holds only
-    the fields; cached properties are recomputed on demand.
+    The type parameters are the state, a NamedTuple of arrays [B, ...], and the instance.
     """
 
-    def __copy__(self: Self) -> Self:
-        return self
+    #: Whether `noop_action` may end a plan early. Otherwise a plan has to finish its episode.
+    may_stop: ClassVar[bool] = False
+    #: Whether an agent sees the whole instance from the start. Otherwise, keeping the best of several plans for one
+    #: instance is hindsight.
+    fully_observable: ClassVar[bool] = False
+    #: Whether different instances can be parts of the same data, like the windows of a trace. See `overlap`.
+    instances_share_data: ClassVar[bool] = False
+    #: Whether the problem defines `snapshot`.
+    has_snapshot: ClassVar[bool] = False
+    #: The parameters that only `sample_instance` uses. They are refused with a fixed instance set.
+    sampling_params: ClassVar[tuple[str, ...]] = ()
 
-    def __deepcopy__(self: Self, memo: dict[int, Any]) -> Self:
-        return self
-
-    def __getstate__(self) -> dict[str, Any]:
-        return {field.name: getattr(self, field.name) for field in fields(self)}  # type: ignore[arg-type]
-
-
-class Problem(Immutable, ABC):
-    """Allocation problem: its instances, legal actions and their effects.
-
-    A problem is a subclass that holds its parameters as fields, usually a frozen dataclass. It defines the abstract
-    members and either `act` and `is_over` or, for speed, `step`. The rest has a default, or an error that says what to
-    define.
-    """
-
-    sampling_params: ClassVar[tuple[str, ...]] = ()  # parameters that only `draw` uses; fixed instance sets refuse them
-
-    @property
-    def minimises(self) -> str:
-        """Description of `cost`. A class attribute will do where it does not depend on parameters."""
-        return "objective"
+    # What every problem defines
 
     @property
     @abstractmethod
     def sizes(self) -> Sizes:
-        """Numbers of slots, bins and features."""
+        """The numbers of slots, bins and features."""
 
     @property
     @abstractmethod
     def max_steps(self) -> int:
-        """Maximum length of an episode."""
+        """The maximum length of an episode."""
 
     @abstractmethod
-    def sample_instance(self, rng: np.random.Generator) -> Instance:
-        """Draw a random instance."""
+    def sample_instance(self, rng: np.random.Generator) -> InstanceT:
+        """Return a random instance."""
 
     @abstractmethod
-    def allocate_state(self, n: int) -> State:
-        """Return a NamedTuple of arrays for `n` instances, each [n, ...]."""
+    def allocate_state(self, n_rows: int, /) -> StateT:
+        """Return a state with room for `n_rows` episodes."""
 
     @abstractmethod
-    def reset_row(self, state: State, b: int, instance: Instance) -> None:
-        """Begin an episode on the instance in row b."""
+    def reset_row(self, state: StateT, row: int, instance: InstanceT, /) -> None:
+        """Start an episode on the instance in one row of the state."""
 
     @abstractmethod
-    def placement_mask(self, state: State, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
-        """Write the legal placements of the chosen slot of each row into out [B, N * V]."""
+    def placement_mask(self, state: StateT, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
+        """Write the legal placements of each row's chosen slot (`slots`, [B]) into `out`, [B, N * V]."""
 
     @abstractmethod
-    def observe(self, state: State, out: Observation, lo: int, hi: int) -> None:
-        """Write the observation, including `slot_mask`, into arrays of zeros."""
+    def observe(self, state: StateT, out: Observation, lo: int, hi: int) -> None:
+        """Write the observation, including its `slot_mask`, into `out`, which starts as `Observation.zeros`."""
 
     @abstractmethod
-    def cost(self, state: State, b: int) -> float:
-        """Return the current objective of row b, which is minimised."""
+    def cost(self, state: StateT, row: int, /) -> float:
+        """Return the row's current objective. Lower is better."""
 
-    def act(self, state: State, b: int, slot: int, placement: int) -> None:
-        """Carry out one legal action in row b."""
-        raise self._lacks("act", "an environment")
+    # Dynamics
 
-    def is_over(self, state: State, b: int) -> bool:
-        """Return whether the episode of row b has ended by the problem's own rule."""
-        raise self._lacks("is_over", "an environment")
+    def act(self, state: StateT, row: int, slot: int, placement: int, /) -> None:
+        """Carry out a legal action in one row."""
+        raise self._not_defined("act", "an environment")
 
-    def step(self, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-        """Carry out one action [B, 2] in each row. An illegal one does nothing and is penalised.
+    def is_over(self, state: StateT, row: int, /) -> bool:
+        """Return whether the row's episode has ended by the problem's own rule."""
+        raise self._not_defined("is_over", "an environment")
 
-        By default the reward is the decrease of the objective. The state then needs a field `steps` [B], which `fill`
-        sets to 0 and this method increments.
+    def step(self, state: StateT, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
+        """Carry out one action in each row. An illegal action has no effect and is penalised.
+
+        This default calls `act`, and rewards the decrease in `cost`. It counts the steps in the state's field `steps`,
+        [B], which `reset_row` must set to 0.
+
+        Args:
+            state: changed in place.
+            actions: (slot, placement) for each row, [B, 2].
+            out: receives the results.
+            lo: the first row.
+            hi: one past the last row.
         """
         sizes = self.sizes
+        steps = self._step_counts(state)
+
         mask = np.zeros((len(actions), sizes.placements), np.bool_)
         self.placement_mask(state, np.clip(actions[:, 0], 0, sizes.slots - 1), mask, lo, hi)
-        for b in range(lo, hi):
-            slot, placement = actions[b].tolist()
-            legal = 0 <= slot < sizes.slots and 0 <= placement < sizes.placements and bool(mask[b, placement])
-            out.illegal[b], out.rewards[b] = not legal, ILLEGAL_REWARD
-            if legal:
-                before = self.cost(state, b)
-                self.act(state, b, slot, placement)
-                out.rewards[b] = before - self.cost(state, b)
-            state.steps[b] += 1
-            out.terminated[b] = self.is_over(state, b)
-            out.truncated[b] = not out.terminated[b] and state.steps[b] >= self.max_steps
+
+        for row in range(lo, hi):
+            slot, placement = actions[row].tolist()
+            in_range = 0 <= slot < sizes.slots and 0 <= placement < sizes.placements
+            is_legal = in_range and bool(mask[row, placement])
+
+            if is_legal:
+                cost_before = self.cost(state, row)
+                self.act(state, row, slot, placement)
+                out.rewards[row] = cost_before - self.cost(state, row)
+            else:
+                out.rewards[row] = ILLEGAL_REWARD
+
+            steps[row] += 1
+            out.illegal[row] = not is_legal
+            out.terminated[row] = self.is_over(state, row)
+            out.truncated[row] = not out.terminated[row] and steps[row] >= self.max_steps
+
+    def steps_left(self, state: StateT, row: int, /) -> int:
+        """Return the maximum number of steps left in the row's episode."""
+        if self.is_over(state, row):
+            return 0
+        return self.max_steps - int(self._step_counts(state)[row])
 
     @property
     def noop_action(self) -> tuple[int, int]:
-        """The action that does nothing and, where the problem has one, ends the episode."""
+        """The action that does nothing. With `may_stop`, it is how an agent waits or ends the episode."""
         return 0, 0
 
-    @property
-    def may_stop(self) -> bool:
-        """Return whether a plan may end before the episode does; by default, if the problem has an action for it."""
-        return type(self).noop_action is not Problem.noop_action
+    def check(self, state: StateT, row: int, /) -> None:
+        """Raise ValueError if the row breaks an invariant. Tests call this after every step."""
+
+    # What agents see
 
     @property
     def slots_persist(self) -> bool:
-        """Return whether a slot stands for the same item throughout an episode."""
+        """Whether a slot stands for the same item throughout an episode."""
         return False
 
     @property
-    def feature_names(self) -> FeatureNames:
-        """Meaning of each feature, for the environment's reference page."""
-        raise self._lacks("feature_names", "a reference page")
-
-    def placement_features(self, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        """Write the features of each placement for the chosen slot into out [B, N * V, P], zeros at first."""
-
-    def metrics(self, state: State, b: int) -> dict[str, float]:
-        """Return the metrics to log for row b."""
-        return {"objective": self.cost(state, b)}
-
-    def check(self, state: State, b: int) -> None:
-        """Raise ValueError where row b breaks an invariant."""
-
-    def steps_left(self, state: State, b: int) -> int:
-        """Return the maximum number of steps left in the episode of row b."""
-        return 0 if self.is_over(state, b) else self.max_steps - int(state.steps[b])
-
-    def sort_key(self, costs: Array, rewards: FloatArray) -> tuple[float, ...]:
-        """Return the sort key of a plan, lower is better, from the costs [n + 1] and rewards [n] along it."""
-        return (float(costs[-1]),)
+    def has_stop_slot(self) -> bool:
+        """Whether the slot of `noop_action` is reserved for it, and stands for no item."""
+        return self.may_stop and self.slots_persist
 
     @property
-    def solvers(self) -> Mapping[str, "SolverSpec"]:
-        """Problem-specific solvers by name, with their role in the portfolio."""
+    def agent_slots(self) -> Mapping[str, tuple[int, ...]]:
+        """The slots of each agent in the PettingZoo environment; empty for the default division."""
         return {}
 
-    def for_instances(self, instances: Sequence[Instance]) -> "Problem":
-        """Return the problem with arrays large enough for these instances, from which its episodes then start."""
+    @property
+    def feature_names(self) -> FeatureNames:
+        """The meaning of each feature, for the environment's reference page."""
+        raise self._not_defined("feature_names", "a reference page")
+
+    def placement_features(self, state: StateT, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
+        """Write the features of each placement of the chosen slots into `out`, [B, N * V, P], which starts as zeros."""
+
+    # Instances
+
+    def for_instances(self, instances: Sequence[InstanceT]) -> Self:
+        """Return a problem whose arrays are large enough for these instances, and whose episodes start from them."""
         return self
 
-    def instance_set(self, name: str) -> Iterator[tuple[str, Instance]]:
-        """Yield the fixed evaluation instances of the named set: pairs (label, instance).
+    def instance_set(self, name: str) -> Iterator[tuple[str, InstanceT]]:
+        """Yield the label and the instance of each member of a fixed evaluation set.
 
         Raises:
-            ValueError: the name is unknown.
+            ValueError: there is no set of this name.
         """
-        if bare_name(name, 1) not in INSTANCE_SEEDS:
+        set_name = bare_name(name, version=1)
+        if set_name not in INSTANCE_SEEDS:
             raise ValueError(f"Expected an instance set, one of {', '.join(INSTANCE_SEEDS)}; got {name!r}.")
-        for i in range(20):
-            yield (
-                f"{bare_name(name, 1)}-{i}",
-                self.sample_instance(np.random.default_rng([INSTANCE_SEEDS[bare_name(name, 1)], i])),
-            )
 
-    def snapshot(self, instance: Instance, state: State, b: int) -> Instance:
-        """Return the current state of row b as an instance."""
-        raise self._lacks("snapshot", "imitation")
+        for index in range(INSTANCES_PER_SET):
+            rng = np.random.default_rng([INSTANCE_SEEDS[set_name], index])
+            yield f"{set_name}-{index}", self.sample_instance(rng)
 
-    def expert(self, instance: Instance, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
-        """Return a good plan of at most `steps` actions [n, 2] and its rewards [n]; deterministic given `rng`."""
-        raise self._lacks("expert", "imitation")
+    def snapshot(self, instance: InstanceT, state: StateT, row: int, /) -> InstanceT:
+        """Return the current state of a row, which started on `instance`, as a new instance. See `has_snapshot`."""
+        raise self._not_defined("snapshot", "imitation")
 
-    def render_text(self, state: State, b: int) -> str:
-        """Return row b as text for a terminal."""
-        return ", ".join(f"{name} {value:.4g}" for name, value in self.metrics(state, b).items())
+    def resample_future(self, instance: InstanceT, rng: np.random.Generator) -> InstanceT | None:
+        """Return an instance that starts the same but has a different hidden future, or None if that is not possible.
 
-    def render_figure(self, state: State, b: int) -> Any:
-        """Return row b as a matplotlib Figure; by default, the observed features of the bins."""
+        Evaluations use it to find methods that read what an agent could not observe.
+        """
+        return None
+
+    def overlap(self, first: InstanceT, second: InstanceT, /) -> bool:
+        """Return whether two instances have data in common. Called only if `instances_share_data`."""
+        raise self._not_defined("overlap", "`instances_share_data`")
+
+    # Results
+
+    @property
+    def minimises(self) -> str:
+        """What `cost` measures, in words. A class attribute will do if it does not depend on the parameters."""
+        return "objective"
+
+    def metrics(self, state: StateT, row: int, /) -> dict[str, float]:
+        """Return the row's metrics, which are logged at the end of an episode."""
+        return {"objective": self.cost(state, row)}
+
+    def sort_key(self, costs: Array, rewards: FloatArray) -> tuple[float, ...]:
+        """Return the key by which plans are ranked, lowest first, from the costs [n + 1] and rewards [n] of a plan."""
+        return (float(costs[-1]),)
+
+    def explain_illegal(self, instance: InstanceT, state: StateT, row: int, slot: int, placement: int, /) -> str:
+        """Return a description of an illegal action and of the rule that it breaks."""
+        sizes = self.sizes
+        bin_index, variant = divmod(placement, sizes.variants)
+        action = f"slot {slot} to bin {bin_index}"
+        if sizes.variants > 1:
+            action += f" as variant {variant}"
+
+        if 0 <= slot < sizes.slots and self._observe_row(state, row).slot_mask[row, slot]:
+            return f"{action}: this bin may not take it now"
+        return f"{action}: nothing can be done with this slot now"
+
+    def render_text(self, state: StateT, row: int, /) -> str:
+        """Return the row as text for a terminal."""
+        return ", ".join(f"{name} {value:.4g}" for name, value in self.metrics(state, row).items())
+
+    def render_figure(self, state: StateT, row: int, /) -> "Figure":
+        """Return a picture of the row; by default, a heat map of the bins' features."""
         from matplotlib.figure import Figure
 
-        seen = Observation.zeros(b + 1, self.sizes)
-        self.observe(state, seen, b, b + 1)
+        bin_features = self._observe_row(state, row).bins[row]
+
         figure = Figure(figsize=(7, 3), layout="constrained")
         axes = figure.subplots()
-        image = axes.imshow(seen.bins[b].T, aspect="auto", interpolation="nearest", cmap="viridis")
-        axes.set(title=self.render_text(state, b), xlabel="bin", ylabel="feature as observed")
+        image = axes.imshow(bin_features.T, aspect="auto", interpolation="nearest", cmap="viridis")
+        axes.set(title=self.render_text(state, row), xlabel="bin", ylabel="feature as observed")
         axes.locator_params(integer=True)
         figure.colorbar(image)
         return figure
 
-    def _lacks(self, member: str, purpose: str) -> NotImplementedError:
-        kind = type(self).__name__
-        return NotImplementedError(f"{purpose} needs {kind}.{member}: define it as allocenv.core.problem.Problem says.")
+    def _observe_row(self, state: StateT, row: int) -> Observation:
+        obs = Observation.zeros(row + 1, self.sizes)
+        self.observe(state, obs, row, row + 1)
+        return obs
+
+    def _step_counts(self, state: Any) -> Array:
+        steps: Array = state.steps  # `Batch` has checked that the field exists
+        return steps
+
+    def _not_defined(self, member: str, purpose: str) -> NotImplementedError:
+        name = type(self).__name__
+        return NotImplementedError(f"{purpose} needs {name}.{member}: define it as allocenv.Problem describes.")

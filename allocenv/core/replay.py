@@ -1,4 +1,4 @@
-"""TODO."""
+"""Replay of a plan in the environment, which alone decides whether the plan is legal and what it achieves."""
 
 from typing import NamedTuple
 
@@ -12,63 +12,77 @@ from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray
 
 
 class Replay(NamedTuple):
-    """Objective and reward along a sequence of n actions."""
+    """The objective and the reward along a sequence of n actions."""
 
-    costs: Array  # [n + 1] float64; the first is before any action
+    costs: Array  # [n + 1]  the first is before any action
     rewards: FloatArray  # [n]
     illegal: BoolArray  # [n]
     metrics: dict[str, float]  # at the end
-    refused: str = ""  # the first illegal action, and the reason; or that the episode is not finished
-    cut_off: bool = False  # by `max_steps`, in a problem whose episodes have to be finished
+    refused: str = ""  # why this is not a valid plan; empty if it is one
+    cut_off: bool = False  # `max_steps` ended an episode that had to be finished
 
 
 def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
-    """Carry out the actions [n, 2] in order and return their results. Raises ValueError if a cost is NaN."""
+    """Carry out the actions [n, 2] in order, starting from the instance.
+
+    Raises:
+        ValueError: the problem's `cost` is NaN at some point.
+    """
     batch = Batch(problem, 1)
     batch.load([instance])
-    cut_off = False
-    costs, rewards, illegal, refused, over = [float(batch.costs()[0])], [], [], "", problem.may_stop
-    for action in np.asarray(actions, np.int32).reshape(-1, 2):
+    actions = np.asarray(actions, np.int32).reshape(-1, 2)
+
+    costs = np.empty(len(actions) + 1)
+    rewards = np.empty(len(actions), np.float32)
+    illegal = np.empty(len(actions), np.bool_)
+    costs[0] = problem.cost(batch.state, 0)
+    complete = problem.may_stop
+    truncated = False
+    refused = ""
+
+    for step, action in enumerate(actions):
         outcome = batch.step(action[None])
-        costs.append(float(batch.costs()[0]))
-        rewards.append(outcome.rewards[0])
-        illegal.append(outcome.illegal[0])
-        over |= bool(outcome.terminated[0])
-        cut_off |= bool(outcome.truncated[0])
-        if illegal[-1] and not refused:
-            refused = f"action {len(illegal)}, {_refusal(batch, instance, action)}"
+        costs[step + 1] = problem.cost(batch.state, 0)
+        rewards[step] = outcome.rewards[0]
+        illegal[step] = outcome.illegal[0]
+        complete |= bool(outcome.terminated[0])
+        truncated |= bool(outcome.truncated[0])
+
+        if illegal[step] and not refused:
+            slot, placement = action.tolist()
+            refused = f"action {step + 1}, {problem.explain_illegal(instance, batch.state, 0, slot, placement)}"
+
     if np.isnan(costs).any():
-        after = int(np.argmax(np.isnan(costs)))
-        raise ValueError(f"{type(problem).__name__}.cost: expected a number, got nan after {after} actions.")
-    if not over and not cut_off and not refused:
-        refused = "the plan ends before the episode does"
-    elif cut_off and not over and not refused:
-        refused = f"cut off after {len(illegal)} actions, before the episode was finished"
+        n_actions = int(np.argmax(np.isnan(costs)))
+        raise ValueError(f"{type(problem).__name__}.cost: expected a number, got nan after {n_actions} actions.")
+
+    if not complete and not refused:
+        if truncated:
+            refused = f"cut off after {len(actions)} actions, before the episode was finished"
+        else:
+            refused = "the plan ends before the episode does"
+
     metrics = problem.metrics(batch.state, 0)
-    results = np.array(costs), np.array(rewards, np.float32), np.array(illegal, np.bool_)
-    return Replay(*results, metrics, refused, cut_off and not over)
+    return Replay(costs, rewards, illegal, metrics, refused, cut_off=truncated and not complete)
 
 
-def _refusal(batch: Batch, instance: Instance, action: IntArray) -> str:
-    """Describe an illegal action and the rule that it breaks, by the problem's own `refusal` if it has one."""
-    slot, placement = map(int, action)
-    own = getattr(batch.problem, "refusal", None)
-    if own is not None:
-        return str(own(instance, batch.state, 0, slot, placement))
-    bin, variant = divmod(placement, batch.problem.sizes.variants)
-    place = f"bin {bin}" + (f" as variant {variant}" if batch.problem.sizes.variants > 1 else "")
-    if not 0 <= slot < batch.problem.sizes.slots or not batch.observe().slot_mask[0, slot]:
-        return f"slot {slot} to {place}: nothing can be done with this slot now"
-    return f"slot {slot} to {place}: this bin may not take it now"
-
-
-def better(
-    problem: Problem, instance: Instance, actions: IntArray, name: str, began: float, start: Solution | None
+def best_solution(
+    problem: Problem, instance: Instance, actions: IntArray, name: str, start_time: float, incumbent: Solution | None
 ) -> Solution:
-    """Return the actions [n, 2] that `name` found since `began` as a solution, or `start` if it ranks no worse."""
-    ours = replay(problem, instance, actions)
-    if start is not None:
-        theirs = replay(problem, instance, start.actions)
-        if problem.sort_key(theirs.costs, theirs.rewards) <= problem.sort_key(ours.costs, ours.rewards):
-            return start
-    return Solution(actions, float(ours.costs[-1]), found_by=name, seconds=perf_counter() - began)
+    """Return a solver's actions as a solution, unless the incumbent ranks at least as well.
+
+    Args:
+        problem: replays and ranks both plans.
+        instance: where they start.
+        actions: the solver's plan, [n, 2].
+        name: of the solver.
+        start_time: the value of `clock.perf_counter` when the solver started.
+        incumbent: the solution that it was given to start from, if any.
+    """
+    candidate = replay(problem, instance, actions)
+
+    if incumbent is not None:
+        known = replay(problem, instance, incumbent.actions)
+        if problem.sort_key(known.costs, known.rewards) <= problem.sort_key(candidate.costs, candidate.rewards):
+            return incumbent
+    return Solution(actions, float(candidate.costs[-1]), found_by=name, seconds=perf_counter() - start_time)

@@ -16,8 +16,8 @@ NO_ITEM = -1
 
 
 class ResourceState(NamedTuple):
-    """The resource state of B instances, written in place and only by `place`, `remove`, `move`, `move_piece`,
-    `touch`, `touch_last` and `hold_all`.
+    """The resource state of B instances, written in place and only by `place`, `remove`, `move`, `move_run`,
+    `touch`, `touch_last` and `fill_one_bin`.
 
     Rows may have fewer than M items, N bins and K shapes: `n_items`, `n_bins` count the real ones.
     `first_held`, `next_held`, `prev_held`, `last_held` link the items of each bin, the one placed or touched
@@ -67,7 +67,7 @@ def empty_resource_state(n: int, items: int, bins: int, resources: int, shapes: 
     )
 
 
-def hold_all(s: ResourceState, b: int, items: int, capacity: Array, dest: int) -> None:
+def fill_one_bin(s: ResourceState, b: int, items: int, capacity: Array, dest: int) -> None:
     """Reset row b to `items` equal items of size 1, as if placed one after the other in the bin `dest`.
 
     Args:
@@ -99,7 +99,7 @@ def has_room(s, b, shape, dest, variant):
     return True
 
 
-def rooms(demand: IntArray | LongArray, free: IntArray | LongArray) -> BoolArray:
+def room_mask(demand: IntArray | LongArray, free: IntArray | LongArray) -> BoolArray:
     """Return whether each demand [..., R] fits into what each bin has free [R, n]: `has_room` on arrays, [..., n]."""
     room = np.ones((*demand.shape[:-1], free.shape[1]), np.bool_)
     for r, spare in enumerate(np.maximum(free, 0)):  # a bin over its capacity still has room for a demand of 0
@@ -147,7 +147,7 @@ def place(s, b, item, dest, variant):
         s.used[b, r, dest] += s.demand[b, shape, variant, r]
     s.bin_of[b, item] = dest
     s.variant_of[b, item] = variant
-    _link_piece(s, b, item, item, dest)
+    _link_run(s, b, item, item, dest)
     s.n_held[b, dest] += 1
 
 
@@ -159,7 +159,7 @@ def remove(s, b, item):
     variant = s.variant_of[b, item]
     for r in range(s.capacity.shape[1]):
         s.used[b, r, dest] -= s.demand[b, shape, variant, r]
-    _unlink_piece(s, b, item, item, dest)
+    _unlink_run(s, b, item, item, dest)
     s.bin_of[b, item] = UNPLACED
     s.variant_of[b, item] = UNPLACED
     s.next_held[b, item] = NO_ITEM
@@ -175,7 +175,7 @@ def move(s, b, item, dest, variant):
 
 
 @inlined
-def move_piece(s, b, front, back, n, dest):
+def move_run(s, b, front, back, n, dest):
     """Move n consecutive items of a bin's list, from `front` to `back`, to the front of another bin.
 
     They have one shape and are held as one variant, which they keep. The caller must ensure that they fit.
@@ -187,8 +187,8 @@ def move_piece(s, b, front, back, n, dest):
         s.used[b, r, dest] += taken
     s.n_held[b, source] -= n
     s.n_held[b, dest] += n
-    _unlink_piece(s, b, front, back, source)
-    _link_piece(s, b, front, back, dest)
+    _unlink_run(s, b, front, back, source)
+    _link_run(s, b, front, back, dest)
     item = front
     for _ in range(n):
         s.bin_of[b, item] = dest
@@ -203,16 +203,16 @@ def touch(s, b, first, n):
     """
     item = first
     while item < first + n:
-        front = in_line(s, b, item, first + n)
+        front = run_front(s, b, item, first + n)
         dest = s.bin_of[b, front]
         if s.first_held[b, dest] != front:
-            _unlink_piece(s, b, front, item, dest)
-            _link_piece(s, b, front, item, dest)
+            _unlink_run(s, b, front, item, dest)
+            _link_run(s, b, front, item, dest)
         item = front + 1
 
 
 @inlined
-def in_line(s, b, item, end):
+def run_front(s, b, item, end):
     """Return the last item of the run `item`, `item` + 1, ... below `end` that is consecutive in a bin's list."""
     while item + 1 < end and s.next_held[b, item + 1] == item:
         item += 1
@@ -225,7 +225,7 @@ def touch_last(s, b, item):
     dest = s.bin_of[b, item]
     tail = s.last_held[b, dest]
     if tail != item:
-        _unlink_piece(s, b, item, item, dest)
+        _unlink_run(s, b, item, item, dest)
         s.next_held[b, tail] = item
         s.prev_held[b, item] = tail
         s.next_held[b, item] = NO_ITEM
@@ -233,7 +233,7 @@ def touch_last(s, b, item):
 
 
 @inlined
-def _link_piece(s, b, front, back, dest):
+def _link_run(s, b, front, back, dest):
     """Insert linked items, from `front` to `back`, at the front of a bin's list."""
     head = s.first_held[b, dest]
     s.next_held[b, back] = head
@@ -246,7 +246,7 @@ def _link_piece(s, b, front, back, dest):
 
 
 @inlined
-def _unlink_piece(s, b, front, back, dest):
+def _unlink_run(s, b, front, back, dest):
     """Remove linked items, from `front` to `back`, from a bin's list."""
     before, after = s.prev_held[b, front], s.next_held[b, back]
     if before == NO_ITEM:
@@ -308,13 +308,13 @@ def clear(s, b):
 def check(s: ResourceState, b: int) -> None:
     """Raise ValueError where row b breaks an invariant; for tests and after loading a snapshot.
 
-    Checks what `check_holding` does, and that no bin is used above its capacity.
+    Checks what `check_links` does, and that no bin is used above its capacity.
     """
-    check_holding(s, b)
+    check_links(s, b)
     _expect(bool((s.used[b] <= s.capacity[b]).all()), b, "no bin is used above its capacity")
 
 
-def check_holding(s: ResourceState, b: int) -> None:
+def check_links(s: ResourceState, b: int) -> None:
     """Raise ValueError unless `used` is the sum of the demands placed and every link agrees with `bin_of`.
 
     This is the check for covering problems, where `used` may exceed `capacity`.

@@ -1,8 +1,4 @@
-"""Batches of instances, policies that act on them, and solvers that plan for one within a time limit.
-
-A `Batch` steps the instances of one problem together; no other module uses threads for that. `rollout` runs a policy
-to the end of an episode, `replay` carries out a plan and says what it reaches or why it is illegal.
-"""
+"""Policies, and running them to the end of an episode."""
 
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple, Protocol
@@ -17,13 +13,13 @@ from allocenv.core.types import BoolArray, FloatArray, Instance, IntArray
 
 
 class Policy(Protocol):
-    """Function that chooses one (slot, placement) for each instance of a batch.
+    """A function that chooses one action (slot, placement) for each row of a batch.
 
-    The name of a policy that reads more of `batch.state` than an agent could observe starts with `oracle_`.
+    If it reads more of `batch.state` than an agent could observe, its name must start with `oracle_`.
     """
 
-    def __call__(self, batch: Batch) -> IntArray:
-        """Return the actions [B, 2]."""
+    def __call__(self, batch: Batch[Any], /) -> IntArray:
+        """Return the actions, [B, 2]."""
 
 
 class Rollout(NamedTuple):
@@ -33,7 +29,7 @@ class Rollout(NamedTuple):
     rewards: FloatArray  # [n]
     metrics: dict[str, float]  # at the end
     cost: float  # the objective at the end
-    valid: bool  # a plan: every action was legal, and the episode was finished if it has to be
+    valid: bool  # every action was legal, and the episode was finished if the problem demands it
 
 
 def rollout(
@@ -43,62 +39,84 @@ def rollout(
     steps: int | None = None,
     stop: Callable[[], bool] = never,
 ) -> list[Rollout]:
-    """Run the policy for one episode on each instance, in parallel; end early after `steps` or when `stop` says so."""
+    """Run a policy for one episode on each instance, all in one batch.
+
+    Args:
+        problem: must have room for the instances; see `Problem.for_instances`.
+        instances: where the episodes start.
+        policy: chooses the actions.
+        steps: the maximum number of steps; by default the problem's `max_steps`.
+        stop: called before each step; all episodes end once it returns True.
+    """
     batch = Batch(problem, len(instances))
     batch.load(instances)
-    most = problem.max_steps if steps is None else steps
-    live, legal, over = np.ones((3, batch.n), np.bool_)
-    over[:] = problem.may_stop
-    actions: list[IntArray] = []
-    rewards: list[FloatArray] = []
-    found: dict[int, Rollout] = {}
+    max_steps = problem.max_steps if steps is None else steps
 
-    def end(rows: BoolArray) -> None:
-        for b in np.flatnonzero(rows).tolist():
-            played = np.array([each[b] for each in actions], np.int32).reshape(-1, 2)
-            earned = np.array([each[b] for each in rewards], np.float32)
-            state = batch.state
-            valid = bool(legal[b] and over[b])
-            found[b] = Rollout(played, earned, problem.metrics(state, b), float(problem.cost(state, b)), valid)
+    running = np.ones(batch.n, np.bool_)
+    all_legal = np.ones(batch.n, np.bool_)
+    complete = np.full(batch.n, problem.may_stop)
+    action_history: list[IntArray] = []
+    reward_history: list[FloatArray] = []
+    episodes: dict[int, Rollout] = {}
 
-    while live.any() and len(actions) < most and not stop():
-        chosen = np.array(policy(batch), np.int32)
-        chosen[~live] = problem.noop_action
-        outcome = batch.step(chosen)
-        actions.append(chosen)
-        rewards.append(outcome.rewards.copy())
-        legal &= ~(live & outcome.illegal)
-        over |= live & outcome.terminated
-        ended = live & (outcome.terminated | outcome.truncated)
-        end(ended)
-        live &= ~ended
-    end(live)
-    return [found[b] for b in range(batch.n)]
+    def record_episodes(ended: BoolArray) -> None:
+        for row in np.flatnonzero(ended).tolist():
+            episodes[row] = Rollout(
+                actions=np.array([actions[row] for actions in action_history], np.int32).reshape(-1, 2),
+                rewards=np.array([rewards[row] for rewards in reward_history], np.float32),
+                metrics=problem.metrics(batch.state, row),
+                cost=float(problem.cost(batch.state, row)),
+                valid=bool(all_legal[row] and complete[row]),
+            )
+
+    while running.any() and len(action_history) < max_steps and not stop():
+        actions = np.array(policy(batch), np.int32)
+        actions[~running] = problem.noop_action
+        outcome = batch.step(actions)
+
+        action_history.append(actions)
+        reward_history.append(outcome.rewards.copy())
+        all_legal &= ~(running & outcome.illegal)
+        complete |= running & outcome.terminated
+
+        ended = running & (outcome.terminated | outcome.truncated)
+        record_episodes(ended)
+        running &= ~ended
+
+    record_episodes(running)
+    return [episodes[row] for row in range(batch.n)]
 
 
 class PolicySolver:
-    """Solver that runs a policy for one episode. Its objective is infinite if that is no valid plan.
+    """A solver that runs a policy for one episode. The objective is infinite if that episode is not a valid plan.
 
-    A wall-time limit cuts the episode short only where that cannot pass for a result: if there is a known solution to
-    return instead, or if an unfinished episode is no plan anyway. Under the counted clock, whose limits are meant for
-    searches, the episode always runs to the end.
+    A wall-time limit cuts the episode short only where the fragment cannot pass for a result: if there is a known
+    solution to return instead, or if an unfinished episode is invalid anyway. Under the counted clock, whose limits are
+    meant for searches, the episode always runs to the end.
+
+    Args:
+        make: returns the policy for one run, given the problem and a random generator.
+        name: the solution's `found_by`.
     """
 
     def __init__(self, make: Callable[[Any, np.random.Generator], Policy], name: str = "") -> None:
-        self.make, self.name = make, name
+        self.make = make
+        self.name = name
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        began = perf_counter()
+        start_time = perf_counter()
         must_finish = is_counted() or (problem.may_stop and options.start is None)
         cut_off = False
 
-        def late() -> bool:
+        def should_stop() -> bool:
             nonlocal cut_off
-            cut_off = options.stop() or (not must_finish and perf_counter() - began > options.seconds)
+            cut_off = options.stop() or (not must_finish and perf_counter() - start_time > options.seconds)
             return cut_off
 
-        (played,) = rollout(problem, [instance], self.make(problem, options.rng), stop=late)
-        reached = played.cost if played.valid else np.inf
-        if options.start is not None and (cut_off or options.start.objective <= reached):
+        policy = self.make(problem, options.rng)
+        (episode,) = rollout(problem, [instance], policy, stop=should_stop)
+        objective = episode.cost if episode.valid else np.inf
+
+        if options.start is not None and (cut_off or options.start.objective <= objective):
             return options.start
-        return Solution(played.actions, reached, found_by=self.name, seconds=perf_counter() - began)
+        return Solution(episode.actions, objective, found_by=self.name, seconds=perf_counter() - start_time)

@@ -1,56 +1,50 @@
-"""TODO."""
+"""The interface of solvers, which plan for one instance within a time limit."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import (
-    TYPE_CHECKING,
-    Any,
-    Literal,
-    NamedTuple,
-    Protocol,
-)
+from typing import Any, Literal, NamedTuple, Protocol
 
 import numpy as np
 
 from allocenv.core.types import Instance, IntArray
 
-if TYPE_CHECKING:
-    from allocenv.core.solver import SolverSpec
+ORACLE = "oracle_"  # the prefix of the names of policies and solvers that know the future
+BOUND_TOLERANCE = 1e-9  # an objective this close to a lower bound is optimal
 
 
 @dataclass(frozen=True)
 class Solution:
-    """Plan of legal actions, with its objective and bound."""
+    """A plan of legal actions, with its objective and a lower bound."""
 
     actions: IntArray  # [n, 2]  (slot, placement), each legal at its turn
-    objective: float  # at the end, as the environment computes it (minimised)
-    bound: float = -np.inf  # lower bound on the objective of any plan; -inf: unknown
-    found_by: str = ""
+    objective: float  # after the last action, as the environment computes it
+    bound: float = -np.inf  # no plan has a lower objective; -inf if unknown
+    found_by: str = ""  # the name of the solver
     seconds: float = 0.0  # wall time until it was found
     optimal: bool = False  # proven optimal by other means than `bound`
 
     def __post_init__(self) -> None:
-        if self.bound is None:  # type: ignore[unreachable]
-            object.__setattr__(self, "bound", -np.inf)  # type: ignore[unreachable]
+        if self.bound is None:  # a user's solver may mean "unknown" by it
+            object.__setattr__(self, "bound", -np.inf)
 
     @property
     def proven(self) -> bool:
-        """Return whether the plan is proven optimal."""
-        return self.optimal or self.objective <= self.bound + 1e-9
+        """Whether the plan is proven optimal."""
+        return self.optimal or self.objective <= self.bound + BOUND_TOLERANCE
 
 
 def never() -> bool:
-    """Return False, so that a solver does not stop early."""
+    """Return False: the stopping criterion of a solver that runs until its time limit."""
     return False
 
 
 class SolverOptions(NamedTuple):
-    """Options of one run of a solver."""
+    """The options of one run of a solver."""
 
-    seconds: float  # wall time
+    seconds: float  # the time limit
     rng: np.random.Generator
-    start: Solution | None = None  # a known solution; the result is at least as good
-    stop: Callable[[], bool] = never  # the solver ends early once it returns True
+    start: Solution | None = None  # a known solution; the result must be at least as good
+    stop: Callable[[], bool] = never  # the solver ends early once this returns True
 
     def draw_seed(self) -> int:
         """Draw a seed from the generator, for code that takes one."""
@@ -58,23 +52,21 @@ class SolverOptions(NamedTuple):
 
 
 class Solver(Protocol):
-    """Heuristic, search, exact solver or trained policy used to plan."""
+    """A heuristic, a search, an exact solver or a trained policy that is used to plan."""
 
-    def __call__(self, problem: Any, instance: Instance, options: SolverOptions) -> Solution:
-        """Return the best solution found. Most solvers support only one kind of problem."""
+    def __call__(self, problem: Any, instance: Instance, options: SolverOptions, /) -> Solution:
+        """Return the best solution found. Most solvers support only one class of problem."""
 
 
 class SolverSpec(NamedTuple):
-    """A solver and its role in the portfolio.
+    """A solver and its role in the planner's portfolio.
 
     `quick` solvers run first, once. `anytime` solvers use all the time available, on any number of threads with
-    different seeds. An `exact` solver starts from the best solution so far and may prove it optimal.
+    different seeds. An `exact` solver starts from the best solution so far and may prove it optimal. A solver with the
+    role `none` takes part only in evaluations.
     """
 
     solver: Solver
     role: Literal["quick", "anytime", "exact", "none"]
-    learned: bool = False
-    reference: bool = False  # a rule outside the portfolio that still competes for the reference line of a training
-
-
-ORACLE = "oracle_"  # prefix of the names of policies and solvers that know the future
+    learned: bool = False  # it uses trained weights
+    reference: bool = False  # a rule outside the portfolio that may still be a reference line in TensorBoard

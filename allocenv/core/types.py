@@ -1,23 +1,20 @@
-"""TODO."""
+"""Names for the types of arrays, states and instances.
 
-from typing import (
-    TYPE_CHECKING,
-    Any,
-    TypeAlias,
-)
+Shapes are written with these axis letters: B rows of a batch, S slots, M items, N bins, V variants, R resources and
+K item shapes.
+"""
+
+from typing import Any, TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
-
-if TYPE_CHECKING:
-    pass
-
 
 IntArray = NDArray[np.int32]
 LongArray = NDArray[np.int64]
 FloatArray = NDArray[np.float32]
 BoolArray = NDArray[np.bool_]
-Array = NDArray[Any]
+Array = NDArray[Any]  # float64, unless a comment says otherwise
 
-State: TypeAlias = Any  # a problem's own NamedTuple of arrays; contains a ResourceState
-Instance: TypeAlias = Any  # a problem's own description of one concrete situation
+# For code that works on any problem. A problem names its own types: `class VM(Problem[Episode, Cluster])`.
+State: TypeAlias = Any  # a NamedTuple of arrays [B, ...], which may be nested
+Instance: TypeAlias = Any  # the description of one situation, such as a cluster or a mission

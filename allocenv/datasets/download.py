@@ -21,9 +21,10 @@ from rich.box import SIMPLE_HEAD
 from rich.progress import BarColumn, DownloadColumn, Progress, SpinnerColumn, TaskID, TextColumn
 from rich.table import Table
 
-from allocenv.datasets import DATASETS, Dataset, convert
+from allocenv.datasets import convert
+from allocenv.datasets.registry import DATASETS, Dataset
 from allocenv.utils.console import report_console
-from allocenv.utils.io import MAX_BYTES, pack, unpack, write_atomically
+from allocenv.utils.io import MAX_BYTES, compress, decompress, write_atomically
 from allocenv.utils.paths import data_folder, has_data
 
 FILES, ARCHIVES = "https://raw.githubusercontent.com", "https://github.com"
@@ -97,7 +98,7 @@ def download(dataset: Dataset, folder: Path, base: str | None = None, report: Re
     if contents_sum(dataset.files, contents) != dataset.content_sha256:
         raise DownloadError("The files made of the originals are not those that benchmarks were run on.")
     for file, content in zip(dataset.files, contents, strict=True):
-        write_atomically(folder / file, pack(file, content))
+        write_atomically(folder / file, compress(file, content))
 
 
 def joined_sum(contents: Iterable[bytes]) -> str:
@@ -115,7 +116,7 @@ def contents_sum(files: Iterable[str], contents: Iterable[bytes]) -> str:
 
 def _unpacked(file: str, content: bytes) -> list[bytes]:
     if not file.endswith(".zip"):
-        return [unpack(content)]
+        return [decompress(content)]
     with zipfile.ZipFile(io.BytesIO(content)) as archive:
         return [archive.read(name) for name in sorted(archive.namelist())]
 
@@ -215,7 +216,7 @@ def print_data() -> None:
     table = Table("problem", "name", "what it is", "licence", "here", box=SIMPLE_HEAD)
     for name, dataset in DATASETS.items():
         here = all(has_data(file) for file in dataset.files)
-        table.add_row(dataset.problem, name, dataset.what, dataset.licence, "yes" if here else "no")
+        table.add_row(dataset.problem, name, dataset.description, dataset.licence, "yes" if here else "no")
     console.print(table)
     console.print(f"Data folder: {data_folder()!s}", soft_wrap=True)
     console.print("To download what is missing: allocenv data get [NAME...]")
@@ -261,7 +262,7 @@ def get_data(names: Sequence[str], base: str | None = None) -> bool:
                 console.print(f"{name}: {error!s}{more}", soft_wrap=True)
                 failed.append(name)
             else:
-                console.print(f"{name}: {dataset.what}.")
+                console.print(f"{name}: {dataset.description}.")
                 console.print(f"  Licence: {dataset.licence}. Cite: {dataset.cite}.", soft_wrap=True)
             finally:
                 progress.remove_task(task)

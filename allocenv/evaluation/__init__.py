@@ -311,9 +311,9 @@ def run_comparison(
         results = compare(comparison, seed, seeds, processes, show, cache)
 
     def draw(results: Results) -> dict[str, tuple[str, bytes]]:
-        from allocenv.utils.plotting import png
+        from allocenv.utils.plotting import to_png
 
-        return {name: (caption, png(figure)) for name, (caption, figure) in comparison.draw(results).items()}
+        return {name: (caption, to_png(figure)) for name, (caption, figure) in comparison.draw(results).items()}
 
     output.report(results, draw, out, readme)
     if cache is not None:

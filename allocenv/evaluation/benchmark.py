@@ -17,12 +17,13 @@ from allocenv.core import Instance, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
 from allocenv.core.replay import replay
-from allocenv.core.results import PICTURE, Row
+from allocenv.core.result_files import PICTURE
+from allocenv.core.results import Row
 from allocenv.core.rollout import Policy, PolicySolver
 from allocenv.core.solver import Solution, Solver, SolverOptions
 from allocenv.evaluation import Pool, ResultCache, Task, local_pool, run_jobs
 from allocenv.utils.errors import one_line
-from allocenv.utils.plotting import pixels, png
+from allocenv.utils.plotting import to_pixels, to_png
 from allocenv.utils.profiling import Usage
 
 Solve = Callable[[Problem, Instance, np.random.Generator], Solution]
@@ -199,12 +200,12 @@ def draw_plan(problem: Problem, instance: Instance, method: Solve, animate: bool
     batch = Batch(problem, 1)
     batch.load([instance])
     every = max(1, math.ceil(len(steps) / (FRAMES - 1)))
-    frames = [pixels(problem.render_figure(batch.state, 0))] if animate else []
+    frames = [to_pixels(problem.render_figure(batch.state, 0))] if animate else []
     for i, action in enumerate(steps, 1):
         batch.step(action[None])
         if animate and (i % every == 0 or i == len(steps)):
-            frames.append(pixels(problem.render_figure(batch.state, 0)))
-    files = {PICTURE: png(problem.render_figure(batch.state, 0))}
+            frames.append(to_pixels(problem.render_figure(batch.state, 0)))
+    files = {PICTURE: to_png(problem.render_figure(batch.state, 0))}
     return {**files, ANIMATION: _gif(frames)} if animate else files
 
 

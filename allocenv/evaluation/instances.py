@@ -7,8 +7,7 @@ from typing import Any
 import numpy as np
 
 from allocenv.core import Instance, Problem
-from allocenv.evaluation.leakage import HasOverlap
-from allocenv.problems.registry import sets_of
+from allocenv.problems.registry import spec_of
 from allocenv.utils.hashing import fingerprint
 
 TEST = "test"  # drawn with the problem's parameters; no training has seen them or chosen a checkpoint by them
@@ -21,7 +20,7 @@ def instances_of(problem: Problem, name: str) -> Iterator[tuple[str, Instance]]:
     Raises:
         ValueError: an unknown name.
     """
-    if not is_test(name) or isinstance(problem, HasOverlap):  # its draws would overlap with the training's
+    if not is_test(name) or problem.instances_share_data:  # its draws would overlap with the training's
         yield from problem.instance_set(name)
         return
 
@@ -40,7 +39,7 @@ def is_test(name: str) -> bool:
 
 def version_of(problem: Problem) -> int:
     """Return the version of the problem's instance sets."""
-    return int(getattr(sets_of(type(problem)), "VERSION", 1))
+    return spec_of(problem).instance_set_version
 
 
 def check_params_used(problem: Problem, params: Mapping[str, Any], instances: str) -> None:

@@ -5,7 +5,6 @@ same until it can observe the change. And a trained policy must not be evaluated
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Protocol, runtime_checkable
 
 import numpy as np
 
@@ -23,40 +22,16 @@ LOOKED_AT = 2  # instances checked
 TRAINING_DRAWS = 256  # training instances that are drawn again
 
 
-@runtime_checkable
-class HasHiddenFuture(Protocol):
-    """Problem whose instances are not fully observable from the start."""
-
-    def resample_future(self, instance: Instance, rng: np.random.Generator) -> Instance:
-        """Return the instance with the same observable part and a different future."""
-
-
-def is_visible(problem: Problem) -> bool:
-    """Return whether an agent sees the whole instance from the start: the problem says `resample_future = None`.
-
-    Otherwise whoever tries several plans on an instance and keeps the best has hindsight.
-    """
-    return getattr(problem, "resample_future", HasHiddenFuture) is None
-
-
-@runtime_checkable
-class HasOverlap(Protocol):
-    """Problem whose instances can be parts of the same data."""
-
-    def overlap(self, one: Instance, other: Instance) -> bool:
-        """Return whether the two instances share data."""
-
-
 def reads_the_future(problem: Problem, instances: Sequence[Instance], method: Solve, seed: int = 0) -> bool:
     """Return whether the method acts differently if only unobservable data changes.
 
     Replays the actions before the first difference between its two plans. If the observations were the same until then,
     the method used hidden data.
     """
-    if not isinstance(problem, HasHiddenFuture):
-        return False
     for i, instance in enumerate(instances[:LOOKED_AT]):
         other = problem.resample_future(instance, np.random.default_rng([seed, i]))
+        if other is None:
+            return False
         plans = [_plan(problem, each, method, [seed, i]) for each in (instance, other)]
         shortest = min(map(len, plans))
         differ = np.flatnonzero((plans[0][:shortest] != plans[1][:shortest]).any(axis=1))
@@ -99,7 +74,7 @@ def _equal(one: Observation, other: Observation) -> bool:
 def trained_on(problem: Problem, training: Problem, instances: Iterable[Instance], seed: int) -> bool:
     """Return whether training with this seed starts episodes on evaluation instances or on parts of their data."""
     drawn = [training.sample_instance(np.random.default_rng([seed, row])) for row in range(TRAINING_DRAWS)]
-    if isinstance(problem, HasOverlap):
+    if problem.instances_share_data:
         return any(problem.overlap(one, other) for one in instances for other in drawn)
     known = {fingerprint(each) for each in drawn}
     return any(fingerprint(each) in known for each in instances)
@@ -109,9 +84,12 @@ def warnings_of(
     problem: Problem, instances: Sequence[Instance], methods: Mapping[str, Solve], seed: int = 0
 ) -> dict[str, str]:
     """Return method -> why its figures do not count; oracles, which may know the future, are not checked."""
+    if problem.resample_future(instances[0], np.random.default_rng(seed)) is None:
+        return {}
+
     found = {}
     for name, each in methods.items():
-        if isinstance(problem, HasHiddenFuture) and not name.startswith(ORACLE):
+        if not name.startswith(ORACLE):
             if not repeats(problem, instances[0], each, seed):
                 found[name] = DOES_NOT_REPEAT
             elif reads_the_future(problem, instances, each, seed):

@@ -18,7 +18,8 @@ from rich.table import Table
 from scipy.special import ndtr, ndtri, stdtrit
 
 from allocenv.core import Array
-from allocenv.core.results import Column, Results, Row, write_results
+from allocenv.core.result_files import write_results
+from allocenv.core.results import Column, Results, Row
 from allocenv.utils.console import report_console, summary_table
 from allocenv.utils.io import between_marks, read_text, validate_folder, write_atomically
 from allocenv.utils.provenance import machine

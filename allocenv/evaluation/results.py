@@ -39,7 +39,7 @@ class Results(records.Results):
         import pandas
 
         if per_instance:
-            return pandas.DataFrame([records.flat_row(row) for row in self.final().rows])
+            return pandas.DataFrame([row.to_flat_dict() for row in self.final().rows])
 
         summaries = [
             {

@@ -6,13 +6,13 @@ from allocenv.core.types import Array
 from allocenv.jit.decorators import kernel
 
 
-def seeded(seed: int) -> Array:
+def make_rng(seed: int) -> Array:
     """Return a seeded generator for kernels, an array so that the same seed gives the same search: [1] uint64."""
     return np.random.SeedSequence(seed).generate_state(1, np.uint64) | np.uint64(1)
 
 
 @kernel
-def next_bits(random):
+def next_bits(random: Array) -> int:
     """Return 63 random bits (xorshift64*, Vigna 2016)."""
     s = random[0]
     s ^= s >> np.uint64(12)

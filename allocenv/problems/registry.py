@@ -1,75 +1,99 @@
-"""The registry of problems. README.md says what goes where.
+"""The registry of problems: their names, Gymnasium ids and specs.
 
-A problem of your own needs no line here: wherever a problem is named, `module:Class` names it too, and an entry point
-of the group `allocenv.problems` gives it a name.
+A problem of your own needs no entry here. Wherever a problem is named, `module:Class` names it too, and an entry point
+in the group `allocenv.problems` gives it a short name.
 """
 
-import sys
 from collections.abc import Iterator, Mapping
 from dataclasses import is_dataclass
 from functools import cache
-from importlib import import_module
 from importlib.metadata import entry_points
-from importlib.util import find_spec
 from inspect import isabstract
+from pkgutil import resolve_name
 from typing import Any, NamedTuple
 
 from allocenv.core import Problem
+from allocenv.core.solver import SolverSpec
+from allocenv.core.spec import ProblemSpec
+from allocenv.heuristics import GENERAL_SOLVERS
+from allocenv.utils.imports import import_object, import_path
 from allocenv.utils.spelling import did_you_mean
 
 
-class ProblemSpec(NamedTuple):
-    """Where a problem is defined, and the names of its Gymnasium ids."""
+class BuiltInProblem(NamedTuple):
+    """An entry of the registry. Classes and specs are given as `module:name`, so that listing them imports nothing."""
 
-    place: str  # module:Class
-    title: str = ""  # none: it has no id
-    two_step: bool = True  # whether there is an id for the two-step form; without use where there is one slot
-    config: str = ""  # the recommended one, which `allocenv train PROBLEM` uses
-
-    @property
-    def package(self) -> str:
-        """The package that holds the problem's commands, instance sets and readers."""
-        return self.place.partition(":")[0].rpartition(".")[0]
+    class_path: str
+    spec_path: str
+    env_name: str  # the Gymnasium id, without the namespace
+    config: str = ""  # what `allocenv train PROBLEM` uses
+    two_step: bool = True  # whether there is an id for the two-step form; a problem with one slot needs none
 
     @property
-    def two_step_title(self) -> str:
-        """The name in the Gymnasium id of the two-step form: slot, then placement, each under its exact mask."""
-        return self.title.replace("-v", "-TwoStep-v")
+    def two_step_env_name(self) -> str:
+        """The name of the form that takes the slot and the placement in two steps, each with its exact mask."""
+        return self.env_name.replace("-v", "-TwoStep-v")
 
 
 REGISTRY = {
-    "vm": ProblemSpec("allocenv.problems.vm.problem:VM", "VMRescheduling-v0", config="vm/two_stage"),
-    "storage": ProblemSpec(
-        "allocenv.problems.storage.problem:Storage", "HybridStorage-v0", two_step=False, config="storage/ppo"
+    "vm": BuiltInProblem(
+        class_path="allocenv.problems.vm.problem:VM",
+        spec_path="allocenv.problems.vm.spec:SPEC",
+        env_name="VMRescheduling-v0",
+        config="vm/two_stage",
     ),
-    "task": ProblemSpec("allocenv.problems.task.problem:Task", "TaskAllocation-v0", config="task/two_stage"),
-    "budget": ProblemSpec("allocenv.problems.budget.problem:Budget", "RolloutBudget-v0", config="budget/maskable_ppo"),
-    "best_of_n": ProblemSpec(
-        "allocenv.problems.budget.best_of_n.problem:BestOfN",
-        "TestTimeBudget-v0",
+    "storage": BuiltInProblem(
+        class_path="allocenv.problems.storage.problem:Storage",
+        spec_path="allocenv.problems.storage.spec:SPEC",
+        env_name="HybridStorage-v0",
+        config="storage/ppo",
         two_step=False,
-        config="best_of_n/maskable_ppo",
     ),
-    "experts": ProblemSpec("allocenv.problems.experts.problem:Experts", "ExpertPlacement-v0"),
+    "task": BuiltInProblem(
+        class_path="allocenv.problems.task.problem:Task",
+        spec_path="allocenv.problems.task.spec:SPEC",
+        env_name="TaskAllocation-v0",
+        config="task/two_stage",
+    ),
+    "budget": BuiltInProblem(
+        class_path="allocenv.problems.budget.problem:Budget",
+        spec_path="allocenv.problems.budget.spec:SPEC",
+        env_name="RolloutBudget-v0",
+        config="budget/maskable_ppo",
+    ),
+    "best_of_n": BuiltInProblem(
+        class_path="allocenv.problems.budget.best_of_n.problem:BestOfN",
+        spec_path="allocenv.problems.budget.best_of_n.spec:SPEC",
+        env_name="TestTimeBudget-v0",
+        config="best_of_n/maskable_ppo",
+        two_step=False,
+    ),
+    "experts": BuiltInProblem(
+        class_path="allocenv.problems.experts.problem:Experts",
+        spec_path="allocenv.problems.experts.spec:SPEC",
+        env_name="ExpertPlacement-v0",
+    ),
 }
 
+# Members of `Problem` before version 0.3. A class that still has one would otherwise lose it in silence.
+_RENAMED_MEMBERS = {"draw": "sample_instance", "empty": "allocate_state", "fill": "reset_row"}
+_MOVED_TO_SPEC = ("solvers", "expert")
 
-class _Problems(Mapping[str, type[Problem]]):
-    """Name -> class, imported when first asked for. Looking at the names imports nothing."""
+_BUILT_IN_NAMES = {entry.class_path: name for name, entry in REGISTRY.items()}
+_user_specs: dict[type[Problem], ProblemSpec] = {}
+
+
+class _ProblemClasses(Mapping[str, type[Problem]]):
+    """The class of each problem by name, imported on first use. Iteration yields only the built-in problems."""
 
     def __getitem__(self, name: str) -> type[Problem]:
-        spec = spec_of(name)
-        if spec is None:
+        class_path = _class_path(name)
+        if class_path is None:
             raise KeyError(name)
-        module, _, attribute = spec.place.partition(":")
-        if name not in REGISTRY and "" not in sys.path:
-            sys.path.insert(0, "")  # a file in the working folder, as `python` itself would find it
-        kind: Any = getattr(import_module(module), attribute, None)
-        if not (isinstance(kind, type) and issubclass(kind, Problem)):
-            raise ValueError(f"{name}: expected a subclass of allocenv.Problem, got {kind!r}.")
-        if not is_dataclass(kind):
-            raise ValueError(f"{name}: expected a dataclass; write @dataclass(frozen=True) above class {attribute}.")
-        return kind
+        if name in REGISTRY:
+            built_in_class: type[Problem] = resolve_name(class_path)
+            return built_in_class
+        return _import_user_problem(class_path)
 
     def __iter__(self) -> Iterator[str]:
         return iter(REGISTRY)
@@ -78,63 +102,21 @@ class _Problems(Mapping[str, type[Problem]]):
         return len(REGISTRY)
 
     def __contains__(self, name: object) -> bool:
-        return isinstance(name, str) and spec_of(name) is not None
+        return isinstance(name, str) and _class_path(name) is not None
 
     def find(self, name: str) -> type[Problem]:
-        """Return the class, as `[name]` does.
+        """Return the class of a problem that a user has named.
 
         Raises:
-            ValueError: there is none; tells the nearest name, or what could not be imported.
+            ValueError: the name is unknown, or the class cannot be imported or is not a problem.
         """
         if name not in self:
-            known = ", ".join(REGISTRY)
             hint = did_you_mean(name, REGISTRY)
-            raise ValueError(f"Expected a problem, one of {known} or module:Class; got {name!r}{hint}.")
-        try:
-            return self[name]
-        except ImportError as error:
-            raise ValueError(f"{name}: {error}.") from None
+            raise ValueError(f"Expected a problem, one of {', '.join(REGISTRY)} or module:Class; got {name!r}{hint}.")
+        return self[name]
 
 
-@cache
-def _installed() -> dict[str, ProblemSpec]:
-    """Return the problems of other packages."""
-    return {each.name: ProblemSpec(each.value) for each in entry_points(group="allocenv.problems")}
-
-
-def spec_of(name: str) -> ProblemSpec | None:
-    """Return where the problem of this name is defined, or None."""
-    if name in REGISTRY:
-        return REGISTRY[name]
-    return ProblemSpec(name) if ":" in name else _installed().get(name)
-
-
-PROBLEMS = _Problems()
-
-
-def built_in(kind: type[Problem]) -> str | None:
-    """Return the name of the built-in problem that a class is or extends, or None."""
-    names = {spec.place: name for name, spec in REGISTRY.items()}
-    return next((names[at] for one in kind.__mro__ if (at := f"{one.__module__}:{one.__name__}") in names), None)
-
-
-def are_related(first: type[Problem], second: type[Problem]) -> bool:
-    """Return whether the problems are the same, or extend the same one: if their sizes agree, so do their agents."""
-    shared = set(first.__mro__) & set(second.__mro__)
-    return any(issubclass(base, Problem) and not isabstract(base) for base in shared)
-
-
-def part_of(name: str, part: str) -> Any:
-    """Return a module beside the problem's own, such as `instance_sets`; None where there is none."""
-    spec = spec_of(name)
-    if spec is None or not spec.package or find_spec(f"{spec.package}.{part}") is None:
-        return None
-    return import_module(f"{spec.package}.{part}")
-
-
-def sets_of(kind: type[Problem]) -> Any:
-    """Return the module `instance_sets` beside the class that defines or lends the problem's sets, or None."""
-    return part_of(f"{kind.instance_set.__module__}:", "instance_sets")
+PROBLEMS = _ProblemClasses()
 
 
 def make_problem(name: str, **params: Any) -> Problem:
@@ -142,21 +124,107 @@ def make_problem(name: str, **params: Any) -> Problem:
     return PROBLEMS.find(name)(**params)
 
 
+def register(spec: ProblemSpec[Any]) -> None:
+    """Attach solvers or an expert to a problem of your own. Call this in the module that defines the class."""
+    _user_specs[spec.problem] = spec
+
+
+def spec_of(problem: Problem | type[Problem]) -> ProblemSpec:
+    """Return the spec of a problem, or else that of its closest base class, or else an empty one.
+
+    Raises:
+        ValueError: the class defines what belongs in its spec.
+    """
+    problem_class = problem if isinstance(problem, type) else type(problem)
+    for member in _MOVED_TO_SPEC:
+        if hasattr(problem_class, member):
+            name = problem_class.__name__
+            remedy = f"allocenv.register(allocenv.ProblemSpec({name}, {member}=...))"
+            raise ValueError(f"{name}.{member}: this is no longer part of a problem. Call {remedy}.")
+
+    for base in problem_class.__mro__:
+        if base in _user_specs:
+            return _user_specs[base]
+        if import_path(base) in _BUILT_IN_NAMES:
+            spec: ProblemSpec = resolve_name(REGISTRY[_BUILT_IN_NAMES[import_path(base)]].spec_path)
+            return spec
+    return ProblemSpec(problem_class)
+
+
+def solvers_of(problem: Problem) -> dict[str, SolverSpec]:
+    """Return the problem's solvers by name. A user's problem also gets the general heuristics."""
+    spec = spec_of(problem)
+    own_solvers = spec.solvers(problem) if spec.solvers else {}
+
+    if import_path(type(problem)) in _BUILT_IN_NAMES:
+        return dict(own_solvers)
+    return {**GENERAL_SOLVERS, **own_solvers}
+
+
+def built_in(problem_class: type[Problem]) -> str | None:
+    """Return the name of the built-in problem that a class is or extends, or None."""
+    for base in problem_class.__mro__:
+        if import_path(base) in _BUILT_IN_NAMES:
+            return _BUILT_IN_NAMES[import_path(base)]
+    return None
+
+
+def are_related(first: type[Problem], second: type[Problem]) -> bool:
+    """Return whether two problems are or extend the same one, so that they can share agents if their sizes agree."""
+    common_bases = set(first.__mro__) & set(second.__mro__)
+    return any(issubclass(base, Problem) and not isabstract(base) for base in common_bases)
+
+
 def register_environments() -> None:
-    """Register every problem with Gymnasium."""
+    """Register every built-in problem with Gymnasium."""
     import gymnasium
 
-    for name, spec in REGISTRY.items():
+    for name, entry in REGISTRY.items():
         gymnasium.register(
-            f"allocenv/{spec.title}",
+            f"allocenv/{entry.env_name}",
             entry_point="allocenv.wrappers.single:AllocEnv",
             vector_entry_point="allocenv.wrappers.vector:AllocVectorEnv",
             kwargs={"problem": name},
         )
-        if spec.two_step:
+        if entry.two_step:
             gymnasium.register(
-                f"allocenv/{spec.two_step_title}",
+                f"allocenv/{entry.two_step_env_name}",
                 entry_point="allocenv.wrappers.single:TwoStepEnv",
                 vector_entry_point="allocenv.wrappers.vector:TwoStepVectorEnv",
                 kwargs={"problem": name},
             )
+
+
+def _class_path(name: str) -> str | None:
+    """Return `module:Class` of the problem with this name, or None if the name is unknown."""
+    if name in REGISTRY:
+        return REGISTRY[name].class_path
+    if ":" in name:
+        return name
+    return _plugin_class_paths().get(name)
+
+
+@cache
+def _plugin_class_paths() -> dict[str, str]:
+    return {entry_point.name: entry_point.value for entry_point in entry_points(group="allocenv.problems")}
+
+
+def _import_user_problem(class_path: str) -> type[Problem]:
+    """Import a user's class and check that it is a complete problem. Raises ValueError."""
+    imported = import_object(class_path)
+    if not (isinstance(imported, type) and issubclass(imported, Problem)):
+        raise ValueError(f"{class_path}: expected a subclass of allocenv.Problem, got {imported!r}.")
+    if not is_dataclass(imported):
+        raise ValueError(
+            f"{class_path}: expected a dataclass; write @dataclass(frozen=True) above class {imported.__name__}."
+        )
+
+    for old_name, new_name in _RENAMED_MEMBERS.items():
+        if new_name not in vars(imported) and old_name in vars(imported):
+            raise ValueError(f"{class_path}: the method `{old_name}` is now called `{new_name}`; rename it.")
+    if imported.resample_future is None:
+        raise ValueError(f"{class_path}: write `fully_observable = True` instead of `resample_future = None`.")
+    if isabstract(imported):
+        missing = ", ".join(sorted(imported.__abstractmethods__))
+        raise ValueError(f"{class_path}: expected a complete problem, but it does not define {missing}.")
+    return imported

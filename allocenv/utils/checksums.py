@@ -7,42 +7,40 @@ from typing import Any
 
 from allocenv.utils.errors import InputError
 from allocenv.utils.hashing import checksum
-from allocenv.utils.io import read_text
+from allocenv.utils.io import read_json_object
 
 CHECKSUM = "checksum"
 
 
 def with_checksum(document: Mapping[str, Any], editable: Collection[str] = ()) -> dict[str, Any]:
     """Return the document with a checksum of its fields, except those that users are meant to edit."""
-    return {**document, CHECKSUM: _checksum(document, editable)}
+    return {**document, CHECKSUM: _checksum_of(document, editable)}
+
+
+def verify_checksum(document: Mapping[str, Any], source: str, editable: Collection[str] = ()) -> None:
+    """Raise InputError if a document has changed since `with_checksum`. One without a checksum is accepted."""
+    if CHECKSUM in document and document[CHECKSUM] != _checksum_of(document, editable):
+        expected = f'that of the content: the file is damaged (if you edited it, delete its field "{CHECKSUM}")'
+        raise InputError(source, CHECKSUM, document[CHECKSUM], expected)
 
 
 def read_verified(path: str | Path, editable: Collection[str] = ()) -> dict[str, Any]:
-    """Return the JSON object in a file, without its checksum. One that has none is accepted.
+    """Return the JSON object in a file, without its checksum.
 
     Args:
         path: the file.
-        editable: as it was given to `with_checksum`.
+        editable: the fields that `with_checksum` was told to leave out.
 
     Raises:
         InputError: the file is missing, holds no JSON object, or differs from what was written.
     """
-    text = read_text(path)
-    try:
-        document = json.loads(text)
-    except (ValueError, RecursionError) as error:
-        raise InputError(str(path), "content", str(error), "whole JSON: the file is damaged") from None
-    if not isinstance(document, dict):
-        raise InputError(str(path), "content", document, "a JSON object")
-
-    if CHECKSUM in document and document[CHECKSUM] != _checksum(document, editable):
-        expected = f'that of the content: the file is damaged (if you edited it, delete its field "{CHECKSUM}")'
-        raise InputError(str(path), CHECKSUM, document[CHECKSUM], expected)
+    document = read_json_object(path)
+    verify_checksum(document, str(path), editable)
     document.pop(CHECKSUM, None)
     return document
 
 
-def _checksum(document: Mapping[str, Any], editable: Collection[str]) -> str:
+def _checksum_of(document: Mapping[str, Any], editable: Collection[str]) -> str:
     """Return a checksum that survives reformatting: other indentation, sorted keys, or 1 for 1.0 as jq writes it."""
     text = json.dumps({key: value for key, value in document.items() if key not in (CHECKSUM, *editable)})
     content = json.loads(text, parse_float=_plain_number)

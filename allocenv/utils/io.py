@@ -5,6 +5,7 @@ is the version, commit and machine of a run, and fingerprints of code and data.
 """
 
 import gzip
+import json
 import lzma
 import os
 import re
@@ -24,8 +25,21 @@ _BINARY = re.compile(rb"[\x00-\x08\x0e-\x1f]")  # no text has these
 
 
 def read_text(path: str | os.PathLike[str]) -> str:
-    """Return the text of a file, as `read_content` and `as_text` do."""
-    return as_text(os.fspath(path), read_content(path))
+    """Return the text of a file, as `read_content` and `decode_text` do."""
+    return decode_text(os.fspath(path), read_content(path))
+
+
+def read_json_object(path: str | os.PathLike[str]) -> dict[str, Any]:
+    """Return the JSON object in a file that allocenv wrote. Raises InputError if it is missing or holds none."""
+    text = read_text(path)
+    try:
+        document = json.loads(text)
+    except (ValueError, RecursionError) as error:
+        raise InputError(os.fspath(path), "content", str(error), "complete JSON: the file is damaged") from None
+
+    if not isinstance(document, dict):
+        raise InputError(os.fspath(path), "content", document, "a JSON object")
+    return document
 
 
 def read_content(path: str | os.PathLike[str]) -> bytes:
@@ -36,7 +50,7 @@ def read_content(path: str | os.PathLike[str]) -> bytes:
     """
     source = os.fspath(path)
     try:
-        data = unpack(Path(source).read_bytes())
+        data = decompress(Path(source).read_bytes())
     except (EOFError, gzip.BadGzipFile, zlib.error, lzma.LZMAError) as error:
         raise InputError(source, "packed data", str(error), "a whole gzip or xz file") from None
     except (OSError, ValueError) as error:
@@ -47,7 +61,7 @@ def read_content(path: str | os.PathLike[str]) -> bytes:
     return data
 
 
-def as_text(source: str, data: bytes) -> str:
+def decode_text(source: str, data: bytes) -> str:
     """Return the text of content in UTF-8, in UTF-16 with its mark, or in the Windows encoding of western Europe.
 
     Raises:
@@ -65,7 +79,7 @@ def as_text(source: str, data: bytes) -> str:
         raise InputError(source, f"byte {error.start}", found, "UTF-8 text") from None
 
 
-def unpack(data: bytes) -> bytes:
+def decompress(data: bytes) -> bytes:
     """Decompress gzip or xz data, up to `MAX_BYTES` + 1 bytes; return other data unchanged."""
     for first, opened in _PACKED.items():
         if data.startswith(first):
@@ -75,7 +89,7 @@ def unpack(data: bytes) -> bytes:
     return data
 
 
-def pack(name: str, content: bytes) -> bytes:
+def compress(name: str, content: bytes) -> bytes:
     """Compress the content if the file's name ends with .gz or .xz, unless it is compressed already."""
     if content.startswith(tuple(_PACKED)):
         return content

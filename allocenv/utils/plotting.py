@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 
-def png(figure: Any) -> bytes:
+def to_png(figure: Any) -> bytes:
     """Return a matplotlib Figure as a PNG file."""
     buffer = io.BytesIO()
     with warnings.catch_warnings():
@@ -18,7 +18,7 @@ def png(figure: Any) -> bytes:
     return buffer.getvalue()
 
 
-def pixels(figure: Any) -> Any:
+def to_pixels(figure: Any) -> Any:
     """Return a matplotlib Figure as an array uint8 [height, width, 3], without a window or global state."""
     from matplotlib.backends.backend_agg import FigureCanvasAgg  # a second to import; only pictures need it
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from difflib import get_close_matches
 
 
-def nearest(name: str, known: Iterable[str], cutoff: float = 0.4) -> str:
+def closest_name(name: str, known: Iterable[str], cutoff: float = 0.4) -> str:
     """Return the closest known name, whatever its case; an empty string if none is as similar as `cutoff` (0 to 1)."""
     plain = {each.casefold(): each for each in known}
     return plain.get(next(iter(get_close_matches(name.casefold(), list(plain), n=1, cutoff=cutoff)), ""), "")
@@ -12,11 +12,11 @@ def nearest(name: str, known: Iterable[str], cutoff: float = 0.4) -> str:
 
 def did_you_mean(name: str, known: Iterable[str]) -> str:
     """Return a suggestion to append to a sentence; empty if no known name is close."""
-    near = nearest(name, known)
+    near = closest_name(name, known)
     return f" (did you mean `{near}`?)" if near else ""
 
 
-def choose(text: str, known: Iterable[str], option: str) -> tuple[str, ...]:
+def parse_names(text: str, known: Iterable[str], option: str) -> tuple[str, ...]:
     """Return the names in a comma-separated text, each once, or all known names for `all`.
 
     Raises:

@@ -39,7 +39,7 @@ def read_cells(source: str, text: str, as_written: bool = False) -> Iterator[tup
         for cells in reader:
             cells = [cell.strip() for cell in cells]
             if separator != "," and not as_written:
-                cells = [with_point(cell) for cell in cells]
+                cells = [with_decimal_point(cell) for cell in cells]
             if any(cells) and not (line == 1 and _NAMED.match(text)):
                 yield line, cells
             line = reader.line_num + 1
@@ -66,7 +66,7 @@ def read_records(source: str, text: str, as_written: bool = False) -> Iterator[t
         yield line, {name: cell for name, cell in zip(header, cells, strict=False) if name}
 
 
-def with_point(cell: str) -> str:
+def with_decimal_point(cell: str) -> str:
     """Return a number with a decimal comma as one with a point; other text unchanged."""
     found = _DECIMAL_COMMA.fullmatch(cell)
     return f"{found[1].replace('.', '')}.{found[2]}" if found else cell

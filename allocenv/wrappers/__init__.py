@@ -334,9 +334,9 @@ def rendered(mode: str | None, text: Callable[[], str], figure: Callable[[], Any
     if mode == "ansi":
         return text()
     if mode == "rgb_array":
-        from allocenv.utils.plotting import pixels
+        from allocenv.utils.plotting import to_pixels
 
-        return pixels(figure())
+        return to_pixels(figure())
     if mode == HUMAN:
         sys.stdout.write((_CLEAR if sys.stdout.isatty() else "\n") + text() + "\n")
         sys.stdout.flush()

@@ -57,9 +57,7 @@ class MultiAgentEnv(ParallelEnv):  # type: ignore[misc]
     def __init__(self, problem: str | Problem, render_mode: str | None = None, **params: Any) -> None:
         expect_render_mode(render_mode, RENDER_MODES)
         self.problem = as_problem(problem, params)
-        self.slots: dict[str, list[int]] = {
-            agent: list(slots) for agent, slots in getattr(self.problem, "agents", {}).items()
-        }
+        self.slots: dict[str, list[int]] = {agent: list(slots) for agent, slots in self.problem.agent_slots.items()}
         if not self.slots:
             raise ValueError("Expected a problem whose slots belong to agents; this one has none.")
         self.batch = Batch(self.problem, 1)

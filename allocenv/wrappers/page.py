@@ -6,7 +6,7 @@ from inspect import getdoc
 from typing import Any
 
 from allocenv.core import FeatureNames, Problem
-from allocenv.problems.registry import PROBLEMS, REGISTRY, ProblemSpec
+from allocenv.problems.registry import PROBLEMS, REGISTRY, BuiltInProblem
 from allocenv.wrappers import action_space, n_choices, observation_space, two_step_space
 
 SECTIONS = ("Action", "Observation", "Rewards", "Start", "End", "Args", "Source")  # of a problem's docstring
@@ -37,7 +37,7 @@ def environment_page(name: str, picture: str | None = None) -> str:
     kind = PROBLEMS.find(name)
     problem = kind()
     spec = REGISTRY[name]
-    env_id = spec.two_step_title if spec.two_step else spec.title
+    env_id = spec.two_step_env_name if spec.two_step else spec.env_name
     space = two_step_space(problem.sizes) if spec.two_step else observation_space(problem.sizes)
 
     description, texts = sections(getdoc(kind) or "")
@@ -47,9 +47,9 @@ def environment_page(name: str, picture: str | None = None) -> str:
     prose = {title: text[:1].upper() + text[1:] for title, text in texts.items()}
 
     paragraphs = [
-        f"# allocenv/{spec.title}",
+        f"# allocenv/{spec.env_name}",
         description,
-        *([f"![An episode of {spec.title}]({picture})"] if picture else []),
+        *([f"![An episode of {spec.env_name}]({picture})"] if picture else []),
         f'```python\nenv = allocenv.make("{name}")  # or:\nenv = gymnasium.make("allocenv:allocenv/{env_id}")\n```',
         "Spaces and features are those of the default arguments.",
         "## Action space",
@@ -81,7 +81,7 @@ def sections(text: str) -> tuple[str, dict[str, str]]:
     return description.strip(), dict(zip(pieces[::2], bodies, strict=True))
 
 
-def _describe_action_space(problem: Problem, spec: ProblemSpec) -> str:
+def _describe_action_space(problem: Problem, spec: BuiltInProblem) -> str:
     summary = f"`Discrete({n_choices(problem.sizes)})`, with an exact mask in the observation."
     if not spec.two_step:
         return summary
@@ -89,7 +89,7 @@ def _describe_action_space(problem: Problem, spec: ProblemSpec) -> str:
     return (
         f"{summary} An action is a pair (slot, placement),\n"
         "chosen in two steps; the reward comes with the second. With `two_step=False`, or as\n"
-        f"`allocenv/{spec.title}`, the pair is one step of `{action_space(problem.sizes)}`. That form\n"
+        f"`allocenv/{spec.env_name}`, the pair is one step of `{action_space(problem.sizes)}`. That form\n"
         "has no exact mask, and lacks the keys `placements`, `action_mask`, `stage` and `chosen`."
     )
 

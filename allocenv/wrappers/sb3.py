@@ -185,7 +185,7 @@ class AllocVecEnv(VecEnv):
 
     def _restart(self, rows: list[int]) -> None:
         self.batch.restart(rows)
-        self.batch.observe_again(self._observation, rows)  # also updates `_seen`, which shares its arrays
+        self.batch.refresh_observation(self._observation, rows)  # also updates `_seen`, which shares its arrays
         self._seen.update(one_slot_choices(self.batch))
 
     def _carry_out(self, actions: Array) -> Outcome:

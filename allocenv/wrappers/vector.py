@@ -153,7 +153,7 @@ class AllocVectorEnv(VectorEnv[Observed, Any, Array]):
 
     def _observe_again(self, seen: Observed, rows: list[int]) -> Observed:
         """Return the observation after only these rows have changed."""
-        self.batch.observe_again(from_dict(seen), rows)
+        self.batch.refresh_observation(from_dict(seen), rows)
         return seen | one_slot_choices(self.batch)
 
     def _rows_to_reset(self, options: dict[str, Any]) -> list[int]:

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.train import train
-from allocenv.core.results import read_results
+from allocenv.core.result_files import read_results
 
 CONFIGS = Path(__file__).parents[2] / "configs" / "budget"
 SMALL = (

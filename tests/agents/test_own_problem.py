@@ -145,8 +145,8 @@ class Late(Problem):
     minimises = "cost"
     sizes = property(lambda self: Sizes(1, 2, 1, slot_features=1, bin_features=1, context=1))
     max_steps = 5
-    draw = lambda self, rng: 3
-    empty = lambda self, n: State(np.zeros(n, int), np.zeros(n, int))
+    sample_instance = lambda self, rng: 3
+    allocate_state = lambda self, n: State(np.zeros(n, int), np.zeros(n, int))
     is_over = lambda self, state, b: state.done[b] == 3
     cost = lambda self, state, b: float(state.done[b])
 

@@ -9,7 +9,7 @@ import pytest
 import torch
 
 import allocenv
-from allocenv.core.results import read_results
+from allocenv.core.result_files import read_results
 
 CASES = Path(__file__).parents[1] / "data" / "cases" / "rl"
 SMALL = ("evaluate", "vm", "--set", "n_pms=10", "--set", "max_moves=4", "--instances", "test", "--against", "greedy")

@@ -8,7 +8,7 @@ import pytest
 from allocenv.agents.config import RunConfig
 from allocenv.agents.train import train
 from allocenv.agents.trained import TrainedAgent
-from allocenv.core.results import read_results
+from allocenv.core.result_files import read_results
 
 CONFIGS = Path(__file__).parents[2] / "configs" / "task"
 SMALL = ("params.n_entities=6", "params.n_slots=2", "params.n_tasks=3", "train.n_envs=2", "agent_params.n_steps=8")

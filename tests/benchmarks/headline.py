@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from allocenv.agents.pretrained import cards
-from allocenv.core.results import read_results
+from allocenv.core.result_files import read_results
 from allocenv.evaluation.output import Line, by_instance, lines
 from allocenv.utils.io import between_marks, write_atomically
 

@@ -25,10 +25,11 @@ from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core.clock import counted
 from allocenv.core.replay import replay
 from allocenv.core.solver import SolverOptions
+from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.plan import Planned, plan_snapshot
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.readers.kubernetes import read_kubernetes
-from allocenv.problems.vm.solvers import moves_of
+from allocenv.problems.vm.solvers.registry import moves_of
 from allocenv.problems.vm.solvers.room import waits_of
 from tests.support.priority_matters import Cell, Scheduled, scheduled, snapshot
 
@@ -129,7 +130,7 @@ def outcomes(found: Scheduled) -> dict[str, Outcome]:
     for name in ("two_stage_pruned", "ejection", "room", "exact"):
         moves, seconds = [], 0.0
         if problem is not None:
-            solver = {**problem.solvers, **pretrained_solvers(problem)}[name].solver
+            solver = {**solvers_of(problem), **pretrained_solvers(problem)}[name].solver
             began = time.process_time()
             with counted():
                 plan = solver(problem, cluster, SolverOptions(1.0, np.random.default_rng(0)))

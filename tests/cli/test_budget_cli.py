@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from allocenv import Allocator
-from allocenv.core.results import read_results
+from allocenv.core.result_files import read_results
 
 MARKED = "before\n<!-- budget:start -->\nold\n<!-- budget:end -->\nafter\n"
 RATES = np.array([0.0, 0.0, 0.1, 0.3, 0.5, 0.8, 1.0, 1.0])

@@ -12,7 +12,7 @@ import pytest
 import typer
 
 from allocenv.cli.app import app
-from allocenv.core.results import read_results
+from allocenv.core.result_files import read_results
 from allocenv.problems.vm.plan.check import check_plan, read_plan
 from allocenv.problems.vm.readers import read_cluster
 

@@ -6,7 +6,7 @@ import json
 import numpy as np
 import pytest
 
-from allocenv.core.results import read_results
+from allocenv.core.result_files import read_results
 from allocenv.problems.storage.readers import read_trace
 from allocenv.problems.storage.readers.write import write_trace
 from allocenv.problems.storage.rules import PAGE_BYTES, Device, Trace

@@ -5,7 +5,7 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 
 
 class Rows(NamedTuple):
@@ -17,7 +17,7 @@ class Rows(NamedTuple):
 
 
 def test_arrays_have_the_sizes_and_types_of_their_fields():
-    made = blank(Rows, B=3, M=4)
+    made = allocate_arrays(Rows, B=3, M=4)
     assert made.inner is None
     assert [(array.shape, array.dtype.name) for array in made[1:]] == [
         ((3, 5), "int32"),

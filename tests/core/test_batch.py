@@ -92,7 +92,7 @@ def test_instances_are_given_one_a_row():
     batch = batch_of(2)
     batch.load([10, 20])
     assert batch.costs().tolist() == [10.0, 20.0]
-    with pytest.raises(ValueError, match="Expected 2 instances, one a row, got 1"):
+    with pytest.raises(ValueError, match="Expected 2 instances, one per row, got 1"):
         batch.load([10])
 
 
@@ -101,7 +101,7 @@ def test_observing_some_rows_again_leaves_nothing_of_what_they_held():
     batch.load([2, 4, 6])
     observation = batch.observe()
     batch.load([3, 5, 7])
-    batch.observe_again(observation, [1])
+    batch.refresh_observation(observation, [1])
     assert observation.context[:, 0].tolist() == [2, 5, 6]
     assert observation.slot_mask[:, 0].tolist() == [True, False, True]
     assert observation.slot_bin[:, 0].tolist() == [0, -1, 0]

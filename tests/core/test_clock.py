@@ -11,6 +11,7 @@ import pytest
 from allocenv.core.clock import SECONDS_PER_CHECK, counted, ended_by_interrupt, is_counted, perf_counter
 from allocenv.core.solver import SolverOptions
 from allocenv.planner import as_solver
+from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.problem import VM
 from allocenv.utils.pause import paused
 from allocenv.utils.profiling import Usage
@@ -74,7 +75,7 @@ def test_other_threads_keep_the_machines_clock_unless_they_copy_the_context():
 def test_by_the_counted_clock_a_solver_finds_the_same_again(name):
     problem = VM(n_pms=12, max_moves=6)
     instance = problem.sample_instance(np.random.default_rng(3))
-    solver = as_solver(problem.solvers) if name == "planner" else problem.solvers[name].solver
+    solver = as_solver(solvers_of(problem)) if name == "planner" else solvers_of(problem)[name].solver
     found = []
     for _ in range(2):
         with counted():

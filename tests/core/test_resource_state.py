@@ -13,7 +13,7 @@ from allocenv.core.resource_state import (
     empty_resource_state,
     fits,
     move,
-    move_piece,
+    move_run,
     place,
     place_all,
     remove,
@@ -120,7 +120,7 @@ def test_pieces_of_a_list_move_and_come_forward_as_their_items_would_one_by_one(
             line = twin.latest_first(twin.held[item][0])
             piece = line[line.index(item) :][:n]
             if twin.held[item][0] != bin_:
-                move_piece(state, 0, piece[0], piece[-1], len(piece), bin_)
+                move_run(state, 0, piece[0], piece[-1], len(piece), bin_)
                 for i in reversed(piece):
                     twin.place(i, bin_, 0)
         check(state, 0)

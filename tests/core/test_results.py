@@ -7,7 +7,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from allocenv.core.results import FILE, Column, Results, Row, read_results, write_results
+from allocenv.core.result_files import FILE, read_results, write_results
+from allocenv.core.results import Column, Results, Row
 from allocenv.utils.errors import InputError
 
 ROW = Row("greedy", "i", 0.5, 0.4, -np.inf, 3, True, 0.25, 0.5, metrics={"placed": 2.0})
@@ -48,7 +49,7 @@ def test_parquet_is_written_where_it_can_be(tmp_path):
     [
         (lambda d: d.update(format="other"), "format: found 'other'"),
         (lambda d: d.update(colour="blue"), "colour: found 'blue'"),
-        (lambda d: d.pop("rows"), "rows: found None"),
+        (lambda d: d.pop("rows"), "rows: found None, expected a value"),
         (lambda d: d.update(rows=[]), "rows: found 'none'"),
         (lambda d: d["rows"][0].pop("objective"), r"rows\[0\]"),
         (lambda d: d["rows"][0].update(objective="x"), r"rows\[0\]\.objective: found 'x', expected a number"),
@@ -57,9 +58,9 @@ def test_parquet_is_written_where_it_can_be(tmp_path):
         (lambda d: d["rows"].append(d["rows"][0]), "rows: found .*expected each row once"),
         (
             lambda d: d["rows"].append({**d["rows"][0], "instance": "j"}),
-            "rows: found 'none of .*expected one of everybody",
+            "rows: found 'none of .*expected a row for every method",
         ),
-        (lambda d: d.pop("problem"), "problem: found None, expected a text"),
+        (lambda d: d.pop("problem"), "problem: found None, expected a value"),
         (lambda d: d.update(rows=5), "rows: found 5, expected a list"),
         (lambda d: d["columns"][0].update(digits="x"), r"columns\[0\]\.digits: found 'x', expected a whole number"),
     ],
@@ -77,5 +78,5 @@ def test_a_missing_or_broken_file_is_named(tmp_path):
     with pytest.raises(InputError, match=r"results\.json"):
         read_results(tmp_path)
     (tmp_path / FILE).write_text("{")
-    with pytest.raises(InputError, match=r"results\.json: the file"):
+    with pytest.raises(InputError, match=r"results\.json: content"):
         read_results(tmp_path)

@@ -9,8 +9,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from allocenv.datasets import DATASETS, Dataset, download
+from allocenv.datasets import download
 from allocenv.datasets.download import DownloadError, HostError, chosen, contents_sum, is_right, joined_sum
+from allocenv.datasets.registry import DATASETS, Dataset
 
 CONTENT = {f"{name}.txt": f"{name} {'x' * 1000}\n".encode() for name in "abcd"}
 PLACE = "/owner/name/c0ffee"

@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 
 from allocenv.core.instance_sets import bare_name, full_name
-from allocenv.problems.registry import PROBLEMS, part_of
+from allocenv.problems.registry import PROBLEMS, spec_of
 
 STORED = Path(__file__).parents[1] / "data" / "instance_sets.json"
 JUDGED = ("default", "validation", "training")  # not every problem has all
@@ -43,8 +43,8 @@ def content(name, set_name):
 
 
 def sets_of(name):
-    module = part_of(name, "instance_sets")
-    return {full_name(each, module.VERSION): each for each in JUDGED if module and each in module.INSTANCE_SETS}
+    spec = spec_of(PROBLEMS[name])
+    return {full_name(each, spec.instance_set_version): each for each in JUDGED if each in spec.instance_sets}
 
 
 @pytest.mark.parametrize(

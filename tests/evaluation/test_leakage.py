@@ -9,7 +9,7 @@ from allocenv.core.solver import Solution
 from allocenv.evaluation.benchmark import acting, judge, within
 from allocenv.evaluation.leakage import DOES_NOT_REPEAT, READS_THE_FUTURE, reads_the_future, trained_on, warnings_of
 from allocenv.heuristics import first_fit, random_legal
-from allocenv.problems.registry import PROBLEMS
+from allocenv.problems.registry import PROBLEMS, solvers_of
 from allocenv.utils.hashing import fingerprint
 from tests.support.toy_problem import Toy
 
@@ -140,7 +140,7 @@ def test_the_sets_to_judge_and_to_tune_by_share_nothing(name, other):
 def test_rules_that_know_only_the_present_pass_in_every_problem_with_a_future(name, params):
     problem = PROBLEMS.find(name)(**params)
     chosen = [instance for _, instance in list(problem.instance_set("default"))[:1]]
-    quick = {key: within(entry.solver, 0.2) for key, entry in problem.solvers.items() if entry.role == "quick"}
+    quick = {key: within(entry.solver, 0.2) for key, entry in solvers_of(problem).items() if entry.role == "quick"}
     assert warnings_of(problem.for_instances(chosen), chosen, quick) == {}
 
 

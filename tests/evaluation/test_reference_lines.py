@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+from allocenv import ProblemSpec, register
 from allocenv.agents.train import BOUND, Validation, reference_lines, verdict
 from allocenv.core.solver import Solution, SolverSpec
 from allocenv.problems.registry import make_problem
@@ -31,7 +32,8 @@ def reaching(objective, improves=False, bound=-np.inf):
 
 
 def lines_of(solvers, folder=None):
-    kind = type("Solved", (Toy,), {"solvers": solvers})
+    kind = type("Solved", (Toy,), {})
+    register(ProblemSpec(kind, solvers=lambda problem: solvers))
     *before, lines = reference_lines(Validation(kind(), 3), folder)
     assert not any(before)
     return {name: figures["objective"] for name, figures in lines.items()}

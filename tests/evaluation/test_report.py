@@ -3,7 +3,8 @@
 import numpy as np
 import pytest
 
-from allocenv.core.results import PICTURE, Results, Row
+from allocenv.core.result_files import PICTURE
+from allocenv.core.results import Results, Row
 from allocenv.evaluation.report import Chapter, Curve, page
 from tests.support.browser import browse
 

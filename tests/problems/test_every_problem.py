@@ -8,7 +8,7 @@ import allocenv
 from allocenv.core import Problem
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
-from allocenv.problems.registry import PROBLEMS, REGISTRY
+from allocenv.problems.registry import PROBLEMS, REGISTRY, spec_of
 from allocenv.wrappers import as_dict, state_space
 
 OTHER_FORMS = {
@@ -59,7 +59,7 @@ def assert_same(one, other):
 @pytest.mark.parametrize("name", PROBLEMS)
 def test_it_is_a_problem_with_an_id(name, problems):
     assert isinstance(problems[name], Problem)
-    assert f"allocenv/{REGISTRY[name].title}" in gymnasium.registry
+    assert f"allocenv/{REGISTRY[name].env_name}" in gymnasium.registry
 
 
 @every
@@ -231,8 +231,8 @@ def test_an_instance_as_it_stands_can_be_begun_again(name, problems):
 @every
 def test_the_experts_plan_is_legal_and_earns_what_it_says(name, problems):
     batch, instance = start(problems[name], n=1), problems[name].sample_instance(np.random.default_rng(3))
-    plan, rewards = problems[name].expert(instance, 5, np.random.default_rng(0))
-    again, _ = problems[name].expert(instance, 5, np.random.default_rng(0))
+    plan, rewards = spec_of(problems[name]).expert(problems[name], instance, 5, np.random.default_rng(0))
+    again, _ = spec_of(problems[name]).expert(problems[name], instance, 5, np.random.default_rng(0))
     np.testing.assert_array_equal(plan, again)
     assert len(plan) <= 5
     batch.load([instance])

@@ -23,10 +23,10 @@ from typing import Any
 
 import numpy as np
 
+from allocenv import plan as run_portfolio
 from allocenv.agents.config import RunConfig
 from allocenv.core.batch import Batch
 from allocenv.core.solver import Solution, SolverOptions
-from allocenv.planner import plan as run_portfolio
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import UNITS
 from allocenv.problems.vm.plan import make_plan
@@ -35,7 +35,7 @@ from allocenv.problems.vm.plan.export import STYLES, export_commands
 from allocenv.problems.vm.plan.steps import Plan, plan_json
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.readers import FORMATS, read_cluster
-from allocenv.problems.vm.solvers import SOLVERS, moves_of
+from allocenv.problems.vm.solvers.registry import SOLVERS, moves_of
 from allocenv.utils.errors import InputError
 from tests.support.fuzz_clusters import odd_cluster
 from tests.support.fuzz_configs import mutated_config

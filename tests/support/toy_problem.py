@@ -27,6 +27,8 @@ class Toy(Problem):
     slots_persist: bool = True
     may_stop: bool = True
 
+    has_stop_slot = False
+
     @property
     def sizes(self):
         return Sizes(1 if self.single else ITEMS, BINS, 1, 1, 1, 1, 1)

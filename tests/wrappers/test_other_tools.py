@@ -26,7 +26,7 @@ SMALL = {  # parameters that keep episodes short and kernels few
     "TestTimeBudget": {"tasks": 6},
 }
 IDS = sorted(name for name in gymnasium.registry if name.startswith("allocenv/"))
-TWO_STEP = [f"allocenv/{line.two_step_title}" for line in REGISTRY.values() if line.two_step]
+TWO_STEP = [f"allocenv/{line.two_step_env_name}" for line in REGISTRY.values() if line.two_step]
 MASKED = [*TWO_STEP, "allocenv/HybridStorage-v0", "allocenv/TestTimeBudget-v0"]
 every = pytest.mark.parametrize("name", IDS)
 

@@ -24,7 +24,7 @@ ORDER = [
 @pytest.mark.parametrize("name", PROBLEMS)
 def test_it_has_every_section_in_order(name):
     page = environment_page(name)
-    assert page.startswith(f"# allocenv/{REGISTRY[name].title}\n")
+    assert page.startswith(f"# allocenv/{REGISTRY[name].env_name}\n")
     assert re.findall(r"^## (.*)$", page, re.M) == ORDER
 
 

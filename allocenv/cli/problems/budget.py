@@ -73,9 +73,9 @@ def evaluate_command(
     from allocenv.problems.budget.evaluation import Setting, compare_rules, rates_of
     from allocenv.problems.budget.readers import REAL_RUN
     from allocenv.problems.budget.solvers.rules import RULES
-    from allocenv.utils.spelling import choose
+    from allocenv.utils.spelling import parse_names
 
-    names = choose(rules, RULES, "--rules")
+    names = parse_names(rules, RULES, "--rules")
     part = part or ("held-out" if run is None else "all")
     data = f"{Path(run or REAL_RUN).name}, {part}"
     return compare_rules(rates_of(run, part), names, Setting(group, batch, warm_up), data)

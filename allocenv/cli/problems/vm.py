@@ -15,6 +15,7 @@ import numpy as np
 import typer
 
 from allocenv.core.clock import parse_seconds, perf_counter
+from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.cluster import Cluster, singular
 from allocenv.problems.vm.readers import SWITCHES, read_cluster
 from allocenv.utils.errors import one_line
@@ -200,7 +201,7 @@ def run_plan(
             snapshot,
             seconds=seconds,
             drain_pms=drain_pms,
-            solvers_for=lambda problem: {**problem.solvers, **(learned(problem) if learned else {})},
+            solvers_for=lambda problem: {**solvers_of(problem), **(learned(problem) if learned else {})},
             listener=lambda problem, cost: progress.update(task, description=f"{problem.objective} {cost:.4f}"),
             **options,
         )
@@ -256,7 +257,7 @@ def _write_extras(planned: "Planned", cluster: Cluster, out: Path, export: str |
     """Write the curve, the exported commands (if requested) and the figure; return written paths and error messages."""
     from allocenv.problems.vm.plan.picture import draw_small_plan
     from allocenv.problems.vm.render import figure_of_plan
-    from allocenv.utils.plotting import png
+    from allocenv.utils.plotting import to_png
 
     document, moves = planned.document, planned.moves
     curve: dict[str, Sequence[float]] = {"moves": range(len(document.curve)), "objective": document.curve}
@@ -269,7 +270,7 @@ def _write_extras(planned: "Planned", cluster: Cluster, out: Path, export: str |
         from allocenv.problems.vm.plan.export import export_commands
 
         parts[f"commands.{export}.txt"] = lambda: export_commands(document, export)
-    parts["before_after.png"] = lambda: png(
+    parts["before_after.png"] = lambda: to_png(
         draw_small_plan(planned.cluster, moves, document, _achievement(planned, cluster.n_pms))
         or figure_of_plan(cluster, planned.problem.rules, moves)
     )

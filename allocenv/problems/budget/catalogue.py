@@ -3,7 +3,7 @@
 from allocenv.problems.budget.solvers.rules import RULES
 
 CATALOGUE = {
-    "Rules of `allocenv evaluate budget`": {name: rule.what for name, rule in RULES.items()},
+    "Rules of `allocenv evaluate budget`": {name: rule.description for name, rule in RULES.items()},
     "Values of `Allocator` and `allocenv plan budget`": {
         "grpo, infogain": "p (1-p)^2 times the probability that a group has both outcomes, as published (2509.25849)",
         "real_run": "p (1-p) times it: nearest to the gains of the real run",

@@ -23,7 +23,7 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import inlined, kernel
 
 
@@ -142,7 +142,7 @@ def empty_learners(n: int, prompts: int, batch: int) -> LearnerState:
     """
     if not 1 <= batch <= prompts:
         raise ValueError(f"Expected a batch of 1 to {prompts} prompts, got {batch}.")
-    learners = blank(LearnerState, B=n, P=prompts, M=batch)
+    learners = allocate_arrays(LearnerState, B=n, P=prompts, M=batch)
     learners.random[:] = 1
     return learners
 

@@ -15,7 +15,7 @@ from typing import Annotated, Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.arrays import blank, named_arrays
+from allocenv.core.arrays import allocate_arrays, named_arrays
 from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.core.resource_state import UNPLACED, ResourceState, clear, empty_resource_state, fits, place, remove
 from allocenv.jit import inlined, kernel
@@ -90,7 +90,7 @@ class State(NamedTuple):
 
 def empty_beliefs(n: int, prompts: int) -> Beliefs:
     """Return arrays for `n` rows without observations."""
-    beliefs = blank(Beliefs, B=n, P=prompts)
+    beliefs = allocate_arrays(Beliefs, B=n, P=prompts)
     beliefs.prior[:], beliefs.met[:] = START, -1
     return beliefs
 
@@ -134,7 +134,7 @@ def empty_state(n: int, prompts: int, batch: int, pools: int, levels: tuple[int,
     alloc.demand[:, 0, :, 0] = levels
     total = batch * form.group
     alloc.capacity[:, 0, :] = total // pools + (np.arange(pools) < total % pools)
-    return blank(State, B=n)._replace(
+    return allocate_arrays(State, B=n)._replace(
         alloc=alloc, learner=empty_learners(n, prompts, batch), beliefs=empty_beliefs(n, prompts)
     )
 

@@ -27,7 +27,7 @@ from allocenv.problems.budget.values import VALUES, Belief, mean, worth
 from allocenv.utils.console import report_console
 from allocenv.utils.errors import one_line
 from allocenv.utils.io import write_atomically
-from allocenv.utils.plotting import png
+from allocenv.utils.plotting import to_png
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -124,7 +124,7 @@ def run_plan(path: Path, options: PlanOptions, out: Path, columns: str | None = 
     files: dict[str, str | bytes] = {
         "allocation.csv": plan_csv(plan),
         "allocation.json": plan_json(plan, settings),
-        "rollouts_by_rate.png": png(figure_of_plan(plan)),
+        "rollouts_by_rate.png": to_png(figure_of_plan(plan)),
     }
     for name, content in files.items():
         write_atomically(out / name, content)

@@ -1,6 +1,6 @@
 """TwoStepBatch allocation of rollouts as a Problem: parameters, and glue for the other modules of this folder."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
@@ -18,7 +18,6 @@ from allocenv.core import (
     Sizes,
     resource_state,
 )
-from allocenv.core.solver import SolverSpec
 from allocenv.problems.budget import model, observation, render
 from allocenv.problems.budget.instance_sets import Instance, draw_instance, instance_set
 from allocenv.problems.budget.learner import REAL_RUN
@@ -36,7 +35,7 @@ MOST_LEVEL = 1000
 
 
 @dataclass(frozen=True)
-class Budget(Problem):
+class Budget(Problem[State, Instance]):
     """TwoStepBatch allocation of rollouts to the prompts of a training step, with outcomes seen in between.
 
     The learner is simulated (`learner.py`), fitted to a real GRPO run.
@@ -69,6 +68,9 @@ class Budget(Problem):
 
     Source: Knapsack RL (arXiv 2509.25849) for the problem; `learner.py` for the learner.
     """
+
+    may_stop = True
+    has_snapshot = True
 
     minimises = "1 - mean success rate"
 
@@ -138,17 +140,6 @@ class Budget(Problem):
         self.reset_row(state, 0, instance)
         state.learner.random[0, 0] = rng.integers(1, 2**62) | 1
         return self.snapshot(instance, state, 0)
-
-    @property
-    def solvers(self) -> Mapping[str, SolverSpec]:
-        from allocenv.problems.budget.solvers.registry import SOLVERS
-
-        return SOLVERS
-
-    def expert(self, instance: Instance, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
-        from allocenv.problems.budget.solvers.registry import expert
-
-        return expert(self, instance, steps)
 
     def for_instances(self, instances: Sequence[Instance]) -> "Budget":
         return replace(self, instances=tuple(instances))

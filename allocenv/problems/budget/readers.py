@@ -32,9 +32,9 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.problems.budget.questions import Question, details_of, merged_group_notes, name_questions
 from allocenv.problems.budget.rewards import correct_rollouts
 from allocenv.utils.errors import InputError, one_line
-from allocenv.utils.io import as_text, read_content, read_text
+from allocenv.utils.io import decode_text, read_content, read_text
 from allocenv.utils.paths import data_file
-from allocenv.utils.spelling import nearest
+from allocenv.utils.spelling import closest_name
 from allocenv.utils.tables import read_records
 
 FORMS = ("correct", "rollouts"), ("pass_rate", "rollouts"), ("reward",), ("correct",)  # beside prompt_id
@@ -204,7 +204,7 @@ def _records(source: str, named: dict[str, str], headers: list[Header]) -> Recor
     if data.startswith(PARQUET):
         records = _parquet_records(source, data)
     else:
-        text = as_text(source, data)
+        text = decode_text(source, data)
         records = _json_records(source, text) if text.lstrip()[:1] in ("{", "[") else read_records(source, text)
     header, ours = None, dict[str, str]()
     for line, record in records:
@@ -266,7 +266,9 @@ def _columns_of(source: str, line: int, names: list[str], named: dict[str, str])
             raise InputError(source, f"line {line}, columns", ", ".join(functions), expected)
         chosen["reward"] = functions[0]
     if "prompt_id" not in chosen or {*chosen} & {*OUTCOMES} not in map(set, FORMS):
-        likely = {MEANT.get(name.lower()) or nearest(name, COLUMNS, 0.8): name for name in names if name not in COLUMNS}
+        likely = {
+            MEANT.get(name.lower()) or closest_name(name, COLUMNS, 0.8): name for name in names if name not in COLUMNS
+        }
         hint = ",".join(f"{ours}={theirs}" for ours, theirs in likely.items() if ours and ours not in chosen)
         expected = EXPECTED + (f" (do you mean --columns {hint}?)" if hint else "")
         raise InputError(source, f"line {line}, columns", ", ".join(names) or "nothing", expected)

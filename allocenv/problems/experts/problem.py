@@ -1,6 +1,6 @@
 """Expert placement as a Problem: its parameters, and what the other files add up to."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
@@ -8,15 +8,13 @@ from typing import Any
 import numpy as np
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Problem, Sizes
-from allocenv.core.rollout import rollout
-from allocenv.core.solver import SolverSpec
 from allocenv.problems.experts import observation
 from allocenv.problems.experts.instance_sets import DRIFTS, Layer, drifted, instance_set
 from allocenv.problems.experts.model import State, copy_expert, gpu_loads, legal
 
 
 @dataclass(frozen=True)
-class Experts(Problem):
+class Experts(Problem[State, Layer]):
     """Place the experts of a mixture-of-experts layer on GPUs, with few copies of weights over the network.
 
     The GPUs work in step, so the hottest one sets the pace. Loads drift with the traffic; every slot that gets another
@@ -41,6 +39,10 @@ class Experts(Problem):
 
     Source: DeepSeek-V3 (arXiv 2412.19437, section 3.4) for the problem, its sizes and redundant experts.
     """
+
+    may_stop = True
+    fully_observable = True
+    has_snapshot = True
 
     minimises = "hottest GPU / mean"
 
@@ -133,8 +135,6 @@ class Experts(Problem):
     def snapshot(self, instance: Layer, state: State, b: int) -> Layer:
         return instance._replace(placement=state.placement[b].copy())
 
-    resample_future = None  # nothing is hidden
-
     def for_instances(self, instances: Sequence[Layer]) -> "Experts":
         loads, held, _ = instances[0]
         return replace(self, experts=len(loads), spare=len(held) - len(loads))
@@ -156,15 +156,3 @@ class Experts(Problem):
         axes.set(title=self.render_text(state, b), xlabel="GPU", ylabel="load / mean")
         axes.legend(loc="lower right")
         return figure
-
-    @property
-    def solvers(self) -> Mapping[str, SolverSpec]:
-        from allocenv.problems.experts.solvers import SOLVERS
-
-        return SOLVERS
-
-    def expert(self, instance: Layer, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
-        from allocenv.problems.experts.solvers import greedy
-
-        (played,) = rollout(self, [instance], greedy, steps)
-        return played.actions, played.rewards

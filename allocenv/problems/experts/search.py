@@ -10,7 +10,7 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.jit import kernel, merged
-from allocenv.jit.random import next_bits, seeded
+from allocenv.jit.random import make_rng, next_bits
 from allocenv.problems.experts.model import settled
 
 ROUNDS = 4  # of undoing and descending again; a layer of 288 slots takes 5 to 10 ms
@@ -58,7 +58,7 @@ def rebalance(
     gpu = (np.arange(len(held)) * gpus // len(held)).astype(np.int32)
     copies, on_gpu = np.zeros(len(loads), np.int64), np.zeros((len(loads), gpus), np.int32)
     load, share, total = loads * gpus / loads.sum(), np.zeros(len(held)), np.zeros(gpus)
-    tables = Tables(load, before, now.copy(), gpu, seeded(seed), now, copies, on_gpu, share, total)
+    tables = Tables(load, before, now.copy(), gpu, make_rng(seed), now, copies, on_gpu, share, total)
     _search(tables, max_copies, rounds, enough)
     return settled(before, tables.best, gpus)
 

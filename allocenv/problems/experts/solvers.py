@@ -7,11 +7,11 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.core import IntArray
+from allocenv.core import FloatArray, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
-from allocenv.core.replay import better, replay
-from allocenv.core.rollout import PolicySolver
+from allocenv.core.replay import best_solution, replay
+from allocenv.core.rollout import PolicySolver, rollout
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.experts.eplb import eplb, replicate
 from allocenv.problems.experts.instance_sets import Layer
@@ -90,7 +90,7 @@ def _solver(name: str, place: Callable[..., IntArray]) -> Solver:
             actions = actions[: int(refused.argmax())]
         heaviest = instance.loads / replicate(instance.loads, problem.slots)
         bound = max(1.0, float(heaviest.max() * problem.gpus / instance.loads.sum()))
-        return replace(better(problem, instance, actions, name, began, options.start), bound=bound)
+        return replace(best_solution(problem, instance, actions, name, began, options.start), bound=bound)
 
     return solve
 
@@ -101,3 +101,14 @@ SOLVERS = {
     "eplb": SolverSpec(_solver("eplb", _from_nothing), "quick"),
     "search": SolverSpec(_solver("search", _searched), "anytime"),
 }
+
+
+def solvers_for(problem: Problem) -> dict[str, SolverSpec]:
+    """Return the solvers that suit the problem, by name."""
+    return SOLVERS
+
+
+def expert(problem: Problem, instance: Layer, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
+    """Return at most `steps` actions [n, 2] of `greedy`, and their rewards [n]."""
+    (episode,) = rollout(problem, [instance], greedy, steps)
+    return episode.actions, episode.rewards

@@ -17,7 +17,7 @@ import numpy as np
 from safetensors.numpy import load
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM, touch_last
 from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.model import NEVER, READ, STAY, WRITE, next_target, serve_on_tiers
@@ -131,7 +131,7 @@ class Reuse(NamedTuple):
 
 def empty_reuse(n: int, pages: int) -> Reuse:
     """Allocate the counts of `n` systems."""
-    reuse = blank(Reuse, B=n, M=pages, KINDS=KINDS)
+    reuse = allocate_arrays(Reuse, B=n, M=pages, KINDS=KINDS)
     reuse.leaving[:] = -1
     return reuse
 

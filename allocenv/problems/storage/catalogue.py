@@ -10,7 +10,7 @@ CATALOGUE = {
             'MultiAgentEnv("storage", mode="joint"): one agent places requests, one migrates pages; its help has a loop'
         )
     },
-    "Policies of `allocenv evaluate storage`": {name: policy.what for name, policy in POLICIES.items()},
+    "Policies of `allocenv evaluate storage`": {name: policy.description for name, policy in POLICIES.items()},
     "Traces": known_traces(),
     "Devices": {
         name: f"read {d.read_us:g} us, write {d.write_us:g} us a page" + (", moving head" if d.seek_us else "")

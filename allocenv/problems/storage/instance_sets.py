@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.instance_sets import bare_name
-from allocenv.datasets import DATASETS
+from allocenv.datasets.registry import DATASETS
 from allocenv.problems.storage.readers import find_trace
 from allocenv.problems.storage.rules import Trace
 
@@ -159,7 +159,7 @@ INSTANCE_SETS = {
     "default": f"{WINDOWS} windows each of the made-up traces {', '.join(MADE_UP)}; needs no data",
     "validation": "the same of other seeds: to choose and tune by",
     "test": f"{WINDOWS} windows of the second half of each trace in `source`; training uses the first half",
-    **{name: f"{WINDOWS} windows of the second half: {DATASETS[name].what}" for name in REAL},
+    **{name: f"{WINDOWS} windows of the second half: {DATASETS[name].description}" for name in REAL},
 }
 
 

@@ -20,18 +20,18 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import (
     ResourceState,
     empty_resource_state,
-    hold_all,
-    in_line,
-    move_piece,
+    fill_one_bin,
+    move_run,
+    run_front,
     touch,
     touch_last,
 )
 from allocenv.jit import inlined, kernel, merged
-from allocenv.jit.random import next_bits, seeded
+from allocenv.jit.random import make_rng, next_bits
 from allocenv.problems.storage.rules import BACKGROUND, CHARGED, FREE, MEAN_SQRT_DISTANCE, WEAR_CREDIT_US, Rules
 
 READ, WRITE = 0, 1
@@ -72,16 +72,16 @@ class State(NamedTuple):
 
 def empty_state(n: int, pages: int, devices: int) -> State:
     """Allocate the state of `n` systems."""
-    state = blank(State, B=n, M=pages, D=devices)
+    state = allocate_arrays(State, B=n, M=pages, D=devices)
     state.last_access[:] = state.last_move[:] = NEVER
-    state.noise[:, 0] = [seeded(b)[0] for b in range(n)]
+    state.noise[:, 0] = [make_rng(b)[0] for b in range(n)]
     return state._replace(alloc=empty_resource_state(n, pages, devices, 1, 1, 1))
 
 
 def begin(rules: Rules, s: State, b: int, at: int) -> None:
     """Start at request `at` with every page on the last device in order of address, and all clocks at zero."""
     pages = int(rules.capacity[-1])  # of this trace; the arrays may have room for more
-    hold_all(s.alloc, b, pages, rules.capacity, len(rules.capacity) - 1)
+    fill_one_bin(s.alloc, b, pages, rules.capacity, len(rules.capacity) - 1)
     s.accesses[b, :pages] = 0
     s.last_access[b, :pages] = s.last_move[b, :pages] = NEVER
     s.dirty[b, :pages] = False
@@ -244,7 +244,7 @@ def _random_write_us(timing, device):
 @merged
 def _void(s, b, page, t):
     """Drop a page from the cache."""
-    move_piece(s.alloc, b, page, page, 1, 1)
+    move_run(s.alloc, b, page, page, 1, 1)
     s.last_move[b, page] = t
     s.dirty[b, page] = False
 
@@ -437,7 +437,7 @@ def _relocate(s, b, front, back, n, target, t):
     last_move, next_held, up = s.last_move, s.alloc.next_held, target < s.alloc.bin_of[b, front]
     s.promoted[b] += n * up
     s.demoted[b] += n * (not up)
-    move_piece(s.alloc, b, front, back, n, target)
+    move_run(s.alloc, b, front, back, n, target)
     page = front
     for _ in range(n):
         last_move[b, page] = t
@@ -448,7 +448,7 @@ def _relocate(s, b, front, back, n, target, t):
 def _settle(s, b, page, end, target, t):
     """Move pages `page` to `end` - 1, none of them on the target, to the target."""
     while page < end:
-        front = in_line(s.alloc, b, page, end)
+        front = run_front(s.alloc, b, page, end)
         _relocate(s, b, front, page, front - page + 1, target, t)
         page = front + 1
 

@@ -15,7 +15,7 @@ from typing import Any
 
 import numpy as np
 
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.admission import FEATURES as ADMISSION_FEATURES
@@ -81,7 +81,7 @@ def slot_features(mode: int) -> tuple[str, ...]:
 def empty_seen(n: int, slots: int, devices: int, mode: int) -> Seen:
     """Allocate the observations of `n` windows."""
     features = {"F": len(slot_features(mode)), "G": len(BIN_FEATURES), "C": len(CONTEXT), "P": len(PLACEMENT_FEATURES)}
-    seen = blank(Seen, B=n, S=slots, D=devices, **features)
+    seen = allocate_arrays(Seen, B=n, S=slots, D=devices, **features)
     seen.slot_bin[:] = -1
     return seen
 

@@ -40,7 +40,7 @@ from allocenv.problems.storage.stacks import (
 )
 from allocenv.utils.console import progress_bar, report_console, summary_table
 from allocenv.utils.io import validate_folder, write_atomically
-from allocenv.utils.spelling import choose
+from allocenv.utils.spelling import parse_names
 
 MARGIN = 0.02  # smaller relative gains on a half do not make a setting a candidate
 TIE = 0.01  # smaller relative gains over both halves are noise
@@ -196,7 +196,7 @@ def run_advice(source: Input, devices: str, fast: str | None, loop: str | None, 
     Raises:
         ValueError: an unknown stack, a number of devices other than two, or a trace that is too short.
     """
-    names = choose(stacks, NAMES, "--stack")
+    names = parse_names(stacks, NAMES, "--stack")
     validate_folder(out)
     system = System.named(devices, parse_shares(fast), loop=loop or "closed", kind="cache")
     read = source.read()

@@ -5,7 +5,7 @@ import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -21,8 +21,7 @@ from allocenv.core import (
     Sizes,
     resource_state,
 )
-from allocenv.core.arrays import blank, named_arrays
-from allocenv.core.solver import SolverSpec
+from allocenv.core.arrays import allocate_arrays, named_arrays
 from allocenv.jit import direct
 from allocenv.problems.storage import admission, episode, model, observation, render
 from allocenv.problems.storage.episode import MODES, REWARDS, Episode, Form
@@ -36,9 +35,6 @@ from allocenv.problems.storage.instance_sets import (
     shuffled,
 )
 from allocenv.problems.storage.rules import FREE, WEAR_CREDIT_US, Requests, Rules, System, Trace, idle_us
-
-if TYPE_CHECKING:
-    from allocenv.problems.storage.solvers.registry import AdmissionFitness
 
 LIMITS = {"episode": (1, 10**9), "candidates": (1, 1000), "stride": (1, 10**9), "warm": (0, 10**9)}
 
@@ -54,7 +50,7 @@ class Stage(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Storage(Problem):
+class Storage(Problem[Episode, Window]):
     """Hybrid storage: choose the device that serves each request, and the pages that move between devices.
 
     Action: a device for the next request that has pages on slower devices. They move to the fastest one (device 0) or
@@ -98,6 +94,10 @@ class Storage(Problem):
 
     Source: Singh et al., "Sibyl", ISCA 2022; "Harmonia", arXiv 2503.20507.
     """
+
+    may_stop = True
+    instances_share_data = True
+    has_snapshot = True
 
     minimises = "mean latency / Fast-Only"
 
@@ -197,7 +197,7 @@ class Storage(Problem):
         return False
 
     @property
-    def agents(self) -> dict[str, tuple[int, ...]]:
+    def agent_slots(self) -> dict[str, tuple[int, ...]]:
         """Return agent -> its slots: Harmonia's two agents, in the joint mode. Migrations come before the request."""
         slots = tuple(range(self.sizes.slots))
         return {"migration": slots[1:], "placement": slots[:1]} if self.mode == "joint" else {}
@@ -220,23 +220,6 @@ class Storage(Problem):
     def overlap(self, one: Window, other: Window) -> bool:
         """Return whether the windows share a request."""
         return share_requests(one, other)
-
-    @property
-    def solvers(self) -> Mapping[str, SolverSpec]:
-        from allocenv.problems.storage.solvers.registry import ADMISSION_SOLVERS, SOLVERS
-
-        return SOLVERS | ADMISSION_SOLVERS if self.mode == "admission" else SOLVERS
-
-    def expert(self, instance: Window, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
-        from allocenv.problems.storage.solvers.registry import expert
-
-        return expert(self, instance, steps)
-
-    def fitness(self, **settings: Any) -> "AdmissionFitness":
-        """Return the training task of the agent `evolution`. Raises ValueError in modes other than `admission`."""
-        from allocenv.problems.storage.solvers.registry import AdmissionFitness
-
-        return AdmissionFitness(self, **settings)
 
     def for_instances(self, instances: Sequence[Window]) -> "Storage":
         return replace(self, source=Given(tuple(instances)))
@@ -355,7 +338,7 @@ class Storage(Problem):
 
     def _empty(self, n: int, pages: int) -> Episode:
         slots, devices = self.sizes.slots, self.sizes.bins
-        window = blank(episode.Progress, B=n, C=slots - 1, PARTS=episode.PARTS)
+        window = allocate_arrays(episode.Progress, B=n, C=slots - 1, PARTS=episode.PARTS)
         window.candidates[:] = resource_state.NO_ITEM
         seen = observation.empty_seen(n, slots, devices, self.form.mode)
         reuse = admission.empty_reuse(n, pages if self.mode == "admission" else 0)

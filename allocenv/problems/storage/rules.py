@@ -15,7 +15,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.problem import Immutable
+from allocenv.core.immutable import Immutable
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import read_text
 

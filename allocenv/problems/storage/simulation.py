@@ -18,7 +18,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.jit import inlined, kernel
-from allocenv.jit.random import next_bits, seeded
+from allocenv.jit.random import make_rng, next_bits
 from allocenv.problems.storage.model import STAY, State, begin, empty_state, may_migrate, migrate, reset_totals, serve
 from allocenv.problems.storage.rules import Rules, System, Trace
 
@@ -69,8 +69,8 @@ class Simulation:
         self.rules = self.system.rules(self.trace)
         self.state = empty_state(1, self.trace.n_pages, len(self.system.devices))
         begin(self.rules, self.state, 0, 0)
-        self.state.noise[0] = seeded(self.seed)
-        self.random = seeded(self.seed)
+        self.state.noise[0] = make_rng(self.seed)
+        self.random = make_rng(self.seed)
         self.latency = np.zeros(len(self.trace))
         self.measure_from_here()
 

@@ -11,7 +11,7 @@ from typing import Annotated, Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import kernel, merged
 
 _EPSILON = 1e-9
@@ -43,7 +43,7 @@ class Workspace(NamedTuple):
 
 def workspace(n: int, entities: int, abilities: int) -> Workspace:
     """Return scratch arrays for n rows."""
-    return blank(Workspace, B=n, M=entities, K=abilities)
+    return allocate_arrays(Workspace, B=n, M=entities, K=abilities)
 
 
 @kernel

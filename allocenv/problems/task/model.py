@@ -15,7 +15,7 @@ from typing import Annotated, Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import (
     NO_ITEM,
     UNPLACED,
@@ -100,7 +100,7 @@ class State(NamedTuple):
 def empty_state(n: int, shape: Shape) -> State:
     """Return blank arrays for `n` missions."""
     m, t, q, k = shape.entities, shape.slots, shape.tasks, shape.abilities
-    state = blank(State, B=n, M=m, T=t, Q=q, K=k)
+    state = allocate_arrays(State, B=n, M=m, T=t, Q=q, K=k)
     state.task[:] = -1
     return state._replace(alloc=empty_resource_state(n, m, t, k, m, 1))
 

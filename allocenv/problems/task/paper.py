@@ -23,7 +23,7 @@ from typing import Annotated, Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel
 from allocenv.problems.task.mission import Mission, build_mission
@@ -148,7 +148,7 @@ def almighty(abilities: int = 8) -> Mission:
 def empty_paper(n: int, x: Constants | None, slots: int) -> Paper:
     """Return blank arrays for `n` environments; without constants those of none."""
     entities, columns = (0, 0) if x is None else (len(x.agents), x.tasks.shape[1])
-    state = blank(Paper, B=n, M=entities, T=0 if x is None else slots, C=columns)
+    state = allocate_arrays(Paper, B=n, M=entities, T=0 if x is None else slots, C=columns)
     state.target[:] = state.task[:] = -1
     return state
 

@@ -20,13 +20,12 @@ from allocenv.core import (
     resource_state,
 )
 from allocenv.core.arrays import named_arrays
-from allocenv.core.solver import SolverSpec
 from allocenv.problems.task import model, observation, paper, proposals, raw_observation, render
 from allocenv.problems.task.cover import Workspace, workspace
 from allocenv.problems.task.instance_sets import Given, Source, find_source, instance_set, ranges_of
 from allocenv.problems.task.mission import EVENTS, Mission, Rules, rules_of, shuffled
 from allocenv.problems.task.paper import Paper
-from allocenv.problems.task.solvers.learnt import TeamFitness, shipped
+from allocenv.problems.task.solvers.learnt import shipped
 from allocenv.problems.task.solvers.learnt.features import Scratch, empty_scratch
 from allocenv.problems.task.solvers.search import task_bounds
 
@@ -44,7 +43,7 @@ class Episode(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Task(Problem):
+class Task(Problem[Episode, Mission]):
     """Multi-entity task allocation: form teams of entities for tasks, and decide when to wait.
 
     Action: (t, t) sends the whole team that is proposed for task slot t. The last pair waits until the next event.
@@ -97,6 +96,9 @@ class Task(Problem):
     Engineering Applications of AI, 2024; Dai et al., "Dynamic coalition formation and routing for multirobot task
     allocation via reinforcement learning", ICRA 2024.
     """
+
+    may_stop = True
+    has_snapshot = True
 
     preset: str = "rbf"
     mode: str = "fixed"
@@ -252,21 +254,6 @@ class Task(Problem):
         """Return the mission with the future tasks in the second half of its queue shuffled."""
         return shuffled(instance, rng)
 
-    @property
-    def solvers(self) -> Mapping[str, SolverSpec]:
-        from allocenv.problems.task.solvers.registry import PROPOSAL_SOLVERS, ROUTE_SOLVERS, TEAM_SOLVERS
-
-        return ROUTE_SOLVERS if self.rules.single else PROPOSAL_SOLVERS if self.sends_teams else TEAM_SOLVERS
-
-    def expert(self, instance: Mission, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
-        from allocenv.problems.task.solvers.registry import expert
-
-        return expert(self, instance, steps)
-
-    def fitness(self, **settings: Any) -> TeamFitness:
-        """Return the training task of the agent `evolution`: this problem's learned policy."""
-        return TeamFitness(self, **settings)
-
     def for_instances(self, instances: Sequence[Mission]) -> "Task":
         return replace(self, source=Given(tuple(instances)))
 
@@ -344,7 +331,7 @@ class Task(Problem):
             "illegal": float(s.n_illegal[b]),
         }
 
-    def refusal(self, instance: Mission, state: Episode, b: int, slot: int, placement: int) -> str:
+    def explain_illegal(self, instance: Mission, state: Episode, b: int, slot: int, placement: int) -> str:
         """Return a description of an illegal action, and why it is illegal."""
         s, (wait, none) = state.model, self.noop_action
         if self.sends_teams:
@@ -359,7 +346,7 @@ class Task(Problem):
         return f"{action}: it brings nothing that the task still lacks"
 
     def check(self, state: Episode, b: int) -> None:
-        resource_state.check_holding(state.model.alloc, b)
+        resource_state.check_links(state.model.alloc, b)
         model.check(self.rules, state.model, state.work, b)
 
     def render_text(self, state: Episode, b: int) -> str:

@@ -13,7 +13,7 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.batch import Batch
 from allocenv.jit import kernel, merged
 from allocenv.problems.task.model import (
@@ -79,7 +79,7 @@ class Proposals(NamedTuple):
 
 def empty_proposals(n: int, shape: Shape) -> Proposals:
     """Return blank arrays for n rows."""
-    return blank(Proposals, B=n, T=shape.slots, Q=shape.tasks, F=N_FEATURES)
+    return allocate_arrays(Proposals, B=n, T=shape.slots, Q=shape.tasks, F=N_FEATURES)
 
 
 @kernel

@@ -26,7 +26,7 @@ from allocenv.core.resource_state import (
     place,
     place_all,
     remove,
-    rooms,
+    room_mask,
 )
 from allocenv.jit import inlined, interpreted, kernel
 from allocenv.problems.vm.cluster import Cluster, cells_text
@@ -274,7 +274,7 @@ def _count(state: State, rules: Rules, b: int) -> None:
     state.empty_value[b], state.load_value[b], state.unit[b] = worth.emptied_value, worth.load_value, worth.unit
     state.now[b] = total_of(worth, n_chunks, n_emptied, loads)
     exists = np.arange(alloc.demand.shape[2]) < alloc.n_variants[b, :, None]
-    state.n_room[b] = (rooms(alloc.demand[b], free).sum(2) * exists).sum(1)
+    state.n_room[b] = (room_mask(alloc.demand[b], free).sum(2) * exists).sum(1)
 
 
 @inlined
@@ -594,7 +594,9 @@ class Placement:
         """
         shape = self.cluster.shape_of[vm]
         ways = self.cluster.demand[shape, : self.cluster.n_variants[shape]]
-        takes = rooms(ways, self.free) & _permits(self.state.where, 0, vm, UNPLACED, slice(None)) & (self.n_held > 0)
+        takes = (
+            room_mask(ways, self.free) & _permits(self.state.where, 0, vm, UNPLACED, slice(None)) & (self.n_held > 0)
+        )
         takes[:, but] = False
         variants, pms = np.nonzero(takes)
         if not len(pms):

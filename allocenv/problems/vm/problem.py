@@ -3,7 +3,7 @@
 Instance sets, solvers and drawing are imported when they are used.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from importlib import import_module
@@ -23,7 +23,6 @@ from allocenv.core import (
     Sizes,
     resource_state,
 )
-from allocenv.core.solver import SolverSpec
 from allocenv.problems.vm import model
 from allocenv.problems.vm.cluster import MAX_COST, Cluster
 from allocenv.problems.vm.objective import (
@@ -88,7 +87,7 @@ class Episode(NamedTuple):
 
 
 @dataclass(frozen=True)
-class VM(Problem):
+class VM(Problem[Episode, Cluster]):
     """VM rescheduling: at most `max_moves` migrations, so that free cores come in usable chunks.
 
     Action: (VM, machine * variants + variant): the VM migrates to that machine and NUMA node. The last slot with
@@ -117,6 +116,10 @@ class VM(Problem):
     Source: Ding et al., "VMR2L: Virtual Machines Rescheduling Using Reinforcement Learning in Data Centers",
     EuroSys 2025.
     """
+
+    may_stop = True
+    fully_observable = True
+    has_snapshot = True
 
     minimises = "fragment rate"
 
@@ -209,17 +212,6 @@ class VM(Problem):
         alloc, m = state.model.alloc, instance.n_vms
         return instance.moved(alloc.bin_of[b, :m], alloc.variant_of[b, :m])
 
-    @property
-    def solvers(self) -> Mapping[str, SolverSpec]:
-        from allocenv.problems.vm.solvers import solvers_for
-
-        return solvers_for(self)
-
-    def expert(self, instance: Cluster, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
-        from allocenv.problems.vm.solvers import expert
-
-        return expert(self, instance, steps)
-
     def sort_key(self, costs: Array, rewards: FloatArray) -> tuple[float, ...]:
         """Return the sort key of a result; lower is better.
 
@@ -231,8 +223,6 @@ class VM(Problem):
         if self.move_price > 0:
             return (-float(rewards.sum()),)
         return (float(costs[-1]),)
-
-    resample_future = None  # nothing is hidden
 
     def for_instances(self, instances: Sequence[Cluster]) -> "VM":
         return replace(self, source=Given(tuple(instances)))
@@ -279,7 +269,7 @@ class VM(Problem):
             "illegal": float(s.n_illegal[b]),
         }
 
-    def refusal(self, instance: Cluster, state: Episode, b: int, slot: int, placement: int) -> str:
+    def explain_illegal(self, instance: Cluster, state: Episode, b: int, slot: int, placement: int) -> str:
         """Describe an illegal action and the reason why it was refused."""
         pm, variant = divmod(placement, self.sizes.variants)
         if slot >= instance.n_vms or pm >= instance.n_pms:

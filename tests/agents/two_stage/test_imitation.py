@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 import torch
 
+import allocenv
 from allocenv.agents.two_stage.agent import Examples, ExpertEpisodes, Imitation, Imitator, any_of, without_duplicates
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
@@ -22,16 +23,21 @@ class Taught(Toy):
     def steps_left(self, state, b):
         return int(state.steps_left[b])
 
+    has_snapshot = True
+
     def snapshot(self, instance, state, b):
         return state.room[b].copy(), np.flatnonzero(state.bin_of[b] < 0)
 
-    def expert(self, instance, steps, rng):
+    def plan_greedily(self, instance, steps, rng):
         room, waiting = instance
         plan = []
         for item in waiting[: min(steps, room.sum())]:
             plan.append((item, room.argmax()))
             room[room.argmax()] -= 1
         return np.array(plan, np.int32), np.array([item + 1.0 for item, _ in plan])
+
+
+allocenv.register(allocenv.ProblemSpec(Taught, expert=Taught.plan_greedily))
 
 
 def imitator(network, problems, **settings):

@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 from stable_baselines3.common.logger import Logger
 
+import allocenv
 from allocenv import Problem, Sizes
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.two_stage import TwoStageSolver
@@ -57,8 +58,11 @@ class Makespan(Problem):
     def observe(self, state, out, lo, hi):
         out.slots[..., 0], out.slot_mask[:], out.bins[..., 0] = state.jobs, state.jobs > 0, state.loads
 
-    def expert(self, instance, steps, rng):
+    def fixed_plan(self, instance, steps, rng):
         return self.plan, [-1.0] * len(self.plan)
+
+
+allocenv.register(allocenv.ProblemSpec(Makespan, expert=Makespan.fixed_plan))
 
 
 def first_step(problem):

@@ -48,7 +48,7 @@ def test_the_same_seed_gives_the_same_allocation(name):
 
 @every
 def test_a_rule_says_what_it_does_and_whence_it_comes(name):
-    assert re.fullmatch(r".+ \(.*\d{4}\.\d{5}\)", RULES[name].what)
+    assert re.fullmatch(r".+ \(.*\d{4}\.\d{5}\)", RULES[name].description)
 
 
 def test_oracles_and_unknown_names_need_more():

@@ -26,7 +26,7 @@ from allocenv.problems.storage.readers import find_trace
 from allocenv.problems.storage.rules import PAGE_BYTES, System, Trace
 from allocenv.problems.storage.simulation import Fixed, Simulation, second_half
 from allocenv.problems.storage.solvers import POLICIES
-from allocenv.problems.storage.solvers.registry import AdmissionPolicy
+from allocenv.problems.storage.solvers.registry import AdmissionFitness, AdmissionPolicy
 from tests.reference.storage_admission_reference import SlowReuse
 from tests.reference.storage_reference import SlowStorage
 
@@ -157,8 +157,10 @@ def test_the_shipped_weights_beat_random_admission(name):
 
 def test_only_mode_admission_has_a_course():
     with pytest.raises(ValueError, match="expected mode `admission`, got 'placement'"):
-        Storage(mode="placement").course()
-    course = Storage(mode="admission", episode=300, warm=300).course(missions=2)
+        AdmissionFitness(
+            Storage(mode="placement"),
+        )
+    course = AdmissionFitness(Storage(mode="admission", episode=300, warm=300), missions=2)
     start = course.start()
     returns = course.returns(np.stack([start, -start]), np.random.default_rng(0))
     assert returns.shape == (2, 2)

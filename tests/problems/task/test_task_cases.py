@@ -12,6 +12,7 @@ from typer.testing import CliRunner
 
 from allocenv.cli.app import app
 from allocenv.core.solver import SolverOptions
+from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.plan import PlanOptions, plan_mission
 from allocenv.problems.task.plan.document import plan_json
 from allocenv.problems.task.plan.figure import plan_figure
@@ -145,7 +146,7 @@ def test_each_route_has_its_own_colour_and_name_on_a_map(tmp_path):
 def test_routes_are_followed_to_their_end_however_short_the_limit():
     problem = Task("dcmrta")
     rng = np.random.default_rng(0)
-    solution = problem.solvers["oracle_routing"].solver(
+    solution = solvers_of(problem)["oracle_routing"].solver(
         problem, problem.sample_instance(rng), SolverOptions(0.001, rng)
     )
 
@@ -159,7 +160,7 @@ def test_no_solver_judges_by_an_episode_that_was_cut_off(name):
     problem = Task(action="entity")
     rng = np.random.default_rng(0)
     mission = problem.sample_instance(rng)
-    hurried = problem.solvers[name].solver(problem, mission, SolverOptions(1e-9, rng))
-    greedy = problem.solvers["greedy"].solver(problem, mission, SolverOptions(np.inf, rng))
+    hurried = solvers_of(problem)[name].solver(problem, mission, SolverOptions(1e-9, rng))
+    greedy = solvers_of(problem)["greedy"].solver(problem, mission, SolverOptions(np.inf, rng))
 
     assert hurried.objective < greedy.objective

@@ -5,6 +5,7 @@ import pytest
 
 from allocenv.core.batch import Batch
 from allocenv.core.solver import Solution, SolverOptions
+from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.readers.benchmarks import benchmark
@@ -97,13 +98,13 @@ def test_solvers_return_what_they_were_given_where_it_is_no_worse():
     here = problem.for_instances([mission])
     found = [
         entry.solver(here, mission, SolverOptions(0.05, np.random.default_rng(0)))
-        for entry in here.solvers.values()
+        for entry in solvers_of(here).values()
         if entry.role != "none"
     ]
     best = min((one for one in found if len(one.actions)), key=lambda solution: solution.objective)
     start = Solution(best.actions, best.objective, found_by="start")
     assert (
-        problem.solvers["random_teams"].solver(here, mission, SolverOptions(10.0, np.random.default_rng(0), start))
+        solvers_of(problem)["random_teams"].solver(here, mission, SolverOptions(10.0, np.random.default_rng(0), start))
         is start
     )
 

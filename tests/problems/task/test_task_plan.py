@@ -8,13 +8,14 @@ import numpy as np
 import pytest
 
 from allocenv.core.solver import SolverOptions
+from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.plan import PlanOptions, run_plan
 from allocenv.problems.task.plan.episode import IMPOSSIBLE, make_plan
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.render import render_episode
 from allocenv.utils.errors import InputError
-from allocenv.utils.plotting import png
+from allocenv.utils.plotting import to_png
 
 ENTITIES = "id,cost,ability_1,x,y\nann,1,4,0,0\nbob,8,4,0,0\n"
 TASKS = "id,value,need_1,x,y\nroof,10,4,2,0\nmoon,99,50,0,0\n"
@@ -35,11 +36,11 @@ def test_a_plan_adds_up_to_what_the_environment_pays():
     problem = Task("rbf", n_entities=10, n_tasks=8, action="entity")
     mission = problem.sample_instance(np.random.default_rng(0))
     held = problem.for_instances([mission])
-    solution = held.solvers["greedy"].solver(held, mission, SolverOptions(10.0, np.random.default_rng(0)))
+    solution = solvers_of(held)["greedy"].solver(held, mission, SolverOptions(10.0, np.random.default_rng(0)))
     plan = make_plan(held, mission, solution.actions, source="here")
     assert plan.net == pytest.approx(-solution.objective)
     assert len(plan.services) + len(plan.unserved) == 8
-    assert png(render_episode(held, mission, solution.actions)).startswith(b"\x89PNG")
+    assert to_png(render_episode(held, mission, solution.actions)).startswith(b"\x89PNG")
 
 
 def test_a_benchmark_is_planned_by_its_own_rules_only_where_it_is_named(tmp_path: Path, capsys):

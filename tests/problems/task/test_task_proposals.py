@@ -11,6 +11,7 @@ from allocenv.core.batch import Batch
 from allocenv.core.rollout import rollout
 from allocenv.core.solver import SolverOptions
 from allocenv.heuristics import random_legal
+from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.proposals import EXTRA_COST, OUTRANKED, SCORE, SHARED, BestProposal
@@ -114,7 +115,7 @@ def test_teams_are_the_default_where_they_leave_together(preset):
 @pytest.mark.parametrize("name", ["linear_cma", "greedy", "round_genetic"])
 def test_policies_that_form_their_own_teams_refuse_team_actions(name):
     rng = np.random.default_rng(0)
-    solver = Task(action="entity").solvers[name].solver
+    solver = solvers_of(Task(action="entity"))[name].solver
 
     with pytest.raises(ValueError, match="Expected action='entity'"):
         solver(Task(), Task().sample_instance(rng), SolverOptions(1.0, rng))
@@ -123,7 +124,7 @@ def test_policies_that_form_their_own_teams_refuse_team_actions(name):
 def test_the_shipped_networks_beat_the_best_rule():
     problem, options = Task(action="team"), SolverOptions(1.0, np.random.default_rng(0))
     missions = [mission for _, mission in problem.instance_set("training")][:6]
-    solvers = {**problem.solvers, **pretrained_solvers(problem)}
+    solvers = {**solvers_of(problem), **pretrained_solvers(problem)}
     two_stage, generalist, rule = (
         sum(solvers[name].solver(problem, mission, options).objective for mission in missions)
         for name in ("two_stage", "generalist", "patience")

@@ -8,11 +8,13 @@ from safetensors.numpy import save
 
 from allocenv.core.batch import Batch
 from allocenv.core.solver import SolverOptions
+from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.learnt import (
     PARTS,
     LinearPolicy,
+    TeamFitness,
     as_parts,
     earned,
     from_parts,
@@ -165,13 +167,13 @@ def test_routing_is_refused():
     problem = Task("dcmrta")
     with pytest.raises(ValueError, match="teams leave together"):
         earned(problem, [problem.sample_instance(np.random.default_rng(0))], patience()[None])
-    assert "linear_cma" not in problem.solvers
+    assert "linear_cma" not in solvers_of(problem)
 
 
 def test_the_solver_plans_what_the_policy_earns():
     problem = Task(n_tasks=6, action="entity")
     mission = problem.sample_instance(np.random.default_rng(0))
-    found = problem.solvers["linear_cma"].solver(
+    found = solvers_of(problem)["linear_cma"].solver(
         problem.for_instances([mission]), mission, SolverOptions(10.0, np.random.default_rng(0))
     )
     assert found.objective == pytest.approx(-earned(problem, [mission], shipped("rbf")[None])[0, 0])
@@ -199,9 +201,11 @@ def test_a_wrong_file_is_named(tmp_path):
 
 
 def test_the_course_starts_at_patience_and_varies_sizes_and_load():
-    fitness = Task(n_tasks=4, action="entity").fitness(missions=4, varied=0.5)
+    fitness = TeamFitness(Task(n_tasks=4, action="entity"), missions=4, varied=0.5)
     np.testing.assert_array_equal(fitness.start(), patience())
-    np.testing.assert_array_equal(Task(n_tasks=4, action="entity").fitness(start_at="shipped").start(), shipped("rbf"))
+    np.testing.assert_array_equal(
+        TeamFitness(Task(n_tasks=4, action="entity"), start_at="shipped").start(), shipped("rbf")
+    )
     shares = fitness.returns(np.stack([fitness.start()] * 2), np.random.default_rng(0))
     assert shares.shape == (2, 4)
     np.testing.assert_array_equal(shares[0], shares[1])

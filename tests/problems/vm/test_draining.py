@@ -16,7 +16,7 @@ from allocenv.problems.vm.plan.check import check_plan, read_plan, run_check
 from allocenv.problems.vm.plan.steps import Plan, write_plan
 from allocenv.problems.vm.problem import problem_of
 from allocenv.problems.vm.readers import read_cluster
-from allocenv.problems.vm.solvers import PLACING, SOLVERS
+from allocenv.problems.vm.solvers.registry import PLACING, SOLVERS
 from tests.support.vm_examples import random_cluster
 
 

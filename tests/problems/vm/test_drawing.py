@@ -8,7 +8,7 @@ from allocenv.heuristics import random_legal
 from allocenv.problems.vm import render
 from allocenv.problems.vm.cluster import PM, VM, build_cluster
 from allocenv.problems.vm.problem import VM as Problem
-from allocenv.utils.plotting import pixels
+from allocenv.utils.plotting import to_pixels
 
 CELL = {"cpu": 8000, "memory": 8192}
 
@@ -84,7 +84,7 @@ def test_chunks_too_large_for_a_bin_a_unit_share_bins():
 def test_a_figure_is_drawn_at_any_size(n_pms, objective):
     problem = Problem(n_pms=n_pms, objective=objective)
     cluster = problem.sample_instance(np.random.default_rng(0))
-    picture = pixels(render.figure_before_after(cluster, problem.rules, cluster))
+    picture = to_pixels(render.figure_before_after(cluster, problem.rules, cluster))
     assert picture.shape == (682, 1210, 3)
     assert picture.std() > 10
 
@@ -93,7 +93,7 @@ def test_a_figure_outlines_the_machines_that_changed():
     cluster = snapshot()
     rules = Problem.on(cluster, objective="cpu:8").rules
     after = cluster.moved(np.array([1, 2]), cluster.variant_of)
-    still = pixels(render.figure_before_after(cluster, rules, cluster))
-    moved = pixels(render.figure_before_after(cluster, rules, after))
+    still = to_pixels(render.figure_before_after(cluster, rules, cluster))
+    moved = to_pixels(render.figure_before_after(cluster, rules, after))
     assert (still != moved).any()
     assert "1 move" in render.headline(render.view_of_clusters(cluster, rules, after))

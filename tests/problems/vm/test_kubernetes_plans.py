@@ -16,7 +16,7 @@ from allocenv.problems.vm.plan.steps import Plan
 from allocenv.problems.vm.readers import read_cluster
 from allocenv.problems.vm.readers.kubernetes import read_kubernetes
 from allocenv.problems.vm.render import figure_of_plan
-from allocenv.problems.vm.solvers import PLACING, SOLVERS
+from allocenv.problems.vm.solvers.registry import PLACING, SOLVERS
 from allocenv.utils.errors import InputError
 from tests.reference.kubernetes_scheduler import Judge
 from tests.support.fuzz_kubernetes import refused_steps

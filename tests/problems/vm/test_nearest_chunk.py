@@ -5,13 +5,14 @@ import pytest
 
 from allocenv.core.replay import replay
 from allocenv.core.solver import SolverOptions
+from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.problem import VM
 
 
 def play(problem, name, seed):
     rng = np.random.default_rng(seed)
     cluster = problem.sample_instance(rng)
-    solution = problem.solvers[name].solver(problem, cluster, SolverOptions(np.inf, rng))
+    solution = solvers_of(problem)[name].solver(problem, cluster, SolverOptions(np.inf, rng))
     return replay(problem, cluster, solution.actions)
 
 
@@ -32,4 +33,4 @@ def test_its_plan_ends_with_the_last_move_that_pays():
 
 @pytest.mark.parametrize("objective", ["empty", "balance", "pending", "cpu:64x2", "cpu:16+empty", "cpu:16+balance"])
 def test_it_is_not_offered_for_objectives_that_it_ignores(objective):
-    assert "nearest_chunk" not in VM(n_pms=6, objective=objective).solvers
+    assert "nearest_chunk" not in solvers_of(VM(n_pms=6, objective=objective))

@@ -8,9 +8,9 @@ from allocenv.core.solver import SolverOptions
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, ClusterError, Group, build_cluster
 from allocenv.problems.vm.objective import Objective, compile_rules
 from allocenv.problems.vm.problem import VM as Rescheduling
-from allocenv.problems.vm.solvers import SOLVERS
 from allocenv.problems.vm.solvers.layout import compact
 from allocenv.problems.vm.solvers.places import BUCKETS, places_of
+from allocenv.problems.vm.solvers.registry import SOLVERS
 
 CORES = {"cpu": 16_000}
 

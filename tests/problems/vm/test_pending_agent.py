@@ -13,12 +13,13 @@ from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core.batch import Batch
 from allocenv.core.solver import SolverOptions
 from allocenv.heuristics import random_legal
+from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.cluster import Waiting
 from allocenv.problems.vm.objective import build_with_waiting, places_of
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.readers.kubernetes import read_kubernetes
-from allocenv.problems.vm.solvers import moves_of
 from allocenv.problems.vm.solvers.ejection import eject
+from allocenv.problems.vm.solvers.registry import moves_of
 from allocenv.problems.vm.solvers.room import reach
 from tests.reference.vm_pending_features import Features
 from tests.reference.vm_reference import home, replay
@@ -102,7 +103,7 @@ def ejections(cluster, rules):
 def test_the_expert_places_important_vms_and_moves_others_only_for_them():
     problem, rng = VM(objective="pending", n_pms=8, max_moves=40), np.random.default_rng(1)
     cluster = problem.sample_instance(rng)
-    actions, rewards = problem.expert(cluster, 40, rng)
+    actions, rewards = spec_of(problem).expert(problem, cluster, 40, rng)
     waited = places_of(cluster)[cluster.bin_of[actions[:, 0]]]
     assert waited[-1]
     assert ((rewards > 0) == waited).all()

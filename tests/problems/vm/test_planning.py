@@ -3,16 +3,17 @@
 import numpy as np
 import pytest
 
+from allocenv import plan
 from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
 from allocenv.core.replay import replay
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
-from allocenv.planner import plan
+from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.cluster import PM, build_cluster
 from allocenv.problems.vm.cluster import VM as Record
 from allocenv.problems.vm.plan import plan_snapshot
 from allocenv.problems.vm.problem import VM
-from allocenv.problems.vm.solvers import SOLVERS, moves_of, solver, target_of
+from allocenv.problems.vm.solvers.registry import SOLVERS, moves_of, solver, target_of
 from tests.support.small_clusters import random_cluster
 from tests.support.vm_crowded_clusters import crowded_cluster
 
@@ -127,8 +128,8 @@ def test_a_start_that_is_better_is_handed_back(name):
 def test_the_same_seed_gives_the_same_expert_plan():
     cluster = crowded_cluster(7)
     problem = VM.on(cluster, objective="cpu:4", max_moves=3)
-    actions, rewards = problem.expert(cluster, 3, np.random.default_rng(0))
-    again, _ = problem.expert(cluster, 3, np.random.default_rng(1))
+    actions, rewards = spec_of(problem).expert(problem, cluster, 3, np.random.default_rng(0))
+    again, _ = spec_of(problem).expert(problem, cluster, 3, np.random.default_rng(1))
     checked = replay(problem, cluster, actions)
     assert len(actions)
     assert actions.tolist() == again.tolist()

@@ -3,7 +3,7 @@
 In terms of the core: sample = item, task = bin. Vectorised with NumPy over all rows; nothing to compile.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Annotated, Any, NamedTuple
@@ -11,7 +11,7 @@ from typing import Annotated, Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FeatureNames, FloatArray, IntArray, LongArray, Observation, Sizes
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.batch import Batch
 from allocenv.core.problem import ILLEGAL_REWARD, Outcome, Problem
 from allocenv.core.rollout import Policy, PolicySolver, rollout
@@ -46,7 +46,7 @@ class State(NamedTuple):
 
 
 @dataclass(frozen=True)
-class BestOfN(Problem):
+class BestOfN(Problem[State, Tasks]):
     """Best-of-n sampling with a verifier: which task gets the next sample of a fixed model, and when to stop.
 
     A task is solved by its first sample that passes. All tasks share one budget.
@@ -72,6 +72,9 @@ class BestOfN(Problem):
 
     Source: adaptive best-of-k (arXiv 2410.04707) for the problem; samples of CodeT (arXiv 2207.10397).
     """
+
+    may_stop = True
+    has_snapshot = True
 
     minimises = "share of unsolved tasks"
 
@@ -111,7 +114,7 @@ class BestOfN(Problem):
         return int(state.steps_left[b])
 
     def allocate_state(self, n: int) -> State:
-        return blank(State, B=n, T=self.tasks)
+        return allocate_arrays(State, B=n, T=self.tasks)
 
     def sample_instance(self, rng: np.random.Generator) -> Tasks:
         if self.instances:
@@ -209,14 +212,6 @@ class BestOfN(Problem):
     def instance_set(self, name: str) -> Iterator[tuple[str, Tasks]]:
         return instance_set(name, self.tasks, self.prior)
 
-    @property
-    def solvers(self) -> Mapping[str, SolverSpec]:
-        return SOLVERS
-
-    def expert(self, instance: Tasks, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
-        (played,) = rollout(self, [instance], posterior_index, steps)
-        return played.actions, played.rewards
-
     def render_text(self, state: State, b: int) -> str:
         return render.render_text(self._view(state, b))
 
@@ -284,3 +279,14 @@ def _entry(name: str, rule: Policy) -> SolverSpec:
 
 
 SOLVERS = {name: _entry(name, rule) for name, rule in RULES.items()}
+
+
+def solvers_for(problem: Problem) -> dict[str, SolverSpec]:
+    """Return the solvers that suit the problem, by name."""
+    return SOLVERS
+
+
+def expert(problem: Problem, instance: Tasks, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
+    """Return at most `steps` actions [n, 2] of `posterior_index`, and their rewards [n]."""
+    (episode,) = rollout(problem, [instance], posterior_index, steps)
+    return episode.actions, episode.rewards

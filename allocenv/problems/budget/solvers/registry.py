@@ -66,7 +66,7 @@ def _raise_the_widest(e, oracle, actions):
                     actions[b, 0], actions[b, 1] = j, pool * n_levels + level
 
 
-def expert(problem: Problem, instance: Instance, steps: int) -> tuple[IntArray, FloatArray]:
+def expert(problem: Problem, instance: Instance, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
     """Return at most `steps` actions of `signal_index`, the best rule, and their rewards."""
     (played,) = rollout(problem, [instance], signal_index, steps)
     return played.actions, played.rewards
@@ -78,3 +78,8 @@ SOLVERS = {
     "signal_index": SolverSpec(PolicySolver(lambda *_: signal_index, "signal_index"), "quick"),
     "oracle_signal": SolverSpec(PolicySolver(lambda *_: oracle_signal, "oracle_signal"), "none"),
 }
+
+
+def solvers_for(problem: Problem) -> dict[str, SolverSpec]:
+    """Return the solvers that suit the problem, by name."""
+    return SOLVERS

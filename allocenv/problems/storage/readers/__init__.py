@@ -220,10 +220,10 @@ def _are_spc(lines: list[str]) -> bool:
 
 def known_traces() -> dict[str, str]:
     """Return the names of the traces that need no file, with their descriptions: real ones, then made-up ones."""
-    from allocenv.datasets import DATASETS
+    from allocenv.datasets.registry import DATASETS
     from allocenv.problems.storage.generator import PRESETS
 
-    return {name: dataset.what for name, dataset in DATASETS.items() if dataset.problem == "storage"} | {
+    return {name: dataset.description for name, dataset in DATASETS.items() if dataset.problem == "storage"} | {
         name: f"made up like {name}: {w.write_share:.0%} writes, {w.mean_kib:g} KiB, {w.unique_pages} pages"
         for name, w in PRESETS.items()
     }
@@ -246,7 +246,7 @@ def find_trace(name: str, seed: int = 0) -> Trace:
 
 @cache
 def _known_trace(name: str, seed: int) -> Trace | None:
-    from allocenv.datasets import DATASETS
+    from allocenv.datasets.registry import DATASETS
 
     if name in DATASETS and DATASETS[name].problem == "storage":
         return read_trace(data_file(DATASETS[name].files[0]))

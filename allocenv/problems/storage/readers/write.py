@@ -14,7 +14,7 @@ from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.storage.readers.formats import oracle_bytes
 from allocenv.problems.storage.readers.text import SECTOR
 from allocenv.problems.storage.rules import Trace
-from allocenv.utils.io import pack, write_atomically
+from allocenv.utils.io import compress, write_atomically
 
 EPOCH_100NS = 128_166_372_000_000_000  # start of MSR's traces, 22 February 2007
 LIMIT_32 = 2**32
@@ -116,4 +116,4 @@ def write_packed(path: str, content: bytes) -> None:
 
         write_atomically(path, zstandard.ZstdCompressor().compress(content))
     else:
-        write_atomically(path, pack(path, content))
+        write_atomically(path, compress(path, content))

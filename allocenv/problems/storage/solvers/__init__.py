@@ -31,7 +31,7 @@ from allocenv.problems.storage.simulation import (
     tuned_cde,
 )
 from allocenv.utils.hashing import checksum, fingerprint
-from allocenv.utils.spelling import choose
+from allocenv.utils.spelling import parse_names
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -121,7 +121,7 @@ def choose_policies(names: str, part: str = PARTS[0]) -> dict[str, MethodSpec]:
         raise ValueError(f"--part: expected one of {', '.join(PARTS)}, got {part!r}.")
     exported = {name: _exported(name) for name in map(str.strip, names.split(",")) if name.endswith(".json")}
     known = POLICIES | exported
-    chosen = {name: known[name] for name in choose(names, known, "--policies")}
+    chosen = {name: known[name] for name in parse_names(names, known, "--policies")}
     trained = [name for name, policy in chosen.items() if policy.trained_before and part != PARTS[0]]
     if trained and names.strip() != "all":
         raise ValueError(

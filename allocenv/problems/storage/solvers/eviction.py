@@ -18,7 +18,7 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.model import STAY, may_write, next_target, serve_by_page
 from allocenv.problems.storage.rules import System, Trace
@@ -247,7 +247,7 @@ class Clairvoyant:
 
 
 def _held_by(pages: int, capacity: int, longest: int) -> Held:
-    held = blank(Held, C=capacity, M=pages, L=longest)
+    held = allocate_arrays(Held, C=capacity, M=pages, L=longest)
     held.slot[:] = OUTSIDE
     return held
 
@@ -293,7 +293,7 @@ class Queues(NamedTuple):
 def empty_queues(pages: int, capacity: int, longest: int) -> Queues:
     """Return empty queues for a trace whose longest request has so many pages."""
     small = max(1, capacity // 10)
-    queues = blank(Queues, M=pages, L=longest)
+    queues = allocate_arrays(Queues, M=pages, L=longest)
     queues.older[:] = queues.newer[:] = np.arange(pages + 4)
     queues.limit[:] = capacity, small, capacity - small, int(0.9 * capacity)
     return queues

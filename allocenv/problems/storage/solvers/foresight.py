@@ -23,7 +23,7 @@ import numpy as np
 from allocenv.core import Array, LongArray
 from allocenv.core.resource_state import NO_ITEM, touch_last
 from allocenv.jit import inlined, kernel
-from allocenv.jit.random import next_bits, seeded
+from allocenv.jit.random import make_rng, next_bits
 from allocenv.problems.storage.admission import (
     access_us,
     coming_us,
@@ -467,7 +467,7 @@ class Foresight:
         self.predictor = new_predictor(
             trace.n_pages, int(self.rules.capacity[0]), unit, asked, rng, 1 + int(self.set.viewed.max())
         )
-        self.random = seeded(seed)
+        self.random = make_rng(seed)
         self.begin()
 
     def begin(self) -> None:

@@ -13,7 +13,7 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import inlined, kernel
 from allocenv.jit.random import next_bits
 from allocenv.problems.storage.solvers.learner import adam, backward, forward, training_arrays
@@ -64,7 +64,7 @@ class History(NamedTuple):
 
 def empty_history(pages: int, capacity: int) -> History:
     """Return a history without accesses."""
-    history = blank(History, M=pages, N=(pages >> NEAR) + 1, R=(pages >> FAR) + 1)
+    history = allocate_arrays(History, M=pages, N=(pages >> NEAR) + 1, R=(pages >> FAR) + 1)
     history.spans[:] = np.array(SPANS) * capacity
     history.last[:] = -NO_INTERVAL
     history.trait[:, :2] = np.log1p(NO_INTERVAL) / 16
@@ -199,7 +199,7 @@ def new_predictor(
     """
     rents, bounds = np.array(VIEWS[:views]).T
     network = training_arrays(np.array([len(FEATURES), *HIDDEN, 1], np.int64), rng)
-    predictor = blank(Predictor, V=views, M=pages, F=len(FEATURES), Q=QUEUE, R=MEMORY)._replace(
+    predictor = allocate_arrays(Predictor, V=views, M=pages, F=len(FEATURES), Q=QUEUE, R=MEMORY)._replace(
         **{**network, "acting": network["training"].copy()},
         horizon=HORIZON * capacity,
         delay=DELAY * capacity,

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import inlined, kernel
 from allocenv.jit.random import next_bits
 from allocenv.problems.storage.model import NEVER
@@ -292,7 +292,7 @@ def empty_learner(levels: LongArray, hidden: tuple[int, ...], outputs: int, rng:
 
 def empty_memory(entries: int, features: int) -> Memory:
     """Return an empty replay memory."""
-    return blank(Memory, R=entries, F=features)
+    return allocate_arrays(Memory, R=entries, F=features)
 
 
 @kernel

@@ -132,7 +132,7 @@ ADMISSION_SOLVERS = {  # of mode `admission`
 }
 
 
-def expert(problem: "Storage", window: Window, steps: int) -> tuple[IntArray, FloatArray]:
+def expert(problem: "Storage", window: Window, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
     """Return actions [n, 2] and rewards [n] of the next `steps` steps of `admission` or the best rule."""
     if problem.mode == "admission":
         (learned,) = rollout(problem, [window], AdmissionPolicy(shipped_weights()), steps)
@@ -210,3 +210,8 @@ class AdmissionPolicy:
             admitted & batch.placement_mask(np.zeros(batch.n, np.int32))[:, 0], 0, batch.problem.sizes.bins - 1
         )
         return np.stack([np.zeros(batch.n), device], axis=1).astype(np.int32)
+
+
+def solvers_for(problem: "Storage") -> dict[str, SolverSpec]:
+    """Return the solvers that suit the problem, by name."""
+    return SOLVERS | ADMISSION_SOLVERS if problem.mode == "admission" else SOLVERS

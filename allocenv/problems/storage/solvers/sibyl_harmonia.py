@@ -23,10 +23,10 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
-from allocenv.jit.random import next_bits, seeded
+from allocenv.jit.random import make_rng, next_bits
 from allocenv.problems.storage.model import NEVER, STAY, may_migrate, migrate, serve
 from allocenv.problems.storage.rules import System, Trace
 from allocenv.problems.storage.simulation import Simulation
@@ -191,7 +191,7 @@ class Sibyl:
             empty_memory(learning.replay, len(levels)),
             atom_scratch(),
             np.zeros(len(levels), np.uint8),
-            seeded(seed),
+            make_rng(seed),
         )
 
     def __call__(self, run: Simulation, n: int) -> None:
@@ -239,7 +239,7 @@ class MigrationState(NamedTuple):
 
 def empty_migration(learner: Learner, memory: Memory, pages: int) -> MigrationState:
     """Return a migration agent before its first batch."""
-    state = blank(MigrationState, X=CANDIDATES, F=len(learner.levels), QUEUE=QUEUE, M=pages)
+    state = allocate_arrays(MigrationState, X=CANDIDATES, F=len(learner.levels), QUEUE=QUEUE, M=pages)
     state.queue[:] = NO_ITEM
     return state._replace(learner=learner, memory=memory)
 
@@ -428,7 +428,7 @@ class Harmonia:
             PlacementState(*placing, np.zeros(len(levels), np.uint8)),
             empty_migration(*moving, trace.n_pages),
             np.zeros(1, np.int64),
-            seeded(seed),
+            make_rng(seed),
         )
 
     def __call__(self, run: Simulation, n: int) -> None:

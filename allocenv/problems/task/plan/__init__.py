@@ -19,7 +19,7 @@ from allocenv.problems.task.readers import MissionFile, read_mission_file, read_
 from allocenv.problems.task.solvers.routing import most_value, plan_routing
 from allocenv.utils.console import report_console
 from allocenv.utils.io import validate_folder, write_atomically
-from allocenv.utils.plotting import png, prepare_drawing
+from allocenv.utils.plotting import prepare_drawing, to_png
 
 MOST_LEFT = 30  # tasks that are not served, in the terminal
 
@@ -56,7 +56,7 @@ def run_plan(input: Path, out: Path, options: PlanOptions) -> Plan:
     by_rules = options.preset is None or PRESET_RULES[options.preset].makespan
     document, notes, maps = (plan_mission if by_rules else _plan_game)(console, input, options)
     written = write_plan(document, out)
-    write_atomically(out / "plan.png", png(plan_figure(document, *maps)))
+    write_atomically(out / "plan.png", to_png(plan_figure(document, *maps)))
     for violation in document.violations:
         console.print(f"Broken by work that has begun: {violation}.", soft_wrap=True)
     if options.table and document.services:
@@ -115,10 +115,11 @@ def _size(mission: FieldMission) -> str:
 
 def _plan_game(console: Console, input: Path, options: PlanOptions) -> Planned:
     """Plan by the rules of a published benchmark, in its environment."""
-    from allocenv.planner import plan
+    from allocenv.planner import run_portfolio
     from allocenv.problems.task.plan.episode import make_plan
     from allocenv.problems.task.problem import Task
     from allocenv.problems.task.readers.benchmarks import SLOTS, mission_from
+    from allocenv.problems.task.solvers.registry import solvers_for
     from allocenv.problems.task.solvers.search import upper_bound
 
     if options.speed is not None:
@@ -136,7 +137,7 @@ def _plan_game(console: Console, input: Path, options: PlanOptions) -> Planned:
         def tell(at: float, who: str, cost: float) -> None:
             progress.update(task, description=f"net {0.0 - cost:.2f} by {who}")
 
-        found = plan(problem, mission, options.seconds, options.seed, solvers=problem.solvers, listener=tell)
+        found = run_portfolio(problem, mission, solvers_for(problem), options.seconds, options.seed, listener=tell)
     document = make_plan(
         problem, mission, found.solution.actions, source=str(input),
         bound=-max(found.bound, -upper_bound(problem, mission)), found_by=found.solution.found_by,

@@ -22,8 +22,8 @@ from allocenv.problems.task.mission import MAX_AMOUNT
 from allocenv.problems.task.readers.unknown_fields import expected_instead, is_descriptive
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import read_text
-from allocenv.utils.spelling import nearest
-from allocenv.utils.tables import read_records, separator_of, with_point
+from allocenv.utils.spelling import closest_name
+from allocenv.utils.tables import read_records, separator_of, with_decimal_point
 
 
 class Field(NamedTuple):
@@ -212,7 +212,7 @@ def mission_of(source: str, content: Any, carry: Sequence[str] = ()) -> MissionF
 
 def hint(name: str, known: Iterable[str]) -> str:
     """Return "; did you mean 'x'" with the nearest known name, to end a message; "" if none is near."""
-    near = nearest(name, known, 0.6)
+    near = closest_name(name, known, 0.6)
     return f"; did you mean {near!r}" if near else ""
 
 
@@ -239,7 +239,7 @@ def _known(source: str, where: str, name: str, fields: dict[str, Field]) -> Fiel
 
 def _meant(name: str, fields: dict[str, Field]) -> str:
     """Return the known field that a name resembles or that has this name in other tools; "" if there is none."""
-    near = nearest(re.sub(r"[\s-]+", "_", name), (*fields, *ALSO, *MEANT), 0.8)
+    near = closest_name(re.sub(r"[\s-]+", "_", name), (*fields, *ALSO, *MEANT), 0.8)
     near = near if near in fields else MEANT.get(near, near)
     return near if ALSO.get(near, near) in fields else ""
 
@@ -377,7 +377,7 @@ def _refuse_unused_levels(jobs: list[Row], abilities: Sequence[str]) -> None:
 def _table(source: str, text: str, key: str, fields: dict[str, Field]) -> list[tuple[str, dict[str, Any]]]:
     """Return the lines of a CSV file as records; `key` is the field of its columns for abilities."""
     rows: list[tuple[str, dict[str, Any]]] = []
-    number = with_point if separator_of(text) != "," else str
+    number = with_decimal_point if separator_of(text) != "," else str
     for line, cells in read_records(source, text, as_written=True):
         where, record = f"line {line}", dict[str, Any]()
         for column, cell in cells.items():

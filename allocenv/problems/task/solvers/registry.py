@@ -73,7 +73,7 @@ ROUTE_SOLVERS: dict[str, SolverSpec] = {
 }
 
 
-def expert(problem: "Task", mission: Mission, steps: int) -> tuple[IntArray, FloatArray]:
+def expert(problem: "Task", mission: Mission, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
     """Return the first `steps` actions [n, 2] of an expert, and their rewards [n].
 
     The expert is the learned policy; for routing presets it is the best earliest-start rule on this mission.
@@ -83,3 +83,10 @@ def expert(problem: "Task", mission: Mission, steps: int) -> tuple[IntArray, Flo
         policies = [(BestProposal if problem.sends_teams else LinearPolicy)(shipped(problem.preset))]
     best = min((rollout(problem, [mission], policy)[0] for policy in policies), key=lambda played: played.cost)
     return best.actions[:steps], best.rewards[:steps]
+
+
+def solvers_for(problem: "Task") -> dict[str, SolverSpec]:
+    """Return the solvers that suit the problem, by name."""
+    if problem.rules.single:
+        return ROUTE_SOLVERS
+    return PROPOSAL_SOLVERS if problem.sends_teams else TEAM_SOLVERS

@@ -12,7 +12,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.batch import Batch
 from allocenv.jit import kernel, merged
-from allocenv.jit.random import next_bits, seeded
+from allocenv.jit.random import make_rng, next_bits
 from allocenv.problems.task.mission import travel_times
 from allocenv.problems.task.model import OPEN, State
 from allocenv.problems.task.solvers.teams import no_plans, plan_actions
@@ -163,7 +163,7 @@ def genetic(
     sums, fitness = np.zeros((n + 1, ability.shape[1] + 1)), np.zeros(population)
     _evolve(
         np.hstack([cost, np.zeros((f, 1))]), ability, need, value.astype(np.float64), genes, sums, fitness,
-        seeded(int(rng.integers(2**31))), generations,
+        make_rng(int(rng.integers(2**31))), generations,
     )  # fmt: skip
     best = genes[generations % 2, 0]
     return tidied(cost, ability, need, value, np.where(best < n, best, IDLE))

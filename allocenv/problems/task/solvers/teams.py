@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.batch import Batch
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.core.rollout import rollout
@@ -236,7 +236,7 @@ class TeamPolicy:
 
 def _scratch(s: State, rng: np.random.Generator) -> Scratch:
     (n, m), (t, k) = s.cost.shape, s.slot_need.shape[1:]
-    scratch = blank(Scratch, B=n, M=m, T=t, K=k)
+    scratch = allocate_arrays(Scratch, B=n, M=m, T=t, K=k)
     scratch.planned[:], scratch.expected[:], scratch.worth[:] = -1, -1, 1.0
     scratch.rng[:] = rng.integers(1, 2**63, n, dtype=np.uint64)
     return scratch

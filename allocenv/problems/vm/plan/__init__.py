@@ -10,9 +10,9 @@ import numpy as np
 
 from allocenv.core import Array, IntArray
 from allocenv.core.clock import perf_counter
-from allocenv.core.resource_state import rooms
+from allocenv.core.resource_state import room_mask
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
-from allocenv.planner import PlanResult, plan
+from allocenv.planner import PlanResult, run_portfolio
 from allocenv.problems.vm.cluster import Cluster, full_names
 from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import (
@@ -52,7 +52,8 @@ from allocenv.problems.vm.plan.steps import (
 )
 from allocenv.problems.vm.plan.violations import violations_of
 from allocenv.problems.vm.problem import VM, problem_of
-from allocenv.problems.vm.solvers import REACH_SHARE, is_small, moves_of
+from allocenv.problems.vm.solvers.registry import REACH_SHARE, is_small, moves_of
+from allocenv.problems.vm.solvers.registry import solvers_for as default_solvers
 
 if TYPE_CHECKING:
     from allocenv.problems.vm.solvers.savings import Saved
@@ -100,7 +101,7 @@ def plan_snapshot(
     wave_cap: int = WAVE_CAP,
     host_cap: int = HOST_CAP,
     worth: float = 0.5,
-    solvers_for: Callable[[VM], Mapping[str, SolverSpec]] = lambda problem: problem.solvers,
+    solvers_for: Callable[[VM], Mapping[str, SolverSpec]] = default_solvers,
     listener: Callable[[VM, float], None] | None = None,
 ) -> Planned:
     """Return the best plan for a snapshot found within `seconds`. Its first moves repair rules that are broken now.
@@ -304,7 +305,7 @@ def _search(
             solvers = {"counting": SolverSpec(partial(_counted, ends=True), "quick"), **solvers}
         elif problem.goal is None and (problem.move_price == 0 or problem.objective == "empty"):
             solvers["counting"] = SolverSpec(_counted, "quick")
-        found = plan(problem, cluster, seconds - shortening, seed, solvers=solvers, listener=tell)
+        found = run_portfolio(problem, cluster, solvers, seconds - shortening, seed, listener=tell)
         steps = [(int(vm), int(pm), int(variant)) for vm, pm, variant in moves_of(problem, found.solution.actions)]
         moves = placed_last(cluster, without_useless(cluster, problem.rules, steps))
         if shortening and moves and not found.proven:
@@ -657,7 +658,7 @@ def with_preferences(cluster: Cluster, rules: Rules, steps: list[Transfer], seco
         return any(name in rule.vms or name in rule.others for rule in cluster.preferences if rule.name in broken)
 
     for i, (vm, _, variant) in enumerate(steps):
-        is_open = cluster.active & cluster.allowed[cluster.class_of[vm]] & rooms(end.demand(vm, variant), end.free)
+        is_open = cluster.active & cluster.allowed[cluster.class_of[vm]] & room_mask(end.demand(vm, variant), end.free)
         if rules.empty_weight:  # an emptied machine may be dearer than another, which the objective does not see
             is_open &= end.n_held > 0
         for pm in np.flatnonzero(is_open).tolist():

@@ -6,7 +6,7 @@ from dataclasses import replace
 import numpy as np
 
 from allocenv.core import BoolArray, LongArray
-from allocenv.core.resource_state import rooms
+from allocenv.core.resource_state import room_mask
 from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster import Cluster, singular
 from allocenv.problems.vm.model import Placement
@@ -99,7 +99,7 @@ def _why_held(now: Placement, vm: int, emptied: BoolArray, takes: BoolArray, oth
     if not allowed.any():
         return "may run on no other machine"
     ways = cluster.demand[shape, : cluster.n_variants[shape]]
-    room = rooms(ways, now.free).any(0) & ~emptied
+    room = room_mask(ways, now.free).any(0) & ~emptied
     rules = {
         "has room only on machines that take no VMs now": ~takes,
         "may not run on the machines with room": ~allowed,
@@ -112,6 +112,6 @@ def _why_held(now: Placement, vm: int, emptied: BoolArray, takes: BoolArray, oth
     open_to_it = ~emptied & takes & allowed
     for name, amount in takes_of(cluster, vm).items():
         rows = [row for row, of_row in enumerate(cluster.row_names) if in_mib(of_row, 0)[0] == name]
-        if not (rooms(ways[:, rows], now.free[rows]) & open_to_it).any():
+        if not (room_mask(ways[:, rows], now.free[rows]) & open_to_it).any():
             return f"{otherwise}: no machine open to it has {amount_text(name, amount)} free"
     return otherwise

@@ -15,7 +15,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core.clock import perf_counter
-from allocenv.core.resource_state import rooms
+from allocenv.core.resource_state import room_mask
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import MEASURED_CPU, Rules, avoiding
@@ -223,7 +223,7 @@ class _Search:
         """Return the legal move of the VM that gains most, and then keeps most preferences. None: no move gains."""
         cluster = self.cluster
         shape = cluster.shape_of[vm]
-        has_room = rooms(cluster.demand[shape, : cluster.n_variants[shape]], self.now.free)
+        has_room = room_mask(cluster.demand[shape, : cluster.n_variants[shape]], self.now.free)
         spreads = cluster.spreads_of.get(vm, [])
         preferences = self.preferences_of[cluster.vm_ids[vm]]
 

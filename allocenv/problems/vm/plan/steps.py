@@ -52,7 +52,7 @@ from rich.table import Table
 from rich.text import Text
 
 from allocenv.core import LongArray
-from allocenv.core.resource_state import rooms
+from allocenv.core.resource_state import room_mask
 from allocenv.problems.vm.cluster import Cluster, Overcommit, cells_text
 from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import (
@@ -276,7 +276,7 @@ class _Wave:
         if vm in self.moving or any(self.at_host[host] >= self.host_cap for host in (source, pm)):
             return False
         need = self.now.demand(vm, variant)
-        if not rooms(need, self.free[:, [pm]]).all():
+        if not room_mask(need, self.free[:, [pm]]).all():
             return False
         return all(
             int(self.now.others(group, vm)[pm]) + self.coming[group, self.now.domain(group, pm)]
@@ -405,7 +405,7 @@ def _reason(
     for j in _after(i, later["empties", step.source] if rules.empty_weight else []):
         return f"helps to empty {source} (move {j + 1})"
     for j in _after(i, later["comes", step.source]):
-        if not rooms(steps[j].needed, (steps[j].room - step.left)[:, None]).all():
+        if not room_mask(steps[j].needed, (steps[j].room - step.left)[:, None]).all():
             waits = is_place(cluster, steps[j].source)
             return f"makes room on {source} for {cluster.vm_ids[steps[j].vm]}{'' if waits else f' (move {j + 1})'}"
     for j in _after(i, later["comes", step.source]):

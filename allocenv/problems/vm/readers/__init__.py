@@ -22,7 +22,7 @@ from msgspec.msgpack import encode
 
 from allocenv.problems.vm.cluster import INT_MAX, Cluster, Overcommit, broken_groups
 from allocenv.utils.errors import InputError
-from allocenv.utils.io import as_text, read_content, read_text
+from allocenv.utils.io import decode_text, read_content, read_text
 from allocenv.utils.tables import read_cells
 
 FORMATS = ("bytedance", "kubernetes", "openb", "openstack", "proxmox", "rvtools", "table")
@@ -129,7 +129,7 @@ def detect_format(path: Path) -> tuple[str, bytes | None]:
         if content.startswith(_WORKBOOKS):
             return "rvtools", None
         if content.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):  # as PowerShell redirects output
-            content = as_text(str(path), content).encode()
+            content = decode_text(str(path), content).encode()
         first = content[:1000].removeprefix(BOM_UTF8).lstrip()
         if re.match(rb'\[|\{[^\[{]*"data"\s*:', first) and re.search(rb'"node\\?/', content):
             return "proxmox", content
@@ -138,7 +138,7 @@ def detect_format(path: Path) -> tuple[str, bytes | None]:
             if found is None:
                 raise _unknown(path, "other JSON")
             return ("bytedance" if found[1] == b"cluster_list" else "kubernetes"), content
-    text = "" if content is None else as_text(str(path), content).lstrip()
+    text = "" if content is None else decode_text(str(path), content).lstrip()
     if text.startswith(("apiVersion:", "items:", "- ")):
         raise InputError(str(path), "content", "YAML", "JSON, as from `kubectl get nodes,pods -A -o json`")
     header = set(next(read_cells(str(path), text[: 1 << 16]), (0, list[str]()))[1])
@@ -339,7 +339,7 @@ def read_json(path: str | Path, content: str | bytes | None = None, read: Any = 
             return Field(source, ("document",), decode(content, type=_form(read)))
         except (ValueError, RecursionError):
             pass  # no JSON, or a part has another form: the errors of the whole text say what is wrong
-    text = as_text(source, content) if isinstance(content, bytes) else content
+    text = decode_text(source, content) if isinstance(content, bytes) else content
     try:
         value = _parts(json.loads(text, parse_constant=_refuse_constant), read)
     except RecursionError:

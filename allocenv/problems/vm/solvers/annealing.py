@@ -20,7 +20,7 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import has_room_in
 from allocenv.core.solver import never
 from allocenv.jit import kernel
-from allocenv.jit.random import next_bits, seeded
+from allocenv.jit.random import make_rng, next_bits
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.solvers.greedy import greedy_moves
@@ -187,7 +187,7 @@ def tour_of(layout: Layout, max_moves: int, seed: int) -> Tour:
         n_touched=n_touched,
         movers=_movers(layout),
         threshold=-np.log((np.arange(1024) + 0.5) / 1024),
-        random=seeded(seed),
+        random=make_rng(seed),
     )
 
 

@@ -6,7 +6,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.core.resource_state import UNPLACED, rooms
+from allocenv.core.resource_state import UNPLACED, room_mask
 from allocenv.jit import interpreted
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import RACK, Placement
@@ -52,7 +52,7 @@ class Scored(Placement):
         shape = cluster.shape_of[vm]
         gains = np.full((cluster.n_pms, cluster.demand.shape[1]), -np.inf)
         free, demand = self.free, cluster.demand[shape, : cluster.n_variants[shape]]
-        takes = rooms(demand, free) & permits(self.state.where, 0, vm, UNPLACED, slice(None))
+        takes = room_mask(demand, free) & permits(self.state.where, 0, vm, UNPLACED, slice(None))
         for variant, fits in enumerate(takes):
             gains[fits, variant] = (
                 self._gain(free[:, fits] - demand[variant, :, None], self.n_held[fits] + 1) - now[fits]

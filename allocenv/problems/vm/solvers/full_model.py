@@ -15,7 +15,7 @@ from numba.core.compiler_lock import global_compiler_lock
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.core.mip import run_model
+from allocenv.core.mip import run_cp_sat
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, Worth, chunks_of, term_rows
 from allocenv.utils.pause import paused
@@ -360,7 +360,7 @@ class Model:
         solver = self.cp.CpSolver()
         solver.parameters.num_workers = workers
         solver.parameters.random_seed = 0
-        status = run_model(solver, self.model, seconds)
+        status = run_cp_sat(solver, self.model, seconds)
         if status not in (self.cp.OPTIMAL, self.cp.FEASIBLE, self.cp.INFEASIBLE):  # CP-SAT then reports 0 as bound
             return Found(None, 0.0 if self.goal is not None else np.inf)
         bound = float(solver.best_objective_bound)

@@ -10,7 +10,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.core.resource_state import UNPLACED, has_room_in, rooms
+from allocenv.core.resource_state import UNPLACED, has_room_in, room_mask
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import RACK, Placement
@@ -81,7 +81,7 @@ def drain(cluster: Cluster, rules: Rules, max_moves: int, seconds: float = np.in
             if place is None:
                 now.put(vm, *home)
                 ways = cluster.demand[cluster.shape_of[vm], : cluster.n_variants[cluster.shape_of[vm]]]
-                if not tried and not rooms(ways, now.free[:, [machine]]).any():
+                if not tried and not room_mask(ways, now.free[:, [machine]]).any():
                     stuck.add((int(kind[vm]), int(cluster.class_of[vm])))
                 break
             now.put(vm, *place)

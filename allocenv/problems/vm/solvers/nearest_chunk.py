@@ -11,7 +11,7 @@ import numpy as np
 from allocenv.core import FloatArray, Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
-from allocenv.core.replay import better, replay
+from allocenv.core.replay import best_solution, replay
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, SolverOptions
 
@@ -81,4 +81,4 @@ class NearestChunk:
         actions = PolicySolver(lambda *_: self)(problem, instance, options._replace(start=None)).actions
 
         returns = np.cumsum([0.0, *replay(problem, instance, actions).rewards])
-        return better(problem, instance, actions[: returns.argmax()], "nearest_chunk", began, options.start)
+        return best_solution(problem, instance, actions[: returns.argmax()], "nearest_chunk", began, options.start)

@@ -10,7 +10,7 @@ import numpy as np
 
 from allocenv.core import IntArray, LongArray
 from allocenv.jit import inlined, kernel
-from allocenv.jit.random import next_bits, seeded
+from allocenv.jit.random import make_rng, next_bits
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.solvers.layout import (
@@ -58,7 +58,7 @@ def ordered(
     wanted = wanted_moves(layout, target_bin, target_variant)
     tried = np.empty(wanted.shape, np.int64)
     budget = len(wanted) if max_moves is None else max_moves
-    random = seeded(0)
+    random = make_rng(0)
     if len(wanted) <= budget:
         for attempt in range(ATTEMPTS):
             after = copied(layout)

@@ -17,7 +17,7 @@ from allocenv.core import Array, BoolArray, LongArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.solver import never
 from allocenv.jit import inlined, kernel
-from allocenv.jit.random import next_bits, seeded
+from allocenv.jit.random import make_rng, next_bits
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.solvers.layout import (
@@ -88,7 +88,7 @@ class Packing:
         self.made: list[list[int]] = []  # moves that lead to `start`, in large clusters
         self.best: list[list[int]] = []  # moves from `start` to `now`
         self.spent = self.cost = 0.0  # of these moves
-        self.rng, self.random = np.random.default_rng(seed), seeded(seed)
+        self.rng, self.random = np.random.default_rng(seed), make_rng(seed)
 
     @property
     def moves(self) -> list[list[int]]:

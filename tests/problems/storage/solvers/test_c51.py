@@ -8,7 +8,7 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
-from allocenv.jit.random import seeded
+from allocenv.jit.random import make_rng
 from allocenv.problems.storage.solvers.learner import (
     decide,
     empty_learner,
@@ -52,7 +52,7 @@ def test_a_step_goes_down_the_gradient_of_the_cross_entropy():
     memory.bins[:], memory.next_bins[:] = [1, 1, 30, 10, 0, 1], [2, 0, 5, 40, 0, 0]
     memory.action[:], memory.reward[:], memory.written[0] = 1, 0.05, 2
     before = learner.training.copy()
-    loss = learn_c51(learner, memory, atoms, 0.9, 1.0, 1e-3, 4, seeded(0))
+    loss = learn_c51(learner, memory, atoms, 0.9, 1.0, 1e-3, 4, make_rng(0))
 
     weights = torch.tensor(before, requires_grad=True)
 
@@ -79,7 +79,7 @@ def test_a_step_goes_down_the_gradient_of_the_cross_entropy():
 def test_learning_reaches_the_reward_of_each_action():
     """Without a future (gamma 0) the expected return of an action becomes its reward."""
     learner = empty_learner(sibyl_levels(2), (20, 30), 2 * ATOMS, np.random.default_rng(0))
-    memory, atoms, random = empty_memory(100, 6), atom_scratch(), seeded(0)
+    memory, atoms, random = empty_memory(100, 6), atom_scratch(), make_rng(0)
     memory.action[:] = np.arange(100) % 2
     memory.reward[:] = np.where(memory.action == 0, 0.2, 0.6)
     memory.written[0] = 100

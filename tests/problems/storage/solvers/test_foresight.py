@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from allocenv.core import resource_state
-from allocenv.jit.random import seeded
+from allocenv.jit.random import make_rng
 from allocenv.problems.storage.model import begin, empty_state, serve
 from allocenv.problems.storage.rules import System, Trace
 from allocenv.problems.storage.simulation import Simulation, second_half
@@ -138,7 +138,7 @@ def placed(value, system=H_AND_M, pages=8, fast=()):
     p = predictor(trace.n_pages, unit=1.0, worth=1.0)  # every page on the device is worth 1 us
     p.value[:, 7], p.valued_at[:, 7] = value, 0
     protected, room = none_protected(trace.n_pages), np.zeros(1, np.int64)
-    found = foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, seeded(0))
+    found = foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, make_rng(0))
     return found, room[0]
 
 
@@ -186,7 +186,7 @@ def test_the_last_page_of_an_extent_saves_what_the_others_could_not(value, comes
     p.value[:], p.valued_at[:] = value, 0
     assert (2 * value * (slow - fast) / whole > 57) == comes
     history, protected, room = empty_history(2, 2), none_protected(2), np.zeros(1, np.int64)
-    found = foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, seeded(0))
+    found = foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, make_rng(0))
     assert found == comes
 
 
@@ -231,7 +231,7 @@ def test_an_extent_leaves_as_a_whole():
     p = predictor(trace.n_pages)
     p.value[:, 2:], p.valued_at[:, 2:] = 99.0, 0
     protected, room = none_protected(trace.n_pages), np.zeros(1, np.int64)
-    assert foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, seeded(0))
+    assert foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, make_rng(0))
     serve(trace.requests, rules, s, 0, 0, room[0])
     assert s.alloc.bin_of[0].tolist() == [1, 1, 0, 0]
 

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from allocenv.core.resource_state import check
-from allocenv.jit.random import seeded
+from allocenv.jit.random import make_rng
 from allocenv.problems.storage.rules import System, Trace
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.learner import (
@@ -99,7 +99,7 @@ def test_q_learning_reaches_the_reward_of_each_action():
     memory.action[:] = np.arange(100) % 2
     memory.reward[:] = np.where(memory.action == 0, 0.2, 0.6)
     memory.written[0] = 100
-    random = seeded(0)
+    random = make_rng(0)
     losses = [learn_q(learner, memory, 0.0, 1e-2, 32, random) for _ in range(500)]
     assert losses[-1] < 1e-5 < losses[0]
 

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from allocenv.jit.random import seeded
+from allocenv.jit.random import make_rng
 from allocenv.problems.storage.admission import place_us
 from allocenv.problems.storage.model import begin, empty_state, serve
 from allocenv.problems.storage.rules import System, Trace
@@ -69,7 +69,7 @@ def test_the_run_that_leaves_is_the_cheapest_of_its_slow_twin(accounting, data):
     trace, rules, s, p, history = holding(pages.tolist(), held, values, accounting)
     asked = data.draw(st.integers(0, n - 1))  # the request's own page never leaves
     caution = 1.0 if accounting == "charged" else 0.0
-    protected, random = none_protected(n), seeded(data.draw(st.integers(0, 99)))
+    protected, random = none_protected(n), make_rng(data.draw(st.integers(0, 99)))
     protect_request(protected, asked, 1)
     front, back, lost = cheapest_run(trace.requests, rules, s, 0, caution, 0, p, history, 0, protected, random)
     may = [k and i != asked for i, k in enumerate(held)]
@@ -88,7 +88,7 @@ def comes(value):
     """Whether a page that will save so much replaces one of four neighbours worth nothing; and who else leaves."""
     trace, rules, s, p, history = holding([0, 1, 2, 3, 9], [True] * 4 + [False], [0.0] * 4 + [value])
     protected, room = none_protected(trace.n_pages), np.zeros(1, np.int64)
-    found = foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, seeded(0))
+    found = foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, make_rng(0))
     if found:
         serve(trace.requests, rules, s, 0, 0, room[0])
     return found, s.alloc.bin_of[0].tolist()
@@ -111,7 +111,7 @@ def test_runs_that_leave_for_one_request_are_different_ones():
     p = new_predictor(trace.n_pages, 4, 1.0, 2.0, np.random.default_rng(0))
     p.value[:], p.valued_at[:] = [9.0, 1.0, 0.0, 9.0, 99.0, 99.0], 0
     history, protected, room = empty_history(trace.n_pages, 4), none_protected(trace.n_pages), np.zeros(1, np.int64)
-    assert foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, seeded(0))
+    assert foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, make_rng(0))
     assert room[0] == 0
     serve(trace.requests, rules, s, 0, 0, room[0])
     assert s.alloc.bin_of[0].tolist() == [0, 1, 1, 0, 0, 0]
@@ -131,7 +131,7 @@ def test_a_price_is_what_places_cost_lately():
 def test_who_finds_a_free_place_looks_now_and_then_at_what_places_cost():
     """Else a price that was once too high would never be corrected: nobody would come, and nobody leave."""
     trace, rules, s, p, history = holding([0, 1, 2, 3, 9], [True] * 4 + [False], [2.0] * 5)
-    price, protected, random = new_price(rules), none_protected(5), seeded(0)
+    price, protected, random = new_price(rules), none_protected(5), make_rng(0)
     protect_request(protected, 4, 1)
     price[0] = 1000.0
     for _ in range(5_000):

@@ -9,7 +9,7 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import inlined, kernel
 from allocenv.problems.task.model import CLOSED, OPEN, Shape, cost_of, travel, value_at
@@ -87,7 +87,7 @@ class Scratch(NamedTuple):
 def empty_scratch(n: int, shape: Shape) -> Scratch:
     """Return blank arrays for n rows."""
     sizes = {"M": shape.entities, "T": shape.slots, "K": shape.abilities, "N_FEATURES": N_FEATURES}
-    scratch = blank(Scratch, B=n, **sizes)
+    scratch = allocate_arrays(Scratch, B=n, **sizes)
     scratch.planned[:] = scratch.expected[:] = scratch.task[:] = -1
     return scratch
 

@@ -25,11 +25,11 @@ from typing import Annotated, NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.core.arrays import blank
+from allocenv.core.arrays import allocate_arrays
 from allocenv.core.clock import perf_counter
 from allocenv.core.solver import never
 from allocenv.jit import kernel
-from allocenv.jit.random import next_bits, seeded
+from allocenv.jit.random import make_rng, next_bits
 from allocenv.problems.task.solvers.routing.schedule import TOLERANCE, Routing, Timing
 
 HOT, COLD = 0.015, 0.00015  # temperatures of times, as shares of the length of the first plan
@@ -136,9 +136,9 @@ def anneal(
     x = ground_of(problem)
     n, r, k = problem.n_tasks, problem.n_robots, problem.need.shape[1]
     width = int(min(r, max(problem.need.sum(axis=1).max(), 1)))
-    s = blank(Routes, T=n, R=r, K=k, W=width)
-    now, best = (blank(Kept, T=n, W=width) for _ in range(2))
-    s.random[:] = seeded(seed)
+    s = allocate_arrays(Routes, T=n, R=r, K=k, W=width)
+    now, best = (allocate_arrays(Kept, T=n, W=width) for _ in range(2))
+    s.random[:] = make_rng(seed)
     now.value[:] = best.value[:] = 1e300
     wander(x, s, now, best, 1, np.inf, 1.0, True)
     length = max(s.makespan[0] - s.start[s.order[: s.served[0]]].min(initial=np.inf), 1e-9)

@@ -1,0 +1,23 @@
+"""A base class that makes frozen dataclasses cheap to copy and to pickle."""
+
+from dataclasses import fields
+from typing import Any
+
+from typing_extensions import Self
+
+
+class Immutable:
+    """A frozen dataclass whose cached properties depend on its fields alone.
+
+    A copy is the object itself, so copying an environment copies neither traces nor compiled code. A pickle holds only
+    the fields; cached properties are recomputed on demand.
+    """
+
+    def __copy__(self) -> Self:
+        return self
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> Self:
+        return self
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {field.name: getattr(self, field.name) for field in fields(self)}  # type: ignore[arg-type]

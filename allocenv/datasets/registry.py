@@ -1,0 +1,299 @@
+"""Published data for the benchmarks: its sources, its licences, and the files made from it.
+
+`allocenv data get` (see `download.py`) downloads it into the data folder.
+"""
+
+from typing import NamedTuple
+
+
+class Dataset(NamedTuple):
+    """Data set: files of a public GitHub repository, pinned to a commit, and the data files made from them."""
+
+    problem: str
+    description: str
+    licence: str  # of the data, or of the repository that contains it
+    cite: str
+    repository: str  # OWNER/NAME
+    commit: str
+    originals: tuple[str, ...]
+    sha256: str  # of the originals, joined in this order
+    files: tuple[str, ...]  # below the data folder
+    content_sha256: str  # of the files, unpacked and joined
+    convert: str = "copy"  # name of the function in `convert.py` that makes the files from the originals
+    only_named: str = ""  # reason why it is downloaded only by name
+
+
+_KEPT = [i for i in range(50) if i % 3 != 2]  # published figures refer to two of every three problems
+_GAP = """
+    a05100 a05200 a10200 a20100 b05100 b05200 b10200 b20100 c05100 c0515_1 c0515_2 c0515_4 c0515_5 c05200 c0520_2
+    c0520_3 c0520_5 c0525_1 c0525_3 c0525_4 c0530_1 c0530_2 c0530_4 c0530_5 c0824_2 c0824_3 c0824_5 c0832_1 c0832_3
+    c0832_4 c0840_1 c0840_2 c0840_4 c0840_5 c0848_2 c0848_3 c0848_5 c10200 c1030_1 c1030_3 c1030_4 c10400 c1040_1
+    c1040_2 c1040_4 c1040_5 c1050_2 c1050_3 c1050_5 c1060_1 c1060_3 c1060_4 c20100 c201600 c20400 c30900 c40400
+    c60900 d05100 d05200 d10200 d10400 d20100 d201600 d20400 d30900 d40400 d60900 e05100 e05200 e10200 e10400 e20100
+    e201600 e20400 e30900 e40400 e60900
+""".split()  # noqa: SIM905
+_OPENB = ("node_list_all_node", "pod_list_default", "pod_list_gpuspec33")
+_ROADEF = [f"{part}_{i}" for part in ("a1", "a2") for i in range(1, 6)]
+_W106 = "simulator/src/main/resources/com/github/benmanes/caffeine/cache/simulator/parser/cloud_physics/w106.trace.xz"
+
+DATASETS: dict[str, Dataset] = {
+    "medium": Dataset(
+        problem="vm",
+        description="ByteDance's Medium snapshot: 279 machines, 2,089 VMs",
+        licence="Apache-2.0",
+        cite="Ding et al., VMR2L, EuroSys 2025",
+        repository="bytedance/DRL-based-VM-Rescheduling",
+        commit="a1232df1bce7851c991229fd7a34871f0685f5f0",
+        originals=("data/reset_vm_pm_id_clear2.json",),
+        sha256="60a4db31443d83f8d5d18ce95ade9adeb62b67d0f8ee19360a68ed0d9de1ee1f",
+        files=("vm/bytedance/medium.json.gz",),
+        content_sha256="0bfe37206a8dcd7f9b6dfb3b8fbd0266b557e157fa234a46c8e95c4de2e631c5",
+        convert="compact_json",
+    ),
+    "large": Dataset(
+        problem="vm",
+        description="ByteDance's Large snapshot: 1,176 machines, 4,546 VMs",
+        licence="Apache-2.0",
+        cite="Ding et al., VMR2L, EuroSys 2025",
+        repository="bytedance/DRL-based-VM-Rescheduling",
+        commit="a1232df1bce7851c991229fd7a34871f0685f5f0",
+        originals=("data/reset_vm_pm_id_clear_big2.json",),
+        sha256="3155d73bded95f3f236f074618a6b7a5601edb2c48898e6bc2e3c5d0a7c65a19",
+        files=("vm/bytedance/large.json.gz",),
+        content_sha256="412949545db2bc639cdb3e8107fae9b8b2a7845007420f441aab0a44d32d731d",
+        convert="compact_json",
+    ),
+    "openb": Dataset(
+        problem="vm",
+        description="OpenB: 1,523 nodes and 8,152 pods of a GPU cluster",
+        licence="Apache-2.0",
+        cite="Weng et al., Beware of Fragmentation, USENIX ATC 2023",
+        repository="hkust-adsl/kubernetes-scheduler-simulator",
+        commit="8f3d6417353c5083c6d56617f255fadd8dc306bc",
+        originals=tuple(f"data/csv/openb_{part}.csv" for part in _OPENB),
+        sha256="435667776f1cea2a1eb1e1d73b80f4824120ac2dacd3bb6c75d8feacf3e3b138",
+        files=tuple(f"vm/openb/openb_{part}.csv.gz" for part in _OPENB),
+        content_sha256="435667776f1cea2a1eb1e1d73b80f4824120ac2dacd3bb6c75d8feacf3e3b138",
+    ),
+    "roadef2012": Dataset(
+        problem="vm",
+        description="ROADEF/EURO challenge 2012, set A",
+        licence="ISC",
+        cite="ROADEF/EURO challenge 2012, Google",
+        repository="gturri/roadef2012",
+        commit="563177f9ea9170d9b6c663252c44e05bf644d288",
+        originals=tuple(f"instances/{part}_{i}.txt" for part in ("assignment", "model") for i in _ROADEF),
+        sha256="eea23d03a5652d282421a831d9ab916a06c7dace03410f78570817d8ae4d9dbd",
+        files=tuple(f"vm/roadef2012/A/{part}_{i}.txt.gz" for part in ("assignment", "model") for i in _ROADEF),
+        content_sha256="eea23d03a5652d282421a831d9ab916a06c7dace03410f78570817d8ae4d9dbd",
+        only_named="nothing reads it yet",
+    ),
+    "roadef2012_bounds": Dataset(
+        problem="vm",
+        description="costs at the start and lower bounds of roadef2012",
+        licence="none",
+        cite="ROADEF/EURO challenge 2012, Google",
+        repository="wjaskowski/roadef-challange-2012-public",
+        commit="02ae65a3e903692d334260eb752d7f5ee20f9a31",
+        originals=tuple(f"data/A/{part}_{i}.txt" for part in ("lb", "original_cost") for i in _ROADEF),
+        sha256="347ab7be690d4582798b378e1317f0bda7e7494394719e5b5841bd8847c0ecce",
+        files=tuple(f"vm/roadef2012/A/{part}_{i}.txt.gz" for part in ("lb", "original_cost") for i in _ROADEF),
+        content_sha256="347ab7be690d4582798b378e1317f0bda7e7494394719e5b5841bd8847c0ecce",
+        only_named="nothing reads it yet, and its repository has no licence",
+    ),
+    "cloudphysics": Dataset(
+        problem="storage",
+        description="a VMware virtual disk, 2 h, reads and writes with times",
+        licence="GPL-3.0 (repository)",
+        cite="Waldspurger et al., SHARDS, FAST 2015",
+        repository="cacheMon/libCacheSim",
+        commit="0252dcfc0c9f8f5ee400369a5bbb9265b7535261",
+        originals=("data/cloudPhysicsIO.vscsi",),
+        sha256="3e67d66a07e9292bb47f6c765eb24ab3ea3f1f7de7d64a1b9e8c28b38b7439b9",
+        files=("storage/cloudphysics_sample.csv.xz",),
+        content_sha256="6a45dd5f3449fc278fab64f52b8f6da0f97c37efed882c6c30d80ab36a1634f0",
+        convert="vscsi_trace",
+    ),
+    "w106": Dataset(
+        problem="storage",
+        description="CloudPhysics w106, page ids only",
+        licence="Apache-2.0",
+        cite="Waldspurger et al., SHARDS, FAST 2015; Zhong et al., LIRS2, SYSTOR 2021",
+        repository="ben-manes/caffeine",
+        commit="ccef95542a9181182a60f5c6c33d2a0642c73574",
+        originals=(_W106,),
+        sha256="679615d555d3f0c26771b0afd859caeee54e236908cd60105d08b547abadba21",
+        files=("storage/cloudphysics_w106.u32le.xz",),
+        content_sha256="de302113703eb11098a4be9ab41ce9d9ab743e804a159660448c1c60d76e5c19",
+    ),
+    "financial1": Dataset(
+        problem="storage",
+        description="OLTP at a financial institution, the first 10,000 requests",
+        licence="BSD-style",
+        cite="UMass Trace Repository, SPC Financial1",
+        repository="huaicheng/ssdsim",
+        commit="f4112896c8e8439382fe9f9dca20052d1b5c936d",
+        originals=("example.ascii",),
+        sha256="e834010fa51a97c6cb411aba8df468aa4241ee1ed6445252f2fb6da675b2c745",
+        files=("storage/umass_financial1_first10k.csv.xz",),
+        content_sha256="5033a076890ba772668a72fd088bb9e03e818428388bd13e717229913f956549",
+        convert="disksim_trace",
+    ),
+    "OLTP": Dataset(
+        problem="storage",
+        description="a CODASYL database, reads of pages without times",
+        licence="none, to be cited",
+        cite="Megiddo and Modha, ARC, FAST 2003",
+        repository="moka-rs/cache-trace",
+        commit="ef0a9de8cf0202a1f2fee186a0af497774b0f0a9",
+        originals=("arc/OLTP.lis.zst",),
+        sha256="2a81096104b6de28aae54558b764bb32fe2ac3beb8a7dcdee1259af8798d3531",
+        files=("storage/arc_OLTP.csv.xz",),
+        content_sha256="bffe4a0a5d225f9f187a6926c821f857bebf85ac88a3f52a7593c4a480cd4ca7",
+        convert="arc_trace",
+    ),
+    "P2": Dataset(
+        problem="storage",
+        description="a Windows NT workstation, reads without times",
+        licence="none, to be cited",
+        cite="Megiddo and Modha, ARC, FAST 2003",
+        repository="moka-rs/cache-trace",
+        commit="ef0a9de8cf0202a1f2fee186a0af497774b0f0a9",
+        originals=("arc/P2.lis.zst",),
+        sha256="ac686282cd29e715066f7370eecf64c36060218537d51483a7834ad6cf400aed",
+        files=("storage/arc_P2.csv.xz",),
+        content_sha256="455557bc857771632351ed00536fcbdc6e8beb1c2f3f12d7bb2964a966738c52",
+        convert="arc_trace",
+    ),
+    "P3": Dataset(
+        problem="storage",
+        description="a Windows NT workstation, reads without times",
+        licence="none, to be cited",
+        cite="Megiddo and Modha, ARC, FAST 2003",
+        repository="moka-rs/cache-trace",
+        commit="ef0a9de8cf0202a1f2fee186a0af497774b0f0a9",
+        originals=("arc/P3.lis.zst",),
+        sha256="4110048c690756400675b14f200989fae351b62147705dac9637bbcff6d29751",
+        files=("storage/arc_P3.csv.xz",),
+        content_sha256="3e5129cd602e573ba121651ce29d4f36b922d76e8a0558712289fdd4722b77fa",
+        convert="arc_trace",
+    ),
+    "tpcc": Dataset(
+        problem="storage",
+        description="an excerpt of TPC-C, 0.14 s, no re-use",
+        licence="MIT",
+        cite="Tavakkol et al., MQSim, FAST 2018",
+        repository="CMU-SAFARI/MQSim",
+        commit="7ec40e3b198e8bd117f992f051cd610e330e079e",
+        originals=("traces/tpcc-small.trace",),
+        sha256="404dd97c3fd4bf605c23abb1f57823226d31da9ed5caeb37b01236496a81fa56",
+        files=("storage/mqsim_tpcc_small.csv.xz",),
+        content_sha256="90e18a31634923fc434e39acad13fa758f6798fc6f814116b50c392f9a6e6eb5",
+        convert="disksim_trace",
+    ),
+    "wsrch": Dataset(
+        problem="storage",
+        description="an excerpt of web search, 60 s, no re-use",
+        licence="MIT",
+        cite="Tavakkol et al., MQSim, FAST 2018",
+        repository="CMU-SAFARI/MQSim",
+        commit="7ec40e3b198e8bd117f992f051cd610e330e079e",
+        originals=("traces/wsrch-small.trace",),
+        sha256="84ebefd565aeb5db3bb807ef3c609e952aeaa59c4e78e132181059d0c5ea74d1",
+        files=("storage/mqsim_wsrch_small.csv.xz",),
+        content_sha256="9cdbf65215bcec302e749cba957409f24105068ef162e4ad62984b700e995420",
+        convert="disksim_trace",
+    ),
+    "gap": Dataset(
+        problem="task",
+        description="78 generalised assignment problems of OR-Library and Yagiura",
+        licence="MIT",
+        cite="Beasley, OR-Library, 1990; Yagiura, instances of the generalized assignment problem",
+        repository="rafaelmartinelli/AssignmentProblems.jl",
+        commit="416b73566baf6193a37e0dabced2473ae10388f5",
+        originals=("data/bounds.txt", *(f"data/{name}.zip" for name in _GAP)),
+        sha256="57365a5c0c413bda918d85d4c4a150c0e6490593dd3689b6d3fe010f28beccf8",
+        files=("task/gap_instances.zip", "task/gap_bounds.tsv"),
+        content_sha256="d77dc4a4417a077815c90d243028e9cdafeb693ed988d2d0bdbe5974df6e7f02",
+        convert="gap_problems",
+    ),
+    "dcmrta": Dataset(
+        problem="task",
+        description="34 coalition routing problems: 20 robots, 50 tasks",
+        licence="MIT",
+        cite="Dai et al., Dynamic Coalition Formation and Routing, ICRA 2024",
+        repository="marmotlab/DCMRTA",
+        commit="029aeb81c28a38ecd69667153223e4aa740e01dd",
+        originals=tuple(
+            f"testSet_20A_50T_CONDET/{file}"
+            for file in (
+                "CTAS-D_300s.csv",
+                "OR-Tools.csv",
+                "REINFORCE_IA.csv",
+                "REINFORCE_LF.csv",
+                *(f"env_{i}.pkl" for i in _KEPT),
+            )
+        ),
+        sha256="6919bb4fae7a04e8c1dee7ffaadf84dfacf7556e66d9b76a0da5dc9966ec3b58",
+        files=("task/dcmrta_20a50t.json",),
+        content_sha256="5bb6f6088a7f81fd18356a9876e51538c32ceac7951a10fa38c8f1e08d315d2f",
+        convert="dcmrta_problems",
+    ),
+    "heteromrta": Dataset(
+        problem="task",
+        description="34 coalition routing problems: 15 robots of 5 skills, 20 tasks",
+        licence="Apache-2.0",
+        cite="Dai et al., Heterogeneous Multi-robot Task Allocation and Scheduling, RA-L 2025",
+        repository="FansenMeng3044/HeteroMRTA",
+        commit="2c2efdf5420cc333a7ec9d952b7e3eaffad12fa4",
+        originals=tuple(
+            f"RALTestSet/env_{i}/{file}"
+            for i in _KEPT
+            for file in ("config.json", "results.yaml", "taco.solution", "sas.solution")
+        ),
+        sha256="55978d8902fcc2bc80ce2583d2e8bf9d3f238146f83bc2a4c05a7ea559f65583",
+        files=("task/heteromrta_15r20t.json",),
+        content_sha256="358513ed41ae55aa1cf73548f4b0fe0eb0735fb02a3a114eb82b227b459011cb",
+        convert="heteromrta_problems",
+    ),
+    "taskalloc": Dataset(
+        problem="task",
+        description="constants of the published environments rbf, material, electric",
+        licence="none",
+        cite="arXiv 2407.00496",
+        repository="yk7333/TaskAllocation",
+        commit="3991f0b7dd87b0fbdfc527cd791cfb48bad2b5e1",
+        originals=("envs/RBF.py", "envs/Material.py", "envs/Electric.py"),
+        sha256="78c52fd236de128ef5289286f47f5aef54e5c3f9029fde1f6915590f04ba3024",
+        files=("task/taskalloc_presets.json",),
+        content_sha256="5a88c882543a74deca54c09515bbccea349024297df8bbab5dc211a014d08d86",
+        convert="taskalloc_presets",
+        only_named="its repository has no licence: use it to compare on your own machine, do not pass it on",
+    ),
+    "grpo": Dataset(
+        problem="budget",
+        description="a GRPO run: 806 prompts, 44 to 57 visits of 8 rollouts",
+        licence="Apache-2.0",
+        cite="Wang et al., One-Shot RLVR, arXiv 2504.20571",
+        repository="ypwang61/One-Shot-RLVR",
+        commit="21ed529ec90002597c92aee957af1dd8166bb66c",
+        originals=("data/acc_step_500.json",),
+        sha256="c34cd885edc77dc9494b0ababa239483799be5978e288e0181047f139f2efd34",
+        files=("reasoning/grpo_trajectories.csv.xz",),
+        content_sha256="eb6b44a1e3439b0afa97304c88f74c3fc201316fa1844e09f688449b531331df",
+        convert="grpo_run",
+    ),
+    "math": Dataset(
+        problem="budget",
+        description="MATH: 8 samples for each of 100 problems",
+        licence="MIT",
+        cite="Yang et al., arXiv 2407.10671; Hendrycks et al., MATH, 2021",
+        repository="QwenLM/Qwen2.5-Math",
+        commit="a45202bd16f1ec06f433442dc1152d0074773465",
+        originals=("evaluation/data/eval_rm_maj_example/math_cot_100.jsonl",),
+        sha256="5b9128525733336c4b5bf5d3222f72b18655a305258dc09c301b546e9365ba5e",
+        files=("reasoning/math100_best_of_8.csv.xz",),
+        content_sha256="cbe70ef344d0619c291c3767316e09c04e25cd35b97124ef480a377e4f3bef94",
+        convert="math_samples",
+    ),
+}

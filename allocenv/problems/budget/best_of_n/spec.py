@@ -1,0 +1,13 @@
+"""The solvers, expert and instance sets of best-of-n sampling."""
+
+from allocenv.core.spec import ProblemSpec
+from allocenv.problems.budget.best_of_n.instance_sets import INSTANCE_SETS, VERSION
+from allocenv.problems.budget.best_of_n.problem import BestOfN, expert, solvers_for
+
+SPEC = ProblemSpec(
+    BestOfN,
+    solvers=solvers_for,
+    expert=expert,
+    instance_sets=INSTANCE_SETS,
+    instance_set_version=VERSION,
+)

@@ -1,0 +1,14 @@
+"""The solvers, expert and instance sets of expert placement."""
+
+from allocenv.core.spec import ProblemSpec
+from allocenv.problems.experts.instance_sets import INSTANCE_SETS, VERSION
+from allocenv.problems.experts.problem import Experts
+from allocenv.problems.experts.solvers import expert, solvers_for
+
+SPEC = ProblemSpec(
+    Experts,
+    solvers=solvers_for,
+    expert=expert,
+    instance_sets=INSTANCE_SETS,
+    instance_set_version=VERSION,
+)

@@ -1,0 +1,74 @@
+"""Conversion of parsed JSON or TOML into typed objects, with errors that name the file, the field and the value."""
+
+import re
+from typing import Any, TypeVar
+
+import msgspec
+
+from allocenv.utils.errors import InputError
+
+T = TypeVar("T")
+
+_MESSAGE = re.compile(r"(?P<problem>.*?)(?: - at (?:`key` in )?`\$(?P<path>.*)`)?", re.DOTALL)
+_PATH_STEP = re.compile(r"\.(?P<key>[^.\[]+)|\[(?P<index>\d+)\]|\[\.\.\.\]")
+_MISSING_FIELD = re.compile(r"Object missing required field `(?P<key>.+)`")
+_TYPE_NAME = re.compile(r"`([^`]+)`")
+_TYPES_IN_WORDS = {
+    "int": "a whole number",
+    "float": "a number",
+    "str": "a string",
+    "bool": "true or false",
+    "array": "a list",
+    "object": "a table of keys and values",
+    "null": "null",
+}
+
+
+def convert(data: Any, target: type[T], source: str, prefix: str = "") -> T:
+    """Return the data as the target type, checked by msgspec. Unknown keys are left for the caller to check.
+
+    Args:
+        data: dictionaries, lists and scalars.
+        target: a dataclass or any other type that msgspec supports. `Annotated[int, msgspec.Meta(ge=1)]` adds a range.
+        source: the name of the file, for errors.
+        prefix: the place of `data` within the file, such as `train`.
+
+    Raises:
+        InputError: a field is missing, has the wrong type or is out of range.
+    """
+    try:
+        return msgspec.convert(data, target)
+    except msgspec.ValidationError as error:
+        raise _input_error(str(error), data, source, prefix) from None
+
+
+def _input_error(message: str, data: Any, source: str, prefix: str) -> InputError:
+    """Reword a message of msgspec, such as "Expected `int` >= 1, got `str` - at `$.rows[0].seed`"."""
+    parts = _MESSAGE.fullmatch(message)
+    assert parts is not None  # the pattern matches any text
+    path = parts["path"] or ""
+
+    missing = _MISSING_FIELD.fullmatch(parts["problem"])
+    if missing:
+        return InputError(source, f"{prefix}{path}.{missing['key']}".lstrip("."), None, "a value")
+
+    expected = parts["problem"].removeprefix("Expected ").partition(", got ")[0]
+    expected = _TYPE_NAME.sub(_type_in_words, expected)
+    field = f"{prefix}{path}".lstrip(".") or "content"
+    return InputError(source, field, _value_at(data, path), expected)
+
+
+def _type_in_words(match: re.Match[str]) -> str:
+    return " or ".join(_TYPES_IN_WORDS.get(name, name) for name in match[1].split(" | "))
+
+
+def _value_at(data: Any, path: str) -> Any:
+    """Return the value at a path such as `.rows[0].seed`. msgspec omits the keys of mappings, so it ends at one."""
+    for step in _PATH_STEP.finditer(path):
+        if step["key"]:
+            data = data[step["key"]]
+        elif step["index"]:
+            data = data[int(step["index"])]
+        else:
+            break
+    return data
