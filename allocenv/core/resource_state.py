@@ -1,53 +1,53 @@
-"""Resource state, a part of every allocation problem: the bin of each item and the room left in each bin.
+"""The resource state that the four allocation problems share: the bin of each item and the room left in each bin.
 
-Axes: B instances, M items, N bins, R resources, K shapes (items of equal shape are interchangeable),
-V variants (the ways in which a bin can hold a shape).
+Axes: B rows, M items, N bins, R resources, K shapes (items of one shape are interchangeable) and V variants (the ways
+in which a bin can hold a shape, such as on one NUMA node or on two).
+
+The items of each bin form a doubly linked list, with the most recently placed or touched item in front. So a bin's
+items can be visited without a scan of all items, and the list doubles as the LRU order of a cache.
 """
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
 from allocenv.core.types import Array, BoolArray, IntArray, LongArray
-from allocenv.jit.decorators import inlined, kernel
+from allocenv.jit import inlined, kernel
 
-UNPLACED = -1
-NO_ITEM = -1
+UNPLACED = -1  # in place of a bin or a variant
+NO_ITEM = -1  # in place of an item
 
 
 class ResourceState(NamedTuple):
-    """The resource state of B instances, written in place and only by `place`, `remove`, `move`, `move_run`,
-    `touch`, `touch_last` and `fill_one_bin`.
+    """The resource state of B episodes. Only the functions of this module change where items are.
 
-    Rows may have fewer than M items, N bins and K shapes: `n_items`, `n_bins` count the real ones.
-    `first_held`, `next_held`, `prev_held`, `last_held` link the items of each bin, the one placed or touched
-    last in front.
+    A row may use fewer than M items, N bins and K shapes; `n_items` and `n_bins` count the real ones.
     """
 
     capacity: IntArray  # [B, R, N]     what each bin offers
-    used: IntArray  # [B, R, N]     sum of the demands it holds
-    demand: IntArray  # [B, K, V, R]  what a shape takes when held as a variant
-    n_variants: IntArray  # [B, K]        variants 0..n-1 of the shape exist
+    used: IntArray  # [B, R, N]     the sum of the demands that it holds
+    demand: IntArray  # [B, K, V, R]  what a shape takes when it is held as a variant
+    n_variants: IntArray  # [B, K]        the shape has the variants 0 to n - 1
     shape_of: IntArray  # [B, M]
     bin_of: IntArray  # [B, M]        or UNPLACED
     variant_of: IntArray  # [B, M]        or UNPLACED
-    n_held: IntArray  # [B, N]        number of items in the bin
-    first_held: IntArray  # [B, N]        the item placed or touched last, or NO_ITEM
-    last_held: IntArray  # [B, N]        the item at the other end, or NO_ITEM
-    next_held: IntArray  # [B, M]        the next item of the same bin, or NO_ITEM
-    prev_held: IntArray  # [B, M]        the one before, or NO_ITEM
+    n_held: IntArray  # [B, N]        the number of items in the bin
+    first_held: IntArray  # [B, N]        the front of the bin's list, or NO_ITEM
+    last_held: IntArray  # [B, N]        its back, or NO_ITEM
+    next_held: IntArray  # [B, M]        the next item in the list, or NO_ITEM
+    prev_held: IntArray  # [B, M]        the previous one, or NO_ITEM
     n_items: IntArray  # [B]
     n_bins: IntArray  # [B]
 
 
 def empty_resource_state(n: int, items: int, bins: int, resources: int, shapes: int, variants: int) -> ResourceState:
-    """Return arrays for `n` instances without any items, bins or shapes yet."""
+    """Return a state of `n` rows with the given axis lengths, and with no items, bins or shapes yet."""
+
+    def filled(value: int, *shape: int) -> IntArray:
+        return np.full((n, *shape), value, np.int32)
 
     def zeros(*shape: int) -> IntArray:
         return np.zeros((n, *shape), np.int32)
-
-    def nobody(*shape: int) -> IntArray:
-        return np.full((n, *shape), NO_ITEM, np.int32)
 
     return ResourceState(
         capacity=zeros(resources, bins),
@@ -55,294 +55,365 @@ def empty_resource_state(n: int, items: int, bins: int, resources: int, shapes: 
         demand=zeros(shapes, variants, resources),
         n_variants=zeros(shapes),
         shape_of=zeros(items),
-        bin_of=nobody(items),
-        variant_of=nobody(items),
+        bin_of=filled(UNPLACED, items),
+        variant_of=filled(UNPLACED, items),
         n_held=zeros(bins),
-        first_held=nobody(bins),
-        last_held=nobody(bins),
-        next_held=nobody(items),
-        prev_held=nobody(items),
+        first_held=filled(NO_ITEM, bins),
+        last_held=filled(NO_ITEM, bins),
+        next_held=filled(NO_ITEM, items),
+        prev_held=filled(NO_ITEM, items),
         n_items=zeros(),
         n_bins=zeros(),
     )
 
 
-def fill_one_bin(s: ResourceState, b: int, items: int, capacity: Array, dest: int) -> None:
-    """Reset row b to `items` equal items of size 1, as if placed one after the other in the bin `dest`.
-
-    Args:
-        capacity: [bins] of the one resource.
-    """
-    for array in (s.used, s.n_held):
-        array[b] = 0
-    for array in (s.bin_of, s.variant_of, s.next_held, s.prev_held, s.first_held, s.last_held):
-        array[b] = NO_ITEM
-    s.n_items[b], s.n_bins[b] = items, len(capacity)
-    s.n_variants[b, 0] = s.demand[b, 0, 0, 0] = 1
-    s.capacity[b, 0, : len(capacity)] = capacity
-    s.bin_of[b, :items], s.variant_of[b, :items] = dest, 0
-    s.used[b, 0, dest] = s.n_held[b, dest] = items
-    s.first_held[b, dest], s.last_held[b, dest] = items - 1, 0
-    s.next_held[b, 1:items] = np.arange(items - 1)
-    s.prev_held[b, : items - 1] = np.arange(1, items)
+# Whether an item fits
 
 
 @inlined
-def has_room(s, b, shape, dest, variant):
-    """Return whether the bin has room for one more item of the shape, held as `variant`."""
-    if variant >= s.n_variants[b, shape]:
+def has_room(state: ResourceState, row: int, shape: int, dest: int, variant: int) -> bool:
+    """Return whether the bin `dest` has room for one more item of the shape, held as `variant`."""
+    if variant >= state.n_variants[row, shape]:
         return False
-    for r in range(s.capacity.shape[1]):
-        need = s.demand[b, shape, variant, r]
-        if need > 0 and need > s.capacity[b, r, dest] - s.used[b, r, dest]:
+
+    for resource in range(state.capacity.shape[1]):
+        need = state.demand[row, shape, variant, resource]
+        if need > 0 and need > state.capacity[row, resource, dest] - state.used[row, resource, dest]:
             return False
     return True
 
 
-def room_mask(demand: IntArray | LongArray, free: IntArray | LongArray) -> BoolArray:
-    """Return whether each demand [..., R] fits into what each bin has free [R, n]: `has_room` on arrays, [..., n]."""
-    room = np.ones((*demand.shape[:-1], free.shape[1]), np.bool_)
-    for r, spare in enumerate(np.maximum(free, 0)):  # a bin over its capacity still has room for a demand of 0
-        room &= demand[..., r, None] <= spare
-    return room
+@inlined
+def fits(state: ResourceState, row: int, item: int, dest: int, variant: int) -> bool:
+    """Return whether the bin `dest` has room for the item, counting what the item itself takes there now as free."""
+    shape = state.shape_of[row, item]
+    if state.bin_of[row, item] != dest:
+        return has_room(state, row, shape, dest, variant)
+    if variant >= state.n_variants[row, shape]:
+        return False
+
+    current_variant = state.variant_of[row, item]
+    for resource in range(state.capacity.shape[1]):
+        need = state.demand[row, shape, variant, resource]
+        free = state.capacity[row, resource, dest] - state.used[row, resource, dest]
+        if need > 0 and need > free + state.demand[row, shape, current_variant, resource]:
+            return False
+    return True
 
 
 @kernel
-def has_room_in(free, demand, dest, shape, minus, plus):
-    """Return whether a bin has room for an item of the shape, held as `plus`, after one has left as `minus` (-1: none).
+def has_room_in(free: Array, demand: Array, dest: int, shape: int, leaving: int, arriving: int) -> bool:
+    """Return whether a bin has room for an item, like `has_room`, but from plain tables, as searches keep them.
 
-    Like `has_room`, on a table of free amounts [N, R] and demands [K, V, R] in any unit.
+    Args:
+        free: what each bin has left, [N, R].
+        demand: what each shape takes, in the same unit, [K, V, R].
+        dest: the bin.
+        shape: the item's shape.
+        leaving: the variant of an item of this shape that leaves the bin first, or UNPLACED.
+        arriving: the variant as which the item would be held.
     """
-    for r in range(demand.shape[2]):
-        need = demand[shape, plus, r]
+    for resource in range(demand.shape[2]):
+        need = demand[shape, arriving, resource]
         if need > 0:
-            if minus >= 0:
-                need -= demand[shape, minus, r]
-            if need > free[dest, r]:
+            if leaving >= 0:
+                need -= demand[shape, leaving, resource]
+            if need > free[dest, resource]:
                 return False
     return True
 
 
-@inlined
-def fits(s, b, item, dest, variant):
-    """Return whether the bin has room for the item, not counting what the item itself takes there now."""
-    shape = s.shape_of[b, item]
-    if s.bin_of[b, item] != dest:
-        return has_room(s, b, shape, dest, variant)
-    if variant >= s.n_variants[b, shape]:
-        return False
-    now = s.variant_of[b, item]
-    for r in range(s.capacity.shape[1]):
-        need = s.demand[b, shape, variant, r]
-        if need > 0 and need > s.capacity[b, r, dest] - s.used[b, r, dest] + s.demand[b, shape, now, r]:
-            return False
-    return True
+def room_mask(demand: IntArray | LongArray, free: IntArray | LongArray) -> BoolArray:
+    """Return whether each demand [..., R] fits into what each bin has free [R, N], as a mask [..., N]."""
+    mask = np.ones((*demand.shape[:-1], free.shape[1]), np.bool_)
+    for resource, spare in enumerate(np.maximum(free, 0)):  # an overfull bin still has room for a demand of 0
+        mask &= demand[..., resource, None] <= spare
+    return mask
+
+
+# Placing and moving items
 
 
 @inlined
-def place(s, b, item, dest, variant):
-    """Put an unplaced item into a bin. The caller must have checked `fits`."""
-    shape = s.shape_of[b, item]
-    for r in range(s.capacity.shape[1]):
-        s.used[b, r, dest] += s.demand[b, shape, variant, r]
-    s.bin_of[b, item] = dest
-    s.variant_of[b, item] = variant
-    _link_run(s, b, item, item, dest)
-    s.n_held[b, dest] += 1
+def place(state: ResourceState, row: int, item: int, dest: int, variant: int) -> None:
+    """Put an unplaced item into the bin `dest`. The caller must have checked `fits`."""
+    shape = state.shape_of[row, item]
+    for resource in range(state.capacity.shape[1]):
+        state.used[row, resource, dest] += state.demand[row, shape, variant, resource]
+
+    state.bin_of[row, item] = dest
+    state.variant_of[row, item] = variant
+    _link_run(state, row, item, item, dest)
+    state.n_held[row, dest] += 1
 
 
 @inlined
-def remove(s, b, item):
+def remove(state: ResourceState, row: int, item: int) -> None:
     """Take a placed item out of its bin."""
-    dest = s.bin_of[b, item]
-    shape = s.shape_of[b, item]
-    variant = s.variant_of[b, item]
-    for r in range(s.capacity.shape[1]):
-        s.used[b, r, dest] -= s.demand[b, shape, variant, r]
-    _unlink_run(s, b, item, item, dest)
-    s.bin_of[b, item] = UNPLACED
-    s.variant_of[b, item] = UNPLACED
-    s.next_held[b, item] = NO_ITEM
-    s.prev_held[b, item] = NO_ITEM
-    s.n_held[b, dest] -= 1
+    source = state.bin_of[row, item]
+    shape = state.shape_of[row, item]
+    variant = state.variant_of[row, item]
+    for resource in range(state.capacity.shape[1]):
+        state.used[row, resource, source] -= state.demand[row, shape, variant, resource]
+
+    _unlink_run(state, row, item, item, source)
+    state.bin_of[row, item] = UNPLACED
+    state.variant_of[row, item] = UNPLACED
+    state.next_held[row, item] = NO_ITEM
+    state.prev_held[row, item] = NO_ITEM
+    state.n_held[row, source] -= 1
 
 
 @inlined
-def move(s, b, item, dest, variant):
+def move(state: ResourceState, row: int, item: int, dest: int, variant: int) -> None:
     """Move an item to another bin, or to another variant in the same bin."""
-    remove(s, b, item)
-    place(s, b, item, dest, variant)
+    remove(state, row, item)
+    place(state, row, item, dest, variant)
 
 
 @inlined
-def move_run(s, b, front, back, n, dest):
-    """Move n consecutive items of a bin's list, from `front` to `back`, to the front of another bin.
+def move_run(state: ResourceState, row: int, front: int, back: int, count: int, dest: int) -> None:
+    """Move a run of `count` neighbours in a bin's list, from `front` to `back`, to the front of the bin `dest`.
 
-    They have one shape and are held as one variant, which they keep. The caller must ensure that they fit.
+    They must have one shape and one variant, which they keep. The caller must ensure that they fit.
     """
-    source, shape, variant = s.bin_of[b, front], s.shape_of[b, front], s.variant_of[b, front]
-    for r in range(s.capacity.shape[1]):
-        taken = n * s.demand[b, shape, variant, r]
-        s.used[b, r, source] -= taken
-        s.used[b, r, dest] += taken
-    s.n_held[b, source] -= n
-    s.n_held[b, dest] += n
-    _unlink_run(s, b, front, back, source)
-    _link_run(s, b, front, back, dest)
+    source = state.bin_of[row, front]
+    shape = state.shape_of[row, front]
+    variant = state.variant_of[row, front]
+
+    for resource in range(state.capacity.shape[1]):
+        amount = count * state.demand[row, shape, variant, resource]
+        state.used[row, resource, source] -= amount
+        state.used[row, resource, dest] += amount
+    state.n_held[row, source] -= count
+    state.n_held[row, dest] += count
+
+    _unlink_run(state, row, front, back, source)
+    _link_run(state, row, front, back, dest)
+
     item = front
-    for _ in range(n):
-        s.bin_of[b, item] = dest
-        item = s.next_held[b, item]
+    for _ in range(count):
+        state.bin_of[row, item] = dest
+        item = state.next_held[row, item]
+
+
+# The order of a bin's list
 
 
 @inlined
-def touch(s, b, first, n):
-    """Move placed items first .. first + n - 1, one after another, to the front of their bins' lists.
+def touch(state: ResourceState, row: int, first: int, count: int) -> None:
+    """Move the placed items `first` to `first + count - 1`, one after another, to the front of their bins' lists.
 
-    Items that are already consecutive there, such as those last touched together, are moved as one piece.
+    Items that are neighbours already, such as those that were last touched together, move as one run.
     """
     item = first
-    while item < first + n:
-        front = run_front(s, b, item, first + n)
-        dest = s.bin_of[b, front]
-        if s.first_held[b, dest] != front:
-            _unlink_run(s, b, front, item, dest)
-            _link_run(s, b, front, item, dest)
+    while item < first + count:
+        front = run_front(state, row, item, first + count)
+        bin_index = state.bin_of[row, front]
+        if state.first_held[row, bin_index] != front:
+            _unlink_run(state, row, front, item, bin_index)
+            _link_run(state, row, front, item, bin_index)
         item = front + 1
 
 
 @inlined
-def run_front(s, b, item, end):
-    """Return the last item of the run `item`, `item` + 1, ... below `end` that is consecutive in a bin's list."""
-    while item + 1 < end and s.next_held[b, item + 1] == item:
+def touch_last(state: ResourceState, row: int, item: int) -> None:
+    """Move a placed item to the back of its bin's list."""
+    bin_index = state.bin_of[row, item]
+    tail = state.last_held[row, bin_index]
+    if tail != item:
+        _unlink_run(state, row, item, item, bin_index)
+        state.next_held[row, tail] = item
+        state.prev_held[row, item] = tail
+        state.next_held[row, item] = NO_ITEM
+        state.last_held[row, bin_index] = item
+
+
+@inlined
+def run_front(state: ResourceState, row: int, item: int, end: int) -> int:
+    """Return the last of `item`, `item + 1`, ... below `end` such that each is directly in front of its predecessor."""
+    while item + 1 < end and state.next_held[row, item + 1] == item:
         item += 1
     return item
 
 
 @inlined
-def touch_last(s, b, item):
-    """Move a placed item to the end of its bin's list."""
-    dest = s.bin_of[b, item]
-    tail = s.last_held[b, dest]
-    if tail != item:
-        _unlink_run(s, b, item, item, dest)
-        s.next_held[b, tail] = item
-        s.prev_held[b, item] = tail
-        s.next_held[b, item] = NO_ITEM
-        s.last_held[b, dest] = item
-
-
-@inlined
-def _link_run(s, b, front, back, dest):
+def _link_run(state: ResourceState, row: int, front: int, back: int, bin_index: int) -> None:
     """Insert linked items, from `front` to `back`, at the front of a bin's list."""
-    head = s.first_held[b, dest]
-    s.next_held[b, back] = head
-    s.prev_held[b, front] = NO_ITEM
+    head = state.first_held[row, bin_index]
+    state.next_held[row, back] = head
+    state.prev_held[row, front] = NO_ITEM
+
     if head != NO_ITEM:
-        s.prev_held[b, head] = back
+        state.prev_held[row, head] = back
     else:
-        s.last_held[b, dest] = back
-    s.first_held[b, dest] = front
+        state.last_held[row, bin_index] = back
+    state.first_held[row, bin_index] = front
 
 
 @inlined
-def _unlink_run(s, b, front, back, dest):
+def _unlink_run(state: ResourceState, row: int, front: int, back: int, bin_index: int) -> None:
     """Remove linked items, from `front` to `back`, from a bin's list."""
-    before, after = s.prev_held[b, front], s.next_held[b, back]
+    before = state.prev_held[row, front]
+    after = state.next_held[row, back]
+
     if before == NO_ITEM:
-        s.first_held[b, dest] = after
+        state.first_held[row, bin_index] = after
     else:
-        s.next_held[b, before] = after
+        state.next_held[row, before] = after
+
     if after != NO_ITEM:
-        s.prev_held[b, after] = before
+        state.prev_held[row, after] = before
     else:
-        s.last_held[b, dest] = before
+        state.last_held[row, bin_index] = before
 
 
-def place_all(s: ResourceState, b: int, bin_of: IntArray, variant_of: IntArray) -> None:
-    """Place all items of row b at once, as `place` would one by one. The caller must ensure that they fit."""
-    m = len(bin_of)
-    for array in (s.used, s.n_held):
-        array[b] = 0
-    for array in (s.bin_of, s.variant_of, s.next_held, s.prev_held):
-        array[b] = NO_ITEM
-    s.bin_of[b, :m], s.variant_of[b, :m] = bin_of, variant_of
-    taken = s.demand[b, s.shape_of[b, :m], variant_of]
-    for r in range(taken.shape[1]):
-        s.used[b, r] = np.bincount(bin_of, taken[:, r], s.used.shape[2])  # float64: exact for sums below 2^53
-    s.n_held[b] = np.bincount(bin_of, minlength=s.n_held.shape[1])
-    s.first_held[b], s.next_held[b, :m], s.last_held[b], s.prev_held[b, :m] = links_of(bin_of, s.n_held.shape[1])
-
-
-def links_of(bin_of: IntArray | LongArray, n_bins: int) -> tuple[LongArray, LongArray, LongArray, LongArray]:
-    """Return the links of the bins' lists: first of each bin, next of each item, last, previous; NO_ITEM if none.
-
-    Each list starts with the bin's last item.
-    """
-    first, last = np.full(n_bins, NO_ITEM), np.full(n_bins, NO_ITEM)
-    after, before = np.full(len(bin_of), NO_ITEM), np.full(len(bin_of), NO_ITEM)
-    order = np.argsort(bin_of, kind="stable")
-    bins = bin_of[order]
-    joined = bins[1:] == bins[:-1]
-    after[order[1:][joined]], before[order[:-1][joined]] = order[:-1][joined], order[1:][joined]
-    first[bin_of[before == NO_ITEM]] = np.flatnonzero(before == NO_ITEM)
-    last[bin_of[after == NO_ITEM]] = np.flatnonzero(after == NO_ITEM)
-    return first, after, last, before
+# Whole rows
 
 
 @kernel
-def clear(s, b):
-    """Remove every item of row b from its bin."""
-    for r in range(s.used.shape[1]):
-        for n in range(s.used.shape[2]):
-            s.used[b, r, n] = 0
-    s.bin_of[b, :] = UNPLACED
-    s.variant_of[b, :] = UNPLACED
-    s.next_held[b, :] = NO_ITEM
-    s.prev_held[b, :] = NO_ITEM
-    s.first_held[b, :] = NO_ITEM
-    s.last_held[b, :] = NO_ITEM
-    s.n_held[b, :] = 0
+def clear(state: ResourceState, row: int) -> None:
+    """Remove every item of the row from its bin."""
+    for resource in range(state.used.shape[1]):
+        for bin_index in range(state.used.shape[2]):
+            state.used[row, resource, bin_index] = 0
+
+    state.bin_of[row, :] = UNPLACED
+    state.variant_of[row, :] = UNPLACED
+    state.next_held[row, :] = NO_ITEM
+    state.prev_held[row, :] = NO_ITEM
+    state.first_held[row, :] = NO_ITEM
+    state.last_held[row, :] = NO_ITEM
+    state.n_held[row, :] = 0
 
 
-def check(s: ResourceState, b: int) -> None:
-    """Raise ValueError where row b breaks an invariant; for tests and after loading a snapshot.
+def place_all(state: ResourceState, row: int, bin_of: IntArray, variant_of: IntArray) -> None:
+    """Place all items of a row, as `place` would one by one. The caller must ensure that they fit.
 
-    Checks what `check_links` does, and that no bin is used above its capacity.
+    Args:
+        state: its shapes and demands must be set.
+        row: is cleared first.
+        bin_of: the bin of each item, [n_items].
+        variant_of: the variant of each item, [n_items].
     """
-    check_links(s, b)
-    _expect(bool((s.used[b] <= s.capacity[b]).all()), b, "no bin is used above its capacity")
+    n_items = len(bin_of)
+    _, n_resources, n_bins = state.used.shape
+    _clear_without_compiling(state, row)
+
+    state.bin_of[row, :n_items] = bin_of
+    state.variant_of[row, :n_items] = variant_of
+    state.n_held[row] = np.bincount(bin_of, minlength=n_bins)
+
+    demand = state.demand[row, state.shape_of[row, :n_items], variant_of]
+    for resource in range(n_resources):
+        state.used[row, resource] = np.bincount(bin_of, demand[:, resource], n_bins)  # exact for sums below 2**53
+
+    first, following, last, previous = links_of(bin_of, n_bins)
+    state.first_held[row] = first
+    state.last_held[row] = last
+    state.next_held[row, :n_items] = following
+    state.prev_held[row, :n_items] = previous
 
 
-def check_links(s: ResourceState, b: int) -> None:
-    """Raise ValueError unless `used` is the sum of the demands placed and every link agrees with `bin_of`.
+def fill_one_bin(state: ResourceState, row: int, n_items: int, capacity: Array, dest: int) -> None:
+    """Reset a row to `n_items` items of size 1, as if they had been placed in the bin `dest` one after another.
 
-    This is the check for covering problems, where `used` may exceed `capacity`.
+    There is one resource, of which the bins offer `capacity`, [n_bins].
     """
-    used = np.zeros_like(s.used[b])
-    for item in range(int(s.n_items[b])):
-        dest, variant = s.bin_of[b, item], s.variant_of[b, item]
-        if dest != UNPLACED:
-            used[:, dest] += s.demand[b, s.shape_of[b, item], variant]
-    _expect(np.array_equal(used, s.used[b]), b, "`used` is the sum of the demands placed")
-    for dest in range(int(s.n_bins[b])):
-        linked = _linked(s, b, dest)
-        held = np.flatnonzero(s.bin_of[b, : s.n_items[b]] == dest)
-        _expect(sorted(linked) == held.tolist(), b, f"the links of bin {dest} name the items it holds")
-        _expect(len(linked) == s.n_held[b, dest], b, f"`n_held` counts the items of bin {dest}")
+    _clear_without_compiling(state, row)
+
+    state.n_items[row] = n_items
+    state.n_bins[row] = len(capacity)
+    state.n_variants[row, 0] = 1
+    state.demand[row, 0, 0, 0] = 1
+    state.capacity[row, 0, : len(capacity)] = capacity
+
+    state.bin_of[row, :n_items] = dest
+    state.variant_of[row, :n_items] = 0
+    state.used[row, 0, dest] = n_items
+    state.n_held[row, dest] = n_items
+
+    state.first_held[row, dest] = n_items - 1
+    state.last_held[row, dest] = 0
+    state.next_held[row, 1:n_items] = np.arange(n_items - 1)
+    state.prev_held[row, : n_items - 1] = np.arange(1, n_items)
+
+
+def links_of(bin_of: IntArray | LongArray, n_bins: int) -> tuple[LongArray, LongArray, LongArray, LongArray]:
+    """Return the bins' lists, given the bin of each item, [M]. Each list starts with its highest item.
+
+    Returns:
+        The first item of each bin [N], the next of each item [M], the last of each bin [N] and the previous of each
+        item [M]; NO_ITEM where there is none.
+    """
+    order = np.argsort(bin_of, kind="stable")
+    sorted_bins = bin_of[order]
+    same_bin = sorted_bins[1:] == sorted_bins[:-1]
+    lower = order[:-1][same_bin]
+    higher = order[1:][same_bin]
+
+    following = np.full(len(bin_of), NO_ITEM)
+    previous = np.full(len(bin_of), NO_ITEM)
+    following[higher] = lower
+    previous[lower] = higher
+
+    first = np.full(n_bins, NO_ITEM)
+    last = np.full(n_bins, NO_ITEM)
+    first[bin_of[previous == NO_ITEM]] = np.flatnonzero(previous == NO_ITEM)
+    last[bin_of[following == NO_ITEM]] = np.flatnonzero(following == NO_ITEM)
+    return first, following, last, previous
+
+
+def _clear_without_compiling(state: ResourceState, row: int) -> None:
+    """Do what `clear` does in NumPy, which spares callers in Python the time to compile it."""
+    state.used[row] = 0
+    state.n_held[row] = 0
+    for placement in (state.bin_of, state.variant_of):
+        placement[row] = UNPLACED
+    for links in (state.next_held, state.prev_held, state.first_held, state.last_held):
+        links[row] = NO_ITEM
+
+
+# Invariants
+
+
+def check(state: ResourceState, row: int) -> None:
+    """Raise ValueError if the row fails `check_links`, or if a bin is used above its capacity."""
+    check_links(state, row)
+    _require(bool((state.used[row] <= state.capacity[row]).all()), row, "no bin is used above its capacity")
+
+
+def check_links(state: ResourceState, row: int) -> None:
+    """Raise ValueError unless `used` is the sum of the placed demands and every list agrees with `bin_of`.
+
+    This is the whole check for covering problems, in which `used` may exceed `capacity`.
+    """
+    used = np.zeros_like(state.used[row])
+    for item in range(int(state.n_items[row])):
+        bin_index = int(state.bin_of[row, item])
+        if bin_index != UNPLACED:
+            used[:, bin_index] += state.demand[row, state.shape_of[row, item], state.variant_of[row, item]]
+    _require(np.array_equal(used, state.used[row]), row, "`used` is the sum of the demands placed")
+
+    for bin_index in range(int(state.n_bins[row])):
+        linked = _linked_items(state, row, bin_index)
+        held = np.flatnonzero(state.bin_of[row, : state.n_items[row]] == bin_index)
         last = linked[-1] if linked else NO_ITEM
-        _expect(last == s.last_held[b, dest], b, f"`last_held` ends the list of bin {dest}")
+
+        _require(sorted(linked) == held.tolist(), row, f"the links of bin {bin_index} name the items it holds")
+        _require(len(linked) == state.n_held[row, bin_index], row, f"`n_held` counts the items of bin {bin_index}")
+        _require(last == state.last_held[row, bin_index], row, f"`last_held` ends the list of bin {bin_index}")
 
 
-def _linked(s: ResourceState, b: int, dest: int) -> list[int]:
+def _linked_items(state: ResourceState, row: int, bin_index: int) -> list[int]:
     items: list[int] = []
-    item = int(s.first_held[b, dest])
-    while item != NO_ITEM and len(items) <= s.n_items[b]:
+    item = int(state.first_held[row, bin_index])
+    while item != NO_ITEM and len(items) <= state.n_items[row]:  # a damaged list may be a cycle
         items.append(item)
-        item = int(s.next_held[b, item])
+        item = int(state.next_held[row, item])
     return items
 
 
-def _expect(holds: Any, b: int, what: str) -> None:
-    if not holds:
-        raise ValueError(f"Row {b} of the resource state is inconsistent: expected that {what}.")
+def _require(condition: bool, row: int, invariant: str) -> None:
+    if not condition:
+        raise ValueError(f"Row {row} of the resource state is inconsistent: expected that {invariant}.")

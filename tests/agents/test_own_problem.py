@@ -103,7 +103,8 @@ def test_who_does_not_finish_is_never_the_best_agent_nor_a_reference(monkeypatch
     assert idle["objective"] < legal["objective"]
     assert score(legal) < score(idle)
     idle_solver = SolverSpec(PolicySolver(lambda *_: lambda batch: np.full((batch.n, 2), 9)), "quick")
-    kind = type("Idle", (type(validation.problem),), {"solvers": {"idle": idle_solver}})
+    kind = type("Idle", (type(validation.problem),), {})
+    allocenv.register(allocenv.ProblemSpec(kind, solvers=lambda problem: {"idle": idle_solver}))
     *_, lines = reference_lines(Validation(kind(), 2))
     assert [line["objective"] for line in lines.values()] == [3.0]
 
