@@ -26,9 +26,9 @@ from allocenv.core.clock import counted
 from allocenv.core.replay import replay
 from allocenv.core.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
-from allocenv.problems.vm.plan import Planned, plan_snapshot
+from allocenv.problems.vm.plan.planner import SnapshotPlan, plan_snapshot
 from allocenv.problems.vm.problem import VM
-from allocenv.problems.vm.readers.kubernetes import read_kubernetes
+from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.solvers.registry import moves_of
 from allocenv.problems.vm.solvers.room import waits_of
 from tests.support.priority_matters import Cell, Scheduled, scheduled, snapshot
@@ -42,7 +42,7 @@ def kind_of(pod: str) -> int:
     return int(pod.partition("/set")[2].partition("-")[0])
 
 
-def expect_legal(found: Scheduled, planned: Planned) -> None:
+def expect_legal(found: Scheduled, planned: SnapshotPlan) -> None:
     """Replay the plan step by step and raise AssertionError if a node ever holds more than it offers."""
     free = [[room - sum(found.sets[kind].needs[r] for kind in held) for r, room in enumerate(found.room)]
             for held in found.held]  # fmt: skip
@@ -75,8 +75,8 @@ def measure(cell: Cell, count: int, seconds: float = 1.0) -> None:
         placed = sum(one.pm is not None for one in planned.document.pending)
         result["pending"] += 1
         result["better"] += placed > 0
-        result["none possible"] += placed == 0 and planned.found.proven
-        result["proven"] += planned.found.proven
+        result["none possible"] += placed == 0 and planned.result.proven
+        result["proven"] += planned.result.proven
         result["placed"] += placed
         result["moves"] += len(planned.document.moves)
     print(

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
-from allocenv.problems.vm.readers.kubernetes import KINDS
+from allocenv.problems.vm.readers.kubernetes.reader import KINDS
 
 Json = dict[str, Any]
 PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl", "openssl")

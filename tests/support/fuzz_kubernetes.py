@@ -17,10 +17,10 @@ import numpy as np
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import as_planned, closed, is_place, leaving, placed_last
-from allocenv.problems.vm.plan import make_plan
+from allocenv.problems.vm.plan.planner import make_plan
 from allocenv.problems.vm.plan.steps import Plan
 from allocenv.problems.vm.problem import problem_of
-from allocenv.problems.vm.readers.kubernetes import read_kubernetes
+from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.solvers.annealing import anneal
 from tests.reference.kubernetes_scheduler import Judge
 from tests.support.fuzz_documents import mutated_json

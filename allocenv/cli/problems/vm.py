@@ -17,13 +17,14 @@ import typer
 from allocenv.core.clock import parse_seconds, perf_counter
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.vm.cluster import Cluster, singular
-from allocenv.problems.vm.readers import SWITCHES, read_cluster
+from allocenv.problems.vm.readers import SWITCHES
+from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import one_line
 from allocenv.utils.io import validate_folder, write_atomically
 from allocenv.utils.process import Background
 
 if TYPE_CHECKING:
-    from allocenv.problems.vm.plan import Planned
+    from allocenv.problems.vm.plan.planner import SnapshotPlan
 
 FORMATS = "bytedance, kubernetes, openb, openstack, proxmox, rvtools or table"
 ALLOW = "memory-volumes, local-volumes, jobs, offline (VMs that cannot migrate live) or replicas-together (on one node)"
@@ -188,7 +189,7 @@ def run_plan(
     if export is not None:
         expect_style(export, snapshot.format)
     limit, reading = seconds, perf_counter() - began
-    from allocenv.problems.vm.plan import LEAST_SHARE, plan_snapshot, shortfall
+    from allocenv.problems.vm.plan.planner import LEAST_SHARE, plan_snapshot, shortfall
     from allocenv.problems.vm.plan.steps import plan_table, remarks, violation_lines, write_plan
 
     seconds = max(limit - reading, LEAST_SHARE * limit)  # the limit is for the whole command
@@ -253,7 +254,9 @@ def _read(input: Path, *options: Any) -> Cluster:
         return reading.result()
 
 
-def _write_extras(planned: "Planned", cluster: Cluster, out: Path, export: str | None) -> tuple[list[Path], list[str]]:
+def _write_extras(
+    planned: "SnapshotPlan", cluster: Cluster, out: Path, export: str | None
+) -> tuple[list[Path], list[str]]:
     """Write the curve, the exported commands (if requested) and the figure; return written paths and error messages."""
     from allocenv.problems.vm.plan.picture import draw_small_plan
     from allocenv.problems.vm.render import figure_of_plan
@@ -297,20 +300,20 @@ def headlines(cluster: Cluster) -> list[str]:
     return [*lines, *cluster.notes]
 
 
-def _verdict(planned: "Planned", n_pms: int) -> str:
+def _verdict(planned: "SnapshotPlan", n_pms: int) -> str:
     """Return the line with what the plan achieves, and what is proven about it."""
     solver = f", found by {planned.document.found_by}" if planned.document.moves else ""
-    return f"{_achievement(planned, n_pms)}; {_guarantee(planned)}{solver}; {planned.found.seconds:.2f} s."
+    return f"{_achievement(planned, n_pms)}; {_guarantee(planned)}{solver}; {planned.result.seconds:.2f} s."
 
 
-def _achievement(planned: "Planned", n_pms: int) -> str:
+def _achievement(planned: "SnapshotPlan", n_pms: int) -> str:
     """Return what the plan achieves, for broken rules and for its objective."""
     violations = planned.document.violations
     repaired = f"{sum(violation.repaired for violation in violations)} of {len(violations)} broken rules repaired; "
     return (repaired if violations else "") + _gain(planned, n_pms)
 
 
-def _gain(planned: "Planned", n_pms: int) -> str:
+def _gain(planned: "SnapshotPlan", n_pms: int) -> str:
     document = planned.document
     count = f"{len(document.moves)} move{'' if len(document.moves) == 1 else 's'}"
     emptied = f"{len(document.emptied)} of {n_pms} machines emptied"
@@ -345,10 +348,10 @@ def _gain(planned: "Planned", n_pms: int) -> str:
     return f"no move found: {state}" if document.violations else f"Nothing to be gained: {state}"
 
 
-def _guarantee(planned: "Planned") -> str:
+def _guarantee(planned: "SnapshotPlan") -> str:
     """Return what is proven about the plan, for the cluster's own rules."""
     document = planned.document
-    found = planned.found
+    found = planned.result
     is_drained = document.drain and not any(document.drain.values())
     if is_drained and all(move.from_pm in document.drain for move in document.moves):
         return "no fewer moves are possible"  # only those that have to leave move, each once

@@ -96,7 +96,7 @@ def real_snapshot(name: str) -> Cluster:
 
 @cache
 def _read(path: Path) -> Cluster:
-    from allocenv.problems.vm.readers import read_cluster
+    from allocenv.problems.vm.readers.registry import read_cluster
 
     return read_cluster(path)
 

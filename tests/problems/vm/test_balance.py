@@ -6,7 +6,7 @@ import pytest
 from allocenv.core.clock import counted
 from allocenv.problems.vm.cluster import PM, VM, build_cluster
 from allocenv.problems.vm.objective import objective_of
-from allocenv.problems.vm.plan import plan_snapshot
+from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.exact import least_objective, solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy

@@ -16,7 +16,6 @@ from allocenv.problems.vm.model import (
     NOT_PERMITTED,
 )
 from allocenv.problems.vm.objective import Objective, Rules, compile_rules
-from allocenv.problems.vm.plan import make_plan, without_useless
 from allocenv.problems.vm.plan.check import (
     HOST_GONE,
     NOT_NEEDED,
@@ -24,6 +23,7 @@ from allocenv.problems.vm.plan.check import (
     VM_ELSEWHERE,
     check_plan,
 )
+from allocenv.problems.vm.plan.planner import make_plan, without_useless
 from allocenv.problems.vm.plan.steps import Plan
 from allocenv.utils.errors import InputError
 from tests.reference import vm_reference as reference

@@ -5,10 +5,10 @@ import subprocess
 
 import pytest
 
-from allocenv.problems.vm.plan import plan_snapshot
 from allocenv.problems.vm.plan.check import check_plan
 from allocenv.problems.vm.plan.export import TAINT, export_commands
-from allocenv.problems.vm.readers import read_cluster
+from allocenv.problems.vm.plan.planner import plan_snapshot
+from allocenv.problems.vm.readers.registry import read_cluster
 from tests.support.control_plane import INSTALLED, PROGRAMS, control_plane, disruption_budget, wait_for, workload
 from tests.support.kubernetes_clusters import ZONE, node
 

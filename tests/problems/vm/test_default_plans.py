@@ -10,11 +10,11 @@ import pytest
 
 from allocenv.cli.problems.vm import run_plan
 from allocenv.core.clock import counted
-from allocenv.problems.vm.plan import plan_snapshot
 from allocenv.problems.vm.plan.check import check_plan, read_plan, run_check
 from allocenv.problems.vm.plan.picture import draw_small_plan
+from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.plan.steps import Plan, remarks
-from allocenv.problems.vm.readers import read_cluster
+from allocenv.problems.vm.readers.registry import read_cluster
 from tests.reference.kubernetes_scheduler import Judge
 from tests.support.kubernetes_clusters import HOST, cluster, node, pod, random_cluster
 from tests.support.troubled_clusters import WRITERS, Guest, Machine, draw, kubernetes, proxmox, table, total, write_json

@@ -11,11 +11,11 @@ from allocenv.cli.problems.vm import _verdict
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, PlacementRule, build_cluster
 from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import closed
-from allocenv.problems.vm.plan import plan_snapshot
 from allocenv.problems.vm.plan.check import check_plan, read_plan, run_check
+from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.plan.steps import Plan, write_plan
 from allocenv.problems.vm.problem import problem_of
-from allocenv.problems.vm.readers import read_cluster
+from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.solvers.registry import PLACING, SOLVERS
 from tests.support.vm_examples import random_cluster
 
@@ -212,5 +212,5 @@ def test_where_only_those_move_that_have_to_leave_no_fewer_moves_are_possible():
     search = {"room": PLACING["room"]}
     planned = plan_snapshot(cluster, drain_pms=["a"], seconds=0.2, solvers_for=lambda _: search)
     assert len(planned.document.moves) == 2
-    planned = planned._replace(found=replace(planned.found, bound=-np.inf))
+    planned = planned._replace(result=replace(planned.result, bound=-np.inf))
     assert "1 of 1 machines to drain emptied by 2 moves; no fewer moves are possible" in _verdict(planned, 2)

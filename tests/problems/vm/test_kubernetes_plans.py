@@ -10,11 +10,11 @@ import pytest
 
 from allocenv.cli.problems import vm as commands
 from allocenv.cli.problems.vm import headlines, run_plan
-from allocenv.problems.vm.plan import plan_snapshot, shortfall
 from allocenv.problems.vm.plan.check import DONE, VM_ELSEWHERE, VM_GONE, check_plan, read_plan, run_check
+from allocenv.problems.vm.plan.planner import plan_snapshot, shortfall
 from allocenv.problems.vm.plan.steps import Plan
-from allocenv.problems.vm.readers import read_cluster
-from allocenv.problems.vm.readers.kubernetes import read_kubernetes
+from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
+from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.render import figure_of_plan
 from allocenv.problems.vm.solvers.registry import PLACING, SOLVERS
 from allocenv.utils.errors import InputError

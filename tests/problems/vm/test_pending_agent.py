@@ -17,7 +17,7 @@ from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.cluster import Waiting
 from allocenv.problems.vm.objective import build_with_waiting, places_of
 from allocenv.problems.vm.problem import VM
-from allocenv.problems.vm.readers.kubernetes import read_kubernetes
+from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.solvers.ejection import eject
 from allocenv.problems.vm.solvers.registry import moves_of
 from allocenv.problems.vm.solvers.room import reach

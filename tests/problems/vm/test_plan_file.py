@@ -12,9 +12,9 @@ from rich.console import Console
 
 from allocenv.problems.vm.cluster import PM, VM, Cluster, build_cluster
 from allocenv.problems.vm.objective import Objective, Rules, compile_rules
-from allocenv.problems.vm.plan import make_plan
 from allocenv.problems.vm.plan.check import read_plan
 from allocenv.problems.vm.plan.export import STYLES
+from allocenv.problems.vm.plan.planner import make_plan
 from allocenv.problems.vm.plan.steps import EXPORTS, Plan, plan_csv, plan_json, plan_table, write_plan
 from allocenv.utils.checksums import with_checksum
 from allocenv.utils.errors import InputError

@@ -11,7 +11,7 @@ from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.cluster import PM, build_cluster
 from allocenv.problems.vm.cluster import VM as Record
-from allocenv.problems.vm.plan import plan_snapshot
+from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.registry import SOLVERS, moves_of, solver, target_of
 from tests.support.small_clusters import random_cluster

@@ -12,12 +12,12 @@ import pytest
 from allocenv.problems.vm.cluster import PM, VM, build_cluster
 from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import is_place, with_room
-from allocenv.problems.vm.plan import plan_snapshot
 from allocenv.problems.vm.plan.check import check_plan
 from allocenv.problems.vm.plan.export import export_commands
+from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.problem import problem_of
-from allocenv.problems.vm.readers import read_cluster
-from allocenv.problems.vm.readers.kubernetes import read_kubernetes
+from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
+from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.solvers import packing
 from allocenv.problems.vm.solvers.ejection import shortened
 from allocenv.problems.vm.solvers.room import make_room
@@ -117,7 +117,7 @@ def test_small_clusters_are_solved_with_a_proof_by_priority_and_then_with_the_fe
     priority = {f"default/set{i}": one.priority for i, one in enumerate(found.sets)}
     running = Counter(priority[one.vm.rpartition("-")[0]] for one in planned.document.pending if one.pm)
     levels = sorted({found.sets[kind].priority for kind in found.waiting}, reverse=True)
-    assert planned.found.proven
+    assert planned.result.proven
     assert (tuple(running[level] for level in levels), len(planned.document.moves)) == reachable(found)
 
 
@@ -230,4 +230,4 @@ def test_machines_to_avoid_receive_nothing() -> None:
 def test_a_plan_is_proven_where_moves_reach_too_many_states_but_no_packing_holds_more() -> None:
     full = read_kubernetes(Path("x"), json.dumps(snapshot(scheduled(Cell(4, 8, 1, 1.0), 2))))
     planned = plan_snapshot(full, "pending", seconds=1.0)
-    assert (planned.found.proven, [one.pm is None for one in planned.document.pending]) == (True, [False, False, True])
+    assert (planned.result.proven, [one.pm is None for one in planned.document.pending]) == (True, [False, False, True])

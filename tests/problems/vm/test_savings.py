@@ -8,9 +8,9 @@ import numpy as np
 import pytest
 
 from allocenv.problems.vm.model import Placement
-from allocenv.problems.vm.plan import plan_snapshot
+from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.problem import problem_of
-from allocenv.problems.vm.readers.kubernetes import read_kubernetes, read_prices
+from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes, read_prices
 from allocenv.problems.vm.readers.table import read_table
 from allocenv.problems.vm.solvers.savings import disruption_of, save
 from allocenv.utils.errors import InputError

@@ -32,9 +32,9 @@ from allocenv.problems.vm.objective import (
     placed_last,
     with_room,
 )
-from allocenv.problems.vm.plan import make_plan, plan_snapshot, without_useless
 from allocenv.problems.vm.plan.drain import held_on
 from allocenv.problems.vm.plan.export import expect_style, export_commands
+from allocenv.problems.vm.plan.planner import make_plan, plan_snapshot, without_useless
 from allocenv.problems.vm.plan.repair import with_real_limits
 from allocenv.problems.vm.plan.steps import (
     FALLS_SHORT,
@@ -49,7 +49,8 @@ from allocenv.problems.vm.plan.steps import (
     write_plan,
 )
 from allocenv.problems.vm.plan.violations import Violation, violations_of
-from allocenv.problems.vm.readers import STILL_ENDING, SWITCHES, UNREADY, Field, read_cluster, read_json
+from allocenv.problems.vm.readers import STILL_ENDING, SWITCHES, UNREADY, Field, read_json
+from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.checksums import read_verified
 from allocenv.utils.console import report_console
 from allocenv.utils.errors import InputError

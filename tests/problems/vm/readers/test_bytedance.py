@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.readers import read_cluster
 from allocenv.problems.vm.readers.bytedance import read_bytedance, write_bytedance
+from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.paths import data_file

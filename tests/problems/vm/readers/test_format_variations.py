@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.readers import read_cluster
+from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from tests.support.kubernetes_clusters import budget, node, pod
 from tests.support.troubled_clusters import (

@@ -10,8 +10,10 @@ import numpy as np
 import pytest
 
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.readers import Field, kubernetes, read_cluster
-from allocenv.problems.vm.readers.kubernetes import BILLION, billionths, read_kubernetes
+from allocenv.problems.vm.readers import Field
+from allocenv.problems.vm.readers.kubernetes import reader as kubernetes
+from allocenv.problems.vm.readers.kubernetes.reader import BILLION, billionths, read_kubernetes
+from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from tests.support.kubernetes_clusters import random_cluster
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.readers import read_cluster
+from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from allocenv.utils.paths import data_file
 

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from allocenv.problems.vm.objective import closed
-from allocenv.problems.vm.plan import plan_snapshot
-from allocenv.problems.vm.readers import read_cluster
+from allocenv.problems.vm.plan.planner import plan_snapshot
+from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 
 SAMPLE = Path(__file__).parents[3] / "data" / "vm" / "table"

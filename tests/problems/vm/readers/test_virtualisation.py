@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from allocenv.problems.vm.plan import default_objective, plan_snapshot
 from allocenv.problems.vm.plan.check import check_plan
 from allocenv.problems.vm.plan.export import expect_style, export_commands
+from allocenv.problems.vm.plan.planner import default_objective, plan_snapshot
 from allocenv.problems.vm.plan.steps import Move, Plan
 from allocenv.problems.vm.readers import openstack as openstack_reader
-from allocenv.problems.vm.readers import read_cluster
+from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 
 GIB = 2**30

@@ -24,7 +24,7 @@ from typing import NamedTuple, TypeVar
 from allocenv.problems.vm.cluster import Group
 from allocenv.problems.vm.placement_rules import PlacementRule
 from allocenv.problems.vm.readers import SPREAD, Field
-from allocenv.problems.vm.readers.kubernetes_rules import (
+from allocenv.problems.vm.readers.kubernetes.rules import (
     HOSTNAME,
     PREFERRED,
     REQUIRED,

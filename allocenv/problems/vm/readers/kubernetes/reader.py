@@ -38,10 +38,10 @@ from allocenv.problems.vm.readers import (
     read_json,
     read_rows,
 )
-from allocenv.problems.vm.readers import kubernetes_rules as rules
-from allocenv.problems.vm.readers.kubernetes_dump import lists_in
-from allocenv.problems.vm.readers.kubernetes_neighbours import Neighbours
-from allocenv.problems.vm.readers.kubernetes_rules import Budgets, Node, Pod, Template, Volumes, name_of, of_template
+from allocenv.problems.vm.readers.kubernetes import rules
+from allocenv.problems.vm.readers.kubernetes.dump import lists_in
+from allocenv.problems.vm.readers.kubernetes.neighbours import Neighbours
+from allocenv.problems.vm.readers.kubernetes.rules import Budgets, Node, Pod, Template, Volumes, name_of, of_template
 from allocenv.utils.errors import InputError
 
 KINDS = "nodes,pods,pvc,pv,pdb,csinodes,storageclasses,namespaces"

@@ -1,0 +1,1 @@
+"""Reader of Kubernetes snapshots. Start with `reader.py`."""
