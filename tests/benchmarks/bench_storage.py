@@ -8,7 +8,7 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.readers import find_trace
 from allocenv.problems.storage.rules import System
 from allocenv.problems.storage.simulation import Simulation
-from allocenv.problems.storage.solvers import POLICIES
+from allocenv.problems.storage.solvers.registry import POLICIES
 
 ROWS = 64
 

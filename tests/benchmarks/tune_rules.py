@@ -14,7 +14,7 @@ import numpy as np
 from allocenv.core.rollout import rollout
 from allocenv.core.solver import SolverOptions
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.simulation import second_half
+from allocenv.problems.storage.simulation import measure_second_half
 from allocenv.problems.storage.solvers.frequency import FrequencyPolicy, FrequencyReplayer, Settings
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.tuned_patience import TunedPatience
@@ -53,7 +53,7 @@ def tune_storage():
 
     def on_traces(settings):
         return geometric_mean(
-            second_half(trace, problem.system, FrequencyReplayer(trace, settings)).normalised
+            measure_second_half(trace, problem.system, FrequencyReplayer(trace, settings)).normalised
             for trace in problem.windows.traces
         )
 

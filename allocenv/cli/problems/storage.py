@@ -78,9 +78,9 @@ def evaluate_command(
     sort: Sort = False,
 ) -> Comparison:
     """Compare placement policies on a block trace: latency, load, moves and wear."""
+    from allocenv.problems.storage.evaluation import choose_policies, compare_policies
     from allocenv.problems.storage.readers import Input
     from allocenv.problems.storage.rules import System, parse_shares
-    from allocenv.problems.storage.solvers import choose_policies, compare_policies
 
     chosen = choose_policies(policies, part)
     system = System.named(

@@ -9,22 +9,19 @@ Ousterhout, SOSP 1991).
 """
 
 import math
-from importlib.resources import files
-from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, NamedTuple
+from typing import TYPE_CHECKING
 
 import numpy as np
-from safetensors.numpy import load
 
-from allocenv.core import Array, IntArray, LongArray
-from allocenv.core.arrays import allocate_arrays
+from allocenv.core import LongArray
 from allocenv.core.resource_state import NO_ITEM, touch_last
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.model import NEVER, READ, STAY, WRITE, next_target, serve_on_tiers
+from allocenv.problems.storage.model import NEVER, READ, WRITE, next_target
+from allocenv.problems.storage.reuse import PRIOR, leaving_age
 from allocenv.problems.storage.rules import FREE, MEAN_SQRT_DISTANCE, Trace
 
 if TYPE_CHECKING:
-    from allocenv.problems.storage.simulation import Simulation
+    pass
 
 
 @inlined
@@ -108,39 +105,9 @@ FEATURES = (
     "free share of the fastest device",
     "constant 1",
 )
-COUNTS, AGES, SIZES = 8, 6, 4
-KINDS = 2 * COUNTS * AGES * SIZES
-PRIOR, PRIOR_USES = 20.0, 3.0  # each kind starts with so many accesses, and so many uses after each: try what is new
-REMEMBERED = 20_000.0  # accesses of a kind; beyond them older ones count less
 LONGEST = 32  # pages that leave by one I/O
 FILLING = 4  # moves to make room cost nothing on an empty device, more and more as it fills: power of its used share
 FORESEEN = 16  # uses; more make no difference to the decision
-
-
-class Reuse(NamedTuple):
-    """Counts of the uses that follow an access, for B systems."""
-
-    latest: Annotated[LongArray, "B"]  # the last request recorded
-    kind: Annotated[IntArray, "B M"]  # kind of the last access to the page
-    leaving: Annotated[IntArray, "B M"]  # the last request for which the page was to leave the fastest device
-    total: Annotated[Array, "B KINDS"]  # accesses
-    soon: Annotated[Array, "B KINDS"]  # of these, those followed by another one before the page would have left
-    uses: Annotated[Array, "B KINDS"]  # all uses that followed before the page would have left
-    late: Annotated[Array, "B KINDS"]  # uses that followed later, within twice the time
-
-
-def empty_reuse(n: int, pages: int) -> Reuse:
-    """Allocate the counts of `n` systems."""
-    reuse = allocate_arrays(Reuse, B=n, M=pages, KINDS=KINDS)
-    reuse.leaving[:] = -1
-    return reuse
-
-
-def forget_uses(r: Reuse, b: int) -> None:
-    """Reset row b to the prior."""
-    r.latest[b] = r.leaving[b] = NEVER
-    r.total[b], r.uses[b] = PRIOR, PRIOR * PRIOR_USES
-    r.soon[b] = r.late[b] = 0
 
 
 def next_uses(trace: Trace) -> LongArray:
@@ -156,55 +123,7 @@ def next_uses(trace: Trace) -> LongArray:
 
 
 @inlined
-def leaving_age(rules, s, b):
-    """Return the number of requests after which a page without access leaves the fastest device."""
-    last = s.alloc.last_held[b, 0]
-    if last == NO_ITEM:
-        return 1e9
-    return (s.at[b] - s.last_access[b, last]) * rules.capacity[0] / s.alloc.used[b, 0, 0]
-
-
-@inlined
-def _kind(accesses, gap, age, op, n):
-    """Return the kind of an access to a page with earlier `accesses`, the last one `gap` requests ago."""
-    count = min(int(math.log2(1.0 + accesses)), COUNTS - 1)
-    old = 0 if accesses == 0 else 1 + (16 * gap > age) + (4 * gap > age) + (gap > age) + (gap > 4 * age)
-    size = (n > 2) + (n > 8) + (n > 15)
-    return ((op * COUNTS + count) * AGES + old) * SIZES + size
-
-
-@kernel
-def record(x, rules, s, r, b):
-    """Count the accesses of the next request as uses that followed earlier ones; once for each request."""
-    t, age = s.at[b], leaving_age(rules, s, b)
-    if r.latest[b] == t:
-        return
-    r.latest[b] = t
-    first, n, op = x.first[t], x.pages[t], WRITE if x.write[t] else READ
-    accesses, last_access, kind = s.accesses, s.last_access, r.kind
-    total, soon, uses, late = r.total, r.soon, r.uses, r.late
-    new = 0
-    for page in range(first, first + n):
-        before, last = accesses[b, page], last_access[b, page]
-        gap = t - last
-        if page == first or before != accesses[b, page - 1] or last != last_access[b, page - 1]:
-            new = _kind(before, gap, age, op, n)
-        if last != NEVER and gap <= 2 * age:
-            old, further = kind[b, page], 1.0 + uses[b, new] / total[b, new]
-            if gap <= age:
-                soon[b, old] += 1.0
-                uses[b, old] += further
-            else:
-                late[b, old] += further
-        kind[b, page] = new
-        total[b, new] += 1.0
-        if total[b, new] > REMEMBERED:
-            for array in (total, soon, uses, late):
-                array[b, new] *= 0.5
-
-
-@inlined
-def has_choice(x, rules, s, b):
+def can_admit(x, rules, s, b):
     """Return whether pages of the next request could move to the fastest device."""
     first, n = x.first[s.at[b]], x.pages[s.at[b]]
     if next_target(rules.capacity, rules.wear, s.clock, s.written, b, 0, n) != 0:
@@ -282,7 +201,7 @@ def _run_around(x, rules, s, r, b, page):
 
 
 @kernel
-def make_way(x, rules, s, r, b):
+def prepare_evictions(x, rules, s, r, b):
     """Put the pages that should make room for the next request last in their list, from which pages are evicted.
 
     Returns:
@@ -307,7 +226,7 @@ def make_way(x, rules, s, r, b):
 
 
 @kernel
-def describe_choice(x, rules, s, r, b, row):
+def write_admission_features(x, rules, s, r, b, row):
     """Write the `FEATURES` of the next request, already recorded, into `row`."""
     t = s.at[b]
     first, n, op = x.first[t], x.pages[t], WRITE if x.write[t] else READ
@@ -342,60 +261,3 @@ def gain_in_hindsight(x, rules, next_use, s, r, b):
         t = next_use[t]
         uses += 1
     return (uses * saving - moves - lost) / (saving + moves + lost)
-
-
-SHIPPED = Path(str(files("allocenv.agents"))) / "pretrained" / "storage_admission.safetensors"  # only a file
-TOLERATED, MEMORY = 0.02, 50_000  # excess over leaving all pages in place, and requests over which it is measured
-EXCESS, IN_PLACE = range(2)
-
-
-@kernel
-def replay_admission(x, rules, s, b, r, weights, row, spent, latency, n):
-    """Serve the next n requests; write the latency of each [n].
-
-    Args:
-        r: reuse of the pages so far.
-        weights: [F]  a request with a positive score is admitted.
-        row: [F]  buffer.
-        spent: [2]  decayed sums: time beyond that with all pages on the slowest device, and that time.
-    """
-    for i in range(n):
-        t, target, spare = s.at[b], STAY, 0
-        record(x, rules, s, r, b)
-        if spent[EXCESS] <= TOLERATED * spent[IN_PLACE] and has_choice(x, rules, s, b):
-            describe_choice(x, rules, s, r, b, row)
-            score = 0.0
-            for f in range(row.size):
-                score += weights[f] * row[f]
-            if score > 0.0:
-                target, spare = 0, make_way(x, rules, s, r, b)
-        latency[i] = serve_on_tiers(x, rules, s, b, target, spare)
-        if not rules.open_loop:  # there, waiting times with other decisions are not known
-            in_place = access_us(rules, rules.capacity.size - 1, WRITE if x.write[t] else READ, x.pages[t], False)
-            spent[EXCESS] += latency[i] - in_place - spent[EXCESS] / MEMORY
-            spent[IN_PLACE] += in_place - spent[IN_PLACE] / MEMORY
-
-
-def shipped_weights() -> Array:
-    """Return the weights [F] that `allocenv train storage/admission` gave."""
-    weights: Array = load(SHIPPED.read_bytes())["weights"]
-    return weights
-
-
-class LearnedAdmission:
-    """Admission by weights [F], as a Replayer; by default the shipped ones."""
-
-    tiers_only = True
-
-    def __init__(self, weights: Array | None = None) -> None:
-        self.weights = shipped_weights() if weights is None else weights
-        self._reuse: Reuse | None = None
-
-    def __call__(self, run: "Simulation", n: int) -> None:
-        x, rules = run.trace.requests, run.rules
-        if self._reuse is None:
-            self._reuse, self._row = empty_reuse(1, run.trace.n_pages), np.zeros(len(FEATURES))
-            forget_uses(self._reuse, 0)
-            self._spent = np.array([0.0, MEMORY * rules.timing.first[READ, -1]])  # credit to fill the device with
-        latency = run.next_latencies(n)
-        replay_admission(x, rules, run.state, 0, self._reuse, self.weights, self._row, self._spent, latency, n)

@@ -2,7 +2,7 @@
 
 from allocenv.problems.storage.readers import known_traces
 from allocenv.problems.storage.rules import DEVICES
-from allocenv.problems.storage.solvers import POLICIES
+from allocenv.problems.storage.solvers.registry import POLICIES
 
 CATALOGUE = {
     "PettingZoo environment": {

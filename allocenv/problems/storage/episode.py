@@ -20,7 +20,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel, merged
-from allocenv.problems.storage.admission import Reuse, gain_in_hindsight, has_choice, make_way, record
+from allocenv.problems.storage.admission import can_admit, gain_in_hindsight, prepare_evictions
 from allocenv.problems.storage.model import (
     NEVER,
     STAY,
@@ -31,6 +31,7 @@ from allocenv.problems.storage.model import (
     reset_clocks,
     serve_on_tiers,
 )
+from allocenv.problems.storage.reuse import ReuseCounts, record_accesses
 from allocenv.problems.storage.rules import Requests, Rules, idle_us
 
 MODES = ("placement", "migration", "joint", "admission")
@@ -88,7 +89,7 @@ class Episode(NamedTuple):
     model: State
     window: Progress
     seen: Seen
-    reuse: Reuse  # mode `admission` only
+    reuse: ReuseCounts  # mode `admission` only
 
 
 def times_at_rest(x: Requests, rules: Rules) -> tuple[Array, Array]:
@@ -189,18 +190,18 @@ def serve_next(x, rules, form, s, w, r, b, device, warm, migrates, admits):
     n = min(n, w.end[b] - t)
     i, spare = t, 0
     if admits and warm < 0 and target == 0:
-        spare = make_way(x, rules, s, r, b)
+        spare = prepare_evictions(x, rules, s, r, b)
     while i < t + n:
         w.rest[b] -= form.slowest[i]
         w.rest_baseline[b] -= form.fastest[i]
         if admits:
-            record(x, rules, s, r, b)
+            record_accesses(x, rules, s, r, b)
         serve_on_tiers(x, rules, s, b, target, spare)
         i += 1
-        if admits and i == t + n and i < w.end[b] and not has_choice(x, rules, s, b):
+        if admits and i == t + n and i < w.end[b] and not can_admit(x, rules, s, b):
             n, target = n + 1, STAY
     if admits and i < x.first.size:
-        record(x, rules, s, r, b)
+        record_accesses(x, rules, s, r, b)
     w.course[b, (t - w.begin[b]) * PARTS // (w.end[b] - w.begin[b])] += s.latency[b] - before
     if migrates:
         w.since[b] += n

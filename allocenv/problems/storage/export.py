@@ -26,7 +26,8 @@ from allocenv.problems.storage.c_header import check_name, header_of
 from allocenv.problems.storage.model import STAY, serve
 from allocenv.problems.storage.readers import Input
 from allocenv.problems.storage.rules import System, Trace, parse_shares
-from allocenv.problems.storage.simulation import Fixed, Simulation, hindsight_tuned, measured, second_half
+from allocenv.problems.storage.simulation import Simulation, measure, measure_second_half
+from allocenv.problems.storage.solvers.heuristics import FixedTarget, hindsight_tuned
 from allocenv.problems.storage.solvers.learner import harmonia_levels, observe_for_harmonia, size_bin
 from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.console import progress_bar, report_console
@@ -160,7 +161,7 @@ def train_placement(
         means = np.empty(len(policies))
         for k, scores in enumerate(policies):
             policy = Exported(policy_of(scores), system)
-            means[k] = measured(trace, system, policy, len(trace) // 3).mean  # as in use, the fast device is full
+            means[k] = measure(trace, system, policy, len(trace) // 3).mean  # as in use, the fast device is full
             tried += 1
             progress(tried)
         return means
@@ -216,8 +217,8 @@ class Judgement(NamedTuple):
 def judge_export(policy: PlacementPolicy, trace: Trace, system: System, seed: int = 0) -> Judgement:
     """Evaluate the exported policy and the two baseline rules on the trace."""
     selective = hindsight_tuned(trace, system, seed)
-    policies = Exported(policy, system), Fixed(STAY), selective
-    exported, slow_only, simple = (second_half(trace, system, each, seed).mean for each in policies)
+    policies = Exported(policy, system), FixedTarget(STAY), selective
+    exported, slow_only, simple = (measure_second_half(trace, system, each, seed).mean for each in policies)
     return Judgement(exported, slow_only, simple, selective.rule.described(trace.page_bytes))
 
 

@@ -19,7 +19,7 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.admission import FEATURES as ADMISSION_FEATURES
-from allocenv.problems.storage.admission import describe_choice
+from allocenv.problems.storage.admission import write_admission_features
 from allocenv.problems.storage.episode import (
     ADMISSION,
     JOINT,
@@ -132,7 +132,7 @@ def _describe_admission(x, rules, s, w, seen, r, b):
     if w.steps_left[b] > 0:
         seen.slot_bin[b, 0] = s.alloc.bin_of[b, x.first[s.at[b]]]
         if seen.legal[b, 0, 0]:
-            describe_choice(x, rules, s, r, b, seen.slots[b, 0])
+            write_admission_features(x, rules, s, r, b, seen.slots[b, 0])
 
 
 @inlined

@@ -23,7 +23,8 @@ from rich.console import Console
 from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.readers import Input
 from allocenv.problems.storage.rules import DAY_US, System, Trace, parse_shares
-from allocenv.problems.storage.simulation import FEW, Fixed, Replayer, Summary, measured
+from allocenv.problems.storage.simulation import MIN_RELIABLE_REQUESTS, Replayer, Summary, measure
+from allocenv.problems.storage.solvers.heuristics import FixedTarget
 from allocenv.problems.storage.stacks import (
     NAMES,
     NOT_SIMULATED,
@@ -111,12 +112,12 @@ def simulated(
     """
 
     def summary(accounting: str) -> Summary:
-        policy: Replayer = Fixed(STAY)
+        policy: Replayer = FixedTarget(STAY)
         changed = replace(system, accounting=accounting)
         if setting is not None:
             rule, through = rule_of(setting, trace.page_bytes)
             policy, changed = Admitting(rule), replace(changed, kind="cache", write_through=through)
-        return measured(trace, changed, policy, begin)
+        return measure(trace, changed, policy, begin)
 
     found, load = summary("background"), None
     if system.loop == "open":
@@ -243,7 +244,7 @@ def exceeded_limits(trace: Trace, system: System, advices: Sequence[Advice]) -> 
         sentences.append(f"A cache of {cache_gb:,.4g} GB does not fit on {fast.name} ({fast.gigabytes:,.4g} GB).")
 
     ticks = np.diff(np.unique(trace.requests.time))
-    if not advices or not len(ticks) or len(trace) < FEW:
+    if not advices or not len(ticks) or len(trace) < MIN_RELIABLE_REQUESTS:
         return sentences
     seconds = float(ticks.sum() + ticks.min()) / 1e9  # the last tick of a coarse clock holds requests too
 
@@ -272,16 +273,18 @@ def _print(console: Console, trace: Trace, system: System, found: list[Advice], 
         for sentence in exceeded_limits(trace, system, found):
             say(f"Caution: {sentence}")
         title = f"{trace.name}: mean latency of {len(trace):,} requests, us"
-        if len(trace) < FEW:
+        if len(trace) < MIN_RELIABLE_REQUESTS:
             rows = [(a.stack.title, f"{a.off.usual:,.1f}", f"{a.default.usual:,.1f}") for a in found]
             say(summary_table(title, ("cache", "off", "default"), rows))
-            say(f"No recommendation: {len(trace):,} requests are too few. Trace a busy hour ({FEW:,} at least).")
+            say(
+                f"No recommendation: {len(trace):,} requests are too few. Trace a busy hour ({MIN_RELIABLE_REQUESTS:,} at least)."
+            )
         else:
             _print_advice(console, title, found, system.devices[1].name)
         say()
     for name, why in skipped.items():
         say(f"{name}: not simulated, no advice: {why}.")
-    if found and len(trace) >= FEW:
+    if found and len(trace) >= MIN_RELIABLE_REQUESTS:
         say("\n" * bool(skipped) + _choice(found), soft_wrap=True)
 
 
@@ -363,7 +366,7 @@ def _holds_writes(setting: Setting | None) -> bool:
 
 
 def _document(trace: Trace, system: System, found: dict[str, Advice], skipped: dict[str, str]) -> dict[str, Any]:
-    few = len(trace) < FEW  # nothing is recommended
+    few = len(trace) < MIN_RELIABLE_REQUESTS  # nothing is recommended
     return {
         "allocenv_advice": 3,
         "trace": trace.name,

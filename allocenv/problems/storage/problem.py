@@ -34,6 +34,7 @@ from allocenv.problems.storage.instance_sets import (
     share_requests,
     shuffled,
 )
+from allocenv.problems.storage.reuse import allocate_reuse_counts, reset_reuse_counts
 from allocenv.problems.storage.rules import FREE, WEAR_CREDIT_US, Requests, Rules, System, Trace, idle_us
 
 LIMITS = {"episode": (1, 10**9), "candidates": (1, 1000), "stride": (1, 10**9), "warm": (0, 10**9)}
@@ -246,7 +247,7 @@ class Storage(Problem[Episode, Window]):
         state.window.trace[b] = which
         steps, nothing = self._steps_of(len(instance)), _no_actions(len(state.window.begin))
         model.begin(rules, state.model, b, instance.begin - instance.warm)
-        admission.forget_uses(state.reuse, b)
+        reset_reuse_counts(state.reuse, b)
         episode.open_window(x, warm_rules, form, state, b, instance.begin, 1)
         step(x, warm_rules, form, state, *nothing, b, b + 1, instance.warm)
         episode.open_window(x, rules, form, state, b, instance.end, steps + 1)
@@ -341,7 +342,7 @@ class Storage(Problem[Episode, Window]):
         window = allocate_arrays(episode.Progress, B=n, C=slots - 1, PARTS=episode.PARTS)
         window.candidates[:] = resource_state.NO_ITEM
         seen = observation.empty_seen(n, slots, devices, self.form.mode)
-        reuse = admission.empty_reuse(n, pages if self.mode == "admission" else 0)
+        reuse = allocate_reuse_counts(n, pages if self.mode == "admission" else 0)
         return Episode(model.empty_state(n, pages, devices), window, seen, reuse)
 
     def _stage(self, trace: Trace) -> Stage:

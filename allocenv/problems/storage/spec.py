@@ -4,7 +4,8 @@ from allocenv.core.spec import ProblemSpec
 from allocenv.problems.storage.catalogue import CATALOGUE
 from allocenv.problems.storage.instance_sets import INSTANCE_SETS, VERSION
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.solvers.registry import AdmissionFitness, expert, solvers_for
+from allocenv.problems.storage.solvers.fitness import AdmissionFitness
+from allocenv.problems.storage.solvers.registry import expert, solvers_for
 
 SPEC = ProblemSpec(
     Storage,

@@ -10,23 +10,22 @@ from allocenv.core.batch import Batch
 from allocenv.jit import kernel
 from allocenv.problems.storage.admission import (
     FEATURES,
-    LearnedAdmission,
-    describe_choice,
-    empty_reuse,
-    forget_uses,
-    has_choice,
-    make_way,
+    can_admit,
     next_uses,
-    record,
+    prepare_evictions,
+    write_admission_features,
 )
 from allocenv.problems.storage.instance_sets import Window
 from allocenv.problems.storage.model import STAY, serve
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.readers import find_trace
+from allocenv.problems.storage.reuse import allocate_reuse_counts, record_accesses, reset_reuse_counts
 from allocenv.problems.storage.rules import PAGE_BYTES, System, Trace
-from allocenv.problems.storage.simulation import Fixed, Simulation, second_half
-from allocenv.problems.storage.solvers import POLICIES
-from allocenv.problems.storage.solvers.registry import AdmissionFitness, AdmissionPolicy
+from allocenv.problems.storage.simulation import Simulation, measure_second_half
+from allocenv.problems.storage.solvers.fitness import AdmissionFitness
+from allocenv.problems.storage.solvers.heuristics import FixedTarget
+from allocenv.problems.storage.solvers.learned_admission import AdmissionPolicy, LearnedAdmission
+from allocenv.problems.storage.solvers.registry import POLICIES
 from tests.reference.storage_admission_reference import SlowReuse
 from tests.reference.storage_reference import SlowStorage
 
@@ -52,16 +51,16 @@ def traces(draw):
 
 @kernel
 def describe_next(x, rules, s, r, b, row):
-    record(x, rules, s, r, b)
-    if has_choice(x, rules, s, b):
-        describe_choice(x, rules, s, r, b, row)
+    record_accesses(x, rules, s, r, b)
+    if can_admit(x, rules, s, b):
+        write_admission_features(x, rules, s, r, b, row)
         return True
     return False
 
 
 @kernel
 def admit_next(x, rules, s, r, b):
-    serve(x, rules, s, b, 0, make_way(x, rules, s, r, b))
+    serve(x, rules, s, b, 0, prepare_evictions(x, rules, s, r, b))
 
 
 @settings(max_examples=150, deadline=None)
@@ -80,9 +79,9 @@ def test_the_features_are_those_of_the_slow_twin(trace, devices, accounting, see
         Simulation(trace, system),
         trace.requests,
         np.zeros(len(FEATURES)),
-        empty_reuse(1, trace.n_pages),
+        allocate_reuse_counts(1, trace.n_pages),
     )
-    forget_uses(reuse, 0)
+    reset_reuse_counts(reuse, 0)
     requests = list(zip(x.time.tolist(), x.first.tolist(), x.pages.tolist(), x.write.tolist(), strict=True))
     twin = SlowStorage(system.devices, system.shares, requests, x.address.tolist(), accounting, False, None, None)
     slow = SlowReuse(twin)
@@ -99,7 +98,7 @@ def test_the_features_are_those_of_the_slow_twin(trace, devices, accounting, see
             admit_next(x, run.rules, run.state, reuse, 0)
         else:
             twin.serve(STAY)
-            run.run(Fixed(STAY), 1)
+            run.run(FixedTarget(STAY), 1)
         assert resource_state._linked(run.state.alloc, 0, 0) == twin.devices[0].pages
 
 
@@ -143,7 +142,8 @@ def test_moves_that_never_pay_are_stopped():
     scan, always = trace_of(np.arange(200_000)), np.eye(len(FEATURES))[-1]
     system = System.named("H&M")
     assert (
-        second_half(scan, system, LearnedAdmission(always)).mean <= 1.03 * second_half(scan, system, Fixed(STAY)).mean
+        measure_second_half(scan, system, LearnedAdmission(always)).mean
+        <= 1.03 * measure_second_half(scan, system, FixedTarget(STAY)).mean
     )
 
 
@@ -152,7 +152,7 @@ def test_the_shipped_weights_beat_random_admission(name):
     """On traces of another seed than the training's, and on workloads that it did not have."""
     trace, system = find_trace(name, 7), System.named("H&M")
     random, learned = (POLICIES[one].make(trace, system, 0) for one in ("lru_p05", "admission"))
-    assert second_half(trace, system, learned).mean < 0.95 * second_half(trace, system, random).mean
+    assert measure_second_half(trace, system, learned).mean < 0.95 * measure_second_half(trace, system, random).mean
 
 
 def test_only_mode_admission_has_a_course():

@@ -5,7 +5,8 @@ import pytest
 
 from allocenv.core.resource_state import check
 from allocenv.problems.storage.rules import PAGE_BYTES, Device, System, Trace
-from allocenv.problems.storage.simulation import CDE, HPS, Simulation, choose_swaps
+from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.solvers.heuristics import CDE, HPS, choose_swaps
 
 FAST, SLOW = Device("fast", 10, 20, 1, 2), Device("slow", 100, 300, 5, 7)
 

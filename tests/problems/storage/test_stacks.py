@@ -9,9 +9,9 @@ from allocenv.core import resource_state
 from allocenv.problems.storage.plan import advise, commands
 from allocenv.problems.storage.readers import find_trace
 from allocenv.problems.storage.rules import PAGE_BYTES, System, Trace
-from allocenv.problems.storage.simulation import Simulation, second_half
-from allocenv.problems.storage.solvers import POLICIES
+from allocenv.problems.storage.simulation import Simulation, measure_second_half
 from allocenv.problems.storage.solvers.eviction import S3Fifo
+from allocenv.problems.storage.solvers.registry import POLICIES
 from allocenv.problems.storage.stacks import STACKS, Admission, Admitting, commands_of, default_of, rule_of
 from tests.reference.storage_cache_reference import SlowAdmission, SlowCache
 
@@ -79,7 +79,7 @@ def test_the_kernels_do_what_the_slow_twin_does(trace, rule, devices, accounting
 def mean(trace, rule=None, accounting="charged", **options):
     """Mean latency in a cache of 10 %."""
     system = System.named("H&M", accounting=accounting, kind="cache", **options)
-    return second_half(trace, system, Admitting(rule or Admission())).mean
+    return measure_second_half(trace, system, Admitting(rule or Admission())).mean
 
 
 def test_a_clean_page_leaves_a_cache_for_free():
@@ -88,7 +88,9 @@ def test_a_clean_page_leaves_a_cache_for_free():
     assert mean(scan) == pytest.approx(37 + 10)
     assert mean(scan, accounting="background") == pytest.approx(37)
     tiers = System.named("H&M")
-    assert second_half(scan, tiers, POLICIES["lru"].make(scan, tiers, 0)).mean == pytest.approx(37 + 10 + 10 + 37)
+    assert measure_second_half(scan, tiers, POLICIES["lru"].make(scan, tiers, 0)).mean == pytest.approx(
+        37 + 10 + 10 + 37
+    )
 
 
 def test_write_through_waits_for_both_devices_and_write_back_for_the_pages_that_leave():

@@ -11,7 +11,8 @@ from allocenv.core import resource_state
 from allocenv.jit import kernel
 from allocenv.problems.storage.model import STAY, begin, empty_state, may_migrate, migrate, serve
 from allocenv.problems.storage.rules import DEVICES, PAGE_BYTES, WEAR_CREDIT_US, Device, System, Trace
-from allocenv.problems.storage.simulation import Fixed, Simulation
+from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.solvers.heuristics import FixedTarget
 from tests.reference.storage_reference import SlowStorage
 
 # Endurance that a few pages use up: 0.48 x 4.1 MB a day are 480 pages, 20 of them in the first hour.
@@ -137,12 +138,12 @@ def test_a_device_spreads_its_times_as_fitted():
     trace = Trace.of("reads", None, pages * 4096, np.full(n, 4096), np.zeros(n, bool))
     devices = (DEVICES["H"], replace(DEVICES["M"], read_sigma=sigma))
     run = Simulation(trace, System(devices, (0.1,)), seed=3)
-    run.run(Fixed(STAY))
+    run.run(FixedTarget(STAY))
     found = run.summary()
     assert found.mean == pytest.approx(37, rel=0.01)
     assert found.p99 == pytest.approx(37 * np.exp(2.3263 * sigma - sigma**2 / 2), rel=0.03)
     again = Simulation(trace, System(devices, (0.1,)), seed=3)
-    again.run(Fixed(STAY))
+    again.run(FixedTarget(STAY))
     np.testing.assert_array_equal(run.latency, again.latency)
 
 
@@ -154,7 +155,7 @@ def test_seeks_depend_on_the_distance_on_the_disk_and_not_on_the_rest_of_the_tra
         n = len(pages)
         trace = Trace.of("reads", None, pages * 4096, np.full(n, 4096), np.zeros(n, bool))
         run = Simulation(trace, System.named("H&L"))
-        run.run(Fixed(STAY), 2000)
+        run.run(FixedTarget(STAY), 2000)
         mean.append(run.summary().mean)
     assert mean[0] == pytest.approx(mean[1], rel=1e-3)
     disk = DEVICES["L"]

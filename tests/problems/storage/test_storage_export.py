@@ -14,6 +14,7 @@ from allocenv.agents.export import CONVERTERS, onnx_bytes, torchscript_bytes
 from allocenv.cli.problems.storage import export_command
 from allocenv.evaluation import compare
 from allocenv.problems.storage.c_header import header_of
+from allocenv.problems.storage.evaluation import choose_policies, compare_policies
 from allocenv.problems.storage.export import (
     Exported,
     PlacementPolicy,
@@ -26,7 +27,6 @@ from allocenv.problems.storage.export import (
 from allocenv.problems.storage.readers.write import write_trace
 from allocenv.problems.storage.rules import System, Trace
 from allocenv.problems.storage.simulation import Simulation
-from allocenv.problems.storage.solvers import choose_policies, compare_policies
 from allocenv.problems.storage.solvers.learner import harmonia_levels, long_bin, size_bin
 from allocenv.utils.errors import InputError
 from tests.support.storage_header import FLAGS, chosen_in_c, find_compiler, run_c

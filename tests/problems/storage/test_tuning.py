@@ -4,16 +4,15 @@ import numpy as np
 import pytest
 
 from allocenv.problems.storage.rules import PAGE_BYTES, System, Trace
-from allocenv.problems.storage.simulation import (
+from allocenv.problems.storage.simulation import measure, measure_second_half
+from allocenv.problems.storage.solvers.heuristics import (
     HITS,
     PROBABILITIES,
-    Admission,
-    Selective,
-    measured,
-    second_half,
+    AdmissionRule,
+    SelectiveLru,
     tuned_selective,
 )
-from allocenv.problems.storage.solvers import POLICIES
+from allocenv.problems.storage.solvers.registry import POLICIES
 
 SYSTEM = System.named("H&M")
 
@@ -32,20 +31,20 @@ def skewed():
 
 
 def test_the_tuned_setting_is_no_worse_than_any_of_the_grid(skewed):
-    best = measured(skewed, SYSTEM, Selective(tuned_selective(skewed, SYSTEM, 600)), 600).mean
-    grid = [Admission(probability=p) for p in PROBABILITIES] + [Admission(hits=k) for k in HITS]
-    assert best <= min(measured(skewed, SYSTEM, Selective(rule), 600).mean for rule in grid)
+    best = measure(skewed, SYSTEM, SelectiveLru(tuned_selective(skewed, SYSTEM, 600)), 600).mean
+    grid = [AdmissionRule(probability=p) for p in PROBABILITIES] + [AdmissionRule(hits=k) for k in HITS]
+    assert best <= min(measure(skewed, SYSTEM, SelectiveLru(rule), 600).mean for rule in grid)
 
 
 def test_where_moves_are_free_everything_may_be_admitted():
     """Pages that are read twice at once and then never again: who waits for the second read has lost."""
     twice = trace_of(np.repeat(np.arange(400), 2))
-    assert tuned_selective(twice, System.named("H&M", accounting="free")) == Admission()
+    assert tuned_selective(twice, System.named("H&M", accounting="free")) == AdmissionRule()
 
 
 def test_hindsight_is_no_worse_than_tuning_before(skewed):
     before, after = (
-        second_half(skewed, SYSTEM, POLICIES[name].make(skewed, SYSTEM, 0))
+        measure_second_half(skewed, SYSTEM, POLICIES[name].make(skewed, SYSTEM, 0))
         for name in ("tuned_lru", "oracle_tuned_lru")
     )
     assert after.mean <= before.mean

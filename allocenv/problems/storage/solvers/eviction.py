@@ -22,7 +22,7 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.model import STAY, may_write, next_target, serve_by_page
 from allocenv.problems.storage.rules import System, Trace
-from allocenv.problems.storage.simulation import Simulation, measured
+from allocenv.problems.storage.simulation import Simulation, measure
 
 REUSE_DISTANCES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0)  # T, in capacities of the fastest device
 REUSES = (1, 2, 3, 4, 6, 10, 16)  # m
@@ -267,7 +267,7 @@ def cost_aware(trace: Trace, system: System, begin: int | None = None) -> Clairv
     grid = [
         Clairvoyant(future, int(share * int(rules.capacity[0])), uses) for share in REUSE_DISTANCES for uses in REUSES
     ]
-    best = min(grid, key=lambda policy: measured(trace, system, policy, begin).mean)
+    best = min(grid, key=lambda policy: measure(trace, system, policy, begin).mean)
     return Clairvoyant(future, best.distance, best.wanted)
 
 

@@ -13,7 +13,7 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.batch import Batch
 from allocenv.core.resource_state import NO_ITEM, touch_last
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.admission import LONGEST, has_choice
+from allocenv.problems.storage.admission import LONGEST, can_admit
 from allocenv.problems.storage.instance_sets import Window
 from allocenv.problems.storage.model import NEVER, STAY, State, serve_on_tiers
 from allocenv.problems.storage.rules import Requests, Rules, Trace
@@ -104,7 +104,7 @@ def _admits(requests: Requests, rules: Rules, state: State, settings: Settings, 
     """Return whether the pages of the next request move to the fastest device."""
     request = state.at[0]
     _count_requests(requests, counts, request, settings.half_life * max(rules.capacity[0], 1))
-    if not has_choice(requests, rules, state, 0):
+    if not can_admit(requests, rules, state, 0):
         return False
 
     n_missing = 0

@@ -3,26 +3,36 @@
 Planning knows the window's future, so the best rule is chosen in hindsight; no single rule looks ahead.
 """
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Callable
+from importlib import import_module
 from typing import TYPE_CHECKING, Any, cast
 
 import numpy as np
 
-from allocenv.core import Array, FloatArray, IntArray, Observation
+from allocenv.core import FloatArray, IntArray, Observation
 from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
+from allocenv.core.comparison import MethodSpec
 from allocenv.core.rollout import Policy, PolicySolver, Rollout, rollout
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
-from allocenv.problems.storage.admission import (
-    FEATURES,
-    LearnedAdmission,
-    shipped_weights,
-)
 from allocenv.problems.storage.instance_sets import Window
-from allocenv.problems.storage.rules import System, Trace, idle_us
-from allocenv.problems.storage.simulation import ADMISSIONS, Admission, measured
+from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.solvers.frequency import FrequencyPolicy
+from allocenv.problems.storage.solvers.heuristics import (
+    ADMISSIONS,
+    HPS,
+    AdmissionRule,
+    FixedTarget,
+    SelectiveLru,
+    epoch_of,
+    hindsight_tuned,
+    tuned_before,
+    tuned_cde,
+)
+from allocenv.problems.storage.solvers.learned_admission import AdmissionPolicy, shipped_weights
+
+if TYPE_CHECKING:
+    pass
 
 if TYPE_CHECKING:
     from allocenv.problems.storage.problem import Storage
@@ -36,7 +46,7 @@ def in_place(batch: Batch, seen: Observation, rng: np.random.Generator) -> tuple
     return (0, here) if here >= 0 and _legal(batch, 0)[here] else batch.problem.noop_action
 
 
-def admitting(rule: Admission) -> Rule:
+def admitting(rule: AdmissionRule) -> Rule:
     """Return a rule that serves admitted requests from the fastest legal device, and the others in place.
 
     A window has no record of sequential runs, so `rule.cutoff` has no effect.
@@ -68,7 +78,7 @@ def _legal(batch: Batch, slot: int) -> Any:
 RULES: dict[str, Rule] = {
     "in_place": in_place,
     **{name: admitting(rule) for name, rule in ADMISSIONS.items()},
-    "lru_4hit": admitting(Admission(hits=4)),
+    "lru_4hit": admitting(AdmissionRule(hits=4)),
     "promote": promote,
 }
 
@@ -142,76 +152,62 @@ def expert(problem: "Storage", window: Window, steps: int, rng: np.random.Genera
     return best.actions, best.rewards
 
 
-@dataclass(frozen=True)
-class AdmissionFitness:
-    """Training task of the agent `evolution`: windows of the problem's traces, on systems of several kinds."""
-
-    problem: "Storage"
-    missions: int = 8  # windows per generation
-    devices: tuple[str, ...] = ("H&M", "H&L_SSD")
-    shares: tuple[float, ...] = (0.02, 0.05, 0.1)  # of the window's pages
-    decay: float = 0.02  # penalty on the squared distance from the initial weights, a rule that is good on any trace
-
-    def __post_init__(self) -> None:
-        if self.problem.mode != "admission":
-            raise ValueError(f"expected mode `admission`, got {self.problem.mode!r}")
-        if not 1 <= self.missions <= 10_000:
-            raise ValueError(f"expected missions from 1 to 10000, got {self.missions}")
-        for devices in self.devices:
-            for share in self.shares:
-                System.named(devices, (share,))
-
-    def start(self) -> Array:
-        """Return the initial weights [F]: admit what is expected to gain half as much again as it costs."""
-        weights = np.zeros(len(FEATURES))
-        weights[0], weights[-1] = 1.0, -0.2
-        return weights
-
-    def returns(self, numbers: Array, rng: np.random.Generator) -> Array:
-        """Return the time saved by the weight vectors, as a share of that without moves: [P, missions]."""
-        found = np.zeros((len(numbers), self.missions))
-        for i in range(self.missions):
-            window, devices, share = (
-                self.problem.sample_instance(rng),
-                rng.choice(self.devices),
-                rng.choice(self.shares),
-            )
-            system = replace(self.problem.system, devices=System.named(devices).devices, shares=(float(share),))
-            trace = window.trace.part(window.begin - window.warm, window.end).head(window.warm + len(window))
-            found[:, i] = [saved(weights, trace, window.warm, system) for weights in numbers]
-        penalty: Array = self.decay * ((numbers - self.start()) ** 2).sum(axis=1, keepdims=True)
-        return found - penalty
-
-    def unflatten(self, numbers: Array) -> dict[str, Array]:
-        return {"weights": numbers}
-
-    def flatten(self, parts: Mapping[str, Any]) -> Array:
-        return np.asarray(parts["weights"], np.float64)
-
-    def policy(self, numbers: Array) -> "AdmissionPolicy":
-        return AdmissionPolicy(numbers)
-
-
-def saved(weights: Array, trace: Trace, begin: int, system: System) -> float:
-    """Return the time saved from request `begin` on, as a share of that without moves."""
-    in_place = idle_us(trace.part(begin, len(trace)).requests, system.rules(trace).timing, -1)
-    return 1.0 - measured(trace, system, LearnedAdmission(weights), begin).mean / float(in_place.mean())
-
-
-@dataclass(frozen=True)
-class AdmissionPolicy:
-    """The same decision in the environment, mode `admission`; without the limit on the excess."""
-
-    weights: Array
-
-    def __call__(self, batch: Batch) -> IntArray:
-        admitted = batch.observe().slots[:, 0] @ self.weights > 0
-        device = np.where(
-            admitted & batch.placement_mask(np.zeros(batch.n, np.int32))[:, 0], 0, batch.problem.sizes.bins - 1
-        )
-        return np.stack([np.zeros(batch.n), device], axis=1).astype(np.int32)
-
-
 def solvers_for(problem: "Storage") -> dict[str, SolverSpec]:
     """Return the solvers that suit the problem, by name."""
     return SOLVERS | ADMISSION_SOLVERS if problem.mode == "admission" else SOLVERS
+
+
+def _of(module: str) -> Any:
+    """Return a module of this folder."""
+    return import_module(f"allocenv.problems.storage.solvers.{module}")
+
+
+POLICIES = {
+    "slow_only": MethodSpec(lambda *_: FixedTarget(STAY), "every page stays on the slowest device"),
+    "lru": MethodSpec(
+        lambda *_: SelectiveLru(ADMISSIONS["lru"]), "every page to the fastest device, least recently used out"
+    ),
+    "lru_p05": MethodSpec(
+        lambda *_: SelectiveLru(ADMISSIONS["lru_p05"]), "LRU, 5 % of the requests admitted at random"
+    ),
+    "s3fifo": MethodSpec(
+        lambda *_: _of("eviction").S3Fifo(), "every page to the fastest device, S3-FIFO says which leaves"
+    ),
+    "frequency": MethodSpec(
+        lambda trace, *_: _of("frequency").FrequencyReplayer(trace),
+        "admits pages that are used more often than the one that would leave, as TinyLFU does",
+    ),
+    "tuned_lru": MethodSpec(tuned_before, "selective LRU: the best setting on the first half", trained_before=True),
+    "cde": MethodSpec(
+        lambda trace, system, _: tuned_cde(trace, system),
+        "hot or random writes up, cold sequential ones down",
+        trained_before=True,
+    ),
+    "hps": MethodSpec(lambda trace, *_: HPS(epoch_of(trace)), "by epochs: pages used above a threshold"),
+    "oracle_tuned_lru": MethodSpec(hindsight_tuned, "selective LRU: the best setting on the half it is judged on"),
+    "oracle_cost_aware": MethodSpec(
+        lambda trace, system, _: _of("eviction").cost_aware(trace, system),
+        "the future known: pages used next, and often enough to pay for their move; tuned on the half it is judged on",
+    ),
+    "sibyl": MethodSpec(
+        lambda *run: _of("sibyl_harmonia").Sibyl(*run),
+        "Sibyl (ISCA 2022): C51 chooses each request's device, learning online",
+        learned=True,
+    ),
+    "admission": MethodSpec(
+        lambda *_: import_module("allocenv.problems.storage.solvers.learned_admission").LearnedAdmission(),
+        "ours: admits requests whose pages are expected to save more than they cost, learning their reuse online",
+        learned=True,
+    ),
+    "foresight": MethodSpec(
+        lambda *run: _of("foresight").Foresight.taught(*run),
+        "ours: values learned on the first half and online, rules in shadows",
+        learned=True,
+        trained_before=True,
+    ),
+    "harmonia": MethodSpec(
+        lambda *run: _of("sibyl_harmonia").Harmonia(*run),
+        "Harmonia (2025): one Q-network places, one migrates, learning online",
+        learned=True,
+    ),
+}

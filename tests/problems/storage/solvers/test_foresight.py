@@ -9,8 +9,7 @@ from allocenv.core import resource_state
 from allocenv.jit.random import make_rng
 from allocenv.problems.storage.model import begin, empty_state, serve
 from allocenv.problems.storage.rules import System, Trace
-from allocenv.problems.storage.simulation import Simulation, second_half
-from allocenv.problems.storage.solvers import POLICIES
+from allocenv.problems.storage.simulation import Simulation, measure_second_half
 from allocenv.problems.storage.solvers import foresight_values as prediction
 from allocenv.problems.storage.solvers.foresight import (
     FORESEE,
@@ -25,6 +24,7 @@ from allocenv.problems.storage.solvers.foresight import (
     none_protected,
 )
 from allocenv.problems.storage.solvers.foresight_values import FEATURES, describe, empty_history, record
+from allocenv.problems.storage.solvers.registry import POLICIES
 
 FEW = (*RULES[:2], *RULES[5:8])  # random admission, none, and the learned rules of one view: a third of the time
 H_AND_M, H_AND_M_FREE = (System.named("H&M", shares=(0.25,), accounting=pays) for pays in ("charged", "free"))
@@ -241,7 +241,7 @@ def test_it_learns_which_pages_pay():
     trace, system = skewed(20_000), System.named("H&L_SSD")
     agents = {name: POLICIES[name].make(trace, system, 0) for name in ("lru_p05", "slow_only", "oracle_cost_aware")}
     agents["foresight"] = Foresight.taught(trace, system, rules=FEW)
-    found = {name: second_half(trace, system, agent).normalised for name, agent in agents.items()}
+    found = {name: measure_second_half(trace, system, agent).normalised for name, agent in agents.items()}
     assert found["foresight"] < 0.95 * found["lru_p05"] < found["slow_only"]
     assert found["foresight"] < 1.15 * found["oracle_cost_aware"]
 
@@ -249,7 +249,7 @@ def test_it_learns_which_pages_pay():
 def test_it_does_no_harm_where_nothing_is_used_again():
     """Every page is read once: staying is best, and what is tried costs at most two percent."""
     trace, system = reads(np.random.default_rng(0).permutation(6_000)), System.named("H&M")
-    run = second_half(trace, system, POLICIES["foresight"].make(trace, system, 0))
+    run = measure_second_half(trace, system, POLICIES["foresight"].make(trace, system, 0))
     assert run.normalised <= 1.02 * 3.7  # 37 us instead of 10
 
 
@@ -282,7 +282,7 @@ def test_where_moves_are_free_it_is_lru_until_it_has_learnt():
     """Pages are read three times in a row, then never again; nine hundred requests are too few to learn that."""
     trace = reads(np.repeat(np.arange(300), 3))
     lru, ours = (
-        second_half(trace, H_AND_M_FREE, POLICIES[name].make(trace, H_AND_M_FREE, 0)).mean
+        measure_second_half(trace, H_AND_M_FREE, POLICIES[name].make(trace, H_AND_M_FREE, 0)).mean
         for name in ("lru", "foresight")
     )
     assert ours == lru == (37 + 10 + 10) / 3

@@ -12,9 +12,9 @@ from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.readers import find_trace
 from allocenv.problems.storage.rules import PAGE_BYTES, System, Trace
-from allocenv.problems.storage.simulation import Simulation, second_half
-from allocenv.problems.storage.solvers import POLICIES
+from allocenv.problems.storage.simulation import Simulation, measure_second_half
 from allocenv.problems.storage.solvers.frequency import FrequencyPolicy, FrequencyReplayer, Settings
+from allocenv.problems.storage.solvers.registry import POLICIES
 from tests.reference.storage_frequency_reference import admits, choose_victims
 from tests.reference.storage_reference import SlowStorage
 
@@ -65,6 +65,6 @@ def test_it_beats_random_admission_on_a_workload_that_it_was_not_tuned_on():
     system = System.named("H&M")
 
     def latency(name):
-        return second_half(trace, system, POLICIES[name].make(trace, system, 0)).mean
+        return measure_second_half(trace, system, POLICIES[name].make(trace, system, 0)).mean
 
     assert latency("frequency") < 0.95 * latency("lru_p05")
