@@ -12,17 +12,10 @@ import numpy as np
 from allocenv.core import Array, Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import Policy
-from allocenv.wrappers import (
-    NOTHING,
-    PLACEMENT,
-    TwoStepBatch,
-    as_dict,
-    as_pairs,
-    is_two_step,
-    one_slot_choices,
-    two_step_space,
-)
+from allocenv.wrappers.conversion import as_dict, as_pairs, one_slot_choices
 from allocenv.wrappers.single import AllocEnv, make
+from allocenv.wrappers.spaces import two_step_space
+from allocenv.wrappers.two_step import NO_CHOICE, PLACEMENT, TwoStepBatch, is_two_step
 
 Observations: TypeAlias = Mapping[str, Array]  # of B instances: every array has B rows
 
@@ -132,7 +125,7 @@ class ObservationPolicy:
         slots = self._act(two_steps.observe())
 
         exists = (slots >= 0) & (slots < sizes.slots)
-        two_steps.chosen = np.where(exists, slots, NOTHING).astype(np.int32)
+        two_steps.chosen = np.where(exists, slots, NO_CHOICE).astype(np.int32)
         two_steps.stage[:] = PLACEMENT
         placements = self._act(two_steps.observe())
 

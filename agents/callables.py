@@ -11,7 +11,8 @@ from torch import nn
 
 from allocenv.agents.acting import Agent, Observations, shapes_of
 from allocenv.core import Array
-from allocenv.wrappers import PLACEMENT, row
+from allocenv.wrappers.conversion import copy_row
+from allocenv.wrappers.two_step import PLACEMENT
 
 
 class FunctionAgent(Agent):
@@ -97,7 +98,7 @@ class ModuleAgent(Agent):
 
 
 def _rows(obs: Observations) -> list[dict[str, Array]]:
-    return [row(dict(obs), index) for index in range(len(obs["context"]))]
+    return [copy_row(dict(obs), index) for index in range(len(obs["context"]))]
 
 
 def _call(name: str, function: Callable[..., Any], obs: Mapping[str, Any], **arguments: Any) -> Any:

@@ -16,8 +16,10 @@ from allocenv.agents.runs import group_names, group_seeds
 from allocenv.agents.tune import FILE as TRIALS
 from allocenv.agents.tune import PICTURE, read_trials
 from allocenv.core.result_files import FILE, read_results
-from allocenv.evaluation.output import insert_table, margin, markdown_table, print_table
-from allocenv.evaluation.report import Chapter, Curve, Search, page
+from allocenv.evaluation.charts import Curve
+from allocenv.evaluation.html import Chapter, Search, page
+from allocenv.evaluation.statistics import margin
+from allocenv.evaluation.tables import insert_table, markdown_table, print_table
 from allocenv.utils.console import report_console, summary_table
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import write_atomically

@@ -408,7 +408,8 @@ def _awaited(lines: Background[Lines]) -> Iterator[Lines]:
 
 def _compute(validation: Validation, folder: Path | None) -> Lines:
     """Run all solvers on every instance; what the folder holds is not done again."""
-    from allocenv.evaluation import ResultCache, local_pool, run_resumable
+    from allocenv.evaluation.cache import ResultCache, run_resumable
+    from allocenv.evaluation.pool import local_pool
 
     work = _Work(validation)
     tasks = [str(i) for i in range(len(validation.instances))]

@@ -23,8 +23,8 @@ from allocenv.problems.registry import PROBLEMS, are_related, built_in
 from allocenv.utils.checksums import read_verified
 from allocenv.utils.errors import InputError
 from allocenv.utils.hashing import checksum, fingerprint
-from allocenv.wrappers import two_step_space
 from allocenv.wrappers.single import AllocEnv
+from allocenv.wrappers.spaces import two_step_space
 
 
 class TrainedAgent(Agent):

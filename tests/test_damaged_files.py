@@ -20,7 +20,8 @@ from allocenv.agents.train import train
 from allocenv.cli.app import app
 from allocenv.core.result_files import read_results, write_results
 from allocenv.core.results import Results, Row
-from allocenv.evaluation import ResultCache, local_pool, run_resumable
+from allocenv.evaluation.cache import ResultCache, run_resumable
+from allocenv.evaluation.pool import local_pool
 from allocenv.problems.storage.export import PlacementPolicy, harmonia_levels, load_policy, save_policy
 from allocenv.problems.task.plan.replan import read_jobs
 from allocenv.problems.vm.plan.check import read_plan

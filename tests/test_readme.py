@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 
 from allocenv.core.result_files import read_results
-from allocenv.evaluation.output import markdown_table, marks_of
+from allocenv.evaluation.tables import markdown_table, marks_of
 
 ROOT = Path(__file__).parents[1]
 STORED = Path(__file__).parent / "data" / "readme"

@@ -10,7 +10,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 from allocenv.agents.registry import build_agent
-from allocenv.evaluation import Job, Pool, Work, local_pool
+from allocenv.evaluation.pool import Job, Pool, Work, local_pool
 
 if TYPE_CHECKING:
     from allocenv.agents.base import Build

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from hashlib import blake2b
 from typing import Any, cast
 
-from allocenv.evaluation import Done, Job, Pool, Task, Ticket, Work, do_chunk
+from allocenv.evaluation.pool import Done, Job, Pool, Task, Ticket, Work, do_chunk
 from allocenv.utils.errors import one_line
 from allocenv.utils.provenance import code_fingerprint
 

@@ -13,8 +13,8 @@ from allocenv.agents.pretrained.solvers import needed_params, pretrained_solvers
 from allocenv.core.clock import counted
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import ORACLE, Solver, SolverOptions, SolverSpec
-from allocenv.evaluation import Show
 from allocenv.evaluation.benchmark import Benchmark, Method, within
+from allocenv.evaluation.runner import Show
 from allocenv.heuristics import random_legal
 from allocenv.planner import as_solver
 from allocenv.problems.registry import solvers_of

@@ -6,11 +6,12 @@ from pathlib import Path
 from allocenv.agents.engines import Choice
 from allocenv.agents.evaluation.job import SAMPLED, EvaluationJob
 from allocenv.core.results import Results as Records
-from allocenv.evaluation import SHARDS, ResultCache, show_rows
 from allocenv.evaluation.benchmark import Benchmark, draw_plan
+from allocenv.evaluation.cache import SHARDS, ResultCache
 from allocenv.evaluation.leakage import TRAINED_ON_THESE, warnings_of
-from allocenv.evaluation.output import save
 from allocenv.evaluation.results import Results
+from allocenv.evaluation.runner import show_rows
+from allocenv.evaluation.tables import save
 from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.errors import one_line
 from allocenv.utils.hashing import fingerprint

@@ -14,7 +14,7 @@ from allocenv.evaluation.benchmark import with_room_for
 from allocenv.evaluation.instances import TEST, check_params_used, instances_of, is_test, version_of
 from allocenv.problems.registry import PROBLEMS, built_in, spec_of
 from allocenv.utils.errors import one_line
-from allocenv.wrappers import as_problem
+from allocenv.wrappers.conversion import as_problem
 
 GIVEN = "given"  # the name of instances that the caller passed as objects
 

@@ -12,7 +12,7 @@ from allocenv.agents.preassign.observation import RawObservation, Rounds
 from allocenv.agents.preassign.plans import Plans
 from allocenv.agents.preassign.teams import preassigned, selected
 from allocenv.core import Array, LongArray
-from allocenv.wrappers import SLOT
+from allocenv.wrappers.two_step import SLOT
 
 FIXED_SEED = 0
 

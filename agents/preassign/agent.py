@@ -26,7 +26,7 @@ from allocenv.agents.preassign.teams import preassigned, selected
 from allocenv.core import LongArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import Policy
-from allocenv.wrappers import as_dict
+from allocenv.wrappers.conversion import as_dict
 
 
 @dataclass(frozen=True)

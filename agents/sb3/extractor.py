@@ -15,7 +15,7 @@ from stable_baselines3.common.torch_layers import BaseFeaturesExtractor
 from torch import Tensor, nn
 from torch.nn.functional import pad
 
-from allocenv.wrappers import PLACEMENT, SLOT
+from allocenv.wrappers.two_step import PLACEMENT, SLOT
 
 FORBIDDEN = -1e8  # the score of an illegal action
 DEFAULT_WIDTH = 32

@@ -19,7 +19,7 @@ from stable_baselines3.common.vec_env import VecNormalize
 from allocenv.agents.acting import Agent, Observations, misfit, shapes_of
 from allocenv.core import Array, Problem, Sizes
 from allocenv.utils.errors import InputError
-from allocenv.wrappers import n_choices, observation_space, two_step_space
+from allocenv.wrappers.spaces import n_choices, observation_space, two_step_space
 
 
 class SB3Model(Agent):

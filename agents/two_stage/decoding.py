@@ -12,7 +12,8 @@ from allocenv.agents.acting import Agent, Observations
 from allocenv.agents.two_stage.inference import FORBIDDEN
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation, Problem
 from allocenv.core.batch import Batch
-from allocenv.wrappers import PLACEMENT, from_dict
+from allocenv.wrappers.conversion import from_dict
+from allocenv.wrappers.two_step import PLACEMENT
 
 STOP_ABOVE = 0.8
 

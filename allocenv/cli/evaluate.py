@@ -58,7 +58,7 @@ def evaluate_instances(
     instances.
     """
     from allocenv.agents.config import parse_assignments
-    from allocenv.evaluation.output import expect_targets, insert_table, marks_of, print_table
+    from allocenv.evaluation.tables import expect_targets, insert_table, marks_of, print_table
     from allocenv.heuristics import HEURISTICS
 
     problem = (context.info_name or "").removesuffix(EPISODES)
@@ -126,8 +126,8 @@ def own_evaluation(problem: str, own: Callable[..., Any]) -> Callable[..., None]
         readme: Readme = None,
         **own_options: Any,
     ) -> None:
-        from allocenv.evaluation import run_comparison
-        from allocenv.evaluation.output import expect_targets, marks_of
+        from allocenv.evaluation.runner import run_comparison
+        from allocenv.evaluation.tables import expect_targets, marks_of
 
         expect_targets(out, readme, marks_of(problem, own=True))
         run_comparison(own(**own_options), seed, seeds, processes or 1, out, readme)

@@ -21,7 +21,9 @@ from allocenv.core.result_files import PICTURE
 from allocenv.core.results import Row
 from allocenv.core.rollout import Policy, PolicySolver
 from allocenv.core.solver import Solution, Solver, SolverOptions
-from allocenv.evaluation import Pool, ResultCache, Task, local_pool, run_jobs
+from allocenv.evaluation.cache import ResultCache
+from allocenv.evaluation.pool import Pool, Task, local_pool
+from allocenv.evaluation.runner import run_jobs
 from allocenv.utils.errors import one_line
 from allocenv.utils.plotting import to_pixels, to_png
 from allocenv.utils.profiling import Usage

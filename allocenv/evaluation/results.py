@@ -4,7 +4,8 @@ import io
 from typing import TYPE_CHECKING
 
 from allocenv.core import results as records
-from allocenv.evaluation.output import lines, markdown_table, print_table
+from allocenv.evaluation.summary import lines
+from allocenv.evaluation.tables import markdown_table, print_table
 from allocenv.utils.console import WIDTH, report_console
 
 if TYPE_CHECKING:

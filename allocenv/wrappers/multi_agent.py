@@ -8,16 +8,10 @@ from pettingzoo import ParallelEnv
 
 from allocenv.core import Array, Observation, Problem
 from allocenv.core.batch import Batch
-from allocenv.wrappers import (
-    HUMAN,
-    RENDER_FPS,
-    RENDER_MODES,
-    as_problem,
-    expect_render_mode,
-    metric_infos,
-    render_row,
-    state_space,
-)
+from allocenv.wrappers.conversion import as_problem
+from allocenv.wrappers.info import metric_infos
+from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, expect_render_mode, render_row
+from allocenv.wrappers.spaces import state_space
 
 Observed = dict[str, Array]
 

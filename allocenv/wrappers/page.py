@@ -7,7 +7,7 @@ from typing import Any
 
 from allocenv.core import FeatureNames, Problem
 from allocenv.problems.registry import PROBLEMS, REGISTRY, BuiltInProblem
-from allocenv.wrappers import action_space, n_choices, observation_space, two_step_space
+from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
 
 SECTIONS = ("Action", "Observation", "Rewards", "Start", "End", "Args", "Source")  # of a problem's docstring
 KEYS = {

@@ -12,25 +12,11 @@ from stable_baselines3.common.vec_env.base_vec_env import VecEnvIndices, VecEnvS
 
 from allocenv.core import Array, BoolArray, Outcome, Problem
 from allocenv.core.batch import Batch
-from allocenv.wrappers import (
-    RENDER_FPS,
-    RENDER_MODES,
-    TwoStepBatch,
-    action_masks,
-    action_space,
-    as_dict,
-    as_pairs,
-    as_problem,
-    expect_render_mode,
-    is_two_step,
-    metric_infos,
-    n_choices,
-    observation_space,
-    one_slot_choices,
-    render_row,
-    row,
-    two_step_space,
-)
+from allocenv.wrappers.conversion import action_masks, as_dict, as_pairs, as_problem, copy_row, one_slot_choices
+from allocenv.wrappers.info import metric_infos
+from allocenv.wrappers.rendering import RENDER_FPS, RENDER_MODES, expect_render_mode, render_row
+from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
+from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
 
 def make_sb3(
@@ -107,7 +93,7 @@ class AllocVecEnv(VecEnv):
             finished = np.flatnonzero(dones).tolist()
             for b in finished:
                 cut = bool(outcome.truncated[b] and not outcome.terminated[b])
-                infos[b] |= self._episode(b) | {"terminal_observation": row(seen, b), "TimeLimit.truncated": cut}
+                infos[b] |= self._episode(b) | {"terminal_observation": copy_row(seen, b), "TimeLimit.truncated": cut}
             self._returns[finished] = 0
             self._lengths[finished] = 0
             self._restart(finished)

@@ -8,24 +8,12 @@ from gymnasium import spaces
 
 from allocenv.core import Array, BoolArray, Instance, Observation, Outcome, Problem
 from allocenv.core.batch import Batch
-from allocenv.wrappers import (
-    HUMAN,
-    RENDER_FPS,
-    RENDER_MODES,
-    TwoStepBatch,
-    action_masks,
-    action_space,
-    as_pairs,
-    as_problem,
-    checked_seed,
-    expect_render_mode,
-    is_two_step,
-    metric_infos,
-    n_choices,
-    observation_space,
-    render_row,
-    two_step_space,
-)
+from allocenv.wrappers.conversion import action_masks, as_pairs, as_problem
+from allocenv.wrappers.info import metric_infos
+from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, expect_render_mode, render_row
+from allocenv.wrappers.seeding import checked_seed
+from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
+from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
 Observed = dict[str, Array]
 Info = dict[str, Any]

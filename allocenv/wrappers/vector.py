@@ -11,29 +11,20 @@ from gymnasium.vector.utils import batch_space
 
 from allocenv.core import Array, BoolArray, Instance, IntArray, Outcome, Problem
 from allocenv.core.batch import Batch
-from allocenv.wrappers import (
-    BATCH_MODES,
-    RENDER_FPS,
-    Seeds,
-    TwoStepBatch,
+from allocenv.wrappers.conversion import (
     action_masks,
-    action_space,
     as_dict,
     as_pairs,
     as_problem,
-    expect_render_mode,
+    copy_row,
     from_dict,
-    is_two_step,
-    n_choices,
-    observation_space,
     one_slot_choices,
-    render_row,
-    row,
-    row_generators,
-    two_step_space,
-    vector_metric_infos,
-    whole_seed,
 )
+from allocenv.wrappers.info import vector_metric_infos
+from allocenv.wrappers.rendering import BATCH_MODES, RENDER_FPS, expect_render_mode, render_row
+from allocenv.wrappers.seeding import Seeds, row_generators, whole_seed
+from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
+from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
 Observed = dict[str, Array]
 Infos = dict[str, Any]
@@ -194,7 +185,7 @@ class AllocVectorEnv(VectorEnv[Observed, Any, Array]):
             ended = self._only(rows)
             last = np.full(self.num_envs, None, object)
             for b in rows:
-                last[b] = row(seen, b)
+                last[b] = copy_row(seen, b)
             about = {"illegal": illegal.copy(), "_illegal": ended.copy(), **self._metrics(ended)}
             infos = {"final_obs": last, "_final_obs": ended, "final_info": about, "_final_info": ended.copy()}
             self._restart(rows)

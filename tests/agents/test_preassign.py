@@ -16,7 +16,7 @@ from allocenv.agents.trained import TrainedAgent
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
 from allocenv.problems.task.solvers.rounds import look
-from allocenv.wrappers import as_dict
+from allocenv.wrappers.conversion import as_dict
 
 COLUMNS = 5  # money, two abilities, position
 SMALL = {"n_entities": 25, "n_slots": 3, "n_tasks": 6, "horizon": 30}

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from allocenv.agents.pretrained import cards
 from allocenv.core.result_files import read_results
-from allocenv.evaluation.output import Line, by_instance, lines
+from allocenv.evaluation.summary import Line, by_instance, lines
 from allocenv.utils.io import between_marks, write_atomically
 
 ROOT = Path(__file__).parents[2]

@@ -10,8 +10,9 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.results import methods_of
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, SolverOptions
-from allocenv.evaluation import ResultCache, local_pool
 from allocenv.evaluation.benchmark import Benchmark, Method, acting, judge, run_benchmark, within
+from allocenv.evaluation.cache import ResultCache
+from allocenv.evaluation.pool import local_pool
 from allocenv.heuristics import first_fit, random_legal
 from allocenv.utils.provenance import machine
 from tests.support.toy_problem import Toy

@@ -4,8 +4,9 @@ import pytest
 
 from allocenv.core.comparison import Comparison, Run
 from allocenv.core.results import Column, Results
-from allocenv.evaluation import ResultCache, compare
-from allocenv.evaluation.output import markdown_table
+from allocenv.evaluation.cache import ResultCache
+from allocenv.evaluation.runner import compare
+from allocenv.evaluation.tables import markdown_table
 
 RESULTS = Results(
     "toy", "a trace", "cost", (), {"good": "rule", "bad": "rule"}, fingerprints={"trace": "ab12"},

@@ -5,7 +5,8 @@ import pytest
 from rich.console import Console
 
 from allocenv.core.results import Results, Row
-from allocenv.evaluation.output import README, lines, markdown_table, reference_of, terminal_table
+from allocenv.evaluation.summary import lines, reference_of
+from allocenv.evaluation.tables import README, markdown_table, terminal_table
 
 
 def row(method, instance, objective, **other):

@@ -6,7 +6,8 @@ import signal
 
 import pytest
 
-from allocenv.evaluation import ResultCache, finished, local_pool, run_resumable
+from allocenv.evaluation.cache import ResultCache, run_resumable
+from allocenv.evaluation.pool import finished, local_pool
 
 TASKS = [f"{i}" for i in range(20)]
 

@@ -5,7 +5,8 @@ import pytest
 
 from allocenv.core.result_files import PICTURE
 from allocenv.core.results import Results, Row
-from allocenv.evaluation.report import Chapter, Curve, page
+from allocenv.evaluation.charts import Curve
+from allocenv.evaluation.html import Chapter, page
 from tests.support.browser import browse
 
 METHODS = {

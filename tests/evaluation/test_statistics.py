@@ -6,7 +6,15 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from scipy.stats import bootstrap, norm, trim_mean
 
-from allocenv.evaluation.output import RESAMPLES, Interval, improvement, iqm_interval, margin, mean_interval, profile
+from allocenv.evaluation.statistics import (
+    RESAMPLES,
+    Interval,
+    improvement,
+    iqm_interval,
+    margin,
+    mean_interval,
+    profile,
+)
 
 
 def test_the_mean_is_that_of_the_values():

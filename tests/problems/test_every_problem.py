@@ -9,7 +9,8 @@ from allocenv.core import Problem
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import PROBLEMS, REGISTRY, spec_of
-from allocenv.wrappers import as_dict, state_space
+from allocenv.wrappers.conversion import as_dict
+from allocenv.wrappers.spaces import state_space
 
 OTHER_FORMS = {
     "task by entities": PROBLEMS["task"](action="entity"),

@@ -16,7 +16,7 @@ from stable_baselines3.common.env_util import make_vec_env
 from stable_baselines3.common.vec_env import VecNormalize
 
 from allocenv.problems.registry import REGISTRY
-from allocenv.wrappers import RENDER_MODES
+from allocenv.wrappers.rendering import RENDER_MODES
 
 SMALL = {  # parameters that keep episodes short and kernels few
     "VMRescheduling": {"n_pms": 4, "max_moves": 12},

@@ -11,7 +11,7 @@ from stable_baselines3.common.monitor import Monitor
 
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
-from allocenv.wrappers import as_dict
+from allocenv.wrappers.conversion import as_dict
 from allocenv.wrappers.sb3 import AllocVecEnv, make_sb3
 from tests.support.toy_problem import Toy
 

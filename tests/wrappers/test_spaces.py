@@ -5,7 +5,8 @@ import pytest
 
 from allocenv.core import Observation, Sizes
 from allocenv.problems.vm.problem import VM
-from allocenv.wrappers import as_dict, as_pairs, as_problem, observation_space, row
+from allocenv.wrappers.conversion import as_dict, as_pairs, as_problem, copy_row
+from allocenv.wrappers.spaces import observation_space
 from tests.support.toy_problem import Toy
 
 SIZES = Sizes(slots=3, bins=2, variants=2, slot_features=5, bin_features=4, context=6, placement_features=7)
@@ -14,7 +15,7 @@ SIZES = Sizes(slots=3, bins=2, variants=2, slot_features=5, bin_features=4, cont
 def test_an_observation_has_the_arrays_of_its_sizes():
     shapes = {name: space.shape for name, space in observation_space(SIZES).items()}
     assert shapes == {"slots": (3, 5), "bins": (2, 4), "context": (6,), "slot_mask": (3,), "slot_bin": (3,)}
-    blank = row(as_dict(Observation.zeros(2, SIZES)), 1)
+    blank = copy_row(as_dict(Observation.zeros(2, SIZES)), 1)
     assert observation_space(SIZES).contains(blank)
     assert blank["slot_mask"].dtype == np.int8  # what Discrete.sample takes
 
@@ -23,7 +24,7 @@ def test_a_row_is_a_copy_and_the_whole_is_not():
     observation = Observation.zeros(2, SIZES)
     arrays = as_dict(observation)
     assert np.shares_memory(arrays["slot_mask"], observation.slot_mask)
-    assert not np.shares_memory(row(arrays, 0)["slots"], observation.slots)
+    assert not np.shares_memory(copy_row(arrays, 0)["slots"], observation.slots)
 
 
 def test_one_slot_makes_pairs_of_plain_numbers():

@@ -6,8 +6,8 @@ import pytest
 from gymnasium.utils.env_checker import check_env
 
 from allocenv.core.batch import Batch
-from allocenv.wrappers import TwoStepBatch
 from allocenv.wrappers.single import TwoStepEnv
+from allocenv.wrappers.two_step import TwoStepBatch
 from tests.support.toy_problem import Toy
 
 ROOMS = np.array([1, 2])

@@ -8,10 +8,10 @@ pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("ray"), pytest.mark.filt
 
 
 def test_every_problem_has_its_names():
-    import allocenv.rllib
+    import allocenv.wrappers.rllib
     from allocenv.problems.registry import REGISTRY
 
-    names = allocenv.rllib.register()
+    names = allocenv.wrappers.rllib.register()
     assert names == [f"allocenv/{name}{form}" for name in REGISTRY for form in ("", "-two-step")]
 
 
@@ -20,9 +20,9 @@ def test_rllibs_own_runner_steps_a_batch_of_environments():
     from ray.rllib.connectors.env_to_module import FlattenObservations
     from ray.rllib.env.single_agent_env_runner import SingleAgentEnvRunner
 
-    import allocenv.rllib
+    import allocenv.wrappers.rllib
 
-    allocenv.rllib.register()
+    allocenv.wrappers.rllib.register()
     config = (
         PPOConfig()
         .environment("allocenv/vm", env_config={"n_pms": 3, "max_moves": 4})

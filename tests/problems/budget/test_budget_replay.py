@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from allocenv.evaluation import compare
+from allocenv.evaluation.runner import compare
 from allocenv.problems.budget.evaluation import Setting, compare_rules, replay
 from allocenv.problems.budget.readers import read_real_run, true_rates, tuning_half
 from allocenv.problems.budget.solvers.rules import RULES

@@ -12,7 +12,7 @@ import typer
 
 from allocenv.agents.export import CONVERTERS, onnx_bytes, torchscript_bytes
 from allocenv.cli.problems.storage import export_command
-from allocenv.evaluation import compare
+from allocenv.evaluation.runner import compare
 from allocenv.problems.storage.c_header import header_of
 from allocenv.problems.storage.evaluation import choose_policies, compare_policies
 from allocenv.problems.storage.export import (

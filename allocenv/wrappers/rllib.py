@@ -1,7 +1,7 @@
 """RLlib environments for custom experiments; needs `pip install '.[ray]'`.
 
-    import allocenv.rllib
-    allocenv.rllib.register()
+    import allocenv.wrappers.rllib
+    allocenv.wrappers.rllib.register()
     config = (
         PPOConfig()
         .environment("allocenv/storage", env_config={"source": "prxy_1"})  # parameters of the problem
