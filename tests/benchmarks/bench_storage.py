@@ -6,9 +6,9 @@ import pytest
 from allocenv import Batch
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.readers import find_trace
-from allocenv.problems.storage.rules import System
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.registry import POLICIES
+from allocenv.problems.storage.system import System
 
 ROWS = 64
 

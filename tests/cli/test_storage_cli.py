@@ -7,9 +7,10 @@ import numpy as np
 import pytest
 
 from allocenv.core.result_files import read_results
+from allocenv.problems.storage.devices import Device
 from allocenv.problems.storage.readers import read_trace
 from allocenv.problems.storage.readers.write import write_trace
-from allocenv.problems.storage.rules import PAGE_BYTES, Device, Trace
+from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.support.fio_output import fio_json
 
 FLASH = Device("flash", 80, 25, 7.3, 8.0, read_sigma=0.3, write_sigma=0.6)

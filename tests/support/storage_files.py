@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from allocenv.problems.storage.readers.formats import MAGIC, QUEUE, VSCSI, WRITE
 from allocenv.problems.storage.readers.text import SECTOR
 from allocenv.problems.storage.readers.write import LIMIT_32, WRITERS, Writer, lines, named
-from allocenv.problems.storage.rules import Trace
+from allocenv.problems.storage.trace import Trace
 
 ENDS = ("", ".gz", ".xz")
 BLKTRACE = np.dtype([

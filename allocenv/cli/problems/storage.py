@@ -80,7 +80,7 @@ def evaluate_command(
     """Compare placement policies on a block trace: latency, load, moves and wear."""
     from allocenv.problems.storage.evaluation import choose_policies, compare_policies
     from allocenv.problems.storage.readers import Input
-    from allocenv.problems.storage.rules import System, parse_shares
+    from allocenv.problems.storage.system import System, parse_shares
 
     chosen = choose_policies(policies, part)
     system = System.named(
@@ -119,7 +119,7 @@ def plan_command(
 
     Settings are chosen on each half of the trace and compared on the other one with "off" and the default.
     """
-    from allocenv.problems.storage.plan import run_advice
+    from allocenv.problems.storage.plan.planner import run_advice
     from allocenv.problems.storage.readers import Input
 
     run_advice(Input(trace, format, limit, skip_bad, sort, columns), devices, fast, loop, stack, out)

@@ -16,9 +16,12 @@ import numpy as np
 from allocenv.core import LongArray
 from allocenv.core.resource_state import NO_ITEM, touch_last
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.model import NEVER, READ, WRITE, next_target
+from allocenv.problems.storage.devices import MEAN_SQRT_DISTANCE, READ, WRITE
+from allocenv.problems.storage.endurance import next_target
 from allocenv.problems.storage.reuse import PRIOR, leaving_age
-from allocenv.problems.storage.rules import FREE, MEAN_SQRT_DISTANCE, Trace
+from allocenv.problems.storage.state import NEVER
+from allocenv.problems.storage.system import FREE
+from allocenv.problems.storage.trace import Trace
 
 if TYPE_CHECKING:
     pass

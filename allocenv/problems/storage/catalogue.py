@@ -1,7 +1,7 @@
 """Catalogue for `allocenv list storage`: policies, traces, devices and the PettingZoo environment."""
 
+from allocenv.problems.storage.devices import DEVICES
 from allocenv.problems.storage.readers import known_traces
-from allocenv.problems.storage.rules import DEVICES
 from allocenv.problems.storage.solvers.registry import POLICIES
 
 CATALOGUE = {

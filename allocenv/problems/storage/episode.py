@@ -21,18 +21,13 @@ from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.admission import can_admit, gain_in_hindsight, prepare_evictions
-from allocenv.problems.storage.model import (
-    NEVER,
-    STAY,
-    State,
-    may_migrate,
-    migrate,
-    next_target,
-    reset_clocks,
-    serve_on_tiers,
-)
+from allocenv.problems.storage.devices import idle_us
+from allocenv.problems.storage.endurance import next_target
+from allocenv.problems.storage.model import STAY, may_migrate, migrate, serve_on_tiers
 from allocenv.problems.storage.reuse import ReuseCounts, record_accesses
-from allocenv.problems.storage.rules import Requests, Rules, idle_us
+from allocenv.problems.storage.state import NEVER, State, reset_clocks
+from allocenv.problems.storage.system import Rules
+from allocenv.problems.storage.trace import Requests
 
 MODES = ("placement", "migration", "joint", "admission")
 PLACEMENT, MIGRATION, JOINT, ADMISSION = range(4)

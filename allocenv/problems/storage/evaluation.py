@@ -14,9 +14,11 @@ import numpy as np
 from allocenv.core import Array, LongArray
 from allocenv.core.comparison import Comparison, MethodSpec, Picture, Progress, Run, leaders
 from allocenv.core.results import Column, Results, Row
-from allocenv.problems.storage.rules import ACCOUNTING_MEANS, System, Trace, idle_us
+from allocenv.problems.storage.devices import idle_us
 from allocenv.problems.storage.simulation import MIN_RELIABLE_REQUESTS, Simulation, Summary
 from allocenv.problems.storage.solvers.registry import POLICIES
+from allocenv.problems.storage.system import ACCOUNTING_MEANS, System
+from allocenv.problems.storage.trace import Trace
 from allocenv.utils.hashing import checksum, fingerprint
 from allocenv.utils.spelling import parse_names
 

@@ -25,10 +25,11 @@ from allocenv.jit import kernel
 from allocenv.problems.storage.c_header import check_name, header_of
 from allocenv.problems.storage.model import STAY, serve
 from allocenv.problems.storage.readers import Input
-from allocenv.problems.storage.rules import System, Trace, parse_shares
 from allocenv.problems.storage.simulation import Simulation, measure, measure_second_half
 from allocenv.problems.storage.solvers.heuristics import FixedTarget, hindsight_tuned
 from allocenv.problems.storage.solvers.learner import harmonia_levels, observe_for_harmonia, size_bin
+from allocenv.problems.storage.system import System, parse_shares
+from allocenv.problems.storage.trace import Trace
 from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.errors import InputError

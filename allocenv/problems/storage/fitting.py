@@ -6,11 +6,10 @@ served in parallel, latency = service time * max(1, q / k). The 99th percentile:
 service time; waiting for m others averages it (Fenton-Wilkinson).
 """
 
-import json
 import math
 import os
 from collections.abc import Iterable, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import numpy as np
@@ -20,11 +19,10 @@ from scipy.optimize import linprog
 from scipy.special import ndtri
 
 from allocenv.core import Array
+from allocenv.problems.storage.devices import MEAN_SQRT_DISTANCE, Device, write_device
 from allocenv.problems.storage.readers.fio import Measurement, read_fio
-from allocenv.problems.storage.rules import MEAN_SQRT_DISTANCE, Device
 from allocenv.utils.console import report_console
 from allocenv.utils.errors import InputError, one_line
-from allocenv.utils.io import write_atomically
 
 # Job file to measure a device: one I/O at a time, several block sizes, separate reads and writes; sequential for disks.
 JOB_FILE = """\
@@ -367,9 +365,3 @@ def _print_fit(fit: Fit, console: Console) -> None:
 
 def _beside(measured: float, model: float, error: float) -> tuple[str, str, str]:
     return f"{measured:,.1f}", f"{model:,.1f}", f"{error:+.1%}"
-
-
-def write_device(device: Device, path: str | os.PathLike[str]) -> None:
-    """Write the device as JSON, without infinite values."""
-    known = {name: value for name, value in asdict(device).items() if value != math.inf}
-    write_atomically(path, json.dumps(known, indent=1) + "\n")

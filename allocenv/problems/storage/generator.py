@@ -15,7 +15,7 @@ import typer
 from allocenv.core import LongArray
 from allocenv.jit import kernel
 from allocenv.problems.storage.readers.write import expect_format, write_trace
-from allocenv.problems.storage.rules import PAGE_BYTES, Trace
+from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 
 RECENT = 4096  # how many requests back a return may reach
 WRITE_MOSTLY = 0.9  # probability of a write to a write-mostly extent

@@ -13,7 +13,7 @@ from allocenv.core import Array
 from allocenv.core.instance_sets import bare_name
 from allocenv.datasets.registry import DATASETS
 from allocenv.problems.storage.readers import find_trace
-from allocenv.problems.storage.rules import Trace
+from allocenv.problems.storage.trace import Trace
 
 if TYPE_CHECKING:
     from allocenv.problems.storage.problem import Storage

@@ -20,6 +20,7 @@ from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.admission import FEATURES as ADMISSION_FEATURES
 from allocenv.problems.storage.admission import write_admission_features
+from allocenv.problems.storage.devices import READ, WRITE
 from allocenv.problems.storage.episode import (
     ADMISSION,
     JOINT,
@@ -32,8 +33,8 @@ from allocenv.problems.storage.episode import (
     find_moves,
     find_targets,
 )
-from allocenv.problems.storage.model import NEVER, READ, WRITE, now
-from allocenv.problems.storage.rules import WEAR_CREDIT_US
+from allocenv.problems.storage.state import NEVER, now
+from allocenv.problems.storage.system import WEAR_CREDIT_US
 
 SLOT_FEATURES = (
     "the request writes",

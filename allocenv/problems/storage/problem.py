@@ -24,6 +24,7 @@ from allocenv.core import (
 from allocenv.core.arrays import allocate_arrays, named_arrays
 from allocenv.jit import direct
 from allocenv.problems.storage import admission, episode, model, observation, render
+from allocenv.problems.storage.devices import idle_us
 from allocenv.problems.storage.episode import MODES, REWARDS, Episode, Form
 from allocenv.problems.storage.instance_sets import (
     Given,
@@ -35,7 +36,8 @@ from allocenv.problems.storage.instance_sets import (
     shuffled,
 )
 from allocenv.problems.storage.reuse import allocate_reuse_counts, reset_reuse_counts
-from allocenv.problems.storage.rules import FREE, WEAR_CREDIT_US, Requests, Rules, System, Trace, idle_us
+from allocenv.problems.storage.system import FREE, WEAR_CREDIT_US, Rules, System
+from allocenv.problems.storage.trace import Requests, Trace
 
 LIMITS = {"episode": (1, 10**9), "candidates": (1, 1000), "stride": (1, 10**9), "warm": (0, 10**9)}
 

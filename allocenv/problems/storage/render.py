@@ -6,7 +6,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.problems.storage.episode import PARTS, Episode
-from allocenv.problems.storage.rules import System
+from allocenv.problems.storage.system import System
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

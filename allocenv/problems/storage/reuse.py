@@ -7,7 +7,8 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.model import NEVER, READ, WRITE
+from allocenv.problems.storage.devices import READ, WRITE
+from allocenv.problems.storage.state import NEVER
 
 if TYPE_CHECKING:
     pass

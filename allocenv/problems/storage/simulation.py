@@ -18,8 +18,9 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.jit.random import make_rng
-from allocenv.problems.storage.model import State, begin, empty_state, reset_totals
-from allocenv.problems.storage.rules import Rules, System, Trace
+from allocenv.problems.storage.state import State, begin, empty_state, reset_totals
+from allocenv.problems.storage.system import Rules, System
+from allocenv.problems.storage.trace import Trace
 
 CHUNK = 50_000  # requests between two progress updates
 

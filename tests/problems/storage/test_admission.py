@@ -20,12 +20,13 @@ from allocenv.problems.storage.model import STAY, serve
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.readers import find_trace
 from allocenv.problems.storage.reuse import allocate_reuse_counts, record_accesses, reset_reuse_counts
-from allocenv.problems.storage.rules import PAGE_BYTES, System, Trace
 from allocenv.problems.storage.simulation import Simulation, measure_second_half
 from allocenv.problems.storage.solvers.fitness import AdmissionFitness
 from allocenv.problems.storage.solvers.heuristics import FixedTarget
 from allocenv.problems.storage.solvers.learned_admission import AdmissionPolicy, LearnedAdmission
 from allocenv.problems.storage.solvers.registry import POLICIES
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.reference.storage_admission_reference import SlowReuse
 from tests.reference.storage_reference import SlowStorage
 

@@ -4,9 +4,11 @@ import numpy as np
 import pytest
 
 from allocenv.core.resource_state import check
-from allocenv.problems.storage.rules import PAGE_BYTES, Device, System, Trace
+from allocenv.problems.storage.devices import Device
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.heuristics import CDE, HPS, choose_swaps
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 
 FAST, SLOW = Device("fast", 10, 20, 1, 2), Device("slow", 100, 300, 5, 7)
 

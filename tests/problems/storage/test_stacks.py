@@ -6,13 +6,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from allocenv.core import resource_state
-from allocenv.problems.storage.plan import advise, commands
+from allocenv.problems.storage.plan.planner import advise, commands
+from allocenv.problems.storage.plan.stacks import STACKS, Admission, Admitting, commands_of, default_of, rule_of
 from allocenv.problems.storage.readers import find_trace
-from allocenv.problems.storage.rules import PAGE_BYTES, System, Trace
 from allocenv.problems.storage.simulation import Simulation, measure_second_half
 from allocenv.problems.storage.solvers.eviction import S3Fifo
 from allocenv.problems.storage.solvers.registry import POLICIES
-from allocenv.problems.storage.stacks import STACKS, Admission, Admitting, commands_of, default_of, rule_of
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.reference.storage_cache_reference import SlowAdmission, SlowCache
 
 

@@ -9,10 +9,13 @@ from hypothesis import strategies as st
 
 from allocenv.core import resource_state
 from allocenv.jit import kernel
-from allocenv.problems.storage.model import STAY, begin, empty_state, may_migrate, migrate, serve
-from allocenv.problems.storage.rules import DEVICES, PAGE_BYTES, WEAR_CREDIT_US, Device, System, Trace
+from allocenv.problems.storage.devices import DEVICES, Device
+from allocenv.problems.storage.model import STAY, may_migrate, migrate, serve
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.heuristics import FixedTarget
+from allocenv.problems.storage.state import begin, empty_state
+from allocenv.problems.storage.system import WEAR_CREDIT_US, System
+from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.reference.storage_reference import SlowStorage
 
 # Endurance that a few pages use up: 0.48 x 4.1 MB a day are 480 pages, 20 of them in the first hour.

@@ -25,9 +25,10 @@ from allocenv.problems.storage.export import (
     train_placement,
 )
 from allocenv.problems.storage.readers.write import write_trace
-from allocenv.problems.storage.rules import System, Trace
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.learner import harmonia_levels, long_bin, size_bin
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import Trace
 from allocenv.utils.errors import InputError
 from tests.support.storage_header import FLAGS, chosen_in_c, find_compiler, run_c
 

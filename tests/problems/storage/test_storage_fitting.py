@@ -7,8 +7,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from allocenv.problems.storage.devices import DEVICES, Device
 from allocenv.problems.storage.fitting import TooFewJobs, fit_device
-from allocenv.problems.storage.rules import DEVICES, Device
 from allocenv.utils.errors import InputError
 from tests.support.fio_output import fio_json
 

@@ -4,11 +4,10 @@ import re
 
 import pytest
 
-from allocenv.problems.storage.fitting import write_device
+from allocenv.problems.storage.devices import DEVICES, Device, read_device, write_device
 from allocenv.problems.storage.instance_sets import REAL
 from allocenv.problems.storage.readers import find_trace, known_traces
 from allocenv.problems.storage.readers.write import write_trace
-from allocenv.problems.storage.rules import DEVICES, Device, read_device
 from allocenv.utils.errors import InputError
 from tests.support.storage_files import example
 

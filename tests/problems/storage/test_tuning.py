@@ -3,7 +3,6 @@
 import numpy as np
 import pytest
 
-from allocenv.problems.storage.rules import PAGE_BYTES, System, Trace
 from allocenv.problems.storage.simulation import measure, measure_second_half
 from allocenv.problems.storage.solvers.heuristics import (
     HITS,
@@ -13,6 +12,8 @@ from allocenv.problems.storage.solvers.heuristics import (
     tuned_selective,
 )
 from allocenv.problems.storage.solvers.registry import POLICIES
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 
 SYSTEM = System.named("H&M")
 

@@ -20,7 +20,7 @@ from allocenv.problems.storage.readers import text
 from allocenv.problems.storage.readers.columns import header_columns, is_irrelevant, named_columns
 from allocenv.problems.storage.readers.layouts import LAYOUT_NAMES, detect_layout, layout_columns
 from allocenv.problems.storage.readers.text import SECTOR, Bad, Found, Raw, Units, bare_name, head, number_in
-from allocenv.problems.storage.rules import PAGE_BYTES, Trace
+from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from allocenv.utils.console import report_console
 from allocenv.utils.errors import InputError, one_line
 from allocenv.utils.paths import data_file

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from allocenv.problems.storage.readers.text import SECTOR
-from allocenv.problems.storage.rules import PAGE_BYTES
+from allocenv.problems.storage.trace import PAGE_BYTES
 from allocenv.utils.errors import InputError, one_line
 from allocenv.utils.io import read_text
 

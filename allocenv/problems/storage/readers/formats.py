@@ -25,7 +25,7 @@ from allocenv.problems.storage.readers.text import (
     joined,
     whole_lines,
 )
-from allocenv.problems.storage.rules import PAGE_BYTES
+from allocenv.problems.storage.trace import PAGE_BYTES
 from allocenv.utils.errors import InputError
 
 

@@ -13,7 +13,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.storage.readers.formats import oracle_bytes
 from allocenv.problems.storage.readers.text import SECTOR
-from allocenv.problems.storage.rules import Trace
+from allocenv.problems.storage.trace import Trace
 from allocenv.utils.io import compress, write_atomically
 
 EPOCH_100NS = 128_166_372_000_000_000  # start of MSR's traces, 22 February 2007

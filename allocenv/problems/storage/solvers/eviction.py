@@ -20,9 +20,11 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.model import STAY, may_write, next_target, serve_by_page
-from allocenv.problems.storage.rules import System, Trace
+from allocenv.problems.storage.endurance import may_write, next_target
+from allocenv.problems.storage.model import STAY, serve_by_page
 from allocenv.problems.storage.simulation import Simulation, measure
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import Trace
 
 REUSE_DISTANCES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0)  # T, in capacities of the fastest device
 REUSES = (1, 2, 3, 4, 6, 10, 16)  # m

@@ -8,9 +8,11 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.problems.storage.admission import FEATURES
-from allocenv.problems.storage.rules import System, Trace, idle_us
+from allocenv.problems.storage.devices import idle_us
 from allocenv.problems.storage.simulation import measure
 from allocenv.problems.storage.solvers.learned_admission import AdmissionPolicy, LearnedAdmission
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import Trace
 
 if TYPE_CHECKING:
     from allocenv.problems.storage.problem import Storage

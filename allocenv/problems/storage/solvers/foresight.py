@@ -33,8 +33,8 @@ from allocenv.problems.storage.admission import (
     saving_us,
     steepest,
 )
-from allocenv.problems.storage.model import READ, STAY, WRITE, begin, empty_state, serve
-from allocenv.problems.storage.rules import CHARGED, FREE, Rules, System, Trace
+from allocenv.problems.storage.devices import READ, WRITE
+from allocenv.problems.storage.model import STAY, serve
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.foresight_values import (
     VIEWS,
@@ -50,6 +50,9 @@ from allocenv.problems.storage.solvers.foresight_values import (
     record,
     value_of,
 )
+from allocenv.problems.storage.state import begin, empty_state
+from allocenv.problems.storage.system import CHARGED, FREE, Rules, System
+from allocenv.problems.storage.trace import Trace
 
 SAMPLED = 16  # pages around which candidate runs are built
 TRIES = 64  # maximum random pages tried for each of them

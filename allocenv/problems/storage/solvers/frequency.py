@@ -15,9 +15,11 @@ from allocenv.core.resource_state import NO_ITEM, touch_last
 from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.admission import LONGEST, can_admit
 from allocenv.problems.storage.instance_sets import Window
-from allocenv.problems.storage.model import NEVER, STAY, State, serve_on_tiers
-from allocenv.problems.storage.rules import Requests, Rules, Trace
+from allocenv.problems.storage.model import STAY, serve_on_tiers
 from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.state import NEVER, State
+from allocenv.problems.storage.system import Rules
+from allocenv.problems.storage.trace import Requests, Trace
 
 if TYPE_CHECKING:
     from allocenv.problems.storage.problem import Storage

@@ -9,8 +9,9 @@ from allocenv.core import Array, BoolArray, IntArray
 from allocenv.jit import inlined, kernel
 from allocenv.jit.random import next_bits
 from allocenv.problems.storage.model import STAY, may_migrate, migrate, serve
-from allocenv.problems.storage.rules import System, Trace
 from allocenv.problems.storage.simulation import Simulation, measure
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import Trace
 
 NO_CUTOFF = 1 << 30
 PROBABILITIES = (0.01, 0.02, 0.05, 0.1, 0.2)

@@ -18,7 +18,8 @@ from allocenv.problems.storage.admission import (
     prepare_evictions,
     write_admission_features,
 )
-from allocenv.problems.storage.model import READ, STAY, WRITE, serve_on_tiers
+from allocenv.problems.storage.devices import READ, WRITE
+from allocenv.problems.storage.model import STAY, serve_on_tiers
 from allocenv.problems.storage.reuse import ReuseCounts, allocate_reuse_counts, record_accesses, reset_reuse_counts
 
 if TYPE_CHECKING:

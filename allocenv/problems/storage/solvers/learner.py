@@ -21,7 +21,7 @@ from allocenv.core import Array, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import inlined, kernel
 from allocenv.jit.random import next_bits
-from allocenv.problems.storage.model import NEVER
+from allocenv.problems.storage.state import NEVER
 
 if TYPE_CHECKING:
     from allocenv.problems.storage.simulation import Simulation

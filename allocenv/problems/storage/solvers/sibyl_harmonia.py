@@ -27,8 +27,7 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
 from allocenv.jit.random import make_rng, next_bits
-from allocenv.problems.storage.model import NEVER, STAY, may_migrate, migrate, serve
-from allocenv.problems.storage.rules import System, Trace
+from allocenv.problems.storage.model import STAY, may_migrate, migrate, serve
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.learner import (
     Learner,
@@ -56,6 +55,9 @@ from allocenv.problems.storage.solvers.learner import (
     take_over,
     uniform,
 )
+from allocenv.problems.storage.state import NEVER
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import Trace
 
 ATOMS = 51
 

@@ -3,8 +3,7 @@
 import numpy as np
 import pytest
 
-from allocenv.problems.storage.model import NEVER, begin, empty_state, serve
-from allocenv.problems.storage.rules import System, Trace
+from allocenv.problems.storage.model import serve
 from allocenv.problems.storage.solvers.learner import (
     harmonia_levels,
     long_bin,
@@ -14,6 +13,9 @@ from allocenv.problems.storage.solvers.learner import (
     since_bin,
     size_bin,
 )
+from allocenv.problems.storage.state import NEVER, begin, empty_state
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import Trace
 
 
 @pytest.mark.parametrize(("pages", "found"), [(1, 0), (2, 1), (3, 1), (4, 2), (127, 6), (128, 7), (10_000, 7)])

@@ -7,8 +7,7 @@ import pytest
 
 from allocenv.core import resource_state
 from allocenv.jit.random import make_rng
-from allocenv.problems.storage.model import begin, empty_state, serve
-from allocenv.problems.storage.rules import System, Trace
+from allocenv.problems.storage.model import serve
 from allocenv.problems.storage.simulation import Simulation, measure_second_half
 from allocenv.problems.storage.solvers import foresight_values as prediction
 from allocenv.problems.storage.solvers.foresight import (
@@ -25,6 +24,9 @@ from allocenv.problems.storage.solvers.foresight import (
 )
 from allocenv.problems.storage.solvers.foresight_values import FEATURES, describe, empty_history, record
 from allocenv.problems.storage.solvers.registry import POLICIES
+from allocenv.problems.storage.state import begin, empty_state
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import Trace
 
 FEW = (*RULES[:2], *RULES[5:8])  # random admission, none, and the learned rules of one view: a third of the time
 H_AND_M, H_AND_M_FREE = (System.named("H&M", shares=(0.25,), accounting=pays) for pays in ("charged", "free"))

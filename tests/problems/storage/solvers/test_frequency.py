@@ -11,10 +11,11 @@ from allocenv.problems.storage.instance_sets import Window
 from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.readers import find_trace
-from allocenv.problems.storage.rules import PAGE_BYTES, System, Trace
 from allocenv.problems.storage.simulation import Simulation, measure_second_half
 from allocenv.problems.storage.solvers.frequency import FrequencyPolicy, FrequencyReplayer, Settings
 from allocenv.problems.storage.solvers.registry import POLICIES
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.reference.storage_frequency_reference import admits, choose_victims
 from tests.reference.storage_reference import SlowStorage
 

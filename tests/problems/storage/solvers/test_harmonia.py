@@ -7,7 +7,6 @@ import pytest
 
 from allocenv.core.resource_state import check
 from allocenv.jit.random import make_rng
-from allocenv.problems.storage.rules import System, Trace
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.learner import (
     empty_learner,
@@ -17,6 +16,8 @@ from allocenv.problems.storage.solvers.learner import (
     take_over,
 )
 from allocenv.problems.storage.solvers.sibyl_harmonia import MIGRATION, PLACEMENT, Harmonia
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import Trace
 
 EAGER = replace(PLACEMENT, learning_rate=1e-2, epsilon=0.05)  # than published: the toys are short
 

@@ -7,8 +7,7 @@ from hypothesis import strategies as st
 
 from allocenv.jit.random import make_rng
 from allocenv.problems.storage.admission import place_us
-from allocenv.problems.storage.model import begin, empty_state, serve
-from allocenv.problems.storage.rules import System, Trace
+from allocenv.problems.storage.model import serve
 from allocenv.problems.storage.solvers.foresight import (
     LONGEST,
     cheapest_run,
@@ -20,6 +19,9 @@ from allocenv.problems.storage.solvers.foresight import (
     remember_price,
 )
 from allocenv.problems.storage.solvers.foresight_values import empty_history, new_predictor
+from allocenv.problems.storage.state import begin, empty_state
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import Trace
 
 ONE, FURTHER = 10.0 + 37.0, 1.7 + 8.0  # microseconds: a page from H to M, and each neighbour that goes with it
 

@@ -5,10 +5,12 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from allocenv.problems.storage.model import begin, empty_state, serve
-from allocenv.problems.storage.rules import System, Trace
+from allocenv.problems.storage.model import serve
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.sibyl_harmonia import PUBLISHED, Sibyl
+from allocenv.problems.storage.state import begin, empty_state
+from allocenv.problems.storage.system import System
+from allocenv.problems.storage.trace import Trace
 from tests.reference.sibyl_reference import SlowSibyl, reward
 
 EAGER = replace(PUBLISHED, learning_rate=3e-3, epsilon=0.05)  # than published: the toys are short

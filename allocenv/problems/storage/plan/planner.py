@@ -21,11 +21,7 @@ import numpy as np
 from rich.console import Console
 
 from allocenv.problems.storage.model import STAY
-from allocenv.problems.storage.readers import Input
-from allocenv.problems.storage.rules import DAY_US, System, Trace, parse_shares
-from allocenv.problems.storage.simulation import MIN_RELIABLE_REQUESTS, Replayer, Summary, measure
-from allocenv.problems.storage.solvers.heuristics import FixedTarget
-from allocenv.problems.storage.stacks import (
+from allocenv.problems.storage.plan.stacks import (
     NAMES,
     NOT_SIMULATED,
     STACKS,
@@ -39,6 +35,11 @@ from allocenv.problems.storage.stacks import (
     rule_of,
     size_text,
 )
+from allocenv.problems.storage.readers import Input
+from allocenv.problems.storage.simulation import MIN_RELIABLE_REQUESTS, Replayer, Summary, measure
+from allocenv.problems.storage.solvers.heuristics import FixedTarget
+from allocenv.problems.storage.system import DAY_US, System, parse_shares
+from allocenv.problems.storage.trace import Trace
 from allocenv.utils.console import progress_bar, report_console, summary_table
 from allocenv.utils.io import validate_folder, write_atomically
 from allocenv.utils.spelling import parse_names

@@ -13,8 +13,8 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.model import STAY, serve
-from allocenv.problems.storage.rules import PAGE_BYTES
 from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.trace import PAGE_BYTES
 
 RUNS = 128  # sequential runs tracked at a time by bcache, and by Open CAS for each core device
 FULL_MARGIN = 512  # Open CAS treats a cache as full if it has no more free pages than these plus the request's

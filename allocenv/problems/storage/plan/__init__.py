@@ -1,0 +1,1 @@
+"""Recommendation of cache settings for a block trace: `allocenv plan storage`."""
