@@ -37,7 +37,7 @@ def test_observe(benchmark, batch):
 @pytest.mark.parametrize("name", ["lru_p05", "s3fifo", "foresight"])
 def test_simulation(benchmark, name):
     """A made-up trace under a policy, its learning included."""
-    trace, system = find_trace("prxy_1").part(0, 20_000), System.named("H&M")
+    trace, system = find_trace("prxy_1").part(0, 20_000), System.from_names("H&M")
 
     def fresh():
         return (POLICIES[name].make(trace, system, 0),), {}

@@ -23,7 +23,9 @@ def written(path, n):
     rng = np.random.default_rng(0)
     page = np.where(rng.random(n) < 0.5, 0, rng.integers(1, 10, n))
     write_trace(
-        Trace.of("t", np.arange(n) * 10**6, page * PAGE_BYTES, np.full(n, PAGE_BYTES), rng.random(n) < 0.5), path, "msr"
+        Trace.from_bytes("t", np.arange(n) * 10**6, page * PAGE_BYTES, np.full(n, PAGE_BYTES), rng.random(n) < 0.5),
+        path,
+        "msr",
     )
     return path
 
@@ -135,7 +137,9 @@ def test_a_policy_that_moves_more_than_the_devices_can_do_does_not_count(cli, tm
     """Writes to distinct pages every 18.5 us: M needs 37 us for each, also if it is moved there later."""
     n = 600
     pages = np.random.default_rng(0).permutation(n)
-    writes = Trace.of("t", np.arange(n) * 18_500, 2 * pages * PAGE_BYTES, np.full(n, PAGE_BYTES), np.ones(n, np.bool_))
+    writes = Trace.from_bytes(
+        "t", np.arange(n) * 18_500, 2 * pages * PAGE_BYTES, np.full(n, PAGE_BYTES), np.ones(n, np.bool_)
+    )
     write_trace(writes, tmp_path / "w.csv", "msr")
     for moves in ("charged", "background"):
         out = evaluated(cli, tmp_path / "w.csv", "--loop", "open", "--moves", moves)
@@ -147,7 +151,9 @@ def test_a_policy_that_moves_more_than_the_devices_can_do_does_not_count(cli, tm
 def test_a_cache_that_fills_up_is_not_advised_and_a_larger_one_with_a_caution(cli, tmp_path):
     n = 1000
     pages = np.random.default_rng(0).permutation(n)
-    writes = Trace.of("t", np.arange(n) * 18_500, 2 * pages * PAGE_BYTES, np.full(n, PAGE_BYTES), np.ones(n, np.bool_))
+    writes = Trace.from_bytes(
+        "t", np.arange(n) * 18_500, 2 * pages * PAGE_BYTES, np.full(n, PAGE_BYTES), np.ones(n, np.bool_)
+    )
     write_trace(writes, tmp_path / "w.csv", "msr")
     for size, setting, text in (
         ("0.1", None, "M needs 2.0 times as long for the requests as they take to arrive"),
@@ -165,7 +171,9 @@ def test_limits_of_the_devices_are_named_where_they_are_exceeded(cli, tmp_path):
 
     def limits(interval_ns, size):
         index = np.arange(1000)
-        writes = Trace.of("t", index * interval_ns, index % 10 * 2**18, np.full(1000, 2**17), np.ones(1000, np.bool_))
+        writes = Trace.from_bytes(
+            "t", index * interval_ns, index % 10 * 2**18, np.full(1000, 2**17), np.ones(1000, np.bool_)
+        )
         write_trace(writes, tmp_path / "w.csv", "msr")
         options = ("--stack", "lvm", "--loop", "closed", "--fast", size, "--out", "advice")
         out = " ".join(cli("plan", "storage", "--trace", "w.csv", *options)[1].split())
@@ -250,7 +258,7 @@ def test_a_made_up_trace_is_converted_and_described(cli, tmp_path):
     assert (status, err) == (0, "")
     assert "does not hold it: times below 1 s, writes" in out
     before, after = read_trace(tmp_path / "made.csv.gz"), read_trace(tmp_path / "made.oracleGeneral")
-    np.testing.assert_array_equal(before.requests.first, after.requests.first)
+    np.testing.assert_array_equal(before.requests.first_page, after.requests.first_page)
     status, out, _ = cli("data", "statistics", "made.oracleGeneral")
     assert status == 0
     assert f"{len(before)}" in out
@@ -318,7 +326,7 @@ def test_a_trace_without_clock_cannot_arrive_by_it(fails, trace, tmp_path):
 
 
 def test_a_policy_that_needs_more_requests_than_there_are_still_runs(cli, tmp_path):
-    write_trace(Trace.of("t", [0], [0], [1], [True]), tmp_path / "one.csv", "msr")
+    write_trace(Trace.from_bytes("t", [0], [0], [1], [True]), tmp_path / "one.csv", "msr")
     evaluated(cli, "one.csv", "--part", "whole")
 
 

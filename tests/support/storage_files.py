@@ -32,7 +32,7 @@ def trace_of(rows, page_bytes=4096, timed=True):
     """A trace of rows (ns since the row before, page, pages, write)."""
     gap, page, count, write = (np.array(column, np.int64) for column in zip(*rows, strict=True))
     time = np.cumsum(gap) if timed else None
-    return Trace.of("t", time, page * page_bytes, count * page_bytes, write, None, page_bytes)
+    return Trace.from_bytes("t", time, page * page_bytes, count * page_bytes, write, None, page_bytes)
 
 
 def example(n=200, seed=0):
@@ -53,14 +53,14 @@ def as_kept(trace, format):
     """Time, first page, pages and write as a file of the format can hold them."""
     unit, losses, r = WRITERS[format].time_ns, WRITERS[format].losses, trace.requests
     time = (r.time // unit - r.time[0] // unit) * unit if unit else 0 * r.time
-    write = np.zeros_like(r.write) if "writes" in losses else r.write
-    return time.tolist(), r.first.tolist(), r.pages.tolist(), write.tolist()
+    write = np.zeros_like(r.is_write) if "writes" in losses else r.is_write
+    return time.tolist(), r.first_page.tolist(), r.n_pages.tolist(), write.tolist()
 
 
 def as_read(trace):
     """The same of a trace that was read."""
     r = trace.requests
-    return r.time.tolist(), r.first.tolist(), r.pages.tolist(), r.write.tolist()
+    return r.time.tolist(), r.first_page.tolist(), r.n_pages.tolist(), r.is_write.tolist()
 
 
 def _blkparse(c):

@@ -70,7 +70,7 @@ def test_an_agent_may_pass():
 
 def test_an_illegal_action_is_laid_at_its_agents_door():
     env = begin(candidates=2)
-    env.batch.state.seen.legal[0, 1] = False
+    env.batch.state.obs.legal[0, 1] = False
     *_, infos = env.step({"migration": np.array([0, 0]), "placement": 1})
     assert infos["migration"]["illegal"]
     assert not infos["placement"]["illegal"]

@@ -79,15 +79,20 @@ def evaluate_command(
 ) -> Comparison:
     """Compare placement policies on a block trace: latency, load, moves and wear."""
     from allocenv.problems.storage.evaluation import choose_policies, compare_policies
-    from allocenv.problems.storage.readers import Input
+    from allocenv.problems.storage.readers import TraceOptions
     from allocenv.problems.storage.system import System, parse_shares
 
     chosen = choose_policies(policies, part)
-    system = System.named(
+    system = System.from_names(
         devices, parse_shares(fast), accounting=moves, loop=loop, budget_mb_s=budget_mb_s, endurance=endurance
     )
-    read = Input(trace, format, limit, skip_bad, sort, columns).read()
-    source = {"format": read.format, "left_out": read.skipped, "first_bad": read.first_bad, "others": read.others}
+    read = TraceOptions(trace, format, limit, skip_bad, sort, columns).read()
+    source = {
+        "format": read.format,
+        "left_out": read.n_skipped,
+        "first_bad": read.first_error,
+        "others": read.n_non_requests,
+    }
     return compare_policies(read.trace, system, chosen, part, size_curve, source)
 
 
@@ -120,9 +125,9 @@ def plan_command(
     Settings are chosen on each half of the trace and compared on the other one with "off" and the default.
     """
     from allocenv.problems.storage.plan.planner import run_advice
-    from allocenv.problems.storage.readers import Input
+    from allocenv.problems.storage.readers import TraceOptions
 
-    run_advice(Input(trace, format, limit, skip_bad, sort, columns), devices, fast, loop, stack, out)
+    run_advice(TraceOptions(trace, format, limit, skip_bad, sort, columns), devices, fast, loop, stack, out)
 
 
 def export_command(
@@ -150,9 +155,9 @@ def export_command(
 ) -> None:
     """Train a placement policy on a trace and export it as C, ONNX or TorchScript if it beats simpler rules."""
     from allocenv.problems.storage.export import run_export
-    from allocenv.problems.storage.readers import Input
+    from allocenv.problems.storage.readers import TraceOptions
 
-    source = None if trace is None else Input(trace, format, columns=columns)
+    source = None if trace is None else TraceOptions(trace, format, columns=columns)
     run_export(source, devices, fast, style, out, weights, name, seed, force, _converter)
 
 
@@ -219,11 +224,11 @@ def convert_command(
     sort: Sort = False,
 ) -> None:
     """Convert a block trace to another format, and list the information that is lost."""
-    from allocenv.problems.storage.readers import Input
+    from allocenv.problems.storage.readers import TraceOptions
     from allocenv.problems.storage.readers.write import expect_format, write_trace
 
     expect_format(to, "--to")
-    read = Input(input, format, limit, skip_bad, sort, columns).read()
+    read = TraceOptions(input, format, limit, skip_bad, sort, columns).read()
     lost = write_trace(read.trace, output, to)
     typer.echo(f"Written: {output} ({len(read.trace)} requests as {to}, from {read.format})")
     if lost:
@@ -242,9 +247,9 @@ def statistics_command(
 ) -> None:
     """Print the requests, writes, sizes, reuse and sequential share of a block trace."""
     from allocenv.problems.storage.generator import print_statistics
-    from allocenv.problems.storage.readers import Input
+    from allocenv.problems.storage.readers import TraceOptions
 
-    read = Input(trace, format, limit, skip_bad, sort, columns).read()
+    read = TraceOptions(trace, format, limit, skip_bad, sort, columns).read()
     print_statistics(read.trace, read.format)
 
 

@@ -31,10 +31,10 @@ if TYPE_CHECKING:
 def access_us(rules, device, op, n, sequential):
     """Return the time of one I/O."""
     timing = rules.timing
-    us = timing.first[op, device] + (n - 1) * timing.further[op, device]
-    if timing.full_seek[device] > 0.0 and not sequential:
-        us += timing.track[device] + (timing.full_seek[device] - timing.track[device]) * MEAN_SQRT_DISTANCE
-        us += timing.rotation[device]
+    us = timing.first_page_us[op, device] + (n - 1) * timing.next_page_us[op, device]
+    if timing.full_seek_us[device] > 0.0 and not sequential:
+        us += timing.track_us[device] + (timing.full_seek_us[device] - timing.track_us[device]) * MEAN_SQRT_DISTANCE
+        us += timing.rotation_us[device]
     return us
 
 
@@ -115,7 +115,7 @@ FORESEEN = 16  # uses; more make no difference to the decision
 
 def next_uses(trace: Trace) -> LongArray:
     """Return the next request that touches the first page of each request [T]; those without get 2**62."""
-    pages = trace.requests.pages
+    pages = trace.requests.n_pages
     request = np.repeat(np.arange(len(trace)), pages)
     order = np.argsort(trace.page_accesses, kind="stable")
     same = np.diff(trace.page_accesses[order]) == 0
@@ -128,8 +128,8 @@ def next_uses(trace: Trace) -> LongArray:
 @inlined
 def can_admit(x, rules, s, b):
     """Return whether pages of the next request could move to the fastest device."""
-    first, n = x.first[s.at[b]], x.pages[s.at[b]]
-    if next_target(rules.capacity, rules.wear, s.clock, s.written, b, 0, n) != 0:
+    first, n = x.first_page[s.next_request[b]], x.n_pages[s.next_request[b]]
+    if next_target(rules.capacity, rules.max_write_rate, s.clock, s.written, b, 0, n) != 0:
         return False
     missing = 0
     for page in range(first, first + n):
@@ -145,8 +145,8 @@ def stakes(x, rules, s, r, b):
         The expected uses of its pages before they leave again; what one use saves; the time of the moves; what the
         pages which make room would have saved; and how many of its pages are not on the fastest device.
     """
-    t = s.at[b]
-    first, n, op, slowest = x.first[t], x.pages[t], WRITE if x.write[t] else READ, rules.capacity.size - 1
+    t = s.next_request[b]
+    first, n, op, slowest = x.first_page[t], x.n_pages[t], WRITE if x.is_write[t] else READ, rules.capacity.size - 1
     uses, missing = 0.0, 0
     for page in range(first, first + n):
         uses += r.uses[b, r.kind[b, page]] / r.total[b, r.kind[b, page]]
@@ -165,8 +165,12 @@ def stakes(x, rules, s, r, b):
 @inlined
 def _may_leave(x, s, r, b, page):
     """Return whether a page is on the fastest device, not due to leave, and not one of the next request."""
-    t = s.at[b]
-    return s.alloc.bin_of[b, page] == 0 and r.leaving[b, page] != t and not x.first[t] <= page < x.first[t] + x.pages[t]
+    t = s.next_request[b]
+    return (
+        s.alloc.bin_of[b, page] == 0
+        and r.leaving[b, page] != t
+        and not x.first_page[t] <= page < x.first_page[t] + x.n_pages[t]
+    )
 
 
 @inlined
@@ -210,9 +214,9 @@ def prepare_evictions(x, rules, s, r, b):
     Returns:
         The number of places that are free after the request, for `model.serve`.
     """
-    t = s.at[b]
+    t = s.next_request[b]
     free, page = rules.capacity[0] - s.alloc.used[b, 0, 0], s.alloc.last_held[b, 0]
-    for own in range(x.first[t], x.first[t] + x.pages[t]):
+    for own in range(x.first_page[t], x.first_page[t] + x.n_pages[t]):
         free -= s.alloc.bin_of[b, own] != 0
     while free < 0 and page != NO_ITEM:
         before = s.alloc.prev_held[b, page]
@@ -231,8 +235,8 @@ def prepare_evictions(x, rules, s, r, b):
 @kernel
 def write_admission_features(x, rules, s, r, b, row):
     """Write the `FEATURES` of the next request, already recorded, into `row`."""
-    t = s.at[b]
-    first, n, op = x.first[t], x.pages[t], WRITE if x.write[t] else READ
+    t = s.next_request[b]
+    first, n, op = x.first_page[t], x.n_pages[t], WRITE if x.is_write[t] else READ
     uses, saving, moves, lost, missing = stakes(x, rules, s, r, b)
     gain = (uses + op) * saving  # a write saves time at once
     row[0] = (gain - moves - lost) / max(gain + moves + lost, 1e-9)
@@ -244,7 +248,7 @@ def write_admission_features(x, rules, s, r, b, row):
     row[5] = 1.0 if s.last_access[b, first] == NEVER else since / (since + leaving_age(rules, s, b))
     row[6] = min(math.log2(n) / 16.0, 1.0)
     row[7] = op
-    row[8] = t > 0 and x.address[first] == x.address[x.first[t - 1]] + x.pages[t - 1]
+    row[8] = t > 0 and x.address[first] == x.address[x.first_page[t - 1]] + x.n_pages[t - 1]
     row[9] = 1.0 - missing / n
     row[10] = 1.0 - s.alloc.used[b, 0, 0] / rules.capacity[0]
     row[11] = 1.0
@@ -258,8 +262,8 @@ def gain_in_hindsight(x, rules, next_use, s, r, b):
         next_use: [T]  from `next_uses`.
     """
     _, saving, moves, lost, _ = stakes(x, rules, s, r, b)
-    t, age = s.at[b], leaving_age(rules, s, b)
-    uses = 1 if x.write[t] else 0
+    t, age = s.next_request[b], leaving_age(rules, s, b)
+    uses = 1 if x.is_write[t] else 0
     while uses < FORESEEN and next_use[t] - t <= age:
         t = next_use[t]
         uses += 1

@@ -9,7 +9,6 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.problems.storage.devices import MEAN_SQRT_DISTANCE, Device
 from allocenv.problems.storage.trace import Requests
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import read_text, write_atomically
@@ -72,11 +71,11 @@ DEVICES = {
 class Timing(NamedTuple):
     """Device parameters as arrays for kernels, fastest device first; times in microseconds."""
 
-    first: Array  # [2, D]  read, write: one page
-    further: Array  # [2, D]  each further page
-    track: Array  # [D]
-    full_seek: Array  # [D]  over the whole device, in `Rules` over the trace's span; 0: no moving head
-    rotation: Array  # [D]
+    first_page_us: Array  # [2, D]  read, write: one page
+    next_page_us: Array  # [2, D]  each further page
+    track_us: Array  # [D]
+    full_seek_us: Array  # [D]  over the whole device, in `Rules` over the trace's span; 0: no moving head
+    rotation_us: Array  # [D]
     sigma: Array  # [2, D]  sigma of the lognormal factor, of mean 1; 0: every I/O takes its expected time
 
 
@@ -88,11 +87,11 @@ def timing_of(devices: tuple[Device, ...]) -> Timing:
 
     full = [d.track_us + (d.seek_us - d.track_us) / MEAN_SQRT_DISTANCE for d in devices]
     return Timing(
-        first=np.array([[d.read_us for d in devices], [d.write_us for d in devices]]),
-        further=np.array([[d.read_page_us for d in devices], [d.write_page_us for d in devices]]),
-        track=column(*(d.track_us for d in devices)),
-        full_seek=column(*full),
-        rotation=column(*(d.rotation_us for d in devices)),
+        first_page_us=np.array([[d.read_us for d in devices], [d.write_us for d in devices]]),
+        next_page_us=np.array([[d.read_page_us for d in devices], [d.write_page_us for d in devices]]),
+        track_us=column(*(d.track_us for d in devices)),
+        full_seek_us=column(*full),
+        rotation_us=column(*(d.rotation_us for d in devices)),
         sigma=np.array([[d.read_sigma for d in devices], [d.write_sigma for d in devices]], np.float64),
     )
 
@@ -143,10 +142,10 @@ def read_device(path: str | os.PathLike[str]) -> Device:
         raise InputError(source, "fields", str(error), "a device") from None
 
 
-def idle_us(x: Requests, timing: Timing, device: int) -> Array:
+def idle_latency_us(x: Requests, timing: Timing, device: int) -> Array:
     """Return the time of each request on an idle device that holds its pages, without seeks: [T]."""
-    op = x.write.astype(np.int64)
-    latency: Array = timing.first[op, device] + (x.pages - 1) * timing.further[op, device]
+    op = x.is_write.astype(np.int64)
+    latency: Array = timing.first_page_us[op, device] + (x.n_pages - 1) * timing.next_page_us[op, device]
     return latency
 
 

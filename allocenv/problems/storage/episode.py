@@ -21,7 +21,7 @@ from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.admission import can_admit, gain_in_hindsight, prepare_evictions
-from allocenv.problems.storage.devices import idle_us
+from allocenv.problems.storage.devices import idle_latency_us
 from allocenv.problems.storage.endurance import next_target
 from allocenv.problems.storage.model import STAY, may_migrate, migrate, serve_on_tiers
 from allocenv.problems.storage.reuse import ReuseCounts, record_accesses
@@ -65,7 +65,7 @@ class Seen(NamedTuple):
 class Progress(NamedTuple):
     """Progress through B windows."""
 
-    trace: Annotated[LongArray, "B"]  # index of the trace among the problem's traces
+    trace_index: Annotated[LongArray, "B"]  # index of the trace among the problem's traces
     begin: Annotated[LongArray, "B"]  # first request of the window
     end: Annotated[LongArray, "B"]  # request after the last one of the window
     began: Annotated[Array, "B"]  # time at which the window begins
@@ -82,27 +82,29 @@ class Episode(NamedTuple):
     """State of B episodes."""
 
     model: State
-    window: Progress
-    seen: Seen
+    progress: Progress
+    obs: Seen
     reuse: ReuseCounts  # mode `admission` only
 
 
 def times_at_rest(x: Requests, rules: Rules) -> tuple[Array, Array]:
     """Return each request's latency on the idle slowest device, and on a fastest device of unlimited capacity: [T]."""
     timing, last = rules.timing, len(rules.capacity) - 1
-    slowest, fastest = idle_us(x, timing, last), idle_us(x, timing, 0)
-    if timing.full_seek[last] > 0.0:
-        begin = x.address[x.first]
-        way = np.abs(begin - np.concatenate([[0], (begin + x.pages)[:-1]]))
+    slowest, fastest = idle_latency_us(x, timing, last), idle_latency_us(x, timing, 0)
+    if timing.full_seek_us[last] > 0.0:
+        begin = x.address[x.first_page]
+        way = np.abs(begin - np.concatenate([[0], (begin + x.n_pages)[:-1]]))
         far = np.sqrt(np.minimum(way / rules.span, 1.0))
-        seek = timing.track[last] + (timing.full_seek[last] - timing.track[last]) * far + timing.rotation[last]
+        seek = (
+            timing.track_us[last] + (timing.full_seek_us[last] - timing.track_us[last]) * far + timing.rotation_us[last]
+        )
         slowest = slowest + np.where(way > 0, seek, 0.0)
     return slowest, fastest
 
 
 def open_window(x: Requests, rules: Rules, form: Form, e: Episode, b: int, end: int, steps: int) -> None:
     """Begin an episode of at most `steps` steps at the next request, with the pages where they are."""
-    w, begin = e.window, int(e.model.at[b])
+    w, begin = e.progress, int(e.model.next_request[b])
     reset_clocks(e.model, b)
     w.begin[b], w.end[b], w.steps_left[b] = begin, end, steps if begin < end else 0
     w.began[b] = x.time[begin] * rules.us_per_tick if rules.open_loop and begin < end else 0.0
@@ -114,9 +116,9 @@ def open_window(x: Requests, rules: Rules, form: Form, e: Episode, b: int, end: 
 @inlined
 def find_targets(x, rules, form, s, w, legal, b):
     """Write the legal targets of slot 0 into `legal` [B, S, D]; the last device is always legal."""
-    capacity, wear, clock, written, at = rules.capacity, rules.wear, s.clock, s.written, s.at[b]
+    capacity, wear, clock, written, at = rules.capacity, rules.max_write_rate, s.clock, s.written, s.next_request[b]
     chosen, last = form.mode != MIGRATION and w.steps_left[b] > 0, rules.capacity.size - 1
-    n = x.pages[at] if chosen else 0
+    n = x.n_pages[at] if chosen else 0
     for d in range(last):
         legal[b, 0, d] = chosen and next_target(capacity, wear, clock, written, b, d, n) == d
         legal[b, 0, d] &= d == 0 or form.mode != ADMISSION
@@ -149,7 +151,7 @@ def act(x, rules, form, s, w, r, allowed, b, slot, device, out, warm, migrates, 
         known = 0 <= slot < allowed.shape[1] and 0 <= device < allowed.shape[2]
         if warm < 0 and not (known and allowed[b, slot, device]):
             out.illegal[b] = True
-            out.rewards[b] = -1.0 - form.slowest[s.at[b]] / form.slow_us  # worse than the slowest device
+            out.rewards[b] = -1.0 - form.slowest[s.next_request[b]] / form.slow_us  # worse than the slowest device
             s.n_illegal[b] += 1
         else:
             before, gained = s.latency[b], 0.0
@@ -165,7 +167,7 @@ def act(x, rules, form, s, w, r, allowed, b, slot, device, out, warm, migrates, 
                 gained = (before - s.latency[b]) / form.slow_us / (form.stride if form.mode == MIGRATION else 1)
             out.rewards[b] = gained
         w.steps_left[b] -= 1
-        if s.at[b] >= w.end[b]:
+        if s.next_request[b] >= w.end[b]:
             w.steps_left[b] = 0
             w.rest[b] = w.rest_baseline[b] = 0.0
     out.truncated[b] = w.steps_left[b] <= 0
@@ -174,7 +176,7 @@ def act(x, rules, form, s, w, r, allowed, b, slot, device, out, warm, migrates, 
 @merged
 def serve_next(x, rules, form, s, w, r, b, device, warm, migrates, admits):
     """Serve the next request, or several in modes `migration` and `admission` and before a window."""
-    t, before = s.at[b], s.latency[b]
+    t, before = s.next_request[b], s.latency[b]
     n, target = 1, device
     if warm >= 0:
         n, target = warm, 0
@@ -195,7 +197,7 @@ def serve_next(x, rules, form, s, w, r, b, device, warm, migrates, admits):
         i += 1
         if admits and i == t + n and i < w.end[b] and not can_admit(x, rules, s, b):
             n, target = n + 1, STAY
-    if admits and i < x.first.size:
+    if admits and i < x.first_page.size:
         record_accesses(x, rules, s, r, b)
     w.course[b, (t - w.begin[b]) * PARTS // (w.end[b] - w.begin[b])] += s.latency[b] - before
     if migrates:

@@ -14,7 +14,7 @@ import numpy as np
 from allocenv.core import Array, LongArray
 from allocenv.core.comparison import Comparison, MethodSpec, Picture, Progress, Run, leaders
 from allocenv.core.results import Column, Results, Row
-from allocenv.problems.storage.devices import idle_us
+from allocenv.problems.storage.devices import idle_latency_us
 from allocenv.problems.storage.simulation import MIN_RELIABLE_REQUESTS, Simulation, Summary
 from allocenv.problems.storage.solvers.registry import POLICIES
 from allocenv.problems.storage.system import ACCOUNTING_MEANS, System
@@ -123,7 +123,7 @@ def compare_policies(
         names = leaders(results, ("slow_only", "lru", "lru_p05"))
         found = {row.method: np.array(row.curves["latency_us"]) for row in results.rows if row.curves}
         curves = {name: found[name] for name in names}
-        curves[FAST_ONLY] = moving_mean(idle_us(trace.requests, rules.timing, 0)[begin:])
+        curves[FAST_ONLY] = moving_mean(idle_latency_us(trace.requests, rules.timing, 0)[begin:])
         ends = begin + _points(len(trace) - begin)
         caption = f"Latency over the trace, {len(names)} of {len(results.kinds)} policies"
         pictures = {"latency.png": Picture(caption, plot_latency(curves, ends, FAST_ONLY, results.instances))}
@@ -141,11 +141,11 @@ def compare_policies(
     sizes = [Column(f"{100 * share:g} %", _at(share), 2, interval=False) for share in SIZES if with_sizes]
     explained = f" In %: the same where {system.devices[0].name} holds that share of the pages." if with_sizes else ""
     few = f" Caution: {len(trace):,} requests say little." if len(trace) < MIN_RELIABLE_REQUESTS else ""
-    seeks = system.seeks(trace) and f" {system.seeks(trace)}"
+    seeks = system.describe_seeks(trace) and f" {system.describe_seeks(trace)}"
     which = "the whole trace" if begin == 0 else "the second half"
     results = Results(
         problem="storage",
-        instances=f"{trace.name}: {len(trace) - begin:,} requests ({which}), {system.described}",
+        instances=f"{trace.name}: {len(trace) - begin:,} requests ({which}), {system.description}",
         objective="mean latency in microseconds, lower is better",
         rows=(),
         kinds={name: policy.kind(name) for name, policy in policies.items()},

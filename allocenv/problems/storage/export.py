@@ -24,7 +24,7 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.jit import kernel
 from allocenv.problems.storage.c_header import check_name, header_of
 from allocenv.problems.storage.model import STAY, serve
-from allocenv.problems.storage.readers import Input
+from allocenv.problems.storage.readers import TraceOptions
 from allocenv.problems.storage.simulation import Simulation, measure, measure_second_half
 from allocenv.problems.storage.solvers.heuristics import FixedTarget, hindsight_tuned
 from allocenv.problems.storage.solvers.learner import harmonia_levels, observe_for_harmonia, size_bin
@@ -97,16 +97,16 @@ def load_policy(path: str | os.PathLike[str]) -> PlacementPolicy:
 def replay_exported(x, rules, s, b, weights, bias, bins, latency, n):
     """Serve the next n requests; write the latency of each [n]. `bins` [F] is a buffer."""
     for i in range(n):
-        t, target, most = s.at[b], 0, np.int64(0)
-        first = x.first[t]
-        observe_for_harmonia(rules, s, b, first, x.write[t], size_bin(x.pages[t]), bins)
+        t, target, most = s.next_request[b], 0, np.int64(0)
+        first = x.first_page[t]
+        observe_for_harmonia(rules, s, b, first, x.is_write[t], size_bin(x.n_pages[t]), bins)
         for d in range(bias.size):
             score = np.int64(bias[d])
             for f in range(bins.size):
                 score += np.int64(weights[d, f]) * bins[f]
             if score > most:
                 target, most = d + 1, score
-        if not x.write[t] and target >= s.alloc.bin_of[b, first]:
+        if not x.is_write[t] and target >= s.alloc.bin_of[b, first]:
             target = STAY  # reads only move pages to a faster device
         latency[i] = serve(x, rules, s, b, target)
 
@@ -224,7 +224,7 @@ def judge_export(policy: PlacementPolicy, trace: Trace, system: System, seed: in
 
 
 def run_export(
-    source: Input | None,
+    source: TraceOptions | None,
     devices: str,
     fast: str | None,
     style: str,
@@ -250,7 +250,7 @@ def run_export(
     policy = None if weights is None else load_policy(weights)
     origin, judgement = "" if weights is None else f"what {weights.name} was trained on", None
     if source is not None:
-        system, read = System.named(devices, parse_shares(fast)), source.read()
+        system, read = System.from_names(devices, parse_shares(fast)), source.read()
         pages = system.rules(read.trace).capacity[:-1] * read.trace.page_bytes
         sizes = ", ".join(f"{d.name} {size / 2**20:,.4g} MiB" for d, size in zip(system.devices, pages, strict=False))
         if policy is None:
@@ -275,7 +275,9 @@ def run_export(
         for path, content in made.items():
             write_atomically(path, content)
     if judgement is not None:
-        typer.echo(f"Capacities: {sizes} (--fast).{system.seeks(read.trace) and ' ' + system.seeks(read.trace)}")
+        typer.echo(
+            f"Capacities: {sizes} (--fast).{system.describe_seeks(read.trace) and ' ' + system.describe_seeks(read.trace)}"
+        )
     _tell_latency(judgement, force)
     if weights is None:
         typer.echo(f"Written: {out / name}.json (the weights, for --weights and `evaluate storage --policies`)")

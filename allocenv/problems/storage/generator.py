@@ -86,7 +86,7 @@ def generate(workload: str | Workload, rng: np.random.Generator) -> Trace:
     draw_requests(rng.random((n, 4)), shares, begin, size, fresh, mostly, seen, known, extent, write)
     gaps = rng.exponential(1e9 / w.per_second, n) * rng.lognormal(-0.5, 1.0, n)  # bursts, with mean factor 1
     time = np.cumsum(gaps).astype(np.int64)
-    return Trace.of(w.name, time, begin[extent] * PAGE_BYTES, size[extent] * PAGE_BYTES, write)
+    return Trace.from_bytes(w.name, time, begin[extent] * PAGE_BYTES, size[extent] * PAGE_BYTES, write)
 
 
 def _extents(w: Workload, rng: np.random.Generator) -> tuple[LongArray, LongArray]:
@@ -223,18 +223,18 @@ def statistics(trace: Trace) -> dict[str, float]:
     if it begins at the last page of the request before it or at the page after that.
     """
     r = trace.requests
-    accesses = int(r.pages.sum(dtype=np.int64))
+    accesses = int(r.n_pages.sum(dtype=np.int64))
     touched = np.zeros(trace.n_pages + 1, np.int64)  # a part of a trace keeps the pages of the whole
-    np.add.at(touched, r.first, 1)
-    np.add.at(touched, r.first + r.pages, -1)
+    np.add.at(touched, r.first_page, 1)
+    np.add.at(touched, r.first_page + r.n_pages, -1)
     unique = int((np.cumsum(touched) > 0).sum())
-    begin = r.address[r.first]
-    ahead = begin[1:] - (begin[:-1] + r.pages[:-1])
+    begin = r.address[r.first_page]
+    ahead = begin[1:] - (begin[:-1] + r.n_pages[:-1])
     follows = (ahead == 0) | (ahead == -1)
     return {
         "requests": len(trace),
         "seconds": float(r.time[-1] - r.time[0]) / 1e9 if trace.timed else float("nan"),
-        "write_share": float(r.write.mean()),
+        "write_share": float(r.is_write.mean()),
         "mean_kib": accesses * trace.page_bytes / 1024 / len(trace),
         "page_accesses": accesses,
         "unique_pages": unique,

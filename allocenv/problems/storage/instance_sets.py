@@ -52,10 +52,10 @@ class Window:
 def shuffled(window: Window, rng: np.random.Generator) -> Window:
     """Return the window with the requests of its second half shuffled, at the same times."""
     r = window.trace.requests
-    order = np.arange(len(r.first))
+    order = np.arange(len(r.first_page))
     middle = window.begin + len(window) // 2
     order[middle : window.end] = rng.permutation(order[middle : window.end])
-    changed = r._replace(first=r.first[order], pages=r.pages[order], write=r.write[order])
+    changed = r._replace(first_page=r.first_page[order], n_pages=r.n_pages[order], is_write=r.is_write[order])
     return replace(window, trace=replace(window.trace, requests=changed))
 
 
@@ -103,7 +103,7 @@ class FirstHalves:
 
 
 @dataclass(frozen=True, eq=False)
-class Given:
+class FixedWindows:
     """Source that draws uniformly from given windows."""
 
     windows: tuple[Window, ...]

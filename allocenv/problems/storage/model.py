@@ -27,7 +27,7 @@ from allocenv.jit import inlined, kernel, merged
 from allocenv.jit.random import next_bits
 from allocenv.problems.storage.devices import MEAN_SQRT_DISTANCE, READ, WRITE
 from allocenv.problems.storage.endurance import may_write, next_target
-from allocenv.problems.storage.state import now
+from allocenv.problems.storage.state import current_time
 from allocenv.problems.storage.system import BACKGROUND, CHARGED, FREE, WEAR_CREDIT_US
 
 STAY = -1  # target: leave every page on its device
@@ -38,8 +38,8 @@ UNLIMITED = 2.0**62  # pages
 def service_us(rules, s, b, device, op, address, n):
     """Return the time of one I/O of n pages on an idle device; updates its head and busy time."""
     timing, span, head, noise, busy = rules.timing, rules.span, s.head, s.noise, s.busy
-    us = timing.first[op, device] + (n - 1) * timing.further[op, device]
-    if timing.full_seek[device] > 0.0 or timing.sigma[op, device] > 0.0:
+    us = timing.first_page_us[op, device] + (n - 1) * timing.next_page_us[op, device]
+    if timing.full_seek_us[device] > 0.0 or timing.sigma[op, device] > 0.0:
         us = _with_seek_and_spread(timing, span, head, noise, b, device, op, address, n, us)
     busy[b, device] += us
     return us
@@ -48,11 +48,11 @@ def service_us(rules, s, b, device, op, address, n):
 @kernel
 def _with_seek_and_spread(timing, span, head, noise, b, device, op, address, n, us):
     """Add seek and rotation to the time of an I/O and apply the random variation of the device."""
-    if timing.full_seek[device] > 0.0:
+    if timing.full_seek_us[device] > 0.0:
         if head[b, device] != address:
             far = min(abs(address - head[b, device]) / span, 1.0)
-            us += timing.track[device] + (timing.full_seek[device] - timing.track[device]) * np.sqrt(far)
-            us += timing.rotation[device]
+            us += timing.track_us[device] + (timing.full_seek_us[device] - timing.track_us[device]) * np.sqrt(far)
+            us += timing.rotation_us[device]
         head[b, device] = address + n
     if timing.sigma[op, device] > 0.0:
         us *= _spread(noise, b, timing.sigma[op, device])
@@ -71,7 +71,7 @@ def _spread(noise, b, sigma):
 @merged
 def serve(x, rules, s, b, target, spare=0):
     """Serve the next request with a target device (or STAY), on tiers or a cache; return its latency."""
-    if rules.cached:
+    if rules.is_cache:
         return serve_cached(x, rules, s, b, target)
     return serve_on_tiers(x, rules, s, b, target, spare)
 
@@ -83,12 +83,12 @@ def serve_on_tiers(x, rules, s, b, target, spare):
     A target that cannot take the request is replaced by the next slower one that can. If pages move to the target,
     enough pages are evicted from it to leave room for `spare` more.
     """
-    t, last, bin_of = s.at[b], rules.capacity.size - 1, s.alloc.bin_of
-    first, n, op = x.first[t], x.pages[t], WRITE if x.write[t] else READ
+    t, last, bin_of = s.next_request[b], rules.capacity.size - 1, s.alloc.bin_of
+    first, n, op = x.first_page[t], x.n_pages[t], WRITE if x.is_write[t] else READ
     _come(x, rules, s, b, t)
     if target != STAY:
-        target = next_target(rules.capacity, rules.wear, s.clock, s.written, b, target, n)
-    elif op == WRITE and not _may_write_in_place(rules.wear, s.clock, s.written, bin_of, b, first, n):
+        target = next_target(rules.capacity, rules.max_write_rate, s.clock, s.written, b, target, n)
+    elif op == WRITE and not _may_write_in_place(rules.max_write_rate, s.clock, s.written, bin_of, b, first, n):
         target = last
     _touch(s, b, first, n, t)
     redirected = op == WRITE and target != STAY
@@ -112,10 +112,10 @@ def serve_cached(x, rules, s, b, target):
     moves are charged. Least recently used pages make room, and only dirty ones are written back. A request that needs
     their room waits for the slower device where this is behind by more than a cache full of dirty pages.
     """
-    t = s.at[b]
-    first, n, op = x.first[t], x.pages[t], WRITE if x.write[t] else READ
+    t = s.next_request[b]
+    first, n, op = x.first_page[t], x.n_pages[t], WRITE if x.is_write[t] else READ
     _come(x, rules, s, b, t)
-    admitted = target == 0 and next_target(rules.capacity, rules.wear, s.clock, s.written, b, 0, n) == 0
+    admitted = target == 0 and next_target(rules.capacity, rules.max_write_rate, s.clock, s.written, b, 0, n) == 0
     _touch(s, b, first, n, t)
     if op == READ:
         finish = _serve_in_place(x, rules, s, b, first, n, READ)
@@ -150,8 +150,8 @@ def serve_cached(x, rules, s, b, target):
 @merged
 def _random_write_us(timing, device):
     """Return the mean time to write a page anywhere on the device."""
-    seek = timing.track[device] + (timing.full_seek[device] - timing.track[device]) * MEAN_SQRT_DISTANCE
-    return timing.first[WRITE, device] + seek + timing.rotation[device]
+    seek = timing.track_us[device] + (timing.full_seek_us[device] - timing.track_us[device]) * MEAN_SQRT_DISTANCE
+    return timing.first_page_us[WRITE, device] + seek + timing.rotation_us[device]
 
 
 @merged
@@ -182,7 +182,7 @@ def _make_room_in_cache(x, rules, s, b, n, now):
             length += 1
             s.written[b, 1] += 1
             s.demoted[b] += 1
-        _void(s, b, page, s.at[b])
+        _void(s, b, page, s.next_request[b])
         s.last_evictions[b] += 1
     if length > 0:
         moving += _move_run(x, rules, s, b, 0, 1, run, length, now)
@@ -204,9 +204,9 @@ def serve_by_page(x, rules, s, b, target, leaving, n_leaving):
         leaving: pages to evict first if room is needed, in this order; none of the request itself.
         n_leaving: number of pages in `leaving`.
     """
-    capacity, wear, clock, written, bin_of = rules.capacity, rules.wear, s.clock, s.written, s.alloc.bin_of
-    t = s.at[b]
-    first, n, op = x.first[t], x.pages[t], WRITE if x.write[t] else READ
+    capacity, wear, clock, written, bin_of = rules.capacity, rules.max_write_rate, s.clock, s.written, s.alloc.bin_of
+    t = s.next_request[b]
+    first, n, op = x.first_page[t], x.n_pages[t], WRITE if x.is_write[t] else READ
     _come(x, rules, s, b, t)
     for k in range(n):
         here = bin_of[b, first + k]
@@ -236,7 +236,7 @@ def serve_by_page(x, rules, s, b, target, leaving, n_leaving):
 @inlined
 def _come(x, rules, s, b, t):
     """Start the next request: set the clock to its arrival."""
-    time, open_loop, us_per_tick, clock, done = x.time, rules.open_loop, rules.us_per_tick, s.clock, s.done
+    time, open_loop, us_per_tick, clock, done = x.time, rules.open_loop, rules.us_per_tick, s.clock, s.finish_time
     s.last_evictions[b], s.last_eviction_us[b] = 0, 0.0
     clock[b] = time[t] * us_per_tick if open_loop else done[b]
 
@@ -245,7 +245,7 @@ def _come(x, rules, s, b, t):
 def _touch(s, b, first, n, t):
     """Record the request's access to its pages."""
     accesses, last_access, bin_of, fast_pages = s.accesses, s.last_access, s.alloc.bin_of, s.fast_pages
-    s.pages[b] += n
+    s.pages_served[b] += n
     touch(s.alloc, b, first, n)
     fast = 0
     for page in range(first, first + n):
@@ -260,11 +260,11 @@ def _leave(rules, s, b, t, n, op, finish, moving):
     """Finish the request: update clocks and totals, and return its latency."""
     finish += moving * (rules.accounting == CHARGED)
     latency = finish - s.clock[b]
-    s.done[b] = finish
-    s.at[b] = t + 1
+    s.finish_time[b] = finish
+    s.next_request[b] = t + 1
     s.served[b] += 1
     s.latency[b] += latency
-    s.baseline[b] += rules.timing.first[op, 0] + (n - 1) * rules.timing.further[op, 0]
+    s.fast_only_latency[b] += rules.timing.first_page_us[op, 0] + (n - 1) * rules.timing.next_page_us[op, 0]
     s.last_latency[b] = latency
     return latency
 
@@ -409,7 +409,7 @@ def _make_room(x, rules, s, b, device, n, now):
     The slowest full device is handled first, so that pages from faster devices find room. If a device is too small
     for all of them, all its pages leave, and the rest bypasses it to the next one.
     """
-    capacity, wear, used, written, clock = rules.capacity, rules.wear, s.alloc.used, s.written, s.clock
+    capacity, wear, used, written, clock = rules.capacity, rules.max_write_rate, s.alloc.used, s.written, s.clock
     last_eviction_us = s.last_eviction_us
     moving = 0.0
     for level in range(capacity.size - 2, device - 1, -1):
@@ -456,7 +456,7 @@ def _move_last(x, rules, s, b, device, below, n, now):
             moving += _move_run(x, rules, s, b, device, below, run, length, now)
             run, length = front, 1
     moving += _move_run(x, rules, s, b, device, below, run, length, now)
-    _relocate(s, b, front, back, n, below, s.at[b])
+    _relocate(s, b, front, back, n, below, s.next_request[b])
     return moving
 
 
@@ -473,10 +473,14 @@ def may_migrate(rules, s, b, page, target):
 
     A migration moves at most one page per device: its own, and one from each full device down.
     """
-    beyond = s.migrated[b] + rules.capacity.size > rules.budget * now(
+    beyond = s.migrated[b] + rules.capacity.size > rules.max_migration_rate * current_time(
         rules, s, b
     )  # always false with an infinite budget
-    return not beyond and s.alloc.bin_of[b, page] != target and may_write(rules.wear, s.clock, s.written, b, target, 1)
+    return (
+        not beyond
+        and s.alloc.bin_of[b, page] != target
+        and may_write(rules.max_write_rate, s.clock, s.written, b, target, 1)
+    )
 
 
 @kernel
@@ -485,14 +489,14 @@ def migrate(x, rules, s, b, page, target):
 
     The caller must have checked `may_migrate`. If the target is full, its least recently used page moves down.
     """
-    began = now(rules, s, b)
+    began = current_time(rules, s, b)
     s.last_evictions[b] = 0
     moving = _make_room(x, rules, s, b, target, 1, began)
     source = s.alloc.bin_of[b, page]  # making room may have moved it down
     moving += _move_run(x, rules, s, b, source, target, page, 1, began)
-    _relocate(s, b, page, page, 1, target, s.at[b])
+    _relocate(s, b, page, page, 1, target, s.next_request[b])
     s.written[b, target] += 1
     s.migrated[b] += 1 + s.last_evictions[b]
     if rules.accounting == CHARGED:
-        s.done[b] += moving
+        s.finish_time[b] += moving
         s.latency[b] += moving

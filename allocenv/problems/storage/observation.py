@@ -33,7 +33,7 @@ from allocenv.problems.storage.episode import (
     find_moves,
     find_targets,
 )
-from allocenv.problems.storage.state import NEVER, now
+from allocenv.problems.storage.state import NEVER, current_time
 from allocenv.problems.storage.system import WEAR_CREDIT_US
 
 SLOT_FEATURES = (
@@ -93,7 +93,7 @@ def _step(migrates: bool, admits: bool) -> Any:
     @kernel
     def step(x, rules, form, e, actions, out, lo, hi, warm):
         """Carry out one action in each of the rows lo..hi and update their observations; for `warm` see `act`."""
-        s, w, seen, r = e.model, e.window, e.seen, e.reuse
+        s, w, seen, r = e.model, e.progress, e.obs, e.reuse
         for b in range(lo, hi):
             act(x, rules, form, s, w, r, seen.legal, b, actions[b, 0], actions[b, 1], out, warm, migrates, admits)
             describe(x, rules, form, s, w, seen, r, b, migrates, admits)
@@ -131,7 +131,7 @@ def _describe_admission(x, rules, s, w, seen, r, b):
     for f in range(seen.slots.shape[2]):
         seen.slots[b, 0, f] = 0.0
     if w.steps_left[b] > 0:
-        seen.slot_bin[b, 0] = s.alloc.bin_of[b, x.first[s.at[b]]]
+        seen.slot_bin[b, 0] = s.alloc.bin_of[b, x.first_page[s.next_request[b]]]
         if seen.legal[b, 0, 0]:
             write_admission_features(x, rules, s, r, b, seen.slots[b, 0])
 
@@ -174,28 +174,28 @@ def _wait(x, rules, slow_us, at, free_at, now):
 @kernel
 def _describe_devices(x, rules, form, s, began, bins, b):
     busy, free_at, written, last_access, alloc = s.busy, s.free_at, s.written, s.last_access, s.alloc
-    at, clock, come, elapsed = s.at[b], s.clock[b], now(rules, s, b), s.done[b] - began[b]
+    at, clock, come, elapsed = s.next_request[b], s.clock[b], current_time(rules, s, b), s.finish_time[b] - began[b]
     timing, slow_us = rules.timing, form.slow_us
     for d in range(rules.capacity.size):
         row, tail = bins[b, d], alloc.last_held[b, d]
         row[0] = _share((rules.capacity[d] - alloc.used[b, 0, d]) / rules.capacity[d])
         row[1] = _wait(x, rules, slow_us, at, free_at[b, d], come)
         for op in (READ, WRITE):
-            row[2 + op] = timing.first[op, d] / (timing.first[op, d] + slow_us)
+            row[2 + op] = timing.first_page_us[op, d] / (timing.first_page_us[op, d] + slow_us)
         row[4] = min(busy[b, d] / elapsed, 1.0) if elapsed > 0.0 else 0.0
         row[5] = 1.0 if tail == NO_ITEM else _since(at, last_access[b, tail])
-        row[6] = min(written[b, d] / (rules.wear[d] * (clock + WEAR_CREDIT_US)), 1.0)
+        row[6] = min(written[b, d] / (rules.max_write_rate[d] * (clock + WEAR_CREDIT_US)), 1.0)
 
 
 @inlined
 def _describe_whole(rules, form, s, w, context, b):
     row, latency, evictions, migrated = context[b], s.last_latency[b] / form.slow_us, s.last_evictions[b], s.migrated[b]
-    row[0] = (w.end[b] - s.at[b]) / (w.end[b] - w.begin[b])
+    row[0] = (w.end[b] - s.next_request[b]) / (w.end[b] - w.begin[b])
     row[1] = w.moves_left[b] / max(w.candidates.shape[1], 1)
     row[2] = latency / (1.0 + latency)
     row[3] = evictions / (8.0 + evictions)
-    allowed = rules.budget * now(rules, s, b)
-    row[4] = min(migrated / allowed, 1.0) if rules.budget < np.inf and migrated > 0 else 0.0
+    allowed = rules.max_migration_rate * current_time(rules, s, b)
+    row[4] = min(migrated / allowed, 1.0) if rules.max_migration_rate < np.inf and migrated > 0 else 0.0
 
 
 @kernel
@@ -204,13 +204,13 @@ def _describe_slot(x, rules, form, s, w, seen, b, slot):
     row, placements, allowed, slot_mask = seen.slots[b, slot], seen.placements[b, slot], seen.legal, seen.slot_mask
     slot_bin, free_share, begin = seen.slot_bin, seen.bins[b, 0, 0], w.begin[b]
     last_access, last_move, accesses, bin_of = s.last_access, s.last_move, s.accesses, s.alloc.bin_of
-    used, free_at, come = s.alloc.used, s.free_at, now(rules, s, b)
-    devices, t = rules.capacity.size, s.at[b]
+    used, free_at, come = s.alloc.used, s.free_at, current_time(rules, s, b)
+    devices, t = rules.capacity.size, s.next_request[b]
     page, n, op = -1, 1, READ
     if slot > 0:
         page = w.candidates[b, slot - 1]
     elif form.mode != MIGRATION and w.steps_left[b] > 0:
-        page, n, op = x.first[t], x.pages[t], WRITE if x.write[t] else READ
+        page, n, op = x.first_page[t], x.n_pages[t], WRITE if x.is_write[t] else READ
     for f in range(row.size):
         row[f] = 0.0
     slot_mask[b, slot], slot_bin[b, slot] = False, -1
@@ -235,7 +235,7 @@ def _describe_slot(x, rules, form, s, w, seen, b, slot):
     row[6] = free_share
     row[7] = _share(_n_on(bin_of, b, page, n, 0) / n)
     if slot == 0 and t > begin:
-        row[8] = x.address[page] == x.address[x.first[t - 1]] + x.pages[t - 1]
+        row[8] = x.address[page] == x.address[x.first_page[t - 1]] + x.n_pages[t - 1]
     row[9] = slot > 0
 
 
@@ -252,7 +252,7 @@ def _n_on(bin_of, b, page, n, device):
 def _describe_placement(timing, slow_us, bin_of, b, page, n, op, d, free, wait, row):
     there, here = _n_on(bin_of, b, page, n, d), bin_of[b, page]
     leaving = max(n - there - free, 0)
-    time = (timing.first[op, d] + (n - 1) * timing.further[op, d]) / slow_us
+    time = (timing.first_page_us[op, d] + (n - 1) * timing.next_page_us[op, d]) / slow_us
     row[0] = there / n
     row[1] = leaving / (8.0 + leaving)
     row[2] = time / (1.0 + time)
@@ -267,8 +267,8 @@ def describe_again(x, rules, form: Form, e: Episode, b: int) -> None:
 
 def check(x, rules, form: Form, e: Episode, b: int) -> None:
     """Raise ValueError if the stored observation of row b differs from a new one."""
-    kept = [array[b].copy() for array in e.seen]
+    kept = [array[b].copy() for array in e.obs]
     describe_again(x, rules, form, e, b)
-    for name, before, after in zip(Seen._fields, kept, e.seen, strict=True):
+    for name, before, after in zip(Seen._fields, kept, e.obs, strict=True):
         if not np.array_equal(before, after[b]):
             raise ValueError(f"Row {b}: the kept `{name}` differ from a rebuild.")

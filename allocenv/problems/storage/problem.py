@@ -23,11 +23,11 @@ from allocenv.core import (
 )
 from allocenv.core.arrays import allocate_arrays, named_arrays
 from allocenv.jit import direct
-from allocenv.problems.storage import admission, episode, model, observation, render
-from allocenv.problems.storage.devices import idle_us
+from allocenv.problems.storage import admission, episode, observation, render
+from allocenv.problems.storage.devices import idle_latency_us
 from allocenv.problems.storage.episode import MODES, REWARDS, Episode, Form
 from allocenv.problems.storage.instance_sets import (
-    Given,
+    FixedWindows,
     Source,
     Window,
     find_source,
@@ -36,6 +36,7 @@ from allocenv.problems.storage.instance_sets import (
     shuffled,
 )
 from allocenv.problems.storage.reuse import allocate_reuse_counts, reset_reuse_counts
+from allocenv.problems.storage.state import current_time, empty_state, reset_state
 from allocenv.problems.storage.system import FREE, WEAR_CREDIT_US, Rules, System
 from allocenv.problems.storage.trace import Requests, Trace
 
@@ -132,12 +133,12 @@ class Storage(Problem[Episode, Window]):
     @classmethod
     def on(cls, *windows: Window, **params: Any) -> "Storage":
         """Return a problem with these windows as instances."""
-        return cls(source=Given(windows), **params)
+        return cls(source=FixedWindows(windows), **params)
 
     @cached_property
     def system(self) -> System:
         """Return the devices and the simulation rules."""
-        return System.named(
+        return System.from_names(
             self.devices,
             self.shares,
             accounting=self.accounting,
@@ -166,7 +167,7 @@ class Storage(Problem[Episode, Window]):
         )
 
     @cached_property
-    def stages(self) -> tuple[Stage, ...]:
+    def prepared_traces(self) -> tuple[Stage, ...]:
         """Return the traces of `windows` with their rules and kernels, in the same order."""
         return tuple(self._stage(trace) for trace in self.windows.traces)
 
@@ -210,7 +211,7 @@ class Storage(Problem[Episode, Window]):
         return self._steps_of(self.windows.longest)
 
     def steps_left(self, state: Episode, b: int) -> int:
-        return int(state.window.steps_left[b])
+        return int(state.progress.steps_left[b])
 
     def snapshot(self, instance: Window, state: Episode, b: int) -> Window:
         saved = {name: array[b].copy() for name, array in named_arrays(state)}
@@ -225,13 +226,13 @@ class Storage(Problem[Episode, Window]):
         return share_requests(one, other)
 
     def for_instances(self, instances: Sequence[Window]) -> "Storage":
-        return replace(self, source=Given(tuple(instances)))
+        return replace(self, source=FixedWindows(tuple(instances)))
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Window]]:
         return instance_set(self, name)
 
     def allocate_state(self, n: int) -> Episode:
-        return self._empty(n, max(len(stage.requests.address) for stage in self.stages))
+        return self._empty(n, max(len(stage.requests.address) for stage in self.prepared_traces))
 
     sampling_params = ("source",)
 
@@ -240,15 +241,15 @@ class Storage(Problem[Episode, Window]):
 
     def reset_row(self, state: Episode, b: int, instance: Window) -> None:
         which = self._which(instance.trace)
-        x, rules, form, warm_rules, step = self.stages[which]
+        x, rules, form, warm_rules, step = self.prepared_traces[which]
         if instance.saved is not None:
             _load_row(state, b, instance.saved)
-            state.window.trace[b] = which
+            state.progress.trace_index[b] = which
             observation.describe_again(x, rules, form, state, b)
             return
-        state.window.trace[b] = which
-        steps, nothing = self._steps_of(len(instance)), _no_actions(len(state.window.begin))
-        model.begin(rules, state.model, b, instance.begin - instance.warm)
+        state.progress.trace_index[b] = which
+        steps, nothing = self._steps_of(len(instance)), _no_actions(len(state.progress.begin))
+        reset_state(rules, state.model, b, instance.begin - instance.warm)
         reset_reuse_counts(state.reuse, b)
         episode.open_window(x, warm_rules, form, state, b, instance.begin, 1)
         step(x, warm_rules, form, state, *nothing, b, b + 1, instance.warm)
@@ -256,57 +257,65 @@ class Storage(Problem[Episode, Window]):
         step(x, rules, form, state, *nothing, b, b + 1, 0)
 
     def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-        for stage, begin, end in self._runs(state, lo, hi) if len(self.stages) > 1 else ((self.stages[0], lo, hi),):
+        for stage, begin, end in (
+            self._runs(state, lo, hi) if len(self.prepared_traces) > 1 else ((self.prepared_traces[0], lo, hi),)
+        ):
             stage.step(stage.requests, stage.rules, stage.form, state, actions, out, begin, end, -1)
 
     def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
         # The first fields of `Seen` are those of an observation.
-        if hi - lo == len(out.slots) == len(state.seen.slots):  # all rows: slices take twice as long
-            for array, kept in zip(out, state.seen, strict=False):
+        if hi - lo == len(out.slots) == len(state.obs.slots):  # all rows: slices take twice as long
+            for array, kept in zip(out, state.obs, strict=False):
                 array[...] = kept
             return
-        for array, kept in zip(out, state.seen, strict=False):
+        for array, kept in zip(out, state.obs, strict=False):
             array[lo:hi] = kept[lo:hi]
 
     def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
-        _take(state.seen.legal, slots, out, lo, hi)
+        _take(state.obs.legal, slots, out, lo, hi)
 
     def placement_features(self, state: Episode, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        _take(state.seen.placements, slots, out, lo, hi)
+        _take(state.obs.placements, slots, out, lo, hi)
 
     def cost(self, state: Episode, b: int) -> float:
-        latency: float = state.model.latency.item(b) + state.window.rest.item(b)
-        return latency / float(state.model.baseline.item(b) + state.window.rest_baseline.item(b))
+        latency: float = state.model.latency.item(b) + state.progress.rest.item(b)
+        return latency / float(state.model.fast_only_latency.item(b) + state.progress.rest_baseline.item(b))
 
     def metrics(self, state: Episode, b: int) -> dict[str, float]:
         """Return metrics of the requests served so far, except for the objective, which covers the whole window."""
         s = state.model
-        latency, baseline = s.latency.item(b), s.baseline.item(b)
+        latency, baseline = s.latency.item(b), s.fast_only_latency.item(b)
         return {
-            "objective": (latency + state.window.rest.item(b)) / (baseline + state.window.rest_baseline.item(b)),
+            "objective": (latency + state.progress.rest.item(b)) / (baseline + state.progress.rest_baseline.item(b)),
             "mean_latency_us": latency / (s.served.item(b) or 1),
             "normalised": latency / (baseline or 1.0),
             "promoted": float(s.promoted.item(b)),
             "demoted": float(s.demoted.item(b)),
-            "on_fastest": s.fast_pages.item(b) / (s.pages.item(b) or 1),
+            "on_fastest": s.fast_pages.item(b) / (s.pages_served.item(b) or 1),
             "illegal": float(s.n_illegal.item(b)),
         }
 
     def check(self, state: Episode, b: int) -> None:
-        x, rules, form, _, _ = self.stages[int(state.window.trace[b])]
+        x, rules, form, _, _ = self.prepared_traces[int(state.progress.trace_index[b])]
         s = state.model
         resource_state.check(s.alloc, b)
-        limit = rules.wear * (s.clock[b] + WEAR_CREDIT_US)
+        limit = rules.max_write_rate * (s.clock[b] + WEAR_CREDIT_US)
         _expect(bool((s.written[b, :-1] <= limit[:-1] + 1e-9).all()), b, "no device is written beyond its endurance")
-        allowed = rules.budget * model.now(rules, s, b) if math.isfinite(rules.budget) else math.inf
+        allowed = (
+            rules.max_migration_rate * current_time(rules, s, b)
+            if math.isfinite(rules.max_migration_rate)
+            else math.inf
+        )
         _expect(s.migrated[b] <= allowed + 1e-9, b, "migration keeps to its bandwidth")
         _expect(
-            s.served[b] == s.at[b] - state.window.begin[b], b, "`served` counts the requests since the window began"
+            s.served[b] == s.next_request[b] - state.progress.begin[b],
+            b,
+            "`served` counts the requests since the window began",
         )
-        served = slice(int(state.window.begin[b]), int(s.at[b]))
-        _expect(s.pages[b] == x.pages[served].sum(), b, "`pages` counts the pages of the requests served")
-        fast = idle_us(x, rules.timing, 0)[served].sum()
-        _expect(bool(np.isclose(fast, s.baseline[b])), b, "`baseline` is what the fastest device would take")
+        served = slice(int(state.progress.begin[b]), int(s.next_request[b]))
+        _expect(s.pages_served[b] == x.n_pages[served].sum(), b, "`pages` counts the pages of the requests served")
+        fast = idle_latency_us(x, rules.timing, 0)[served].sum()
+        _expect(bool(np.isclose(fast, s.fast_only_latency[b])), b, "`baseline` is what the fastest device would take")
         observation.check(x, rules, form, state, b)
 
     def render_text(self, state: Episode, b: int) -> str:
@@ -316,7 +325,7 @@ class Storage(Problem[Episode, Window]):
         return render.render_figure(self.system, self._trace_name(state, b), state, b)
 
     def _trace_name(self, state: Episode, b: int) -> str:
-        return self.windows.traces[int(state.window.trace[b])].name
+        return self.windows.traces[int(state.progress.trace_index[b])].name
 
     def _steps_of(self, requests: int) -> int:
         """Return the largest number of steps of an episode with this many requests."""
@@ -335,9 +344,9 @@ class Storage(Problem[Episode, Window]):
 
     def _runs(self, state: Episode, lo: int, hi: int) -> Iterator[tuple[Stage, int, int]]:
         """Yield ranges of consecutive rows on the same trace."""
-        for which, rows in itertools.groupby(range(lo, hi), key=state.window.trace.item):
+        for which, rows in itertools.groupby(range(lo, hi), key=state.progress.trace_index.item):
             found = list(rows)
-            yield self.stages[which], found[0], found[-1] + 1
+            yield self.prepared_traces[which], found[0], found[-1] + 1
 
     def _empty(self, n: int, pages: int) -> Episode:
         slots, devices = self.sizes.slots, self.sizes.bins
@@ -345,11 +354,13 @@ class Storage(Problem[Episode, Window]):
         window.candidates[:] = resource_state.NO_ITEM
         seen = observation.empty_seen(n, slots, devices, self.form.mode)
         reuse = allocate_reuse_counts(n, pages if self.mode == "admission" else 0)
-        return Episode(model.empty_state(n, pages, devices), window, seen, reuse)
+        return Episode(empty_state(n, pages, devices), window, seen, reuse)
 
     def _stage(self, trace: Trace) -> Stage:
         rules = self.system.rules(trace)
-        warm_rules = rules._replace(accounting=FREE, open_loop=False, wear=np.full_like(rules.wear, np.inf))
+        warm_rules = rules._replace(
+            accounting=FREE, open_loop=False, max_write_rate=np.full_like(rules.max_write_rate, np.inf)
+        )
         slowest, fastest = episode.times_at_rest(trace.requests, rules)
         next_use = admission.next_uses(trace) if self.reward == "hindsight" else self.form.next_use
         form = self.form._replace(slowest=slowest, fastest=fastest, next_use=next_use)

@@ -17,8 +17,8 @@ ORANGE, BLUE, GREY = "#f58025", "#3787c0", "#bdbdbd"
 
 def headline(system: System, trace: str, e: Episode, b: int) -> str:
     """Return two lines: the window of row b, and its latency and moves so far."""
-    s, begin, end, served = e.model, e.window.begin[b], e.window.end[b], int(e.model.served[b])
-    mean, normalised = s.latency[b] / max(served, 1), s.latency[b] / (s.baseline[b] or 1.0)
+    s, begin, end, served = e.model, e.progress.begin[b], e.progress.end[b], int(e.model.served[b])
+    mean, normalised = s.latency[b] / max(served, 1), s.latency[b] / (s.fast_only_latency[b] or 1.0)
     return (
         f"{trace}, requests {begin} to {end}, {system.label}\n{served} of {end - begin} requests, {mean:.1f} us each "
         f"= {normalised:.2f} x Fast-Only; {s.promoted[b]} pages up, {s.demoted[b]} down, "
@@ -28,7 +28,7 @@ def headline(system: System, trace: str, e: Episode, b: int) -> str:
 
 def _fill_and_load(e: Episode, b: int) -> tuple[Array, Array]:
     """Return the used share of each device, and the busy share of the time so far: [D]."""
-    elapsed = max(float(e.model.done[b] - e.window.began[b]), 1e-9)
+    elapsed = max(float(e.model.finish_time[b] - e.progress.began[b]), 1e-9)
     return e.model.alloc.used[b, 0] / e.model.alloc.capacity[b, 0], np.minimum(e.model.busy[b] / elapsed, 1.0)
 
 
@@ -40,7 +40,7 @@ def render_text(system: System, trace: str, e: Episode, b: int) -> str:
         lines.append(
             f"{device.name:<{wide}}  full {_bar(fill[d])} {fill[d]:4.0%}  busy {_bar(load[d])} {load[d]:4.0%}"
             f"  {s.alloc.used[b, 0, d]} of {s.alloc.capacity[b, 0, d]} pages, "
-            f"wait {max(s.free_at[b, d] - s.done[b], 0.0):.0f} us"
+            f"wait {max(s.free_at[b, d] - s.finish_time[b], 0.0):.0f} us"
         )
     return "\n".join(lines)
 
@@ -71,14 +71,14 @@ def render_figure(system: System, trace: str, e: Episode, b: int) -> "Figure":
 
 def _draw_course(axes: Any, e: Episode, b: int) -> None:
     """Plot the mean latency in each part of the window, as far as it was served."""
-    n, served = int(e.window.end[b] - e.window.begin[b]), int(e.model.served[b])
+    n, served = int(e.progress.end[b] - e.progress.begin[b]), int(e.model.served[b])
     axes.set_xlim(0, n)
     axes.set_xlabel("requests of the window")
     axes.set_ylabel("mean latency in us")
     ends = np.minimum(-(-np.arange(PARTS + 1) * n // PARTS), served)  # requests served at the end of each part
     counts = np.diff(ends)
     if served:
-        mean = e.window.course[b][counts > 0] / counts[counts > 0]
+        mean = e.progress.course[b][counts > 0] / counts[counts > 0]
         axes.step(np.append(0, ends[1:][counts > 0]), np.append(mean[0], mean), color=BLUE)
         axes.axhline(e.model.latency[b] / served, color=GREY, linewidth=1, zorder=0)
         axes.set_ylim(bottom=0)

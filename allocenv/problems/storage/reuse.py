@@ -52,7 +52,7 @@ def leaving_age(rules, s, b):
     last = s.alloc.last_held[b, 0]
     if last == NO_ITEM:
         return 1e9
-    return (s.at[b] - s.last_access[b, last]) * rules.capacity[0] / s.alloc.used[b, 0, 0]
+    return (s.next_request[b] - s.last_access[b, last]) * rules.capacity[0] / s.alloc.used[b, 0, 0]
 
 
 @inlined
@@ -67,11 +67,11 @@ def _kind(accesses, gap, age, op, n):
 @kernel
 def record_accesses(x, rules, s, r, b):
     """Count the accesses of the next request as uses that followed earlier ones; once for each request."""
-    t, age = s.at[b], leaving_age(rules, s, b)
+    t, age = s.next_request[b], leaving_age(rules, s, b)
     if r.latest[b] == t:
         return
     r.latest[b] = t
-    first, n, op = x.first[t], x.pages[t], WRITE if x.write[t] else READ
+    first, n, op = x.first_page[t], x.n_pages[t], WRITE if x.is_write[t] else READ
     accesses, last_access, kind = s.accesses, s.last_access, r.kind
     total, soon, uses, late = r.total, r.soon, r.uses, r.late
     new = 0

@@ -18,7 +18,7 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.jit.random import make_rng
-from allocenv.problems.storage.state import State, begin, empty_state, reset_totals
+from allocenv.problems.storage.state import State, empty_state, reset_state, reset_totals
 from allocenv.problems.storage.system import Rules, System
 from allocenv.problems.storage.trace import Trace
 
@@ -68,7 +68,7 @@ class Simulation:
     def __post_init__(self) -> None:
         self.rules = self.system.rules(self.trace)
         self.state = empty_state(1, self.trace.n_pages, len(self.system.devices))
-        begin(self.rules, self.state, 0, 0)
+        reset_state(self.rules, self.state, 0, 0)
         self.state.noise[0] = make_rng(self.seed)
         self.random = make_rng(self.seed)
         self.latency = np.zeros(len(self.trace))
@@ -77,7 +77,7 @@ class Simulation:
     @property
     def at(self) -> int:
         """Return the number of the next request."""
-        return int(self.state.at[0])
+        return int(self.state.next_request[0])
 
     def next_latencies(self, n: int) -> Array:
         """Return the view [n] that receives the latencies of the next n requests."""
@@ -86,7 +86,7 @@ class Simulation:
     def measure_from_here(self) -> None:
         """Restart the metrics at the next request; pages, clocks and the policy's learned state stay."""
         reset_totals(self.state, 0)
-        self._from, self._began = self.at, float(self.state.done[0])
+        self._from, self._began = self.at, float(self.state.finish_time[0])
         self._written: LongArray = self.state.written[0].copy()
         self._cpu = 0.0
 
@@ -109,17 +109,17 @@ class Simulation:
             raise ValueError("Expected at least one request served, got 0.")
         latency = self.latency[self._from : self.at]
         p50, p99 = np.percentile(latency, [50, 99])
-        elapsed = max(float(s.done[0]) - self._began, 1e-9)
+        elapsed = max(float(s.finish_time[0]) - self._began, 1e-9)
         written = (s.written[0] - self._written) * self.trace.page_bytes / 1e9
         per_day = written / np.array([d.gigabytes for d in self.system.devices]) / (elapsed / 86_400e6)
         return Summary(
             requests=n,
             mean=float(s.latency[0]) / n,
-            normalised=float(s.latency[0]) / float(s.baseline[0]),
+            normalised=float(s.latency[0]) / float(s.fast_only_latency[0]),
             p50=float(p50),
             p99=float(p99),
             load=tuple((s.busy[0] / elapsed).tolist()),
-            on_fastest=float(s.fast_pages[0]) / float(s.pages[0]),
+            on_fastest=float(s.fast_pages[0]) / float(s.pages_served[0]),
             promoted=int(s.promoted[0]),
             demoted=int(s.demoted[0]),
             written_gb=tuple(written.tolist()),

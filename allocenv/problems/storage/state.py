@@ -30,12 +30,14 @@ class State(NamedTuple):
     busy: Annotated[Array, "B D"]  # total service time
     written: Annotated[LongArray, "B D"]  # pages written: wear
     clock: Annotated[Array, "B"]  # arrival of the last request
-    done: Annotated[Array, "B"]  # time at which the last request was finished
-    at: Annotated[LongArray, "B"]  # number of the next request
+    finish_time: Annotated[Array, "B"]  # time at which the last request was finished
+    next_request: Annotated[LongArray, "B"]  # number of the next request
     served: Annotated[LongArray, "B"]  # requests served
     latency: Annotated[Array, "B"]  # sum over the requests served
-    baseline: Annotated[Array, "B"]  # the same sum if the fastest device had served them all with unlimited capacity
-    pages: Annotated[LongArray, "B"]  # pages of the requests served
+    fast_only_latency: Annotated[
+        Array, "B"
+    ]  # the same sum if the fastest device had served them all with unlimited capacity
+    pages_served: Annotated[LongArray, "B"]  # pages of the requests served
     fast_pages: Annotated[LongArray, "B"]  # of these, pages that were on the fastest device when their request arrived
     last_latency: Annotated[Array, "B"]  # of the last request
     last_evictions: Annotated[LongArray, "B"]  # pages that the last request evicted
@@ -56,7 +58,7 @@ def empty_state(n: int, pages: int, devices: int) -> State:
     return state._replace(alloc=empty_resource_state(n, pages, devices, 1, 1, 1))
 
 
-def begin(rules: Rules, s: State, b: int, at: int) -> None:
+def reset_state(rules: Rules, s: State, b: int, at: int) -> None:
     """Start at request `at` with every page on the last device in order of address, and all clocks at zero."""
     pages = int(rules.capacity[-1])  # of this trace; the arrays may have room for more
     fill_one_bin(s.alloc, b, pages, rules.capacity, len(rules.capacity) - 1)
@@ -64,14 +66,14 @@ def begin(rules: Rules, s: State, b: int, at: int) -> None:
     s.last_access[b, :pages] = s.last_move[b, :pages] = NEVER
     s.dirty[b, :pages] = False
     s.head[b] = 0
-    s.at[b] = at
+    s.next_request[b] = at
     s.n_illegal[b] = 0
     reset_clocks(s, b)
 
 
 def reset_clocks(s: State, b: int) -> None:
     """Reset the clocks and all totals; pages and disk heads keep their positions."""
-    for array in (s.free_at, s.written, s.clock, s.done):
+    for array in (s.free_at, s.written, s.clock, s.finish_time):
         array[b] = 0
     reset_totals(s, b)
 
@@ -79,16 +81,16 @@ def reset_clocks(s: State, b: int) -> None:
 def reset_totals(s: State, b: int) -> None:
     """Reset the totals; pages and clocks keep their state."""
     for array in (
-        s.served, s.promoted, s.demoted, s.migrated, s.pages, s.fast_pages, s.latency, s.baseline, s.last_latency,
+        s.served, s.promoted, s.demoted, s.migrated, s.pages_served, s.fast_pages, s.latency, s.fast_only_latency, s.last_latency,
         s.last_eviction_us, s.last_evictions, s.busy,
     ):  # fmt: skip
         array[b] = 0
 
 
 @merged
-def now(rules, s, b):
+def current_time(rules, s, b):
     """Return the current simulated time, between two requests.
 
     In the open loop this is the last arrival: a later request may finish earlier, on another device.
     """
-    return s.clock[b] if rules.open_loop else s.done[b]
+    return s.clock[b] if rules.open_loop else s.finish_time[b]

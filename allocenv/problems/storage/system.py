@@ -33,9 +33,9 @@ class Rules(NamedTuple):
     open_loop: bool  # requests arrive by the trace's clock; else each arrives when the previous one is done
     us_per_tick: float  # simulated time of one nanosecond of the trace
     span: float  # address range from the first page to the last
-    budget: float  # pages that migration may move per microsecond
-    wear: Array  # [D]  pages that may be written per microsecond
-    cached: bool  # the faster device holds copies of pages of the slower one
+    max_migration_rate: float  # pages that migration may move per microsecond
+    max_write_rate: Array  # [D]  pages that may be written per microsecond
+    is_cache: bool  # the faster device holds copies of pages of the slower one
     write_through: bool  # admitted writes go to both devices
 
 
@@ -90,7 +90,7 @@ class System:
                 raise ValueError(f"Expected {name} > 0, got {value}.")
 
     @classmethod
-    def named(cls, devices: str = "H&M", shares: Sequence[float] | None = None, **options: object) -> "System":
+    def from_names(cls, devices: str = "H&M", shares: Sequence[float] | None = None, **options: object) -> "System":
         """Return the system for a text such as `H&M`, with the default shares. Raises ValueError."""
         found = find_devices(devices)
         usual = SHARES.get(len(found), tuple(0.1 / 2**i for i in reversed(range(len(found) - 1))))
@@ -112,13 +112,13 @@ class System:
         return ", ".join((*held, self.devices[-1].name))
 
     @property
-    def described(self) -> str:
+    def description(self) -> str:
         """Return devices, capacities and rules in one line."""
         budget = [] if self.budget_mb_s is None else [f"migration up to {self.budget_mb_s:g} MB/s"]
         wear = [] if self.endurance is None else [f"{self.endurance:.0%} of the warranted writes"]
         return ", ".join((self.capacities, f"moves {self.accounting}", f"{self.loop} loop", *budget, *wear))
 
-    def seeks(self, trace: Trace) -> str:
+    def describe_seeks(self, trace: Trace) -> str:
         """Return over which distances disks seek for the trace, as sentences for users; empty without a disk."""
         span, told = trace.span_bytes / 1e9, []
         for d in self.devices:
@@ -137,18 +137,20 @@ class System:
         limited = self.endurance is not None
         timing = _per_page(timing_of(self.devices), trace.page_bytes / PAGE_BYTES)
         share = np.minimum([trace.span_bytes / (d.gigabytes * 1e9) for d in self.devices], 1)
-        spanned = timing.track + (timing.full_seek - timing.track) * np.sqrt(share)
+        spanned = timing.track_us + (timing.full_seek_us - timing.track_us) * np.sqrt(share)
         budget = math.inf if self.budget_mb_s is None else self.budget_mb_s / trace.page_bytes  # 10**6 B/s = 1 B/us
         return Rules(
-            timing=timing._replace(full_seek=spanned),
+            timing=timing._replace(full_seek_us=spanned),
             capacity=np.array(capacity, np.int64),
             accounting=ACCOUNTING.index(self.accounting),
             open_loop=self.loop == "open",
             us_per_tick=1e-3 / self.speed,
             span=trace.span_bytes / trace.page_bytes,
-            budget=budget,
-            wear=pages_per_day / DAY_US * (self.endurance or 1.0) if limited else np.full(len(self.devices), np.inf),
-            cached=self.kind == "cache",
+            max_migration_rate=budget,
+            max_write_rate=pages_per_day / DAY_US * (self.endurance or 1.0)
+            if limited
+            else np.full(len(self.devices), np.inf),
+            is_cache=self.kind == "cache",
             write_through=self.write_through,
         )
 
@@ -177,4 +179,6 @@ def parse_shares(text: str | None) -> tuple[float, ...] | None:
 
 def _per_page(timing: Timing, scale: float) -> Timing:
     """Return the timing for pages `scale` times as large; the additional bytes cost as much as further pages."""
-    return timing._replace(first=timing.first + (scale - 1) * timing.further, further=scale * timing.further)
+    return timing._replace(
+        first_page_us=timing.first_page_us + (scale - 1) * timing.next_page_us, next_page_us=scale * timing.next_page_us
+    )

@@ -16,9 +16,9 @@ class Requests(NamedTuple):
     """Arrays of a trace for kernels, kept apart from the state: shared, read-only, never copied."""
 
     time: LongArray  # [T] ns since the trace began, non-decreasing
-    first: IntArray  # [T] first page
-    pages: IntArray  # [T] number of pages, at least 1
-    write: BoolArray  # [T]
+    first_page: IntArray  # [T] first page
+    n_pages: IntArray  # [T] number of pages, at least 1
+    is_write: BoolArray  # [T]
     address: LongArray  # [M] increasing; pages are neighbours if their addresses are
 
 
@@ -32,7 +32,7 @@ class Trace(Immutable):
     page_bytes: int = PAGE_BYTES
 
     @classmethod
-    def of(
+    def from_bytes(
         cls,
         name: str,
         time: Array | None,
@@ -77,7 +77,7 @@ class Trace(Immutable):
         return cls(name, requests, time is not None, page_bytes)
 
     def __len__(self) -> int:
-        return len(self.requests.first)
+        return len(self.requests.first_page)
 
     @property
     def n_pages(self) -> int:
@@ -94,7 +94,10 @@ class Trace(Immutable):
         """Return requests begin..end-1; pages keep their numbers."""
         r = self.requests
         part = r._replace(
-            time=r.time[begin:end], first=r.first[begin:end], pages=r.pages[begin:end], write=r.write[begin:end]
+            time=r.time[begin:end],
+            first_page=r.first_page[begin:end],
+            n_pages=r.n_pages[begin:end],
+            is_write=r.is_write[begin:end],
         )
         return replace(self, requests=part)
 
@@ -102,8 +105,8 @@ class Trace(Immutable):
         """Return the first n requests as a separate trace, which contains only the pages that they touch."""
         r = self.part(0, n).requests
         time = r.time if self.timed else None
-        offset, size = (pages.astype(np.int64) * self.page_bytes for pages in (r.address[r.first], r.pages))
-        return Trace.of(self.name, time, offset, size, r.write, page_bytes=self.page_bytes)
+        offset, size = (pages.astype(np.int64) * self.page_bytes for pages in (r.address[r.first_page], r.n_pages))
+        return Trace.from_bytes(self.name, time, offset, size, r.is_write, page_bytes=self.page_bytes)
 
     def halves(self) -> tuple["Trace", "Trace"]:
         """Return the first half, for training, and the second half, for evaluation."""
@@ -114,9 +117,9 @@ class Trace(Immutable):
     def page_accesses(self) -> IntArray:
         """Return every page of every request in order: [P]."""
         r = self.requests
-        ends = np.cumsum(r.pages, dtype=np.int64)
-        within = np.arange(ends[-1]) - np.repeat(ends - r.pages, r.pages)
-        accesses: IntArray = (np.repeat(r.first, r.pages) + within).astype(np.int32)
+        ends = np.cumsum(r.n_pages, dtype=np.int64)
+        within = np.arange(ends[-1]) - np.repeat(ends - r.n_pages, r.n_pages)
+        accesses: IntArray = (np.repeat(r.first_page, r.n_pages) + within).astype(np.int32)
         return accesses
 
 

@@ -33,7 +33,7 @@ from tests.reference.storage_reference import SlowStorage
 
 def trace_of(first, pages=1, write=False):
     first = np.asarray(first)
-    return Trace.of(
+    return Trace.from_bytes(
         "hand-made",
         None,
         first * PAGE_BYTES,
@@ -73,7 +73,7 @@ def admit_next(x, rules, s, r, b):
 )
 def test_the_features_are_those_of_the_slow_twin(trace, devices, accounting, seed):
     system, rng = (
-        System.named(devices, (0.2,) * (devices.count("&")), accounting=accounting),
+        System.from_names(devices, (0.2,) * (devices.count("&")), accounting=accounting),
         np.random.default_rng(seed),
     )
     run, x, row, reuse = (
@@ -83,7 +83,7 @@ def test_the_features_are_those_of_the_slow_twin(trace, devices, accounting, see
         allocate_reuse_counts(1, trace.n_pages),
     )
     reset_reuse_counts(reuse, 0)
-    requests = list(zip(x.time.tolist(), x.first.tolist(), x.pages.tolist(), x.write.tolist(), strict=True))
+    requests = list(zip(x.time.tolist(), x.first_page.tolist(), x.n_pages.tolist(), x.is_write.tolist(), strict=True))
     twin = SlowStorage(system.devices, system.shares, requests, x.address.tolist(), accounting, False, None, None)
     slow = SlowReuse(twin)
     for _ in range(len(trace)):
@@ -107,14 +107,16 @@ def test_the_features_are_those_of_the_slow_twin(trace, devices, accounting, see
 def test_next_uses_are_those_of_the_first_page(trace):
     x = trace.requests
     for t, found in enumerate(next_uses(trace)):
-        later = (u for u in range(t + 1, len(trace)) if x.first[u] <= x.first[t] < x.first[u] + x.pages[u])
+        later = (
+            u for u in range(t + 1, len(trace)) if x.first_page[u] <= x.first_page[t] < x.first_page[u] + x.n_pages[u]
+        )
         assert found == next(later, 1 << 62)
 
 
 def test_the_environment_and_the_simulator_decide_alike():
     """Over the same 3,000 requests from the same start, the same pages move."""
     trace, weights = find_trace("hm_1").head(3000), np.eye(len(FEATURES))[0]
-    run = Simulation(trace, System.named("H&M"))
+    run = Simulation(trace, System.from_names("H&M"))
     run.run(LearnedAdmission(weights))
     problem = Storage.on(Window(trace, 0, 3000), mode="admission", episode=3000)
     batch = Batch(problem, 1)
@@ -141,7 +143,7 @@ def test_hindsight_pays_for_the_uses_that_follow():
 def test_moves_that_never_pay_are_stopped():
     """Weights that admit everything, on reads that never come again: 47 to 94 us instead of 37 without the limit."""
     scan, always = trace_of(np.arange(200_000)), np.eye(len(FEATURES))[-1]
-    system = System.named("H&M")
+    system = System.from_names("H&M")
     assert (
         measure_second_half(scan, system, LearnedAdmission(always)).mean
         <= 1.03 * measure_second_half(scan, system, FixedTarget(STAY)).mean
@@ -151,7 +153,7 @@ def test_moves_that_never_pay_are_stopped():
 @pytest.mark.parametrize("name", ["rsrch_0", "src1_0", "usr_0"])
 def test_the_shipped_weights_beat_random_admission(name):
     """On traces of another seed than the training's, and on workloads that it did not have."""
-    trace, system = find_trace(name, 7), System.named("H&M")
+    trace, system = find_trace(name, 7), System.from_names("H&M")
     random, learned = (POLICIES[one].make(trace, system, 0) for one in ("lru_p05", "admission"))
     assert measure_second_half(trace, system, learned).mean < 0.95 * measure_second_half(trace, system, random).mean
 

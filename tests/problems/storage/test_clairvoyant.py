@@ -19,7 +19,7 @@ FAST, SLOW = Device("fast", 10, 20, 1, 2), Device("slow", 100, 300, 5, 7)
 def trace_of(requests):
     """Requests (first page, pages, whether it writes)."""
     first, pages, write = (np.array(column) for column in zip(*requests, strict=True))
-    return Trace.of("hand-made", None, first * PAGE_BYTES, pages * PAGE_BYTES, write.astype(bool))
+    return Trace.from_bytes("hand-made", None, first * PAGE_BYTES, pages * PAGE_BYTES, write.astype(bool))
 
 
 def belady(trace):
@@ -116,7 +116,7 @@ def test_the_state_stays_sound_whatever_the_requests(requests, shares, endurance
     run = replayed(trace, System(limited, shares, endurance=endurance), belady(trace))
     assert (run.latency > 0).all()
     if endurance is not None:
-        allowed = run.rules.wear[:-1] * (run.state.done[0] + 3_600e6)
+        allowed = run.rules.max_write_rate[:-1] * (run.state.finish_time[0] + 3_600e6)
         assert (run.state.written[0, :-1] <= allowed).all()
 
 

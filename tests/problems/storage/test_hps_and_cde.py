@@ -16,7 +16,7 @@ FAST, SLOW = Device("fast", 10, 20, 1, 2), Device("slow", 100, 300, 5, 7)
 def trace_of(requests):
     """Requests (first page, pages, whether it writes)."""
     first, pages, write = (np.array(column) for column in zip(*requests, strict=True))
-    return Trace.of("hand-made", None, first * PAGE_BYTES, pages * PAGE_BYTES, write.astype(bool))
+    return Trace.from_bytes("hand-made", None, first * PAGE_BYTES, pages * PAGE_BYTES, write.astype(bool))
 
 
 def replayed(requests, share, policy):
@@ -77,7 +77,7 @@ def test_cold_eviction_sends_up_what_is_random_or_hot_and_down_what_is_not():
     homes = []
     while run.at < len(requests):
         run.run(policy, 1)
-        homes.append(int(run.state.alloc.bin_of[0, run.trace.requests.first[run.at - 1]]))
+        homes.append(int(run.state.alloc.bin_of[0, run.trace.requests.first_page[run.at - 1]]))
     # random by size; sequential; sequential; not after the last; sequential, but hot; a read, served in place
     assert homes == [0, 1, 1, 0, 0, 1]
 

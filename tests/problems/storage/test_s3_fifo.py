@@ -19,7 +19,7 @@ FAST, SLOW = Device("fast", 10, 20, 1, 2), Device("slow", 100, 300, 5, 7)
 
 def replayed(requests, share, **options):
     first, pages, write = (np.array(column) for column in zip(*requests, strict=True))
-    trace = Trace.of("hand-made", None, first * PAGE_BYTES, pages * PAGE_BYTES, write.astype(bool))
+    trace = Trace.from_bytes("hand-made", None, first * PAGE_BYTES, pages * PAGE_BYTES, write.astype(bool))
     run = Simulation(trace, System((FAST, SLOW), (share,), **options))
     run.run(S3Fifo())
     check(run.state.alloc, 0)
@@ -61,7 +61,7 @@ def test_requests_of_many_pages_fill_the_device():
 
 
 def test_it_refuses_a_run_that_has_begun():
-    run = Simulation(Trace.of("x", None, [0, 0], [1, 1], [0, 0]), System((FAST, SLOW), (1.0,)))
+    run = Simulation(Trace.from_bytes("x", None, [0, 0], [1, 1], [0, 0]), System((FAST, SLOW), (1.0,)))
     run.run(S3Fifo(), 1)
     with pytest.raises(ValueError, match="first request"):
         run.run(S3Fifo())
@@ -69,6 +69,6 @@ def test_it_refuses_a_run_that_has_begun():
 
 @pytest.mark.data
 def test_its_miss_ratio_is_libcachesims():
-    run = Simulation(find_trace("w106"), System.named("H&M", accounting="free"))
+    run = Simulation(find_trace("w106"), System.from_names("H&M", accounting="free"))
     run.run(S3Fifo())
-    assert f"{1 - run.state.fast_pages[0] / run.state.pages[0]:.4f}" == "0.0783"
+    assert f"{1 - run.state.fast_pages[0] / run.state.pages_served[0]:.4f}" == "0.0783"

@@ -22,7 +22,7 @@ def trace_of(first, pages=1, write=False, time=None):
     first = np.asarray(first)
     n = len(first)
     size = np.broadcast_to(pages, n) * PAGE_BYTES
-    return Trace.of("hand-made", time, first * PAGE_BYTES, size, np.broadcast_to(write, n))
+    return Trace.from_bytes("hand-made", time, first * PAGE_BYTES, size, np.broadcast_to(write, n))
 
 
 @st.composite
@@ -60,9 +60,11 @@ rules = st.builds(
     st.booleans(),
 )
 def test_the_kernels_do_what_the_slow_twin_does(trace, rule, devices, accounting, loop, write_through):
-    system = System.named(devices, (0.4,), accounting=accounting, loop=loop, kind="cache", write_through=write_through)
+    system = System.from_names(
+        devices, (0.4,), accounting=accounting, loop=loop, kind="cache", write_through=write_through
+    )
     run, policy, x = Simulation(trace, system), Admitting(rule), trace.requests
-    requests = list(zip(x.time.tolist(), x.first.tolist(), x.pages.tolist(), x.write.tolist(), strict=True))
+    requests = list(zip(x.time.tolist(), x.first_page.tolist(), x.n_pages.tolist(), x.is_write.tolist(), strict=True))
     capacity = int(run.rules.capacity[0])
     cache = SlowCache(system.devices, capacity, requests, x.address.tolist(), accounting, loop == "open", write_through)
     admission, s = SlowAdmission(rule), run.state
@@ -79,7 +81,7 @@ def test_the_kernels_do_what_the_slow_twin_does(trace, rule, devices, accounting
 
 def mean(trace, rule=None, accounting="charged", **options):
     """Mean latency in a cache of 10 %."""
-    system = System.named("H&M", accounting=accounting, kind="cache", **options)
+    system = System.from_names("H&M", accounting=accounting, kind="cache", **options)
     return measure_second_half(trace, system, Admitting(rule or Admission())).mean
 
 
@@ -88,7 +90,7 @@ def test_a_clean_page_leaves_a_cache_for_free():
     scan = trace_of(np.arange(400))
     assert mean(scan) == pytest.approx(37 + 10)
     assert mean(scan, accounting="background") == pytest.approx(37)
-    tiers = System.named("H&M")
+    tiers = System.from_names("H&M")
     assert measure_second_half(scan, tiers, POLICIES["lru"].make(scan, tiers, 0)).mean == pytest.approx(
         37 + 10 + 10 + 37
     )
@@ -102,7 +104,7 @@ def test_write_through_waits_for_both_devices_and_write_back_for_the_pages_that_
 
 def test_a_write_that_passes_by_voids_the_copy():
     trace = trace_of([0, 0, 0, 1, 2, 3, 4, 5, 6, 7], write=[False, True, False, *[False] * 7])
-    system = System.named("H&M", kind="cache", accounting="background")
+    system = System.from_names("H&M", kind="cache", accounting="background")
     run = Simulation(trace, system)
     run.run(Admitting(Admission(writes=False)), 3)
     assert run.latency[:3].tolist() == [37, 37, 37]  # it was cached, is overwritten below, and read there
@@ -110,7 +112,7 @@ def test_a_write_that_passes_by_voids_the_copy():
 
 def admitted(trace, rule):
     """Which requests a cache takes that can hold all pages."""
-    run = Simulation(trace, System.named("H&M", (1.0,), kind="cache"))
+    run = Simulation(trace, System.from_names("H&M", (1.0,), kind="cache"))
     policy, found = Admitting(rule), []
     for _ in range(len(trace)):
         before = int(run.state.promoted[0])
@@ -150,9 +152,9 @@ def test_every_setting_has_commands_and_a_rule_of_its_own(stack):
 def test_where_nothing_comes_again_the_cache_is_left_off_or_does_no_harm():
     scan = trace_of(np.arange(3000), write=np.arange(3000) % 2 == 0)
     for stack in STACKS.values():
-        advice = advise(scan, System.named("H&M"), stack)
+        advice = advise(scan, System.from_names("H&M"), stack)
         assert advice.latency.usual <= 1.01 * min(advice.off.usual, advice.default.usual)  # no cache wins ties
-        assert advise(trace_of(np.arange(3000)), System.named("H&M"), stack).setting is None
+        assert advise(trace_of(np.arange(3000)), System.from_names("H&M"), stack).setting is None
 
 
 @pytest.mark.parametrize("first", ["hot", "cold"])
@@ -160,7 +162,7 @@ def test_a_half_without_reuse_does_not_outvote_one_that_gains_much(first):
     rng, n = np.random.default_rng(0), 2000
     halves = [rng.integers(0, 40, n), 100 + 2 * rng.permutation(n)]
     reads = trace_of(np.concatenate(halves if first == "hot" else halves[::-1]))
-    advice = advise(reads, System.named("H&M"), STACKS["opencas"])
+    advice = advise(reads, System.from_names("H&M"), STACKS["opencas"])
     assert advice.latency.usual < 0.8 * advice.off.usual
     gains = [off / cached for cached, off in advice.halves]
     assert (max(gains) > 2, min(gains) < 1.01) == (True, True)
@@ -172,7 +174,7 @@ def test_nobody_fares_better_without_the_advice(hot):
     """Writes to 20 hot pages and to others once: the default is slower than no cache, hardly faster, or much faster."""
     rng, n = np.random.default_rng(0), 2000
     first = np.where(rng.random(n) < hot, rng.integers(0, 20, n), 100 + 2 * np.arange(n))
-    advice = advise(trace_of(first, write=rng.random(n) >= 0.4), System.named("H&M", (0.05,)), STACKS["lvm"])
+    advice = advise(trace_of(first, write=rng.random(n) >= 0.4), System.from_names("H&M", (0.05,)), STACKS["lvm"])
     assert advice.latency.usual <= 1.01 * min(advice.off.usual, advice.default.usual)
 
 
@@ -180,7 +182,7 @@ def test_what_is_hot_is_cached_and_what_is_not_passes_by():
     """Hot pages written often, among writes that never come again: a default cache waits for the slow device."""
     rng, n = np.random.default_rng(0), 4000
     first = np.where(rng.random(n) < 0.6, rng.integers(0, 40, n), 100 + np.arange(n))
-    advice = advise(trace_of(first, write=True), System.named("H&M"), STACKS["opencas"])
+    advice = advise(trace_of(first, write=True), System.from_names("H&M"), STACKS["opencas"])
     assert advice.latency.usual < 0.8 * min(advice.off.usual, advice.default.usual)
     assert advice.latency.harmless(advice.off, advice.default)
 
@@ -192,7 +194,7 @@ def test_a_cache_does_not_hide_that_the_disk_is_too_slow(devices, loop):
     rng, n = np.random.default_rng(0), 2000
     pace = 2_000_000 if devices == "H&L" else 15_000  # ns; the disk needs 5.3 ms, or 37 us
     writes = trace_of(2 * rng.permutation(n), write=True, time=pace * np.arange(n))
-    advice = advise(writes, System.named(devices, loop=loop), STACKS["lvm"])
+    advice = advise(writes, System.from_names(devices, loop=loop), STACKS["lvm"])
     assert advice.latency.usual > 0.9 * advice.off.usual
     assert advice.default.usual > 0.5 * advice.off.usual
     assert advice.hopeless == (loop == "open")
@@ -204,7 +206,7 @@ def test_a_cache_that_relieves_the_disk_enough_is_advised():
     rng, n = np.random.default_rng(0), 4000
     first = np.where(rng.random(n) < 0.8, rng.integers(0, 20, n), 100 + 2 * np.arange(n))
     writes = trace_of(first, write=True, time=15_000 * np.arange(n))
-    advice = advise(writes, System.named("H&M", loop="open"), STACKS["lvm"])
+    advice = advise(writes, System.from_names("H&M", loop="open"), STACKS["lvm"])
     assert advice.off.overloaded
     assert advice.is_default
     assert advice.latency.usual < 20
@@ -230,9 +232,9 @@ def test_figures_are_those_of_a_real_engine(case):
 
 def test_a_cache_has_two_devices():
     with pytest.raises(ValueError, match="Expected 2 devices, the cache and what it caches, got 3"):
-        System.named("H&M&L", kind="cache")
+        System.from_names("H&M&L", kind="cache")
 
 
 def test_policies_that_move_single_pages_refuse_a_cache():
     with pytest.raises(ValueError, match="Expected a system of tiers for S3Fifo, got a cache"):
-        Simulation(trace_of([0, 1]), System.named("H&M", kind="cache")).run(S3Fifo())
+        Simulation(trace_of([0, 1]), System.from_names("H&M", kind="cache")).run(S3Fifo())

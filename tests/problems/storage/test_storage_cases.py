@@ -27,7 +27,7 @@ def test_well_known_traces_are_read_by_their_layout(name, layout, pages, seconds
     trace = read_requests(CASES / name, layout).trace
     assert (len(trace), trace.n_pages, trace.timed) == (200, pages, seconds > 0)
     assert trace.requests.time[-1] // 10**9 == seconds
-    assert trace.requests.write[:2].tolist() == [name != "arc.lis", False]
+    assert trace.requests.is_write[:2].tolist() == [name != "arc.lis", False]
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def test_no_clock_operation_or_volume_is_dropped(name, tmp_path):
     (tmp_path / "trace").write_text(TWO_VOLUMES[name])
     trace = read_requests(tmp_path / "trace", "fiu" if name == "fiu" else None).trace
     assert trace.requests.time.tolist() == [0, 10**9]
-    assert trace.requests.write.tolist() == [False, True]
+    assert trace.requests.is_write.tolist() == [False, True]
     assert trace.n_pages == 2
 
 

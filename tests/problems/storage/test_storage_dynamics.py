@@ -13,7 +13,7 @@ from allocenv.problems.storage.devices import DEVICES, Device
 from allocenv.problems.storage.model import STAY, may_migrate, migrate, serve
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.heuristics import FixedTarget
-from allocenv.problems.storage.state import begin, empty_state
+from allocenv.problems.storage.state import empty_state, reset_state
 from allocenv.problems.storage.system import WEAR_CREDIT_US, System
 from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.reference.storage_reference import SlowStorage
@@ -66,12 +66,12 @@ def traces(draw):
     offset = (page + 100 * (page // 15)) * PAGE_BYTES
     size = np.minimum(rng.integers(1, 7, n), 15 - page % 15) * PAGE_BYTES
     time = np.cumsum(rng.integers(0, draw(st.sampled_from((1, 200_000, 30_000_000))), n))
-    return Trace.of("random", time, offset, size, rng.random(n) < 0.5)
+    return Trace.from_bytes("random", time, offset, size, rng.random(n) < 0.5)
 
 
 def twin_of(system, trace):
     r = trace.requests
-    requests = list(zip(r.time.tolist(), r.first.tolist(), r.pages.tolist(), r.write.tolist(), strict=True))
+    requests = list(zip(r.time.tolist(), r.first_page.tolist(), r.n_pages.tolist(), r.is_write.tolist(), strict=True))
     return SlowStorage(
         system.devices,
         system.shares,
@@ -91,11 +91,11 @@ def assert_agree(twin, rules, s):
     assert s.written[0].tolist() == [device.written for device in twin.devices]
     assert s.free_at[0] == pytest.approx([device.free_at for device in twin.devices])
     assert (s.promoted[0], s.demoted[0], s.migrated[0]) == (twin.promoted, twin.demoted, twin.migrated)
-    assert s.done[0] == pytest.approx(twin.done)
+    assert s.finish_time[0] == pytest.approx(twin.finish_time)
     resource_state.check(s.alloc, 0)
-    limit = rules.wear * (s.clock[0] + WEAR_CREDIT_US)
+    limit = rules.max_write_rate * (s.clock[0] + WEAR_CREDIT_US)
     assert (s.written[0, :-1] <= limit[:-1] + 1e-9).all()
-    assert np.isinf(rules.budget) or s.migrated[0] <= rules.budget * twin.now()
+    assert np.isinf(rules.max_migration_rate) or s.migrated[0] <= rules.max_migration_rate * twin.now()
 
 
 # Victims that are neighbours, more of them than the frail device below may still take.
@@ -104,7 +104,7 @@ WORN = System((H, H, FRAIL, H), (0.05, 0.3, 0.3), accounting="background", loop=
 FIRST = np.array([10, 235, 14, 116, 1, 129, 5, 237, 128, 4, 126, 0, 121, 3, 237])
 PAGES = np.array([3, 3, 1, 5, 6, 1, 6, 5, 2, 3, 4, 3, 4, 1, 5])
 WRITES = np.array([1, 1, 0, 1, 0, 0, 1, 1, 1, 1, 1, 0, 0, 0, 1], bool)
-WEARING = Trace.of("wearing", np.zeros(15, np.int64), FIRST * PAGE_BYTES, PAGES * PAGE_BYTES, WRITES)
+WEARING = Trace.from_bytes("wearing", np.zeros(15, np.int64), FIRST * PAGE_BYTES, PAGES * PAGE_BYTES, WRITES)
 
 
 @settings(max_examples=150)
@@ -113,7 +113,7 @@ WEARING = Trace.of("wearing", np.zeros(15, np.int64), FIRST * PAGE_BYTES, PAGES 
 def test_the_kernels_do_what_the_slow_twin_does(system, trace, seed):
     rules, twin, rng = system.rules(trace), twin_of(system, trace), np.random.default_rng(seed)
     s = empty_state(1, trace.n_pages, len(system.devices))
-    begin(rules, s, 0, 0)
+    reset_state(rules, s, 0, 0)
     x, latency = trace.requests, 0.0
     for _ in range(len(trace)):
         target = int(rng.integers(STAY, len(system.devices)))
@@ -138,7 +138,7 @@ def test_a_device_spreads_its_times_as_fitted():
     """One-page reads at random from a device of sigma 0.5: the same mean, p99 by the lognormal's formula."""
     n, sigma = 40_000, 0.5
     pages = np.random.default_rng(0).integers(0, 1000, n)
-    trace = Trace.of("reads", None, pages * 4096, np.full(n, 4096), np.zeros(n, bool))
+    trace = Trace.from_bytes("reads", None, pages * 4096, np.full(n, 4096), np.zeros(n, bool))
     devices = (DEVICES["H"], replace(DEVICES["M"], read_sigma=sigma))
     run = Simulation(trace, System(devices, (0.1,)), seed=3)
     run.run(FixedTarget(STAY))
@@ -156,8 +156,8 @@ def test_seeks_depend_on_the_distance_on_the_disk_and_not_on_the_rest_of_the_tra
     mean = []
     for pages in (near, far):
         n = len(pages)
-        trace = Trace.of("reads", None, pages * 4096, np.full(n, 4096), np.zeros(n, bool))
-        run = Simulation(trace, System.named("H&L"))
+        trace = Trace.from_bytes("reads", None, pages * 4096, np.full(n, 4096), np.zeros(n, bool))
+        run = Simulation(trace, System.from_names("H&L"))
         run.run(FixedTarget(STAY), 2000)
         mean.append(run.summary().mean)
     assert mean[0] == pytest.approx(mean[1], rel=1e-3)

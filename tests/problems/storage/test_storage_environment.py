@@ -7,7 +7,7 @@ import allocenv
 from allocenv.core.batch import Batch
 from allocenv.core.replay import replay
 from allocenv.heuristics import random_legal
-from allocenv.problems.storage.instance_sets import Given, Window, second_half_windows
+from allocenv.problems.storage.instance_sets import FixedWindows, Window, second_half_windows
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.solvers.registry import RULES, play
 from allocenv.problems.storage.trace import PAGE_BYTES, Trace
@@ -20,7 +20,7 @@ def tiny(writes=(False,) * 6, pages=10):
     touch_all = list(range(pages))  # so that the ten pages exist
     page = np.array(SEQUENCE + touch_all)
     write = np.array(list(writes) + [False] * pages)
-    return Trace.of("tiny", None, page * PAGE_BYTES, np.full(len(page), PAGE_BYTES), write)
+    return Trace.from_bytes("tiny", None, page * PAGE_BYTES, np.full(len(page), PAGE_BYTES), write)
 
 
 def begin(trace=None, end=6, **params):
@@ -70,7 +70,7 @@ def test_the_accounting_decides_what_a_promotion_costs_its_request(accounting, u
 
 def test_a_request_larger_than_a_device_may_not_go_there():
     """Two pages, one fits on H."""
-    trace = Trace.of("wide", None, np.array([0, 0]), np.array([2, 10]) * PAGE_BYTES, np.array([True, True]))
+    trace = Trace.from_bytes("wide", None, np.array([0, 0]), np.array([2, 10]) * PAGE_BYTES, np.array([True, True]))
     _, batch = begin(trace, end=1)
     assert batch.placement_mask(np.array([0])).tolist() == [[False, True]]
     outcome = batch.step(np.array([[0, 0]]))
@@ -104,7 +104,7 @@ def test_a_migration_is_paid_for_and_pays():
     at 37 us, page 0 by H at 10 us: less by 27 of the six requests' latency, which is not worth it."""
     _, batch = begin(mode="migration", stride=4, candidates=2)
     act(batch, (0, 1))
-    assert batch.state.window.candidates[0, 0] == 0
+    assert batch.state.progress.candidates[0, 0] == 0
     assert act(batch, (1, 0), (0, 1)) == pytest.approx([-47 / 37 / 4, -47 / 37 / 4])
     assert batch.state.model.alloc.bin_of[0, 0] == 0
     assert batch.state.model.migrated[0] == 1
@@ -116,7 +116,7 @@ def test_no_more_pages_are_migrated_in_a_stride_than_there_are_candidates():
     while not batch.outcome.truncated.any():
         outcome = batch.step(random_legal(rng)(batch))
         assert not outcome.illegal.any()
-        assert (batch.state.window.moves_left >= 0).all()
+        assert (batch.state.progress.moves_left >= 0).all()
     for b in range(batch.n):
         batch.problem.check(batch.state, b)
 
@@ -150,7 +150,7 @@ def test_features_stay_within_one(devices):
 def test_binned_sizes_and_counts_fall_into_the_papers_bins():
     """A request of 16 pages: bin 4 of 8. Its page was requested 7 times: 4 log2(8) = bin 12 of 64."""
     first = np.zeros(8, int)
-    trace = Trace.of("bins", None, first, np.full(8, 16) * PAGE_BYTES, np.zeros(8, bool))
+    trace = Trace.from_bytes("bins", None, first, np.full(8, 16) * PAGE_BYTES, np.zeros(8, bool))
     _, batch = begin(trace, end=8)
     act(batch, *[(0, 1)] * 7)
     slot = batch.observe().slots[0, 0]
@@ -173,7 +173,7 @@ def test_a_window_begins_as_lru_left_the_devices():
 def test_rows_of_several_traces_do_not_mix():
     small, large = tiny(), tiny(pages=20)
     windows = (Window(small, 0, 6), Window(large, 0, 6), Window(large, 1, 6), Window(small, 2, 6))
-    batch = Batch(Storage(source=Given(windows), mode="placement"), 4)
+    batch = Batch(Storage(source=FixedWindows(windows), mode="placement"), 4)
     batch.load(windows)
     for _ in range(3):
         batch.step(np.zeros((4, 2), np.int32))

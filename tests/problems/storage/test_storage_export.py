@@ -56,7 +56,7 @@ def toy_trace(n=3000):
     """Half the requests go to 20 hot pages, half are writes."""
     rng = np.random.default_rng(0)
     pages = np.where(rng.random(n) < 0.5, rng.integers(0, 20, n), rng.integers(20, 2000, n))
-    return Trace.of("toy", None, pages * 4096, np.full(n, 4096), rng.random(n) < 0.5)
+    return Trace.from_bytes("toy", None, pages * 4096, np.full(n, 4096), rng.random(n) < 0.5)
 
 
 @pytest.mark.parametrize("scale", [1e-6, 1.0, 1e9])
@@ -109,22 +109,22 @@ def test_the_simulator_sends_writes_where_the_policy_says_and_reads_only_up():
     """With scores on the type alone: writes to device 1 of 3, reads to device 2, which moves none."""
     weights = np.zeros((2, 7), np.int32)
     weights[0, 0], weights[1, 0] = 4, -4
-    run = Simulation(toy_trace(), system := System.named("H&M&L_SSD", shares=(0.5, 1.0)))
+    run = Simulation(toy_trace(), system := System.from_names("H&M&L_SSD", shares=(0.5, 1.0)))
     run.run(Exported(PlacementPolicy(weights, np.array([1, 2], np.int32)), system))
-    first, write = run.trace.requests.first, run.trace.requests.write
+    first, write = run.trace.requests.first_page, run.trace.requests.is_write
     written = np.isin(np.arange(run.trace.n_pages), first[write])
     np.testing.assert_array_equal(run.state.alloc.bin_of[0], np.where(written, 1, 2))
 
 
 def test_an_exported_policy_is_judged_by_its_file_name(tmp_path):
-    trace, system = toy_trace(), System.named("H&M")
+    trace, system = toy_trace(), System.from_names("H&M")
     save_policy(train_placement(trace, system), tmp_path / "place.json")
     policies = choose_policies(f"{tmp_path / 'place.json'},slow_only")
     exported, slow = compare(compare_policies(trace, system, policies)).rows
     assert exported.objective < slow.objective
     assert exported.objective == compare(compare_policies(trace, system, policies)).rows[0].objective
     with pytest.raises(ValueError, match="Expected a policy for 3 devices, got one for 2"):
-        compare(compare_policies(trace, System.named("H&M&L"), policies))
+        compare(compare_policies(trace, System.from_names("H&M&L"), policies))
 
 
 def test_equal_scores_go_to_the_faster_device():
@@ -225,7 +225,7 @@ def test_bins_and_metadata_in_c_are_those_of_the_simulator(tmp_path):
 
 
 def test_what_was_learnt_is_saved_and_read_back(tmp_path):
-    trace, system = toy_trace(), System.named("H&M&L_SSD")
+    trace, system = toy_trace(), System.from_names("H&M&L_SSD")
     policy = train_placement(trace, system, seed=3)
     save_policy(policy, tmp_path / "a.json")
     for saved, again, array in zip(
@@ -237,7 +237,7 @@ def test_what_was_learnt_is_saved_and_read_back(tmp_path):
 
 def test_a_trace_too_short_to_learn_from_is_an_error():
     with pytest.raises(ValueError, match="at least 1000 requests to learn from, got 500"):
-        train_placement(toy_trace(500), System.named("H&M"))
+        train_placement(toy_trace(500), System.from_names("H&M"))
 
 
 ONE = "[[1, 2, 3, 4, 5, 6, 7]]"
@@ -323,7 +323,9 @@ def test_a_policy_is_trained_and_judged_for_the_capacity_that_is_asked_for(expor
 
 def test_where_nothing_comes_again_no_policy_is_written(export):
     pages = np.random.default_rng(0).permutation(4000)
-    write_trace(Trace.of("once", None, pages * 8192, np.full(4000, 4096), np.zeros(4000, bool)), "once.csv", "msr")
+    write_trace(
+        Trace.from_bytes("once", None, pages * 8192, np.full(4000, 4096), np.zeros(4000, bool)), "once.csv", "msr"
+    )
     with pytest.raises(ValueError, match="Nothing is written"):
         export("--trace", "once.csv", "--out", "o")
 

@@ -21,7 +21,7 @@ def test_real_traces_are_found_and_kept(name):
 
 def test_presets_are_made_by_seed():
     assert find_trace("usr_0") is find_trace("usr_0")
-    assert (find_trace("usr_0", 1).requests.first[:50] != find_trace("usr_0").requests.first[:50]).any()
+    assert (find_trace("usr_0", 1).requests.first_page[:50] != find_trace("usr_0").requests.first_page[:50]).any()
 
 
 def test_files_are_read(tmp_path):

@@ -15,12 +15,14 @@ from allocenv.problems.storage.solvers.registry import POLICIES
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 
-SYSTEM = System.named("H&M")
+SYSTEM = System.from_names("H&M")
 
 
 def trace_of(pages):
     pages = np.asarray(pages)
-    return Trace.of("hand-made", None, pages * PAGE_BYTES, np.full(len(pages), PAGE_BYTES), np.zeros(len(pages), bool))
+    return Trace.from_bytes(
+        "hand-made", None, pages * PAGE_BYTES, np.full(len(pages), PAGE_BYTES), np.zeros(len(pages), bool)
+    )
 
 
 @pytest.fixture(scope="module")
@@ -40,7 +42,7 @@ def test_the_tuned_setting_is_no_worse_than_any_of_the_grid(skewed):
 def test_where_moves_are_free_everything_may_be_admitted():
     """Pages that are read twice at once and then never again: who waits for the second read has lost."""
     twice = trace_of(np.repeat(np.arange(400), 2))
-    assert tuned_selective(twice, System.named("H&M", accounting="free")) == AdmissionRule()
+    assert tuned_selective(twice, System.from_names("H&M", accounting="free")) == AdmissionRule()
 
 
 def test_hindsight_is_no_worse_than_tuning_before(skewed):

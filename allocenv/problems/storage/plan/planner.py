@@ -35,7 +35,7 @@ from allocenv.problems.storage.plan.stacks import (
     rule_of,
     size_text,
 )
-from allocenv.problems.storage.readers import Input
+from allocenv.problems.storage.readers import TraceOptions
 from allocenv.problems.storage.simulation import MIN_RELIABLE_REQUESTS, Replayer, Summary, measure
 from allocenv.problems.storage.solvers.heuristics import FixedTarget
 from allocenv.problems.storage.system import DAY_US, System, parse_shares
@@ -134,8 +134,8 @@ def turned(trace: Trace) -> Trace:
     """Return the trace with its second half first, and the first half right after it."""
     r, middle = trace.requests, len(trace) // 2
     time = np.concatenate([r.time[middle:] - r.time[middle], r.time[:middle] + r.time[-1] - r.time[middle]])
-    first, pages, write = np.roll(r.first, -middle), np.roll(r.pages, -middle), np.roll(r.write, -middle)
-    return replace(trace, requests=r._replace(time=time, first=first, pages=pages, write=write))
+    first, pages, write = np.roll(r.first_page, -middle), np.roll(r.n_pages, -middle), np.roll(r.is_write, -middle)
+    return replace(trace, requests=r._replace(time=time, first_page=first, n_pages=pages, is_write=write))
 
 
 def advise(trace: Trace, system: System, stack: Stack) -> Advice:
@@ -192,7 +192,7 @@ def _chosen(trace: Trace, middle: int, system: System, stack: Stack) -> list[Set
     return sorted(gaining, key=lambda one: known[one].middle)[:TRIED]
 
 
-def run_advice(source: Input, devices: str, fast: str | None, loop: str | None, stacks: str, out: Path) -> None:
+def run_advice(source: TraceOptions, devices: str, fast: str | None, loop: str | None, stacks: str, out: Path) -> None:
     """Choose the settings, write plan.json into `out`, and print the figures and the commands.
 
     Raises:
@@ -200,7 +200,7 @@ def run_advice(source: Input, devices: str, fast: str | None, loop: str | None, 
     """
     names = parse_names(stacks, NAMES, "--stack")
     validate_folder(out)
-    system = System.named(devices, parse_shares(fast), loop=loop or "closed", kind="cache")
+    system = System.from_names(devices, parse_shares(fast), loop=loop or "closed", kind="cache")
     read = source.read()
     times = read.trace.requests.time
     if loop is None and 2 * np.count_nonzero(np.diff(times)) >= len(times):  # a clock, and finer than the requests
@@ -298,7 +298,7 @@ def _assumed(trace: Trace, system: System) -> str:
     arriving = "by the trace's clock" if system.loop == "open" else "one at a time, whatever the trace's clock says"
     return (
         f"Fast device {fast.name}, {fast.speed} a page, caches {cached}; slow device {slow.name}, {slow.speed}. "
-        f"{system.seeks(trace)}\nRequests arrive {arriving} (--loop).\n"
+        f"{system.describe_seeks(trace)}\nRequests arrive {arriving} (--loop).\n"
         "To name your own devices with --devices, measure them by fio: `allocenv data fit-device --help`."
     )
 

@@ -68,8 +68,8 @@ def empty_memory(pages: int, capacity: int) -> Memory:
 @inlined
 def passes_as_run(x, m, t, rule, full):
     """Return whether the request belongs to a sequential run long enough to bypass the cache; updates the run."""
-    first, n = x.first[t], x.pages[t]
-    write = 1 if x.write[t] and not rule.by_task else 0  # bcache tracks reads and writes together
+    first, n = x.first_page[t], x.n_pages[t]
+    write = 1 if x.is_write[t] and not rule.by_task else 0  # bcache tracks reads and writes together
     run, known = m.newer[RUNS], False  # the oldest run, to be replaced
     if first > 0 and x.address[first - 1] + 1 == x.address[first]:
         before = 2 * (first - 1) + write
@@ -115,12 +115,12 @@ def seen_often(m, first, n, held, hits):
 @inlined
 def admits(x, rules, s, b, m, rule):
     """Return whether the next request is admitted to the cache."""
-    t = s.at[b]
-    first, n = x.first[t], x.pages[t]
+    t = s.next_request[b]
+    first, n = x.first_page[t], x.n_pages[t]
     used, capacity = s.alloc.used[b, 0, 0], rules.capacity[0]
     if rule.cutoff > 0 and passes_as_run(x, m, t, rule, capacity - used <= FULL_MARGIN + n):
         return False
-    if n > rule.largest or not (rule.writes if x.write[t] else rule.reads):
+    if n > rule.largest or not (rule.writes if x.is_write[t] else rule.reads):
         return False
     if rule.hits == 0 or used < rule.filled * capacity:
         return True

@@ -27,14 +27,14 @@ from allocenv.utils.paths import data_file
 
 
 @dataclass(frozen=True)
-class Read:
+class ReadResult:
     """Trace, and a report of what was left out of its file."""
 
     trace: Trace
     format: str
-    skipped: int = 0  # bad lines or records skipped by `skip_bad`
-    first_bad: str = ""  # error of the first of them
-    others: int = 0
+    n_skipped: int = 0  # bad lines or records skipped by `skip_bad`
+    first_error: str = ""  # error of the first of them
+    n_non_requests: int = 0
     note: str = ""
 
 
@@ -61,7 +61,7 @@ def read_requests(
     skip_bad: bool = False,
     sort: bool = False,
     columns: str | None = None,
-) -> Read:
+) -> ReadResult:
     """Read a trace file, optionally compressed with gzip, xz or zstd, and report what was left out.
 
     Args:
@@ -97,7 +97,7 @@ def read_requests(
         note = f"Its header names the columns: {columns}. For other units, use --columns."
     if raw.write is None:
         note = f"{note} Nothing in it tells writes from reads: all requests are taken for reads.".strip()
-    return Read(trace, name, bad.n, str(bad.first or ""), others, note)
+    return ReadResult(trace, name, bad.n, str(bad.first or ""), others, note)
 
 
 Reader = Callable[[str, int | None, bool], Found]
@@ -256,7 +256,7 @@ def _known_trace(name: str, seed: int) -> Trace | None:
 
 
 @dataclass(frozen=True)
-class Input:
+class TraceOptions:
     """Command options that select a trace and how to read it."""
 
     name: str
@@ -266,7 +266,7 @@ class Input:
     sort: bool = False
     columns: str | None = None
 
-    def read(self) -> Read:
+    def read(self) -> ReadResult:
         """Read the trace, and print its format and what was left out.
 
         Raises:
@@ -288,21 +288,23 @@ class Input:
         for option, given in (("--format", self.format), ("--columns", self.columns)):
             if given is not None:
                 raise ValueError(f"{option}: expected none for the named trace {self.name}, got {given!r}.")
-        return Read(trace if self.limit is None else trace.head(self.limit), "named")
+        return ReadResult(trace if self.limit is None else trace.head(self.limit), "named")
 
 
-def _print_read(read: Read) -> None:
+def _print_read(read: ReadResult) -> None:
     console = report_console()
     console.print(f"Read {len(read.trace):,} requests as {read.format}.", soft_wrap=True, highlight=False)
     if read.note:
         console.print(read.note, soft_wrap=True, markup=False, highlight=False)
-    if read.skipped:
-        console.print(f"Left out {read.skipped} bad ones; the first: {read.first_bad}", soft_wrap=True, markup=False)
-    if read.others:
+    if read.n_skipped:
+        console.print(
+            f"Left out {read.n_skipped} bad ones; the first: {read.first_error}", soft_wrap=True, markup=False
+        )
+    if read.n_non_requests:
         events = read.format in ("blkparse", "blktrace")
         steps = "other lines or records: later steps of the same requests, flushes, discards"
         what = steps if events else "that are neither read nor write"
-        console.print(f"Left out {read.others:,} {what}.", soft_wrap=True, highlight=False)
+        console.print(f"Left out {read.n_non_requests:,} {what}.", soft_wrap=True, highlight=False)
 
 
 MAX_REQUEST_BYTES = 1 << 30  # no block layer accepts more in one request, so a larger number is corrupt
@@ -391,7 +393,7 @@ def to_trace(raw: Raw, units: Units, source: str, name: str, page_bytes: int) ->
     if touched >= 2**40:
         raise InputError(source, "pages touched", touched, f"fewer than 2**40 of {page_bytes} bytes")
     try:
-        return Trace.of(name, time, offset, size, write, volume, page_bytes)
+        return Trace.from_bytes(name, time, offset, size, write, volume, page_bytes)
     except ValueError as error:
         raise InputError(source, "requests", str(error), "a trace") from None
 

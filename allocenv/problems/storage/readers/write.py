@@ -55,14 +55,14 @@ def write_trace(trace: Trace, path: str | os.PathLike[str], format: str) -> tupl
         raise ValueError(f"Expected pages of a multiple of {writer.multiple} bytes, got {trace.page_bytes}.")
     unit = max(writer.time_ns, 1)
     columns = Columns(
-        r.time // unit, r.address[r.first] * trace.page_bytes, r.pages.astype(np.int64) * trace.page_bytes, r.write,
+        r.time // unit, r.address[r.first_page] * trace.page_bytes, r.n_pages.astype(np.int64) * trace.page_bytes, r.is_write,
         trace.timed,
     )  # fmt: skip
     if int(columns.size.max()) >= writer.size_limit or int(columns.time[-1]) >= writer.time_limit:
         raise ValueError(f"Expected sizes and times that {format} can hold, below {writer.size_limit}.")
     content = writer.content(columns)
     write_packed(os.fspath(path), content.encode() if isinstance(content, str) else content)
-    lost = {"clock": trace.timed, "writes": bool(r.write.any())}
+    lost = {"clock": trace.timed, "writes": bool(r.is_write.any())}
     return tuple(name for name in writer.losses if lost.get(name, trace.timed))
 
 

@@ -62,7 +62,7 @@ class Held(NamedTuple):
 
 def future_of(trace: Trace) -> Future:
     """Return the future of a trace."""
-    accesses, pages = trace.page_accesses, trace.requests.pages
+    accesses, pages = trace.page_accesses, trace.requests.n_pages
     begins = np.concatenate([[0], np.cumsum(pages, dtype=np.int64)])
     request = np.repeat(np.arange(len(pages) + 1, dtype=np.int32), np.append(pages, 1))
     next_access = np.empty(len(accesses), np.int32)
@@ -98,8 +98,8 @@ def _count_uses(next_access, distance, out):
 def replay_clairvoyant(x, rules, s, b, future, worth, held, latency, n):
     """Serve the next n requests with a known future; write the latency of each [n]."""
     for i in range(n):
-        t = s.at[b]
-        first, pages = x.first[t], x.pages[t]
+        t = s.next_request[b]
+        first, pages = x.first_page[t], x.n_pages[t]
         _look_ahead(future, held, first, pages, future.begins[t])
         leaving = _plan(rules, s, b, future, worth, held, first, pages, future.begins[t])
         latency[i] = serve_by_page(x, rules, s, b, held.target, held.leaving, leaving)
@@ -128,7 +128,7 @@ def _plan(rules, s, b, future, worth, held, first, pages, access):
     leaving = 0
     n = len(held.key)
     never = np.int64(len(future.begins) - 1) * n
-    capacity, wear, clock, written = rules.capacity, rules.wear, s.clock, s.written
+    capacity, wear, clock, written = rules.capacity, rules.max_write_rate, s.clock, s.written
     if not may_write(wear, clock, written, b, 0, pages):
         return leaving
     below = next_target(capacity, wear, clock, written, b, 1, pages)
@@ -365,9 +365,9 @@ def replay_s3_fifo(x, rules, s, b, q, latency, n):
     """Serve the next n requests, keeping the queued pages on the fastest device; write the latency of each [n]."""
     bin_of, on, target = s.alloc.bin_of, q.on, q.target
     for i in range(n):
-        t = s.at[b]
-        first, pages = x.first[t], x.pages[t]
-        below, leaving = next_target(rules.capacity, rules.wear, s.clock, s.written, b, 1, pages), 0
+        t = s.next_request[b]
+        first, pages = x.first_page[t], x.n_pages[t]
+        below, leaving = next_target(rules.capacity, rules.max_write_rate, s.clock, s.written, b, 1, pages), 0
         for page in range(first, first + pages):
             left = access(q, page)
             if left >= 0 and not first <= left < first + pages and bin_of[b, left] == 0:
@@ -395,5 +395,5 @@ class S3Fifo:
         if self._queues is None:
             if run.at:
                 raise ValueError(f"Expected a run at its first request, got one at {run.at}.")
-            self._queues = empty_queues(run.trace.n_pages, int(run.rules.capacity[0]), int(x.pages.max()))
+            self._queues = empty_queues(run.trace.n_pages, int(run.rules.capacity[0]), int(x.n_pages.max()))
         replay_s3_fifo(x, run.rules, run.state, 0, self._queues, run.next_latencies(n), n)

@@ -8,7 +8,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.problems.storage.admission import FEATURES
-from allocenv.problems.storage.devices import idle_us
+from allocenv.problems.storage.devices import idle_latency_us
 from allocenv.problems.storage.simulation import measure
 from allocenv.problems.storage.solvers.learned_admission import AdmissionPolicy, LearnedAdmission
 from allocenv.problems.storage.system import System
@@ -35,7 +35,7 @@ class AdmissionFitness:
             raise ValueError(f"expected missions from 1 to 10000, got {self.missions}")
         for devices in self.devices:
             for share in self.shares:
-                System.named(devices, (share,))
+                System.from_names(devices, (share,))
 
     def start(self) -> Array:
         """Return the initial weights [F]: admit what is expected to gain half as much again as it costs."""
@@ -52,7 +52,7 @@ class AdmissionFitness:
                 rng.choice(self.devices),
                 rng.choice(self.shares),
             )
-            system = replace(self.problem.system, devices=System.named(devices).devices, shares=(float(share),))
+            system = replace(self.problem.system, devices=System.from_names(devices).devices, shares=(float(share),))
             trace = window.trace.part(window.begin - window.warm, window.end).head(window.warm + len(window))
             found[:, i] = [saved(weights, trace, window.warm, system) for weights in numbers]
         penalty: Array = self.decay * ((numbers - self.start()) ** 2).sum(axis=1, keepdims=True)
@@ -70,5 +70,5 @@ class AdmissionFitness:
 
 def saved(weights: Array, trace: Trace, begin: int, system: System) -> float:
     """Return the time saved from request `begin` on, as a share of that without moves."""
-    in_place = idle_us(trace.part(begin, len(trace)).requests, system.rules(trace).timing, -1)
+    in_place = idle_latency_us(trace.part(begin, len(trace)).requests, system.rules(trace).timing, -1)
     return 1.0 - measure(trace, system, LearnedAdmission(weights), begin).mean / float(in_place.mean())

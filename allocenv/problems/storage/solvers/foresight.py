@@ -50,7 +50,7 @@ from allocenv.problems.storage.solvers.foresight_values import (
     record,
     value_of,
 )
-from allocenv.problems.storage.state import begin, empty_state
+from allocenv.problems.storage.state import empty_state, reset_state
 from allocenv.problems.storage.system import CHARGED, FREE, Rules, System
 from allocenv.problems.storage.trace import Trace
 
@@ -225,8 +225,8 @@ def foresee(x, rules, s, b, caution, view, p, history, target, price, protected,
     If so, the pages to evict are put at the end of the device's list, and room[0] is how many more of them leave than
     the request needs; the request is charged only for those it needs. Updates the `price` of a place.
     """
-    t = s.at[b]
-    first, n, op = x.first[t], x.pages[t], WRITE if x.write[t] else READ
+    t = s.next_request[b]
+    first, n, op = x.first_page[t], x.n_pages[t], WRITE if x.is_write[t] else READ
     slowest = rules.capacity.size - 1
     whole = saving_us(rules, 0, op, n, False)
     ratio = saving_us(rules, target, op, n, False) / whole if whole > 0.0 else 0.0
@@ -288,7 +288,7 @@ def _times(rules, s, b, first, n, op, target, missing):
 @inlined
 def selects(x, s, b, hits, probability, draw):
     """Return whether selective LRU admits the next request; `draw` is uniform in [0, 1)."""
-    return draw < probability and s.accesses[b, x.first[s.at[b]]] >= hits
+    return draw < probability and s.accesses[b, x.first_page[s.next_request[b]]] >= hits
 
 
 TEACH_EVERY = 16  # requests between two learning steps ...
@@ -338,12 +338,12 @@ def _choose(x, rules, s, b, set_, e, p, history, m, draw, random):
 def replay_foresight(x, rules, s, shadow, set_, p, history, m, random, latency, n):
     """Serve the next n requests in row 0 of `s`; row e of `shadow` simulates rule e alone."""
     for i in range(n):
-        t = s.at[0]
-        first, pages, op = x.first[t], x.pages[t], WRITE if x.write[t] else READ
+        t = s.next_request[0]
+        first, pages, op = x.first_page[t], x.n_pages[t], WRITE if x.is_write[t] else READ
         sequential = x.address[first] == m.after[0]
         m.after[0] = x.address[first] + pages
         m.size[0] += (pages - m.size[0]) / SIZE_MEMORY
-        record(history, first, pages, x.write[t], sequential)
+        record(history, first, pages, x.is_write[t], sequential)
         label_request(
             p,
             history,
@@ -473,14 +473,14 @@ class Foresight:
         self.random = make_rng(seed)
         self.begin()
 
-    def begin(self) -> None:
+    def reset_state(self) -> None:
         """Restart with an empty fast device and keep what was learned."""
         n, capacity = len(self.set.kind), int(self.rules.capacity[0])
         memory = int(np.clip(capacity, *MEMORY))
         every = max(memory // LOOKS[1], int(self.rules.capacity[:-1].sum()) // APPRAISED)
         self.shadow = empty_state(n, self.n_pages, len(self.rules.capacity))
         for e in range(n):
-            begin(self.rules, self.shadow, e, 0)
+            reset_state(self.rules, self.shadow, e, 0)
         self.history = empty_history(self.n_pages, capacity)
         forget_waiting(self.predictor)
         self.loop = LoopState(

@@ -78,7 +78,7 @@ class FrequencyPolicy:
     def __call__(self, batch: Batch) -> IntArray:
         """Return the action: [1, 2]."""
         problem = cast("Storage", batch.problem)
-        stage = problem.stages[batch.state.window.trace[0]]
+        stage = problem.prepared_traces[batch.state.progress.trace_index[0]]
         is_running = problem.steps_left(batch.state, 0) > 0
 
         admitted = is_running and _admits(stage.requests, stage.rules, batch.state.model, self.settings, self._counts)
@@ -94,8 +94,8 @@ def _count_of(counts: Counts, page: int) -> float:
 def _count_requests(requests: Requests, counts: Counts, end: int, half_life: float) -> None:
     """Bring the counts up to date with the requests before `end`; `half_life` is in page accesses."""
     for request in range(counts.next_request[0], end):
-        counts.clock[0] += requests.pages[request] / half_life
-        for page in range(requests.first[request], requests.first[request] + requests.pages[request]):
+        counts.clock[0] += requests.n_pages[request] / half_life
+        for page in range(requests.first_page[request], requests.first_page[request] + requests.n_pages[request]):
             counts.value[page] = _count_of(counts, page) + 1.0
             counts.updated[page] = counts.clock[0]
     counts.next_request[0] = end
@@ -104,18 +104,18 @@ def _count_requests(requests: Requests, counts: Counts, end: int, half_life: flo
 @kernel
 def _admits(requests: Requests, rules: Rules, state: State, settings: Settings, counts: Counts) -> bool:
     """Return whether the pages of the next request move to the fastest device."""
-    request = state.at[0]
+    request = state.next_request[0]
     _count_requests(requests, counts, request, settings.half_life * max(rules.capacity[0], 1))
     if not can_admit(requests, rules, state, 0):
         return False
 
     n_missing = 0
     total = 0.0
-    for page in range(requests.first[request], requests.first[request] + requests.pages[request]):
+    for page in range(requests.first_page[request], requests.first_page[request] + requests.n_pages[request]):
         if state.alloc.bin_of[0, page] != 0:
             n_missing += 1
             total += _count_of(counts, page)
-    frequency = total / n_missing + (1.0 if requests.write[request] else 0.0)
+    frequency = total / n_missing + (1.0 if requests.is_write[request] else 0.0)
 
     if state.alloc.used[0, 0, 0] + n_missing <= rules.capacity[0]:
         return frequency >= settings.threshold
@@ -125,12 +125,12 @@ def _admits(requests: Requests, rules: Rules, state: State, settings: Settings, 
 @inlined
 def _may_leave(requests: Requests, state: State, evicted_for: LongArray, page: int, min_age: float) -> bool:
     """Return whether a page is on the fastest device, old enough, not chosen yet, and not in the next request."""
-    request = state.at[0]
+    request = state.next_request[0]
     return bool(
         state.alloc.bin_of[0, page] == 0
         and request - state.last_access[0, page] >= min_age
         and evicted_for[page] != request
-        and not requests.first[request] <= page < requests.first[request] + requests.pages[request]
+        and not requests.first_page[request] <= page < requests.first_page[request] + requests.n_pages[request]
     )
 
 
@@ -138,7 +138,7 @@ def _may_leave(requests: Requests, state: State, evicted_for: LongArray, page: i
 def _run_around(requests: Requests, state: State, evicted_for: LongArray, victim: int) -> tuple[int, int]:
     """Return the range of adjacent pages that leave with the victim."""
     address = requests.address
-    min_age = NEIGHBOUR_AGE * (state.at[0] - state.last_access[0, victim])
+    min_age = NEIGHBOUR_AGE * (state.next_request[0] - state.last_access[0, victim])
     begin = victim
     end = victim + 1
 
@@ -162,9 +162,9 @@ def _choose_victims(requests: Requests, rules: Rules, state: State, evicted_for:
     Args:
         evicted_for: [M]  the last request for which each page was chosen.
     """
-    request = state.at[0]
+    request = state.next_request[0]
     free = rules.capacity[0] - state.alloc.used[0, 0, 0]
-    for page in range(requests.first[request], requests.first[request] + requests.pages[request]):
+    for page in range(requests.first_page[request], requests.first_page[request] + requests.n_pages[request]):
         free -= state.alloc.bin_of[0, page] != 0
 
     victim = state.alloc.last_held[0, 0]

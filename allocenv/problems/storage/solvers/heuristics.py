@@ -43,8 +43,8 @@ ADMISSIONS = {
 @inlined
 def admits(x, s, b, rule, run, random):
     """Return whether the next request, which ends a sequential run of `run` pages, is admitted."""
-    t = s.at[b]
-    if run > rule.cutoff or s.accesses[b, x.first[t]] < rule.hits:
+    t = s.next_request[b]
+    if run > rule.cutoff or s.accesses[b, x.first_page[t]] < rule.hits:
         return False
     return rule.probability >= 1.0 or (next_bits(random) >> 10) * (1.0 / (1 << 53)) < rule.probability
 
@@ -55,10 +55,10 @@ def replay_selective(x, rules, s, b, rule, random, latency, n):
     run = 0
     after = -1
     for i in range(n):
-        t = s.at[b]
-        address = x.address[x.first[t]]
-        run = run + x.pages[t] if address == after else x.pages[t]
-        after = address + x.pages[t]
+        t = s.next_request[b]
+        address = x.address[x.first_page[t]]
+        run = run + x.n_pages[t] if address == after else x.n_pages[t]
+        after = address + x.n_pages[t]
         target = 0 if admits(x, s, b, rule, run, random) else STAY
         latency[i] = serve(x, rules, s, b, target)
 
@@ -157,12 +157,12 @@ class CDE:
 def replay_cde(x, rules, s, b, writes, small, hot, latency, n):
     """Serve the next n requests, counting `writes` [M]; write the latency of each [n]."""
     for i in range(n):
-        t, target = s.at[b], STAY
-        if x.write[t]:
-            first = x.first[t]
+        t, target = s.next_request[b], STAY
+        if x.is_write[t]:
+            first = x.first_page[t]
             writes[first] += 1
-            follows = t > 0 and x.address[first] == x.address[x.first[t - 1]] + x.pages[t - 1]
-            is_random = x.pages[t] <= small or not follows
+            follows = t > 0 and x.address[first] == x.address[x.first_page[t - 1]] + x.n_pages[t - 1]
+            is_random = x.n_pages[t] <= small or not follows
             target = 0 if is_random or writes[first] >= hot else rules.capacity.size - 1
         latency[i] = serve(x, rules, s, b, target)
 

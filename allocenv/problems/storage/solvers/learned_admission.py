@@ -45,7 +45,7 @@ def replay_admission(x, rules, s, b, r, weights, row, spent, latency, n):
         spent: [2]  decayed sums: time beyond that with all pages on the slowest device, and that time.
     """
     for i in range(n):
-        t, target, spare = s.at[b], STAY, 0
+        t, target, spare = s.next_request[b], STAY, 0
         record_accesses(x, rules, s, r, b)
         if spent[EXCESS] <= TOLERATED * spent[IN_PLACE] and can_admit(x, rules, s, b):
             write_admission_features(x, rules, s, r, b, row)
@@ -56,7 +56,7 @@ def replay_admission(x, rules, s, b, r, weights, row, spent, latency, n):
                 target, spare = 0, prepare_evictions(x, rules, s, r, b)
         latency[i] = serve_on_tiers(x, rules, s, b, target, spare)
         if not rules.open_loop:  # there, waiting times with other decisions are not known
-            in_place = access_us(rules, rules.capacity.size - 1, WRITE if x.write[t] else READ, x.pages[t], False)
+            in_place = access_us(rules, rules.capacity.size - 1, WRITE if x.is_write[t] else READ, x.n_pages[t], False)
             spent[EXCESS] += latency[i] - in_place - spent[EXCESS] / MEMORY
             spent[IN_PLACE] += in_place - spent[IN_PLACE] / MEMORY
 
@@ -81,7 +81,9 @@ class LearnedAdmission:
         if self._reuse is None:
             self._reuse, self._row = allocate_reuse_counts(1, run.trace.n_pages), np.zeros(len(FEATURES))
             reset_reuse_counts(self._reuse, 0)
-            self._spent = np.array([0.0, MEMORY * rules.timing.first[READ, -1]])  # credit to fill the device with
+            self._spent = np.array(
+                [0.0, MEMORY * rules.timing.first_page_us[READ, -1]]
+            )  # credit to fill the device with
         latency = run.next_latencies(n)
         replay_admission(x, rules, run.state, 0, self._reuse, self.weights, self._row, self._spent, latency, n)
 

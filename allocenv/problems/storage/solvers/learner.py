@@ -210,11 +210,11 @@ def free_bin(rules, s, b, device):
 @inlined
 def observe_for_sibyl(x, rules, s, b, bins):
     """Write Sibyl's features of the next request into `bins` [F]."""
-    t = s.at[b]
-    page = x.first[t]
+    t = s.next_request[b]
+    page = x.first_page[t]
     last = rules.capacity.size - 1
-    bins[0] = size_bin(x.pages[t])
-    bins[1] = x.write[t]
+    bins[0] = size_bin(x.n_pages[t])
+    bins[1] = x.is_write[t]
     bins[2] = since_bin(t, s.last_access[b, page])
     bins[3] = long_bin(s.accesses[b, page])
     for d in range(last):
@@ -225,7 +225,7 @@ def observe_for_sibyl(x, rules, s, b, bins):
 @inlined
 def observe_for_harmonia(rules, s, b, page, write, size, bins):
     """Write Harmonia's features of a page, in a request of the given type and size bin, into `bins` [7]."""
-    t = s.at[b]
+    t = s.next_request[b]
     bins[0] = write
     bins[1] = size
     bins[2] = since_bin(t, s.last_access[b, page])

@@ -54,7 +54,9 @@ def admitting(rule: AdmissionRule) -> Rule:
 
     def act(batch: Batch, seen: Observation, rng: np.random.Generator) -> tuple[int, int]:
         problem, state = cast("Storage", batch.problem), batch.state
-        page = problem.stages[int(state.window.trace[0])].requests.first[int(state.model.at[0])]
+        page = problem.prepared_traces[int(state.progress.trace_index[0])].requests.first_page[
+            int(state.model.next_request[0])
+        ]
         admitted = state.model.accesses[0, page] >= rule.hits
         if admitted and (rule.probability >= 1 or rng.random() < rule.probability):
             return 0, int(_legal(batch, 0).argmax())
@@ -112,7 +114,7 @@ def oracle_reuse(problem: Any, instance: Window, options: SolverOptions) -> Solu
 
 def _used_again(window: Window, uses: int) -> Rule:
     """Return LRU admission for requests whose first page is the first page of at least `uses` later requests."""
-    first = window.trace.requests.first[window.begin : window.end]
+    first = window.trace.requests.first_page[window.begin : window.end]
     to_come = np.zeros(len(first), np.int64)
     seen: dict[int, int] = {}
     for i in range(len(first) - 1, -1, -1):
@@ -120,7 +122,7 @@ def _used_again(window: Window, uses: int) -> Rule:
         seen[int(first[i])] = int(to_come[i]) + 1
 
     def rule(batch: Batch, seen: Observation, rng: np.random.Generator) -> tuple[int, int]:
-        again = to_come[int(batch.state.model.at[0]) - window.begin]
+        again = to_come[int(batch.state.model.next_request[0]) - window.begin]
         return RULES["lru" if again >= uses else "in_place"](batch, seen, rng)
 
     return rule

@@ -162,7 +162,7 @@ def reward_of(rules, s, b, gamma):
     earned = 1.0 / s.last_latency[b]
     if s.last_evictions[b] > 0:
         earned = max(0.0, earned - EVICTION_PENALTY * s.last_eviction_us[b])
-    return (1.0 - gamma) * rules.timing.first[0, 0] * earned
+    return (1.0 - gamma) * rules.timing.first_page_us[0, 0] * earned
 
 
 @kernel
@@ -249,8 +249,8 @@ def empty_migration(learner: Learner, memory: Memory, pages: int) -> MigrationSt
 @inlined
 def keep_in_mind(x, s, b, a, t, size):
     """Record the type and size of request t for its pages, and queue those that are not on the fastest device."""
-    kind = size | (x.write[t] << SIZE_BITS)
-    for page in range(x.first[t], x.first[t] + x.pages[t]):
+    kind = size | (x.is_write[t] << SIZE_BITS)
+    for page in range(x.first_page[t], x.first_page[t] + x.n_pages[t]):
         a.kind[page] = kind
         if s.alloc.bin_of[b, page] != 0:
             a.queue[a.queued[0] % QUEUE] = page
@@ -264,7 +264,7 @@ def migrate_batch(x, rules, s, b, a, random, epsilon, gamma):
     a.size[0] = 0
     _add_cold(rules, s, b, a)
     _add_hot(s, b, a)
-    before = s.done[b]
+    before = s.finish_time[b]
     for i in range(a.size[0]):
         page, bins = a.page[i], a.bins[i]
         _observe(rules, s, b, a, page, bins)
@@ -276,11 +276,11 @@ def migrate_batch(x, rules, s, b, a, random, epsilon, gamma):
         a.penalty[i] = 0.0
         if may_migrate(rules, s, b, page, a.action[i]):
             a.penalty[i] = MOVE_PENALTY / (
-                _since(s.at[b], s.last_access[b, page]) + _since(s.at[b], s.last_move[b, page])
+                _since(s.next_request[b], s.last_access[b, page]) + _since(s.next_request[b], s.last_move[b, page])
             )
             migrate(x, rules, s, b, page, a.action[i])
     a.requests[0] = 0
-    a.latency[0] = s.done[b] - before
+    a.latency[0] = s.finish_time[b] - before
 
 
 @inlined
@@ -298,7 +298,7 @@ def _observe(rules, s, b, a, page, bins):
 def _settle(rules, s, b, a, gamma):
     """Store the candidates of the last batch with their rewards in the replay memory."""
     if a.requests[0] > 0:
-        earned = rules.timing.first[0, 0] * a.requests[0] / a.latency[0]
+        earned = rules.timing.first_page_us[0, 0] * a.requests[0] / a.latency[0]
         for i in range(a.size[0]):
             remember(a.memory, a.bins[i], a.action[i], (1.0 - gamma) * (earned - a.penalty[i]))
             _observe(rules, s, b, a, a.page[i], a.next_bins)
@@ -370,8 +370,8 @@ class HarmoniaState(NamedTuple):
 @inlined
 def place_next(x, rules, s, b, p, random, epsilon, size):
     """Return the device that the placement agent chooses for the next request."""
-    t = s.at[b]
-    observe_for_harmonia(rules, s, b, x.first[t], x.write[t], size, p.bins)
+    t = s.next_request[b]
+    observe_for_harmonia(rules, s, b, x.first_page[t], x.is_write[t], size, p.bins)
     complete(p.memory, p.bins)
     if uniform(random) < epsilon:
         return next_bits(random) % rules.capacity.size
@@ -387,14 +387,14 @@ def replay_harmonia(x, rules, s, b, agent, epsilon, gammas, latency, n):
     """
     place, moves, random = agent.placement, agent.migration, agent.random
     for i in range(n):
-        t = s.at[b]
-        size = size_bin(x.pages[t])
-        decides = x.write[t] or s.last_access[b, x.first[t]] == NEVER
+        t = s.next_request[b]
+        size = size_bin(x.n_pages[t])
+        decides = x.is_write[t] or s.last_access[b, x.first_page[t]] == NEVER
         target = place_next(x, rules, s, b, place, random, epsilon[0], size) if decides else STAY
         keep_in_mind(x, s, b, moves, t, size)
         latency[i] = serve(x, rules, s, b, target)
         if decides:
-            earned = (1.0 - gammas[0]) * rules.timing.first[0, 0] / latency[i]
+            earned = (1.0 - gammas[0]) * rules.timing.first_page_us[0, 0] / latency[i]
             remember(place.memory, place.bins, target, earned)
         moves.requests[0] += 1
         moves.latency[0] += latency[i]

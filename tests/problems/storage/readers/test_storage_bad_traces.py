@@ -34,8 +34,8 @@ def test_a_bad_line_is_named(line, tmp_path):
     with pytest.raises(InputError, match=re.escape(BAD_LINES[line])):
         read_trace(path)
     read = read_requests(path, skip_bad=True)
-    assert (len(read.trace), read.skipped) == (2, 1)
-    assert BAD_LINES[line] in read.first_bad
+    assert (len(read.trace), read.n_skipped) == (2, 1)
+    assert BAD_LINES[line] in read.first_error
 
 
 @pytest.mark.parametrize("content", [b"", b"\n", b"# nothing\n"])
@@ -63,7 +63,7 @@ def test_a_cut_record_is_named(tmp_path):
         ):
             read_trace(path)
         read = read_requests(path, skip_bad=True)
-        assert (len(read.trace), read.skipped) == (9, 1)
+        assert (len(read.trace), read.n_skipped) == (9, 1)
 
 
 def test_records_out_of_step_are_found_again(tmp_path):
@@ -74,7 +74,7 @@ def test_records_out_of_step_are_found_again(tmp_path):
     with pytest.raises(InputError, match="record 4, magic"):
         read_trace(path)
     read = read_requests(path, skip_bad=True)
-    assert (len(read.trace), read.skipped) == (10, 1)
+    assert (len(read.trace), read.n_skipped) == (10, 1)
 
 
 def test_times_that_fall_cost_as_few_lines_as_possible(tmp_path):
@@ -85,7 +85,7 @@ def test_times_that_fall_cost_as_few_lines_as_possible(tmp_path):
     with pytest.raises(InputError, match="line 4, Timestamp: found 3, expected at least 9"):
         read_trace(path)
     read = read_requests(path, skip_bad=True)
-    assert (len(read.trace), read.skipped) == (6, 1)
+    assert (len(read.trace), read.n_skipped) == (6, 1)
 
 
 def test_a_first_time_far_from_the_others_costs_only_its_line(tmp_path):
@@ -95,7 +95,7 @@ def test_a_first_time_far_from_the_others_costs_only_its_line(tmp_path):
     with pytest.raises(InputError, match=r"line 1, Timestamp: found 0, expected .* ten years around most others"):
         read_trace(path)
     read = read_requests(path, skip_bad=True)
-    assert (len(read.trace), read.skipped) == (2, 1)
+    assert (len(read.trace), read.n_skipped) == (2, 1)
 
 
 def test_a_packed_file_that_is_cut_is_an_error(tmp_path):

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from allocenv.problems.storage.readers import Input, read_requests
+from allocenv.problems.storage.readers import TraceOptions, read_requests
 from allocenv.utils.errors import InputError
 
 # Each is: a read of 8 KiB at byte 4096, then, 1 s later, a write of 4 KiB at byte 12288. The options that read it.
@@ -27,8 +27,8 @@ def test_columns_are_what_the_user_says(content, tmp_path):
     path.write_text(content)
     r = read_requests(path, columns=FILES[content]).trace.requests
     assert r.time.tolist() == [0, 10**9]
-    assert (r.address[r.first].tolist(), r.pages.tolist()) == ([1, 3], [2, 1])
-    assert r.write.tolist() == [False, True]
+    assert (r.address[r.first_page].tolist(), r.n_pages.tolist()) == ([1, 3], [2, 1])
+    assert r.is_write.tolist() == [False, True]
 
 
 @pytest.mark.parametrize("content", FILES)
@@ -71,7 +71,7 @@ def test_operations_with_other_codes_are_no_requests(tmp_path):
     path = tmp_path / "t.csv"
     path.write_text("0,28,4096,8192\n1,35,0,0\n2,2A,4096,4096\n")
     read = read_requests(path, columns="time:s,op:28=read:2a=write,offset,size")
-    assert (read.trace.requests.write.tolist(), read.others) == ([False, True], 1)
+    assert (read.trace.requests.is_write.tolist(), read.n_non_requests) == ([False, True], 1)
 
 
 @pytest.mark.parametrize(
@@ -98,7 +98,7 @@ def test_codes_that_the_file_does_not_have_are_refused(tmp_path):
     with pytest.raises(ValueError, match="column 1, RD, WR"):
         read_requests(tmp_path / "t", columns="op:READ=read,offset,size")
     (tmp_path / "t").write_text("WR,4096,4096\nWR,0,4096\n")
-    assert read_requests(tmp_path / "t", columns="op:RD=read,offset,size").trace.requests.write.all()
+    assert read_requests(tmp_path / "t", columns="op:RD=read,offset,size").trace.requests.is_write.all()
 
 
 def test_a_bad_field_is_named_by_its_line_and_role(tmp_path):
@@ -132,7 +132,7 @@ def test_flushes_of_no_length_are_no_requests(tmp_path):
     path = tmp_path / "t"
     path.write_text(issued("Q", "R", 8, 1) + issued("Q", "FWFS", 0, 2) + issued("Q", "W", 8, 3))
     read = read_requests(path)
-    assert (len(read.trace), read.others, read.note) == (2, 1, "")
+    assert (len(read.trace), read.n_non_requests, read.note) == (2, 1, "")
 
 
 def test_issued_requests_are_used_where_none_were_queued(tmp_path):
@@ -148,7 +148,7 @@ def test_a_request_that_a_stacked_device_hands_on_is_read_once(tmp_path):
     handed_on = issued("A", "R", 8, 1).replace("[postgres]", "<- (253,0) 0")
     (tmp_path / "t").write_text(upper + handed_on + lower + issued("Q", "W", 8, 2))  # the last is the disk's own
     read = read_requests(tmp_path / "t")
-    assert read.trace.requests.write.tolist() == [False, True]
+    assert read.trace.requests.is_write.tolist() == [False, True]
     assert "read once" in read.note
     (tmp_path / "t").write_text(handed_on + lower + issued("Q", "W", 8, 2))  # only the disk was traced
     assert len(read_requests(tmp_path / "t").trace) == 2
@@ -156,7 +156,7 @@ def test_a_request_that_a_stacked_device_hands_on_is_read_once(tmp_path):
 
 def test_later_steps_of_the_requests_are_not_called_other_operations(tmp_path, capsys):
     (tmp_path / "t").write_text(issued("Q", "R", 8, 1) + issued("D", "R", 8, 2) + issued("C", "R", 8, 3))
-    Input(str(tmp_path / "t")).read()
+    TraceOptions(str(tmp_path / "t")).read()
     assert "Left out 2 other lines or records: later steps of the same requests" in capsys.readouterr().out
 
 
@@ -164,7 +164,7 @@ def test_blank_lines_are_neither_requests_nor_left_out(tmp_path):
     path = tmp_path / "t"
     path.write_text("fio version 2 iolog\n/dev/a add\n\n/dev/a read 0 4096\n\n/dev/a write 0 4096\n\n")
     read = read_requests(path)
-    assert (len(read.trace), read.others) == (2, 1)
+    assert (len(read.trace), read.n_non_requests) == (2, 1)
 
 
 def test_columns_without_a_header_are_not_guessed(tmp_path):
@@ -196,8 +196,8 @@ def test_a_table_is_read_where_its_header_leaves_no_doubt(header, tmp_path):
     read = read_requests(tmp_path / "t.csv")
     x = read.trace.requests
     assert x.time.tolist() == [i * 10**9 for i in range(60)]
-    assert x.address[x.first].tolist() == [i * 7 % 30 for i in range(60)]
-    assert x.write.tolist() == [False, True] * 30
+    assert x.address[x.first_page].tolist() == [i * 7 % 30 for i in range(60)]
+    assert x.is_write.tolist() == [False, True] * 30
     assert "Its header names the columns: " in read.note
 
 
@@ -259,14 +259,14 @@ def test_what_common_tools_print_is_read(columns, tmp_path):
             read_requests(tmp_path / "t")
     x = read_requests(tmp_path / "t", columns=None if header == BIOSNOOP else columns).trace.requests
     assert x.time.tolist() == [i * 10**9 for i in range(60)]
-    assert x.write.tolist() == [False, False, True, False, False, True] * 10
-    assert x.address[x.first].tolist() == [i * 7 % 60 + 1 for i in range(60)]
+    assert x.is_write.tolist() == [False, False, True, False, False, True] * 10
+    assert x.address[x.first_page].tolist() == [i * 7 % 60 + 1 for i in range(60)]
 
 
 def test_naming_one_code_does_not_make_writes_of_its_variants(tmp_path):
     (tmp_path / "t").write_text("R,0,4096\nRA,4096,4096\nRM,0,4096\nWS,0,4096\nD,0,4096\n")
     read = read_requests(tmp_path / "t", columns="op:R=read,offset,size")
-    assert (read.trace.requests.write.tolist(), read.others) == ([False, False, False, True], 1)
+    assert (read.trace.requests.is_write.tolist(), read.n_non_requests) == ([False, False, False, True], 1)
 
 
 @pytest.mark.parametrize("date", ["31.12.2027", "2027-13-01 00:00:00", "noon"])

@@ -41,10 +41,10 @@ def test_samples_are_read_as_documented(format, tmp_path):
     r = read.trace.requests
     assert read.format == format
     assert r.time.tolist() == [0, 10**9]
-    assert r.pages.tolist() == [2, 1]
-    assert r.first.tolist() == [0, 2]
+    assert r.n_pages.tolist() == [2, 1]
+    assert r.first_page.tolist() == [0, 2]
     assert r.address.tolist() == [1, 2, 3]
-    assert r.write.tolist() == [False, True]
+    assert r.is_write.tolist() == [False, True]
 
 
 def test_lines_may_end_as_windows_ends_them(tmp_path):
@@ -68,15 +68,15 @@ def test_big_endian_blktrace_with_notes_is_read(tmp_path):
     )
     read = read_requests(path)
     assert read.trace.requests.time.tolist() == [0, 1000]
-    assert read.trace.requests.write.tolist() == [False, True]
-    assert read.others == 2
+    assert read.trace.requests.is_write.tolist() == [False, True]
+    assert read.n_non_requests == 2
 
 
 def test_volumes_lie_apart(tmp_path):
     path = tmp_path / "t"
     path.write_text("0,hm,0,Read,0,4096,1\n1,hm,1,Read,4096,4096,1\n1,src,0,Read,4096,4096,1\n2,hm,0,Read,0,4096,1\n")
     r = read_trace(path).requests
-    assert r.first.tolist() == [0, 1, 2, 0]
+    assert r.first_page.tolist() == [0, 1, 2, 0]
     assert (np.diff(r.address) > 1).all()
 
 
@@ -85,7 +85,7 @@ def test_requests_are_put_in_order_when_asked(tmp_path):
     path.write_text("300,hm,0,Read,0,4096,1\n100,hm,0,Read,4096,4096,1\n200,hm,0,Write,0,4096,1\n")
     r = read_trace(path, sort=True).requests
     assert r.time.tolist() == [0, 10_000, 20_000]
-    assert r.first.tolist() == [1, 0, 0]
+    assert r.first_page.tolist() == [1, 0, 0]
 
 
 # of the data folder's README

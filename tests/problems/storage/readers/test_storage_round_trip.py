@@ -33,7 +33,7 @@ def test_the_format_is_told_by_the_file(format, end, tmp_path):
     read = read_requests(path)
     assert read.format == format
     assert as_read(read.trace) == as_kept(trace, format)
-    assert read.skipped == 0
+    assert read.n_skipped == 0
 
 
 @every

@@ -13,7 +13,7 @@ from allocenv.problems.storage.solvers.learner import (
     since_bin,
     size_bin,
 )
-from allocenv.problems.storage.state import NEVER, begin, empty_state
+from allocenv.problems.storage.state import NEVER, empty_state, reset_state
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import Trace
 
@@ -39,10 +39,10 @@ def served():
     """Three devices of 2, 4 and 16 pages; request 0 wrote pages 0 and 1 to the fastest device."""
     page = np.array([0, 5, 0, *range(16)]) * 4096
     size = np.array([2, 1, 1, *[1] * 16]) * 4096
-    trace = Trace.of("toy", None, page, size, np.array([1, 0, 0, *[0] * 16]))
-    rules = System.named("H&M&L_SSD", shares=(2 / 16, 4 / 16)).rules(trace)
+    trace = Trace.from_bytes("toy", None, page, size, np.array([1, 0, 0, *[0] * 16]))
+    rules = System.from_names("H&M&L_SSD", shares=(2 / 16, 4 / 16)).rules(trace)
     state = empty_state(1, trace.n_pages, 3)
-    begin(rules, state, 0, 0)
+    reset_state(rules, state, 0, 0)
     serve(trace.requests, rules, state, 0, 0)
     serve(trace.requests, rules, state, 0, 1)
     return trace.requests, rules, state

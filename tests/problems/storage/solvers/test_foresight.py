@@ -24,18 +24,18 @@ from allocenv.problems.storage.solvers.foresight import (
 )
 from allocenv.problems.storage.solvers.foresight_values import FEATURES, describe, empty_history, record
 from allocenv.problems.storage.solvers.registry import POLICIES
-from allocenv.problems.storage.state import begin, empty_state
+from allocenv.problems.storage.state import empty_state, reset_state
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import Trace
 
 FEW = (*RULES[:2], *RULES[5:8])  # random admission, none, and the learned rules of one view: a third of the time
-H_AND_M, H_AND_M_FREE = (System.named("H&M", shares=(0.25,), accounting=pays) for pays in ("charged", "free"))
+H_AND_M, H_AND_M_FREE = (System.from_names("H&M", shares=(0.25,), accounting=pays) for pays in ("charged", "free"))
 
 
 def reads(pages, length=1):
     """A read of `length` pages at each of these pages."""
     pages = np.array(pages)
-    return Trace.of("reads", None, pages * 4096, np.full(len(pages), length * 4096), np.zeros(len(pages), bool))
+    return Trace.from_bytes("reads", None, pages * 4096, np.full(len(pages), length * 4096), np.zeros(len(pages), bool))
 
 
 def skewed(n, pages=400, hot=40, seed=0):
@@ -133,7 +133,7 @@ def placed(value, system=H_AND_M, pages=8, fast=()):
     """A request for page 7, others on the fast device, and whether foreseeing brings it there."""
     trace = reads([*fast, 7, *range(pages)])
     rules, s = system.rules(trace), empty_state(1, trace.n_pages, 2)
-    begin(rules, s, 0, 0)
+    reset_state(rules, s, 0, 0)
     for _ in fast:
         serve(trace.requests, rules, s, 0, 0)
     history = empty_history(trace.n_pages, 2)
@@ -178,12 +178,12 @@ def test_where_the_device_is_full_it_must_also_save_more_than_who_leaves():
 @pytest.mark.parametrize(("value", "comes"), [(36.8, True), (36.6, False)])
 def test_the_last_page_of_an_extent_saves_what_the_others_could_not(value, comes):
     """A request waits for its slowest page: what one of its two pages saves alone is 44.3 - 37 of 32.6 us."""
-    trace = Trace.of("pair", None, np.array([0, 0]) * 4096, np.array([1, 2]) * 4096, np.zeros(2, bool))
-    rules, s = System.named("H&M", shares=(1.0,)).rules(trace), empty_state(1, trace.n_pages, 2)
-    begin(rules, s, 0, 0)
+    trace = Trace.from_bytes("pair", None, np.array([0, 0]) * 4096, np.array([1, 2]) * 4096, np.zeros(2, bool))
+    rules, s = System.from_names("H&M", shares=(1.0,)).rules(trace), empty_state(1, trace.n_pages, 2)
+    reset_state(rules, s, 0, 0)
     serve(trace.requests, rules, s, 0, 0)  # page 0 is there
-    slow, fast = rules.timing.first[0, 1], rules.timing.first[0, 0] + rules.timing.further[0, 0]
-    whole = slow + rules.timing.further[0, 1] - fast
+    slow, fast = rules.timing.first_page_us[0, 1], rules.timing.first_page_us[0, 0] + rules.timing.next_page_us[0, 0]
+    whole = slow + rules.timing.next_page_us[0, 1] - fast
     p = predictor(trace.n_pages)
     p.value[:], p.valued_at[:] = value, 0
     assert (2 * value * (slow - fast) / whole > 57) == comes
@@ -196,7 +196,7 @@ def test_room_that_will_long_be_free_costs_less():
     # one of two pages held at time 10: at that rate full at time 20; a horizon of 10 counts 47 us by 1/e then
     trace = reads([5, 7, *range(8)])
     rules, s = H_AND_M.rules(trace), empty_state(1, trace.n_pages, 2)
-    begin(rules, s, 0, 0)
+    reset_state(rules, s, 0, 0)
     serve(trace.requests, rules, s, 0, 0)
     assert fills_soon(rules, s, 0, 0, 10.0, 10) == pytest.approx(exp(-1))
     serve(trace.requests, rules, s, 0, 0)
@@ -206,28 +206,28 @@ def test_room_that_will_long_be_free_costs_less():
 @pytest.mark.parametrize("system", ["H&M", "H&M&L_SSD"])
 def test_assets_are_what_is_held_and_the_evictions_that_free_room_saves(system):
     trace = reads([5, 7, 1, *range(8)])
-    rules, s = System.named(system, shares=(0.5, 0.4)[: system.count("&")]).rules(trace), empty_state(1, 8, 3)
-    begin(rules, s, 0, 0)
+    rules, s = System.from_names(system, shares=(0.5, 0.4)[: system.count("&")]).rules(trace), empty_state(1, 8, 3)
+    reset_state(rules, s, 0, 0)
     history, p = empty_history(8, 4), predictor(8)
     for page, device in ((5, 0), (7, 0), (1, len(rules.capacity) - 2)):
         serve(trace.requests, rules, s, 0, device)
         record(history, page, 1, False, False)
     p.value[-1], p.valued_at[-1] = [0, 3, 0, 0, 0, 20, 0, -9], 3  # a page that is worth less than nothing may leave
-    us = rules.timing.first[0]
+    us = rules.timing.first_page_us[0]
     expected = 0.0
     for device in range(len(us) - 1):
         held = [page for page in range(8) if s.alloc.bin_of[0, page] == device]
         worth = sum(max(p.value[-1, page], 0.0) for page in held) * (us[-1] - us[device]) / (us[-1] - us[0])
         free = rules.capacity[device] - len(held)
         due = exp(-free * 3 / max(len(held), 1) / p.horizon)
-        expected += worth + free * due * (us[device] + rules.timing.first[1, device + 1])
+        expected += worth + free * due * (us[device] + rules.timing.first_page_us[1, device + 1])
     assert asset_us(rules, s, 0, p, history, new_price(rules), 1.0) == pytest.approx(expected)
 
 
 def test_an_extent_leaves_as_a_whole():
     trace = reads([0, 6], length=2)
-    rules, s = System.named("H&M", shares=(0.5,)).rules(trace), empty_state(1, trace.n_pages, 2)
-    begin(rules, s, 0, 0)
+    rules, s = System.from_names("H&M", shares=(0.5,)).rules(trace), empty_state(1, trace.n_pages, 2)
+    reset_state(rules, s, 0, 0)
     serve(trace.requests, rules, s, 0, 0)  # pages 0 and 1 fill the device
     history = empty_history(trace.n_pages, 2)
     p = predictor(trace.n_pages)
@@ -240,7 +240,7 @@ def test_an_extent_leaves_as_a_whole():
 
 def test_it_learns_which_pages_pay():
     """Forty scattered pages take nine of ten reads: it beats random admission and comes near the clairvoyant."""
-    trace, system = skewed(20_000), System.named("H&L_SSD")
+    trace, system = skewed(20_000), System.from_names("H&L_SSD")
     agents = {name: POLICIES[name].make(trace, system, 0) for name in ("lru_p05", "slow_only", "oracle_cost_aware")}
     agents["foresight"] = Foresight.taught(trace, system, rules=FEW)
     found = {name: measure_second_half(trace, system, agent).normalised for name, agent in agents.items()}
@@ -250,7 +250,7 @@ def test_it_learns_which_pages_pay():
 
 def test_it_does_no_harm_where_nothing_is_used_again():
     """Every page is read once: staying is best, and what is tried costs at most two percent."""
-    trace, system = reads(np.random.default_rng(0).permutation(6_000)), System.named("H&M")
+    trace, system = reads(np.random.default_rng(0).permutation(6_000)), System.from_names("H&M")
     run = measure_second_half(trace, system, POLICIES["foresight"].make(trace, system, 0))
     assert run.normalised <= 1.02 * 3.7  # 37 us instead of 10
 
@@ -271,7 +271,7 @@ def test_the_same_seed_gives_the_same_run_and_chunks_do_not_matter():
 def test_it_reads_no_request_before_it_is_served():
     """Whatever comes later, what was served before is the same."""
     one, other = skewed(4_000, seed=1), skewed(4_000, seed=1)
-    other.requests.first[2_500:] = other.requests.first[2_500:][::-1].copy()
+    other.requests.first_page[2_500:] = other.requests.first_page[2_500:][::-1].copy()
     latencies = []
     for trace in (one, other):
         run = Simulation(trace, H_AND_M, 0)
@@ -294,7 +294,7 @@ def test_where_moves_are_free_it_is_lru_until_it_has_learnt():
 def test_it_begins_with_the_rule_that_did_best_before(used_again, best):
     everything, nothing = Rule(SELECT, 0.0, 0, 1.0), Rule(SELECT, 0.0, 0, 0.0)
     trace = skewed(3_000, pages=4_000) if used_again else reads(np.random.default_rng(0).permutation(3_000))
-    agent = Foresight.taught(trace, System.named("H&L_SSD"), 0, rules=(everything, nothing))
+    agent = Foresight.taught(trace, System.from_names("H&L_SSD"), 0, rules=(everything, nothing))
     assert agent.loop.following[0] == best
     assert agent.loop.served[0] == 0
 
@@ -303,8 +303,8 @@ def test_it_begins_with_the_rule_that_did_best_before(used_again, best):
     ("pages", "every", "memory"), [(1_000, 250, 2_000), (200_000, 1_250, 10_000), (4_000_000, 2_000, 10_000)]
 )
 def test_large_devices_are_appraised_less_often(pages, every, memory):
-    trace = Trace.of("one", None, np.zeros(1), np.array([pages * 4096]), np.zeros(1, bool))
-    mind = Foresight(trace, System.named("H&M"), rules=RULES[:2]).loop
+    trace = Trace.from_bytes("one", None, np.zeros(1), np.array([pages * 4096]), np.zeros(1, bool))
+    mind = Foresight(trace, System.from_names("H&M"), rules=RULES[:2]).loop
     assert (mind.every, mind.memory) == (every, memory)
 
 

@@ -25,8 +25,8 @@ from tests.reference.storage_reference import SlowStorage
 def test_it_moves_the_pages_that_its_slow_twin_moves(devices, max_pages, seed):
     rng = np.random.default_rng(seed)
     offsets = (rng.integers(0, 20, 60) + 100 * rng.integers(0, 3, 60)) * PAGE_BYTES
-    trace = Trace.of("random", None, offsets, rng.integers(1, max_pages, 60) * PAGE_BYTES, rng.random(60) < 0.5)
-    system = System.named(devices, (0.3,) * devices.count("&"))
+    trace = Trace.from_bytes("random", None, offsets, rng.integers(1, max_pages, 60) * PAGE_BYTES, rng.random(60) < 0.5)
+    system = System.from_names(devices, (0.3,) * devices.count("&"))
     rule = Settings(*rng.uniform(0.1, (8.0, 2.0, 2.0)))
 
     run = Simulation(trace, system)
@@ -48,7 +48,7 @@ def test_it_moves_the_pages_that_its_slow_twin_moves(devices, max_pages, seed):
 def test_the_environment_and_the_simulator_agree_where_no_page_has_neighbours():
     rng = np.random.default_rng(0)
     offsets = 2 * rng.geometric(0.03, 500) * PAGE_BYTES
-    trace = Trace.of("scattered", None, offsets, np.full(500, PAGE_BYTES), rng.random(500) < 0.5)
+    trace = Trace.from_bytes("scattered", None, offsets, np.full(500, PAGE_BYTES), rng.random(500) < 0.5)
     window = Window(trace, 0, len(trace))
     problem = Storage.on(window, mode="admission")
     rule = Settings(half_life=8.0, margin=1.0, threshold=0.5)
@@ -63,7 +63,7 @@ def test_the_environment_and_the_simulator_agree_where_no_page_has_neighbours():
 
 def test_it_beats_random_admission_on_a_workload_that_it_was_not_tuned_on():
     trace = find_trace("src1_0", 7)
-    system = System.named("H&M")
+    system = System.from_names("H&M")
 
     def latency(name):
         return measure_second_half(trace, system, POLICIES[name].make(trace, system, 0)).mean

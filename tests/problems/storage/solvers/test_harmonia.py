@@ -25,12 +25,12 @@ EAGER = replace(PLACEMENT, learning_rate=1e-2, epsilon=0.05)  # than published: 
 def trace_of(pages, write):
     pages = np.asarray(pages)
     write = np.full(len(pages), write) if isinstance(write, bool) else np.array(write)
-    return Trace.of("toy", None, pages * 4096, np.full(len(pages), 4096), write)
+    return Trace.from_bytes("toy", None, pages * 4096, np.full(len(pages), 4096), write)
 
 
 def test_the_placement_agent_decides_on_writes_and_first_touches_only():
     # page 0: first touch, read, write; page 1: first touch (a write)
-    trace, system = trace_of([0, 0, 0, 1], [False, False, True, True]), System.named("H&M")
+    trace, system = trace_of([0, 0, 0, 1], [False, False, True, True]), System.from_names("H&M")
     harmonia = Harmonia(trace, system)
     Simulation(trace, system).run(harmonia)
     memory = harmonia.state.placement.memory
@@ -58,7 +58,7 @@ def test_a_batch_holds_the_coldest_of_the_fastest_and_the_most_accessed_of_the_s
     # 8 of 10 pages are written, then read, then 8 and 9 read often: 50 requests, then a batch. Writes and first touches
     # go to the fastest device, where 6 pages fit: the writes leave 2..7, then 8 drives out 2, and 9 drives out 3.
     trace = trace_of([*range(8), *range(8), *[8] * 14, *[9] * 20], [True] * 8 + [False] * 42)
-    system = System.named("H&M", shares=(0.6,))
+    system = System.from_names("H&M", shares=(0.6,))
     harmonia, run = frozen(trace, system, place=0, migrate=1), Simulation(trace, system)
     run.run(harmonia)
     batch = harmonia.state.migration
@@ -71,7 +71,7 @@ def test_a_batch_holds_the_coldest_of_the_fastest_and_the_most_accessed_of_the_s
 def test_hot_candidates_come_in_order_of_accesses():
     # all stays on the slow device; accesses: page 3 five times, page 1 three times, the others once
     pages = [3, 1, 0, 2, 3, 1, 3, 4, 3, 1, 3, *range(5, 44)]
-    trace, system = trace_of(pages, False), System.named("H&M")
+    trace, system = trace_of(pages, False), System.from_names("H&M")
     harmonia = frozen(trace, system, place=1, migrate=1)
     Simulation(trace, system).run(harmonia)
     batch = harmonia.state.migration
@@ -81,7 +81,7 @@ def test_hot_candidates_come_in_order_of_accesses():
 
 def test_a_batch_earns_the_latencies_that_follow_it_less_a_penalty():
     # one page is read 101 times, first from the slow device (37 us); the first batch moves it up for 37 + 10 us
-    trace, system = trace_of([0] * 101, False), System.named("H&M", shares=(1.0,))
+    trace, system = trace_of([0] * 101, False), System.from_names("H&M", shares=(1.0,))
     harmonia = frozen(trace, system, place=1, migrate=0)
     Simulation(trace, system).run(harmonia)
     memory = harmonia.state.migration.memory
@@ -107,7 +107,7 @@ def test_q_learning_reaches_the_reward_of_each_action():
 
 @pytest.mark.parametrize("seed", range(3))
 def test_it_learns_to_write_to_a_fast_device_that_holds_all(seed):
-    trace, system = trace_of(np.arange(25_000) % 1000, True), System.named("H&M", shares=(1.0,), accounting="free")
+    trace, system = trace_of(np.arange(25_000) % 1000, True), System.from_names("H&M", shares=(1.0,), accounting="free")
     run, harmonia = Simulation(trace, system, seed), Harmonia(trace, system, seed, EAGER)
     run.run(harmonia, 20_000)
     run.measure_from_here()
@@ -118,7 +118,7 @@ def test_it_learns_to_write_to_a_fast_device_that_holds_all(seed):
 def test_the_seed_decides_everything_and_chunks_nothing():
     rng = np.random.default_rng(0)
     trace = trace_of(rng.integers(0, 300, 5000), rng.random(5000) < 0.5)
-    for system in (System.named("H&M"), System.named("H&M&L_SSD&L", budget_mb_s=1.0)):
+    for system in (System.from_names("H&M"), System.from_names("H&M&L_SSD&L", budget_mb_s=1.0)):
         whole, parts = Simulation(trace, system), Simulation(trace, system)
         whole.run(Harmonia(trace, system, 1))
         agent = Harmonia(trace, system, 1)
@@ -126,4 +126,4 @@ def test_the_seed_decides_everything_and_chunks_nothing():
         parts.run(agent)
         assert np.array_equal(whole.latency, parts.latency)
         check(whole.state.alloc, 0)
-        assert whole.state.migrated[0] <= whole.rules.budget * whole.state.done[0]
+        assert whole.state.migrated[0] <= whole.rules.max_migration_rate * whole.state.finish_time[0]

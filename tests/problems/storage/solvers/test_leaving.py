@@ -19,7 +19,7 @@ from allocenv.problems.storage.solvers.foresight import (
     remember_price,
 )
 from allocenv.problems.storage.solvers.foresight_values import empty_history, new_predictor
-from allocenv.problems.storage.state import begin, empty_state
+from allocenv.problems.storage.state import empty_state, reset_state
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import Trace
 
@@ -30,10 +30,12 @@ def holding(pages, held, values, accounting="charged"):
     """Trace and rules of reads of single pages, a state with some of them on H, and a predictor that knows values."""
     order = [k for k in range(len(pages)) if held[k]] + [k for k in range(len(pages)) if not held[k]]
     address = np.array(pages)
-    trace = Trace.of("pages", None, address[order] * 4096, np.full(len(pages), 4096), np.zeros(len(pages), bool))
-    system = System.named("H&M", shares=(max(sum(held), 1) / len(pages),), accounting=accounting)
+    trace = Trace.from_bytes(
+        "pages", None, address[order] * 4096, np.full(len(pages), 4096), np.zeros(len(pages), bool)
+    )
+    system = System.from_names("H&M", shares=(max(sum(held), 1) / len(pages),), accounting=accounting)
     rules, s = system.rules(trace), empty_state(1, trace.n_pages, 2)
-    begin(rules, s, 0, 0)
+    reset_state(rules, s, 0, 0)
     for _ in range(sum(held)):
         serve(trace.requests, rules, s, 0, 0)
     p = new_predictor(trace.n_pages, sum(held), 1.0, 2.0, np.random.default_rng(0))
@@ -105,9 +107,9 @@ def test_neighbours_leave_together_and_a_request_pays_for_the_place_it_needs():
 def test_runs_that_leave_for_one_request_are_different_ones():
     """A request for two pages finds four scattered ones: the two that are worth least leave, each once."""
     offset, size = np.array([0, 2, 4, 6, 8]) * 4096, np.array([1, 1, 1, 1, 2]) * 4096
-    trace = Trace.of("scattered", None, offset, size, np.zeros(5, bool))
-    rules, s = System.named("H&M", shares=(4 / 6,)).rules(trace), empty_state(1, trace.n_pages, 2)
-    begin(rules, s, 0, 0)
+    trace = Trace.from_bytes("scattered", None, offset, size, np.zeros(5, bool))
+    rules, s = System.from_names("H&M", shares=(4 / 6,)).rules(trace), empty_state(1, trace.n_pages, 2)
+    reset_state(rules, s, 0, 0)
     for _ in range(4):
         serve(trace.requests, rules, s, 0, 0)
     p = new_predictor(trace.n_pages, 4, 1.0, 2.0, np.random.default_rng(0))

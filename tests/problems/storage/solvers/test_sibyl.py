@@ -8,7 +8,7 @@ import pytest
 from allocenv.problems.storage.model import serve
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.sibyl_harmonia import PUBLISHED, Sibyl
-from allocenv.problems.storage.state import begin, empty_state
+from allocenv.problems.storage.state import empty_state, reset_state
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import Trace
 from tests.reference.sibyl_reference import SlowSibyl, reward
@@ -19,25 +19,25 @@ EAGER = replace(PUBLISHED, learning_rate=3e-3, epsilon=0.05)  # than published: 
 def random_trace(requests, pages, seed=0):
     rng = np.random.default_rng(seed)
     first = rng.integers(0, pages, requests) * 4096
-    return Trace.of("toy", None, first, rng.integers(1, 5, requests) * 4096, rng.random(requests) < 0.5)
+    return Trace.from_bytes("toy", None, first, rng.integers(1, 5, requests) * 4096, rng.random(requests) < 0.5)
 
 
 def round_robin(requests, pages):
     """Reads of one page after the other, around and around."""
     first = np.arange(requests) % pages * 4096
-    return Trace.of("toy", None, first, np.full(requests, 4096), np.zeros(requests, bool))
+    return Trace.from_bytes("toy", None, first, np.full(requests, 4096), np.zeros(requests, bool))
 
 
 @pytest.mark.parametrize("accounting", ["charged", "free"])
 def test_it_does_what_its_slow_twin_does(accounting):
     trace = random_trace(400, 40)
-    system = System.named("H&M&L_SSD", shares=(0.1, 0.3), accounting=accounting)
+    system = System.from_names("H&M&L_SSD", shares=(0.1, 0.3), accounting=accounting)
     sibyl = Sibyl(trace, system, 3, replace(PUBLISHED, epsilon=0.0))
     Simulation(trace, system).run(sibyl)
     rules, state, memory = system.rules(trace), empty_state(1, trace.n_pages, 3), sibyl.state.memory
     learner = sibyl.state.learner
     twin = SlowSibyl(learner.sizes, learner.acting, learner.levels)
-    begin(rules, state, 0, 0)
+    reset_state(rules, state, 0, 0)
     for t in range(len(trace)):
         bins = twin.see(trace.requests, t, rules.capacity, state.alloc.bin_of[0])
         assert memory.bins[t].tolist() == bins
@@ -64,19 +64,19 @@ def test_it_learns_to_leave_pages_where_moving_them_never_pays(seed):
     # 10 of 1000 pages fit: none is read again while it is on the fastest device. To bring one costs its read (37 us),
     # its write (10) and the eviction of another (10 + 37), to leave it costs the read alone. Exploration brings
     # 0.05 / 2 of them.
-    promoted, _ = share_promoted(round_robin(25_000, 1000), System.named("H&M", shares=(0.01,)), seed)
+    promoted, _ = share_promoted(round_robin(25_000, 1000), System.from_names("H&M", shares=(0.01,)), seed)
     assert promoted < 0.1
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_it_learns_to_use_a_fast_device_that_holds_all(seed):
     # every page fits: once brought, a read takes 10 us instead of 37, and nothing is ever evicted
-    _, summary = share_promoted(round_robin(25_000, 1000), System.named("H&M", shares=(1.0,)), seed)
+    _, summary = share_promoted(round_robin(25_000, 1000), System.from_names("H&M", shares=(1.0,)), seed)
     assert summary.on_fastest > 0.8
 
 
 def test_the_seed_decides_everything():
-    trace, system = random_trace(5000, 300), System.named("H&M")
+    trace, system = random_trace(5000, 300), System.from_names("H&M")
     runs = [Simulation(trace, system) for _ in range(3)]
     for run, seed in zip(runs, (1, 1, 2), strict=True):
         run.run(Sibyl(trace, system, seed))
@@ -85,7 +85,7 @@ def test_the_seed_decides_everything():
 
 
 def test_chunks_change_nothing():
-    trace, system = random_trace(5000, 300), System.named("H&M")
+    trace, system = random_trace(5000, 300), System.from_names("H&M")
     whole, parts = Simulation(trace, system), Simulation(trace, system)
     whole.run(Sibyl(trace, system, 1))
     agent = Sibyl(trace, system, 1)
