@@ -23,7 +23,7 @@ from allocenv.core.results import Results, Row
 from allocenv.evaluation.cache import ResultCache, run_resumable
 from allocenv.evaluation.pool import local_pool
 from allocenv.problems.storage.export import PlacementPolicy, harmonia_levels, load_policy, save_policy
-from allocenv.problems.task.plan.replan import read_jobs
+from allocenv.problems.task.plan.current import read_current_plan
 from allocenv.problems.vm.plan.check import read_plan
 from allocenv.problems.vm.plan.steps import write_plan
 from allocenv.utils.checksums import read_verified, with_checksum
@@ -134,7 +134,7 @@ def vm_plan(folder: Path) -> Written:
 def task_plan(folder: Path) -> Written:
     command("data", "generate", "task", "--out", folder / "mission.json")
     command("plan", "task", "--input", folder / "mission.json", "--time", "100ms", "--out", folder)
-    return [folder / "plan.json"], lambda: read_jobs(folder / "plan.json")
+    return [folder / "plan.json"], lambda: read_current_plan(folder / "plan.json")
 
 
 def allocator_state(name: str, folder: Path) -> Written:

@@ -15,7 +15,7 @@ from allocenv.agents.train import train
 from allocenv.agents.trained import TrainedAgent
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
-from allocenv.problems.task.solvers.rounds import look
+from allocenv.problems.task.solvers.rounds import observe_rounds
 from allocenv.wrappers.conversion import as_dict
 
 COLUMNS = 5  # money, two abilities, position
@@ -204,7 +204,7 @@ def test_the_raw_observation_gives_the_rounds_and_masks_of_the_simulator(preset)
 
         none_forming = np.flatnonzero(~(raw.available & (raw.team >= 0)).any(axis=1))
         rounds = raw.rounds(none_forming)
-        expected = look(batch, none_forming)
+        expected = observe_rounds(batch, none_forming)
         np.testing.assert_array_equal(rounds.fits, expected.fits)
         np.testing.assert_allclose(rounds.cost[rounds.fits], expected.cost[expected.fits], rtol=1e-5)
         np.testing.assert_allclose(rounds.tasks[..., 0], expected.value * expected.open, rtol=1e-5)

@@ -271,8 +271,8 @@ def most_value(mission):
 
 def examine(seed, number, folder, seconds=SECONDS):
     """Plan a mission as the command does; returns its faults, tasks left out that fit, seconds, how many are served."""
-    from allocenv.problems.task.plan import PlanOptions, plan_mission
     from allocenv.problems.task.plan.document import plan_json
+    from allocenv.problems.task.plan.planner import PlanOptions, plan_mission
 
     mission = drawn_mission(np.random.default_rng([seed, number]))
     path = Path(folder) / "mission.json"

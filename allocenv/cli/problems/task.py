@@ -85,8 +85,8 @@ def plan_command(
 ) -> None:
     """Assign and schedule the tasks of a mission."""
     from allocenv.core.clock import parse_seconds
-    from allocenv.problems.task.plan import PlanOptions, run_plan
-    from allocenv.problems.task.plan.replan import Now
+    from allocenv.problems.task.plan.current import Now
+    from allocenv.problems.task.plan.planner import PlanOptions, run_plan
 
     if (current is None) != (now is None) or (absent and current is None):
         raise ValueError("--current, --now: expected both, to plan the rest of a day anew, or none.")
@@ -109,6 +109,6 @@ def generate_command(
     seed: Seed = 0,
 ) -> None:
     """Write an example mission to edit: technicians with shifts, appointments, skill levels and precedences."""
-    from allocenv.problems.task.plan import run_generate
+    from allocenv.problems.task.plan.planner import run_generate
 
     run_generate(out, entities, tasks, seed)

@@ -11,10 +11,10 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 from allocenv.cli.app import app
-from allocenv.problems.task.plan import PlanOptions, example_mission, plan_mission, run_plan
+from allocenv.problems.task.plan.current import Now
 from allocenv.problems.task.plan.document import plan_json
 from allocenv.problems.task.plan.figure import plan_figure
-from allocenv.problems.task.plan.replan import Now
+from allocenv.problems.task.plan.planner import PlanOptions, example_mission, plan_mission, run_plan
 from allocenv.problems.task.readers import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, read_mission_file
 from allocenv.utils.errors import InputError
 from tests.support.missions import Judge, drawn_mission, most_value

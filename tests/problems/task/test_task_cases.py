@@ -13,10 +13,10 @@ from typer.testing import CliRunner
 from allocenv.cli.app import app
 from allocenv.core.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
-from allocenv.problems.task.plan import PlanOptions, plan_mission
+from allocenv.problems.task.plan.current import Now
 from allocenv.problems.task.plan.document import plan_json
 from allocenv.problems.task.plan.figure import plan_figure
-from allocenv.problems.task.plan.replan import Now
+from allocenv.problems.task.plan.planner import PlanOptions, plan_mission
 from allocenv.problems.task.problem import Task
 from allocenv.utils.errors import InputError
 from tests.support.missions import Judge, drawn_mission

@@ -10,8 +10,8 @@ import pytest
 from allocenv.core.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
-from allocenv.problems.task.plan import PlanOptions, run_plan
 from allocenv.problems.task.plan.episode import IMPOSSIBLE, make_plan
+from allocenv.problems.task.plan.planner import PlanOptions, run_plan
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.render import render_episode
 from allocenv.utils.errors import InputError

@@ -13,7 +13,7 @@ from allocenv.core.batch import Batch
 from allocenv.problems.task.mission import build_mission, travel_times
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers import rounds
-from allocenv.problems.task.solvers.rounds import IDLE, GeneticPolicy, TeamRounds, genetic, look, tidied
+from allocenv.problems.task.solvers.rounds import IDLE, GeneticPolicy, TeamRounds, genetic, observe_rounds, tidied
 
 
 class Situation(NamedTuple):
@@ -132,7 +132,7 @@ def test_rows_say_what_their_states_say(preset):
         ok = np.take_along_axis(seen.fits, chosen.clip(0)[..., None], axis=2)[..., 0]
         decisions.plan(rows, np.where(ok, chosen, IDLE))
         assert not (batch.step(decisions.actions()).illegal & ~batch.state.model.over).any()
-        together = look(batch, np.arange(batch.n))
+        together = observe_rounds(batch, np.arange(batch.n))
         for b in range(batch.n):
             check_row(problem.rules, batch.state.model, b, together)
 

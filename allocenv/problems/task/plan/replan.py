@@ -1,42 +1,24 @@
 """Planning the rest of a day anew, with few changes: what has begun stays, and entities go on from where they are."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.problems.task.plan.document import EDITABLE, Detour, Member, Plan, Service
+from allocenv.problems.task.plan.current import Job, Now, read_current_plan
+from allocenv.problems.task.plan.document import Detour, Member, Plan, Service
 from allocenv.problems.task.plan.mission import FieldMission, plan_of
 from allocenv.problems.task.plan.violations import find_violations
 from allocenv.problems.task.solvers.routing import plan_routing
 from allocenv.problems.task.solvers.routing.schedule import Routing, Timing
-from allocenv.utils.checksums import read_verified
 from allocenv.utils.errors import InputError, one_line
 from allocenv.utils.spelling import did_you_mean
 
 EPS = 1e-6
 Planned = Mapping[int, tuple[list[int], float]]  # task -> team, start
-
-
-class Now(NamedTuple):
-    """Plan in force, and what is known at this time."""
-
-    current: Path  # its plan.json
-    time: float
-    absent: Sequence[str] = ()  # entities that do nothing from now on but end what they have begun
-
-
-class Job(NamedTuple):
-    """Task of the plan in force, or a journey that ends without work."""
-
-    task: str  # "": the way home
-    start: float
-    team: Mapping[str, Member]
-    works: bool = True
 
 
 class Freedom(NamedTuple):
@@ -57,22 +39,6 @@ class Begun(NamedTuple):
     detours: list[Detour]
 
 
-def read_jobs(path: Path) -> tuple[list[Job], list[str]]:
-    """Return the tasks and other journeys of a plan.json by their start, and who is absent. Raises InputError."""
-    content = read_verified(path, EDITABLE)
-    try:
-        ways = [*content["returns"], *content.get("detours", ())]
-        jobs = [Job(way.get("task", ""), float(way["arrives"]), _team([way]), False) for way in ways]
-        jobs += [Job(one["task"], float(one["starts"]), _team(one["team"])) for one in content["tasks"]]
-        return sorted(jobs, key=lambda job: (job.start, job.works)), [str(name) for name in content.get("absent", ())]
-    except (AttributeError, KeyError, TypeError, ValueError):
-        raise InputError(str(path), "tasks", "another form", "the plan.json of an earlier plan") from None
-
-
-def _team(rows: Iterable[Mapping[str, Any]]) -> dict[str, Member]:
-    return {row["entity"]: Member(row["entity"], float(row["leaves"]), float(row["arrives"])) for row in rows}
-
-
 def replan(mission: FieldMission, now: Now, source: str, seconds: float, seed: int) -> tuple[Plan, str]:
     """Return the plan of the whole day, found within about `seconds`, and a line that tells what has changed.
 
@@ -85,7 +51,7 @@ def replan(mission: FieldMission, now: Now, source: str, seconds: float, seed: i
     for name in now.absent:
         if name not in people:
             raise ValueError(f"--absent: expected an entity, got {one_line(name)!r}{did_you_mean(name, people)}.")
-    jobs, before = read_jobs(now.current)
+    jobs, before = read_current_plan(now.current)
     still = [name for name in before if name in people and name not in now.absent]
     now = now._replace(absent=(*still, *now.absent))
     shift, away = mission.problem.shift.copy(), [people[name] for name in now.absent]

@@ -65,7 +65,7 @@ class TeamRounds:
         self.plans.planned[rows] = IDLE
         self._decided[rows[s.steps_left[rows] >= self._seen[rows]]] = -1  # a new episode
         self._seen[rows] = s.steps_left[rows]
-        seen = look(self.batch, rows)
+        seen = observe_rounds(self.batch, rows)
         if not len(rows):
             return rows, seen
         told = np.concatenate([seen.free, _lacking(s, rows).reshape(len(rows), -1)], axis=1)
@@ -82,7 +82,7 @@ class TeamRounds:
         return plan_actions(self.batch, self.plans)
 
 
-def look(batch: Batch, rows: LongArray) -> Round:
+def observe_rounds(batch: Batch, rows: LongArray) -> Round:
     """Return the current rounds of the rows."""
     s: State = batch.state.model
     problem: Task = batch.problem  # type: ignore[assignment]
