@@ -14,7 +14,6 @@ from allocenv.core.batch import Batch
 from allocenv.core.rollout import Policy
 from allocenv.wrappers.conversion import as_dict, as_pairs, one_slot_choices
 from allocenv.wrappers.single import AllocEnv, make
-from allocenv.wrappers.spaces import two_step_space
 from allocenv.wrappers.two_step import NO_CHOICE, PLACEMENT, TwoStepBatch, is_two_step
 
 Observations: TypeAlias = Mapping[str, Array]  # of B instances: every array has B rows
@@ -92,7 +91,7 @@ class Agent(ABC):
         """Return the parameters that pretrained weights are meant for."""
         return {}
 
-    def needs_sizes(self, problem: Problem) -> bool:
+    def has_fixed_sizes(self, problem: Problem) -> bool:
         """Return whether it is known to act only on the problem's present numbers of slots and bins."""
         return False
 
@@ -134,19 +133,3 @@ class ObservationPolicy:
     def _act(self, obs: Observations) -> Array:
         actions, self._state = self.agent.act(obs, self._state, None, self.deterministic)
         return actions
-
-
-def shapes_of(arrays: Mapping[str, Any], batched: bool = False) -> str:
-    """Describe the features of an observation or of its space, such as `slots (404, 14), bins (40, 9), ...`."""
-    keys = [key for key in ("slots", "bins", "context", "placements") if key in list(arrays)]
-    return ", ".join(f"{key} {tuple(arrays[key].shape[int(batched) :])}" for key in keys)
-
-
-def shapes_in(problem: Problem) -> str:
-    """Describe the features of a problem's observations, as `shapes_of` does."""
-    return shapes_of(two_step_space(problem.sizes).spaces)
-
-
-def misfit(name: str, expected: str, actual: str, advice: str = "Use the parameters of its training.") -> ValueError:
-    """Return the error for an agent that does not fit the environment."""
-    return ValueError(f"{name}: the agent expects {expected}, but the environment has {actual}. {advice}")

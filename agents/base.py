@@ -1,89 +1,136 @@
-"""The interface through which every agent is trained: phases made of units, a state to save, a policy to evaluate."""
+"""The interface through which every agent is trained: phases to run, a state to save and a policy to evaluate."""
 
-from collections.abc import Callable, Mapping
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, ClassVar, Protocol
+from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
+from allocenv.agents.acting import Agent
+from allocenv.agents.config import RunConfig
+from allocenv.agents.registry import agent_class
 from allocenv.core import Problem
+from allocenv.core.rollout import Policy
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # both import torch
     from stable_baselines3.common.logger import Logger
+    from torch import Tensor
 
-    from allocenv.agents.acting import Agent
-    from allocenv.agents.config import RunConfig
-    from allocenv.core.rollout import Policy
+#: A network's tensors by name.
+Weights: TypeAlias = Mapping[str, "Tensor"]
 
 
 @dataclass(frozen=True)
 class Phase:
-    """Training phase (imitation, ppo) made of units; a checkpoint can be taken between any two.
+    """One phase of training, such as imitation or PPO. A checkpoint can be taken between any two of its iterations.
 
-    Progress must be part of the agent's state: a resumed training reads `count` to know where to continue.
+    Args:
+        name: shown in the progress bar.
+        run_iteration: collects some experience and learns from it, such as one rollout and its update.
+        steps_done: returns the steps of experience learned from so far. It must depend only on the agent's
+            `state_dict`, because a resumed run reads it to know where to continue.
+        total_steps: the phase ends when `steps_done` reaches this.
     """
 
     name: str
-    unit: Callable[[], None]  # run one unit: a rollout and its update, or a chunk of an epoch
-    count: Callable[[], int]  # progress: steps of experience learned from
-    total: int  # the phase ends once `count` reaches this
+    run_iteration: Callable[[], None]
+    steps_done: Callable[[], int]
+    total_steps: int
 
     @property
-    def ended(self) -> bool:
-        return self.count() >= self.total
+    def is_finished(self) -> bool:
+        """Whether the phase has done all its steps."""
+        return self.steps_done() >= self.total_steps
 
 
-class Trainable(Protocol):
-    """Agent that learns to act on a problem.
+class Trainable(ABC):
+    """An agent that learns to act on a problem. Its constructor builds the networks and the environments.
 
-    Its best checkpoint is that with the best validation, unless it has an attribute `latest_is_best` that is true.
-    An attribute `unused_settings` names the keys of [train] that it has no use for; configs that set them are refused.
+    Args:
+        config: of the run.
+        problem: the problem to train on.
+        logger: receives the metrics for TensorBoard.
     """
 
-    Params: ClassVar[type[Any]]  # a frozen dataclass: the table [agent_params] of a config
-    config: "RunConfig"
+    #: The frozen dataclass of the config's table [agent_params]. `Annotated[int, msgspec.Meta(ge=1)]` gives a field a
+    #: range; `allocenv.agents.config.bounds` has the common ones.
+    Params: ClassVar[type[Any]]
+    #: Whether the latest checkpoint counts as the best, whatever its validation score.
+    latest_is_best: ClassVar[bool] = False
+    #: The keys of [train] that have no effect on this agent. A config that sets one is refused.
+    unused_settings: ClassVar[tuple[str, ...]] = ()
 
-    def __init__(self, config: "RunConfig", problem: Problem, logger: "Logger") -> None:
-        """Build networks and environments; metrics go to the SB3 logger."""
+    def __init__(self, config: RunConfig, problem: Problem, logger: "Logger") -> None:
+        self.config = config
+        self.problem = problem
+        self.logger = logger
 
     @property
+    @abstractmethod
     def phases(self) -> tuple[Phase, ...]:
-        """Training phases, in order."""
+        """The phases of training, in order."""
 
+    @abstractmethod
     def metrics(self) -> dict[str, float]:
         """Return recent means for the progress bar, such as `return`."""
 
-    def policy(self) -> "Policy":
+    @abstractmethod
+    def policy(self) -> Policy:
         """Return the policy to evaluate, with the current weights."""
 
-    def actor(self) -> "Agent":
-        """Return the same policy as an agent that acts on observations. Raises ValueError if it needs more."""
+    @abstractmethod
+    def actor(self) -> Agent:
+        """Return the same policy as an agent that acts on observations.
 
-    def state_dict(self) -> dict[str, Any]:
-        """Return everything that determines further training, except the global random state (Python, numpy, torch).
-
-        The entry `weights` is `weights()`.
+        Raises:
+            ValueError: the policy needs more than observations.
         """
 
+    @abstractmethod
+    def state_dict(self) -> dict[str, Any]:
+        """Return everything that determines further training, except the global generators of Python, NumPy and torch.
+
+        The entry `weights` must be the result of `weights()`.
+        """
+
+    @abstractmethod
     def load_state_dict(self, saved: dict[str, Any]) -> None:
-        """Continue exactly where `state_dict` was taken."""
+        """Resume exactly where `state_dict` was taken."""
 
-    def weights(self) -> Mapping[str, Any]:
-        """Return the tensors needed for acting, by name."""
+    @abstractmethod
+    def weights(self) -> Weights:
+        """Return the tensors that acting needs."""
 
-    def load_weights(self, weights: Mapping[str, Any]) -> None:
-        """Load what `weights` returned, to act or to continue training."""
+    @abstractmethod
+    def load_weights(self, weights: Weights) -> None:
+        """Load the result of `weights`, to act or to fine-tune."""
 
-    def close(self) -> None:
+    def close(self) -> None:  # noqa: B027 (most agents hold nothing to release)
         """Release threads and files."""
 
 
-Build = Callable[["RunConfig", Problem, "Logger"], Trainable]
+#: Builds the agent of a config, in this process (`build_agent`) or on a cluster.
+AgentBuilder: TypeAlias = Callable[[RunConfig, Problem, "Logger"], Trainable]
 
 
-def current_phase(phases: tuple[Phase, ...]) -> Phase | None:
-    """Return the first phase that has not ended, or None if the training is complete."""
-    return next((phase for phase in phases if not phase.ended), None)
+def build_agent(config: RunConfig, problem: Problem, logger: "Logger") -> Trainable:
+    """Build the config's agent in this process."""
+    trainable_class: type[Trainable] = agent_class(config.agent)
+    return trainable_class(config, problem, logger)
 
 
-def total_count(phases: tuple[Phase, ...]) -> int:
-    """Return the progress of the whole training: the step of its curves and checkpoints. It never decreases."""
-    return sum(phase.count() for phase in phases)
+def current_phase(phases: Iterable[Phase]) -> Phase | None:
+    """Return the first unfinished phase, or None if the training is complete."""
+    for phase in phases:
+        if not phase.is_finished:
+            return phase
+    return None
+
+
+def total_steps_done(phases: Iterable[Phase]) -> int:
+    """Return the steps of all phases together. Curves and checkpoints are numbered by it."""
+    return sum(phase.steps_done() for phase in phases)
+
+
+def is_due(previous_step: int, step: int, interval: int) -> bool:
+    """Return whether an iteration from `previous_step` to `step` has reached a new multiple of `interval`."""
+    return previous_step // interval < step // interval

@@ -9,7 +9,8 @@ import numpy as np
 import torch
 from torch import nn
 
-from allocenv.agents.acting import Agent, Observations, shapes_of
+from allocenv.agents.acting import Agent, Observations
+from allocenv.agents.shapes import describe_shapes
 from allocenv.core import Array
 from allocenv.wrappers.conversion import copy_row
 from allocenv.wrappers.two_step import PLACEMENT
@@ -109,7 +110,7 @@ def _call(name: str, function: Callable[..., Any], obs: Mapping[str, Any], **arg
         frames = traceback.extract_tb(error.__traceback__)
         frame = next((frame for frame in reversed(frames) if "site-packages" not in frame.filename), frames[-1])
         raise ValueError(
-            f"{name} failed on an observation with {shapes_of(obs)}: "
+            f"{name} failed on an observation with {describe_shapes(obs)}: "
             f"{type(error).__name__}: {error} ({frame.filename}, line {frame.lineno})."
         ) from error
 

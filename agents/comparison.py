@@ -9,12 +9,12 @@ from typing import NamedTuple
 import numpy as np
 from rich.table import Table
 
-from allocenv.agents.checkpoint import INVALID, SCORE, read_baselines
 from allocenv.agents.config import RunConfig
-from allocenv.agents.curves import evaluation_tag, read_scalars, with_problem
 from allocenv.agents.runs import group_names, group_seeds
-from allocenv.agents.tune import FILE as TRIALS
-from allocenv.agents.tune import PICTURE, read_trials
+from allocenv.agents.training.run_dir import read_baselines
+from allocenv.agents.training.tensorboard import evaluation_tag, read_scalars, with_problem
+from allocenv.agents.training.validation import INVALID, OBJECTIVE
+from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
 from allocenv.core.result_files import FILE, read_results
 from allocenv.evaluation.charts import Curve
 from allocenv.evaluation.html import Chapter, Search, page
@@ -47,9 +47,9 @@ def run_comparison(
                 raise ValueError(f"Expected a folder with {FILE} or a run folder, got {folder}, which is not there.")
             if (folder / "config.toml").is_file():
                 trainings.append(read_training(folder))
-            elif (folder / TRIALS).is_file():
+            elif (folder / TRIALS_TABLE).is_file():
                 head, rows = read_trials(folder)
-                searches.append(Search(folder.name, head, rows, (folder / PICTURE).read_bytes()))
+                searches.append(Search(folder.name, head, rows, (folder / TRIALS_PLOT).read_bytes()))
             else:
                 chapters.append(Chapter(read_results(folder), folder if folder.is_dir() else folder.parent))
         except (ValueError, OSError) as error:
@@ -86,7 +86,7 @@ def run_comparison(
 
 def _with_contents(folders: Sequence[Path]) -> list[Path]:
     """Return the folders; those that only hold others, such as `runs`, are replaced by these."""
-    markers = ("config.toml", TRIALS, FILE)
+    markers = ("config.toml", TRIALS_TABLE, FILE)
     expanded = []
     for folder in folders:
         holders = {file.parent for marker in markers for file in folder.rglob(marker)}
@@ -179,7 +179,7 @@ def read_training(run: Path) -> Training:
         InputError: the folder holds no evaluations.
     """
     config = RunConfig.load(run / "config.toml")
-    tag = with_problem(evaluation_tag(SCORE), config.problem)
+    tag = with_problem(evaluation_tag(OBJECTIVE), config.problem)
     ours = read_scalars(run / "tensorboard", tag)
     if not ours:
         raise InputError(str(run / "tensorboard"), tag, 0, "at least one evaluation")

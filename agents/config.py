@@ -60,7 +60,7 @@ _KINDS: dict[str, tuple[tuple[type, ...], str]] = {
 
 
 @dataclass(frozen=True)
-class Range:
+class SearchRange:
     """Search range: numbers from `low` to `high`, in steps or on a logarithmic scale, or `choices`.
 
     Numbers are integers if `low`, `high` and `step` are.
@@ -109,7 +109,7 @@ class Range:
         return trial.suggest_float(key, self.low, self.high, step=self.step, log=self.log)
 
 
-def read_range(value: Any) -> Range:
+def read_range(value: Any) -> SearchRange:
     """Read a range from its config entry. Raises ValueError, which says what was expected."""
     if not isinstance(value, Mapping):
         raise ValueError("a table with low and high, or choices")
@@ -123,7 +123,7 @@ def read_range(value: Any) -> Range:
     if "choices" in value and (not choices or not all(isinstance(x, Scalar) for x in choices)):
         raise ValueError("choices to be a list of numbers, texts or truth values")
     entries: dict[str, Any] = {**value, "choices": choices}
-    return Range(**entries)
+    return SearchRange(**entries)
 
 
 @dataclass(frozen=True)
@@ -166,7 +166,7 @@ class RunConfig:
     params: Mapping[str, Any] = field(default_factory=dict)
     train: TrainConfig = field(default_factory=TrainConfig)
     agent_params: Any = None  # the agent's Params
-    search: Mapping[str, Range] = field(default_factory=dict, compare=False)  # dotted key -> range; not written
+    search: Mapping[str, SearchRange] = field(default_factory=dict, compare=False)  # dotted key -> range; not written
     init: str | None = None  # the weights that training starts from
 
     def __post_init__(self) -> None:
@@ -336,7 +336,7 @@ def read_toml(path: Path) -> dict[str, Any]:
         raise ConfigError(str(path), "the file", str(problem), "TOML") from None
 
 
-def param_texts(params: Mapping[str, Any]) -> tuple[str, ...]:
+def format_assignments(params: Mapping[str, Any]) -> tuple[str, ...]:
     """Return a problem's parameters in the format that `parse_assignments` takes."""
     return tuple(f"{key}={_toml_value(value)}" for key, value in params.items())
 
@@ -401,7 +401,7 @@ def _read_agent(agent: Any, source: str) -> str:
     return name
 
 
-def _read_search(values: Mapping[str, Any], agent_params: Any, source: str) -> dict[str, Range]:
+def _read_search(values: Mapping[str, Any], agent_params: Any, source: str) -> dict[str, SearchRange]:
     """Return the search ranges by dotted key; both ends of each are validated like config values."""
     kinds = {"params": PROBLEMS[values["problem"]], "train": TrainConfig, "agent_params": type(agent_params)}
     ranges = {}
@@ -530,15 +530,17 @@ if sys.version_info >= (3, 11):
 else:
     import tomli as tomllib
 
-FOLDER = Path(__file__).resolve().parents[1] / "configs"  # beside `agents`, in the repository and where installed
+CONFIG_FOLDER = (
+    Path(__file__).resolve().parents[1] / "configs"
+)  # beside `agents`, in the repository and where installed
 
 
 def config_names() -> list[str]:
     """Return the names of all configs that ship with the library."""
-    return sorted(path.relative_to(FOLDER).with_suffix("").as_posix() for path in FOLDER.glob("*/*.toml"))
+    return sorted(path.relative_to(CONFIG_FOLDER).with_suffix("").as_posix() for path in CONFIG_FOLDER.glob("*/*.toml"))
 
 
-def trainable(problem: str) -> dict[str, str]:
+def configs_for_problem(problem: str) -> dict[str, str]:
     """Return a problem's configs for `allocenv train`: name -> agent."""
     configs = {name: tomllib.loads(read_text(find_config(name))) for name in config_names()}
     return {name: config["agent"] for name, config in configs.items() if config.get("problem") == problem}
@@ -554,7 +556,7 @@ def find_config(config: str | os.PathLike[str]) -> Path:
     if path.is_file():
         return path
     if path.as_posix() in names:
-        return FOLDER / f"{path.as_posix()}.toml"
+        return CONFIG_FOLDER / f"{path.as_posix()}.toml"
     name = path.with_suffix("").as_posix().removeprefix("configs/")
     near = [name] if name in names else get_close_matches(name, names, 3)
     hint = f"nearest: {', '.join(near)}" if near else "`allocenv list` names them"

@@ -12,7 +12,7 @@ import torch
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.base import Phase
+from allocenv.agents.base import Phase, Trainable
 from allocenv.agents.config import ConfigError, RunConfig, in_range
 from allocenv.core import Array, Problem
 from allocenv.core.rollout import Policy
@@ -104,7 +104,7 @@ class EvolutionParams:
         in_range(self, "least_step_size", 0, self.step_size)
 
 
-class EvolutionAgent:
+class EvolutionAgent(Trainable):
     """Evolution strategy agent, evaluated at the average of the latest means of its search distribution."""
 
     Params = EvolutionParams

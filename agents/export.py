@@ -19,10 +19,10 @@ from torch import Tensor, nn
 
 from allocenv.agents.base import Trainable
 from allocenv.agents.config import RunConfig
-from allocenv.agents.pretrained import stored_names
-from allocenv.agents.train import Validation
 from allocenv.agents.trained import TrainedAgent
+from allocenv.agents.training.validation import Validation
 from allocenv.agents.two_stage.generalist import GeneralistAgent
+from allocenv.agents.weights import canonical_names
 from allocenv.core import Array, Problem
 from allocenv.core.rollout import rollout
 from allocenv.utils.checksums import read_verified, with_checksum
@@ -87,7 +87,8 @@ def _offer(config: RunConfig, only: Sequence[str]) -> dict[str, Any]:
 
 def _write(named: Mapping[str, torch.Tensor], name: str, card: dict[str, Any], folder: Path) -> Path:
     weights = {
-        key: named[key].detach().to(torch.float32).contiguous() for key in dict.fromkeys(stored_names(named).values())
+        key: named[key].detach().to(torch.float32).contiguous()
+        for key in dict.fromkeys(canonical_names(named).values())
     }
     path = folder / f"{name}.safetensors"
     write_atomically(path, save(weights))

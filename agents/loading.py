@@ -10,7 +10,7 @@ from torch import nn
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.callables import FunctionAgent, ModuleAgent, PredictorAgent
-from allocenv.agents.pretrained import FOLDER, cards
+from allocenv.agents.pretrained.catalog import PRETRAINED_FOLDER, model_cards
 from allocenv.agents.runs import find_runs, is_run
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.trained import TrainedAgent
@@ -33,8 +33,8 @@ def load(source: Any) -> Agent:
         return TrainedAgent.from_weights(path)
     if path.is_file() and path.suffix == ".zip":
         return SB3Model.read(path)
-    if text in cards():
-        return TrainedAgent.from_weights(FOLDER / f"{text}.safetensors")
+    if text in model_cards():
+        return TrainedAgent.from_weights(PRETRAINED_FOLDER / f"{text}.safetensors")
     if is_import_path(text):
         return _wrap(import_object(text), text)
 
@@ -51,7 +51,7 @@ def _hint(path: Path) -> str:
         return f" (did you mean `{path}.zip`?)"
     if path.exists():
         return ""
-    return f"; there is no such file{did_you_mean(str(path), cards())}"
+    return f"; there is no such file{did_you_mean(str(path), model_cards())}"
 
 
 def _wrap(source: Any, name: str) -> Agent:

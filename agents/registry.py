@@ -1,15 +1,11 @@
-"""The agents that a config can name. Their modules import torch, so each is loaded on demand."""
+"""The agents that a config can name.
+
+They are listed as `module:Class`, like Gymnasium's entry points: their modules import torch, which takes seconds, and
+the config, which looks them up here.
+"""
 
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Any
-
-from allocenv.agents.base import Trainable
-from allocenv.core import Problem
-
-if TYPE_CHECKING:
-    from stable_baselines3.common.logger import Logger
-
-    from allocenv.agents.config import RunConfig
+from typing import Any
 
 AGENTS = {
     "two_stage": "allocenv.agents.two_stage.agent:TwoStageAgent",
@@ -19,22 +15,27 @@ AGENTS = {
     "preassign": "allocenv.agents.preassign.agent:PreassignAgent",
     "evolution": "allocenv.agents.evolution:EvolutionAgent",
 }
-FORMER_AGENTS = {"a2c": "stable_baselines3:A2C", "dqn": "stable_baselines3:DQN", "qr_dqn": "sb3_contrib:QRDQN"}
-_SB3_FACTORY = "allocenv.agents.sb3.algorithms:agent_for"
+
+#: Agents that used to be built in, and the algorithms to name instead.
+FORMER_AGENTS = {
+    "a2c": "stable_baselines3:A2C",
+    "dqn": "stable_baselines3:DQN",
+    "qr_dqn": "sb3_contrib:QRDQN",
+}
+
+_SB3_AGENT_FACTORY = "allocenv.agents.sb3.algorithms:agent_for"
 
 
-def agent_class(name: str) -> Any:
-    """Return the `Trainable` class of a built-in agent, or of an SB3 algorithm named `module:Class`.
+def agent_class(name: str) -> type[Any]:
+    """Return the subclass of `Trainable` for a built-in agent, or for an SB3 algorithm given as `module:Class`.
 
     Raises:
         ValueError: the class cannot be imported, or is not an algorithm that `train` can run.
     """
+    trainable_class: type[Any]
     if name in AGENTS:
-        return resolve_name(AGENTS[name])
-    return resolve_name(_SB3_FACTORY)(name)
-
-
-def build_agent(config: "RunConfig", problem: Problem, logger: "Logger") -> Trainable:
-    """Build the config's agent in this process."""
-    agent: Trainable = agent_class(config.agent)(config, problem, logger)
-    return agent
+        trainable_class = resolve_name(AGENTS[name])
+    else:
+        agent_for = resolve_name(_SB3_AGENT_FACTORY)
+        trainable_class = agent_for(name)
+    return trainable_class

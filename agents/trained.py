@@ -10,12 +10,15 @@ from safetensors import SafetensorError
 from safetensors.torch import load_file
 from stable_baselines3.common.logger import Logger
 
-from allocenv.agents.acting import Agent, Observations, misfit, shapes_in, shapes_of
-from allocenv.agents.base import Trainable
-from allocenv.agents.checkpoint import find_checkpoint, read_checkpoint, undisturbed
-from allocenv.agents.config import RunConfig, param_texts
-from allocenv.agents.pretrained import FOLDER, stored_names
-from allocenv.agents.registry import build_agent
+from allocenv.agents.acting import Agent, Observations
+from allocenv.agents.base import Trainable, build_agent
+from allocenv.agents.config import RunConfig, format_assignments
+from allocenv.agents.pretrained.catalog import PRETRAINED_FOLDER
+from allocenv.agents.shapes import describe_problem_shapes, describe_shapes, shape_mismatch
+from allocenv.agents.training.checkpoint import read_checkpoint
+from allocenv.agents.training.random_state import preserve_rng_state
+from allocenv.agents.training.run_dir import find_checkpoint
+from allocenv.agents.weights import match_weights
 from allocenv.core import Array, Instance, Problem
 from allocenv.core.rollout import Policy
 from allocenv.evaluation.leakage import trained_on
@@ -76,7 +79,7 @@ class TrainedAgent(Agent):
         if card.get("weights_checksum", actual) != actual:
             raise InputError(str(file), "checksum", actual, f"that in {card_file.name}: the file is damaged")
 
-        is_pretrained = file.parent.samefile(FOLDER)
+        is_pretrained = file.parent.samefile(PRETRAINED_FOLDER)
         return cls(RunConfig.from_dict(values, str(card_file)), weights, file.stem, card if is_pretrained else None)
 
     @cached_property
@@ -114,9 +117,9 @@ class TrainedAgent(Agent):
             return {key: value for key, value in config.params.items() if key not in problem_class.sampling_params}
         return dict(offer["params"])
 
-    def needs_sizes(self, problem: Problem) -> bool:
+    def has_fixed_sizes(self, problem: Problem) -> bool:
         has_own_policy = getattr(self.config.agent_params, "policy", None) is not None
-        return has_own_policy and self.build(problem).actor().needs_sizes(problem)
+        return has_own_policy and self.build(problem).actor().has_fixed_sizes(problem)
 
     def was_trained_on(self, problem: Problem, instances: Sequence[Instance]) -> bool:
         return trained_on(problem, self.config_for(type(problem)).make_problem(), instances, self.config.seed)
@@ -133,14 +136,14 @@ class TrainedAgent(Agent):
         if key in self._built:
             return self._built[key]
 
-        with undisturbed():
+        with preserve_rng_state():
             trainable = build_agent(config.for_acting(), problem, Logger(None, []))
         try:
-            trainable.load_weights(fit_weights(self.weights, trainable.weights()))
+            trainable.load_weights(match_weights(self.weights, trainable.weights()))
         except ValueError as error:
             if config.make_problem().sizes != problem.sizes:
                 self.build(config.make_problem())  # raises if the weights fit no environment
-                raise self._misfit([config], shapes_in(problem)) from None
+                raise self._misfit([config], describe_problem_shapes(problem)) from None
             raise ValueError(
                 f"{self.name}: the network or the features have changed since its training: {error}."
             ) from None
@@ -169,29 +172,14 @@ class TrainedAgent(Agent):
             problem = config.make_problem()
             if _feature_counts(two_step_space(problem.sizes).spaces) == _feature_counts(obs):
                 return self.build(problem).actor()
-        raise self._misfit(self.configs, shapes_of(obs, batched=True))
+        raise self._misfit(self.configs, describe_shapes(obs, batched=True))
 
     def _misfit(self, configs: list[RunConfig], actual: str) -> ValueError:
-        expected = " or ".join(shapes_in(config.make_problem()) for config in configs)
+        expected = " or ".join(describe_problem_shapes(config.make_problem()) for config in configs)
         trainings = [
-            f"{config.problem} with {', '.join(param_texts(config.params)) or 'defaults'}" for config in configs
+            f"{config.problem} with {', '.join(format_assignments(config.params)) or 'defaults'}" for config in configs
         ]
-        return misfit(self.name, expected, actual, f"It was trained on {'; '.join(trainings)}.")
-
-
-def fit_weights(stored: Mapping[str, Any], expected: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the stored tensors under all the expected names; an exported file holds shared tensors only once.
-
-    Raises:
-        ValueError: a name or a shape differs.
-    """
-    weights = {name: stored[first] for name, first in stored_names(expected).items() if first in stored} | dict(stored)
-    for name in sorted(weights.keys() | expected.keys()):
-        if name not in weights or name not in expected:
-            raise ValueError(f"{name} is only in the {'file' if name in weights else 'network'}")
-        if weights[name].shape != expected[name].shape:
-            raise ValueError(f"{name} has shape {tuple(weights[name].shape)}, expected {tuple(expected[name].shape)}")
-    return weights
+        return shape_mismatch(self.name, expected, actual, f"It was trained on {'; '.join(trainings)}.")
 
 
 def _feature_counts(arrays: Mapping[str, Any]) -> tuple[int, ...]:

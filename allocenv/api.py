@@ -13,7 +13,8 @@ from typing import Any, TypeAlias
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.config import RunConfig
-from allocenv.agents.engines import Choice, agent_builder
+from allocenv.agents.engines.builders import agent_builder
+from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.evaluation.job import EvaluationJob
 from allocenv.agents.evaluation.runner import run_evaluation
 from allocenv.agents.evaluation.setting import choose_setting
@@ -68,8 +69,10 @@ def train(
         ValueError: a setting is invalid or would have no effect, or the folder holds a run of another config.
         KeyboardInterrupt: the training was interrupted; it has saved a checkpoint.
     """
-    from allocenv.agents import train as training
-    from allocenv.agents.checkpoint import read_header
+    from allocenv.agents.training import loop
+    from allocenv.agents.training.baselines import start_baselines
+    from allocenv.agents.training.checkpoint import read_header
+    from allocenv.agents.training.validation import Validation
 
     run_config = RunConfig.load(config, overrides or (), seed)
     if init is not None:
@@ -78,13 +81,13 @@ def train(
         run_config = replace(run_config, init=os.fspath(init))
 
     folder = run_config.folder(Path(out))
-    validation = training.Validation(run_config.make_problem(), run_config.train.n_eval_episodes)
+    validation = Validation(run_config.make_problem(), run_config.train.n_eval_episodes)
     validation_key = checksum(f"{validation.problem!r} {len(validation.instances)}")[:6]
     baselines_folder = folder.parents[1] / f"baselines-{validation_key}"
-    baselines = partial(training.reference_lines, validation, baselines_folder / "cache")
+    baselines = partial(start_baselines, validation, baselines_folder / "cache")
 
     with agent_builder(run_config, engine, address, env_runners, learners) as build:
-        result = training.train(
+        result = loop.train(
             run_config, folder, progress, resume, validation, baselines, build, baselines_folder=baselines_folder
         )
 
@@ -175,7 +178,7 @@ def evaluate(
     if animate and out is None:
         raise ValueError("--animate: expected --out with it, the folder for the animation.")
 
-    choice = Choice(engine, address, processes)
+    choice = EngineOptions(engine, address, processes)
     folder = None if out is None else Path(out)
     if folder is not None:
         validate_folder(folder)

@@ -14,9 +14,10 @@ import numpy as np
 import pytest
 
 from allocenv import Allocator, load
-from allocenv.agents.checkpoint import CheckpointError, Checkpoints, find_checkpoint, read_checkpoint, read_header
 from allocenv.agents.config import RunConfig
-from allocenv.agents.train import train
+from allocenv.agents.training.checkpoint import CheckpointError, Checkpoints, read_checkpoint, read_header
+from allocenv.agents.training.loop import train
+from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.cli.app import app
 from allocenv.core.result_files import read_results, write_results
 from allocenv.core.results import Results, Row

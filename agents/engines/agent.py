@@ -12,11 +12,11 @@ from ray.exceptions import RayError
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.base import Phase
+from allocenv.agents.base import Phase, Trainable
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.rllib import RolloutPPO, build_algorithm
 from allocenv.agents.registry import agent_class
-from allocenv.agents.sb3.base import OnPolicyAgent
+from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
@@ -25,7 +25,7 @@ AGENTS = ("two_stage", "ppo", "maskable_ppo")  # agents that train with PPO
 TRIES = 3  # attempts at a unit, each with fresh learners
 
 
-class RayAgent:
+class RayAgent(Trainable):
     """Agent of a config whose PPO is distributed over a cluster.
 
     Each unit of PPO is a rollout by `runners` and an update by `learners`. Weights and optimiser state return to the
@@ -46,9 +46,9 @@ class RayAgent:
     def phases(self) -> tuple[Phase, ...]:
         """Phases of the local agent; the last one, PPO, runs on the cluster."""
         *before, ppo = self.local.phases
-        return (*before, replace(ppo, unit=self.unit))
+        return (*before, replace(ppo, run_iteration=self.run_iteration))
 
-    def unit(self) -> None:
+    def run_iteration(self) -> None:
         """Collect a rollout and update on it; retry with fresh learners if one is lost."""
         model, params = self.local.model, self.config.agent_params
         steps = model.num_timesteps + params.n_steps * self.config.train.n_envs
@@ -60,7 +60,7 @@ class RayAgent:
         model.ep_info_buffer.extend(episodes)
         for name, value in {**figures, "learning_rate": rate}.items():
             model.logger.record(f"train/{name}", value)
-        self.local.record_episodes()
+        self.local.log_episodes()
 
     def metrics(self) -> dict[str, float]:
         return self.local.metrics()

@@ -35,7 +35,7 @@ from torch.nn.functional import mse_loss
 
 from allocenv.agents.config import MAX_SEED, RunConfig
 from allocenv.agents.registry import agent_class
-from allocenv.agents.sb3.base import OnPolicyAgent
+from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams
 
 MASKS, ENTROPY = "action_masks", "entropy"

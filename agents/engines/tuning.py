@@ -7,10 +7,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from allocenv.agents.config import Range, RunConfig
+from allocenv.agents.config import RunConfig, SearchRange
 from allocenv.agents.engines.cluster import connected
-from allocenv.agents.train import Validation, train
-from allocenv.agents.tune import COMPLETE, FAILED, PRUNED, Trial, lowest, trial_config
+from allocenv.agents.training.loop import train
+from allocenv.agents.training.validation import Validation
+from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, Trial, best_score, trial_config
 
 FAILURES = 3  # of a trial's worker before the trial counts as failed; after each, the trial resumes
 SHARE_KEPT = 3  # one in this many trials is promoted to the next rung of ASHA
@@ -72,7 +73,7 @@ def _tuner(trainable: Any, config: RunConfig, store: Path, n_trials: int, progre
     )
 
 
-def _suggest(search: Mapping[str, Range], trial: Any) -> None:
+def _suggest(search: Mapping[str, SearchRange], trial: Any) -> None:
     for key, values in search.items():
         values.suggest(trial, key)
 
@@ -91,7 +92,7 @@ def _run_trial(values: dict[str, Any], run: RunConfig, folder: Path) -> None:
     changed = trial_config(run, f"{run.name}-{name}", values)
     validation = Validation(problem, run.train.n_eval_episodes)
     result = train(changed, folder / name, False, evaluate=validation, report=report)
-    tune.report({"step": result.step, "objective": lowest(result), "whole": True})
+    tune.report({"step": result.step, "objective": best_score(result), "whole": True})
 
 
 def _told(result: Any, config: RunConfig) -> Trial:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.config import param_texts
+from allocenv.agents.config import format_assignments
 from allocenv.agents.evaluation.setting import Setting
 from allocenv.agents.pretrained.solvers import needed_params, pretrained_solvers
 from allocenv.core.clock import counted
@@ -116,7 +116,9 @@ class EvaluationJob:
         }
         for name in self.against.split(","):
             if name not in specs and (needed := needed_params(name, problem)):
-                raise ValueError(f"--against {name}: its weights need --set {' --set '.join(param_texts(needed))}.")
+                raise ValueError(
+                    f"--against {name}: its weights need --set {' --set '.join(format_assignments(needed))}."
+                )
 
         names = parse_names(self.against, specs, "--against")
         return {name: Entry([specs[name].solver], _kind(name, specs[name])) for name in names}

@@ -3,7 +3,7 @@
 from functools import cache, partial
 from pathlib import Path
 
-from allocenv.agents.engines import Choice
+from allocenv.agents.engines.options import EngineOptions
 from allocenv.agents.evaluation.job import SAMPLED, EvaluationJob
 from allocenv.core.results import Results as Records
 from allocenv.evaluation.benchmark import Benchmark, draw_plan
@@ -19,7 +19,7 @@ from allocenv.utils.provenance import provenance
 
 
 def run_evaluation(
-    job: EvaluationJob, engine: Choice, reference: str | None, out: Path | None, animate: bool
+    job: EvaluationJob, engine: EngineOptions, reference: str | None, out: Path | None, animate: bool
 ) -> Results:
     """Run the job and return its results. With `out`, write them there, and resume what an earlier call left."""
     console = report_console(force_jupyter=False)

@@ -68,7 +68,7 @@ def choose_setting(
 
     # Instances from elsewhere may have other resources, so only the problem's own are tried in its present arrays.
     bare = [instance for _, instance in labelled]
-    has_fixed_size = any(agent.needs_sizes(problem) for agent in agents)
+    has_fixed_size = any(agent.has_fixed_sizes(problem) for agent in agents)
     fitted = problem.for_instances(bare) if set_name == GIVEN and not has_fixed_size else with_room_for(problem, bare)
     if not (has_fixed_size and fitted is problem):  # else the parameters give the agent its spaces
         check_params_used(problem, params, set_name)

@@ -14,7 +14,7 @@ import torch
 from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.utils import set_random_seed
 
-from allocenv.agents.base import Phase
+from allocenv.agents.base import Phase, Trainable
 from allocenv.agents.config import ConfigError, RunConfig, in_range
 from allocenv.agents.preassign.actor import PreassignActor
 from allocenv.agents.preassign.learner import Learner
@@ -55,7 +55,7 @@ class PreassignParams:
         in_range(self, "tau", 0, 1)
 
 
-class PreassignAgent:
+class PreassignAgent(Trainable):
     """Agent that pre-assigns entities to tasks, then selects teams."""
 
     Params = PreassignParams
@@ -79,9 +79,11 @@ class PreassignAgent:
 
     @property
     def phases(self) -> tuple[Phase, ...]:
-        return (Phase("preassign", self.unit, lambda: self.units * self.batch.n, self.config.train.total_steps),)
+        return (
+            Phase("preassign", self.run_iteration, lambda: self.units * self.batch.n, self.config.train.total_steps),
+        )
 
-    def unit(self) -> None:
+    def run_iteration(self) -> None:
         """Play a batch of fresh episodes to the end, sampling actions, and learn after every decision."""
         batch, problem = self.batch, self.problem
         batch.seed(self.config.seed + 1_000_003 * (self.units + 1))  # above every seed of evaluation instances

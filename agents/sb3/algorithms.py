@@ -8,7 +8,9 @@ from stable_baselines3.common.base_class import BaseAlgorithm
 from stable_baselines3.common.off_policy_algorithm import OffPolicyAlgorithm
 from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
 
-from allocenv.agents.sb3.base import OffPolicyAgent, OnPolicyAgent, SB3Agent
+from allocenv.agents.sb3.base import SB3Agent
+from allocenv.agents.sb3.off_policy import OffPolicyAgent
+from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import SetPPOParams, params_class
 from allocenv.utils.imports import import_subclass
 

@@ -12,19 +12,19 @@ from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.utils import LinearSchedule, set_random_seed
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.base import Phase
+from allocenv.agents.base import Phase, Trainable
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.sb3.params import algorithm_parameters
 from allocenv.agents.sb3.policy_choice import choose_policy
-from allocenv.core import Array, Problem
+from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 from allocenv.wrappers.sb3 import make_sb3
 
 _POLICY_PARTS = ("policy", "policy.optimizer")
 
 
-class SB3Agent:
+class SB3Agent(Trainable):
     """SB3 algorithm on the native VecEnv; subclasses add what is specific to on- or off-policy algorithms."""
 
     algorithm: ClassVar[type[BaseAlgorithm]]
@@ -47,7 +47,7 @@ class SB3Agent:
                 seed=config.seed,
                 device=train.device,
                 policy_kwargs=policy_kwargs,
-                **self.arguments(),
+                **self.algorithm_kwargs(),
             )
         except (AssertionError, TypeError) as error:  # SB3 checks spaces and arguments by assertions
             expected = f"an algorithm that accepts this environment and these [agent_params] ({error})"
@@ -58,7 +58,7 @@ class SB3Agent:
         self._callback.on_training_start({}, {})
         self._initial_numbers = self._numbers()
 
-    def arguments(self) -> dict[str, Any]:
+    def algorithm_kwargs(self) -> dict[str, Any]:
         """Return the arguments of the algorithm: the learning rate and the fields of Params that it accepts."""
         train = self.config.train
         rate = LinearSchedule(train.learning_rate, 0.0, 1.0) if train.learning_rate_decay else train.learning_rate
@@ -76,13 +76,13 @@ class SB3Agent:
     def phases(self) -> tuple[Phase, ...]:
         """Single phase: the algorithm's own loop."""
         name = self.config.agent_name
-        return (Phase(name, self.unit, lambda: int(self.model.num_timesteps), self.config.train.total_steps),)
+        return (Phase(name, self.run_iteration, lambda: int(self.model.num_timesteps), self.config.train.total_steps),)
 
-    def unit(self) -> None:
+    def run_iteration(self) -> None:
         """Collect experience and learn from it, once."""
         raise NotImplementedError
 
-    def record_episodes(self) -> None:
+    def log_episodes(self) -> None:
         """Log the latest finished episodes: return, length and the problem's metrics."""
         means = self._episode_means()
         for key, value in means.items():
@@ -149,77 +149,6 @@ class SB3Agent:
         episodes = list(self.model.ep_info_buffer)
         names = [name for name in episodes[0] if name != "t"] if episodes else []
         return {name: float(np.mean([episode[name] for episode in episodes])) for name in names}
-
-
-class OnPolicyAgent(SB3Agent):
-    """On-policy algorithm such as PPO: a unit is one rollout and the update on it."""
-
-    def unit(self) -> None:
-        model = self.model
-        model.collect_rollouts(self.env, self._callback, model.rollout_buffer, model.n_steps)
-        model._update_current_progress_remaining(model.num_timesteps, self.config.train.total_steps)
-        model.train()
-        self.record_episodes()
-
-
-class OffPolicyAgent(SB3Agent):
-    """Off-policy algorithm such as DQN: a unit alternates steps and updates for `unit_steps` steps."""
-
-    def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
-        super().__init__(config, problem, logger)
-        self._sample_any_action = self.model._sample_action
-        self.model._sample_action = self._sample_legal_action
-
-    def _sample_legal_action(self, *args: Any, **kwargs: Any) -> tuple[Array, Array]:
-        """Explore among legal actions. SB3 explores among all, of which most are illegal here."""
-        actions, _ = self._sample_any_action(*args, **kwargs)
-        masks = self.model._last_obs["action_mask"]
-        for row in np.flatnonzero(masks[np.arange(len(actions)), actions] == 0):
-            actions[row] = self.model.action_space.sample(masks[row])
-        return actions, actions
-
-    def unit(self) -> None:
-        model = self.model
-        end = min(model.num_timesteps + self.config.agent_params.unit_steps, self.config.train.total_steps)
-        while model.num_timesteps < end:
-            rollout = model.collect_rollouts(
-                self.env,
-                train_freq=model.train_freq,
-                callback=self._callback,
-                learning_starts=model.learning_starts,
-                replay_buffer=model.replay_buffer,
-            )
-            n_updates = model.gradient_steps if model.gradient_steps >= 0 else rollout.episode_timesteps
-            if model.num_timesteps > model.learning_starts and n_updates:
-                model.train(batch_size=model.batch_size, gradient_steps=n_updates)
-
-        self.record_episodes()
-
-    def state_dict(self) -> dict[str, Any]:
-        buffer = self.model.replay_buffer
-        filled = buffer.size()
-        arrays = {name: array[:filled] for name, array in _arrays(buffer).items()}
-        return super().state_dict() | {"replay": {"pos": buffer.pos, "full": buffer.full, "arrays": arrays}}
-
-    def load_state_dict(self, saved: dict[str, Any]) -> None:
-        super().load_state_dict(saved)
-        buffer = self.model.replay_buffer
-        buffer.pos, buffer.full = saved["replay"]["pos"], saved["replay"]["full"]
-        for name, array in _arrays(buffer).items():
-            kept = saved["replay"]["arrays"][name]
-            array[: len(kept)] = kept
-
-
-def _arrays(buffer: Any) -> dict[str, Array]:
-    """Return the arrays of a replay buffer by name; those of a Dict observation are `observations.<key>`."""
-    named: dict[str, Array] = {}
-    for name in ("observations", "next_observations", "actions", "rewards", "dones", "timeouts"):
-        value = getattr(buffer, name)
-        if isinstance(value, dict):
-            named |= {f"{name}.{key}": array for key, array in value.items()}
-        else:
-            named[name] = value
-    return named
 
 
 def _check_device(config: RunConfig) -> None:

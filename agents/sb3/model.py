@@ -16,7 +16,8 @@ from stable_baselines3.common.torch_layers import CombinedExtractor
 from stable_baselines3.common.utils import ConstantSchedule
 from stable_baselines3.common.vec_env import VecNormalize
 
-from allocenv.agents.acting import Agent, Observations, misfit, shapes_of
+from allocenv.agents.acting import Agent, Observations
+from allocenv.agents.shapes import describe_shapes, shape_mismatch
 from allocenv.core import Array, Problem, Sizes
 from allocenv.utils.errors import InputError
 from allocenv.wrappers.spaces import n_choices, observation_space, two_step_space
@@ -41,7 +42,7 @@ class SB3Model(Agent):
         space = network.observation_space
         if not isinstance(space, spaces.Dict):
             advice = "If it was trained under a wrapper, pass a function that transforms the observation and calls it."
-            raise misfit(name, f"one array {space.shape}", "a dictionary of arrays", advice)
+            raise shape_mismatch(name, f"one array {space.shape}", "a dictionary of arrays", advice)
 
         self.network = network
         self.arguments = arguments
@@ -94,7 +95,7 @@ class SB3Model(Agent):
         masks = {"action_masks": self._masks(obs)} if isinstance(network, MaskableActorCriticPolicy) else {}
         return network.predict(inputs, state, episode_start, deterministic, **masks)
 
-    def needs_sizes(self, problem: Problem) -> bool:
+    def has_fixed_sizes(self, problem: Problem) -> bool:
         return any(isinstance(module, CombinedExtractor) for module in self.network.modules())
 
     def _masks(self, obs: Observations) -> Array:
@@ -109,7 +110,7 @@ class SB3Model(Agent):
         if all(key in obs and obs[key].shape[1:] == part.shape for key, part in self.space.items()):
             return self.network
 
-        error = misfit(self.name, shapes_of(self.space.spaces), shapes_of(obs, batched=True))
+        error = shape_mismatch(self.name, describe_shapes(self.space.spaces), describe_shapes(obs, batched=True))
         if set(obs) != set(self.space) or self.two_step is False:
             raise error
         if self.normalizer is not None and self.normalizer.norm_obs:

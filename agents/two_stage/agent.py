@@ -28,7 +28,7 @@ from torch.nn.functional import cross_entropy, mse_loss
 from allocenv.agents.acting import Agent
 from allocenv.agents.base import Phase
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.sb3.base import OnPolicyAgent
+from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, ForwardPass, Widths
 from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy, placements_of
@@ -395,9 +395,9 @@ class TwoStageAgent(OnPolicyAgent):
     def choose_policy(self) -> tuple[Any, dict[str, Any]]:
         return TwoStageActorCritic, {"stage_two": self.stage_two, "network": self.network}
 
-    def arguments(self) -> dict[str, Any]:
+    def algorithm_kwargs(self) -> dict[str, Any]:
         buffer = {"stage_two": self.stage_two, "macro_credit": self.config.agent_params.macro_credit}
-        return super().arguments() | {"rollout_buffer_class": TwoStageBuffer, "rollout_buffer_kwargs": buffer}
+        return super().algorithm_kwargs() | {"rollout_buffer_class": TwoStageBuffer, "rollout_buffer_kwargs": buffer}
 
     @property
     def phases(self) -> tuple[Phase, ...]:

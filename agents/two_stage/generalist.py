@@ -16,12 +16,12 @@ from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.utils import set_random_seed
 from torch import Tensor, nn
 
-from allocenv.agents.acting import Agent, misfit, shapes_in
-from allocenv.agents.base import Phase, total_count
-from allocenv.agents.checkpoint import SCORE, score
-from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, param_texts
-from allocenv.agents.curves import ProblemLogger
-from allocenv.agents.train import Validation, is_due
+from allocenv.agents.acting import Agent
+from allocenv.agents.base import Phase, Trainable, is_due, total_steps_done
+from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, format_assignments
+from allocenv.agents.shapes import describe_problem_shapes, shape_mismatch
+from allocenv.agents.training.tensorboard import ProblemLogger
+from allocenv.agents.training.validation import OBJECTIVE, Validation, validation_score
 from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.agent import TwoStageAgent
 from allocenv.agents.two_stage.base_network import Widths
@@ -59,7 +59,7 @@ class GeneralistParams:
         return found
 
 
-class GeneralistAgent:
+class GeneralistAgent(Trainable):
     """Two-stage agents that share a trunk. Its policy is that of the config's problem."""
 
     Params = GeneralistParams
@@ -78,9 +78,11 @@ class GeneralistAgent:
         set_random_seed(config.seed)
         self.networks = {name: self._network(name) for name in self.configs}
         if Widths.of(problem.sizes) != self.network.widths:
-            trained = ", ".join(param_texts(self.configs[config.problem].params))
-            expected = shapes_in(self.problems[config.problem])
-            raise misfit(config.name, expected, shapes_in(problem), f"It was trained with {trained}.")
+            trained = ", ".join(format_assignments(self.configs[config.problem].params))
+            expected = describe_problem_shapes(self.problems[config.problem])
+            raise shape_mismatch(
+                config.name, expected, describe_problem_shapes(problem), f"It was trained with {trained}."
+            )
 
     @property
     def network(self) -> TwoStageNetwork:
@@ -115,16 +117,19 @@ class GeneralistAgent:
     @property
     def phases(self) -> tuple[Phase, ...]:
         imitations = {name: phase for name, member in self.members.items() for phase in member.phases[:-1]}
-        count, total = partial(total_count, tuple(imitations.values())), sum(one.total for one in imitations.values())
+        count, total = (
+            partial(total_steps_done, tuple(imitations.values())),
+            sum(one.total_steps for one in imitations.values()),
+        )
         found = [Phase("imitation", partial(self._imitate, imitations), count, total)]
         for name, member in self.members.items():
             ppo = member.phases[-1]
-            found.append(Phase(f"PPO on {name}", partial(self._adapt, name, ppo), ppo.count, ppo.total))
+            found.append(Phase(f"PPO on {name}", partial(self._adapt, name, ppo), ppo.steps_done, ppo.total_steps))
         return tuple(found)
 
     def _imitate(self, phases: Mapping[str, Phase]) -> None:
         """Run a round of the problem that is furthest behind."""
-        problem = min(phases, key=lambda name: phases[name].count() / phases[name].total)
+        problem = min(phases, key=lambda name: phases[name].steps_done() / phases[name].total_steps)
         if self._run(problem, phases[problem]):
             self._validate(problem)
 
@@ -136,21 +141,21 @@ class GeneralistAgent:
             self._keep_if_best(problem)
         if self._run(problem, ppo):
             self._keep_if_best(problem)
-        if ppo.ended:
+        if ppo.is_finished:
             self.networks[problem].load_state_dict(self.best[problem]["adapter"], strict=False)
 
     def _run(self, problem: str, phase: Phase) -> bool:
         """Run a unit; return whether the problem's own config would validate now."""
-        before = phase.count()
-        phase.unit()
-        return phase.ended or is_due(before, phase.count(), self.configs[problem].train.eval_every)
+        before = phase.steps_done()
+        phase.run_iteration()
+        return phase.is_finished or is_due(before, phase.steps_done(), self.configs[problem].train.eval_every)
 
     def _validate(self, problem: str) -> float:
         validation = Validation(self.problems[problem], self.configs[problem].train.n_eval_episodes)
         metrics = validation(self.members[problem].policy())
         if problem != self.config.problem:  # whose curve the training loop draws
-            self.logger.record(f"eval/{problem}/{SCORE}", metrics[SCORE])
-        return score(metrics)
+            self.logger.record(f"eval/{problem}/{OBJECTIVE}", metrics[OBJECTIVE])
+        return validation_score(metrics)
 
     def _keep_if_best(self, problem: str) -> None:
         found, weights = self._validate(problem), self.networks[problem].state_dict()

@@ -4,8 +4,8 @@ from inspect import getdoc
 
 from rich.table import Table
 
-from allocenv.agents.config import trainable
-from allocenv.agents.pretrained import cards
+from allocenv.agents.config import configs_for_problem
+from allocenv.agents.pretrained.catalog import model_cards
 from allocenv.agents.registry import AGENTS
 from allocenv.problems.registry import PROBLEMS, REGISTRY, solvers_of, spec_of
 from allocenv.utils.console import report_console
@@ -27,8 +27,8 @@ def print_all() -> None:
         table.add_row(name, f"allocenv/{line.env_name}", summary)
     console.print(table)
     console.print(f"Agents: {', '.join(AGENTS)}")
-    console.print(f"Shipped weights: {', '.join(cards()) or 'none'}")
-    console.print(f"Configs: {', '.join(name for problem in REGISTRY for name in trainable(problem))}")
+    console.print(f"Shipped weights: {', '.join(model_cards()) or 'none'}")
+    console.print(f"Configs: {', '.join(name for problem in REGISTRY for name in configs_for_problem(problem))}")
     console.print("More: allocenv list PROBLEM; allocenv train CONFIG")
 
 
@@ -39,7 +39,7 @@ def print_problem(name: str) -> None:
     page = environment_page(name) if name in REGISTRY else f"# {name}\n\n{getdoc(kind)}\n"
     console.print(page, soft_wrap=True, highlight=False)
     console.print(f"Solvers: {', '.join(f'{n} ({entry.role})' for n, entry in solvers_of(problem).items())}")
-    console.print(f"Configs: {', '.join(f'{n} ({agent})' for n, agent in trainable(name).items()) or 'none'}")
+    console.print(f"Configs: {', '.join(f'{n} ({agent})' for n, agent in configs_for_problem(name).items()) or 'none'}")
     spec = spec_of(kind)
     found = {
         **(spec.instance_sets or DRAWN_SETS),

@@ -25,13 +25,13 @@ def tune_command(
     nodes must then share the folder --out. Run the same command again to resume a search that was stopped or killed.
     """
     from allocenv.agents.config import RunConfig
-    from allocenv.agents.engines import expect_engine
+    from allocenv.agents.engines.options import validate_engine
     from allocenv.agents.engines.tuning import tune_on_cluster
-    from allocenv.agents.tune import run_tuning
+    from allocenv.agents.tuning.runner import run_tuning
 
     settings = RunConfig.load(config, set_ or [])
     folder = settings.folder(out).with_name(f"{settings.name}-tune")
-    on_cluster = partial(tune_on_cluster, address=address) if expect_engine(engine, address) == "ray" else None
+    on_cluster = partial(tune_on_cluster, address=address) if validate_engine(engine, address) == "ray" else None
     try:
         best = run_tuning(settings, str(config), folder, trials, progress, on_cluster)
     except KeyboardInterrupt:

@@ -13,7 +13,7 @@ from stable_baselines3.common.vec_env import VecNormalize
 import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.export import export_run
-from allocenv.agents.pretrained import cards
+from allocenv.agents.pretrained.catalog import model_cards
 
 SMALL = {
     "vm": {"n_pms": 4, "max_moves": 3},
@@ -25,7 +25,7 @@ SMALL = {
 }
 NEURAL = [
     (name, problem)
-    for name, card in cards().items()
+    for name, card in model_cards().items()
     if card["agent"] != "evolution"
     for problem in card.get("adapters", [card["problem"]])
 ]

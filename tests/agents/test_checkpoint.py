@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 import torch
 
-from allocenv.agents.checkpoint import (
+from allocenv.agents.training.checkpoint import (
     CheckpointError,
     Checkpoints,
     Header,

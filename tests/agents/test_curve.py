@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from allocenv.agents.comparison import learning_curves, read_training
-from allocenv.agents.train import train
+from allocenv.agents.training.loop import train
 from allocenv.utils.errors import InputError
 
 FIGURES = {"objective": 0.25}

@@ -5,8 +5,8 @@ import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.evolution import Strategy
-from allocenv.agents.train import train
 from allocenv.agents.trained import TrainedAgent
+from allocenv.agents.training.loop import train
 
 
 def small(**changes):

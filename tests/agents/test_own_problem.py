@@ -9,8 +9,8 @@ import pytest
 from gymnasium.utils.env_checker import check_env
 
 import allocenv
-from allocenv.agents.checkpoint import score
-from allocenv.agents.train import Validation, reference_lines
+from allocenv.agents.training.baselines import start_baselines
+from allocenv.agents.training.validation import Validation, validation_score
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import SolverSpec
@@ -101,11 +101,11 @@ def test_who_does_not_finish_is_never_the_best_agent_nor_a_reference(monkeypatch
     validation = Validation(allocenv.make_problem("idler:Late"), 2)
     idle, legal = (validation(lambda batch, slot=slot: np.full((batch.n, 2), slot)) for slot in (9, 0))
     assert idle["objective"] < legal["objective"]
-    assert score(legal) < score(idle)
+    assert validation_score(legal) < validation_score(idle)
     idle_solver = SolverSpec(PolicySolver(lambda *_: lambda batch: np.full((batch.n, 2), 9)), "quick")
     kind = type("Idle", (type(validation.problem),), {})
     allocenv.register(allocenv.ProblemSpec(kind, solvers=lambda problem: {"idle": idle_solver}))
-    *_, lines = reference_lines(Validation(kind(), 2))
+    *_, lines = start_baselines(Validation(kind(), 2))
     assert [line["objective"] for line in lines.values()] == [3.0]
 
 

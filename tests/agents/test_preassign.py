@@ -11,8 +11,8 @@ from allocenv.agents.preassign.network import Mixing, PreassignNetwork
 from allocenv.agents.preassign.observation import AMOUNTS, RawObservation, Rounds
 from allocenv.agents.preassign.replay import Replay
 from allocenv.agents.preassign.teams import preassigned, selected
-from allocenv.agents.train import train
 from allocenv.agents.trained import TrainedAgent
+from allocenv.agents.training.loop import train
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
 from allocenv.problems.task.solvers.rounds import observe_rounds

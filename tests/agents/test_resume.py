@@ -6,9 +6,9 @@ import sys
 
 import pytest
 
-from allocenv.agents.checkpoint import Checkpoints, read_checkpoint, read_header
 from allocenv.agents.config import RunConfig
-from allocenv.agents.train import train
+from allocenv.agents.training.checkpoint import Checkpoints, read_checkpoint, read_header
+from allocenv.agents.training.loop import train
 from allocenv.wrappers.sb3 import AllocVecEnv
 
 KILLED = """
@@ -16,7 +16,7 @@ import os, pathlib, signal, sys, warnings
 warnings.simplefilter("error")
 from allocenv.agents import checkpoint
 from allocenv.agents.config import RunConfig
-from allocenv.agents.train import train
+from allocenv.agents.training.loop import train
 from allocenv.agents.two_stage.agent import Imitator
 from allocenv.wrappers.sb3 import AllocVecEnv
 

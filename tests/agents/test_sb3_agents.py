@@ -27,9 +27,9 @@ def build(config):
 def test_an_agent_learns_in_units_and_acts_on_a_batch(tiny, name):
     agent = build(tiny(name))
     (phase,) = agent.phases
-    phase.unit()
-    assert phase.count() == 16
-    assert not phase.ended
+    phase.run_iteration()
+    assert phase.steps_done() == 16
+    assert not phase.is_finished
     assert {"return", "objective"} <= agent.metrics().keys()
     batch = Batch(agent.problem, 3)
     batch.reset(1)
@@ -41,7 +41,7 @@ def test_an_agent_learns_in_units_and_acts_on_a_batch(tiny, name):
 @pytest.mark.parametrize("name", SB3)
 def test_the_learning_of_an_agent_can_be_saved_and_gone_on_with(tiny, name):
     agent = build(tiny(name))
-    agent.unit()
+    agent.run_iteration()
     saved = agent.state_dict()
     other = build(tiny(name))
     other.load_state_dict(saved)
@@ -55,7 +55,7 @@ def test_the_learning_of_an_agent_can_be_saved_and_gone_on_with(tiny, name):
 @pytest.mark.parametrize("name", MASKED)
 def test_no_action_is_illegal_in_training_or_after_it(tiny, name):
     agent = build(tiny(name))
-    agent.unit()
+    agent.run_iteration()
     assert agent.metrics()["illegal"] == 0
 
     batch = Batch(agent.problem, 8)

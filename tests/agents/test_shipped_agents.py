@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from allocenv.agents.pretrained import cards
+from allocenv.agents.pretrained.catalog import model_cards
 from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core.replay import replay
 from allocenv.core.rollout import PolicySolver
@@ -11,7 +11,7 @@ from allocenv.core.solver import SolverOptions
 from allocenv.heuristics import HEURISTICS
 from allocenv.problems.registry import PROBLEMS
 
-OFFERED = {name: card for name, card in cards().items() if "offer" in card}
+OFFERED = {name: card for name, card in model_cards().items() if "offer" in card}
 N = 4  # instances
 
 

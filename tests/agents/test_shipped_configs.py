@@ -2,7 +2,7 @@
 
 import pytest
 
-from allocenv.agents.config import FOLDER, RunConfig, config_names, find_config, trainable
+from allocenv.agents.config import CONFIG_FOLDER, RunConfig, config_names, configs_for_problem, find_config
 from allocenv.problems.registry import REGISTRY
 from allocenv.utils.errors import InputError
 
@@ -10,16 +10,16 @@ from allocenv.utils.errors import InputError
 @pytest.mark.parametrize("problem", REGISTRY)
 def test_every_trainable_config_loads_by_its_name(problem, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    for name, agent in trainable(problem).items():
+    for name, agent in configs_for_problem(problem).items():
         config = RunConfig.load(name)
         assert (config.problem, config.agent) == (problem, agent)
-        assert config == RunConfig.load(FOLDER / f"{name}.toml")
+        assert config == RunConfig.load(CONFIG_FOLDER / f"{name}.toml")
 
 
 def test_a_file_comes_before_a_shipped_config(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     name = config_names()[0]
-    assert find_config(name) == FOLDER / f"{name}.toml"
+    assert find_config(name) == CONFIG_FOLDER / f"{name}.toml"
     (tmp_path / name).parent.mkdir()
     (tmp_path / name).touch()
     assert find_config(name).resolve() == tmp_path / name

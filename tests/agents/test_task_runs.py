@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.train import train
 from allocenv.agents.trained import TrainedAgent
+from allocenv.agents.training.loop import train
 from allocenv.core.result_files import read_results
 
 CONFIGS = Path(__file__).parents[2] / "configs" / "task"

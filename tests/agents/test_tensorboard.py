@@ -6,9 +6,9 @@ from tensorboard.backend.event_processing.event_accumulator import EventAccumula
 from tensorboard.plugins.hparams.plugin_data_pb2 import HParamsPluginData
 from tensorboard.summary.writer import event_file_writer
 
-from allocenv.agents.curves import Curves
 from allocenv.agents.sb3.algorithms import PPOAgent
-from allocenv.agents.train import train
+from allocenv.agents.training.loop import train
+from allocenv.agents.training.tensorboard import TensorBoardWriter
 
 
 @pytest.fixture(autouse=True)
@@ -92,7 +92,7 @@ def test_imitation_and_ppo_draw_their_losses_and_speed_along_one_axis(tiny, tmp_
 
 
 def test_events_behind_the_checkpoint_are_dropped_on_resume(tiny, tmp_path, monkeypatch):
-    unit = PPOAgent.unit
+    unit = PPOAgent.run_iteration
 
     def dies(self):
         unit(self)
@@ -100,11 +100,11 @@ def test_events_behind_the_checkpoint_are_dropped_on_resume(tiny, tmp_path, monk
             raise RuntimeError("power cut")
 
     config = tiny(checkpoint_every=32)
-    monkeypatch.setattr(PPOAgent, "unit", dies)
+    monkeypatch.setattr(PPOAgent, "run_iteration", dies)
     with pytest.raises(RuntimeError):
         train(config, tmp_path, progress=False, evaluate=objective)
     assert [step for step, _ in points(read(tmp_path / "tensorboard"), "train/vm/loss")] == [16, 32, 48]
-    monkeypatch.setattr(PPOAgent, "unit", unit)
+    monkeypatch.setattr(PPOAgent, "run_iteration", unit)
     train(config, tmp_path, progress=False, evaluate=objective)
     mine = read(tmp_path / "tensorboard")
     assert [step for step, _ in points(mine, "train/vm/loss")] == [16, 32, 48, 64, 80]
@@ -112,7 +112,7 @@ def test_events_behind_the_checkpoint_are_dropped_on_resume(tiny, tmp_path, monk
 
 
 def test_opponents_are_lines_over_the_whole_run_however_often_they_are_drawn(tmp_path):
-    curves = Curves(tmp_path, "vm")
+    curves = TensorBoardWriter(tmp_path, "vm")
     for last_step in (40, 100, 60):
         curves.draw_lines(tmp_path, {"greedy": {"objective": 0.5, "moves": 3.0}}, last_step)
     curves.close()

@@ -8,7 +8,7 @@ import urllib.request
 
 import pytest
 
-from allocenv.agents.curves import Curves
+from allocenv.agents.training.tensorboard import TensorBoardWriter
 from tests.support.browser import visit
 from tests.support.waiting import HUNG, wait_until
 
@@ -19,7 +19,7 @@ RATES = {"run": 1e-2, "slow": 1e-3}
 def board(tmp_path):
     """The address of a TensorBoard on two small runs."""
     for name, rate in RATES.items():
-        curves = Curves(tmp_path / name / "two_stage", "vm")
+        curves = TensorBoardWriter(tmp_path / name / "two_stage", "vm")
         for step in (10, 20, 30):
             curves.record("eval", {"objective": 0.5 - rate * step})
             curves.record("rollout", {"return": step})

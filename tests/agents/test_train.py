@@ -9,12 +9,12 @@ import numpy as np
 import pytest
 import torch
 
-from allocenv.agents.checkpoint import CheckpointError, Checkpoints, read_header
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.algorithms import PPOAgent
-from allocenv.agents.train import train
 from allocenv.agents.trained import TrainedAgent
+from allocenv.agents.training.checkpoint import CheckpointError, Checkpoints, read_header
+from allocenv.agents.training.loop import train
 from allocenv.core.batch import Batch
 from allocenv.utils.errors import InputError
 
@@ -163,14 +163,14 @@ def test_a_solver_that_fails_costs_its_lines_and_not_the_training(tiny, judge, t
 
 
 def test_ctrl_c_ends_the_unit_writes_a_checkpoint_and_says_how_to_go_on(tiny, tmp_path, monkeypatch, capsys):
-    unit = PPOAgent.unit
+    unit = PPOAgent.run_iteration
 
     def interrupted(self):
         if self.model.num_timesteps == 16:
             os.kill(os.getpid(), signal.SIGINT)
         unit(self)
 
-    monkeypatch.setattr(PPOAgent, "unit", interrupted)
+    monkeypatch.setattr(PPOAgent, "run_iteration", interrupted)
     handler = signal.getsignal(signal.SIGINT)
     result = train(tiny(), tmp_path, progress=True)
     assert (result.step, result.finished) == (32, False)

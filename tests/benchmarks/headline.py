@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.agents.pretrained import cards
+from allocenv.agents.pretrained.catalog import model_cards
 from allocenv.core.result_files import read_results
 from allocenv.evaluation.summary import Line, by_instance, lines
 from allocenv.utils.io import between_marks, write_atomically
@@ -42,7 +42,7 @@ def how_it_learned(problem: str, agent: str) -> str:
     """Return the training method, by the model card."""
     if agent in LINEAR_RULES:
         return "evolution"
-    card = cards()[agent if agent == "generalist" else f"{problem}_{agent.removesuffix('_greedy')}"]
+    card = model_cards()[agent if agent == "generalist" else f"{problem}_{agent.removesuffix('_greedy')}"]
     imitates = agent == "generalist" or card["config"]["agent_params"].get("imitation_rounds")
     return "imitation, then PPO" if imitates else "PPO"
 

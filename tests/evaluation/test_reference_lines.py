@@ -4,7 +4,8 @@ import numpy as np
 import pytest
 
 from allocenv import ProblemSpec, register
-from allocenv.agents.train import BOUND, Validation, reference_lines, verdict
+from allocenv.agents.training.baselines import BOUND, compare_with_baselines, start_baselines
+from allocenv.agents.training.validation import Validation
 from allocenv.core.solver import Solution, SolverSpec
 from allocenv.problems.registry import make_problem
 from tests.support.toy_problem import Toy
@@ -34,7 +35,7 @@ def reaching(objective, improves=False, bound=-np.inf):
 def lines_of(solvers, folder=None):
     kind = type("Solved", (Toy,), {})
     register(ProblemSpec(kind, solvers=lambda problem: solvers))
-    *before, lines = reference_lines(Validation(kind(), 3), folder)
+    *before, lines = start_baselines(Validation(kind(), 3), folder)
     assert not any(before)
     return {name: figures["objective"] for name, figures in lines.items()}
 
@@ -75,7 +76,7 @@ def test_finished_work_is_kept(tmp_path):
 @pytest.mark.parametrize("name", SMALL)
 def test_every_problem_has_lines_and_they_repeat(name):
     validation = Validation(make_problem(name, **SMALL[name]), 1)
-    first, again = ([*reference_lines(validation)][-1] for _ in range(2))
+    first, again = ([*start_baselines(validation)][-1] for _ in range(2))
     assert first == again
     values = [figures["objective"] for figures in first.values()]
     assert values
@@ -90,7 +91,7 @@ def test_every_problem_has_lines_and_they_repeat(name):
     ],
 )
 def test_the_strongest_rule_is_the_heuristic_line(name, params, rule):
-    *_, lines = reference_lines(Validation(make_problem(name, **params), 3))
+    *_, lines = start_baselines(Validation(make_problem(name, **params), 3))
 
     assert rule in lines
     assert not {"greedy", "lru_p05"} & lines.keys()
@@ -98,4 +99,6 @@ def test_the_strongest_rule_is_the_heuristic_line(name, params, rule):
 
 def test_a_verdict_compares_an_objective_with_each_line():
     lines = {"greedy": {"objective": -10.0}, "exact": {"objective": -12.5}, BOUND: {"objective": -12.0}}
-    assert verdict(-12.0, lines) == "20.0% better than greedy, 4.0% worse than exact, as good as the bound"
+    assert (
+        compare_with_baselines(-12.0, lines) == "20.0% better than greedy, 4.0% worse than exact, as good as the bound"
+    )

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from allocenv.agents.config import MAX_SEED, ConfigError, RunConfig
-from allocenv.agents.train import Validation
+from allocenv.agents.training.validation import Validation
 from allocenv.core.batch import Batch
 from allocenv.core.instance_sets import INSTANCE_SEEDS
 from allocenv.heuristics import first_fit, random_legal

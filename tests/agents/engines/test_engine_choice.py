@@ -4,7 +4,7 @@ import importlib.util
 
 import pytest
 
-from allocenv.agents.engines import Choice
+from allocenv.agents.engines.options import EngineOptions
 
 ADDRESS = ("--engine", "ray", "--address", "127.0.0.1:1")
 COMMANDS = [("evaluate", "vm"), ("evaluate", "storage-episodes")]
@@ -48,10 +48,10 @@ class Doubling:
 
 def test_the_local_engine_prepares_once_or_takes_what_is_ready():
     Doubling.prepared = 0
-    with Choice().pool(Doubling()) as pool:
+    with EngineOptions().pool(Doubling()) as pool:
         assert pool.result(pool.submit(["a"]))[1] == ["aa"]
         assert pool.workers == 1
-    with Choice(processes=2).pool(Doubling(), lambda: lambda task: task) as pool:
+    with EngineOptions(processes=2).pool(Doubling(), lambda: lambda task: task) as pool:
         assert pool.result(pool.submit(["a"]))[1] == ["a"]
         assert pool.workers == 2
     assert Doubling.prepared == 1

@@ -82,7 +82,7 @@ def alone(tmp_path_factory):
 
 
 def test_a_cluster_finds_what_one_process_finds(evaluated, on_ray, tiny):
-    from allocenv.agents.train import train
+    from allocenv.agents.training.loop import train
 
     run = train(tiny("maskable_ppo"), "run", progress=False).folder
     small = ("vm", "--seconds", 0.1, "--limit", 2, "--against", "greedy,annealing", "--agent", run.resolve())

@@ -12,10 +12,10 @@ import numpy as np
 import pytest
 import torch
 
-from allocenv.agents.checkpoint import Checkpoints, read_header
-from allocenv.agents.engines import ray_builder
-from allocenv.agents.train import train
+from allocenv.agents.engines.builders import ray_builder
 from allocenv.agents.trained import TrainedAgent
+from allocenv.agents.training.checkpoint import Checkpoints, read_header
+from allocenv.agents.training.loop import train
 from allocenv.core.batch import Batch
 from tests.support.two_raylets import two_raylets, workers_of
 from tests.support.waiting import HUNG, wait_until

@@ -3,7 +3,7 @@
 import pytest
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.tune import read_trials
+from allocenv.agents.tuning.report import read_trials
 
 pytest.importorskip("ray")
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("ray"), pytest.mark.filterwarnings("default")]

@@ -8,25 +8,19 @@ from dataclasses import replace
 import optuna
 import pytest
 
-from allocenv.agents.config import ConfigError, Range, RunConfig
-from allocenv.agents.tune import (
-    COMPLETE,
-    FAILED,
-    PRUNED,
-    best_of,
-    expect_same_search,
-    read_trials,
-    tune_locally,
-    write_trials,
-)
+from allocenv.agents.config import ConfigError, RunConfig, SearchRange
+from allocenv.agents.tuning.local import tune_locally
+from allocenv.agents.tuning.report import read_trials, write_trials
+from allocenv.agents.tuning.runner import expect_same_search
+from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, best_trial
 
-SEARCH = {"train.learning_rate": Range(1e-4, 1e-2, log=True), "agent_params.n_epochs": Range(1, 3)}
+SEARCH = {"train.learning_rate": SearchRange(1e-4, 1e-2, log=True), "agent_params.n_epochs": SearchRange(1, 3)}
 
 KILLED = """
 import os, signal, sys
 from pathlib import Path
 from allocenv.agents.config import RunConfig
-from allocenv.agents.tune import tune_locally
+from allocenv.agents.tuning.runner import tune_locally
 
 judged = []
 def evaluate(policy):
@@ -80,7 +74,7 @@ def test_what_is_worse_than_the_median_is_given_up(config, folder):
     trials = tune_locally(config, folder, 4, judged_by(*good, *good, *good, 7.0), progress=False)
     assert [t.state for t in trials] == [COMPLETE] * 3 + [PRUNED]
     assert (trials[3].objective, trials[3].step) == (7.0, 32)
-    assert best_of(trials) == trials[0]
+    assert best_trial(trials) == trials[0]
 
 
 def test_the_same_search_asks_the_same(config, folder, tmp_path):
@@ -103,17 +97,17 @@ def test_a_killed_trial_goes_on_where_it_was(config, folder, tmp_path):
 
 
 def test_values_that_do_not_go_together_fail_and_the_search_goes_on(tiny, folder):
-    search = {"agent_params.batch_size": Range(choices=(8, 16))}
+    search = {"agent_params.batch_size": SearchRange(choices=(8, 16))}
     config = replace(tiny("ppo"), search=search)
 
     def build_fails(*args, **kwargs):
         raise ConfigError("trial", "agent_params", 8, "another")
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("allocenv.agents.tune.train", build_fails)
+        patch.setattr("allocenv.agents.tuning.runner.train", build_fails)
         trials = tune_locally(config, folder, 2, judged_by(1.0), progress=False)
     assert [t.state for t in trials] == [FAILED] * 2
-    assert best_of(trials) is None
+    assert best_trial(trials) is None
 
 
 def test_a_folder_with_another_search_is_refused(config, folder):
@@ -125,7 +119,7 @@ def test_a_folder_with_another_search_is_refused(config, folder):
 
 
 def test_a_trial_that_another_process_works_at_is_left_alone(config, folder):
-    from allocenv.agents.tune import _hold
+    from allocenv.agents.tuning.local import _hold
 
     tune_locally(config, folder, 1, judged_by(1.0), progress=False)
     storage = optuna.storages.JournalStorage(optuna.storages.journal.JournalFileBackend(str(folder / "journal.log")))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from allocenv.agents.config import ConfigError, Range, RunConfig
+from allocenv.agents.config import ConfigError, RunConfig, SearchRange
 
 TEXT = """
 problem = "vm"
@@ -33,7 +33,7 @@ class Asked:
 
 def test_ranges_are_whole_real_or_choices(file):
     search = RunConfig.load(file).search
-    assert search["train.learning_rate"] == Range(1e-5, 1e-3, log=True)
+    assert search["train.learning_rate"] == SearchRange(1e-5, 1e-3, log=True)
     asked = [values.suggest(Asked(), key) for key, values in search.items()]
     assert asked == [
         ("suggest_float", ("train.learning_rate", 1e-5, 1e-3), {"step": None, "log": True}),

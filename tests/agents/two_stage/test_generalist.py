@@ -7,13 +7,14 @@ from safetensors.numpy import load_file
 from stable_baselines3.common.logger import Logger
 
 import allocenv
-from allocenv.agents import pretrained
+from allocenv.agents.base import build_agent
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.export import export_run
+from allocenv.agents.pretrained import catalog, solvers
 from allocenv.agents.pretrained.solvers import pretrained_solvers
-from allocenv.agents.registry import build_agent
-from allocenv.agents.train import Validation, train
 from allocenv.agents.trained import TrainedAgent
+from allocenv.agents.training.loop import train
+from allocenv.agents.training.validation import Validation
 from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.base_network import ForwardPass
 from allocenv.agents.two_stage.inference import Scorer
@@ -43,7 +44,7 @@ def test_imitation_changes_the_trunk_and_ppo_only_its_own_adapter(config):
     for phase in agent.phases:
         before = {name: weight.clone() for name, weight in agent.weights().items()}
         for _ in range(2 if phase.name == "imitation" else 1):
-            phase.unit()
+            phase.run_iteration()
         changed.append({name.split("/")[0] for name, now in agent.weights().items() if not now.equal(before[name])})
     assert changed == [{"trunk", "vm", "task"}, {"vm"}, {"task"}]
 
@@ -52,8 +53,8 @@ def test_an_adapter_that_ppo_made_worse_is_taken_back(config, monkeypatch):
     agent, scores = build_agent(config, config.make_problem(), Logger(None, [])), iter([1.0, 2.0])
     monkeypatch.setattr(agent, "_validate", lambda problem: next(scores))
     before, ppo = {name: weight.clone() for name, weight in agent.weights().items()}, agent.phases[1]
-    while not ppo.ended:
-        ppo.unit()
+    while not ppo.is_finished:
+        ppo.run_iteration()
     torch.testing.assert_close(agent.weights(), before, rtol=0, atol=0)
 
 
@@ -92,11 +93,12 @@ def test_a_run_resumes_exactly_and_serves_each_of_its_problems(config, tmp_path,
     with pytest.raises(ValueError, match=r"expects slots .* but the environment has slots"):
         TrainedAgent.from_run(whole.folder).build(make_problem("task", action="entity"))
     export_run(whole.folder, "best", "both", tmp_path)
-    monkeypatch.setattr(pretrained.catalog, "FOLDER", tmp_path)
+    monkeypatch.setattr(catalog, "PRETRAINED_FOLDER", tmp_path)
+    monkeypatch.setattr(solvers, "PRETRAINED_FOLDER", tmp_path)
     task = make_problem("task", action="team")
     policies = (
         TrainedAgent.from_run(whole.folder).build(task).policy(),
-        TwoStagePolicy(pretrained.two_stage_network("both", "task")),
+        TwoStagePolicy(solvers.load_two_stage_network("both", "task")),
     )
     mission = task.sample_instance(np.random.default_rng(0))
     np.testing.assert_array_equal(*(rollout(task, [mission], policy)[0].actions for policy in policies))
@@ -121,7 +123,7 @@ def test_the_shipped_generalist_improves_each_problem(name, params):
 
 
 def test_an_adapter_has_less_than_a_tenth_of_the_weights_of_the_trunk():
-    weights = load_file(pretrained.FOLDER / "generalist.safetensors")
+    weights = load_file(catalog.PRETRAINED_FOLDER / "generalist.safetensors")
     trunk, *adapters = (
         sum(weight.size for name, weight in weights.items() if name.startswith(part))
         for part in ("trunk/", "vm/", "storage/", "task/", "budget/")

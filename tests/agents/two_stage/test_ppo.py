@@ -101,6 +101,6 @@ def test_a_problem_with_one_slot_is_trained_on_its_placements():
     config = RunConfig.from_dict({"problem": "best_of_n", "agent": "two_stage", **small})
     agent = agent_class("two_stage")(config, config.make_problem(), Logger(None, []))
     before = agent.network.place_out.weight.clone()
-    agent.unit()
+    agent.run_iteration()
     assert agent.problem.sizes.slots == 1
     assert not agent.network.place_out.weight.equal(before)

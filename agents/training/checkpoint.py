@@ -7,11 +7,9 @@ complete checkpoints. Checksums detect later damage on disk. Loading reads numbe
 
 import json
 import os
-import random
 import re
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -20,36 +18,13 @@ import torch
 from safetensors import SafetensorError, safe_open
 from safetensors.numpy import save_file
 
-from allocenv.agents.config import ConfigError, RunConfig, read_toml
 from allocenv.core import Array, Sizes
-from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import write_atomically
-from allocenv.utils.provenance import provenance
 
-SCORE = "objective"  # of an evaluation; lower is better
-INVALID = "invalid"  # share of its episodes that are unfinished or have an illegal action
-NO_PLAN = 1e12  # above any objective
 FORMAT = 2
 _STATE, _ARRAYS = "state.json", "arrays.safetensors"
 _NAME = re.compile(r"step-([0-9]{10,})")
-
-# Settings that a resumed run may change: they do not affect what is learned at which step, unless the rate decays.
-_FREE = {"name"} | {
-    f"train.{name}"
-    for name in ("total_steps", "checkpoint_every", "keep_checkpoints", "eval_every", "figures", "device")
-    + ("num_threads", "env_threads")
-}
-
-
-def score(evaluation: Mapping[str, float]) -> float:
-    """Return the number to choose checkpoints by, lower is better: the objective, if every episode is a valid plan.
-
-    An unfinished episode may cost least. The score then exceeds `NO_PLAN`, and decreases with the share of invalid
-    episodes and with the return.
-    """
-    invalid = evaluation.get(INVALID, 0.0)
-    return (1 + invalid) * NO_PLAN - evaluation["return"] if invalid else evaluation[SCORE]
 
 
 class CheckpointError(ValueError):
@@ -194,11 +169,6 @@ def _possibly_best(newest_first: Iterable[Path]) -> Iterator[Path]:
             yield folder
 
 
-def write_json(file: Path, document: Mapping[str, Any]) -> None:
-    """Write a JSON object with its checksum, atomically."""
-    write_atomically(file, json.dumps(with_checksum(document), indent=1))
-
-
 def _flush(path: Path) -> None:
     """Wait until a file (or the entries of a folder) has reached the disk."""
     handle = os.open(path, os.O_RDONLY)
@@ -286,143 +256,3 @@ def check_shapes(file: Path, found: Mapping[str, Any], expected: Mapping[str, An
         a, b = (tuple(side[name].shape) if name in side else None for side in (found, expected))
         if a != b:
             raise CheckpointError(file, f"shape of weight {name}", a, b)
-
-
-def random_state() -> dict[str, Any]:
-    """Return the state of the global random generators."""
-    state = {"python": random.getstate(), "numpy": np.random.get_state(), "torch": torch.get_rng_state()}  # noqa: NPY002
-    if torch.cuda.is_available():
-        state["cuda"] = torch.cuda.get_rng_state_all()
-    return state
-
-
-def set_random_state(saved: dict[str, Any]) -> None:
-    """Restore the state of the global random generators."""
-    random.setstate(saved["python"])
-    np.random.set_state(saved["numpy"])  # noqa: NPY002
-    torch.set_rng_state(saved["torch"])
-    if "cuda" in saved and torch.cuda.is_available():
-        torch.cuda.set_rng_state_all(saved["cuda"])
-
-
-@contextmanager
-def undisturbed() -> Iterator[None]:
-    """Restore the random state on exit, so that draws inside do not affect training."""
-    state = random_state()
-    try:
-        yield
-    finally:
-        set_random_state(state)
-
-
-def find_checkpoint(folder: Path, which: str) -> Path:
-    """Return a checkpoint of the run; `best` falls back to the last one if nothing was evaluated.
-
-    Raises:
-        CheckpointError: there is none, the run's config has changed, or damage hides which one is best.
-    """
-    _check_config_unchanged(folder)
-    checkpoints = Checkpoints(folder / "checkpoints")
-    if which == "best":
-        for candidate in _possibly_best(checkpoints.newest_first()):
-            if not _is_best(candidate):
-                expected = "a whole one, as it may be the best (delete its folder to use another)"
-                raise CheckpointError(candidate / _STATE, "checkpoint", "damaged", expected)
-
-    found = checkpoints.find(which) or (checkpoints.find("last") if which == "best" else None)
-    if found is None:
-        raise CheckpointError(checkpoints.folder, "checkpoint", None, f"one called {which!r}")
-    return found
-
-
-def flatten(config: Mapping[str, Any], prefix: str = "") -> list[tuple[str, Any]]:
-    """Return the entries of nested dictionaries under dotted keys, without those that are None."""
-    flat: list[tuple[str, Any]] = []
-    for key, value in config.items():
-        if isinstance(value, Mapping):
-            flat += flatten(value, f"{prefix}{key}.")
-        elif value is not None:
-            flat.append((f"{prefix}{key}", value))
-    return flat
-
-
-def expect_same_run(folder: Path, config: RunConfig) -> None:
-    """Raise ConfigError if the folder's checkpoints come from another config."""
-    file = folder / "config.toml"
-    if not file.is_file():
-        return
-    _check_config_unchanged(folder)
-    then, now = (dict(flatten(c.to_dict())) for c in (RunConfig.load(file), config))
-    for key in sorted(then.keys() | now.keys()):
-        if key not in _FREE and then.get(key) != now.get(key):
-            raise ConfigError(
-                str(file),
-                key,
-                now.get(key),
-                f"{then.get(key)!r} as in the run to be resumed (else give it another name, or --no-resume)",
-            )
-
-
-def _fixed_settings(config_file: Path) -> dict[str, Any]:
-    """Return the entries of a config file that a run cannot change, under dotted keys."""
-    return {key: value for key, value in flatten(read_toml(config_file)) if key not in _FREE}
-
-
-def _check_config_unchanged(folder: Path) -> None:
-    """Raise CheckpointError if config.toml differs from the manifest. Cut short, it would load with defaults."""
-    recorded = _read_own(folder / "run.json").get("settings")
-    if recorded is None:
-        return
-
-    file = folder / "config.toml"
-    settings = _fixed_settings(file)
-    for key in sorted(recorded.keys() | settings.keys()):
-        if settings.get(key) != recorded.get(key):
-            expected = f"{recorded.get(key)!r} as in training (see run.json): the file is damaged or was edited"
-            raise CheckpointError(file, key, settings.get(key), expected)
-
-
-def write_run_files(folder: Path, config: RunConfig, start: Path | None) -> None:
-    """Write the config, and add a session, resumed from the checkpoint `start` or fresh, to the manifest."""
-    write_atomically(folder / "config.toml", config.to_toml())
-    sessions = _read_own(folder / "run.json").get("sessions", []) if start else []
-    session = {**provenance(), "seed": config.seed, "resumed_from": start.name if start else None}
-    settings = _fixed_settings(folder / "config.toml")
-    write_json(folder / "run.json", {"sessions": [*sessions, session], "settings": settings})
-
-
-def has_no_progress(folder: Path) -> bool:
-    """Return whether the folder's run can restart without losing progress.
-
-    Raises:
-        CheckpointError: the run had made progress, but its checkpoints are gone.
-    """
-    checkpoints = Checkpoints(folder / "checkpoints")
-    if checkpoints.newest_first():
-        return False
-    steps = [entry.get("step", 0) for entry in _read_own(folder / "results.json").get("evaluations", [])]
-    if max(steps, default=0) > 0:
-        told = f"one of this run, which had reached step {max(steps)} (to begin at 0 all the same: --no-resume)"
-        raise CheckpointError(checkpoints.folder, "checkpoints", None, told)
-    return True
-
-
-def _read_own(file: Path) -> dict[str, Any]:
-    """Return what the run wrote to the file, or {} if it cannot be read: training does not depend on it."""
-    try:
-        return read_verified(file)
-    except ValueError:
-        return {}
-
-
-def read_baselines(folder: Path) -> dict[str, float]:
-    """Return baseline -> its objective on the validation instances of a run; empty if they are not known."""
-    return {name: line[SCORE] for name, line in _read_own(folder / "results.json").get("baselines", {}).items()}
-
-
-def remove_run(folder: Path) -> None:
-    """Remove the files of an earlier run and nothing else in the folder."""
-    for name in ("checkpoints", "tensorboard", "baselines"):
-        shutil.rmtree(folder / name, ignore_errors=True)
-    for name in ("config.toml", "run.json", "results.json"):
-        (folder / name).unlink(missing_ok=True)

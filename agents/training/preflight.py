@@ -7,12 +7,14 @@ from typing import Any
 
 from stable_baselines3.common.logger import Logger
 
-from allocenv.agents.checkpoint import Checkpoints
+from allocenv.agents.base import build_agent
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig
 from allocenv.agents.loading import load
-from allocenv.agents.registry import agent_class, build_agent
+from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.model import SB3Model
-from allocenv.agents.trained import TrainedAgent, fit_weights
+from allocenv.agents.trained import TrainedAgent
+from allocenv.agents.training.checkpoint import Checkpoints
+from allocenv.agents.weights import match_weights
 from allocenv.core import Problem
 
 
@@ -31,7 +33,7 @@ def check_run(config: RunConfig, problem: Problem, folder: Path, resume: bool) -
             return None
         weights = _read_weights(config.init)
         try:
-            return fit_weights(weights, agent.weights())
+            return match_weights(weights, agent.weights())
         except ValueError as error:
             expected = f"weights of the same agent, network and features as in this config ({error})"
             raise ConfigError(config.name, "init", config.init, expected) from None

@@ -17,11 +17,12 @@ from stable_baselines3.common.logger import Figure, HParam, Logger, TensorBoardO
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 from torch.utils.tensorboard import SummaryWriter
 
-from allocenv.agents.checkpoint import SCORE, flatten
+from allocenv.agents.training.run_dir import flatten
+from allocenv.agents.training.validation import OBJECTIVE
 from allocenv.utils.locks import hold_lock
 
 
-class Curves:
+class TensorBoardWriter:
     """Writer of one run's curves. After a resume, readers drop the events after `last_step`."""
 
     def __init__(self, folder: Path, problem: str, last_step: int | None = None) -> None:
@@ -52,7 +53,7 @@ class Curves:
         folder.mkdir(parents=True, exist_ok=True)
         with hold_lock(folder / "lines.lock", wait=True) or nullcontext():
             for name, metrics in baselines.items():
-                drawn = read_scalars(folder / name, with_problem(evaluation_tag(SCORE), self.problem))
+                drawn = read_scalars(folder / name, with_problem(evaluation_tag(OBJECTIVE), self.problem))
                 end = max([last_step, *(event.step for event in drawn)])
 
                 shutil.rmtree(folder / name, ignore_errors=True)
@@ -121,7 +122,7 @@ def read_scalars(folder: Path, tag: str) -> list[Any]:
 
 def evaluation_tag(figure: str) -> str:
     """Return the tag of an evaluation metric."""
-    return f"{'eval' if figure == SCORE else 'eval_metrics'}/{figure}"
+    return f"{'eval' if figure == OBJECTIVE else 'eval_metrics'}/{figure}"
 
 
 def _number_or_text(value: Any) -> float | str:

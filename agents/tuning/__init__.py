@@ -1,0 +1,1 @@
+"""Hyperparameter search: what `allocenv tune` runs."""
