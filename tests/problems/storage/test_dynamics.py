@@ -87,11 +87,11 @@ def twin_of(system, trace):
 def assert_agree(twin, rules, s):
     assert s.alloc.bin_of[0].tolist() == [twin.where(page) for page in range(len(twin.address))]
     for d, device in enumerate(twin.devices):
-        assert resource_state._linked(s.alloc, 0, d) == device.pages  # in order of recency
+        assert resource_state._linked_items(s.alloc, 0, d) == device.pages  # in order of recency
     assert s.written[0].tolist() == [device.written for device in twin.devices]
     assert s.free_at[0] == pytest.approx([device.free_at for device in twin.devices])
     assert (s.promoted[0], s.demoted[0], s.migrated[0]) == (twin.promoted, twin.demoted, twin.migrated)
-    assert s.finish_time[0] == pytest.approx(twin.finish_time)
+    assert s.finish_time[0] == pytest.approx(twin.done)
     resource_state.check(s.alloc, 0)
     limit = rules.max_write_rate * (s.clock[0] + WEAR_CREDIT_US)
     assert (s.written[0, :-1] <= limit[:-1] + 1e-9).all()

@@ -72,7 +72,7 @@ def test_the_kernels_do_what_the_slow_twin_does(trace, rule, devices, accounting
         took = cache.serve(admission.admits(cache))
         run.run(policy, 1)
         assert run.latency[i] == pytest.approx(took)
-        assert resource_state._linked(s.alloc, 0, 0) == list(cache.held)[::-1]
+        assert resource_state._linked_items(s.alloc, 0, 0) == list(cache.held)[::-1]
         assert [bool(s.dirty[0, page]) for page in cache.held] == list(cache.held.values())
     assert (s.promoted[0], s.demoted[0]) == (cache.promoted, cache.demoted)
     assert s.written[0].tolist() == [cache.fast.written, cache.slow.written]
