@@ -5,7 +5,8 @@ import pytest
 
 from allocenv.core.batch import Batch
 from allocenv.heuristics import HEURISTICS, first_fit, greedy
-from allocenv.problems.vm.cluster import PM, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM
 from allocenv.problems.vm.cluster import VM as Record
 from allocenv.problems.vm.problem import VM
 from tests.support.toy_problem import Toy

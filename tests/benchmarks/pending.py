@@ -26,11 +26,11 @@ from allocenv.core.clock import counted
 from allocenv.core.replay import replay
 from allocenv.core.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
+from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.plan.planner import SnapshotPlan, plan_snapshot
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
-from allocenv.problems.vm.solvers.registry import moves_of
-from allocenv.problems.vm.solvers.room import waits_of
+from allocenv.problems.vm.solvers.actions import moves_of
 from tests.support.priority_matters import Cell, Scheduled, scheduled, snapshot
 
 CELLS = [Cell(*cell) for cell in product((4, 8, 16, 32), (4, 8), (1, 2, 4), (0.9, 0.95, 1.0, 1.05))]
@@ -120,12 +120,12 @@ def compare(count: int) -> None:
 
 def outcomes(found: Scheduled) -> dict[str, Outcome]:
     """Return what each method achieves, given an instance as the default scheduler leaves it."""
-    cluster = read_kubernetes(Path("x"), json.dumps(snapshot(found))).placing
+    cluster = read_kubernetes(Path("x"), json.dumps(snapshot(found))).with_placeholders
     weight = [one.priority for one in found.sets]
     total = sum(one.priority * one.replicas for one in found.sets)
     runs = sum(weight[kind] for held in found.held for kind in held)
     results = {"default scheduler": Outcome(len(found.held), False, runs / total, 0, 0.0)}
-    waits = [] if cluster is None else waits_of(cluster).tolist()
+    waits = [] if cluster is None else waiting_mask(cluster).tolist()
     problem = None if cluster is None else VM.on(cluster, objective="pending", max_moves=MOVES + sum(waits))
     for name in ("two_stage_pruned", "ejection", "room", "exact"):
         moves, seconds = [], 0.0

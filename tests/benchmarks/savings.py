@@ -11,8 +11,8 @@ import sys
 import numpy as np
 
 from allocenv.core.clock import counted
-from allocenv.problems.vm.problem import problem_of
-from allocenv.problems.vm.solvers.savings import save
+from allocenv.problems.vm.problem import planning_problem
+from allocenv.problems.vm.solvers.savings import maximise_savings
 from tests.support.karpenter import balanced, priced_cluster
 
 METHODS = (
@@ -27,9 +27,9 @@ def main(count: int, seconds: float) -> None:
         saved = []
         for seed in range(count):
             cluster = priced_cluster(seed)
-            theirs, rules = balanced(cluster, by_score, best_fit), problem_of(cluster, "empty", 1000).rules
+            theirs, rules = balanced(cluster, by_score, best_fit), planning_problem(cluster, "empty", 1000).rules
             with counted():
-                ours = save(cluster, rules, 1000, seconds, worth=0.0, budget=theirs.disruption)
+                ours = maximise_savings(cluster, rules, 1000, seconds, min_ratio=0.0, budget=theirs.disruption)
             saved.append((theirs.saved, ours.price, ours.price + ours.gap * cluster.price.sum()))
         theirs_all, ours_all, most = (np.array(column) for column in zip(*saved, strict=True))
         more, possible = ((column / theirs_all).mean() - 1 for column in (ours_all, most))

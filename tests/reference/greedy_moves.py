@@ -1,8 +1,8 @@
 """Greedy moves, slowly: the best single legal move, until none gains or `n` are made."""
 
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.model import Placement
 from allocenv.problems.vm.objective import Rules
+from allocenv.problems.vm.placement import Placement
 
 
 def greedy_moves(cluster: Cluster, rules: Rules, n: int) -> list[tuple[int, int, int]]:

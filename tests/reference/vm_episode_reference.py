@@ -30,7 +30,7 @@ class Twin:
     def capacity(self, pm, cell, name):
         """What the machine offers on the cell (None: as a whole)."""
         if cell is None:
-            return self.pms[pm].own.get(name, 0)
+            return self.pms[pm].per_host.get(name, 0)
         cells = self.pms[pm].cells
         return cells[cell].get(name, 0) if cell < len(cells) else 0
 
@@ -39,7 +39,7 @@ class Twin:
         for vm, (host, cells) in self.at.items():
             if host == pm and vm != without:
                 if cell is None:
-                    total += self.vms[vm].own.get(name, 0)
+                    total += self.vms[vm].per_host.get(name, 0)
                 elif cell in cells:
                     total += self.vms[vm].per_cell.get(name, 0)
         return total
@@ -97,7 +97,7 @@ class Twin:
             everywhere = [*range(self.n_cells), None]
             offered = [sum(self.capacity(pm, cell, name) for cell in everywhere) for pm in self.active()]
             used = [sum(self.taken(pm, cell, name) for cell in everywhere) for pm in self.active()]
-            if any(name in pm.own or any(name in cell for cell in pm.cells) for pm in self.pms.values()):
+            if any(name in pm.per_host or any(name in cell for cell in pm.cells) for pm in self.pms.values()):
                 squares = sum(1024 * y * y // x for x, y in zip(offered, used, strict=True) if x) / 1024
                 found.append(squares / max(sum(offered), 1) - (sum(used) / max(sum(offered), 1)) ** 2)
         return sum(found) / len(found)
@@ -121,7 +121,7 @@ class Twin:
             return False
         if record.may_run_on is not None and pm not in record.may_run_on:
             return False
-        for cell, needs in [*((cell, record.per_cell) for cell in cells), (None, record.own)]:
+        for cell, needs in [*((cell, record.per_cell) for cell in cells), (None, record.per_host)]:
             for name, need in needs.items():
                 if need > 0 and self.taken(pm, cell, name, without=vm) + need > self.capacity(pm, cell, name):
                     return False

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from allocenv.problems.vm.objective import places_of
+from allocenv.problems.vm.pending import placeholder_mask
 from tests.reference.vm_reference import destinations, free, groups, is_legal, may_move, others
 
 
@@ -12,7 +12,7 @@ class Features:
     def __init__(self, cluster, rules, places, start):
         self.cluster, self.places, self.start = cluster, places, start
         self.counts_who_waits = set(rules.term_resource.tolist())
-        self.place = places_of(cluster)
+        self.place = placeholder_mask(cluster)
         self.real = [pm for pm in range(cluster.n_pms) if cluster.active[pm] and not self.place[pm]]
         self.average = cluster.capacity[:, self.real].mean(1)
         self.rows = [r for r in range(len(self.average)) if r not in self.counts_who_waits and self.average[r]]

@@ -211,7 +211,7 @@ def moved(cluster: Cluster, vm: int, pm: int, variant: int) -> Cluster:
     """The cluster after the move."""
     bin_of, variant_of = cluster.bin_of.copy(), cluster.variant_of.copy()
     bin_of[vm], variant_of[vm] = pm, variant
-    return cluster.moved(bin_of, variant_of)
+    return cluster.with_placement(bin_of, variant_of)
 
 
 def replay(cluster: Cluster, moves: object) -> Places:

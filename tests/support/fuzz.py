@@ -28,14 +28,15 @@ from allocenv.agents.config import RunConfig
 from allocenv.core.batch import Batch
 from allocenv.core.solver import Solution, SolverOptions
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import UNITS
 from allocenv.problems.vm.plan.check import check_plan, read_plan
 from allocenv.problems.vm.plan.export import STYLES, export_commands
 from allocenv.problems.vm.plan.planner import make_plan
 from allocenv.problems.vm.plan.steps import Plan, plan_json
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.readers.registry import FORMATS, read_cluster
-from allocenv.problems.vm.solvers.registry import SOLVERS, moves_of
+from allocenv.problems.vm.solvers.actions import moves_of
+from allocenv.problems.vm.solvers.registry import SOLVERS
+from allocenv.problems.vm.units import UNITS
 from allocenv.utils.errors import InputError
 from tests.support.fuzz_clusters import odd_cluster
 from tests.support.fuzz_configs import mutated_config

@@ -3,7 +3,8 @@
 import random
 from collections.abc import Sequence
 
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
 
 _CELL = [("cpu", "memory"), ("cpu", "memory"), ("cpu",), ("memory",), ("gpu",), ("gpu", "cpu", "memory", "x/y"), ()]
 _OWN = [(), (), ("cpu", "memory"), ("gpu",), ("pods", "gpu"), ("memory",)]
@@ -20,7 +21,7 @@ def odd_cluster(rng: random.Random) -> Cluster:
     pms = [first]
     for n in range(1, rng.choice([1, 2, 3, 4, 6, 9])):
         pm = _pm(rng, n, most_cells, cell, own, unit)
-        pms.append(PM(pm.id, first.cells, first.own, pm.active, pm.rack) if alike else pm)
+        pms.append(PM(pm.id, first.cells, first.per_host, pm.active, pm.rack) if alike else pm)
     vms = _vms(rng, pms, rng.choice([0, 1, 5, 15, 30]), rng.choice([0.0, 0.9, 0.9, 1.0, 1.0]))
     return build_cluster("odd", pms, vms, _groups(rng, vms))
 
@@ -44,7 +45,7 @@ def _pm(rng: random.Random, n: int, most_cells: int, cell: Sequence[str], own: S
     return PM(
         id=f"p{n}",
         cells=tuple(cells),
-        own={name: _amount(rng, unit) for name in own if rng.random() < 0.95},
+        per_host={name: _amount(rng, unit) for name in own if rng.random() < 0.95},
         active=rng.random() < 0.85,
         rack=rng.choice("ab"),
     )
@@ -52,7 +53,7 @@ def _pm(rng: random.Random, n: int, most_cells: int, cell: Sequence[str], own: S
 
 def _vms(rng: random.Random, pms: Sequence[PM], n: int, movable: float) -> list[VM]:
     """VMs that fit where they are, but for one in a hundred."""
-    left = {pm.id: ([dict(cell) for cell in pm.cells], dict(pm.own)) for pm in pms}
+    left = {pm.id: ([dict(cell) for cell in pm.cells], dict(pm.per_host)) for pm in pms}
     vms = []
     for i in range(n):
         pm = rng.choice(pms)
@@ -72,7 +73,7 @@ def _vms(rng: random.Random, pms: Sequence[PM], n: int, movable: float) -> list[
                 pm=pm.id,
                 cells=tuple(taken),
                 per_cell=per_cell,
-                own=takes,
+                per_host=takes,
                 movable=rng.random() < movable,
                 cost=rng.choice(_COSTS) if rng.random() < 0.995 else rng.choice([-1.0, 1e10, 1e300, float("nan")]),
                 may_run_on=_some(rng, [pm.id for pm in pms]) if rng.random() < 0.15 else None,

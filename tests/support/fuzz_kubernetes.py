@@ -15,12 +15,13 @@ from pathlib import Path
 import numpy as np
 
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.model import Placement
-from allocenv.problems.vm.objective import as_planned, closed, is_place, leaving, placed_last
+from allocenv.problems.vm.pending import is_placeholder, place_waiting_last
+from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.plan.planner import make_plan
 from allocenv.problems.vm.plan.steps import Plan
-from allocenv.problems.vm.problem import problem_of
+from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
+from allocenv.problems.vm.scenarios import close_machines, evacuate, prepare_for_objective
 from allocenv.problems.vm.solvers.annealing import anneal
 from tests.reference.kubernetes_scheduler import Judge
 from tests.support.fuzz_documents import mutated_json
@@ -43,18 +44,18 @@ def refused_steps(seed: int, count: Counter[str], mutated: bool = False) -> list
     except ValueError as error:
         count["errors"] += 1
         return [] if mutated and str(error).startswith("x: ") and "\n" not in str(error) else [repr(error)]
-    objective = "empty" if snapshot.placing is None else "pending"
-    cluster = searched = as_planned(snapshot, objective)
+    objective = "empty" if snapshot.with_placeholders is None else "pending"
+    cluster = searched = prepare_for_objective(snapshot, objective)
     drained = snapshot.pm_ids[:1] if seed % 3 == 0 else ()
     if drained:
-        objective, cluster = "empty", closed(snapshot, drained)
-        searched = leaving(cluster, drained)
+        objective, cluster = "empty", close_machines(snapshot, drained)
+        searched = evacuate(cluster, drained)
     if not searched.movable.any():
         return []
-    problem = problem_of(cluster, objective, 20)
-    target = problem if searched is cluster else problem_of(searched, "pending", 20)
+    problem = planning_problem(cluster, objective, 20)
+    target = problem if searched is cluster else planning_problem(searched, "pending", 20)
     found = anneal(searched, target.rules, 20, 60.0, seed, tries=2000)
-    moves = placed_last(searched, [tuple(map(int, m)) for m in found.moves])
+    moves = place_waiting_last(searched, [tuple(map(int, m)) for m in found.moves])
     plan = make_plan(cluster, problem.rules, objective, moves)
     count["pods driven out"] += sum(move.from_pm in drained for move in plan.moves)
     try:
@@ -89,12 +90,12 @@ def _walk(cluster: Cluster, replay: Placement, judge: Judge, seed: int, count: C
     refused = []
     for vm, pm in zip(rng.choice(movers, STEPS), rng.integers(cluster.n_pms, size=STEPS), strict=True):
         source = int(replay.bin_of[vm])
-        placed = is_place(cluster, int(cluster.bin_of[vm])) and not is_place(cluster, source)
+        placed = is_placeholder(cluster, int(cluster.bin_of[vm])) and not is_placeholder(cluster, source)
         if placed or source == pm or replay.obstacle(int(vm), int(pm), 0) is not None:
             continue
         replay.move(int(vm), int(pm), 0)
         name, target = cluster.vm_ids[vm], cluster.pm_ids[pm]
-        waits = is_place(cluster, source)
+        waits = is_placeholder(cluster, source)
         refused.append(judge.place(name, target) if waits else judge.move(name, cluster.pm_ids[source], target))
         count["random steps"] += 1
     return refused

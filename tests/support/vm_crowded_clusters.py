@@ -2,7 +2,8 @@
 
 import numpy as np
 
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
 from allocenv.problems.vm.objective import Objective, Rules, compile_rules
 
 

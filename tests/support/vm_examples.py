@@ -1,6 +1,7 @@
 """Small clusters for tests: one by one, or at random with every kind of rule."""
 
-from allocenv.problems.vm.cluster import PM, VM, Group, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Group
 
 
 def two_node_cluster(n_pms, vms, cores=44, **options):

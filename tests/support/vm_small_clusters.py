@@ -26,7 +26,7 @@ def snapshots(draw, max_pms=4, max_vms=8):
     n_cells = random.randint(1, 4)
     pms = [_pm(random, i, n_cells) for i in range(random.randint(1, max_pms))]
     vms = []
-    room = {pm.id: ([dict(cell) for cell in pm.cells], dict(pm.own)) for pm in pms}
+    room = {pm.id: ([dict(cell) for cell in pm.cells], dict(pm.per_host)) for pm in pms}
     for i in range(random.randint(0, max_vms)):
         vm = _vm(random, i, pms, room)
         if vm is not None:
@@ -49,7 +49,7 @@ def _pm(random, i, n_cells):
     return PM(
         id=f"p{i}",
         cells=(cell,) * (n_cells if i == 0 else random.randint(1, n_cells)),
-        own={"gpu": gpus},
+        per_host={"gpu": gpus},
         active=random.random() < 0.85,
         rack=random.choice("ab"),
     )
@@ -73,7 +73,7 @@ def _vm(random, i, pms, room):
         pm=pm.id,
         cells=taken,
         per_cell=per_cell,
-        own=needs,
+        per_host=needs,
         movable=random.random() < 0.9,
         cost=random.choice((0.5, 1.0, 2.0)),
         may_run_on=frozenset(random.sample([p.id for p in pms], random.randint(1, len(pms))))

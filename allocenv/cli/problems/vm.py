@@ -16,9 +16,10 @@ import typer
 
 from allocenv.core.clock import parse_seconds, perf_counter
 from allocenv.problems.registry import solvers_of
-from allocenv.problems.vm.cluster import Cluster, singular
+from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.readers import SWITCHES
 from allocenv.problems.vm.readers.registry import read_cluster
+from allocenv.problems.vm.text import singular
 from allocenv.utils.errors import one_line
 from allocenv.utils.io import validate_folder, write_atomically
 from allocenv.utils.process import Background
@@ -290,10 +291,10 @@ def _write_extras(
 def headlines(cluster: Cluster) -> list[str]:
     """Return the lines above every plan: how many VMs may not move, by reason, and what the file does not show."""
     lines = []
-    if cluster.stays:
+    if cluster.pin_reasons:
         what = "pods" if "pods" in cluster.host_resources else "VMs"
-        head = f"{cluster.n_vms - len(cluster.stays)} of {cluster.n_vms} {what} may move:"
-        for reason, count in Counter(cluster.stays.values()).most_common():
+        head = f"{cluster.n_vms - len(cluster.pin_reasons)} of {cluster.n_vms} {what} may move:"
+        for reason, count in Counter(cluster.pin_reasons.values()).most_common():
             switch = next((f" (see --allow {name})" for name, lifts in SWITCHES.items() if reason in lifts), "")
             lines.append(f"{count} {singular(reason) if count == 1 else reason}{switch}")
         lines = [f"{head} {lines[0]}"] if len(lines) == 1 else [head, *(f"  {line}" for line in lines)]
@@ -386,11 +387,11 @@ def generate_command(
     seed: Annotated[int, typer.Option(min=0, help="Random seed.")] = 0,
 ) -> None:
     """Generate a synthetic cluster snapshot, calibrated to ByteDance's clusters."""
-    from allocenv.problems.vm.instances import MADE_UP, calibrated
+    from allocenv.problems.vm.instances import CALIBRATIONS, calibrated
     from allocenv.problems.vm.readers.bytedance import write_bytedance
 
-    if kind not in MADE_UP:
-        raise ValueError(f"--kind: expected one of {', '.join(MADE_UP)}, got {kind!r}.")
-    cluster = calibrated(machines, np.random.default_rng(seed), MADE_UP[kind])
+    if kind not in CALIBRATIONS:
+        raise ValueError(f"--kind: expected one of {', '.join(CALIBRATIONS)}, got {kind!r}.")
+    cluster = calibrated(machines, np.random.default_rng(seed), CALIBRATIONS[kind])
     write_atomically(out, write_bytedance(cluster))
     typer.echo(f"Written: {out} ({cluster.n_pms} PMs, {cluster.n_vms} VMs)")

@@ -12,8 +12,8 @@ import numpy as np
 
 from allocenv.core.instance_sets import bare_name
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.instances import MADE_UP, Overfull, calibrated, churned
-from allocenv.problems.vm.model import Shape, shape_for
+from allocenv.problems.vm.instances import CALIBRATIONS, Overfull, calibrated, churned
+from allocenv.problems.vm.model import Dimensions, dimensions_of
 from allocenv.utils.paths import data_file
 
 VERSION = 1  # increment whenever the instances of a name change
@@ -38,8 +38,8 @@ class Drawn:
     make: Callable[[np.random.Generator], Cluster] = field(repr=False)
 
     @property
-    def limits(self) -> Shape:
-        return shape_for(self.example, int(SPARE * self.example.n_vms) + 16)
+    def limits(self) -> Dimensions:
+        return dimensions_of(self.example, int(SPARE * self.example.n_vms) + 16)
 
     def sample_instance(self, rng: np.random.Generator) -> Cluster:
         for _ in range(MAX_DRAWS):
@@ -59,8 +59,8 @@ def find_source(name: str, n_pms: int, places_vms: bool = False) -> Drawn | Over
     """
     if places_vms:
         return _waiting_source(name, n_pms)
-    if name in MADE_UP:
-        calibration = MADE_UP[name]
+    if name in CALIBRATIONS:
+        calibration = CALIBRATIONS[name]
         make = lambda rng: calibrated(n_pms, rng, calibration)  # noqa: E731
         return Drawn(make(np.random.default_rng(0)), make)
     if name == "t1":
@@ -72,7 +72,7 @@ def find_source(name: str, n_pms: int, places_vms: bool = False) -> Drawn | Over
     if Path(name).exists():
         return _read(Path(name))
     raise ValueError(
-        f"Expected a source among {', '.join([*MADE_UP, 't1', 'medium', 'large'])} or a file, got {name!r}."
+        f"Expected a source among {', '.join([*CALIBRATIONS, 't1', 'medium', 'large'])} or a file, got {name!r}."
     )
 
 
@@ -82,7 +82,7 @@ def _waiting_source(name: str, n_pms: int) -> Drawn | Overfull | Cluster:
     if not Path(name).exists():
         raise ValueError(f"Expected the source calibrated or a file for the objective 'pending', got {name!r}.")
     cluster = _read(Path(name))
-    return cluster if cluster.placing is None else cluster.placing
+    return cluster if cluster.with_placeholders is None else cluster.with_placeholders
 
 
 def real_snapshot(name: str) -> Cluster:

@@ -13,9 +13,11 @@ import numpy as np
 from allocenv.core import BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import has_room_in
 from allocenv.jit import kernel
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Waiting, build_cluster
-from allocenv.problems.vm.model import Shape
-from allocenv.problems.vm.objective import MAX_PRIORITY_WEIGHT, UNITS, with_places
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Cluster, Waiting
+from allocenv.problems.vm.model import Dimensions
+from allocenv.problems.vm.pending import MAX_PRIORITY_WEIGHT, add_placeholders
+from allocenv.problems.vm.units import UNITS
 
 MEDIUM_USED = 1 - 2_340 / 24_552  # core utilisation of the benchmark based on ByteDance's Medium snapshot
 CHUNK = 16  # cores; the fragment rate is that of this chunk
@@ -335,7 +337,7 @@ def _bare(n_pms: int, memory_per_core: int) -> Cluster:
 
 
 # Synthetic clusters. All but the first add variety to training.
-MADE_UP: dict[str, Calibration] = {
+CALIBRATIONS: dict[str, Calibration] = {
     "calibrated": DEFAULT,
     "roomy": Calibration(used=0.82, memory_per_core=4096, empty=0.05, tolerance=np.inf),
     "crowded": Calibration(used=0.94, departures=0.1, tolerance=np.inf),
@@ -367,9 +369,9 @@ class Overfull:
         return max(24, 3 * self.n_pms // 4)
 
     @property
-    def limits(self) -> Shape:
+    def limits(self) -> Dimensions:
         pods, pms, resources = MOST_PODS * self.n_pms, self.n_pms + self.most_waiting, 2 + LEVELS
-        return Shape(
+        return Dimensions(
             pods, pms, resources, shapes=pods, variants=1, classes=2, groups=0, groups_of_a_vm=0, terms=0, loads=0
         )
 
@@ -412,4 +414,4 @@ def _with_waiting(needs: LongArray, offer: LongArray, priority: LongArray, host:
     running = [pod for pod in pods if pod.pm]
     waiting = [Waiting(pod, -int(rank)) for pod, rank in zip((pod for pod in pods if not pod.pm), level, strict=True)]
     weight_of = {-rank: min((most + 1) ** (LEVELS - 1 - rank), MAX_PRIORITY_WEIGHT) for rank in range(LEVELS)}
-    return build_cluster("overfull", *with_places(pms, running, waiting, weight_of, most))
+    return build_cluster("overfull", *add_placeholders(pms, running, waiting, weight_of, most))

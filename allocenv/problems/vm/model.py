@@ -17,37 +17,38 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
 from allocenv.core.resource_state import (
-    UNPLACED,
     ResourceState,
     empty_resource_state,
     fits,
     has_room,
     move,
-    place,
     place_all,
-    remove,
     room_mask,
 )
-from allocenv.jit import inlined, interpreted, kernel
-from allocenv.problems.vm.cluster import Cluster, cells_text
+from allocenv.jit import inlined, kernel
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.constraints import (
+    Constraints,
+    constrain,
+    count_member,
+    count_members,
+    empty_constraints,
+    permits,
+)
 from allocenv.problems.vm.objective import (
     FINE,
     ON_HOST,
     Rules,
-    amount_text,
     chunks_of,
     loads_of,
-    term_rows,
     total_of,
     worth_at,
-    worth_of,
 )
 
 ILLEGAL_REWARD = -1.0  # equal to losing one chunk
-HOST, RACK = 0, 1  # scopes of an anti-affinity group
 
 
-class Shape(NamedTuple):
+class Dimensions(NamedTuple):
     """Array sizes of a state."""
 
     vms: int  # M
@@ -62,9 +63,9 @@ class Shape(NamedTuple):
     loads: int  # L
 
 
-def shape_for(cluster: Cluster, vms: int | None = None, terms: int = 0, loads: int = 0) -> Shape:
+def dimensions_of(cluster: Cluster, vms: int | None = None, terms: int = 0, loads: int = 0) -> Dimensions:
     """Return the array sizes for the cluster, or for a similar one with `vms` VMs."""
-    return Shape(
+    return Dimensions(
         vms=cluster.n_vms if vms is None else vms,
         pms=cluster.n_pms,
         resources=cluster.capacity.shape[0],
@@ -76,99 +77,6 @@ def shape_for(cluster: Cluster, vms: int | None = None, terms: int = 0, loads: i
         terms=terms,
         loads=loads,
     )
-
-
-class Constraints(NamedTuple):
-    """Which machines each VM may run on, whatever room they have: permitted machines and anti-affinity groups."""
-
-    class_of: IntArray  # [B, M]
-    allowed: BoolArray  # [B, classes, N]  active machines on which the VMs of a class may run
-    group_of: IntArray  # [B, M, groups per VM]  or -1 after the last one
-    group_scope: IntArray  # [B, G]  HOST or RACK
-    group_limit: IntArray  # [B, G]
-    group_count: IntArray  # [B, G, N]  members in each host or rack; only this file modifies it
-    domain_of: IntArray  # [B, 2, N]  index of the machine itself, and of its rack
-
-
-def empty_constraints(n: int, vms: int, pms: int, classes: int, groups: int, groups_of_a_vm: int) -> Constraints:
-    """Allocate the constraints of `n` clusters."""
-    return Constraints(
-        class_of=np.zeros((n, vms), np.int32),
-        allowed=np.zeros((n, classes, pms), np.bool_),
-        group_of=np.full((n, vms, groups_of_a_vm), -1, np.int32),
-        group_scope=np.zeros((n, groups), np.int32),
-        group_limit=np.zeros((n, groups), np.int32),
-        group_count=np.zeros((n, groups, pms), np.int32),
-        domain_of=np.zeros((n, 2, pms), np.int32),
-    )
-
-
-def constrain(where: Constraints, b: int, cluster: Cluster) -> None:
-    """Write the constraints of the cluster into row b, with its VMs where they are."""
-    m, n, groups = cluster.n_vms, cluster.n_pms, len(cluster.group_scope)
-    where.class_of[b, :m] = cluster.class_of
-    where.allowed[b] = False
-    where.allowed[b, : len(cluster.allowed), :n] = cluster.allowed & cluster.active
-    where.group_of[b] = -1
-    where.group_of[b, :m, : cluster.group_of.shape[1]] = cluster.group_of
-    where.group_scope[b, :groups] = cluster.group_scope
-    where.group_limit[b, :groups] = cluster.group_limit
-    where.domain_of[b, HOST, :n] = np.arange(n)
-    where.domain_of[b, RACK, :n] = cluster.rack_of
-    count_members(where, b, cluster.bin_of)
-
-
-def count_members(where: Constraints, b: int, bin_of: IntArray) -> None:
-    """Count the members of each group in each host or rack of row b, given the machines of its VMs."""
-    if where.group_count.shape[1] == 0:
-        return
-    where.group_count[b] = 0
-    vms, i = np.nonzero(where.group_of[b, : len(bin_of)] >= 0)
-    groups = where.group_of[b, vms, i]
-    domains = where.domain_of[b, where.group_scope[b, groups], bin_of[vms]]
-    places = groups.astype(np.int64) * where.group_count.shape[2] + domains
-    np.add.at(where.group_count[b].reshape(-1), places, np.int32(1))
-
-
-def constraints_of(cluster: Cluster) -> Constraints:
-    """Return the constraints of a single cluster, as row 0."""
-    classes, groups = len(cluster.allowed), len(cluster.group_scope)
-    where = empty_constraints(1, cluster.n_vms, cluster.n_pms, classes, groups, cluster.group_of.shape[1])
-    constrain(where, 0, cluster)
-    return where
-
-
-@inlined
-def others(where, b, group, now, pm):
-    """Return how many members of the group the host or rack of a machine holds, without a VM on the machine `now`."""
-    scope = where.group_scope[b, group]
-    there = where.domain_of[b, scope, pm]
-    return where.group_count[b, group, there] - ((now >= 0) & (where.domain_of[b, scope, now] == there))
-
-
-@inlined
-def permits(where, b, vm, now, pm):
-    """Return whether a VM that is on the machine `now` (UNPLACED: on none) may run on `pm`, if there is room.
-
-    There is no branch on `pm`, so that the `interpreted` kernel also takes an array of machines.
-    """
-    permitted = where.allowed[b, where.class_of[b, vm], pm]
-    for i in range(where.group_of.shape[2]):
-        group = where.group_of[b, vm, i]
-        if group < 0:
-            break
-        permitted = permitted & (others(where, b, group, now, pm) < where.group_limit[b, group])
-    return permitted
-
-
-@inlined
-def count_member(where, b, vm, pm, sign):
-    """Add the VM to the counts of its groups on the machine (sign 1), or remove it from them (sign -1)."""
-    for i in range(where.group_of.shape[2]):
-        group = where.group_of[b, vm, i]
-        if group < 0:
-            break
-        where.group_count[b, group, where.domain_of[b, where.group_scope[b, group], pm]] += sign
 
 
 class State(NamedTuple):
@@ -190,15 +98,15 @@ class State(NamedTuple):
     empty_value: Array  # [B]  decrease of the objective per emptied machine
     load_value: Array  # [B, L]  increase of the objective per unit of load
     unit: Array  # [B]  decrease of the objective that gives a reward of 1: the most valuable chunk
-    start: Array  # [B]  objective at the start
+    start_objective: Array  # [B]  objective at the start
     now: Array  # [B]  objective now
     steps_left: IntArray  # [B]
-    moves: IntArray  # [B]  migrations carried out
+    n_moves: IntArray  # [B]  migrations carried out
     n_illegal: IntArray  # [B]  illegal actions so far
     changed: BoolArray  # [B, N]  machines that have changed since the last observation
 
 
-def empty_state(n: int, shape: Shape) -> State:
+def allocate_state(n: int, shape: Dimensions) -> State:
     """Allocate the state of `n` clusters."""
     ints = lambda *dims: np.zeros((n, *dims), np.int32)  # noqa: E731
     longs = lambda *dims: np.zeros((n, *dims), np.int64)  # noqa: E731
@@ -222,10 +130,10 @@ def empty_state(n: int, shape: Shape) -> State:
         empty_value=floats(),
         load_value=floats(shape.loads),
         unit=floats(),
-        start=floats(),
+        start_objective=floats(),
         now=floats(),
         steps_left=ints(),
-        moves=ints(),
+        n_moves=ints(),
         n_illegal=ints(),
         changed=bools(bins),
     )
@@ -252,12 +160,12 @@ def load(state: State, b: int, cluster: Cluster) -> None:
     place_all(alloc, b, cluster.bin_of, cluster.variant_of)
 
 
-def fill(state: State, rules: Rules, b: int, cluster: Cluster, max_moves: int) -> None:
+def reset_row(state: State, rules: Rules, b: int, cluster: Cluster, max_moves: int) -> None:
     """Begin an episode on the cluster in row b."""
     load(state, b, cluster)
     _count(state, rules, b)
-    state.start[b] = state.now[b]
-    state.steps_left[b], state.moves[b], state.n_illegal[b] = max_moves, 0, 0
+    state.start_objective[b] = state.now[b]
+    state.steps_left[b], state.n_moves[b], state.n_illegal[b] = max_moves, 0, 0
     state.changed[b] = True
 
 
@@ -414,7 +322,7 @@ def migrate(rules, s, b, vm, pm, variant):
         count_machine(rules, s, b, pm, 1)
     count_member(s.where, b, vm, source, -1)
     count_member(s.where, b, vm, pm, 1)
-    s.moves[b] += 1
+    s.n_moves[b] += 1
     s.changed[b, source] = s.changed[b, pm] = True
 
 
@@ -471,179 +379,3 @@ def check(rules: Rules, state: State, b: int) -> None:
 
 
 # --- One cluster, move by move ---
-
-LEGAL = "legal"
-ALREADY_THERE = "already there"
-NOT_MOVABLE = "not movable"
-HOST_DISABLED = "host disabled"
-NOT_PERMITTED = "not permitted"
-NO_ROOM = "no room"
-ANTI_AFFINITY = "anti-affinity"
-
-_legal, _permits, _others = interpreted(legal), interpreted(permits), interpreted(others)
-_place, _remove = interpreted(place), interpreted(remove)
-_count_member = interpreted(count_member)
-
-
-class Obstacle(NamedTuple):
-    """The reason why a move is illegal."""
-
-    status: str  # one of the constants above
-    detail: str  # human-readable sentence
-
-
-class Placement:
-    """Current machine of every VM (or UNPLACED) and the free resources. The initial cluster is not modified."""
-
-    def __init__(self, cluster: Cluster, rules: Rules) -> None:
-        self.cluster, self.rules, self.worth = cluster, rules, worth_of(cluster, rules)
-        self.state = empty_state(1, shape_for(cluster))
-        load(self.state, 0, cluster)
-        alloc = self.state.alloc
-        self.bin_of: IntArray = alloc.bin_of[0]
-        self.variant_of: IntArray = alloc.variant_of[0]
-        self.n_held: IntArray = alloc.n_held[0]  # [N]
-        self.free: LongArray = alloc.capacity[0].astype(np.int64) - alloc.used[0]  # [K*C + P, N]
-        self.chunks = chunks_of(rules, self.free)  # [T, N]
-        self._n_chunks = self.chunks[:, cluster.active].sum(1)
-        self._loads = loads_of(rules, alloc.capacity[0], alloc.used[0])  # [L, N]
-        self._load = self._loads[:, cluster.active].sum(1)
-        self._n_emptied = int((self.n_held[cluster.active] == 0).sum())
-
-    def objective(self) -> float:
-        """Return the current objective."""
-        return total_of(self.worth, self._n_chunks, self._n_emptied, self._load)
-
-    def obstacle(self, vm: int, pm: int, variant: int) -> Obstacle | None:
-        """Return why the VM may not move there now, or None if it may."""
-        if _legal(self.state, 0, vm, pm, variant):
-            return self._spread_obstacle(vm, pm)
-        cluster = self.cluster
-        name, host = cluster.vm_ids[vm], cluster.pm_ids[pm]
-        if not cluster.can_move[vm]:
-            return Obstacle(NOT_MOVABLE, f"{name} may not be moved")
-        if (self.bin_of[vm], self.variant_of[vm]) == (pm, variant):
-            return Obstacle(ALREADY_THERE, f"{name} is on {place_text(cluster, pm, self.cells(vm))} already")
-        if not cluster.active[pm]:
-            return Obstacle(HOST_DISABLED, f"{host} is not active")
-        if not cluster.allowed[cluster.class_of[vm], pm]:
-            return Obstacle(NOT_PERMITTED, f"{name} may not run on {host}")
-        need = self.demand(vm, variant)
-        missing = need - self.free[:, pm]
-        if self.bin_of[vm] == pm:
-            missing -= self.demand(vm, int(self.variant_of[vm]))
-        if len(short := np.flatnonzero((missing > 0) & (need > 0))):
-            lacks = ", ".join(_row_text(cluster, int(r), int(missing[r])) for r in short)
-            return Obstacle(NO_ROOM, f"{host} lacks {lacks}")
-        group = next(group for group in self.groups(vm) if self.others(group, vm)[pm] >= cluster.group_limit[group])
-        where = f"the rack of {host}" if cluster.group_scope[group] else host
-        held, limit = self.others(group, vm)[pm], cluster.group_limit[group]
-        return Obstacle(ANTI_AFFINITY, f"{where} holds {held} of its anti-affinity group, at most {limit}")
-
-    def _spread_obstacle(self, vm: int, pm: int) -> Obstacle | None:
-        """Return the spread rule that keeps the VM off the machine, if any. Kernels never move such VMs."""
-        cluster = self.cluster
-        for rule in cluster.spreads_of.get(vm, ()):
-            members = [cluster.vm_index[name] for name in rule.others if name not in rule.daemons]
-            pm_of = {cluster.vm_ids[i]: cluster.pm_ids[pm if i == vm else self.bin_of[i]] for i in members}
-            if cluster.vm_ids[vm] in rule.violations(pm_of):
-                return Obstacle(NOT_PERMITTED, f"{cluster.vm_ids[vm]} on {cluster.pm_ids[pm]} would break {rule.name}")
-        return None
-
-    def move(self, vm: int, pm: int, variant: int) -> None:
-        """Move the VM. The caller must have checked `obstacle`."""
-        source = self._remove(vm)
-        self._place(vm, pm, variant)
-        self._update([source, pm] if source != pm else [pm])
-
-    def take(self, vm: int) -> None:
-        """Remove the VM from its machine."""
-        self._update([self._remove(vm)])
-
-    def put(self, vm: int, pm: int, variant: int) -> None:
-        """Place an unplaced VM on a machine."""
-        self._place(vm, pm, variant)
-        self._update([pm])
-
-    def demand(self, vm: int, variant: int) -> LongArray:
-        """Return the VM's demand on a machine as the variant: [K*C + P]."""
-        found: LongArray = self.cluster.demand[self.cluster.shape_of[vm], variant].astype(np.int64)
-        return found
-
-    def cells(self, vm: int) -> tuple[int, ...]:
-        """Return the cells that the VM occupies now."""
-        return self.cluster.cells_of(vm, int(self.variant_of[vm]))
-
-    def groups(self, vm: int) -> list[int]:
-        """Return the anti-affinity groups of the VM."""
-        return [int(g) for g in self.cluster.group_of[vm] if g >= 0]
-
-    def domain(self, group: int, pm: int) -> int:
-        """Return the machine's host or rack index, depending on the scope of the group."""
-        return int(self.state.where.domain_of[0, self.cluster.group_scope[group], pm])
-
-    def others(self, group: int, vm: int) -> LongArray:
-        """Return the number of other members of the group in the host or rack of each machine: [N]."""
-        found: LongArray = _others(self.state.where, 0, group, self.bin_of[vm], slice(None))
-        return found
-
-    def best_fit(self, vm: int, but: int) -> tuple[int, int] | None:
-        """Return the machine in use and the variant that leave the least spare room to an unplaced VM, except on `but`.
-
-        None: no machine in use has room.
-        """
-        shape = self.cluster.shape_of[vm]
-        ways = self.cluster.demand[shape, : self.cluster.n_variants[shape]]
-        takes = (
-            room_mask(ways, self.free) & _permits(self.state.where, 0, vm, UNPLACED, slice(None)) & (self.n_held > 0)
-        )
-        takes[:, but] = False
-        variants, pms = np.nonzero(takes)
-        if not len(pms):
-            return None
-        rows = term_rows(self.rules, 0)
-        best = int(np.argmin(np.where(ways[variants][:, rows].T > 0, self.free[rows][:, pms], 0).sum(0)))
-        return int(pms[best]), int(variants[best])
-
-    def _remove(self, vm: int) -> int:
-        """Remove the VM from its machine, which is returned. `_update` has to follow."""
-        pm = int(self.bin_of[vm])
-        _remove(self.state.alloc, 0, vm)
-        _count_member(self.state.where, 0, vm, pm, -1)
-        self._n_emptied += int(self.cluster.active[pm] and self.n_held[pm] == 0)
-        return pm
-
-    def _place(self, vm: int, pm: int, variant: int) -> None:
-        """Place an unplaced VM on a machine. `_update` has to follow."""
-        _place(self.state.alloc, 0, vm, pm, variant)
-        _count_member(self.state.where, 0, vm, pm, 1)
-        self._n_emptied -= int(self.cluster.active[pm] and self.n_held[pm] == 1)
-
-    def _update(self, pms: list[int]) -> None:
-        """Update what depends on the resources in use on these machines."""
-        alloc, active = self.state.alloc, self.cluster.active[pms]
-        capacity, used = alloc.capacity[0][:, pms], alloc.used[0][:, pms]
-        self.free[:, pms] = free = capacity.astype(np.int64) - used
-        chunks = chunks_of(self.rules, free)
-        self._n_chunks += ((chunks - self.chunks[:, pms]) * active).sum(1)
-        self.chunks[:, pms] = chunks
-        if len(self._loads):
-            loads = loads_of(self.rules, capacity, used)
-            self._load += ((loads - self._loads[:, pms]) * active).sum(1)
-            self._loads[:, pms] = loads
-
-
-def place_text(cluster: Cluster, pm: int, cells: tuple[int, ...]) -> str:
-    """Format a place as `pm_12 node 0` or `pm_3 node 0+1`; without cells if there is at most one."""
-    if cluster.n_cells == 1 or not cells:
-        return cluster.pm_ids[pm]
-    return f"{cluster.pm_ids[pm]} {cluster.cell_word} {cells_text(cells)}"
-
-
-def _row_text(cluster: Cluster, row: int, amount: int) -> str:
-    """Format an amount of one capacity row, with its cell if machines have several."""
-    c = len(cluster.cell_resources)
-    if row >= cluster.n_cells * c:
-        return amount_text(cluster.host_resources[row - cluster.n_cells * c], amount)
-    text = amount_text(cluster.cell_resources[row % c], amount)
-    return text if cluster.n_cells == 1 else f"{text} on {cluster.cell_word} {row // c}"

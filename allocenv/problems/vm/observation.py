@@ -17,7 +17,7 @@ from allocenv.core import FloatArray, IntArray, Observation, Sizes
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.model import Shape, State, has_legal_move, legal, worth
+from allocenv.problems.vm.model import Dimensions, State, has_legal_move, legal, worth
 from allocenv.problems.vm.objective import ON_HOST, Rules
 
 SLOT_FEATURES = (
@@ -115,7 +115,7 @@ class Observer:
 
     features = SLOT_FEATURES, BIN_FEATURES, CONTEXT, PLACEMENT_FEATURES
 
-    def __init__(self, rules: Rules, shape: Shape) -> None:
+    def __init__(self, rules: Rules, shape: Dimensions) -> None:
         self.rules, self.shape, self.scale = rules, shape, scale_of(rules, shape.resources)
 
     def empty(self, n: int) -> Features:
@@ -175,7 +175,7 @@ def observe(rules, scale, s, f, out, lo, hi):
         context[0] = min(s.steps_left[b] / 50.0, 2.0) / 2.0
         context[1] = min(s.steps_left[b] / max(s.alloc.n_bins[b], 1), 2.0) / 2.0
         context[2] = s.now[b]
-        context[3] = s.start[b] - s.now[b]
+        context[3] = s.start_objective[b] - s.now[b]
         context[7] = max(s.now[b] - rules.goal, 0.0) if np.isfinite(rules.goal) else 0.0
 
 

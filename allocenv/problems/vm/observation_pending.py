@@ -18,8 +18,10 @@ from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.model import Shape, State, legal, permits
-from allocenv.problems.vm.objective import Rules, places_of
+from allocenv.problems.vm.constraints import permits
+from allocenv.problems.vm.model import Dimensions, State, legal
+from allocenv.problems.vm.objective import Rules
+from allocenv.problems.vm.pending import placeholder_mask
 
 SLOT_FEATURES = (
     "waits",
@@ -97,7 +99,7 @@ class Observer:
 
     features = SLOT_FEATURES, BIN_FEATURES, CONTEXT, PLACEMENT_FEATURES
 
-    def __init__(self, rules: Rules, shape: Shape) -> None:
+    def __init__(self, rules: Rules, shape: Dimensions) -> None:
         self.rules, self.shape = rules, shape
 
     def empty(self, n: int) -> Needs:
@@ -119,7 +121,7 @@ class Observer:
 
     def fill(self, needs: Needs, b: int, cluster: Cluster) -> None:
         """Write what stays the same in an episode on the cluster."""
-        place, term = places_of(cluster), self.rules.term_resource
+        place, term = placeholder_mask(cluster), self.rules.term_resource
         holds = cluster.demand[cluster.shape_of, 0][:, term] > 0
         needs.weight[b] = 0.0
         needs.weight[b, : cluster.n_vms] = np.where(place[cluster.bin_of], holds @ self.rules.term_weight, 0.0)

@@ -16,10 +16,10 @@ class PlacementRule:
 
     name: str
     vms: tuple[str, ...]  # VM ids
-    part_of: Mapping[str, str]  # machine id -> its part of the cluster, such as a zone; the others are in none
-    others: tuple[str, ...] = ()  # the VMs that it counts in these parts
-    least: int = 0  # of the others beside the VM
-    most: float = inf
+    domain_of: Mapping[str, str]  # machine id -> its part of the cluster, such as a zone; the others are in none
+    counted: tuple[str, ...] = ()  # the VMs that it counts in these parts
+    min_neighbours: int = 0  # of the others beside the VM
+    max_neighbours: float = inf
     spread_over: int = 0  # if positive: `most` is above the number in the emptiest of so many parts
     daemons: Mapping[str, str] = field(default_factory=dict)  # machines of the members that are no VMs of the cluster
 
@@ -29,20 +29,20 @@ class PlacementRule:
         Args:
             pm_of: the machine id of each VM. A VM that is in no part breaks the rule by 1.
         """
-        parts = {vm: self.part_of.get(pm_of.get(vm) or self.daemons.get(vm, "")) for vm in (*self.vms, *self.others)}
-        counted = {vm for vm in self.others if parts[vm] is not None}
+        parts = {vm: self.domain_of.get(pm_of.get(vm) or self.daemons.get(vm, "")) for vm in (*self.vms, *self.counted)}
+        counted = {vm for vm in self.counted if parts[vm] is not None}
         counts = Counter(parts[vm] for vm in counted)
-        limit = self.most + (min(counts.values()) if 0 < self.spread_over <= len(counts) else 0)
+        limit = self.max_neighbours + (min(counts.values()) if 0 < self.spread_over <= len(counts) else 0)
 
         distances = {}
         for vm in self.vms:
             neighbours = counts[parts[vm]] - (vm in counted)
-            distance = 1 if parts[vm] is None else max(neighbours - limit, self.least - neighbours)
+            distance = 1 if parts[vm] is None else max(neighbours - limit, self.min_neighbours - neighbours)
             if distance > 0:
                 distances[vm] = distance
         return distances
 
-    def kept(self, pm_of: Mapping[str, str]) -> set[str]:
+    def satisfied_vms(self, pm_of: Mapping[str, str]) -> set[str]:
         """Return the VMs for which the rule holds, given the machine id of each VM."""
         return set(self.vms).difference(self.violations(pm_of))
 
@@ -62,14 +62,14 @@ class Overload:
     cell: int = 0  # ignored for host-level resources
 
 
-def not_all_together(name: str, vms: Sequence[str], part_of: Mapping[str, str]) -> PlacementRule:
+def not_all_together(name: str, vms: Sequence[str], domain_of: Mapping[str, str]) -> PlacementRule:
     """Return the rule that no part of the cluster holds all of the VMs."""
-    return PlacementRule(name, tuple(vms), part_of, tuple(vms), most=len(vms) - 2)
+    return PlacementRule(name, tuple(vms), domain_of, tuple(vms), max_neighbours=len(vms) - 2)
 
 
 def on_one_machine(name: str, vms: Sequence[str], machines: Iterable[str]) -> PlacementRule:
     """Return the rule that all of the VMs share a machine."""
-    return PlacementRule(name, tuple(vms), {pm: pm for pm in machines}, tuple(vms), least=len(vms) - 1)
+    return PlacementRule(name, tuple(vms), {pm: pm for pm in machines}, tuple(vms), min_neighbours=len(vms) - 1)
 
 
 def only_on(name: str, vms: Sequence[str], machines: Iterable[str]) -> PlacementRule:

@@ -25,14 +25,9 @@ from allocenv.core import (
 )
 from allocenv.problems.vm import model
 from allocenv.problems.vm.cluster import MAX_COST, Cluster
-from allocenv.problems.vm.objective import (
-    LEAST_MOVE,
-    Objective,
-    Rules,
-    compile_rules,
-    places_of,
-    worth_of,
-)
+from allocenv.problems.vm.objective import LEAST_MOVE, Objective, Rules, coefficients_of, compile_rules
+from allocenv.problems.vm.pending import placeholder_mask
+from allocenv.problems.vm.placement import Placement
 
 if TYPE_CHECKING:
     from allocenv.problems.vm.render import View
@@ -50,7 +45,7 @@ class Source(Protocol):
         """A cluster with the schema of the source."""
 
     @property
-    def limits(self) -> model.Shape:
+    def limits(self) -> model.Dimensions:
         """Upper bounds of the array sizes of all clusters. `terms` is 0 because it depends on the objective."""
 
     def sample_instance(self, rng: np.random.Generator) -> Cluster: ...
@@ -72,8 +67,10 @@ class Given:
         return self.clusters[0]
 
     @cached_property
-    def limits(self) -> model.Shape:
-        return model.Shape(*(max(sizes) for sizes in zip(*(model.shape_for(c) for c in self.clusters), strict=True)))
+    def limits(self) -> model.Dimensions:
+        return model.Dimensions(
+            *(max(sizes) for sizes in zip(*(model.dimensions_of(c) for c in self.clusters), strict=True))
+        )
 
     def sample_instance(self, rng: np.random.Generator) -> Cluster:
         return self.clusters[int(rng.integers(len(self.clusters)))] if len(self.clusters) > 1 else self.example
@@ -175,7 +172,7 @@ class VM(Problem[Episode, Cluster]):
         )
 
     @cached_property
-    def shape(self) -> model.Shape:
+    def shape(self) -> model.Dimensions:
         return self.clusters.limits._replace(terms=len(self.rules.term_resource), loads=len(self.rules.load_rows))
 
     @cached_property
@@ -210,7 +207,7 @@ class VM(Problem[Episode, Cluster]):
 
     def snapshot(self, instance: Cluster, state: Episode, b: int) -> Cluster:
         alloc, m = state.model.alloc, instance.n_vms
-        return instance.moved(alloc.bin_of[b, :m], alloc.variant_of[b, :m])
+        return instance.with_placement(alloc.bin_of[b, :m], alloc.variant_of[b, :m])
 
     def sort_key(self, costs: Array, rewards: FloatArray) -> tuple[float, ...]:
         """Return the sort key of a result; lower is better.
@@ -233,7 +230,7 @@ class VM(Problem[Episode, Cluster]):
         return instance_set(name, self.places_vms)
 
     def allocate_state(self, n: int) -> Episode:
-        return Episode(model.empty_state(n, self.shape), self.observer.empty(n))
+        return Episode(model.allocate_state(n, self.shape), self.observer.empty(n))
 
     sampling_params = ("source", "n_pms")
 
@@ -241,7 +238,7 @@ class VM(Problem[Episode, Cluster]):
         return self.clusters.sample_instance(rng)
 
     def reset_row(self, state: Episode, b: int, instance: Cluster) -> None:
-        model.fill(state.model, self.rules, b, instance, self.max_moves)
+        model.reset_row(state.model, self.rules, b, instance, self.max_moves)
         self.observer.fill(state.seen, b, instance)
 
     def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
@@ -263,8 +260,8 @@ class VM(Problem[Episode, Cluster]):
         s = state.model
         return {
             "objective": float(s.now[b]),
-            "gain": float(s.start[b] - s.now[b]),
-            "moves": float(s.moves[b]),
+            "gain": float(s.start_objective[b] - s.now[b]),
+            "moves": float(s.n_moves[b]),
             "emptied": float(s.n_emptied[b]),
             "illegal": float(s.n_illegal[b]),
         }
@@ -277,7 +274,7 @@ class VM(Problem[Episode, Cluster]):
         move = f"{instance.vm_ids[slot]} to {instance.pm_ids[pm]}"
         if variant >= instance.n_variants[instance.shape_of[slot]]:
             return f"{move}: the VM has no variant {variant}"
-        obstacle = model.Placement(self.snapshot(instance, state, b), self.rules).obstacle(slot, pm, variant)
+        obstacle = Placement(self.snapshot(instance, state, b), self.rules).obstacle(slot, pm, variant)
         return f"{move}: {'the episode is over' if obstacle is None else ', '.join(obstacle)}"
 
     def check(self, state: Episode, b: int) -> None:
@@ -301,19 +298,19 @@ class VM(Problem[Episode, Cluster]):
         return view_of_row(self.rules, state.model, b, self.clusters.example)
 
 
-def problem_of(cluster: Cluster, objective: str, max_moves: int, goal: float | None = None) -> VM:
+def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: float | None = None) -> VM:
     """Return the planning problem of the cluster: minimise the objective first, then the cost of the moves.
 
     If all moves cost the same and the objective is about free chunks, moves get no price, which is faster. Useless
     moves are then removed from the plan afterwards.
     """
-    waiting = int(places_of(cluster)[cluster.bin_of].sum())
+    waiting = int(placeholder_mask(cluster)[cluster.bin_of].sum())
     problem = VM.on(cluster, objective=objective, max_moves=max_moves + waiting, goal=goal)
     costs = cluster.cost[cluster.can_move]
     if goal is not None or not costs.any() or (Objective.parse(objective).terms and len(np.unique(costs)) == 1):
         return problem
     if problem.objective == "balance":  # a little less imbalance is not worth a migration
         return replace(problem, move_price=LEAST_MOVE / float(costs.mean()))
-    worth = worth_of(cluster, problem.rules)
+    worth = coefficients_of(cluster, problem.rules)
     least = min(value for value in (*worth.chunk.tolist(), worth.emptied, 1.0) if value > 0)
     return replace(problem, move_price=TIE * least / (max_moves * float(costs.max())))

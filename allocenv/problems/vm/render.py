@@ -16,16 +16,15 @@ from allocenv.problems.vm.cluster import VM, Cluster
 from allocenv.problems.vm.model import State
 from allocenv.problems.vm.objective import (
     ON_HOST,
-    UNITS,
     ChunkTerm,
     Objective,
     Rules,
     chunks_in,
     compile_rules,
-    in_mib,
     resource_of,
     term_rows,
 )
+from allocenv.problems.vm.units import UNITS, in_mib
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -69,7 +68,7 @@ def view_of_row(rules: Rules, state: State, b: int, example: Cluster) -> View:
     """Return the view of row b at the start of its episode and now; `example` provides the resource names."""
     alloc, n = state.alloc, int(state.alloc.n_bins[b])
     before, now = _used_at_home(alloc, state, b)[:, :n], alloc.used[b, :, :n]
-    return _view(rules, example, alloc.capacity[b, :, :n], before, now, state.active[b, :n], int(state.moves[b]))
+    return _view(rules, example, alloc.capacity[b, :, :n], before, now, state.active[b, :n], int(state.n_moves[b]))
 
 
 def _view(
@@ -149,9 +148,11 @@ def figure_of_plan(cluster: Cluster, rules: Rules, moves: Sequence[tuple[int, in
         moves = moves[: MOST_DRAWN // 2]
         touched = {int(pm) for vm, target, _ in moves for pm in (cluster.bin_of[vm], target)}
         pms = np.sort([*touched, *[pm for pm in range(MOST_DRAWN) if pm not in touched][: MOST_DRAWN - len(touched)]])
-    after = cluster.after(moves)
+    after = cluster.after_moves(moves)
     return (
-        figure_emptied(cluster, after) if emptying else figure_before_after(cluster.part(pms), rules, after.part(pms))
+        figure_emptied(cluster, after)
+        if emptying
+        else figure_before_after(cluster.subcluster(pms), rules, after.subcluster(pms))
     )
 
 
@@ -164,7 +165,7 @@ def _chunk_for(cluster: Cluster, vm: VM) -> ChunkTerm:
     )
     for row, name in enumerate(cluster.cell_resources + cluster.host_resources):
         rows = [k * c + row for k in range(cluster.n_cells)] if row < c else [row + (cluster.n_cells - 1) * c]
-        amount = (vm.per_cell if row < c else vm.own).get(name, 0)
+        amount = (vm.per_cell if row < c else vm.per_host).get(name, 0)
         share = amount / max(int(cluster.capacity[rows].max()), 1)
         if share > most and in_mib(name, 0)[0] == name and not name.startswith(COUNTED):
             most, found = share, ChunkTerm(name, amount / UNITS.get(name, 1))

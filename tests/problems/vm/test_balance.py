@@ -4,11 +4,13 @@ import numpy as np
 import pytest
 
 from allocenv.core.clock import counted
-from allocenv.problems.vm.cluster import PM, VM, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM
 from allocenv.problems.vm.objective import objective_of
 from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.solvers.annealing import anneal
-from allocenv.problems.vm.solvers.exact import least_objective, solve_exact
+from allocenv.problems.vm.solvers.bounds import lower_bound
+from allocenv.problems.vm.solvers.exact import solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
 from tests.reference import vm_reference as brute
 from tests.support.vm_crowded_clusters import crowded_cluster, rules_of
@@ -34,7 +36,7 @@ def test_no_plan_is_below_the_bound_and_search_finds_the_best_of_all_assignments
     cluster, moves = crowded_cluster(seed, cells=1 + seed % 2), 1 + seed % 3
     rules = rules_of(cluster, "balance")
     best = brute.lowest(cluster, rules, brute.after_sequences(cluster, moves))
-    assert least_objective(cluster, rules, moves) <= best + 1e-9
+    assert lower_bound(cluster, rules, moves) <= best + 1e-9
     found = anneal(cluster, rules, moves, 10.0, 0, tries=20_000)
     assert found.objective == pytest.approx(best, abs=1e-9)
     assert greedy(cluster, rules, moves).objective >= best - 1e-9
@@ -44,7 +46,7 @@ def test_the_bound_is_near_the_plan_where_there_are_many_vms():
     rng = np.random.default_rng(0)
     cluster = cluster_of(*((64, rng.choice([1, 2, 4], 2 + 2 * n).tolist()) for n in range(12)))
     rules = rules_of(cluster, "balance")
-    found, bound, start = anneal(cluster, rules, 8, 10.0, 0, tries=100_000), least_objective(cluster, rules, 8), (
+    found, bound, start = anneal(cluster, rules, 8, 10.0, 0, tries=100_000), lower_bound(cluster, rules, 8), (
         objective_of(cluster, rules)
     )  # fmt: skip
     assert bound <= found.objective < start
@@ -59,7 +61,7 @@ def test_a_plan_relieves_the_fullest_machine_and_leaves_small_differences_alone(
     assert len(planned.document.moves) in (2, 3)
     assert planned.document.moves[0].reason == "evens out the load of pm0 and pm1"
     with counted():
-        again = plan_snapshot(cluster.moved(*after(cluster, planned.moves)), "balance", seconds=0.3)
+        again = plan_snapshot(cluster.with_placement(*after(cluster, planned.moves)), "balance", seconds=0.3)
     assert not again.document.moves
 
 

@@ -5,8 +5,10 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, build_cluster
-from allocenv.problems.vm.model import (
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
+from allocenv.problems.vm.objective import Objective, Rules, compile_rules
+from allocenv.problems.vm.placement import (
     ALREADY_THERE,
     ANTI_AFFINITY,
     HOST_DISABLED,
@@ -15,7 +17,6 @@ from allocenv.problems.vm.model import (
     NOT_MOVABLE,
     NOT_PERMITTED,
 )
-from allocenv.problems.vm.objective import Objective, Rules, compile_rules
 from allocenv.problems.vm.plan.check import (
     HOST_GONE,
     NOT_NEEDED,

@@ -8,14 +8,15 @@ import numpy as np
 import pytest
 
 from allocenv.cli.problems.vm import _verdict
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, PlacementRule, build_cluster
-from allocenv.problems.vm.model import Placement
-from allocenv.problems.vm.objective import closed
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, PlacementRule
+from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.plan.check import check_plan, read_plan, run_check
 from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.plan.steps import Plan, write_plan
-from allocenv.problems.vm.problem import problem_of
+from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.registry import read_cluster
+from allocenv.problems.vm.scenarios import close_machines
 from allocenv.problems.vm.solvers.registry import PLACING, SOLVERS
 from tests.support.vm_examples import random_cluster
 
@@ -50,7 +51,7 @@ def test_others_make_room_by_as_few_moves_as_possible() -> None:
 @pytest.mark.parametrize(
     ("change", "why"),
     [
-        ({"movable": False, "stays": "have a tag"}, "has a tag"),
+        ({"movable": False, "pin_reason": "have a tag"}, "has a tag"),
         ({"may_run_on": frozenset("a")}, "may run on no other machine"),
         ({"per_cell": {"cpu": 9000}}, "finds no room elsewhere: no machine open to it has 9 cores free"),
     ],
@@ -158,8 +159,8 @@ def test_every_step_is_legal_on_machines_of_any_kind(seed: int) -> None:
     """NUMA nodes, racks, groups, pins: a machine is emptied by moves that are legal one after the other."""
     cluster = random_cluster(np.random.default_rng(seed), 4, 8, 1 + seed % 2)
     plan = drained(cluster, "pm1")
-    shut = closed(cluster, ["pm1"])
-    now = Placement(shut, problem_of(shut, "empty", 1).rules)
+    shut = close_machines(cluster, ["pm1"])
+    now = Placement(shut, planning_problem(shut, "empty", 1).rules)
     for move in plan.moves:
         vm, pm = cluster.vm_ids.index(move.vm), cluster.pm_ids.index(move.to_pm)
         place = (vm, pm, cluster.variants[len(move.to_cells)].index(move.to_cells))
@@ -171,7 +172,7 @@ def test_every_step_is_legal_on_machines_of_any_kind(seed: int) -> None:
 
 def test_preferences_are_kept_where_that_costs_nothing_and_else_told() -> None:
     where = {name: name for name in "abc"}
-    apart = PlacementRule("apart", ("v", "w"), where, ("v", "w"), most=0)
+    apart = PlacementRule("apart", ("v", "w"), where, ("v", "w"), max_neighbours=0)
     vms = [vm("v", "a", 2), vm("w", "b", 2)]
 
     def broken(*pms: PM) -> dict:
@@ -186,17 +187,17 @@ def test_preferences_are_kept_where_that_costs_nothing_and_else_told() -> None:
 @pytest.mark.parametrize(
     ("rule", "kept"),
     [
-        ({"most": 0}, {"z"}),
-        ({"least": 1}, {"x", "y"}),
-        ({"most": 0, "spread_over": 2}, {"x", "y", "z"}),  # two and one: one more than in the emptiest part
+        ({"max_neighbours": 0}, {"z"}),
+        ({"min_neighbours": 1}, {"x", "y"}),
+        ({"max_neighbours": 0, "spread_over": 2}, {"x", "y", "z"}),  # two and one: one more than in the emptiest part
     ],
 )
 def test_a_preference_holds_for_some_vms(rule: dict, kept: set[str]) -> None:
     vms = ("x", "y", "z")
     found = PlacementRule("p", vms, {"a": "1", "b": "1", "c": "2"}, vms, **rule)
-    assert found.kept({"x": "a", "y": "b", "z": "c"}) == kept
-    assert found.kept(dict.fromkeys(vms, "a")) == (set() if "most" in rule else set(vms))
-    assert PlacementRule("near", vms, {"a": ""}).kept({"x": "a", "y": "b", "z": "c"}) == {"x"}
+    assert found.satisfied_vms({"x": "a", "y": "b", "z": "c"}) == kept
+    assert found.satisfied_vms(dict.fromkeys(vms, "a")) == (set() if "max_neighbours" in rule else set(vms))
+    assert PlacementRule("near", vms, {"a": ""}).satisfied_vms({"x": "a", "y": "b", "z": "c"}) == {"x"}
 
 
 def test_groups_hold_while_their_members_leave() -> None:

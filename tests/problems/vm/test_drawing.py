@@ -6,7 +6,8 @@ import pytest
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
 from allocenv.problems.vm import render
-from allocenv.problems.vm.cluster import PM, VM, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM
 from allocenv.problems.vm.problem import VM as Problem
 from allocenv.utils.plotting import to_pixels
 
@@ -48,7 +49,7 @@ def test_the_rate_drawn_is_the_objective(objective):
     batch = episode(problem, 10)
     view = render.view_of_row(problem.rules, batch.state.model, 0, problem.clusters.example)
     assert render.fragment_rate(view, view.after) == pytest.approx(batch.costs()[0])
-    assert render.fragment_rate(view, view.before) == pytest.approx(batch.state.model.start[0])
+    assert render.fragment_rate(view, view.before) == pytest.approx(batch.state.model.start_objective[0])
 
 
 def test_a_resource_of_the_whole_machine_is_drawn_by_machine():
@@ -92,7 +93,7 @@ def test_a_figure_is_drawn_at_any_size(n_pms, objective):
 def test_a_figure_outlines_the_machines_that_changed():
     cluster = snapshot()
     rules = Problem.on(cluster, objective="cpu:8").rules
-    after = cluster.moved(np.array([1, 2]), cluster.variant_of)
+    after = cluster.with_placement(np.array([1, 2]), cluster.variant_of)
     still = to_pixels(render.figure_before_after(cluster, rules, cluster))
     moved = to_pixels(render.figure_before_after(cluster, rules, after))
     assert (still != moved).any()

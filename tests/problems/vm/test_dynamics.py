@@ -6,7 +6,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from allocenv.core.batch import Batch
-from allocenv.problems.vm.cluster import PM, VM, Group, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Group
 from allocenv.problems.vm.objective import Objective
 from allocenv.problems.vm.observation import BIN_FEATURES, SLOT_FEATURES
 from allocenv.problems.vm.problem import VM as Problem
@@ -95,7 +96,7 @@ def test_a_move_back_loses_what_it_won():
 def test_changing_the_node_of_its_own_machine_is_a_move():
     batch = batch_of(*PAIR, objective="cpu:8")
     assert act(batch, slot=0, pm=0, variant=1) == (0.0, False, False)  # 4 + 8 free become 8 + 4
-    assert batch.state.model.moves[0] == 1
+    assert batch.state.model.n_moves[0] == 1
 
 
 def test_staying_where_it_is_is_illegal_and_changes_nothing():
@@ -103,7 +104,7 @@ def test_staying_where_it_is_is_illegal_and_changes_nothing():
     before = batch.costs()[0]
     assert act(batch, slot=0, pm=0, variant=0) == (-1.0, False, True)
     assert batch.costs()[0] == before
-    assert batch.state.model.moves[0] == 0
+    assert batch.state.model.n_moves[0] == 0
 
 
 @pytest.mark.parametrize("action", [(-1, 0), (0, -1), (3, 0), (0, 4), (99, 99), (2, 1)])

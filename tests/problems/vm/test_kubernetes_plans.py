@@ -362,7 +362,7 @@ def test_the_broken_volume_of_a_pending_pod_is_named() -> None:
 
 def test_pods_behind_a_pending_one_of_their_stateful_set_stay() -> None:
     pods = [pod(f"db-{number}", on, owner="StatefulSet") for number, on in ((0, "a"), (2, None), (10, "b"))]
-    assert list(read_kubernetes("x", json.dumps(cluster(A, B, *pods))).stays) == ["default/db-10"]
+    assert list(read_kubernetes("x", json.dumps(cluster(A, B, *pods))).pin_reasons) == ["default/db-10"]
 
 
 def test_a_pending_pod_that_no_taint_holds_back_is_named_if_others_wait() -> None:

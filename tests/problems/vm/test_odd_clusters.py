@@ -5,7 +5,8 @@ import pytest
 
 from allocenv.core.replay import replay
 from allocenv.core.solver import SolverOptions
-from allocenv.problems.vm.cluster import INT_MAX, PM, VM, ClusterError, Group, build_cluster
+from allocenv.problems.vm.builder import ClusterError, build_cluster
+from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Group
 from allocenv.problems.vm.objective import Objective, compile_rules
 from allocenv.problems.vm.problem import VM as Rescheduling
 from allocenv.problems.vm.solvers.layout import compact

@@ -15,12 +15,12 @@ from allocenv.core.solver import SolverOptions
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.cluster import Waiting
-from allocenv.problems.vm.objective import build_with_waiting, places_of
+from allocenv.problems.vm.pending import build_with_waiting, placeholder_mask
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
+from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.problems.vm.solvers.ejection import eject
-from allocenv.problems.vm.solvers.registry import moves_of
-from allocenv.problems.vm.solvers.room import reach
+from allocenv.problems.vm.solvers.reachable import search_reachable
 from tests.reference.vm_pending_features import Features
 from tests.reference.vm_reference import home, replay
 from tests.support.priority_matters import Cell, scheduled, snapshot
@@ -37,7 +37,7 @@ def test_features_are_what_their_descriptions_say(snapshot, seed):
     waits = rng.permutation(len(small))[: rng.integers(1, 4)].tolist()
     waiting = [Waiting(replace(small[i], cells=(0,)[: len(small[i].cells)]), int(rng.integers(3))) for i in waits]
     running = [vm for vm in vms if vm.id not in {one.vm.id for one in waiting}]
-    cluster = build_with_waiting("test", pms, running, groups, {}, waiting).placing
+    cluster = build_with_waiting("test", pms, running, groups, {}, waiting).with_placeholders
     problem = VM.on(cluster, objective="pending", max_moves=6)
     batch, policy, start = Batch(problem, 1), random_legal(rng), home(cluster)
     batch.reset(seed=0)
@@ -68,7 +68,7 @@ def test_in_every_cluster_drawn_somebody_waits(n_pms):
     problem, rng = VM(objective="pending", n_pms=n_pms), np.random.default_rng(0)
     for _ in range(20):
         cluster = problem.sample_instance(rng)
-        place = places_of(cluster)
+        place = placeholder_mask(cluster)
         assert (~place).sum() == n_pms
         assert place.any()
         assert set(np.bincount(cluster.bin_of, minlength=len(place))[place]) == {1}
@@ -81,7 +81,7 @@ def test_one_move_is_found_where_it_is_enough():
     enough = 0
     for _ in range(60):
         cluster = problem.sample_instance(rng)
-        if places_of(cluster).sum() > 1:
+        if placeholder_mask(cluster).sum() > 1:
             continue
         best, found = (f(cluster, problem.rules) for f in (search, ejections))
         replay(cluster, found)  # every move is legal
@@ -93,7 +93,7 @@ def test_one_move_is_found_where_it_is_enough():
 
 def search(cluster, rules):
     """The fewest moves that place the waiting VM, by trying all."""
-    return reach(cluster, rules, 1, np.inf).moves
+    return search_reachable(cluster, rules, 1, np.inf).moves
 
 
 def ejections(cluster, rules):
@@ -104,7 +104,7 @@ def test_the_expert_places_important_vms_and_moves_others_only_for_them():
     problem, rng = VM(objective="pending", n_pms=8, max_moves=40), np.random.default_rng(1)
     cluster = problem.sample_instance(rng)
     actions, rewards = spec_of(problem).expert(problem, cluster, 40, rng)
-    waited = places_of(cluster)[cluster.bin_of[actions[:, 0]]]
+    waited = placeholder_mask(cluster)[cluster.bin_of[actions[:, 0]]]
     assert waited[-1]
     assert ((rewards > 0) == waited).all()
 
@@ -113,12 +113,12 @@ def test_the_shipped_agent_lets_more_pods_run_than_the_default_scheduler_with_pr
     better = 0
     for index in range(6):
         found = scheduled(Cell(8, 4, 4, 1.0), index)
-        cluster = read_kubernetes(Path("x"), json.dumps(snapshot(found))).placing
+        cluster = read_kubernetes(Path("x"), json.dumps(snapshot(found))).with_placeholders
         problem = VM.on(cluster, objective="pending")
         agent = pretrained_solvers(problem)["two_stage_pruned"].solver
         moves = moves_of(problem, agent(problem, cluster, SolverOptions(np.inf, np.random.default_rng(0))).actions)
         replay(cluster, moves)
-        better += bool(places_of(cluster)[cluster.bin_of[moves[:, 0]]].any())  # nobody is thrown out for them
+        better += bool(placeholder_mask(cluster)[cluster.bin_of[moves[:, 0]]].any())  # nobody is thrown out for them
     assert better >= 3
 
 

@@ -3,8 +3,10 @@
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.cluster import PM, VM, Group, build_cluster
-from allocenv.problems.vm.model import (
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Group
+from allocenv.problems.vm.objective import Objective, Rules, chunks_of, compile_rules, objective_of
+from allocenv.problems.vm.placement import (
     ALREADY_THERE,
     ANTI_AFFINITY,
     HOST_DISABLED,
@@ -13,7 +15,6 @@ from allocenv.problems.vm.model import (
     NOT_PERMITTED,
     Placement,
 )
-from allocenv.problems.vm.objective import Objective, Rules, chunks_of, compile_rules, objective_of
 from tests.reference import vm_reference as reference
 from tests.support.small_clusters import random_cluster, random_moves
 

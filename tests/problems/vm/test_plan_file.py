@@ -10,7 +10,8 @@ import numpy as np
 import pytest
 from rich.console import Console
 
-from allocenv.problems.vm.cluster import PM, VM, Cluster, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Cluster
 from allocenv.problems.vm.objective import Objective, Rules, compile_rules
 from allocenv.problems.vm.plan.check import read_plan
 from allocenv.problems.vm.plan.export import STYLES

@@ -9,11 +9,13 @@ from allocenv.core.clock import counted
 from allocenv.core.replay import replay
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.problems.registry import spec_of
-from allocenv.problems.vm.cluster import PM, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM
 from allocenv.problems.vm.cluster import VM as Record
 from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.problem import VM
-from allocenv.problems.vm.solvers.registry import SOLVERS, moves_of, solver, target_of
+from allocenv.problems.vm.solvers.actions import moves_of, target_of
+from allocenv.problems.vm.solvers.registry import SOLVERS, solver
 from tests.support.small_clusters import random_cluster
 from tests.support.vm_crowded_clusters import crowded_cluster
 
@@ -107,7 +109,7 @@ def test_a_second_plan_on_the_result_proposes_nothing(seed):
         first = plan(problem, cluster, 1.0)
     assert first.proven
     assert len(first.solution.actions)
-    after = cluster.moved(*target_of(problem, cluster, first.solution))
+    after = cluster.with_placement(*target_of(problem, cluster, first.solution))
     with counted():
         again = plan(VM.on(after, objective=problem.objective, max_moves=problem.max_moves), after, 1.0)
     assert len(again.solution.actions) == 0

@@ -9,19 +9,21 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.cluster import PM, VM, build_cluster
-from allocenv.problems.vm.model import Placement
-from allocenv.problems.vm.objective import is_place, with_room
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM
+from allocenv.problems.vm.pending import is_placeholder
+from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.plan.check import check_plan
 from allocenv.problems.vm.plan.export import export_commands
 from allocenv.problems.vm.plan.planner import plan_snapshot
-from allocenv.problems.vm.problem import problem_of
+from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
+from allocenv.problems.vm.scenarios import request_room
 from allocenv.problems.vm.solvers import packing
-from allocenv.problems.vm.solvers.ejection import shortened
 from allocenv.problems.vm.solvers.room import make_room
-from allocenv.problems.vm.solvers.savings import save
+from allocenv.problems.vm.solvers.savings import maximise_savings
+from allocenv.problems.vm.solvers.shortening import shorten_plan
 from tests.support.kubernetes_clusters import cluster as listed
 from tests.support.kubernetes_clusters import node, pod, random_cluster
 from tests.support.priority_matters import Cell, Scheduled, drawn, scheduled, snapshot
@@ -52,12 +54,12 @@ def test_every_step_is_legal_and_no_fewer_pods_run_than_before(cell: Cell) -> No
     gained = 0
     for index in range(6):
         snap = cluster_of(cell, index)
-        if snap.placing is None:
+        if snap.with_placeholders is None:
             continue
-        cluster = snap.placing
-        problem = problem_of(cluster, "pending", 50)
+        cluster = snap.with_placeholders
+        problem = planning_problem(cluster, "pending", 50)
         moves = make_room(cluster, problem.rules, 50, 0.3, 0)
-        placed = [vm for vm, *_ in moves.tolist() if is_place(cluster, int(cluster.bin_of[vm]))]
+        placed = [vm for vm, *_ in moves.tolist() if is_placeholder(cluster, int(cluster.bin_of[vm]))]
         assert len(moves) - len(placed) <= 50
         gained += replayed(cluster, problem.rules, moves) < Placement(cluster, problem.rules).objective()
     assert gained
@@ -66,8 +68,8 @@ def test_every_step_is_legal_and_no_fewer_pods_run_than_before(cell: Cell) -> No
 def test_search_in_selections_of_machines_finds_legal_plans_too(monkeypatch) -> None:
     monkeypatch.setattr(packing, "MAX_MACHINES", 8)
     snap = cluster_of(Cell(16, 4, 1, 0.95), 1)
-    cluster = snap.placing
-    problem = problem_of(cluster, "pending", 50)
+    cluster = snap.with_placeholders
+    problem = planning_problem(cluster, "pending", 50)
     moves = make_room(cluster, problem.rules, 50, 0.5, 0)
     assert replayed(cluster, problem.rules, moves) < Placement(cluster, problem.rules).objective()
 
@@ -124,12 +126,12 @@ def test_small_clusters_are_solved_with_a_proof_by_priority_and_then_with_the_fe
 @pytest.mark.parametrize("seed", [1_700_159, *range(900_001, 900_081, 2)])
 def test_room_is_made_by_legal_moves_whatever_waits_and_runs(seed: int) -> None:
     """Nothing that may move beside it, or a resource that only waiting pods ask for."""
-    cluster = read_kubernetes(Path("x"), json.dumps(random_cluster(seed, waiting=0.2))).placing
+    cluster = read_kubernetes(Path("x"), json.dumps(random_cluster(seed, waiting=0.2))).with_placeholders
     if cluster is None:
         return
-    rules = problem_of(cluster, "pending", 20).rules
+    rules = planning_problem(cluster, "pending", 20).rules
     moves = make_room(cluster, rules, 20, 0.02, seed)
-    fewer = np.array(shortened(cluster, rules, moves.tolist(), 60.0, tries=20), np.int32).reshape(-1, 3)
+    fewer = np.array(shorten_plan(cluster, rules, moves.tolist(), 60.0, tries=20), np.int32).reshape(-1, 3)
     assert replayed(cluster, rules, fewer) <= replayed(cluster, rules, moves) + 1e-9
     assert cluster.cost[fewer[:, 0]].sum() <= cluster.cost[moves[:, 0]].sum() + 1e-3
 
@@ -137,17 +139,17 @@ def test_room_is_made_by_legal_moves_whatever_waits_and_runs(seed: int) -> None:
 def test_a_plan_is_shortened_by_choosing_another_machine() -> None:
     """Instead of two small pods, one large pod gives way."""
     pods = [pod("x-1", "a"), pod("x-2", "a"), pod("y-1", "b", "2"), pod("w-1", None, "4")]
-    snapshot = read_kubernetes(Path("x"), json.dumps(listed(node("a"), node("b"), *pods))).placing
+    snapshot = read_kubernetes(Path("x"), json.dumps(listed(node("a"), node("b"), *pods))).with_placeholders
     assert snapshot is not None
-    rules = problem_of(snapshot, "pending", 5).rules
+    rules = planning_problem(snapshot, "pending", 5).rules
     x1, x2, y1, w1 = (snapshot.vm_ids.index(f"default/{name}") for name in ("x-1", "x-2", "y-1", "w-1"))
-    assert shortened(snapshot, rules, [(x1, 1, 0), (x2, 1, 0), (w1, 0, 0)], 60.0) == [(y1, 0, 0), (w1, 1, 0)]
+    assert shorten_plan(snapshot, rules, [(x1, 1, 0), (x2, 1, 0), (w1, 0, 0)], 60.0) == [(y1, 0, 0), (w1, 1, 0)]
 
 
 def test_a_cluster_without_an_active_machine_saves_nothing() -> None:
     cluster = build_cluster("x", [PM("a", ({"cpu": 1000},), active=False, price=2.0)], [])
-    rules = problem_of(cluster, "empty", 5).rules
-    assert save(cluster, rules, 5, 0.1).moves.shape == (0, 3)
+    rules = planning_problem(cluster, "empty", 5).rules
+    assert maximise_savings(cluster, rules, 5, 0.1).moves.shape == (0, 3)
 
 
 # --- Room for one more VM ---
@@ -155,8 +157,8 @@ def test_a_cluster_without_an_active_machine_saves_nothing() -> None:
 
 def fewest_for(cluster, size: str, most: int) -> int | None:
     """Try every sequence of at most `most` moves: how few leave a machine with room for a VM of the size."""
-    cluster = with_room(cluster, [size]).placing
-    now, new = Placement(cluster, problem_of(cluster, "pending", most).rules), cluster.n_vms - 1
+    cluster = request_room(cluster, [size]).with_placeholders
+    now, new = Placement(cluster, planning_problem(cluster, "pending", most).rules), cluster.n_vms - 1
     places = [(pm, way) for pm in np.flatnonzero(cluster.active).tolist() for way in range(cluster.demand.shape[1])]
     ways = cluster.n_variants[cluster.shape_of]
 
@@ -193,13 +195,13 @@ def test_the_vm_to_make_room_for_is_kept_off_machines_that_would_not_take_it(tmp
     taint = {"taints": [{"key": "dedicated", "effect": "NoSchedule"}]}
     tainted = node("a", "16") | {"spec": taint}
     pods = read_kubernetes(Path("x"), json.dumps(listed(tainted, node("b", "8"), pod("x-1", "b", "2"))))
-    assert with_room(pods, ["cpu:8"]).waiting[0].vm.may_run_on == {"b"}
+    assert request_room(pods, ["cpu:8"]).waiting[0].vm.may_run_on == {"b"}
     (tmp_path / "pms.csv").write_text("id,cpu,memory_gib,overcommit\na,16,64,4\nb,32,64,4\n")
     (tmp_path / "vms.csv").write_text("id,pm,cpu,memory_gib\nx,a,8,8\n")
-    assert with_room(read_cluster(tmp_path), ["cpu:32"]).waiting[0].vm.may_run_on == {"b"}  # of 64 that a may sell
+    assert request_room(read_cluster(tmp_path), ["cpu:32"]).waiting[0].vm.may_run_on == {"b"}  # of 64 that a may sell
     for size in ("64:256", "empty", "2*cpu:4", "disk:4"):
         with pytest.raises(ValueError, match="--room: expected"):
-            with_room(pods, [size])
+            request_room(pods, [size])
 
 
 def test_room_is_kept_until_the_end_and_nothing_tries_to_start_the_vm() -> None:
@@ -211,7 +213,7 @@ def test_room_is_kept_until_the_end_and_nothing_tries_to_start_the_vm() -> None:
     commands = export_commands(plan, "kubectl")
     assert "\nEMPTIED=(a)" in commands
     assert "\nplace " not in commands
-    verdicts, rest = check_plan(plan, with_room(snapshot, plan.room))
+    verdicts, rest = check_plan(plan, request_room(snapshot, plan.room))
     assert (verdicts[0].legal, rest.pending[0].pm, rest.room) == (True, "a", ("cpu:4",))
 
 

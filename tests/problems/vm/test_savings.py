@@ -7,12 +7,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.model import Placement
+from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.plan.planner import plan_snapshot
-from allocenv.problems.vm.problem import problem_of
+from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes, read_prices
 from allocenv.problems.vm.readers.table import read_table
-from allocenv.problems.vm.solvers.savings import disruption_of, save
+from allocenv.problems.vm.solvers.savings import disruption_of, maximise_savings
 from allocenv.utils.errors import InputError
 from tests.support.karpenter import balanced, priced_cluster
 from tests.support.kubernetes_clusters import cluster, node, pod
@@ -25,8 +25,8 @@ TYPE = "node.kubernetes.io/instance-type"
 def test_more_is_saved_than_by_balanced_consolidation_at_no_more_disruption(seed: int) -> None:
     found = priced_cluster(seed)
     theirs = balanced(found)
-    rules = problem_of(found, "empty", 1000).rules
-    ours = save(found, rules, 1000, 1.0, worth=0.0, budget=theirs.disruption)
+    rules = planning_problem(found, "empty", 1000).rules
+    ours = maximise_savings(found, rules, 1000, 1.0, min_ratio=0.0, budget=theirs.disruption)
     now = Placement(found, rules)
     for vm, pm, variant in ours.moves.tolist():
         assert now.obstacle(vm, pm, variant) is None
@@ -42,8 +42,8 @@ def test_moves_are_legal_and_bounds_hold_on_machines_of_any_kind(seed: int) -> N
     """NUMA nodes, racks, groups, pins. What the search alone finds never exceeds the bound of the complete model."""
     rng = np.random.default_rng(seed)
     found = replace(random_cluster(rng, 5, 12, 1 + seed % 2), price=rng.uniform(0.1, 1.0, 5))
-    rules = problem_of(found, "empty", 20).rules
-    ours, quick = (save(found, rules, 20, 1.0, worth=0.1, exact=exact) for exact in (True, False))
+    rules = planning_problem(found, "empty", 20).rules
+    ours, quick = (maximise_savings(found, rules, 20, 1.0, min_ratio=0.1, exact=exact) for exact in (True, False))
     now = Placement(found, rules)
     for vm, pm, variant in ours.moves.tolist():
         assert now.obstacle(vm, pm, variant) is None

@@ -3,7 +3,8 @@
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.cluster import PM, Cluster, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, Cluster
 from allocenv.problems.vm.instances import calibrated
 from allocenv.problems.vm.objective import objective_of
 from allocenv.problems.vm.solvers.baselines import Scored, filter_score, pop, vector_packing
@@ -63,8 +64,8 @@ def test_leaving_and_coming_back_gains_nothing():
     leave = now.leave_gains()
     for vm in np.flatnonzero(np.isfinite(leave)):
         pm, variant = int(cluster.bin_of[vm]), int(cluster.variant_of[vm])
-        now.take(int(vm))
+        now.remove(int(vm))
         back = now.entry_gains(int(vm))[pm, variant]
         assert not np.isfinite(back) or leave[vm] + back == pytest.approx(0.0)
-        now.put(int(vm), pm, variant)
+        now.place(int(vm), pm, variant)
     assert (now.free == cluster.capacity - cluster.used).all()

@@ -4,14 +4,16 @@ import numpy as np
 import pytest
 
 from allocenv.core.clock import counted, perf_counter
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
 from allocenv.problems.vm.instance_sets import real_snapshot
 from allocenv.problems.vm.instances import calibrated, churned
-from allocenv.problems.vm.model import empty_state, fill, shape_for
-from allocenv.problems.vm.objective import Objective, Rules, compile_rules, objective_of, worth_of
+from allocenv.problems.vm.model import allocate_state, dimensions_of, reset_row
+from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules, objective_of
 from allocenv.problems.vm.solvers.columns import lattice_of
 from allocenv.problems.vm.solvers.exact import solve_exact
-from allocenv.problems.vm.solvers.full_model import BUILDING, assignment, grid_of, kinds_of, moves_between, solve_model
+from allocenv.problems.vm.solvers.full_model import BUILDING, grid_of, solve_model
+from allocenv.problems.vm.solvers.kinds import assignment, kinds_of, moves_between
 from allocenv.problems.vm.solvers.ordering import order_moves
 
 
@@ -170,7 +172,7 @@ def test_equal_vms_are_one_kind_and_counts_move_as_few_as_possible():
 def test_machines_that_look_the_same_are_one_type():
     cluster = cluster_of(4, [(0, 0, 4), (1, 0, 4), (2, 1, 4)])
     rules = rules_of(cluster)
-    lattice = lattice_of(cluster, rules, worth_of(cluster, rules), kinds_of(cluster, rules))
+    lattice = lattice_of(cluster, rules, coefficients_of(cluster, rules), kinds_of(cluster, rules))
     assert lattice.types[0] == lattice.types[1]
     assert len(set(lattice.types.tolist())) == 3
     assert lattice.gain.shape[1:] == (5, 5)  # 16 cores in steps of 4
@@ -181,7 +183,7 @@ def test_three_cells_have_no_lattice_but_are_solved():
     vms = [VM(f"vm{n}", f"pm{n}", (n,), {"cpu": 2000}) for n in range(2)]
     cluster = build_cluster("made up", pms, vms)
     rules = rules_of(cluster, "cpu:4")
-    assert lattice_of(cluster, rules, worth_of(cluster, rules), kinds_of(cluster, rules)) is None
+    assert lattice_of(cluster, rules, coefficients_of(cluster, rules), kinds_of(cluster, rules)) is None
     found = solve_exact(cluster, rules, 1, 10.0)
     # 20 cores free; at first 4 chunks, then 5
     assert (found.objective, found.proven) == (pytest.approx(0.0), True)
@@ -196,8 +198,8 @@ def test_gains_know_their_common_step():
 def test_an_objective_is_to_the_last_bit_the_environments():
     cluster = cluster_of(3, [(0, 0, 3), (1, 1, 7), (2, 0, 5)])
     rules = rules_of(cluster, "0.7*cpu:16 + 0.3*cpu:8x2 + 0.1*empty")
-    state = empty_state(1, shape_for(cluster, terms=2))
-    fill(state, rules, 0, cluster, 1)
+    state = allocate_state(1, dimensions_of(cluster, terms=2))
+    reset_row(state, rules, 0, cluster, 1)
     assert objective_of(cluster, rules, cluster.bin_of, cluster.variant_of) == state.now[0]
 
 
@@ -212,7 +214,7 @@ def test_the_optimum_of_a_real_cluster_is_proven(name, max_moves, rate):
     found = solve_exact(cluster, rules_of(cluster), max_moves, 60.0)
     assert found.proven
     assert found.objective == pytest.approx(rate, abs=5e-5)
-    assert (cluster.moved(found.bin_of, found.variant_of).used <= cluster.capacity).all()
+    assert (cluster.with_placement(found.bin_of, found.variant_of).used <= cluster.capacity).all()
 
 
 @pytest.mark.data
@@ -232,7 +234,7 @@ def test_the_optimum_of_a_churned_cluster_is_proven_and_can_be_put_in_order(seed
 def test_a_model_without_time_proves_nothing():
     cluster = calibrated(60, np.random.default_rng(0))
     rules = rules_of(cluster, "0.7*cpu:16 + 0.3*cpu:64x2")
-    worth, kinds = worth_of(cluster, rules), kinds_of(cluster, rules)
+    worth, kinds = coefficients_of(cluster, rules), kinds_of(cluster, rules)
     building = int(kinds.enters.sum()) * kinds.before.shape[2] * BUILDING
     with counted():
         found = solve_model(cluster, rules, worth, kinds, 20, 1.01 * building, kinds.before)

@@ -4,11 +4,11 @@ import numpy as np
 import pytest
 
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Rules, objective_of, worth_of
+from allocenv.problems.vm.objective import Rules, coefficients_of, objective_of
 from allocenv.problems.vm.solvers import exact
 from allocenv.problems.vm.solvers.columns import Generator, lattice_of
 from allocenv.problems.vm.solvers.exact import solve_exact
-from allocenv.problems.vm.solvers.full_model import kinds_of
+from allocenv.problems.vm.solvers.kinds import kinds_of
 from tests.reference import vm_reference as brute
 from tests.support.vm_crowded_clusters import crowded_cluster, rules_of
 from tests.support.vm_examples import random_cluster
@@ -66,7 +66,7 @@ def test_the_full_model_alone_finds_the_best_assignment(seed, monkeypatch):
 def test_the_bound_of_columns_is_never_above_the_best_assignment(seed):
     cluster, objective, price, max_moves = case(seed)
     rules = rules_of(cluster, objective, move_price=price)
-    worth, kinds = worth_of(cluster, rules), kinds_of(cluster, rules)
+    worth, kinds = coefficients_of(cluster, rules), kinds_of(cluster, rules)
     lattice = lattice_of(cluster, rules, worth, kinds)
     if lattice is None:
         return

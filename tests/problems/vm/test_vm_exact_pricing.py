@@ -5,9 +5,9 @@ from itertools import product
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.objective import worth_of
+from allocenv.problems.vm.objective import coefficients_of
 from allocenv.problems.vm.solvers.columns import Generator, Prices, lattice_of
-from allocenv.problems.vm.solvers.full_model import kinds_of
+from allocenv.problems.vm.solvers.kinds import kinds_of
 from tests.support.vm_crowded_clusters import crowded_cluster, rules_of
 
 
@@ -15,7 +15,7 @@ def generator_of(seed: int, objective: str) -> Generator:
     # one cell, or memory tied to cores: then nothing is relaxed, and pricing is exact
     cluster = crowded_cluster(seed, cells=1 + seed % 2, tied_memory=True)
     rules = rules_of(cluster, objective)
-    worth, kinds = worth_of(cluster, rules), kinds_of(cluster, rules)
+    worth, kinds = coefficients_of(cluster, rules), kinds_of(cluster, rules)
     lattice = lattice_of(cluster, rules, worth, kinds)
     assert lattice is not None
     return Generator(cluster, rules, worth, kinds, lattice)

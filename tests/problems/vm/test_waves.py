@@ -3,7 +3,8 @@
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.cluster import PM, VM, Group, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Group
 from allocenv.problems.vm.objective import Objective, compile_rules
 from allocenv.problems.vm.plan.steps import waves_of
 from tests.reference import vm_reference as reference

@@ -9,8 +9,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.problems.vm.cluster import INT_MAX, Cluster, Overcommit, cells_text, singular
-from allocenv.problems.vm.model import (
+from allocenv.problems.vm.cluster import INT_MAX, Cluster, Overcommit
+from allocenv.problems.vm.objective import PLACEHOLDER_RESOURCE, Objective, Rules, compile_rules
+from allocenv.problems.vm.pending import is_placeholder, place_waiting_last
+from allocenv.problems.vm.placement import (
     ALREADY_THERE,
     HOST_DISABLED,
     LEGAL,
@@ -18,19 +20,6 @@ from allocenv.problems.vm.model import (
     NOT_PERMITTED,
     Obstacle,
     Placement,
-)
-from allocenv.problems.vm.objective import (
-    PLACE,
-    Objective,
-    Rules,
-    as_planned,
-    avoiding,
-    closed,
-    compile_rules,
-    is_place,
-    leaving,
-    placed_last,
-    with_room,
 )
 from allocenv.problems.vm.plan.drain import held_on
 from allocenv.problems.vm.plan.export import expect_style, export_commands
@@ -51,6 +40,8 @@ from allocenv.problems.vm.plan.steps import (
 from allocenv.problems.vm.plan.violations import Violation, violations_of
 from allocenv.problems.vm.readers import STILL_ENDING, SWITCHES, UNREADY, Field, read_json
 from allocenv.problems.vm.readers.registry import read_cluster
+from allocenv.problems.vm.scenarios import avoid_machines, close_machines, evacuate, prepare_for_objective, request_room
+from allocenv.problems.vm.text import cells_text, singular
 from allocenv.utils.checksums import read_verified
 from allocenv.utils.console import report_console
 from allocenv.utils.errors import InputError
@@ -128,8 +119,8 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
             if obstacle is None:
                 now.move(vm, pm, variant)
                 steps.append((vm, pm, variant))
-            elif obstacle.status == NOT_MOVABLE and move.vm in snapshot.stays:
-                obstacle = Obstacle(NOT_MOVABLE, f"{obstacle.detail}: it {singular(snapshot.stays[move.vm])}")
+            elif obstacle.status == NOT_MOVABLE and move.vm in snapshot.pin_reasons:
+                obstacle = Obstacle(NOT_MOVABLE, f"{obstacle.detail}: it {singular(snapshot.pin_reasons[move.vm])}")
             elif obstacle.status == NOT_PERMITTED and not snapshot.active[pm]:
                 obstacle = Obstacle(HOST_DISABLED, f"{move.to_pm} takes no VMs now")
         if obstacle is not None and obstacle.status in (VM_GONE, VM_ELSEWHERE):
@@ -138,7 +129,7 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
             if gone or (plan.drain and now_on and now_on not in (*plan.drain, move.from_pm)):
                 obstacle = Obstacle(NOT_NEEDED, obstacle.detail)
         if obstacle is not None and obstacle.status in (DONE, ALREADY_THERE):
-            if snapshot.stays.get(successors.get(move.vm, move.vm)) == UNREADY:
+            if snapshot.pin_reasons.get(successors.get(move.vm, move.vm)) == UNREADY:
                 obstacle = Obstacle(NOT_READY, obstacle.detail)
         elif obstacle is not None and plan.known and move.vm not in place_of and move.vm not in successors:
             obstacle = Obstacle(
@@ -147,7 +138,7 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
         verdicts.append(Verdict(move, *(obstacle or (LEGAL, ""))))
     for one in plan.pending:
         vm, pm = vm_index.get(one.vm, -1), pm_index.get(one.pm or "", -1)
-        if vm < 0 or not is_place(cluster, int(cluster.bin_of[vm])):
+        if vm < 0 or not is_placeholder(cluster, int(cluster.bin_of[vm])):
             continue  # it is running by now, or is gone
         ways = range(int(cluster.n_variants[cluster.shape_of[vm]])) if pm >= 0 else ()
         variant = next((way for way in ways if now.obstacle(vm, pm, way) is None), 0)
@@ -158,7 +149,7 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
         else:
             waiting.append(replace(one, pm=None, reason=obstacle.detail))
     # Leaving a machine that is to be emptied is useful in itself, and so is making room for those that leave.
-    wanted = leaving(cluster, plan.drain) if plan.drain else cluster
+    wanted = evacuate(cluster, plan.drain) if plan.drain else cluster
     # The objective sees neither repairs, nor that a large machine is emptied into a small one.
     legal = {vm_index[verdict.move.vm]: verdict.move for verdict in verdicts if verdict.legal}
     is_broken = bool(violations_of(now))
@@ -166,9 +157,9 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
     emptied = {pm for pm in plan.emptied if rules.empty_weight and pm in pm_index and not now.n_held[pm_index[pm]]}
     needed = {*repairs, *(vm for vm, move in legal.items() if move.from_pm in emptied)}
     useful = without_useless(wanted, _rules(wanted, "pending") if plan.drain else rules, steps, needed)
-    useful = placed_last(wanted, useful)
+    useful = place_waiting_last(wanted, useful)
     if seconds and plan.drain:
-        useful += plan_snapshot(snapshot.after(useful), seconds=seconds, drain_pms=[*plan.drain]).moves
+        useful += plan_snapshot(snapshot.after_moves(useful), seconds=seconds, drain_pms=[*plan.drain]).moves
     rest = make_plan(
         cluster, rules, plan.objective, useful,
         found_by=plan.found_by, wave_cap=plan.wave_cap, host_cap=plan.host_cap, drain=plan.drain, repairs=repairs,
@@ -183,7 +174,9 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
 def _as_planned(plan: Plan, snapshot: Cluster) -> tuple[Cluster, Rules]:
     """Return the snapshot as the plan sees it, and its objective there, which is empty if no VM waits any more."""
     try:
-        cluster = closed(snapshot, plan.drain) if plan.drain else as_planned(snapshot, plan.objective)
+        cluster = (
+            close_machines(snapshot, plan.drain) if plan.drain else prepare_for_objective(snapshot, plan.objective)
+        )
         return cluster, _rules(cluster, plan.objective)
     except ValueError as error:
         raise InputError(snapshot.source, "objective of the plan", plan.objective, str(error)) from None
@@ -191,7 +184,7 @@ def _as_planned(plan: Plan, snapshot: Cluster) -> tuple[Cluster, Rules]:
 
 def _rules(cluster: Cluster, text: str) -> Rules:
     objective = Objective.parse(text)
-    if objective.pending and not any(name.startswith(PLACE) for name in cluster.host_resources):
+    if objective.pending and not any(name.startswith(PLACEHOLDER_RESOURCE) for name in cluster.host_resources):
         objective = Objective(())
     return compile_rules(objective, cluster.n_cells, cluster.cell_resources, cluster.host_resources)
 
@@ -266,8 +259,8 @@ def run_check(
     document = replace(document, allow=tuple(dict.fromkeys((*document.allow, *allow))))
     ratio = overcommit or document.overcommit
     cluster = read_cluster(input, format, document.allow, overcommit=ratio, drain=document.drain)
-    cluster = with_room(cluster, document.room) if document.room else cluster
-    cluster = avoiding(cluster, document.avoid) if document.avoid else cluster
+    cluster = request_room(cluster, document.room) if document.room else cluster
+    cluster = avoid_machines(cluster, document.avoid) if document.avoid else cluster
     if export is not None:
         expect_style(export, cluster.format)
     machines = {pm for move in document.moves for pm in (move.from_pm, move.to_pm)}.union(document.drain)

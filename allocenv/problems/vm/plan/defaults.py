@@ -7,8 +7,8 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.model import HOST
-from allocenv.problems.vm.objective import UNITS
+from allocenv.problems.vm.constraints import HOST
+from allocenv.problems.vm.units import UNITS
 
 # Solvers count each group on each node. Beyond so many counts, replicas are kept apart as a preference only.
 MAX_GROUP_COUNTS = 1_000_000

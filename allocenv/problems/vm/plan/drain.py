@@ -8,12 +8,15 @@ import numpy as np
 from allocenv.core import BoolArray, LongArray
 from allocenv.core.resource_state import room_mask
 from allocenv.planner import PlanResult
-from allocenv.problems.vm.cluster import Cluster, singular
-from allocenv.problems.vm.model import Placement
-from allocenv.problems.vm.objective import BALANCED, Objective, amount_text, compile_rules, in_mib, is_place, places_of
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.objective import BALANCED_RESOURCES, Objective, compile_rules
+from allocenv.problems.vm.pending import is_placeholder, placeholder_mask
+from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.plan.steps import Moves, Transfer, replayed, takes_of
-from allocenv.problems.vm.problem import problem_of
+from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.solvers.greedy import greedy
+from allocenv.problems.vm.text import singular
+from allocenv.problems.vm.units import amount_text, in_mib
 
 ATTEMPTS = 4  # to empty machines by fewer moves of other VMs, each with a part of the time
 SPREAD_MOVES = 4  # tried for each VM that leaves a machine, to even out the load
@@ -31,12 +34,12 @@ def drained(
 
     In `leaving`, the VMs of the machines to be emptied wait for others, as `objective.leaving` returns it.
     """
-    waiting = int(places_of(leaving)[leaving.bin_of].sum())
+    waiting = int(placeholder_mask(leaving)[leaving.bin_of].sum())
     best, least = None, (waiting + 1, 0)  # VMs that stay, moves of others
     for attempt in range(ATTEMPTS):
-        problem = problem_of(leaving, "pending", max_moves)
+        problem = planning_problem(leaving, "pending", max_moves)
         found, moves = search(problem, leaving, max_moves, seconds / ATTEMPTS, seed + attempt)
-        placed = sum(is_place(leaving, int(leaving.bin_of[vm])) for vm, *_ in moves)
+        placed = sum(is_placeholder(leaving, int(leaving.bin_of[vm])) for vm, *_ in moves)
         if (waiting - placed, len(moves) - placed) < least:
             best, least = (found, moves), (waiting - placed, len(moves) - placed)
         if found.solution.optimal or least == (0, 0):
@@ -53,14 +56,14 @@ def _spread_out(cluster: Cluster, moves: Moves, leaving: LongArray) -> Moves:
     These VMs move last, so they only take up room, and any targets that hold all of them can be reached.
     """
     last = [step for step in moves if step[0] in set(leaving.tolist())]
-    if not last or not set(BALANCED).intersection(cluster.cell_resources + cluster.host_resources):
+    if not last or not set(BALANCED_RESOURCES).intersection(cluster.cell_resources + cluster.host_resources):
         return moves
     bin_of, variant_of = cluster.bin_of.copy(), cluster.variant_of.copy()
     for vm, pm, variant in moves:
         bin_of[vm], variant_of[vm] = pm, variant
     vms = [vm for vm, _, _ in last]
-    after = replace(cluster.moved(bin_of, variant_of), movable=np.isin(np.arange(cluster.n_vms), vms))
-    rules = problem_of(after, "balance", 1).rules._replace(move_price=0.0)
+    after = replace(cluster.with_placement(bin_of, variant_of), movable=np.isin(np.arange(cluster.n_vms), vms))
+    rules = planning_problem(after, "balance", 1).rules._replace(move_price=0.0)
     even = greedy(after, rules, SPREAD_MOVES * len(vms))
     first = moves[: len(moves) - len(last)]
     steps = [*first, *((vm, int(even.bin_of[vm]), int(even.variant_of[vm])) for vm in vms)]
@@ -94,7 +97,7 @@ def _why_held(now: Placement, vm: int, emptied: BoolArray, takes: BoolArray, oth
     """Return why a VM has to stay: if one rule or resource alone keeps it from all other machines, that one."""
     cluster, shape = now.cluster, now.cluster.shape_of[vm]
     allowed = cluster.allowed[cluster.class_of[vm]]
-    if reason := cluster.stays.get(cluster.vm_ids[vm]):
+    if reason := cluster.pin_reasons.get(cluster.vm_ids[vm]):
         return singular(reason)
     if not allowed.any():
         return "may run on no other machine"
@@ -105,7 +108,7 @@ def _why_held(now: Placement, vm: int, emptied: BoolArray, takes: BoolArray, oth
         "may not run on the machines with room": ~allowed,
     }
     for group in now.groups(vm):
-        full = now.others(group, vm) >= cluster.group_limit[group]
+        full = now.other_members(group, vm) >= cluster.group_limit[group]
         rules[f"may not join others on the machines with room ({cluster.group_names[group]})"] = full
     if room.any() and np.logical_or.reduce([*rules.values()])[room].all():
         return next((why for why, closed in rules.items() if closed[room].all()), "may run on no machine with room")

@@ -20,8 +20,8 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from allocenv.problems.vm.cluster import cells_text
 from allocenv.problems.vm.plan.steps import Move, Plan
+from allocenv.problems.vm.text import cells_text
 from allocenv.utils.errors import one_line
 
 # KubeVirt names the pod of a virtual machine after it: virt-launcher-<name>-<five characters>.

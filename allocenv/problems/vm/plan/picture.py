@@ -9,9 +9,11 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import MEASURED_CPU, PLACE, in_mib, places_of
+from allocenv.problems.vm.objective import PLACEHOLDER_RESOURCE
+from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.plan.steps import Moves, Plan, without_uuid
 from allocenv.problems.vm.render import COUNTED
+from allocenv.problems.vm.units import MEASURED_CPU, in_mib
 
 MAX_MACHINES = 30
 MAX_LISTED = 50  # moves
@@ -33,7 +35,7 @@ def draw_small_plan(cluster: Cluster, moves: Moves, plan: Plan, title: str) -> F
         cluster: the snapshot as the plan sees it, with placeholders for waiting VMs.
         moves: those of the plan, followed by the placements of waiting VMs.
     """
-    pms = np.flatnonzero(~places_of(cluster)).tolist()
+    pms = np.flatnonzero(~placeholder_mask(cluster)).tolist()
     if len(pms) > MAX_MACHINES:
         touched = {int(pm) for vm, target, _ in moves for pm in (cluster.bin_of[vm], target)}
         pms = [pm for pm in pms if pm in touched]
@@ -55,7 +57,7 @@ def draw_small_plan(cluster: Cluster, moves: Moves, plan: Plan, title: str) -> F
     before = figure.add_subplot(grid[0, 0], title="before")
     after = figure.add_subplot(grid[0, 1], title="after", sharex=before)
     _draw_machines(before, cluster, pms, resources, numbers)
-    _draw_machines(after, cluster.after(moves), pms, resources, numbers)
+    _draw_machines(after, cluster.after_moves(moves), pms, resources, numbers)
 
     legend = figure.add_subplot(grid[1, :], xlim=(0, 2), ylim=(n_lines - 0.5, -0.5))
     legend.set_axis_off()
@@ -72,7 +74,7 @@ def _resources(cluster: Cluster) -> list[str]:
     """Return the resources to draw: cores and memory, then the others that are used most."""
     shares = {}
     for name, used, capacity in zip(cluster.row_names, cluster.used, cluster.capacity, strict=True):
-        is_bookkeeping = name.startswith((PLACE, *COUNTED)) or in_mib(name, 0)[0] != name
+        is_bookkeeping = name.startswith((PLACEHOLDER_RESOURCE, *COUNTED)) or in_mib(name, 0)[0] != name
         if not is_bookkeeping and (used.any() or name in ("cpu", "memory") or "gpu" in name):
             shares[name] = np.inf if name in ("cpu", "memory") else used.sum() / max(capacity.sum(), 1)
     return sorted(shares, key=lambda name: -shares[name])[:MAX_RESOURCES]

@@ -13,26 +13,10 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import room_mask
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.planner import PlanResult, run_portfolio
-from allocenv.problems.vm.cluster import Cluster, full_names
-from allocenv.problems.vm.model import Placement
-from allocenv.problems.vm.objective import (
-    UNITS,
-    WAITING,
-    Objective,
-    Rules,
-    amount_text,
-    as_planned,
-    avoiding,
-    closed,
-    compile_rules,
-    is_place,
-    leaving,
-    objective_of,
-    placed_last,
-    places_of,
-    term_rows,
-    with_room,
-)
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.objective import Objective, Rules, compile_rules, objective_of, term_rows
+from allocenv.problems.vm.pending import PLACEHOLDER_PREFIX, is_placeholder, place_waiting_last, placeholder_mask
+from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.plan.defaults import machine_sizes, with_replicas_apart
 from allocenv.problems.vm.plan.drain import drained, held_on
 from allocenv.problems.vm.plan.repair import Repair, after_repairs, find_repairs, with_real_limits
@@ -51,12 +35,17 @@ from allocenv.problems.vm.plan.steps import (
     waves_of,
 )
 from allocenv.problems.vm.plan.violations import violations_of
-from allocenv.problems.vm.problem import VM, problem_of
-from allocenv.problems.vm.solvers.registry import REACH_SHARE, is_small, moves_of
+from allocenv.problems.vm.problem import VM, planning_problem
+from allocenv.problems.vm.scenarios import avoid_machines, close_machines, evacuate, prepare_for_objective, request_room
+from allocenv.problems.vm.solvers.actions import moves_of
+from allocenv.problems.vm.solvers.kinds import is_small
+from allocenv.problems.vm.solvers.reachable import REACH_SHARE
 from allocenv.problems.vm.solvers.registry import solvers_for as default_solvers
+from allocenv.problems.vm.text import resolve_machine_names
+from allocenv.problems.vm.units import UNITS, amount_text
 
 if TYPE_CHECKING:
-    from allocenv.problems.vm.solvers.savings import Saved
+    from allocenv.problems.vm.solvers.savings import SavingsPlan
 
 CHUNK = 16  # cores; chunk size of the fragment rate in papers on VM rescheduling
 TRIES = 20_000  # of the search that tests whether an objective can be improved
@@ -81,10 +70,10 @@ class SnapshotPlan(NamedTuple):
     document: Plan
     result: PlanResult
     problem: VM
-    cluster: Cluster  # the snapshot as the plan sees it: see `as_planned`
+    cluster: Cluster  # the snapshot as the plan sees it: see `prepare_for_objective`
     moves: Moves
     snapshot: Cluster  # with the VMs to make room for
-    saved: "Saved | None" = None  # if machines have prices or differ in size
+    saved: "SavingsPlan | None" = None  # if machines have prices or differ in size
 
 
 def plan_snapshot(
@@ -121,22 +110,24 @@ def plan_snapshot(
         ValueError: an objective that does not apply to this cluster, or a machine that it does not have.
     """
     began = perf_counter()
-    drain_pms, avoid = full_names(drain_pms, snapshot.pm_ids), full_names(avoid, snapshot.pm_ids)
+    drain_pms, avoid = resolve_machine_names(drain_pms, snapshot.pm_ids), resolve_machine_names(avoid, snapshot.pm_ids)
     for option, names in {"drain": drain_pms, "avoid": avoid}.items():
         if unknown := set(names) - set(snapshot.pm_ids):
             some = ", ".join(snapshot.pm_ids[:5]) + (", ..." if snapshot.n_pms > 5 else "")
             raise ValueError(f"--{option}: expected a machine of the snapshot ({some}), got {min(unknown)!r}.")
     if room:
-        snapshot, objective = with_room(snapshot, room), "pending"
+        snapshot, objective = request_room(snapshot, room), "pending"
     if avoid:
-        snapshot = avoiding(snapshot, avoid)
+        snapshot = avoid_machines(snapshot, avoid)
     objective = "empty" if drain_pms else objective or default_objective(snapshot, max_moves)
     snapshot = with_real_limits(snapshot)
-    cluster = closed(snapshot, drain_pms) if drain_pms else as_planned(snapshot, objective)
-    stuck = objective == "pending" and snapshot.waiting and not snapshot.placing  # no migration can help any of them
+    cluster = close_machines(snapshot, drain_pms) if drain_pms else prepare_for_objective(snapshot, objective)
+    stuck = (
+        objective == "pending" and snapshot.waiting and not snapshot.with_placeholders
+    )  # no migration can help any of them
     if goal is not None:
         goal = goal_of(cluster, objective, goal)
-    problem = problem_of(cluster, "empty" if stuck else objective, max_moves, goal)
+    problem = planning_problem(cluster, "empty" if stuck else objective, max_moves, goal)
     expect_possible(cluster, problem.objective, problem.rules)
 
     repairs = find_repairs(cluster, problem.rules, max_moves, max(REPAIR_SHARE * seconds, REPAIR_SECONDS), drain_pms)
@@ -186,12 +177,12 @@ class _Result(NamedTuple):
     start: Cluster  # after the repairs, as the solvers saw it
     found: PlanResult
     moves: Moves
-    saved: "Saved | None" = None
+    saved: "SavingsPlan | None" = None
 
     def unplaced(self, drain_pms: Sequence[str]) -> int:
         """Return how many VMs still wait, or are still on machines to drain."""
-        to_leave = places_of(self.start) | np.isin(self.start.pm_ids, drain_pms)
-        return int(to_leave[self.start.after(self.moves).bin_of].sum())
+        to_leave = placeholder_mask(self.start) | np.isin(self.start.pm_ids, drain_pms)
+        return int(to_leave[self.start.after_moves(self.moves).bin_of].sum())
 
 
 def _no_moves() -> PlanResult:
@@ -216,14 +207,14 @@ def _solve(
         cluster = with_replicas_apart(cluster)
     max_moves -= len(repairs)
     if repairs and not max_moves:  # only VMs that do not count as moves are left: those that wait or are drained
-        to_leave = places_of(cluster) | np.isin(cluster.pm_ids, drain_pms)
+        to_leave = placeholder_mask(cluster) | np.isin(cluster.pm_ids, drain_pms)
         cluster = replace(cluster, movable=cluster.movable & to_leave[cluster.bin_of])
         max_moves = 1
-    searched = leaving(cluster, drain_pms) if drain_pms else cluster
+    searched = evacuate(cluster, drain_pms) if drain_pms else cluster
     if drain_pms and searched is cluster:
         return _Result(repairs, cluster, _no_moves(), [])
 
-    problem = problem_of(cluster, objective, max_moves, goal)
+    problem = planning_problem(cluster, objective, max_moves, goal)
     saves = objective == "empty" and goal is None
     saved = None
     if drain_pms:
@@ -235,20 +226,22 @@ def _solve(
     else:
         found, moves = search(problem, cluster, max_moves, seconds, seed)
         if not found.proven and objective != "pending" and not cluster.tightened:
-            from allocenv.problems.vm.solvers.exact import least_objective
+            from allocenv.problems.vm.solvers.bounds import lower_bound
 
-            found = replace(found, bound=max(found.bound, least_objective(cluster, problem.rules, max_moves)))
+            found = replace(found, bound=max(found.bound, lower_bound(cluster, problem.rules, max_moves)))
 
     rules = VM.on(searched, objective="pending").rules if drain_pms and moves else problem.rules
     moves = with_preferences(searched, rules, moves, max(PREFERENCE_SHARE * seconds, PREFERENCE_SECONDS))
     return _Result(repairs, cluster, found, moves, saved)
 
 
-def _save(cluster: Cluster, problem: VM, seconds: float, seed: int, worth: float) -> tuple[PlanResult, Moves, "Saved"]:
+def _save(
+    cluster: Cluster, problem: VM, seconds: float, seed: int, worth: float
+) -> tuple[PlanResult, Moves, "SavingsPlan"]:
     """Empty the machines whose price is worth the disruption."""
-    from allocenv.problems.vm.solvers.savings import save
+    from allocenv.problems.vm.solvers.savings import maximise_savings
 
-    saved = save(cluster, problem.rules, problem.max_moves, seconds, seed, worth=worth)
+    saved = maximise_savings(cluster, problem.rules, problem.max_moves, seconds, seed, min_ratio=worth)
     moves = [(int(vm), int(pm), int(variant)) for vm, pm, variant in saved.moves]
     found = PlanResult(Solution(np.zeros((0, 2), np.int32), 0.0, found_by="savings"), 0.0, seconds=saved.seconds)
     return found, moves, saved
@@ -261,11 +254,11 @@ def _empty_by_size(
     seconds: float,
     seed: int,
     search: Callable[..., tuple[PlanResult, Moves]],
-) -> tuple[PlanResult, Moves, "Saved"]:
+) -> tuple[PlanResult, Moves, "SavingsPlan"]:
     """Empty as much capacity as possible. The solvers and agents that count machines take part with their best plan."""
 
     def rank(moves: Moves) -> tuple[float, float]:
-        in_use = np.unique(cluster.after(moves).bin_of)
+        in_use = np.unique(cluster.after_moves(moves).bin_of)
         return round(float(sizes[in_use].sum()), 6), float(sum(cluster.cost[vm] for vm, *_ in moves))
 
     began = perf_counter()
@@ -307,12 +300,12 @@ def _search(
             solvers["counting"] = SolverSpec(_counted, "quick")
         found = run_portfolio(problem, cluster, solvers, seconds - shortening, seed, listener=tell)
         steps = [(int(vm), int(pm), int(variant)) for vm, pm, variant in moves_of(problem, found.solution.actions)]
-        moves = placed_last(cluster, without_useless(cluster, problem.rules, steps))
+        moves = place_waiting_last(cluster, without_useless(cluster, problem.rules, steps))
         if shortening and moves and not found.proven:
-            from allocenv.problems.vm.solvers.ejection import shortened
+            from allocenv.problems.vm.solvers.shortening import shorten_plan
 
-            moves = placed_last(cluster, shortened(cluster, problem.rules, moves, shortening))
-        excess = sum(not is_place(cluster, int(cluster.bin_of[vm])) for vm, _, _ in moves) - max_moves
+            moves = place_waiting_last(cluster, shorten_plan(cluster, problem.rules, moves, shortening))
+        excess = sum(not is_placeholder(cluster, int(cluster.bin_of[vm])) for vm, _, _ in moves) - max_moves
         if excess <= 0:
             break
         # Steps reserved for waiting VMs that found no place were used for migrations: plan again with fewer steps.
@@ -320,11 +313,11 @@ def _search(
     if cut:
         found = replace(found, bound=-np.inf, solution=replace(found.solution, bound=-np.inf, optimal=False))
     if moves and found.proven and not found.solution.optimal:
-        cheapest = problem.objective == "empty" and _are_cheapest(cluster, np.array(moves))
-        if shorten and not cheapest:
+        cheapest_assignment = problem.objective == "empty" and _are_cheapest(cluster, np.array(moves))
+        if shorten and not cheapest_assignment:
             left = max(seconds - (perf_counter() - began), PREFERENCE_SHARE * seconds)
-            moves, cheapest = _shortened(cluster, problem.rules, moves, left)
-        found = replace(found, solution=replace(found.solution, optimal=cheapest))
+            moves, cheapest_assignment = _shortened(cluster, problem.rules, moves, left)
+        found = replace(found, solution=replace(found.solution, optimal=cheapest_assignment))
     return replace(found, seconds=perf_counter() - began), moves
 
 
@@ -338,18 +331,18 @@ def _may_shorten(cluster: Cluster, problem: VM) -> bool:
 
 def _shortened(cluster: Cluster, rules: Rules, moves: Moves, seconds: float) -> tuple[Moves, bool]:
     """Return the cheapest moves found that reach the same objective, and whether cheaper ones are proven impossible."""
-    from allocenv.problems.vm.solvers.exact import cheapest
+    from allocenv.problems.vm.solvers.exact import cheapest_assignment
     from allocenv.problems.vm.solvers.ordering import order_moves
 
-    if (waits := places_of(cluster)[cluster.bin_of]).any():
-        from allocenv.problems.vm.solvers.ejection import shortened
-        from allocenv.problems.vm.solvers.room import reach
+    if (waits := placeholder_mask(cluster)[cluster.bin_of]).any():
+        from allocenv.problems.vm.solvers.reachable import search_reachable
+        from allocenv.problems.vm.solvers.shortening import shorten_plan
 
         limit, began = sum(not waits[vm] for vm, *_ in moves), perf_counter()
-        reached = reach(cluster, rules, limit, REACH_SHARE * seconds)
+        reached = search_reachable(cluster, rules, limit, REACH_SHARE * seconds)
         if reached is not None and reached.proven:
             return [(vm, pm, variant) for vm, pm, variant in reached.moves.tolist()], True
-        moves = placed_last(cluster, shortened(cluster, rules, moves, SHORTER_SHARE * seconds))
+        moves = place_waiting_last(cluster, shorten_plan(cluster, rules, moves, SHORTER_SHARE * seconds))
         seconds = max(seconds - (perf_counter() - began), 0.0)
 
     def cost(steps: Moves) -> tuple[float, int]:
@@ -357,9 +350,9 @@ def _shortened(cluster: Cluster, rules: Rules, moves: Moves, seconds: float) -> 
 
     end = replayed(cluster, rules, moves)
     assert end is not None
-    bin_of, variant_of, least = cheapest(cluster, rules, len(moves), seconds, (end.bin_of, end.variant_of))
+    bin_of, variant_of, least = cheapest_assignment(cluster, rules, len(moves), seconds, (end.bin_of, end.variant_of))
     steps = order_moves(cluster, rules, bin_of, variant_of, len(moves)).tolist()
-    others = placed_last(cluster, [(vm, pm, variant) for vm, pm, variant in steps])
+    others = place_waiting_last(cluster, [(vm, pm, variant) for vm, pm, variant in steps])
     after = replayed(cluster, rules, others)
     if cost(others) < cost(moves) and after is not None and after.objective() <= end.objective() + EPSILON:
         moves = others
@@ -372,12 +365,12 @@ def _counted(problem: VM, instance: Cluster, options: SolverOptions, ends: bool 
     As long as cheaper moves may reach the same objective, there is no bound, so that the search for them goes on,
     unless it `ends` anyway.
     """
-    from allocenv.problems.vm.solvers.exact import least_objective
+    from allocenv.problems.vm.solvers.bounds import lower_bound
 
     found = options.start or Solution(np.zeros((0, 2), np.int32), objective_of(instance, problem.rules))
     if problem.move_price and not ends and not _are_cheapest(instance, moves_of(problem, found.actions)):
         return found
-    return replace(found, bound=least_objective(instance, problem.rules, problem.max_moves))
+    return replace(found, bound=lower_bound(instance, problem.rules, problem.max_moves))
 
 
 def _are_cheapest(cluster: Cluster, moves: IntArray) -> bool:
@@ -425,7 +418,7 @@ def shortfall(planned: SnapshotPlan) -> str:
 def _left_waiting(snapshot: Cluster, document: Plan, found: PlanResult, max_moves: int) -> list[Pending]:
     """Return the VMs that the plan leaves waiting, with the reason."""
     placed = {one.vm for one in document.pending}
-    stay = f"; {len(snapshot.stays)} of {snapshot.n_vms} may not move" if snapshot.stays else ""
+    stay = f"; {len(snapshot.pin_reasons)} of {snapshot.n_vms} may not move" if snapshot.pin_reasons else ""
     no_plan = f"no plan of at most {max_moves} move{'' if max_moves == 1 else 's'}"
     if document.objective != "pending":
         why = "not planned for: use --objective pending"
@@ -452,7 +445,7 @@ def default_objective(cluster: Cluster, max_moves: int) -> str:
     if cluster.n_cells <= 1 or chunk != f"cpu:{CHUNK}":
         return "empty"
     goals = [f"cpu:{CHUNK}", "empty"]
-    return next((goal for goal in goals if _can_gain(as_planned(cluster, goal), goal, max_moves)), goals[0])
+    return next((goal for goal in goals if _can_gain(prepare_for_objective(cluster, goal), goal, max_moves)), goals[0])
 
 
 def largest_chunk(cluster: Cluster) -> str | None:
@@ -486,7 +479,8 @@ def expect_possible(cluster: Cluster, objective: str, rules: Rules) -> None:
 def _can_gain(cluster: Cluster, objective: str, max_moves: int) -> bool:
     if not cluster.can_move.any():
         return False
-    from allocenv.problems.vm.solvers.greedy import drain, greedy
+    from allocenv.problems.vm.solvers.drain import drain
+    from allocenv.problems.vm.solvers.greedy import greedy
 
     rules = compile_rules(Objective.parse(objective), cluster.n_cells, cluster.cell_resources, cluster.host_resources)
     one_gain = rules._replace(goal=objective_of(cluster, rules) - EPSILON)
@@ -534,9 +528,9 @@ def make_plan(
         curve.append(now.objective())
         price.append(_price(now))
     reasons = reasons_of(cluster, rules, steps, drain, repairs)
-    placed = [step for step in steps if is_place(cluster, step.source)]
+    placed = [step for step in steps if is_placeholder(cluster, step.source)]
     steps = steps[: len(steps) - len(placed)]
-    if any(is_place(cluster, step.source) for step in steps):
+    if any(is_placeholder(cluster, step.source) for step in steps):
         raise ValueError("Expected waiting VMs to be placed after all moves.")
     waves = waves_of(cluster, rules, moves[: len(steps)], wave_cap, host_cap)
     records = tuple(
@@ -554,7 +548,7 @@ def make_plan(
         )
         for i, step in enumerate(steps)
     )
-    if cluster_waits := int(places_of(cluster)[cluster.bin_of].sum()):
+    if cluster_waits := int(placeholder_mask(cluster)[cluster.bin_of].sum()):
         curve = [float(cluster_waits)] * len(steps) + [float(cluster_waits - len(placed))]
     known: dict[str, list[str]] = {cluster.owner_of.get(move.vm, ""): [] for move in records}
     for pod, owner in cluster.owner_of.items():
@@ -566,9 +560,9 @@ def make_plan(
         emptied=tuple(
             name
             for name, before, after in zip(cluster.pm_ids, held, now.n_held, strict=True)
-            if before and not after and not name.startswith(WAITING)
+            if before and not after and not name.startswith(PLACEHOLDER_PREFIX)
         ),
-        pinned=dict(Counter(cluster.stays.values())),
+        pinned=dict(Counter(cluster.pin_reasons.values())),
         pending=tuple(
             Pending(
                 cluster.vm_ids[step.vm],
@@ -597,8 +591,8 @@ def _broken(now: Placement) -> dict[str, tuple[str, ...]]:
     changed = {cluster.vm_ids[vm]: cluster.pm_ids[now.bin_of[vm]] for vm in moved}
     end, unchanged = start | changed, changed.keys().isdisjoint
     for rule in cluster.preferences:
-        if not (unchanged(rule.vms) and unchanged(rule.others)):
-            found[rule.name] += sorted(rule.kept(start) - rule.kept(end))
+        if not (unchanged(rule.vms) and unchanged(rule.counted)):
+            found[rule.name] += sorted(rule.satisfied_vms(start) - rule.satisfied_vms(end))
     return {name: tuple(vms) for name, vms in found.items() if vms}
 
 
@@ -655,7 +649,7 @@ def with_preferences(cluster: Cluster, rules: Rules, steps: list[Transfer], seco
     broken = _broken(end)
 
     def is_concerned(name: str) -> bool:
-        return any(name in rule.vms or name in rule.others for rule in cluster.preferences if rule.name in broken)
+        return any(name in rule.vms or name in rule.counted for rule in cluster.preferences if rule.name in broken)
 
     for i, (vm, _, variant) in enumerate(steps):
         is_open = cluster.active & cluster.allowed[cluster.class_of[vm]] & room_mask(end.demand(vm, variant), end.free)

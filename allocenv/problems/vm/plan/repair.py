@@ -17,12 +17,14 @@ import numpy as np
 from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import room_mask
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.model import Placement
-from allocenv.problems.vm.objective import MEASURED_CPU, Rules, avoiding
+from allocenv.problems.vm.objective import Rules
+from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.placement_rules import Overload, PlacementRule
 from allocenv.problems.vm.plan.steps import REPAIRS, Transfer
 from allocenv.problems.vm.plan.violations import excess
 from allocenv.problems.vm.readers import SPREAD, UNEVEN
+from allocenv.problems.vm.scenarios import avoid_machines
+from allocenv.problems.vm.units import MEASURED_CPU
 
 TARGETS_COMPARED = 20  # for each move
 
@@ -43,29 +45,29 @@ def with_real_limits(snapshot: Cluster) -> Cluster:
     for overload in snapshot.overloads:
         row = snapshot.row_of(overload.resource, overload.cell)
         capacity[row, snapshot.pm_ids.index(overload.pm)] = max(overload.limit, 0)
-    released = np.array([snapshot.stays.get(vm) == UNEVEN for vm in snapshot.vm_ids], np.bool_)
+    released = np.array([snapshot.pin_reasons.get(vm) == UNEVEN for vm in snapshot.vm_ids], np.bool_)
 
-    placing = snapshot.placing
+    placing = snapshot.with_placeholders
     if placing is not None:
         placing = with_real_limits(replace(placing, overloads=snapshot.overloads, spreads=snapshot.spreads))
     return replace(
         snapshot,
         capacity=capacity,
         movable=snapshot.movable | released,
-        stays={vm: reason for vm, reason in snapshot.stays.items() if reason != UNEVEN},
-        placing=placing,
+        pin_reasons={vm: reason for vm, reason in snapshot.pin_reasons.items() if reason != UNEVEN},
+        with_placeholders=placing,
     )
 
 
 def after_repairs(cluster: Cluster, repairs: Sequence[Repair]) -> Cluster:
     """Return the cluster after the repairs, such that no move of a solver can undo them."""
     if repairs:
-        cluster = cluster.after([repair.move for repair in repairs])
+        cluster = cluster.after_moves([repair.move for repair in repairs])
         moved = np.isin(np.arange(cluster.n_vms), [repair.move[0] for repair in repairs])
         cluster = replace(cluster, movable=cluster.movable & ~moved, tightened=(*cluster.tightened, "repairs first"))
     if cluster.overloads:
         cluster = replace(
-            avoiding(cluster, [overload.pm for overload in cluster.overloads]),
+            avoid_machines(cluster, [overload.pm for overload in cluster.overloads]),
             capacity=np.maximum(cluster.capacity, cluster.used).astype(np.int32),
             tightened=(*cluster.tightened, "no moves to overloaded machines"),
         )
@@ -77,9 +79,9 @@ def _within_domains(cluster: Cluster) -> Cluster:
     pm_of = cluster.machines_by_vm(cluster.bin_of)
     targets = {vm: cluster.allowed[cluster.class_of[vm]].copy() for vm in cluster.spreads_of}
     for rule in cluster.spreads:
-        domains = np.array([rule.part_of.get(pm) for pm in cluster.pm_ids])
+        domains = np.array([rule.domain_of.get(pm) for pm in cluster.pm_ids])
         overfull = rule.violations(pm_of)
-        for name in set(rule.others).difference(rule.daemons):
+        for name in set(rule.counted).difference(rule.daemons):
             vm = cluster.vm_index[name]
             targets[vm] &= (domains == domains[cluster.bin_of[vm]]) & (name not in overfull)
 
@@ -92,7 +94,7 @@ def _within_domains(cluster: Cluster) -> Cluster:
         allowed=np.vstack([cluster.allowed, rows]).astype(np.bool_),
         class_of=class_of,
         movable=cluster.movable & ~np.isin(np.arange(cluster.n_vms), stuck),
-        stays={**{cluster.vm_ids[vm]: SPREAD for vm in stuck}, **cluster.stays},
+        pin_reasons={**{cluster.vm_ids[vm]: SPREAD for vm in stuck}, **cluster.pin_reasons},
         spreads=(),
     )
 
@@ -139,15 +141,15 @@ class _Search:
         self.repairs: list[Repair] = []
         self.preferences_of = defaultdict[str, list[PlacementRule]](list)
         for preference in cluster.preferences:
-            for name in {*preference.vms, *preference.others}:
+            for name in {*preference.vms, *preference.counted}:
                 self.preferences_of[name].append(preference)
 
     def repair_rule(self, rule: PlacementRule, make_room: bool) -> None:
         """Move members of the rule until it holds or no move brings it nearer to that."""
         cluster = self.cluster
         while distances := rule.violations(self.pm_of):
-            parts = {rule.part_of.get(self.pm_of.get(name) or rule.daemons[name]) for name in distances}
-            neighbours = [name for name in rule.others if rule.part_of.get(self.pm_of.get(name, "")) in parts]
+            parts = {rule.domain_of.get(self.pm_of.get(name) or rule.daemons[name]) for name in distances}
+            neighbours = [name for name in rule.counted if rule.domain_of.get(self.pm_of.get(name, "")) in parts]
             vms = np.array([cluster.vm_index[name] for name in {*distances, *neighbours} - {*rule.daemons}], np.int64)
 
             homes = cluster.bin_of[vms]

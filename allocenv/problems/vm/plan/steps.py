@@ -53,19 +53,13 @@ from rich.text import Text
 
 from allocenv.core import LongArray
 from allocenv.core.resource_state import room_mask
-from allocenv.problems.vm.cluster import Cluster, Overcommit, cells_text
-from allocenv.problems.vm.model import Placement
-from allocenv.problems.vm.objective import (
-    PLACE,
-    Rules,
-    amount_text,
-    chunks_of,
-    in_mib,
-    is_place,
-    resource_of,
-    term_rows,
-)
+from allocenv.problems.vm.cluster import Cluster, Overcommit
+from allocenv.problems.vm.objective import PLACEHOLDER_RESOURCE, Rules, chunks_of, resource_of, term_rows
+from allocenv.problems.vm.pending import is_placeholder
+from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.plan.violations import Violation
+from allocenv.problems.vm.text import cells_text
+from allocenv.problems.vm.units import amount_text, in_mib
 from allocenv.utils.checksums import with_checksum
 from allocenv.utils.errors import one_line
 from allocenv.utils.io import write_atomically
@@ -153,7 +147,9 @@ def takes_of(cluster: Cluster, vm: int) -> dict[str, int]:
     amounts = cluster.shape_demand[shape].astype(np.int64)
     amounts[:c] *= cluster.shape_nodes[shape]
     names = cluster.cell_resources + cluster.host_resources
-    known = (in_mib(*one) for one in zip(names, amounts.tolist(), strict=True) if not one[0].startswith(PLACE))
+    known = (
+        in_mib(*one) for one in zip(names, amounts.tolist(), strict=True) if not one[0].startswith(PLACEHOLDER_RESOURCE)
+    )
     return {name: ceil(amount) for name, amount in known if amount}  # exact amounts come last
 
 
@@ -279,7 +275,7 @@ class _Wave:
         if not room_mask(need, self.free[:, [pm]]).all():
             return False
         return all(
-            int(self.now.others(group, vm)[pm]) + self.coming[group, self.now.domain(group, pm)]
+            int(self.now.other_members(group, vm)[pm]) + self.coming[group, self.now.domain(group, pm)]
             < self.now.cluster.group_limit[group]
             for group in self.now.groups(vm)
         )
@@ -373,7 +369,7 @@ def _changes(now: Placement, hosts: list[int], before: LongArray) -> list[Change
     rules, after = now.rules, now.free[:, hosts]
     out = []
     for t, chunk in enumerate(rules.term_chunk):
-        if now.worth.chunk[t] == 0:  # observed, but no part of the objective
+        if now.coefficients.chunk[t] == 0:  # observed, but no part of the objective
             continue
         rows = term_rows(rules, t)
         for h, pm in enumerate(hosts):
@@ -406,10 +402,10 @@ def _reason(
         return f"helps to empty {source} (move {j + 1})"
     for j in _after(i, later["comes", step.source]):
         if not room_mask(steps[j].needed, (steps[j].room - step.left)[:, None]).all():
-            waits = is_place(cluster, steps[j].source)
+            waits = is_placeholder(cluster, steps[j].source)
             return f"makes room on {source} for {cluster.vm_ids[steps[j].vm]}{'' if waits else f' (move {j + 1})'}"
     for j in _after(i, later["comes", step.source]):
-        if is_place(cluster, steps[j].source):
+        if is_placeholder(cluster, steps[j].source):
             return f"lets {cluster.vm_ids[steps[j].vm]} run on {source}"
     if step.wins:
         return _won(cluster, rules, step)

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from allocenv.problems.vm.model import Placement
+from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.placement_rules import Overload, PlacementRule
 from allocenv.problems.vm.readers import few_of
 

@@ -13,7 +13,8 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
 from allocenv.problems.vm.readers import Field, parsed_once, read_json
 
 _Cells = tuple[Mapping[str, int], ...]

@@ -9,9 +9,11 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from math import ceil
 
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Overcommit, build_cluster, full_names
-from allocenv.problems.vm.objective import MEASURED_CPU, amount_text
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Overcommit
 from allocenv.problems.vm.placement_rules import Overload, not_all_together
+from allocenv.problems.vm.text import resolve_machine_names
+from allocenv.problems.vm.units import MEASURED_CPU, amount_text
 
 MEMORY_RESERVE = 0.05  # share of a host's memory for its system and for the hypervisor itself
 CPU_TARGET = 0.8  # share of a host's CPU that plans may fill; all of it where another host has to be drained
@@ -53,7 +55,7 @@ def build_from_hosts(
     Raises:
         ClusterError: see `build_cluster`.
     """
-    drained = set(full_names(drain, [host.name for host in hosts]))
+    drained = set(resolve_machine_names(drain, [host.name for host in hosts]))
     clusters = defaultdict[str, list[Host]](list)
     for host in hosts:
         clusters[host.cluster].append(host)
@@ -91,7 +93,7 @@ def build_from_hosts(
         if host.cluster in measured:
             target = 1.0 if host.cluster in draining else CPU_TARGET
             limit, of_guests, alarms = _measured_cpu(host, guests[host.name], loads, target)
-            pms[i] = replace(pms[i], own={MEASURED_CPU: limit})
+            pms[i] = replace(pms[i], per_host={MEASURED_CPU: limit})
             demands |= of_guests
             overloads += alarms
     if measured:
@@ -100,7 +102,7 @@ def build_from_hosts(
         )
 
     cores = {host.name: host.millicores for host in hosts}
-    vms = [replace(vm, own={MEASURED_CPU: demands[vm.id]}) if vm.id in demands else vm for vm in vms]
+    vms = [replace(vm, per_host={MEASURED_CPU: demands[vm.id]}) if vm.id in demands else vm for vm in vms]
     snapshot = build_cluster(source, pms, within_cores(vms, cores), groups)
 
     failover = []

@@ -16,7 +16,8 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, build_cluster
+from allocenv.problems.vm.builder import build_cluster
+from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster
 from allocenv.problems.vm.readers import read_rows
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import read_text
@@ -62,7 +63,7 @@ def read_openb(path: str | Path) -> Cluster:
                 pm=nodes[node][0],
                 cells=gpus,
                 per_cell={"gpu": pod.milli} if gpus else {},
-                own={"cpu": pod.cpu, "memory": pod.memory},
+                per_host={"cpu": pod.cpu, "memory": pod.memory},
                 may_run_on=permitted[pod.models],
                 type=f"{pod.gpus} GPU" if pod.gpus else "CPU",
             )
@@ -139,7 +140,7 @@ def _pods(path: Path) -> list[_Pod]:
 
 def _replay(pms: list[PM], models: Array, pods: list[_Pod]) -> Iterator[tuple[_Pod, int, tuple[int, ...]]]:
     """Generate each pod that fits, with its machine and GPUs."""
-    own = np.array([[pm.own["cpu"], pm.own["memory"]] for pm in pms], np.int64)
+    own = np.array([[pm.per_host["cpu"], pm.per_host["memory"]] for pm in pms], np.int64)
     gpu = np.zeros((len(pms), max((len(pm.cells) for pm in pms), default=0)), np.int64)
     for n, pm in enumerate(pms):
         gpu[n, : len(pm.cells)] = WHOLE_GPU

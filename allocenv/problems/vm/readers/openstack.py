@@ -22,11 +22,12 @@ from os.path import isfile
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Group, Waiting, singular
-from allocenv.problems.vm.objective import build_with_waiting
+from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Group, Waiting
+from allocenv.problems.vm.pending import build_with_waiting
 from allocenv.problems.vm.placement_rules import PlacementRule, on_one_machine
 from allocenv.problems.vm.readers import SHUT_OFF, Field, few_of, lifted_by, read_json
 from allocenv.problems.vm.readers.hosts import settle_oversold, within_cores
+from allocenv.problems.vm.text import singular
 from allocenv.utils.errors import InputError
 
 FILES = {  # name -> the command that writes it
@@ -137,7 +138,7 @@ def read_openstack(path: str | Path, overcommit: float | None = None, allow: Col
                 movable=not stays,
                 cost=1 + flavor.memory / 2**20,  # fewer migrations come before less memory copied, up to 1 TiB
                 may_run_on=open_to(zone, marks, not bound),
-                stays=stays,
+                pin_reason=stays,
             )
         )
     pms: list[PM] = []
@@ -166,7 +167,7 @@ def read_openstack(path: str | Path, overcommit: float | None = None, allow: Col
         elif policy.startswith("soft-"):
             near = policy == "soft-affinity"
             rule = PlacementRule(f"{policy} of group {name}", known, themselves, known)
-            preferences.append(replace(rule, least=1) if near else replace(rule, most=0))
+            preferences.append(replace(rule, min_neighbours=1) if near else replace(rule, max_neighbours=0))
     notes = []
     if unknown_hosts:
         names = few_of(sorted(set(unknown_hosts)))
@@ -295,7 +296,7 @@ def _others(name: str, host: Host, sold: Counter[str], unsized: list[str]) -> li
     reason = UNSIZED if unsized else UNLISTED
     rest = {"cpu": 1000 * vcpus, "memory": max(host.memory_used - sold["memory"], 1)}
     return [
-        VM(each, name, (0,), {"cpu": 0, "memory": 1} if i else rest, movable=False, stays=reason)
+        VM(each, name, (0,), {"cpu": 0, "memory": 1} if i else rest, movable=False, pin_reason=reason)
         for i, each in enumerate(unsized or [f"others on {name}"])
     ]
 

@@ -22,10 +22,11 @@ from os.path import isdir, isfile
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.problems.vm.cluster import INT_MAX, VM, Cluster, Group, Overcommit, full_names
+from allocenv.problems.vm.cluster import INT_MAX, VM, Cluster, Group, Overcommit
 from allocenv.problems.vm.placement_rules import on_one_machine, only_on
 from allocenv.problems.vm.readers import CONTAINER, Field, lifted_by, read_json
 from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
+from allocenv.problems.vm.text import resolve_machine_names
 from allocenv.utils.errors import InputError
 
 RESOURCES, RULES, MEMBERS = "resources.json", "rules.json", "members.json"
@@ -63,7 +64,9 @@ def read_proxmox(
     online = {row.id("node"): row for row in nodes}
     if not online:
         raise InputError(str(file), "document", "no node that is online", "`pvesh get /cluster/resources`, unfiltered")
-    available = {name for name, row in online.items() if _is_active(row)}.difference(full_names(drain, online))
+    available = {name for name, row in online.items() if _is_active(row)}.difference(
+        resolve_machine_names(drain, online)
+    )
     rules = _rules(file.parent, available) if isfile(file.parent / RULES) else None
     guests = [row for row in rows if row.label("type") in HA_KIND and row.id("node") in online]
     stopped = [row for row in guests if row.label("status") == "stopped"]
@@ -145,7 +148,7 @@ def _others(name: str, row: Field, taken: int) -> VM | None:
     own = row.count("mem") - taken
     if own <= UNEXPLAINED * row.get("maxmem").whole(0, INT_MAX * MIB):
         return None
-    return VM(f"others on {name}", name, (0,), {"cpu": 0, "memory": own // MIB}, movable=False, stays=UNLISTED)
+    return VM(f"others on {name}", name, (0,), {"cpu": 0, "memory": own // MIB}, movable=False, pin_reason=UNLISTED)
 
 
 def _vm(
@@ -191,7 +194,7 @@ def _vm(
         movable=not stays,
         cost=1 + row.get("maxmem").whole(0, INT_MAX * MIB) / 2**40,  # fewer come before less memory copied, up to 1 TiB
         may_run_on=frozenset(nodes).intersection(*asked) if asked else None,
-        stays=stays,
+        pin_reason=stays,
     )
 
 

@@ -151,7 +151,7 @@ def _vms(vm_rows: Mapping[str, Row], host_rows: Mapping[str, Row], sheets: Mappi
                 cost=1 + _whole(row, "Memory", INT_MAX) / 2**20,  # fewer come before less memory copied, up to 1 TiB
                 movable=not stays,
                 may_run_on=mounts.get((datastore, row["Host"]), peers[row["Host"]]),
-                stays=stays,
+                pin_reason=stays,
             )
         )
     return vms

@@ -40,10 +40,11 @@ from os.path import exists, isdir
 from pathlib import Path
 
 from allocenv.problems.vm.cluster import MAX_VARIANTS, PM, VM, Cluster, Group, Waiting
-from allocenv.problems.vm.objective import UNITS, build_with_waiting
+from allocenv.problems.vm.pending import build_with_waiting
 from allocenv.problems.vm.placement_rules import only_on
 from allocenv.problems.vm.readers import Row, read_rows
 from allocenv.problems.vm.readers.hosts import settle_oversold
+from allocenv.problems.vm.units import UNITS
 from allocenv.utils.errors import InputError
 
 PM_COLUMNS = ("id", "cpu", "memory_gib", "numa", "rack", "status", "price", "overcommit")
@@ -83,7 +84,7 @@ def read_table(path: str | Path, overcommit: float | None = None) -> Cluster:
             raise InputError(str(vms_path), "header", name, f"one of {', '.join((*VM_COLUMNS, *extended))}")
     down = {row["id"] for row in pm_rows if row["status"].upper() == "DOWN"}
     records = [
-        replace(vm, movable=False, stays="run on a machine that is down") if vm.pm in down else vm
+        replace(vm, movable=False, pin_reason="run on a machine that is down") if vm.pm in down else vm
         for vm in _vms([row for row in vm_rows if row["pm"]], extended, pms)
     ]
     machines, overloads = settle_oversold(list(pms.values()), records)
@@ -115,7 +116,7 @@ def _pm(row: Row, extended: list[str], overcommit: float) -> PM:
     return PM(
         id=row.id("id"),
         cells=({"cpu": cpu // nodes, "memory": memory // nodes},) * nodes,
-        own={name: _extended(row, name, up=False) for name in extended},
+        per_host={name: _extended(row, name, up=False) for name in extended},
         active=row["status"].upper() in ("", "ACTIVE"),
         rack=row["rack"],
         price=float(row.get("price").decimal(0, 10**6)) if row["price"] else 0.0,
@@ -177,7 +178,7 @@ def _vm(row: Row, extended: list[str], cells: tuple[int, ...], total: tuple[int,
         pm=row["pm"],
         cells=cells,
         per_cell={"cpu": cpu, "memory": memory},
-        own={name: _extended(row, name, up=True) for name in extended},
+        per_host={name: _extended(row, name, up=True) for name in extended},
         movable=_FLAGS[row["movable"].lower()],
         cost=float(row.get("cost").decimal(0, 10**9)) if row["cost"] else 1.0,
         may_run_on=frozenset(permitted) if permitted else None,

@@ -9,9 +9,10 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import UNPLACED, room_mask
 from allocenv.jit import interpreted
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.model import RACK, Placement
-from allocenv.problems.vm.model import permits as may_run
+from allocenv.problems.vm.constraints import RACK
+from allocenv.problems.vm.constraints import permits as may_run
 from allocenv.problems.vm.objective import Rules, chunks_of, gain_of, term_rows
+from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.solvers.exact import solve_exact
 from allocenv.problems.vm.solvers.ordering import order_moves
 
@@ -31,7 +32,7 @@ class Scored(Placement):
         back = cluster.demand[cluster.shape_of[vms], self.variant_of[vms]].T
         gains = np.full(cluster.n_vms, -np.inf)
         gains[vms] = self._gain(self.free[:, pms] + back, self.n_held[pms] - 1)
-        gains[vms] -= self._gains()[pms] + self.worth.move * cluster.cost[vms]
+        gains[vms] -= self._gains()[pms] + self.coefficients.move * cluster.cost[vms]
         return gains
 
     def fragment_gains(self) -> Array:
@@ -41,7 +42,7 @@ class Scored(Placement):
         """
         demand = self.cluster.demand[self.cluster.shape_of, np.maximum(self.variant_of, 0)]
         at_best = np.zeros(self.cluster.n_vms)
-        for t, chunk in enumerate(self.worth.chunk):
+        for t, chunk in enumerate(self.coefficients.chunk):
             size = int(self.rules.term_chunk[t]) * max(int(self.rules.term_nodes[t]), 1)
             at_best += chunk * demand[:, term_rows(self.rules, t)].sum(1) / size
         return self.leave_gains() - at_best
@@ -84,11 +85,11 @@ class Scored(Placement):
         return left / max(int(cluster.capacity.max()), 1)
 
     def _gain(self, free: LongArray, held: IntArray) -> Array:
-        return gain_of(self.worth, chunks_of(self.rules, free), held)
+        return gain_of(self.coefficients, chunks_of(self.rules, free), held)
 
     def _gains(self) -> Array:
         """Return the current gain of each machine: [N]."""
-        return gain_of(self.worth, self.chunks, self.n_held)
+        return gain_of(self.coefficients, self.chunks, self.n_held)
 
 
 def filter_score(cluster: Cluster, rules: Rules, max_moves: int, seconds: float, rng: np.random.Generator) -> IntArray:
@@ -122,12 +123,12 @@ def _next_move(now: Scored, deadline: float, rng: np.random.Generator) -> tuple[
         if look in tried:  # a VM with the same possible moves
             continue
         tried.add(look)
-        now.take(vm)
+        now.remove(vm)
         pm, to, gain = now.best_place(vm, but=place)
         if leave[vm] + gain > EPSILON:
-            now.put(vm, pm, to)
+            now.place(vm, pm, to)
             return vm, pm, to
-        now.put(vm, *place)
+        now.place(vm, *place)
     return None
 
 
@@ -161,22 +162,22 @@ def _round(now: Scored, moved: BoolArray, n: int, rng: np.random.Generator) -> l
     before = now.total()
     places = {vm: (int(now.bin_of[vm]), int(now.variant_of[vm])) for vm in taken}
     for vm in taken:
-        now.take(vm)
+        now.remove(vm)
     size = now.cluster.shape_demand.sum(1) * np.maximum(now.cluster.shape_nodes, 1)
     for vm in sorted(taken, key=lambda vm: -int(size[now.cluster.shape_of[vm]])):
         pm, variant, gain = now.best_place(vm)
         if not np.isfinite(gain):
             break
-        now.put(vm, pm, variant)
+        now.place(vm, pm, variant)
     gone = [vm for vm in taken if (int(now.bin_of[vm]), int(now.variant_of[vm])) != places[vm]]
-    price = now.worth.move * float(now.cluster.cost[gone].sum())
+    price = now.coefficients.move * float(now.cluster.cost[gone].sum())
     if (now.bin_of[taken] >= 0).all() and now.total() - price > before + EPSILON:
         return gone
     for vm in gone:
         if now.bin_of[vm] >= 0:
-            now.take(vm)
+            now.remove(vm)
     for vm in gone:
-        now.put(vm, *places[vm])
+        now.place(vm, *places[vm])
     return []
 
 
@@ -198,7 +199,7 @@ def pop(
         share = left // (parts - i)  # moves that a part does not use go to the next
         pms = np.sort(pms)
         vms = np.flatnonzero(np.isin(cluster.bin_of, pms))
-        part = replace(cluster.part(pms), movable=cluster.movable[vms] & ~spans[vms])
+        part = replace(cluster.subcluster(pms), movable=cluster.movable[vms] & ~spans[vms])
         seconds_left = max(deadline - perf_counter(), 0.0) / (parts - i)
         found = solve_exact(part, _part_rules(cluster, part, rules), share, seconds_left, workers=1)
         bin_of[vms], variant_of[vms] = pms[found.bin_of], found.variant_of

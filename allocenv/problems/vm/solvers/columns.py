@@ -25,9 +25,10 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.mip import run_milp
 from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.model import constraints_of
-from allocenv.problems.vm.objective import ON_HOST, Rules, Worth, chunks_of, gain_of
-from allocenv.problems.vm.solvers.full_model import FIXED, Kinds, grid_of
+from allocenv.problems.vm.constraints import constraints_of
+from allocenv.problems.vm.objective import ON_HOST, Coefficients, Rules, chunks_of, gain_of
+from allocenv.problems.vm.solvers.full_model import grid_of
+from allocenv.problems.vm.solvers.kinds import FIXED, Kinds
 
 MAX_STATES = 6_000  # maximum number of level combinations of a machine
 MAX_WORK = 2e8  # levels times kinds times machines: about a second for each round of prices
@@ -62,7 +63,7 @@ class Axis(NamedTuple):
     step: LongArray  # [resources]  amount of a level
 
 
-def lattice_of(cluster: Cluster, rules: Rules, worth: Worth, kinds: Kinds) -> Lattice | None:
+def lattice_of(cluster: Cluster, rules: Rules, worth: Coefficients, kinds: Kinds) -> Lattice | None:
     """Return the lattice of a cluster, or None if it has none.
 
     It has none if the objective is about resources that VMs do not take in proportion, if machines have more than two
@@ -138,7 +139,7 @@ def _parts(cluster: Cluster, kinds: Kinds, n_cells: int) -> LongArray:
 
 
 def _gains(
-    rules: Rules, worth: Worth, axis: Axis, free: LongArray, level: LongArray, top: LongArray, limit: int
+    rules: Rules, worth: Coefficients, axis: Axis, free: LongArray, level: LongArray, top: LongArray, limit: int
 ) -> tuple[Array, LongArray]:
     """Return the gain of a machine at each pair of levels [G, L, L], for each distinct machine, and their rows [n].
 
@@ -190,7 +191,7 @@ class Generator:
     Anti-affinity groups of racks are relaxed: the bound ignores them, and so may a plan.
     """
 
-    def __init__(self, cluster: Cluster, rules: Rules, worth: Worth, kinds: Kinds, lattice: Lattice) -> None:
+    def __init__(self, cluster: Cluster, rules: Rules, worth: Coefficients, kinds: Kinds, lattice: Lattice) -> None:
         self.cluster, self.rules, self.worth, self.kinds, self.lattice = cluster, rules, worth, kinds, lattice
         self.toll = worth.move * kinds.cost  # [Q]  price of a move
         self.grid = grid_of(np.array([*worth.chunk, worth.emptied, *self.toll]))  # step of all gains; 0: unknown

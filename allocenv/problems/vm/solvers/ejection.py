@@ -5,7 +5,6 @@ which find room elsewhere. A victim may in turn eject one VM (ejection chains: G
 1996). It takes milliseconds, and the learned policy imitates it. `room.py` places more VMs, with more moves.
 """
 
-from collections.abc import Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -15,12 +14,11 @@ from allocenv.core.clock import perf_counter
 from allocenv.jit import kernel
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
+from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.solvers.layout import (
     ACTIVE,
     BIN,
     FIRST,
-    HOME_BIN,
-    HOME_VARIANT,
     NEXT,
     SHAPE,
     VARIANT,
@@ -34,11 +32,7 @@ from allocenv.problems.vm.solvers.layout import (
     permits,
     relocate,
 )
-from allocenv.problems.vm.solvers.ordering import ordered
-from allocenv.problems.vm.solvers.room import waits_of
 
-SHORTER_TRIES = 200  # for a cheaper plan
-MOST_AGAIN = 3  # placed VMs that wait again in each of them
 MOST = 3  # VMs that leave a machine for one waiting VM
 LOOKED_AT = 16  # VMs of a machine
 SPARE = 1e-3  # of the score, for a machine's worth of room to spare: fewer moves come first
@@ -62,7 +56,7 @@ def eject(cluster: Cluster, rules: Rules, max_moves: int, tries: int, seconds: f
     The best of several tries is kept. All but the first choose other machines and another order of equally important
     VMs, since each resource gets a random weight.
     """
-    start, waits, until = compact(cluster, rules), waits_of(cluster), perf_counter() + seconds
+    start, waits, until = compact(cluster, rules), waiting_mask(cluster), perf_counter() + seconds
     value = {int(vm): float(leave_gain(start, vm)) for vm in np.flatnonzero(waits)}
     space = _work_space(start, rules)
     rng, found, most = np.random.default_rng(0), np.zeros((0, 3), np.int32), (0.0, 0)
@@ -84,64 +78,6 @@ def _work_space(start: Layout, rules: Rules) -> Work:
     share[np.unique(rules.term_resource)] = 0.0  # they only count who waits
     steps, best = np.empty((2, 2 * MOST + 1, 5), np.int64)
     return Work(np.empty(LOOKED_AT, np.int64), np.empty(MOST + 1, np.int64), np.empty(1, np.int64), steps, best, share)
-
-
-def shortened(
-    cluster: Cluster, rules: Rules, moves: Sequence[Step], seconds: float, tries: int = SHORTER_TRIES
-) -> list[Step]:
-    """Return moves that let as important VMs run at a lower cost, or the same moves if none are found.
-
-    Large neighbourhood search (Shaw, CP 1998) on the final placement: a few of the placed VMs wait again, all VMs that
-    can return home do so, and room is made again for those that wait.
-    """
-    home, until, rng = compact(cluster, rules), perf_counter() + seconds, np.random.default_rng(0)
-    waits = waits_of(cluster)
-    waiting, running = np.flatnonzero(waits), np.flatnonzero(cluster.can_move & ~waits)
-    value = np.array([leave_gain(home, vm) for vm in waiting.tolist()])
-    now, space, shortest = copied(home), _work_space(home, rules), list(moves)
-    for step in moves:
-        apply(now, *step)
-
-    def moved(x: Layout) -> LongArray:
-        places, homes = x.vms[running][:, [BIN, VARIANT]], x.vms[running][:, [HOME_BIN, HOME_VARIANT]]
-        away: LongArray = running[(places != homes).any(1)]
-        return away
-
-    def rank(x: Layout, movers: LongArray) -> tuple[float, float, int]:
-        gained = value[x.vms[waiting, BIN] != x.vms[waiting, HOME_BIN]].sum()
-        return -round(float(gained), 9), round(float(cluster.cost[movers].sum()), 6), len(movers)
-
-    def ranked(x: Layout, steps: Sequence[Step]) -> tuple[float, float, int]:
-        return rank(x, np.array([vm for vm, _, _ in steps if not waits[vm]], np.int64))
-
-    best, least = rank(now, moved(now)), ranked(now, moves)  # a plan may move a VM twice
-    for _ in range(tries):
-        if perf_counter() >= until or not least[2]:
-            break
-        x = copied(now)
-        placed = waiting[x.vms[waiting, BIN] != x.vms[waiting, HOME_BIN]]
-        for vm in rng.permutation(placed)[: rng.integers(1, MOST_AGAIN + 1)].tolist():
-            apply(x, vm, x.vms[vm, HOME_BIN], x.vms[vm, HOME_VARIANT])
-        for vm in rng.permutation(moved(x)).tolist():
-            if legal(x, vm, x.vms[vm, HOME_BIN], x.vms[vm, HOME_VARIANT]):
-                apply(x, vm, x.vms[vm, HOME_BIN], x.vms[vm, HOME_VARIANT])
-        work = space._replace(share=space.share * rng.lognormal(0.0, 1.0, len(space.share)))
-        again = rng.permutation(np.flatnonzero(x.vms[waiting, BIN] == x.vms[waiting, HOME_BIN]))
-        for i in again[np.argsort(-value[again], kind="stable")].tolist():
-            n = make_way(x, int(waiting[i]), work, best[2] - len(moved(x)) + 1)
-            for step in work.best[:n, :3].tolist():
-                apply(x, *step)
-        if rank(x, moved(x)) > best:
-            continue
-        now, best = x, rank(x, moved(x))
-        if best < least:
-            steps = [(vm, pm, way) for vm, pm, way in ordered(home, x.vms[:, BIN], x.vms[:, VARIANT])[0].tolist()]
-            after = copied(home)
-            for step in steps:
-                apply(after, *step)
-            if ranked(after, steps) < least:  # otherwise its moves block each other
-                least, shortest = ranked(after, steps), steps
-    return shortest
 
 
 def _one_by_one(x: Layout, work: Work, left: list[int], max_moves: int, until: float) -> list[list[int]]:

@@ -13,82 +13,18 @@ from typing import Any, NamedTuple
 import numpy as np
 from numba.core.compiler_lock import global_compiler_lock
 
-from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.core import Array, LongArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.mip import run_cp_sat
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Rules, Worth, chunks_of, term_rows
+from allocenv.problems.vm.objective import Coefficients, Rules, chunks_of, term_rows
+from allocenv.problems.vm.solvers.kinds import FEW_PLACES, FIXED, Kinds
 from allocenv.utils.pause import paused
 
-FEW_PLACES = 300  # of kinds of VMs on machines: so many are usually solved exactly in less than a second
-FIXED = -1  # the kind of a VM that may not move
 MAX_PLACES = 300_000  # of kinds of VMs on machines
 BUILDING = 8e-5  # maximum seconds per place to build the model
 SCALE = 2.0**32  # gains without a common step are rounded to multiples of 1 / SCALE
 COARSEST = 1_000  # largest denominator of a common step of gains
-
-
-class Kinds(NamedTuple):
-    """The Q kinds of a cluster's VMs."""
-
-    kind_of: IntArray  # [M]  or FIXED
-    shape: IntArray  # [Q]
-    enters: BoolArray  # [Q, N]  machines that are active and permitted
-    cost: Array  # [Q]  cost of moving one, in the unit of `VM.cost`; 0 where moves have no price
-    groups: BoolArray  # [Q, G]
-    before: LongArray  # [Q, N, V]  current counts
-
-    @property
-    def n_places(self) -> int:
-        """Number of combinations of a kind, a machine and a variant: the size of the complete model."""
-        return int(self.enters.sum() * self.before.shape[2])
-
-
-def kinds_of(cluster: Cluster, rules: Rules) -> Kinds:
-    """Group interchangeable VMs into kinds."""
-    moves = cluster.can_move
-    groups = np.zeros((cluster.n_vms, len(cluster.group_scope)), np.bool_)
-    vm, i = np.nonzero(cluster.group_of >= 0)
-    groups[vm, cluster.group_of[vm, i]] = True
-    cost = cluster.cost.astype(np.float64) if rules.move_price else np.zeros(cluster.n_vms)
-    key = np.column_stack([cluster.shape_of, cluster.class_of, cost, groups])
-    unique, inverse = np.unique(key[moves], axis=0, return_inverse=True)
-    kind_of = np.full(cluster.n_vms, FIXED, np.int32)
-    kind_of[moves] = inverse.ravel()
-    before = np.zeros((len(unique), cluster.n_pms, cluster.demand.shape[1]), np.int64)
-    np.add.at(before, (kind_of[moves], cluster.bin_of[moves], cluster.variant_of[moves]), 1)
-    enters = cluster.allowed[unique[:, 1].astype(np.int64)] & cluster.active
-    return Kinds(kind_of, unique[:, 0].astype(np.int32), enters, unique[:, 2], unique[:, 3:] > 0, before)
-
-
-def counts_of(kinds: Kinds, bin_of: IntArray, variant_of: IntArray) -> LongArray:
-    """Return the counts [Q, N, V] of a placement."""
-    counts = np.zeros_like(kinds.before)
-    moves = kinds.kind_of != FIXED
-    np.add.at(counts, (kinds.kind_of[moves], bin_of[moves], variant_of[moves]), 1)
-    return counts
-
-
-def assignment(cluster: Cluster, kinds: Kinds, after: LongArray) -> tuple[IntArray, IntArray]:
-    """Return an assignment with the counts [Q, N, V] that moves as few VMs as possible."""
-    bin_of, variant_of = cluster.bin_of.copy(), cluster.variant_of.copy()
-    for kind in np.flatnonzero((after != kinds.before).any((1, 2))):
-        members = np.flatnonzero(kinds.kind_of == kind)
-        place = bin_of[members] * after.shape[2] + variant_of[members]
-        order = np.argsort(place, kind="stable")
-        members, place = members[order], place[order]
-        rank = np.arange(len(place)) - np.searchsorted(place, place)
-        leaving = members[rank >= after[kind].ravel()[place]]
-        arrivals = np.maximum(after[kind] - kinds.before[kind], 0).ravel()
-        target = np.repeat(np.arange(arrivals.size), arrivals)
-        bin_of[leaving], variant_of[leaving] = target // after.shape[2], target % after.shape[2]
-    return bin_of, variant_of
-
-
-def moves_between(before: LongArray, after: LongArray) -> LongArray:
-    """Return how many VMs of each kind have to move: [Q]."""
-    moves: LongArray = np.maximum(before - after, 0).sum((1, 2))
-    return moves
 
 
 def costs_of(kinds: Kinds) -> LongArray:
@@ -115,7 +51,7 @@ class Found(NamedTuple):
 def solve_model(
     cluster: Cluster,
     rules: Rules,
-    worth: Worth,
+    worth: Coefficients,
     kinds: Kinds,
     max_moves: int,
     deadline: float,
@@ -157,7 +93,7 @@ class Model:
         self,
         cluster: Cluster,
         rules: Rules,
-        worth: Worth,
+        worth: Coefficients,
         kinds: Kinds,
         max_moves: int,
         goal: float | None,

@@ -16,9 +16,9 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.resource_state import has_room_in, links_of
 from allocenv.jit import inlined, kernel
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.model import Constraints, constraints_of, count_member
-from allocenv.problems.vm.model import permits as may_run
-from allocenv.problems.vm.objective import FINE, Rules, term_rows, worth_of
+from allocenv.problems.vm.constraints import Constraints, constraints_of, count_member
+from allocenv.problems.vm.constraints import permits as may_run
+from allocenv.problems.vm.objective import FINE, Rules, coefficients_of, term_rows
 
 MAX_TABLE = 2**24
 
@@ -86,7 +86,7 @@ def compact(cluster: Cluster, rules: Rules) -> Layout:
     """
     common = _common(cluster, rules)
     free = (cluster.capacity - cluster.used) // common[:, None]
-    worth = worth_of(cluster, rules)
+    worth = coefficients_of(cluster, rules)
     steps = np.flatnonzero((rules.term_nodes != 2) & (worth.chunk > 0))
     table_of = _table_of(rules, steps, len(common))
     chunks = np.stack([table_of[rules.term_resource[steps]], rules.term_chunk[steps]], axis=1)

@@ -15,9 +15,11 @@ from allocenv.core.clock import counted, perf_counter
 from allocenv.core.replay import best_solution, replay
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Objective, Rules, places_of
-from allocenv.problems.vm.solvers.full_model import FEW_PLACES
+from allocenv.problems.vm.objective import Objective
+from allocenv.problems.vm.pending import placeholder_mask
+from allocenv.problems.vm.solvers.actions import actions_of, moves_of, target_of
 from allocenv.problems.vm.solvers.nearest_chunk import NearestChunk
+from allocenv.problems.vm.solvers.reachable import REACH_SHARE
 
 if TYPE_CHECKING:
     from allocenv.problems.vm.problem import VM
@@ -37,31 +39,9 @@ def solver(name: str, search: Callable[["VM", Cluster, SolverOptions], IntArray]
     return solve
 
 
-def actions_of(problem: "VM", moves: IntArray) -> IntArray:
-    """Convert moves (VM, PM, variant) [n, 3] to actions [n, 2]."""
-    moves = np.asarray(moves, np.int32).reshape(-1, 3)
-    return np.stack([moves[:, 0], moves[:, 1] * problem.sizes.variants + moves[:, 2]], axis=1)
-
-
-def moves_of(problem: "VM", actions: IntArray) -> IntArray:
-    """Convert actions [n, 2] to moves (VM, PM, variant) [m, 3], without stop actions."""
-    actions = actions[actions[:, 0] != problem.noop_action[0]]
-    variants = problem.sizes.variants
-    return np.stack([actions[:, 0], actions[:, 1] // variants, actions[:, 1] % variants], axis=1)
-
-
-def target_of(problem: "VM", instance: Cluster, start: Solution | None) -> tuple[IntArray, IntArray] | None:
-    """Return the placement after the actions of a solution: bin_of and variant_of [M]."""
-    if start is None:
-        return None
-    bin_of, variant_of = instance.bin_of.copy(), instance.variant_of.copy()
-    for vm, pm, variant in moves_of(problem, start.actions):
-        bin_of[vm], variant_of[vm] = pm, variant
-    return bin_of, variant_of
-
-
 def _greedy(problem: "VM", cluster: Cluster, options: SolverOptions) -> IntArray:
-    from allocenv.problems.vm.solvers.greedy import drain, greedy
+    from allocenv.problems.vm.solvers.drain import drain
+    from allocenv.problems.vm.solvers.greedy import greedy
 
     if _only_empties(problem):  # only the last move of each machine gains
         return drain(cluster, problem.rules, problem.max_moves, options.seconds)
@@ -116,13 +96,13 @@ def _exact(problem: "VM", instance: Cluster, options: SolverOptions) -> Solution
 
 def _emptying(problem: "VM", cluster: Cluster, options: SolverOptions) -> IntArray:
     """Search for machines to empty, as if all of them cost the same."""
-    from allocenv.problems.vm.solvers.savings import disruption_of, save
+    from allocenv.problems.vm.solvers.savings import disruption_of, maximise_savings
 
     alike = replace(cluster, price=np.ones(cluster.n_pms))
     worth = problem.move_price * disruption_of(cluster) / max(int(cluster.active.sum()), 1)
     seed = options.draw_seed()
-    return save(
-        alike, problem.rules, problem.max_moves, options.seconds, seed, worth=worth, stop=options.stop, exact=False
+    return maximise_savings(
+        alike, problem.rules, problem.max_moves, options.seconds, seed, min_ratio=worth, stop=options.stop, exact=False
     ).moves
 
 
@@ -141,17 +121,17 @@ def _ejection(problem: "VM", cluster: Cluster, options: SolverOptions) -> IntArr
 
 def _migrations(problem: "VM", cluster: Cluster) -> int:
     """Return how many running VMs may move if all waiting ones are placed."""
-    from allocenv.problems.vm.solvers.room import waits_of
+    from allocenv.problems.vm.pending import waiting_mask
 
-    return problem.max_moves - int(np.count_nonzero(waits_of(cluster)))
+    return problem.max_moves - int(np.count_nonzero(waiting_mask(cluster)))
 
 
 def _exact_room(problem: "VM", instance: Cluster, options: SolverOptions) -> Solution:
     """Look at everything that moves can reach, for a part of the time. The remaining time is spent on search."""
-    from allocenv.problems.vm.solvers.room import reach
+    from allocenv.problems.vm.solvers.reachable import search_reachable
 
     began = perf_counter()
-    reached = reach(instance, problem.rules, _migrations(problem, instance), REACH_SHARE * options.seconds)
+    reached = search_reachable(instance, problem.rules, _migrations(problem, instance), REACH_SHARE * options.seconds)
     if reached is not None:
         start = best_solution(problem, instance, actions_of(problem, reached.moves), "exact", began, options.start)
         if reached.proven or _places_most(problem, instance, reached.moves, PROOF_SHARE * options.seconds):
@@ -166,7 +146,7 @@ def _places_most(problem: "VM", cluster: Cluster, moves: IntArray, seconds: floa
     from allocenv.problems.vm.solvers.exact import solve_exact
 
     rules, actions = problem.rules._replace(move_price=0.0), actions_of(problem, moves)
-    if np.count_nonzero(cluster.active & ~places_of(cluster)) > FEW_MACHINES:
+    if np.count_nonzero(cluster.active & ~placeholder_mask(cluster)) > FEW_MACHINES:
         return False
     ours = Solution(actions, float(replay(problem, cluster, actions).costs[-1]))
     found = solve_exact(cluster, rules, problem.max_moves, seconds, target_of(problem, cluster, ours))
@@ -184,7 +164,6 @@ def _baseline(name: str) -> SolverSpec:
     return SolverSpec(solver(name, run), "none")
 
 
-REACH_SHARE = 0.3  # of the time, for everything that moves can reach
 PROOF_SHARE, FEW_MACHINES = 0.5, 6  # of the time, to prove that no more can be placed on at most so many machines
 SOLVERS: dict[str, SolverSpec] = {
     "greedy": SolverSpec(solver("greedy", _greedy), "quick"),
@@ -202,18 +181,6 @@ PLACING = {name: spec._replace(role="none") for name, spec in SOLVERS.items()} |
     "room": SolverSpec(solver("room", _room), "anytime"),
     "exact": SolverSpec(cast(Solver, _exact_room), "exact"),
 }
-
-
-def is_small(cluster: Cluster, rules: Rules, most: int = FEW_PLACES) -> bool:
-    """Return whether the exact model has so few places that it needs no search before it, and no kernels."""
-    if cluster.n_pms > most:
-        return False
-    if (cluster.allowed & cluster.active)[np.unique(cluster.class_of[cluster.can_move])].sum() > most:
-        return False  # without sorting all VMs
-    cost = cluster.cost if rules.move_price else np.zeros(cluster.n_vms)
-    alike = np.column_stack([cluster.class_of, cluster.shape_of, cost, cluster.group_of])[cluster.can_move]
-    entered = (cluster.allowed & cluster.active).sum(1)[np.unique(alike, axis=0)[:, 0].astype(np.int64)]
-    return int(entered.sum() * cluster.demand.shape[1]) <= most
 
 
 def solvers_for(problem: "VM") -> dict[str, SolverSpec]:

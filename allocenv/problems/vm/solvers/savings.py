@@ -17,7 +17,7 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.mip import run_milp
 from allocenv.core.solver import never
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import Rules, worth_of
+from allocenv.problems.vm.objective import Rules, coefficients_of
 from allocenv.problems.vm.solvers.layout import BIN, copied
 from allocenv.problems.vm.solvers.ordering import order_moves
 from allocenv.problems.vm.solvers.packing import Packing
@@ -37,7 +37,7 @@ NOISE = 0.5  # of the logarithm of the ratios, between attempts
 EPSILON = 1e-9
 
 
-class Saved(NamedTuple):
+class SavingsPlan(NamedTuple):
     """A plan that empties machines."""
 
     moves: IntArray  # [n, 3]  (VM, PM, variant), each legal at its turn
@@ -48,24 +48,24 @@ class Saved(NamedTuple):
     seconds: float  # wall time
 
 
-def save(
+def maximise_savings(
     cluster: Cluster,
     rules: Rules,
     max_moves: int,
     seconds: float,
     seed: int = 0,
     *,
-    worth: float = WORTH,
+    min_ratio: float = WORTH,
     budget: float = np.inf,
     stop: Callable[[], bool] = never,
     exact: bool = True,
-) -> Saved:
+) -> SavingsPlan:
     """Empty the machines whose price is worth the disruption, found within `seconds`.
 
     `budget` limits the total cost of the moves. `exact`: spend most of the time on the complete model, unless the
     cluster is too large for it.
     """
-    search = _Savings(cluster, rules, max_moves, seed, worth, budget)
+    search = _Savings(cluster, rules, max_moves, seed, min_ratio, budget)
     began = perf_counter()
     until = deadline = began + seconds
     if exact and search.fits_model(seconds):
@@ -96,7 +96,7 @@ def save(
     emptied = search.emptied_by(moves)
     price = search.net_savings(moves, cluster.price)
     cost = float(cluster.cost[moves[:, 0]].sum())
-    return Saved(moves, emptied, price, cost, max(bound - value, 0.0), min(perf_counter(), until) - began)
+    return SavingsPlan(moves, emptied, price, cost, max(bound - value, 0.0), min(perf_counter(), until) - began)
 
 
 def disruption_of(cluster: Cluster) -> float:
@@ -149,7 +149,7 @@ class _Savings:
 
     def net_savings(self, moves: IntArray, price: Array) -> float:
         """Return the price of the machines that the moves empty, less that of empty ones which they put to use."""
-        opened = np.setdiff1d(self.cluster.after(moves.tolist()).bin_of, self.cluster.bin_of)
+        opened = np.setdiff1d(self.cluster.after_moves(moves.tolist()).bin_of, self.cluster.bin_of)
         return float(price[self.emptied_by(moves)].sum() - price[opened].sum())
 
     def fits_model(self, seconds: float) -> bool:
@@ -158,7 +158,8 @@ class _Savings:
 
     def solved(self, moves: IntArray, deadline: float) -> tuple[IntArray, float]:
         """Return better moves by the complete model, which starts from these, and an upper bound of their value."""
-        from allocenv.problems.vm.solvers.full_model import assignment, counts_of, kinds_of, solve_model
+        from allocenv.problems.vm.solvers.full_model import solve_model
+        from allocenv.problems.vm.solvers.kinds import assignment, counts_of, kinds_of
 
         cluster, rules = self.cluster, self.rules._replace(move_price=1.0)  # so that kinds differ in their cost
         held = np.bincount(cluster.bin_of, minlength=cluster.n_pms) > 0
@@ -166,7 +167,7 @@ class _Savings:
         # An empty machine may replace a dearer one, unless its price is not known.
         kinds = kinds._replace(enters=kinds.enters & (held | (self.price > 0)))
         saved_already = float(self.price[cluster.active & ~held].sum())
-        worth = worth_of(cluster, rules)
+        worth = coefficients_of(cluster, rules)
         worth = worth._replace(chunk=np.zeros_like(worth.chunk), move=self.worth / self.total)
         bin_of, variant_of = cluster.bin_of.copy(), cluster.variant_of.copy()
         for vm, pm, variant in moves:

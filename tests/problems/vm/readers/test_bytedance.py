@@ -71,7 +71,7 @@ def test_what_is_written_is_read_back() -> None:
 
 def test_vms_that_moved_are_written_where_they_are() -> None:
     cluster = read_cluster(SAMPLE)
-    moved = cluster.moved(np.array([2, 0, 1, 2]), np.array([0, 0, 1, 0]))
+    moved = cluster.with_placement(np.array([2, 0, 1, 2]), np.array([0, 0, 1, 0]))
     assert read_bytedance(Path("again"), write_bytedance(moved)).bin_of.tolist() == [2, 0, 1, 2]
 
 

@@ -128,7 +128,7 @@ def test_dumps_and_support_bundles_are_read_as_folders(tmp_path, files):
         listed = {"kind": f"{item.pop('kind')}List", "items": [item]}
         write_json(tmp_path / f"{name}.json", [item] if name.startswith("cluster-resources") else listed)
     write_json(tmp_path / "empty" / "pods.json", {"kind": "PodList", "items": None})
-    assert "protected by budget web" in read_cluster(tmp_path).stays["default/web-1"]
+    assert "protected by budget web" in read_cluster(tmp_path).pin_reasons["default/web-1"]
 
 
 def test_limits_in_the_lists_of_openstack_are_used_and_unlisted_hosts_are_noted(tmp_path):

@@ -66,7 +66,7 @@ GREATER = [{"matchExpressions": [{"key": "g", "operator": "Gt"}]}]  # than nothi
 def values(cluster: Cluster) -> dict[str, Any]:
     """Return the fields of a cluster in a form that can be compared."""
     found = {field.name: getattr(cluster, field.name) for field in fields(cluster)}
-    found["placing"] = None if cluster.placing is None else values(cluster.placing)
+    found["with_placeholders"] = None if cluster.with_placeholders is None else values(cluster.with_placeholders)
     return {name: value.tolist() if isinstance(value, np.ndarray) else value for name, value in found.items()}
 
 
@@ -107,7 +107,7 @@ def test_the_sample_means_what_it_says() -> None:
     assert demand["shop/web-2"] == [2000, 123, 0, 123 * 2**12, 0, 1]
     assert demand["ml/train-0"] == [4000, 16384, 0, 2**26, 1, 1]
     assert demand["shop/cache"] == [0, 0, 0, 0, 0, 1]
-    assert cluster.stays == {
+    assert cluster.pin_reasons == {
         "shop/web-1": "may run on no other node by their own rules",
         "shop/web-2": "run on a machine that takes no others",
         "ml/train-1": "may run on no other node by their own rules",
@@ -373,7 +373,7 @@ def test_nodes_and_pods_that_come_or_go_while_they_are_listed_do_not_matter() ->
     assert cluster.vm_ids == ("d/p", "d/r")
     assert cluster.active.tolist() == [True, False]
     assert cluster.capacity[:, 0].tolist() == [8000, 16384, 10]
-    assert cluster.stays["d/r"] == "run on a node that is not ready"
+    assert cluster.pin_reasons["d/r"] == "run on a node that is not ready"
     assert any(note.startswith("1 of 3 pods are left out") and "(gone)" in note for note in cluster.notes)
     assert "Nodes without allocatable cpu and memory take and give no pods: new." in cluster.notes
     assert not read(new).active.any()
@@ -383,7 +383,7 @@ def test_annotations_of_other_programs_may_hold_any_text() -> None:
     long = {"sidecar.istio.io/status": "{\n" + "x" * 1000, "karpenter.sh/do-not-disrupt": "true"}
     one, other = node("a"), pod("p", "a")
     one["metadata"]["annotations"] = other["metadata"]["annotations"] = long
-    assert read(one, other).stays == {"d/p": "are marked to stay (safe-to-evict, do-not-disrupt)"}
+    assert read(one, other).pin_reasons == {"d/p": "are marked to stay (safe-to-evict, do-not-disrupt)"}
 
 
 def test_what_differs_between_copies_of_a_template_is_not_mixed_up() -> None:

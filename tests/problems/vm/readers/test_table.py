@@ -5,9 +5,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.objective import closed
 from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.readers.registry import read_cluster
+from allocenv.problems.vm.scenarios import close_machines
 from allocenv.utils.errors import InputError
 
 SAMPLE = Path(__file__).parents[3] / "data" / "vm" / "table"
@@ -115,7 +115,7 @@ def test_a_host_that_sells_more_than_it_has_takes_no_more_unless_its_ratio_is_na
     assert cluster.capacity[0, 0] == cluster.used[0, 0]
     (overload,) = cluster.overloads
     assert overload.description == "a sells 40 cores but has 32 cores (if it may, name its ratio with --overcommit)"
-    leaving = closed(cluster, ["a"])
+    leaving = close_machines(cluster, ["a"])
     assert leaving.can_move.all()
     assert leaving.allowed[leaving.class_of].tolist() == [[False, True]] * 3  # nobody enters
     (tmp_path / "pms.csv").write_text("id,cpu,memory_gib,overcommit\na,32,64,1.5\nb,32,64,\n")

@@ -87,7 +87,7 @@ def test_openstack_servers_stay_where_their_rules_are_not_in_the_lists(tmp_path)
         "web-5"
     ]
     sixth = next(name for name in cluster.vm_ids if name.startswith("web-6"))
-    assert cluster.stays[sixth] == "have a flavor that is not in flavors.json"
+    assert cluster.pin_reasons[sixth] == "have a flavor that is not in flavors.json"
     assert cluster.used[:, 0].tolist() == [24_000, 49_664]
 
 
@@ -148,7 +148,7 @@ def test_properties_of_flavors_are_read_as_old_clients_write_them(tmp_path):
     folder = openstack(tmp_path, [hypervisor("nova1", (8, 16_896))], [server(1, "nova1"), server(2, "nova1", "gpu")])
     old = [{**FLAVORS[0], "Properties": ""}, {**FLAVORS[1], "Properties": "quota:cpu='1', hw:cpu_policy='dedicated'"}]
     write(folder, flavors=old)
-    (reason,) = read_cluster(folder).stays.values()
+    (reason,) = read_cluster(folder).pin_reasons.values()
     assert reason.endswith("(hw:cpu_policy)")
 
 
@@ -170,7 +170,7 @@ def test_openstack_servers_keep_off_hosts_whose_aggregates_are_for_others(tmp_pa
     cluster = read_cluster(folder)
     assert cluster.allowed[cluster.class_of[0]].all()
     assert "openstack aggregate list --long -f json" in cluster.notes[0]
-    assert "ssd" in cluster.stays[cluster.vm_ids[1]]
+    assert "ssd" in cluster.pin_reasons[cluster.vm_ids[1]]
     marks = [("gpu", {"gpu": "true"}, ["nova2"]), ("ssd", {"ssd": "true"}, ["nova1", "nova3"]),
              ("slow", {"cpu_weight_multiplier": "0.5"}, ["nova1", "nova4"])]  # fmt: skip
     rows = [{"ID": 1, "Name": name, "Properties": marks, "Hosts": on} for name, marks, on in marks]
@@ -193,7 +193,7 @@ def test_openstack_servers_that_need_a_trait_go_to_hosts_reserved_for_it(tmp_pat
     aggregate = {"ID": 1, "Name": "nvme", "Properties": need, "Hosts": ["nova1", "nova3"]}
     cluster = read_cluster(write(folder, flavors=[*FLAVORS, nvme, gpu], aggregates=[aggregate]))
     assert cluster.allowed[cluster.class_of[0]].tolist() == [True, False, True, False]
-    reasons = [cluster.stays.get(name, "").partition("(")[2] for name in cluster.vm_ids]
+    reasons = [cluster.pin_reasons.get(name, "").partition("(")[2] for name in cluster.vm_ids]
     assert reasons == ["", "pci_passthrough:alias)", "trait:CUSTOM_NVME)"]
 
 
@@ -336,7 +336,7 @@ def test_proxmox_guests_stay_for_the_reasons_that_tags_and_ha_give(tmp_path):
     cluster = read_cluster(tmp_path)
     assert cluster.active.tolist() == [True, True, False]
     assert cluster.can_move.tolist() == [False, False, False, False, True, False]
-    assert "pvesh get /cluster/ha/rules" in cluster.stays["qemu/102 (vm-102)"]
+    assert "pvesh get /cluster/ha/rules" in cluster.pin_reasons["qemu/102 (vm-102)"]
     write(tmp_path, rules=[])
     assert read_cluster(tmp_path).can_move.tolist() == [False, False, True, False, True, False]
 
@@ -457,7 +457,7 @@ def test_rules_of_vmware_that_keep_vms_apart_hold_and_vms_with_others_stay(tmp_p
     for name, lines in (("vInfo", info), ("vHost", hosts)):
         (tmp_path / f"RVTools_tab{name}.csv").write_text("\n".join(lines))
     cluster = read_cluster(tmp_path)
-    assert {name: reason[-6:] for name, reason in cluster.stays.items()} == dict.fromkeys(
+    assert {name: reason[-6:] for name, reason in cluster.pin_reasons.items()} == dict.fromkeys(
         ("vm1", "vm3", "vm4"), "(near)"
     )
     assert "VM-Host rules" in cluster.notes[0]

@@ -110,7 +110,7 @@ class Neighbours:
         self.only: dict[str, set[str]] = {}  # pod -> nodes it is confined to
         self.closed: dict[str, set[str]] = defaultdict(set)  # pod -> nodes closed to it
         self.groups: list[Group] = []
-        self.stays: dict[str, str] = {}
+        self.pin_reasons: dict[str, str] = {}
         self.impossible: dict[str, str] = {}
         self.is_tightened = False
         self._node_of = {pod.id: pod.node for pod in pods if pod.node and not pod.ends}
@@ -147,7 +147,7 @@ class Neighbours:
                 self._keep(near, term.key, BESIDE)
                 if {*_ids(friends[terms])} != {*_ids(carriers)}:  # the first pod of its kind may start anywhere
                     rule = self._rule(f"pod affinity over {term.key}", carriers, friends[terms], term.key)
-                    self._judge(replace(rule, least=1))
+                    self._judge(replace(rule, min_neighbours=1))
         untranslated = self._judge_spreads(spreads)
         for spread, carriers in spreads.items():
             if spread not in untranslated:
@@ -155,7 +155,9 @@ class Neighbours:
         for term, carriers in apart.items():
             matched = self._matched(term, if_unknown=True)
             certain = matched if term.other_namespaces is None else self._matched(term, if_unknown=False)
-            self._judge(replace(self._rule(f"anti-affinity over {term.key}", carriers, certain, term.key), most=0))
+            self._judge(
+                replace(self._rule(f"anti-affinity over {term.key}", carriers, certain, term.key), max_neighbours=0)
+            )
             self.is_tightened |= len(certain) < len(matched)
             if term.key not in self.scopes and len({pod.id for pod in (*carriers, *matched)}) > 1:
                 self._keep([*carriers, *matched], term.key, APART)
@@ -189,8 +191,12 @@ class Neighbours:
                 parts[key] = dict(_parts(kind, term, self.nodes))
             rule = PlacementRule(f"{kind} {term.key}".strip(), _ids(carriers), parts[key], _ids(others))
             if kind == SPREAD_OVER:
-                rule = replace(rule, most=skew - 1, spread_over=len({*parts[key].values()}))
-            found.append(replace(rule, most=0) if kind == APART_OVER else replace(rule, least=kind == NEAR_PODS_OVER))
+                rule = replace(rule, max_neighbours=skew - 1, spread_over=len({*parts[key].values()}))
+            found.append(
+                replace(rule, max_neighbours=0)
+                if kind == APART_OVER
+                else replace(rule, min_neighbours=kind == NEAR_PODS_OVER)
+            )
         return tuple(found)
 
     # --- rules that are broken now ---
@@ -226,17 +232,17 @@ class Neighbours:
             name = f"spread over {spread.key} (maxSkew {spread.max_skew})"
             rule = replace(
                 self._rule(name, [pod for pod in carriers if pod.node in part_of], members, spread.key),
-                part_of=part_of,
-                most=spread.max_skew - counts_itself,
+                domain_of=part_of,
+                max_neighbours=spread.max_skew - counts_itself,
                 spread_over=n_domains if n_domains >= spread.min_domains else 0,
             )
             is_broken = self._judge(rule)
             # Pending members fill the emptiest domains once they run, which needs no eviction.
             if counts_itself and all(pod.node for pod in members):
                 candidates[spread] = replace(rule, vms=tuple(pod.id for pod in carriers if not pod.ends))
-                uneven.update(rule.others if is_broken else ())
+                uneven.update(rule.counted if is_broken else ())
 
-        chosen = {spread: rule for spread, rule in candidates.items() if uneven.intersection(rule.others)}
+        chosen = {spread: rule for spread, rule in candidates.items() if uneven.intersection(rule.counted)}
         self.spreads += chosen.values()
         self.is_tightened |= bool(chosen)
         return set(chosen)
@@ -312,7 +318,7 @@ class Neighbours:
             near = self._nodes_in(key, self._domain(pod, key))
             if len(near) <= 1:
                 self.fixed.add(pod.id)
-                self.stays[pod.id] = reason
+                self.pin_reasons[pod.id] = reason
             else:
                 self._confine([pod], near)
 
@@ -324,7 +330,7 @@ class Neighbours:
             self.only[pod.id] = set()
         elif self._moves(pod):
             self.fixed.add(pod.id)
-            self.stays[pod.id] = reason
+            self.pin_reasons[pod.id] = reason
 
     def _is_anchored(self, pod: Pod, key: str) -> bool:
         """Return whether the pod never leaves its domain of the key."""
@@ -378,11 +384,11 @@ class Neighbours:
             everywhere = by_address.get("0.0.0.0", [])
             if everywhere:
                 everyone = list({pod.id: pod for some in by_address.values() for pod in some}.values())
-                self._judge(replace(self._rule(rule, everywhere, everyone, NODE), most=0))
+                self._judge(replace(self._rule(rule, everywhere, everyone, NODE), max_neighbours=0))
                 self._keep_apart(everywhere, everyone, NODE, rule)
             for address, some in by_address.items():
                 if address != "0.0.0.0":
-                    self._judge(replace(self._rule(rule, some, some, NODE), most=0))
+                    self._judge(replace(self._rule(rule, some, some, NODE), max_neighbours=0))
                     self._keep_apart(some, some, NODE, rule)
 
     def _join(self, terms: tuple[Term, ...], carriers: Sequence[Pod], friends: Sequence[Pod]) -> None:

@@ -24,8 +24,8 @@ from typing import Any, NamedTuple
 import numpy as np
 from msgspec import Raw
 
-from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Waiting, full_names
-from allocenv.problems.vm.objective import amount_text, build_with_waiting, exact_name, in_mib
+from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster, Waiting
+from allocenv.problems.vm.pending import build_with_waiting
 from allocenv.problems.vm.placement_rules import Overload, PlacementRule, not_all_together, only_on
 from allocenv.problems.vm.readers import (
     STILL_ENDING,
@@ -42,6 +42,8 @@ from allocenv.problems.vm.readers.kubernetes import rules
 from allocenv.problems.vm.readers.kubernetes.dump import lists_in
 from allocenv.problems.vm.readers.kubernetes.neighbours import Neighbours
 from allocenv.problems.vm.readers.kubernetes.rules import Budgets, Node, Pod, Template, Volumes, name_of, of_template
+from allocenv.problems.vm.text import resolve_machine_names
+from allocenv.problems.vm.units import amount_text, exact_resource_name, in_mib
 from allocenv.utils.errors import InputError
 
 KINDS = "nodes,pods,pvc,pv,pdb,csinodes,storageclasses,namespaces"
@@ -65,7 +67,7 @@ def read_kubernetes(
 
     A node is inactive if it is cordoned, being deleted or not ready, or if pods that are nominated for it or still
     ending take it beyond its cpu or memory.
-    `Cluster.stays` gives the reason for each pod that may not move; `allow` lifts some reasons (`SWITCHES` of this
+    `Cluster.pin_reasons` gives the reason for each pod that may not move; `allow` lifts some reasons (`SWITCHES` of this
     package). Pods that wait for a node are in `Cluster.waiting`. `prices` are those of instance types, or a file.
     `drain` names nodes that have to be emptied, whatever their marks say.
 
@@ -102,8 +104,8 @@ def read_kubernetes(
     fixed = outside | {name for name, reason in stays.items() if reason}
     namespaces = {name_of(item): rules.labels_of(item) for item in items["Namespace"]}
     between = Neighbours(nodes, pods, fixed, outside, namespaces)
-    stays |= between.stays
-    uneven = {name for rule in between.spreads for name in rule.others}
+    stays |= between.pin_reasons
+    uneven = {name for rule in between.spreads for name in rule.counted}
 
     own_rules: dict[str, frozenset[str] | None] = {}
     vms, waiting, soon = [], [], []
@@ -122,7 +124,7 @@ def read_kubernetes(
             if not stays[pod.id] and by_rules is not None and by_rules <= {pod.node}:
                 stays[pod.id] = BOUND
             vm = _vm(pod, machines, may_run_on, stays[pod.id], budgets)
-            vms.append(replace(vm, movable=False, stays=UNEVEN) if vm.movable and pod.id in uneven else vm)
+            vms.append(replace(vm, movable=False, pin_reason=UNEVEN) if vm.movable and pod.id in uneven else vm)
             continue
         may_run_on = volumes.narrowed(pod, nodes, may_run_on)
         reason = rules.why_it_waits(pod, volumes, own_rules[key]) or between.impossible.get(pod.id, "")
@@ -305,8 +307,8 @@ def _vm(pod: Pod, machines: "Machines", may_run_on: frozenset[str] | None, stays
         machines.alike[key] = _prototype(pod, machines, stays != "", budgets)
     alike = machines.alike[key]
     return VM(
-        pod.id, pod.node, alike.cells, alike.per_cell, alike.own, alike.movable, alike.cost, may_run_on,
-        stays=stays, budget=alike.budget,
+        pod.id, pod.node, alike.cells, alike.per_cell, alike.per_host, alike.movable, alike.cost, may_run_on,
+        pin_reason=stays, budget=alike.budget,
     )  # fmt: skip
 
 
@@ -317,7 +319,7 @@ def _prototype(pod: Pod, machines: "Machines", stays: bool, budgets: Budgets) ->
         pm="",
         cells=(0,),
         per_cell={name: takes.get(name, 0) for name in CELL},
-        own={name: amount for name, amount in takes.items() if amount and name not in CELL},
+        per_host={name: amount for name, amount in takes.items() if amount and name not in CELL},
         movable=not stays,
         cost=_cost(pod),
         budget=next(iter(budgets.of(pod)), "") if rules.controllers(pod) != {rules.VIRTUAL_MACHINE} else "",
@@ -476,7 +478,7 @@ class Machines:
             scarce = [key for key in self.over[name] if in_mib(key, 0)[0] in CELL]
             if scarce and all(lasting[key] <= self.offers[name].get(key, 0) for key in scarce):
                 self.closed.add(name)  # it needs no repair, only time
-        self.drain = full_names(drain, offered)
+        self.drain = resolve_machine_names(drain, offered)
         self.kept = {name_of(item) for item in items["Node"] if rules.node_is_kept(item)}.difference(self.drain)
 
     def demand(self, pod: Pod) -> "Demand":
@@ -488,7 +490,7 @@ class Machines:
         for pm in machines:
             if pm.id in self.down:
                 continue
-            held = {**pm.cells[0], **pm.own}
+            held = {**pm.cells[0], **pm.per_host}
             # Of a resource that is counted twice, the exact count sorts last.
             for key in {in_mib(key, 0)[0]: key for key in sorted(self.over[pm.id])}.values():
                 requested = self.lasting[pm.id][key]
@@ -551,7 +553,7 @@ class Machines:
         held: dict[str, Counter[str]] = defaultdict(Counter)
         for vm in vms:
             on = held[vm.pm]
-            for name, amount in (*vm.per_cell.items(), *vm.own.items()):
+            for name, amount in (*vm.per_cell.items(), *vm.per_host.items()):
                 on[name] += amount
         named = {name for takes in (*self.offers.values(), *self.taken.values()) for name, n in takes.items() if n}
         machines = []
@@ -562,7 +564,7 @@ class Machines:
                 PM(
                     id=node.name,
                     cells=({name: room[name] for name in CELL},),
-                    own={name: room[name] for name in named.difference(CELL)},
+                    per_host={name: room[name] for name in named.difference(CELL)},
                     active=node.name not in self.closed,
                     rack=node.labels.get(rack, f"without {rack}: {node.name}"),
                     price=_price(node.labels, prices),
@@ -655,7 +657,7 @@ def _stored(amounts: Counter[str], steps: tuple[tuple[str, int], ...], *, up: bo
         unit = BILLION // 1000 if name == "cpu" else BILLION << 20 if _is_in_mib(name) else BILLION
         found[name] = _divided(amount, unit, up != (name in exact))
         if name in exact:
-            found[exact_name(name, exact[name])] = _divided(amount, BILLION * exact[name], up)
+            found[exact_resource_name(name, exact[name])] = _divided(amount, BILLION * exact[name], up)
     return found
 
 
