@@ -50,8 +50,7 @@ bench: setup  ## speeds of environments and searches, by pytest-benchmark, on an
 	$(BIN)/python -m pytest -q -o python_files='bench_*.py' tests/benchmarks
 
 readme: setup  ## write every table of the problems' pages by the command below it (20 minutes, idle machine, $$ALLOCENV_DATA)
-	grep -hoE '^`allocenv evaluate [^`]* --readme [^`]*' allocenv/problems/*/README.md | sed 's|^`|$(BIN)/|' | sh -ex
-	$(BIN)/python -m tests.benchmarks.headline
+	$(BIN)/python -m tests.benchmarks.tables --rerun
 
 notebooks: setup  ## execute the notebooks and store their outputs (five minutes, $$ALLOCENV_DATA)
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python notebooks/execute.py notebooks/*.ipynb

@@ -19,7 +19,7 @@ from allocenv.core.result_files import FILE, read_results
 from allocenv.evaluation.charts import Curve
 from allocenv.evaluation.html import Chapter, Search, page
 from allocenv.evaluation.statistics import margin
-from allocenv.evaluation.tables import insert_table, markdown_table, print_table
+from allocenv.evaluation.tables import markdown_table, print_table
 from allocenv.utils.console import report_console, summary_table
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import write_atomically
@@ -30,7 +30,6 @@ def run_comparison(
     reference: str | None,
     html: Path,
     markdown: Path | None,
-    readme: Path | None,
     latex: Path | None = None,
 ) -> None:
     """Print the tables, write the page and the optional files.
@@ -65,8 +64,6 @@ def run_comparison(
         results = chapter.results
         wanted = reference if reference in results.methods else None
         tables.append(f"## {results.problem}: {results.instances}\n\n{markdown_table(results, wanted)}")
-        if readme is not None:
-            insert_table(readme, results, wanted)
     if markdown is not None:
         write_atomically(markdown, "\n".join(tables))
     if latex is not None:
@@ -80,7 +77,7 @@ def run_comparison(
         console.print(_training_table(curves))
     for why in missing:
         console.print(f"Left out: {why}", soft_wrap=True)
-    written = [html, *(path for path in (markdown, latex, readme) if path is not None)]
+    written = [html, *(path for path in (markdown, latex) if path is not None)]
     console.print(f"Written: {', '.join(map(str, written))}", soft_wrap=True)
 
 

@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 
 from allocenv.core.result_files import read_results
-from allocenv.evaluation.tables import markdown_table, marks_of
+from allocenv.evaluation.tables import markdown_table
 
 ROOT = Path(__file__).parents[1]
 STORED = Path(__file__).parent / "data" / "readme"
@@ -34,7 +34,7 @@ def told(value, text):
 
 def test_every_table_has_its_results():
     assert {path.name for path in STORED.iterdir() if path.is_dir()} | set(ELSEWHERE) == set(MARKS)
-    assert marks_of("vm") in MARKS
+    assert "vm-instances" in MARKS
 
 
 @pytest.mark.parametrize("mark", [mark for mark in MARKS if mark not in ELSEWHERE])

@@ -9,7 +9,7 @@ import typer
 from allocenv.cli.compare import compare_command
 from allocenv.cli.data import get_data_sets, list_data
 from allocenv.cli.export import export_weights
-from allocenv.cli.groups import EvaluateGroup, ProblemGroup
+from allocenv.cli.groups import ProblemGroup
 from allocenv.cli.list import list_command
 from allocenv.cli.train import train_command
 from allocenv.cli.tune import tune_command
@@ -26,8 +26,8 @@ app = typer.Typer(
 )
 
 
-def _add_group(parent: typer.Typer, name: str, summary: str, cls: type[ProblemGroup] = ProblemGroup) -> typer.Typer:
-    group = typer.Typer(cls=cls, help=summary, no_args_is_help=True, rich_markup_mode=None)
+def _add_group(parent: typer.Typer, name: str, summary: str) -> typer.Typer:
+    group = typer.Typer(cls=ProblemGroup, help=summary, no_args_is_help=True, rich_markup_mode=None)
     parent.add_typer(group, name=name)
     return group
 
@@ -56,7 +56,7 @@ app.command("tune")(tune_command)
 app.command("compare")(compare_command)
 app.command("list")(list_command)
 
-_add_group(app, "evaluate", "Compare agents and solvers on the same data, with confidence intervals.", EvaluateGroup)
+_add_group(app, "evaluate", "Compare agents and solvers on the same data, with confidence intervals.")
 
 plan = _add_group(app, "plan", "Compute a feasible plan for real data, with an optimality bound where known.")
 plan.callback()(_end_search_on_interrupt)

@@ -5,8 +5,6 @@ from typing import Annotated
 
 import typer
 
-from allocenv.cli.options import Readme
-
 
 def compare_command(
     runs: Annotated[
@@ -23,9 +21,8 @@ def compare_command(
     latex: Annotated[
         Path | None, typer.Option(help="Also write them to this LaTeX file, for \\input; needs booktabs.")
     ] = None,
-    readme: Readme = None,
 ) -> None:
     """Compare results in the terminal and in a self-contained HTML report."""
     from allocenv.agents.comparison import run_comparison
 
-    run_comparison(runs, reference, html, markdown, readme, latex)
+    run_comparison(runs, reference, html, markdown, latex)

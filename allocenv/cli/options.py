@@ -1,5 +1,6 @@
 """Options that several commands share."""
 
+from collections.abc import Collection
 from pathlib import Path
 from typing import Annotated
 
@@ -14,6 +15,7 @@ Overrides = Annotated[
     list[str] | None,
     typer.Option("--set", help="Override a config value, such as train.learning_rate=1e-4. Repeatable."),
 ]
+Params = Annotated[list[str] | None, typer.Option("--set", help="Override a problem parameter (key=value).")]
 Where = Annotated[str, typer.Option(help="local, or ray for a Ray cluster (pip install '.[ray]').")]
 Address = Annotated[str | None, typer.Option(help="Address of a Ray cluster (default: start one on this machine).")]
 Processes = Annotated[
@@ -21,10 +23,57 @@ Processes = Annotated[
     typer.Option(min=1, help="Parallel processes; results are the same (default: 1; on a Ray cluster: all cores)."),
 ]
 Seed = Annotated[int, typer.Option(min=0, help="First random seed.")]
-Seeds = Annotated[int, typer.Option(min=1, max=1000, help="Number of consecutive seeds.")]
+Seeds = Annotated[int, typer.Option(min=1, max=1000, help="Runs of each method on each instance, one per seed.")]
 Out = Annotated[
     Path | None,
-    typer.Option(help="Folder for results.json, rows.csv, table.md and figures; an interrupted evaluation resumes."),
+    typer.Option(help="Folder for results.json, rows.csv, table.md and plots. An interrupted evaluation resumes."),
 ]
-# For `make readme`: inserts the table into a page, between its markers.
-Readme = Annotated[Path | None, typer.Option(hidden=True)]
+Reference = Annotated[
+    str | None, typer.Option(help="Baseline for paired differences (default: the best non-oracle method).")
+]
+
+# Options of an evaluation on episodes of the environment
+
+AGENTS_HELP = (
+    f"An agent to include: {AGENT_SOURCES}. Repeatable. A folder of runs stands for all of them, and seeds of one "
+    "config share a row. NAME=AGENT names the row; agents with the same NAME are its seeds."
+)
+
+Agents = Annotated[list[str] | None, typer.Option("--agent", "--policies", help=AGENTS_HELP)]
+Instances = Annotated[
+    str | None,
+    typer.Option(
+        help="Instance set from `allocenv list PROBLEM`, or your own file (default: `default`; with --agent or --set, "
+        "`test`, which is sampled with their parameters)."
+    ),
+]
+InstanceLimit = Annotated[int | None, typer.Option(min=1, help="Use only the first N instances.")]
+Against = Annotated[str, typer.Option(help="Comma-separated solvers to compare, or `all`.")]
+Seconds = Annotated[
+    float, typer.Option(help="Time limit per solver and instance, in seconds of work on the reference machine.")
+]
+Animate = Annotated[
+    bool, typer.Option("--animate", help="With --out: also animate the best plan of the first instance (GIF).")
+]
+
+#: The parameters of `evaluate_episodes` that mean nothing when a trace or a recorded run is replayed.
+EPISODE_OPTIONS = ("instances", "against", "agent", "seconds", "set_", "engine", "address", "reference", "animate")
+
+
+def given_options(context: typer.Context, names: Collection[str]) -> list[str]:
+    """Return the flags, such as `--set`, of those of the named parameters that the user has set."""
+    flags = []
+    for parameter in context.command.params:
+        if parameter.name is None or parameter.name not in names:
+            continue
+        source = context.get_parameter_source(parameter.name)
+        if source is not None and source.name == "COMMANDLINE":
+            flags.append(parameter.opts[0])
+    return flags
+
+
+def reject_options(context: typer.Context, names: Collection[str], reason: str) -> None:
+    """Raise ValueError with the reason if the user has set any of the named parameters."""
+    flags = given_options(context, names)
+    if flags:
+        raise ValueError(f"{', '.join(flags)}: {reason}")

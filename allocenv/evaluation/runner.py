@@ -22,6 +22,7 @@ from allocenv.evaluation.cache import SHARDS, ResultCache, run_resumable
 from allocenv.evaluation.pool import Pool, Task, local_pool
 from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.io import validate_folder
 from allocenv.utils.profiling import Usage
 from allocenv.utils.provenance import code_fingerprint, provenance
 
@@ -90,12 +91,11 @@ def run_jobs(
     return [row for job in jobs for row in rows[job]]
 
 
-def run_comparison(
-    comparison: Comparison, seed: int, seeds: int, processes: int, out: Path | None, readme: Path | None
-) -> Results:
+def run_comparison(comparison: Comparison, seed: int, seeds: int, processes: int, out: Path | None) -> Results:
     """Run a problem's own comparison for `allocenv evaluate`, and report the results."""
     console, cache = report_console(), None
     if out is not None:
+        validate_folder(out)
         key = fingerprint((comparison.results, seed, seeds, code_fingerprint()))
         cache = ResultCache(out / SHARDS, key, lambda text: console.print(text, soft_wrap=True))
     with progress_bar(console) as show:
@@ -106,7 +106,7 @@ def run_comparison(
 
         return {name: (caption, to_png(figure)) for name, (caption, figure) in comparison.draw(results).items()}
 
-    output.report(results, draw, out, readme)
+    output.report(results, draw, out)
     if cache is not None:
         cache.remove()
     return results

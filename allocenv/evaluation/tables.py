@@ -17,7 +17,7 @@ from allocenv.core.result_files import write_results
 from allocenv.core.results import Results
 from allocenv.evaluation.summary import Line, gap_unit, lines, reference_of
 from allocenv.utils.console import report_console, summary_table
-from allocenv.utils.io import between_marks, read_text, validate_folder, write_atomically
+from allocenv.utils.io import write_atomically
 from allocenv.utils.provenance import machine
 
 HEADERS = (
@@ -167,22 +167,6 @@ def _protocol(results: Results) -> str:
 Draw = Callable[[Results], Mapping[str, tuple[str, bytes]]]  # returns file name -> caption and content
 
 
-def marks_of(problem: str, own: bool = False) -> str:
-    """Return the NAME in the README markers <!-- NAME:start --> and <!-- NAME:end -->.
-
-    `own`: for the problem's own comparison, not for its instance sets.
-    """
-    return problem if own else f"{problem}-instances"
-
-
-def expect_targets(out: Path | None, readme: Path | None, marks: str) -> None:
-    """Raise ValueError where results could not be written, before a long run starts."""
-    if out is not None:
-        validate_folder(out)
-    if readme is not None:
-        between_marks(readme, "", marks)
-
-
 def save(results: Results, draw: Draw, out: Path, reference: str | None = None) -> list[Path]:
     """Write the results, their table and their pictures into a folder; return the files."""
     write_results(results, out)  # first: drawing may fail
@@ -196,23 +180,12 @@ def save(results: Results, draw: Draw, out: Path, reference: str | None = None) 
     return [*write_results(results, out), *(out / name for name in pictures), out / "table.md"]
 
 
-def report(results: Results, draw: Draw, out: Path | None, readme: Path | None, reference: str | None = None) -> None:
+def report(results: Results, draw: Draw, out: Path | None, reference: str | None = None) -> None:
     """Write the requested files, then print the table; `reference`: see `reference_of`."""
     written = [] if out is None else save(results, draw, out, reference)
-    if readme is not None:
-        insert_table(readme, results, reference, out.name if out else "")
-        written.append(readme)
     print_table(results, reference)
     if written:
         report_console().print(f"Written: {', '.join(map(str, written))}", soft_wrap=True)
-
-
-def insert_table(readme: Path, results: Results, reference: str | None = None, name: str = "") -> None:
-    """Insert the table into a file, between the markers of this name or else of its kind. Raises InputError."""
-    marks = marks_of(results.problem, bool(results.columns))
-    if name.startswith(marks) and f"<!-- {name}:start -->" in read_text(readme):
-        marks = name
-    write_atomically(readme, between_marks(readme, markdown_table(results, reference), marks))
 
 
 def print_table(results: Results, reference: str | None = None, console: Console | None = None) -> None:

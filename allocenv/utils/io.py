@@ -119,18 +119,3 @@ def validate_folder(out: Path) -> None:
     """Raise ValueError if the folder of the option --out is a file, before a long run starts."""
     if out.exists() and not out.is_dir():
         raise ValueError(f"--out: expected a folder, got {out}, which is a file.")
-
-
-def between_marks(path: str | os.PathLike[str], content: str, name: str = "table") -> str:
-    """Return the text of a file with `content` between its marks `<!-- NAME:start -->` and `<!-- NAME:end -->`.
-
-    Raises:
-        InputError: the file has no such marks.
-    """
-    source = os.fspath(path)
-    start, end = f"<!-- {name}:start -->", f"<!-- {name}:end -->"
-    before, found, rest = read_text(source).partition(start)
-    _, closed, after = rest.partition(end)
-    if not found or not closed:
-        raise InputError(source, f"{name} marks", "none", f"{start} and {end}")
-    return f"{before}{start}\n{content}{end}{after}"

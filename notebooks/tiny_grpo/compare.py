@@ -17,7 +17,7 @@ from pathlib import Path
 import numpy as np
 from scipy.stats import t as student
 
-from allocenv.utils.io import between_marks, write_atomically
+from allocenv.utils.io import write_atomically
 
 WINDOW = 3
 BASE = "uniform"
@@ -107,6 +107,15 @@ def cells(row: dict) -> list[str]:
     return [f"{len(row['seeds'])}", *ends, told(np.array(row["fewer"]), 2), f"{row['fewer_of_mean_curve']:.2f}"]
 
 
+def write_table(readme: Path, table: str) -> None:
+    """Replace the text between the marks of a README."""
+    start = f"<!-- {MARKS}:start -->\n"
+    end = f"<!-- {MARKS}:end -->"
+    before, rest = readme.read_text(encoding="utf-8").split(start)
+    _, after = rest.split(end)
+    write_atomically(readme, before + start + table + end + after)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", type=Path)
@@ -130,7 +139,7 @@ def main() -> None:
         write_atomically(g.results, json.dumps(content, indent=1) + "\n")
     if g.readme:
         note = f"`{command}`; 95 % intervals over seeds."
-        write_atomically(g.readme, between_marks(g.readme, "\n".join(lines) + f"\n\n{note}\n", MARKS))
+        write_table(g.readme, "\n".join(lines) + f"\n\n{note}\n")
 
 
 if __name__ == "__main__":

@@ -6,9 +6,9 @@ from typing import NamedTuple
 from allocenv.agents.pretrained.catalog import model_cards
 from allocenv.core.result_files import read_results
 from allocenv.evaluation.summary import Line, by_instance, lines
-from allocenv.utils.io import between_marks, write_atomically
 
 ROOT = Path(__file__).parents[2]
+STORED = ROOT / "tests" / "data" / "readme"
 HEADERS = (
     "problem: metric, lower is better",
     "doing nothing",
@@ -49,7 +49,7 @@ def how_it_learned(problem: str, agent: str) -> str:
 
 def row_of(entry: Entry) -> list[str]:
     """Return the cells of a problem."""
-    results = read_results(ROOT / "tests" / "data" / "readme" / entry.stored).final()
+    results = read_results(STORED / entry.stored).final()
     rule = next(line for line in lines(results) if line.kind == "rule" and line.method not in entry.searches)
     ranked = [line for line in lines(results, rule.method) if line.counts]
     search = next(line for line in ranked if line.kind in ("search", "exact", "oracle"))
@@ -78,7 +78,3 @@ def headline() -> str:
         f"{table}\nMeans and times per held-out instance, written by `make readme`. A learned policy plays one "
         "episode; an `oracle_` knows the future.\n"
     )
-
-
-if __name__ == "__main__":
-    write_atomically(ROOT / "README.md", between_marks(ROOT / "README.md", headline(), "headline"))

@@ -10,7 +10,6 @@ import pytest
 from allocenv import Allocator
 from allocenv.core.result_files import read_results
 
-MARKED = "before\n<!-- budget:start -->\nold\n<!-- budget:end -->\nafter\n"
 RATES = np.array([0.0, 0.0, 0.1, 0.3, 0.5, 0.8, 1.0, 1.0])
 
 
@@ -117,10 +116,9 @@ def test_json_lines_give_the_same_plan(cli, tmp_path, history):
 
 
 def test_an_evaluation_writes_what_it_shows(cli, tmp_path, run):
-    (tmp_path / "README.md").write_text(MARKED)
     status, out, err = cli(
         "evaluate", "budget", "--run", run, "--part", "all", "--seeds", 2, "--rules", "posterior,knapsack_rl",
-        "--out", "figures", "--readme", "README.md",
+        "--out", "figures",
     )  # fmt: skip
     assert (status, err) == (0, "")
     told = " ".join(out.split())
@@ -141,10 +139,8 @@ def test_an_evaluation_writes_what_it_shows(cli, tmp_path, run):
     status, out, err = cli("compare", "figures", "--html", "page.html")
     assert (status, err) == (0, "")
     assert "Where the rollouts went by success rate" in (tmp_path / "page.html").read_text()
-    readme = (tmp_path / "README.md").read_text()
-    assert readme.startswith("before\n<!-- budget:start -->\n| method |")
-    assert readme.endswith("<!-- budget:end -->\nafter\n")
-    assert "old" not in readme
+    readme = (tmp_path / "figures" / "table.md").read_text()
+    assert readme.startswith("| method |")
 
 
 def test_the_sources_of_data_are_listed(cli):
@@ -184,7 +180,7 @@ def test_a_bad_history_is_named_with_its_line(fails, history, tmp_path):
         (("--rules", ","), "got none"),
         (("--part", "half"), "held-out, tuning, all"),
         (("--warm-up", 6), "V > 6"),
-        (("--readme", "gone.md"), "gone.md"),
+        (("--against", "even"), "--run: not available with --against"),
         (("--out", "run.csv"), "a folder"),
     ],
 )

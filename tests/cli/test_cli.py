@@ -223,14 +223,13 @@ def test_the_same_evaluation_again_finds_the_same_in_any_number_of_processes(cli
 def test_compare_shows_what_evaluations_wrote(cli, fails, tmp_path):
     quick = ("evaluate", "vm", "--limit", 1, "--set", "n_pms=12", "--set", "max_moves=3", "--against", "greedy,random")
     cli(*quick, "--out", "found")
-    (tmp_path / "README.md").write_text("<!-- vm-instances:start -->\n<!-- vm-instances:end -->\n")
-    status, out, _ = cli("compare", "found", "--markdown", "all.md", "--readme", "README.md", "--reference", "random")
+    status, out, _ = cli("compare", "found", "--markdown", "all.md", "--reference", "random")
     assert status == 0
     assert "differences to random" in " ".join(out.split())
     assert "greedy" in (tmp_path / "out" / "report.html").read_text()
     table = (tmp_path / "found" / "table.md").read_text()
     assert "## vm: test" in (tmp_path / "all.md").read_text()
-    assert "against random" in (tmp_path / "README.md").read_text()
+    assert "against random" in (tmp_path / "all.md").read_text()
     assert "against greedy" in table
     assert "--reference: expected one of greedy, random" in fails("compare", "found", "--reference", "who")
     assert "results.json" in fails("compare", "nowhere")
@@ -241,6 +240,12 @@ def test_options_of_the_comparison_on_instances_mean_that_one_in_every_problem(c
         status, out, _ = cli("evaluate", problem, "--against", "random", "--limit", 1)
         assert status == 0
         assert f"{problem}, default-v1: 1 instance" in out
+
+
+def test_the_help_of_an_evaluation_shows_every_option_that_it_takes(cli):
+    for problem, replay_option in (("storage", "--trace"), ("budget", "--rules")):
+        _, out, _ = cli("evaluate", problem, "--help")
+        assert all(f"\n  {option}" in out for option in (replay_option, "--agent", "--against", "--seeds"))
 
 
 def test_an_evaluation_animates_its_best_plan(cli, tmp_path):
@@ -267,7 +272,7 @@ def test_an_evaluation_animates_its_best_plan(cli, tmp_path):
         (("vm", "--set", "objective=cpu"), "Expected an objective such as"),
         (("vm", "--seconds", 0), "--seconds: expected a positive number"),
         (("vm", "--seconds", "nan"), "--seconds: expected a positive number"),
-        (("vm", "--readme", "missing.md", "--against", "greedy", "--limit", 1), "missing.md: file"),
+        (("storage", "--devices", "H,L"), "--devices: expected --trace as well"),
     ],
 )
 def test_an_evaluation_that_cannot_be_made_is_one_line(fails, arguments, message):

@@ -15,7 +15,6 @@ from tests.support.fio_output import fio_json
 
 FLASH = Device("flash", 80, 25, 7.3, 8.0, read_sigma=0.3, write_sigma=0.6)
 QUICK = ("--policies", "slow_only,lru,lru_p05")
-MARKED = "before\n<!-- storage:start -->\nold\n<!-- storage:end -->\nafter\n"
 
 
 def written(path, n):
@@ -96,14 +95,10 @@ def test_results_are_the_same_with_any_number_of_processes(cli, trace, tmp_path)
     assert found[0] == found[1]
 
 
-def test_the_table_lands_between_the_marks_of_a_readme(cli, trace, tmp_path):
-    readme = tmp_path / "README.md"
-    readme.write_text(MARKED)
-    evaluated(cli, trace, "--readme", readme)
-    text = readme.read_text()
-    assert text.startswith("before\n<!-- storage:start -->\n| method |")
-    assert text.endswith("<!-- storage:end -->\nafter\n")
-    assert "old" not in text
+def test_the_table_is_written_as_markdown(cli, trace, tmp_path):
+    evaluated(cli, trace)
+    text = (tmp_path / "figures" / "table.md").read_text()
+    assert text.startswith("| method |")
     assert "moves charged" in text
 
 
@@ -293,8 +288,7 @@ def test_bad_lines_are_left_out_only_when_asked_for_and_counted(cli, fails, trac
         (("--endurance", "nan"), "endurance > 0"),
         (("--format", "odd"), "format: found 'odd'"),
         (("--out", "t.csv"), "--out: expected a folder"),
-        (("--readme", "missing.md"), "missing.md: file"),
-        (("--readme", "t.csv"), "storage marks"),
+        (("--agent", "generalist"), "--agent: not available with --trace"),
     ],
 )
 def test_an_evaluation_that_cannot_be_made_is_one_line_and_no_file(fails, trace, arguments, message):

@@ -5,8 +5,12 @@ from typing import Annotated
 
 import typer
 
-from allocenv.core.comparison import Comparison
+from allocenv.cli import options
+from allocenv.cli.evaluate import evaluate_episodes
 from allocenv.utils.io import validate_folder
+
+#: The parameters of `evaluate budget` that apply only to the replay of a run.
+REPLAY_OPTIONS = ("rules", "part", "group", "batch", "warm_up", "run")
 
 
 def plan_command(
@@ -51,6 +55,7 @@ def plan_command(
 
 
 def evaluate_command(
+    context: typer.Context,
     rules: Annotated[str, typer.Option(help="Comma-separated rules from `allocenv list budget`, or `all`.")] = "all",
     part: Annotated[
         str | None,
@@ -65,11 +70,54 @@ def evaluate_command(
         Path | None,
         typer.Option(help="Your own run to replay: a history as for `plan budget`, or like the published one."),
     ] = None,
-) -> Comparison:
-    """Compare allocation rules on a replayed GRPO run.
+    instances: options.Instances = None,
+    against: options.Against = "all",
+    agent: options.Agents = None,
+    seconds: options.Seconds = 1.0,
+    set_: options.Params = None,
+    engine: options.Where = "local",
+    address: options.Address = None,
+    reference: options.Reference = None,
+    animate: options.Animate = False,
+    limit: options.InstanceLimit = None,
+    seed: options.Seed = 0,
+    seeds: options.Seeds = 1,
+    processes: options.Processes = None,
+    out: options.Out = None,
+) -> None:
+    """Compare allocation rules on a replayed GRPO run, or agents and solvers on episodes of the environment.
 
-    Outcomes are drawn from the success rates of the run, and are the same for all rules.
+    By default, the rules replay a run, and the options from --rules to --run apply. Outcomes are sampled from the
+    success rates of the run, and are the same for all rules.
+
+    With any option from --instances to --limit, the evaluation is instead that of every problem, as in `allocenv
+    evaluate budget-episodes`.
     """
+    episode_flags = options.given_options(context, [*options.EPISODE_OPTIONS, "limit"])
+    if episode_flags:
+        options.reject_options(
+            context, REPLAY_OPTIONS, f"not available with {episode_flags[0]}, which evaluates on episodes."
+        )
+        evaluate_episodes(
+            context,
+            instances=instances,
+            against=against,
+            agent=agent,
+            seconds=seconds,
+            limit=limit,
+            set_=set_,
+            seed=seed,
+            seeds=seeds,
+            processes=processes,
+            engine=engine,
+            address=address,
+            reference=reference,
+            out=out,
+            animate=animate,
+        )
+        return
+
+    from allocenv.evaluation.runner import run_comparison
     from allocenv.problems.budget.evaluation import Setting, compare_rules, rates_of
     from allocenv.problems.budget.readers import REAL_RUN
     from allocenv.problems.budget.solvers.rules import RULES
@@ -78,4 +126,5 @@ def evaluate_command(
     names = parse_names(rules, RULES, "--rules")
     part = part or ("held-out" if run is None else "all")
     data = f"{Path(run or REAL_RUN).name}, {part}"
-    return compare_rules(rates_of(run, part), names, Setting(group, batch, warm_up), data)
+    comparison = compare_rules(rates_of(run, part), names, Setting(group, batch, warm_up), data)
+    run_comparison(comparison, seed, seeds, processes or 1, out)

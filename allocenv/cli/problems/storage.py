@@ -8,7 +8,8 @@ from typing import Annotated, Any
 
 import typer
 
-from allocenv.core.comparison import Comparison
+from allocenv.cli import options
+from allocenv.cli.evaluate import evaluate_episodes
 
 TraceName = Annotated[str, typer.Option(help="Trace file or name from `allocenv list storage`, such as cloudphysics.")]
 Format = Annotated[
@@ -54,8 +55,29 @@ Endurance = Annotated[
 Seed = Annotated[int, typer.Option(min=0, help="Random seed.")]
 
 
+#: The parameters of `evaluate storage` that apply only with --trace.
+TRACE_OPTIONS = (
+    "devices",
+    "fast",
+    "moves",
+    "loop",
+    "policies",
+    "part",
+    "budget_mb_s",
+    "endurance",
+    "size_curve",
+    "format",
+    "columns",
+    "skip_bad",
+    "sort",
+)
+
+
 def evaluate_command(
-    trace: TraceName,
+    context: typer.Context,
+    trace: Annotated[
+        str | None, typer.Option(help="Trace to replay: a file, or a name from `allocenv list storage`.")
+    ] = None,
     devices: Devices = "H,M",
     fast: Fast = None,
     moves: Moves = "charged",
@@ -73,11 +95,56 @@ def evaluate_command(
     ] = False,
     format: Format = None,
     columns: Columns = None,
-    limit: Limit = None,
     skip_bad: SkipBad = False,
     sort: Sort = False,
-) -> Comparison:
-    """Compare placement policies on a block trace: latency, load, moves and wear."""
+    instances: options.Instances = None,
+    against: options.Against = "all",
+    agent: Annotated[list[str] | None, typer.Option(help=options.AGENTS_HELP)] = None,
+    seconds: options.Seconds = 1.0,
+    set_: options.Params = None,
+    engine: options.Where = "local",
+    address: options.Address = None,
+    reference: options.Reference = None,
+    animate: options.Animate = False,
+    limit: Annotated[int | None, typer.Option(min=1, help="Use only the first N requests, or N instances.")] = None,
+    seed: options.Seed = 0,
+    seeds: options.Seeds = 1,
+    processes: options.Processes = None,
+    out: options.Out = None,
+) -> None:
+    """Compare placement policies on a whole block trace, or agents and solvers on episodes of the environment.
+
+    With --trace, the policies replay that trace, and the table shows latency, load, moves and wear. The options from
+    --devices to --sort apply.
+
+    Without --trace, the evaluation is that of every problem. The options from --instances to --animate apply.
+    """
+    if trace is None:
+        options.reject_options(context, TRACE_OPTIONS, "expected --trace as well.")
+        evaluate_episodes(
+            context,
+            instances=instances,
+            against=against,
+            agent=agent,
+            seconds=seconds,
+            limit=limit,
+            set_=set_,
+            seed=seed,
+            seeds=seeds,
+            processes=processes,
+            engine=engine,
+            address=address,
+            reference=reference,
+            out=out,
+            animate=animate,
+        )
+        return
+
+    options.reject_options(
+        context, options.EPISODE_OPTIONS, "not available with --trace. To evaluate on episodes, leave out --trace."
+    )
+
+    from allocenv.evaluation.runner import run_comparison
     from allocenv.problems.storage.evaluation import choose_policies, compare_policies
     from allocenv.problems.storage.readers import TraceOptions
     from allocenv.problems.storage.system import System, parse_shares
@@ -93,7 +160,8 @@ def evaluate_command(
         "first_bad": read.first_error,
         "others": read.n_non_requests,
     }
-    return compare_policies(read.trace, system, chosen, part, size_curve, source)
+    comparison = compare_policies(read.trace, system, chosen, part, size_curve, source)
+    run_comparison(comparison, seed, seeds, processes or 1, out)
 
 
 def plan_command(
@@ -251,6 +319,3 @@ def statistics_command(
 
     read = TraceOptions(trace, format, limit, skip_bad, sort, columns).read()
     print_statistics(read.trace, read.format)
-
-
-DATA_COMMANDS = {"fit-device": fit_device_command, "convert": convert_command, "statistics": statistics_command}

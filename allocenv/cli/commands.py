@@ -1,0 +1,83 @@
+"""The table of the commands that each problem adds to `evaluate`, `plan`, `export`, `data` and `data generate`.
+
+The table holds functions, so that a problem's module is imported only when one of its commands is needed.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import TypeAlias
+
+from allocenv.cli.evaluate import EPISODES_SUFFIX, evaluate_episodes
+from allocenv.cli.plan import plan_instance
+
+Command: TypeAlias = Callable[..., None]
+CommandsByGroup: TypeAlias = Mapping[str, Mapping[str, Command]]  # group -> name of the command -> its function
+
+
+def commands_of(problem_name: str, group: str) -> Mapping[str, Command]:
+    """Return the commands that a problem adds to a group, by name.
+
+    Every problem can be evaluated and planned, including a user's own `module:Class`.
+    """
+    commands: CommandsByGroup = {
+        "evaluate": {problem_name: evaluate_episodes},
+        "plan": {problem_name: plan_instance},
+    }
+    if problem_name in PROBLEM_COMMANDS:
+        commands = {**commands, **PROBLEM_COMMANDS[problem_name]()}
+    return commands.get(group, {})
+
+
+def _vm_commands() -> CommandsByGroup:
+    from allocenv.cli.problems.vm import generate_command, plan_command
+
+    return {"plan": {"vm": plan_command}, "generate": {"vm": generate_command}}
+
+
+def _storage_commands() -> CommandsByGroup:
+    from allocenv.cli.problems.storage import (
+        convert_command,
+        evaluate_command,
+        export_command,
+        fit_device_command,
+        generate_command,
+        plan_command,
+        statistics_command,
+    )
+
+    return {
+        "evaluate": {"storage": evaluate_command, f"storage{EPISODES_SUFFIX}": evaluate_episodes},
+        "plan": {"storage": plan_command},
+        "export": {"storage": export_command},
+        "generate": {"storage": generate_command},
+        "data": {"fit-device": fit_device_command, "convert": convert_command, "statistics": statistics_command},
+    }
+
+
+def _task_commands() -> CommandsByGroup:
+    from allocenv.cli.problems.task import generate_command, plan_command
+
+    return {"plan": {"task": plan_command}, "generate": {"task": generate_command}}
+
+
+def _budget_commands() -> CommandsByGroup:
+    from allocenv.cli.problems.budget import evaluate_command, plan_command
+
+    return {
+        "evaluate": {"budget": evaluate_command, f"budget{EPISODES_SUFFIX}": evaluate_episodes},
+        "plan": {"budget": plan_command},
+    }
+
+
+def _experts_commands() -> CommandsByGroup:
+    from allocenv.cli.problems.experts import generate_command, plan_command
+
+    return {"plan": {"experts": plan_command}, "generate": {"experts": generate_command}}
+
+
+PROBLEM_COMMANDS: Mapping[str, Callable[[], CommandsByGroup]] = {
+    "vm": _vm_commands,
+    "storage": _storage_commands,
+    "task": _task_commands,
+    "budget": _budget_commands,
+    "experts": _experts_commands,
+}
