@@ -1,52 +1,72 @@
-"""TODO."""
+"""Helpers for states, which are NamedTuples of arrays."""
 
 from collections.abc import Iterator
 from functools import cache
-from typing import (
-    TYPE_CHECKING,
-    Annotated,
-    Any,
-    TypeVar,
-    get_args,
-    get_origin,
-    get_type_hints,
-)
+from typing import Annotated, Any, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
 
 import numpy as np
+from numpy.typing import DTypeLike
 
 from allocenv.core.types import Array, State
-
-if TYPE_CHECKING:
-    pass
-
 
 Record = TypeVar("Record")
 
 
-def allocate_arrays(kind: type[Record], **sizes: int) -> Record:
-    """Return a NamedTuple of arrays of zeros, whose fields say their axes: `Annotated[IntArray, "B M+1"]`.
+class _ArrayField(NamedTuple):
+    name: str
+    axes: list[str]  # such as ["B", "M+1"]
+    dtype: DTypeLike
+
+
+def allocate_arrays(record_class: type[Record], /, **sizes: int) -> Record:
+    """Return a NamedTuple of zero arrays, with the shapes and types that its annotations give.
+
+    Example:
+        >>> class Queue(NamedTuple):
+        ...     items: Annotated[IntArray, "B M+1"]
+        ...     flags: Annotated[Array, "B M", np.uint8]
+        >>> allocate_arrays(Queue, B=8, M=100).items.shape
+        (8, 101)
 
     Args:
-        kind: the NamedTuple. `Array` stands for float64, unless a type follows the axes.
-        sizes: length of each axis, such as B=8, M=100. Fields without axes are None, for `_replace`.
+        record_class: the NamedTuple. `Array` means float64, unless a dtype follows the axes. Fields without axes are
+            None, for the caller to set with `_replace`.
+        sizes: the length of each axis.
     """
-    of: Any = kind
-    fields, axes = _fields_and_axes(of)
-    length = {axis: sum(int(n) if n.isdigit() else sizes[n] for n in axis.split("+")) for axis in axes}
-    arrays = {name: np.zeros([length[axis] for axis in its], scalar) for name, its, scalar in fields}
-    return kind(**{**dict.fromkeys(kind.__annotations__), **arrays})
+
+    def length(axis: str) -> int:
+        return sum(int(term) if term.isdigit() else sizes[term] for term in axis.split("+"))
+
+    array_fields = _array_fields(record_class)  # type: ignore[arg-type]
+    lengths = {axis: length(axis) for axis in {axis for field in array_fields for axis in field.axes}}
+
+    values: dict[str, Array | None] = dict.fromkeys(record_class.__annotations__)
+    for field in array_fields:
+        values[field.name] = np.zeros([lengths[axis] for axis in field.axes], field.dtype)
+    return record_class(**values)
 
 
 @cache
-def _fields_and_axes(kind: Any) -> tuple[list[tuple[str, list[str], Any]], set[str]]:
-    """Return name, axes and type of each array of a NamedTuple, and the set of all axes."""
-    found = []
-    for name, hint in get_type_hints(kind, include_extras=True).items():
-        if get_origin(hint) is Annotated:
-            array, axes, *scalar = get_args(hint)
-            of = scalar[0] if scalar else get_args(get_args(array)[1])[0]
-            found.append((name, axes.split(), np.float64 if of is Any else of))
-    return found, {axis for _, axes, _ in found for axis in axes}
+def _array_fields(record_class: type) -> list[_ArrayField]:
+    array_fields = []
+    for name, hint in get_type_hints(record_class, include_extras=True).items():
+        if get_origin(hint) is not Annotated:
+            continue
+
+        array_type, axes, *explicit_dtype = get_args(hint)
+        _, dtype_hint = get_args(array_type)  # ndarray[shape, dtype[scalar]]
+        dtype = explicit_dtype[0] if explicit_dtype else get_args(dtype_hint)[0]
+        array_fields.append(_ArrayField(name, axes.split(), np.float64 if dtype is Any else dtype))
+    return array_fields
+
+
+def named_arrays(state: State, prefix: str = "") -> Iterator[tuple[str, Array]]:
+    """Yield every array of a state, which may be nested, with its dotted field name."""
+    for field, value in zip(state._fields, state, strict=True):
+        if isinstance(value, np.ndarray):
+            yield prefix + field, value
+        else:
+            yield from named_arrays(value, f"{prefix}{field}.")
 
 
 def copy_arrays(state: State) -> dict[str, Array]:
@@ -55,22 +75,14 @@ def copy_arrays(state: State) -> dict[str, Array]:
 
 
 def load_arrays(state: State, saved: dict[str, Array]) -> None:
-    """Write saved arrays into the state, in place."""
-    names = dict(named_arrays(state))
-    if names.keys() != saved.keys():
-        odd = sorted(names.keys() ^ saved.keys())
-        raise ValueError(f"Expected the saved state to hold the fields of this problem; {odd} differ.")
-    for name, array in names.items():
+    """Write what `copy_arrays` returned into the state, in place. Raises ValueError if fields or shapes differ."""
+    arrays = dict(named_arrays(state))
+    if arrays.keys() != saved.keys():
+        differing = sorted(arrays.keys() ^ saved.keys())
+        raise ValueError(f"Expected the saved state to hold the fields of this problem; {differing} differ.")
+
+    for name, array in arrays.items():
         value = np.asarray(saved[name])
         if value.shape != array.shape:
             raise ValueError(f"Expected field {name} of shape {array.shape}, the saved one has {value.shape}.")
         array[...] = value
-
-
-def named_arrays(state: State, prefix: str = "") -> Iterator[tuple[str, Array]]:
-    """Yield every array of the state with its dotted field name."""
-    for field, value in zip(state._fields, state, strict=True):
-        if isinstance(value, np.ndarray):
-            yield prefix + field, value
-        else:
-            yield from named_arrays(value, f"{prefix}{field}.")

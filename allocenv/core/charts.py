@@ -1,4 +1,4 @@
-"""TODO."""
+"""The common look of the charts that compare methods."""
 
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
@@ -10,17 +10,18 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-
 COLOURS = ("#1f5fa8", "#f58025", "#2e8b57", "#b03060", "#7a5ca8", "#8c6d31", "#3fb6c6", "#888888")
-GREY = "#555555"  # of a line to compare the others with
+GREY = "#555555"  # for the line that the others are compared with
 
 
 def panels(title: str, n: int = 1) -> "tuple[Figure, list[Axes]]":
-    """Return a figure with n empty charts side by side."""
+    """Return a figure and its `n` empty charts, side by side."""
     from matplotlib.figure import Figure
 
-    figure = Figure(figsize=(8.5 if n == 1 else 5.75 * n, 4), layout="constrained")
+    width = 8.5 if n == 1 else 5.75 * n
+    figure = Figure(figsize=(width, 4), layout="constrained")
     figure.suptitle(title, fontsize=9)
+
     charts = list(figure.subplots(1, n, squeeze=False)[0])
     for axes in charts:
         axes.spines[["top", "right"]].set_visible(False)
@@ -30,11 +31,23 @@ def panels(title: str, n: int = 1) -> "tuple[Figure, list[Axes]]":
 
 
 def plot_lines(axes: "Axes", x: Array, lines: Mapping[str, Array], plain: str = "", marker: str = "") -> None:
-    """Plot name -> [len(x)]: dashed for methods that know the future, grey and dotted for `plain`."""
+    """Plot one line per method. Those of oracles are dashed.
+
+    Args:
+        axes: the chart.
+        x: the positions, [n].
+        lines: the values of each method, [n].
+        plain: the method that the others are compared with; its line is grey and dotted.
+        marker: as in matplotlib.
+    """
     colours = iter(COLOURS)
     for name, y in lines.items():
-        colour = GREY if name == plain else next(colours)
-        style = ":" if name == plain else "--" if name.startswith(ORACLE) else "-"
+        if name == plain:
+            colour = GREY
+            style = ":"
+        else:
+            colour = next(colours)
+            style = "--" if name.startswith(ORACLE) else "-"
         axes.plot(x, y, color=colour, linestyle=style, marker=marker, markersize=3, linewidth=1.4, label=name)
 
 

@@ -1,4 +1,4 @@
-"""TODO."""
+"""A problem's own comparison of methods on recorded data, such as a trace. `allocenv.evaluation` runs it."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -12,42 +12,35 @@ from allocenv.core.solver import ORACLE
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-
-def leaders(results: Results, always: Sequence[str] = (), count: int = 8) -> list[str]:
-    """Return the methods to draw, at most `count`: those in `always`, then the best others."""
-    means = {name: np.mean([r.objective for r in results.rows if r.method == name]) for name in results.methods}
-    ranked = sorted(means, key=lambda name: float(means[name]))
-    kept = [name for name in always if name in means]
-    return [*kept, *(name for name in ranked if name not in kept)][:count]
-
-
 Progress: TypeAlias = Callable[[float], None]  # receives the share of a run that is done
 
 
 class MethodSpec(NamedTuple):
-    """Registry entry of a policy or rule. Names of those that know the future begin with `oracle_`."""
+    """The registry entry of a policy or a rule. If it knows the future, its name must start with `oracle_`."""
 
-    make: Callable[..., Any]  # creates it for one run; its arguments depend on the problem
+    make: Callable[..., Any]  # builds it for one run; the arguments depend on the problem
     description: str
     learned: bool = False
-    trained_before: bool = False  # on the first half of the data, so that only the second half is valid for evaluation
+    trained_before: bool = False  # on the first half of the data, so only the second half can evaluate it
 
     def kind(self, name: str) -> str:
-        """Return the kind of the method: `oracle`, `agent` or `rule`."""
-        return "oracle" if name.startswith(ORACLE) else "agent" if self.learned else "rule"
+        """Return the kind of the method that is registered under this name: `oracle`, `agent` or `rule`."""
+        if name.startswith(ORACLE):
+            return "oracle"
+        return "agent" if self.learned else "rule"
 
 
 class Run(NamedTuple):
-    """Result of one method with one seed."""
+    """The result of one method with one seed."""
 
-    objective: float  # minimised
+    objective: float  # lower is better
     decisions: int
     metrics: Mapping[str, float]
-    curves: Mapping[str, Sequence[float]] = {}  # for charts; stored for the first seed
+    curves: Mapping[str, Sequence[float]] = {}  # for charts; stored only for the first seed
 
 
 class Picture(NamedTuple):
-    """Figure with its caption."""
+    """A figure with its caption."""
 
     caption: str
     figure: "Figure"
@@ -55,11 +48,31 @@ class Picture(NamedTuple):
 
 @dataclass(frozen=True)
 class Comparison:
-    """Methods on the same data, under the same rules."""
+    """Several methods on the same data, under the same rules.
 
-    results: Results  # without rows; its `kinds` name the methods, its `columns` are those of the table
-    run: Callable[[str, int, Progress], Run]  # method, seed
-    draw: Callable[[Results], Mapping[str, Picture]] = lambda results: {}  # file name -> picture
-    prepare: Callable[[str], object] = lambda method: None  # compiles what it needs
-    complete: Callable[[Sequence[Row]], Sequence[Row]] = field(default=list)  # adds figures that compare rows
-    warn: Callable[[Sequence[Row]], Mapping[str, str]] = lambda rows: {}  # method -> why its figures do not count
+    Args:
+        results: without rows yet. Its `kinds` name the methods, and its `columns` are those of the table.
+        run: runs the named method with a seed, and reports its progress.
+        draw: returns the pictures of the finished results, by file name.
+        prepare: compiles what the named method needs, so that this is not timed.
+        complete: returns the rows with the metrics that compare one row with another.
+        warn: returns, by method, why its results do not count.
+    """
+
+    results: Results
+    run: Callable[[str, int, Progress], Run]
+    draw: Callable[[Results], Mapping[str, Picture]] = lambda results: {}
+    prepare: Callable[[str], object] = lambda method: None
+    complete: Callable[[Sequence[Row]], Sequence[Row]] = field(default=list)
+    warn: Callable[[Sequence[Row]], Mapping[str, str]] = lambda rows: {}
+
+
+def leaders(results: Results, always: Sequence[str] = (), count: int = 8) -> list[str]:
+    """Return at most `count` methods to draw: those in `always` that took part, then the best of the others."""
+
+    def mean_objective(method: str) -> float:
+        return float(np.mean([row.objective for row in results.rows if row.method == method]))
+
+    required = [method for method in always if method in results.methods]
+    others = [method for method in results.methods if method not in required]
+    return [*required, *sorted(others, key=mean_objective)][:count]

@@ -1,24 +1,20 @@
-"""TODO."""
+"""What an agent observes, in the same form for every problem: features of slots, of bins and of the context."""
 
-from typing import (
-    TYPE_CHECKING,
-    NamedTuple,
-)
+from typing import NamedTuple
 
 import numpy as np
 
 from allocenv.core.types import BoolArray, FloatArray, IntArray
 
-if TYPE_CHECKING:
-    pass
+NO_BIN = -1
 
 
 class Sizes(NamedTuple):
-    """Sizes of the arrays of one observation and of the action space."""
+    """The axis lengths of an observation and of the action space."""
 
     slots: int  # S
     bins: int  # N
-    variants: int  # V: placements are N * V
+    variants: int  # V, the ways in which a bin can hold an item
     slot_features: int  # F
     bin_features: int  # G
     context: int  # C
@@ -26,11 +22,12 @@ class Sizes(NamedTuple):
 
     @property
     def placements(self) -> int:
+        """The number of placements, N * V."""
         return self.bins * self.variants
 
 
 class FeatureNames(NamedTuple):
-    """Meaning of each column of the observed arrays."""
+    """The meaning of each column of the observed arrays."""
 
     slots: tuple[str, ...]
     bins: tuple[str, ...]
@@ -39,31 +36,31 @@ class FeatureNames(NamedTuple):
 
 
 class Observation(NamedTuple):
-    """Observation of B instances: new arrays, float32 scaled to about [-1, 1]."""
+    """The observation of B episodes. Features are scaled to about [-1, 1]."""
 
     slots: FloatArray  # [B, S, F]
     bins: FloatArray  # [B, N, G]
     context: FloatArray  # [B, C]
-    slot_mask: BoolArray  # [B, S]  slots with at least one legal placement
-    slot_bin: IntArray  # [B, S]  the bin that holds the slot's item, or -1
+    slot_mask: BoolArray  # [B, S]  the slots with at least one legal placement
+    slot_bin: IntArray  # [B, S]  the bin that holds the slot's item, or NO_BIN
 
     @classmethod
-    def zeros(cls, n: int, sizes: Sizes) -> "Observation":
-        slots, bins, _, slot_features, bin_features, context, _ = sizes
-        slot_bin = np.empty((n, slots), np.int32)
-        slot_bin.fill(-1)
+    def zeros(cls, n_rows: int, sizes: Sizes) -> "Observation":
+        """Return an observation for `Problem.observe` to write into: no features, no legal slot, no item in a bin."""
+        slot_bin = np.empty((n_rows, sizes.slots), np.int32)
+        slot_bin.fill(NO_BIN)  # faster than `np.full`, and this runs in every step
         return cls(
-            np.zeros((n, slots, slot_features), np.float32),
-            np.zeros((n, bins, bin_features), np.float32),
-            np.zeros((n, context), np.float32),
-            np.zeros((n, slots), np.bool_),
+            np.zeros((n_rows, sizes.slots, sizes.slot_features), np.float32),
+            np.zeros((n_rows, sizes.bins, sizes.bin_features), np.float32),
+            np.zeros((n_rows, sizes.context), np.float32),
+            np.zeros((n_rows, sizes.slots), np.bool_),
             slot_bin,
         )
 
     def clear(self) -> None:
-        """Reset the arrays to those of `zeros`."""
+        """Reset the arrays to what `zeros` returns."""
         self.slots.fill(0.0)
         self.bins.fill(0.0)
         self.context.fill(0.0)
         self.slot_mask.fill(False)
-        self.slot_bin.fill(-1)
+        self.slot_bin.fill(NO_BIN)

@@ -1,6 +1,6 @@
-"""Decorators for compiled kernels, and their random numbers.
+"""Decorators for compiled kernels.
 
-Kernels are serial over rows `lo..hi` and release the GIL; threads belong to `core/rollout.py`. Kernels never
+Kernels are serial over rows `lo..hi` and release the GIL; threads belong to `core/batch.py`. Kernels never
 allocate: without numba's reference counting (`_nrt=False`) it costs nothing to pass a NamedTuple of arrays to a
 helper; with it, one pair of atomic operations per array and call (ten times slower, measured on VM resets).
 Division follows NumPy (`error_model="numpy"`), which omits Python's check for zero (half the time of a VM reset);
@@ -13,14 +13,17 @@ CONTRIBUTING.md says how to debug a kernel.
 import os
 from collections.abc import Callable
 from types import FunctionType
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import numba
 
 from allocenv.jit.fallback import compile_plainly
 
 F = TypeVar("F", bound=Callable[..., Any])
-TRIED = (0, 61), (0, 68)  # the oldest and the newest numba with which `core/dispatcher.py` was tested
+
+# The versions of numba with which `dispatcher.py` was tested. Others get `fallback.py`.
+OLDEST_TESTED_NUMBA = (0, 61)
+NEWEST_TESTED_NUMBA = (0, 68)
 
 
 def kernel(function: F) -> F:
@@ -48,10 +51,12 @@ def interpreted(function: F) -> F:
     For a few calls from Python: nothing is compiled, and an array can take the place of a scalar on which no branch
     depends.
     """
-    plain: Any = function.py_func  # type: ignore[attr-defined]
-    helpers = {name: plain.__globals__.get(name) for name in plain.__code__.co_names}
-    known = {name: interpreted(found) for name, found in helpers.items() if hasattr(found, "py_func")}
-    return FunctionType(plain.__code__, {**plain.__globals__, **known}, plain.__name__)  # type: ignore[return-value]
+    source = cast(Any, function).py_func
+    namespace = dict(source.__globals__)
+    for name in source.__code__.co_names:
+        if hasattr(namespace.get(name), "py_func"):
+            namespace[name] = interpreted(namespace[name])
+    return cast(F, FunctionType(source.__code__, namespace, source.__name__))
 
 
 def direct(function: Callable[..., Any], *arguments: Any) -> Callable[..., Any]:
@@ -63,22 +68,22 @@ def direct(function: Callable[..., Any], *arguments: Any) -> Callable[..., Any]:
     if numba.config.DISABLE_JIT:
         return function
 
-    compiled: Any = function
+    dispatcher = cast(Any, function)
     signature = tuple(numba.typeof(argument) for argument in arguments)
-    compiled.compile(signature)
-    entry: Callable[..., Any] = compiled.overloads[signature].entry_point
+    dispatcher.compile(signature)
+    entry: Callable[..., Any] = dispatcher.overloads[signature].entry_point
     return entry
 
 
 def _compiled(function: F, **options: Any) -> F:
-    compiled: Any
     if numba.config.DISABLE_JIT:
-        compiled = function
-        compiled.py_func = function
-    elif TRIED[0] <= numba.version_info.short <= TRIED[1] and os.environ.get("ALLOCENV_PLAIN_NUMBA") != "1":
-        from allocenv.jit.dispatcher import KernelDispatcher
+        cast(Any, function).py_func = function  # as on a dispatcher
+        return function
 
-        compiled = KernelDispatcher(function, targetoptions={"nopython": True, "nogil": True, **options})
-    else:
-        compiled = compile_plainly(function, options)
-    return compiled  # type: ignore[no-any-return]
+    is_tested = OLDEST_TESTED_NUMBA <= numba.version_info.short <= NEWEST_TESTED_NUMBA
+    if not is_tested or os.environ.get("ALLOCENV_PLAIN_NUMBA") == "1":
+        return cast(F, compile_plainly(function, options))
+
+    from allocenv.jit.dispatcher import KernelDispatcher  # with other versions, this import may fail
+
+    return cast(F, KernelDispatcher(function, targetoptions={"nopython": True, "nogil": True, **options}))

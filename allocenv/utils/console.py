@@ -36,17 +36,20 @@ def summary_table(
     rows: Iterable[Sequence[str]],
     caption: str | None = None,
 ) -> Table:
-    """Return a table of names and figures that fits a terminal: long names are wrapped, figures never.
+    """Return a table that fits a terminal. Its first column holds names, which wrap; the others, numbers, never do.
 
-    There is room for five or six columns, names first; the rest belongs in the files.
+    There is room for five or six columns; the rest belongs in files.
     """
-    cells = list(rows)
+    rows = list(rows)
     table = Table(title=title, caption=caption, box=box.SIMPLE_HEAD)
-    for at, column in enumerate(columns):
-        width = max(map(len, [*column.split(), *(row[at] for row in cells)]))
-        header = column if at == 0 else "\n".join(textwrap.wrap(column, width, break_on_hyphens=False))
-        table.add_column(header, justify="right" if at else "left", no_wrap=at > 0, overflow="fold")
-    for row in cells:
+    table.add_column(columns[0], justify="left", overflow="fold")
+
+    for index, header in enumerate(columns[1:], start=1):
+        unbreakable = [*header.split(), *(row[index] for row in rows)]
+        header_lines = textwrap.wrap(header, max(map(len, unbreakable)), break_on_hyphens=False)
+        table.add_column("\n".join(header_lines), justify="right", no_wrap=True, overflow="fold")
+
+    for row in rows:
         table.add_row(*row)
     return table
 
@@ -60,6 +63,7 @@ def progress_bar(console: Console) -> Iterator[Callable[[str, float], None]]:
     if not (console.is_terminal and console.file.isatty()):  # Jupyter sets FORCE_COLOR, but cannot erase a bar
         yield _progress_lines()
         return
+
     columns = (TextColumn("{task.description}", markup=False), BarColumn(), TimeElapsedColumn(), TimeRemainingColumn())
     with Progress(*columns, console=console, transient=True) as progress:
         task = progress.add_task("", total=1.0)
@@ -67,12 +71,12 @@ def progress_bar(console: Console) -> Iterator[Callable[[str, float], None]]:
 
 
 def _progress_lines() -> Callable[[str, float], None]:
-    last = time.monotonic()
+    last_time = time.monotonic()
 
     def show(text: str, share: float) -> None:
-        nonlocal last
-        if time.monotonic() - last >= LINE_SECONDS:
-            last = time.monotonic()
+        nonlocal last_time
+        if time.monotonic() - last_time >= LINE_SECONDS:
+            last_time = time.monotonic()
             print(f"{share:4.0%}  {text}", file=sys.stderr, flush=True)
 
     return show

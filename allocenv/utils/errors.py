@@ -1,42 +1,51 @@
-"""TODO."""
+"""Errors in a user's input, reported in one line."""
 
 import reprlib
-from typing import Any
+
+import numpy as np
+
+MAX_VALUE_LENGTH = 80
+
+_SHORT_REPR = reprlib.Repr()
+_SHORT_REPR.maxstring = MAX_VALUE_LENGTH
+_SHORT_REPR.maxlong = MAX_VALUE_LENGTH
+_SHORT_REPR.maxother = MAX_VALUE_LENGTH
 
 
 class InputError(ValueError):
-    """Error in an input file: one line with the file, the field, the value found and what was expected."""
+    """An error in an input file. Its message is "SOURCE: FIELD: found VALUE, expected EXPECTED."
+
+    Args:
+        source: the file.
+        field: the place in it, such as a key or a line.
+        found: the offending value; a long one is shortened.
+        expected: what would be valid, and what to do about it.
+    """
 
     def __init__(self, source: str, field: str, found: object, expected: str) -> None:
-        where, what = f"{one_line(source)}: {one_line(field)}", f"found {_SHORT.repr(_plain(found))}"
-        super().__init__(f"{where}: {what}, expected {one_line(expected)}.")
-        self._told = (source, field, found, expected)
+        value = _SHORT_REPR.repr(_as_builtin(found))
+        super().__init__(f"{one_line(source)}: {one_line(field)}: found {value}, expected {one_line(expected)}.")
+        self._arguments = (source, field, found, expected)
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        return type(self), self._told
-
-
-def _plain(found: object) -> object:
-    """Return a NumPy scalar as a Python number, and bytes as text if they are."""
-    if isinstance(found, bytes):
-        try:
-            return found.decode()
-        except UnicodeDecodeError:
-            return found
-    return found.item() if type(found).__module__ == "numpy" and not getattr(found, "shape", ()) else found  # type: ignore[attr-defined]
+    def __reduce__(self) -> tuple[type, tuple[object, ...]]:
+        return type(self), self._arguments  # so that it can be raised in a worker process
 
 
 def one_line(text: str, limit: int = 300) -> str:
-    """Return the text with unprintable characters escaped, shortened in the middle."""
+    """Return the text with unprintable characters escaped, and shortened in the middle to about `limit` characters."""
     if len(text) > limit:
         text = f"{text[: limit // 2]}...{text[-limit // 2 :]}"
-    return text if text.isprintable() else "".join(c if c.isprintable() else ascii(c)[1:-1] for c in text)
+    return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
 
 
-def _short() -> reprlib.Repr:
-    short = reprlib.Repr()
-    short.maxstring = short.maxlong = short.maxother = 80
-    return short
+def _as_builtin(value: object) -> object:
+    """Return a NumPy scalar as a Python number, and bytes as a string if they are text."""
+    if isinstance(value, bytes):
+        try:
+            return value.decode()
+        except UnicodeDecodeError:
+            return value
 
-
-_SHORT = _short()
+    if isinstance(value, np.generic | np.ndarray) and value.ndim == 0:
+        return value.item()
+    return value

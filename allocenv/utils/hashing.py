@@ -1,60 +1,61 @@
-"""TODO."""
+"""Short content hashes of files, strings and instances."""
 
 from collections.abc import Mapping
 from dataclasses import fields, is_dataclass
 from hashlib import blake2b
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 
+DIGEST_BYTES = 8  # one chance in 10**9 that any two of 100,000 instances collide
+BLOCK_BYTES = 1 << 20
+
 
 def checksum(content: str | Path) -> str:
-    """Return the checksum of a text, or of a file's bytes, as 16 hexadecimal digits."""
-    digest = blake2b(digest_size=8)
+    """Return the checksum of a string, or of a file's bytes, as 16 hexadecimal digits."""
+    digest = blake2b(digest_size=DIGEST_BYTES)
     if isinstance(content, str):
         digest.update(content.encode())
     else:
         with open(content, "rb") as file:
-            while block := file.read(1 << 20):
+            while block := file.read(BLOCK_BYTES):
                 digest.update(block)
     return digest.hexdigest()
 
 
-_SIZE = 8  # bytes: one chance in 10**9 that any two of 100,000 instances collide
+def fingerprint(value: object) -> str:
+    """Return the content hash of a value, as 16 hexadecimal digits.
 
-
-def fingerprint(value: Any) -> str:
-    """Return the content hash of a value, 16 hexadecimal digits.
-
-    The value may hold arrays, numbers, strings, dataclasses, and tuples and mappings of them. Dataclass fields with
+    The value may hold arrays, numbers, strings and dataclasses, and collections of them. Dataclass fields with
     `compare=False` are ignored.
 
     Raises:
         TypeError: the value holds anything else.
     """
-    digest = blake2b(digest_size=_SIZE)
-    _feed(digest, value)
+    digest = blake2b(digest_size=DIGEST_BYTES)
+    _update(digest, value)
     return digest.hexdigest()
 
 
-def _feed(digest: Any, value: Any) -> None:
+def _update(digest: blake2b, value: object) -> None:
     if isinstance(value, np.ndarray):
         digest.update(f"{value.dtype.str}{value.shape}".encode())
         digest.update(np.ascontiguousarray(value).data)
     elif is_dataclass(value) and not isinstance(value, type):
         digest.update(type(value).__name__.encode())
-        for each in fields(value):
-            if each.compare:
-                _feed(digest, getattr(value, each.name))
+        for field in fields(value):
+            if field.compare:
+                _update(digest, getattr(value, field.name))
     elif isinstance(value, Mapping):
         for key in sorted(value):
-            _feed(digest, (key, value[key]))
-    elif isinstance(value, list | tuple | set | frozenset):
+            _update(digest, (key, value[key]))
+    elif isinstance(value, set | frozenset):
+        _update(digest, sorted(value))
+    elif isinstance(value, list | tuple):
         digest.update(f"({len(value)}".encode())
-        for each in sorted(value) if isinstance(value, set | frozenset) else value:
-            _feed(digest, each)
+        for element in value:
+            _update(digest, element)
     elif value is None or isinstance(value, bool | int | float | str | bytes | np.generic):
         digest.update(f"{type(value).__name__}:{value!r};".encode())
     else:
-        raise TypeError(f"Expected arrays, numbers, texts and collections of them, got {type(value).__name__}.")
+        raise TypeError(f"Expected arrays, numbers, strings and collections of them, got {type(value).__name__}.")

@@ -1,54 +1,30 @@
-"""TODO."""
+"""The folders for real data and for compiled kernels."""
 
 import os
 import stat
 import tempfile
 from pathlib import Path
 
+from platformdirs import user_cache_path, user_data_path
 
-def cache_folder() -> Path:
-    """Return the folder for compiled kernels.
-
-    `$NUMBA_CACHE_DIR/allocenv`, else one in the user's cache folder. If that can be neither read nor written, as in a
-    hardened container, a temporary folder that belongs to this user alone.
-    """
-    chosen = os.environ.get("NUMBA_CACHE_DIR")
-    if chosen:
-        return Path(chosen) / "allocenv"
-    usual = Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")) / "allocenv" / "kernels"
-    there = next(folder for folder in (usual, *usual.parents) if os.path.exists(folder))
-    if there == usual or (there.is_dir() and os.access(there, os.W_OK)) or not hasattr(os, "getuid"):
-        return usual
-    own = Path(tempfile.gettempdir()) / f"allocenv-{os.getuid()}"
-    try:
-        own.mkdir(mode=0o700, exist_ok=True)
-        found = own.lstat()
-    except OSError:
-        return usual
-    # Kernels are loaded by pickle, so no other user may write here.
-    return own if stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid() and not found.st_mode & 0o077 else usual
+APP_NAME = "allocenv"
 
 
 class MissingData(FileNotFoundError):
-    """Error for real data that is not on this machine: one line that names it and says how to get it."""
+    """Real data is not on this machine. The message says how to get it."""
 
     def __init__(self, path: str) -> None:
         super().__init__(f"{path}: not in {data_folder()}. Run `allocenv data get {path}`, or set ALLOCENV_DATA.")
         self._path = path
 
     def __reduce__(self) -> tuple[type, tuple[str]]:
-        return type(self), (self._path,)
+        return type(self), (self._path,)  # so that it can be raised in a worker process
 
 
 def data_folder() -> Path:
-    """Return the folder that real data is read from and downloaded to; it may not exist."""
-    named = os.environ.get("ALLOCENV_DATA")
-    if named:
-        return Path(named)
-    beside = Path(__file__).resolve().parents[3] / "shared" / "data"
-    if beside.is_dir():
-        return beside
-    return Path(os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share")) / "allocenv"
+    """Return the folder for real data, which may not exist: `$ALLOCENV_DATA`, or else one in the user's data folder."""
+    configured = os.environ.get("ALLOCENV_DATA")
+    return Path(configured) if configured else user_data_path(APP_NAME, appauthor=False)
 
 
 def has_data(path: str) -> bool:
@@ -61,3 +37,42 @@ def data_file(path: str) -> Path:
     if not has_data(path):
         raise MissingData(path)
     return data_folder() / path
+
+
+def cache_folder() -> Path:
+    """Return the folder for compiled kernels: `$NUMBA_CACHE_DIR/allocenv`, or else one in the user's cache folder.
+
+    If the latter neither exists nor can be created, as in a hardened container, a private temporary folder is used.
+    """
+    configured = os.environ.get("NUMBA_CACHE_DIR")
+    if configured:
+        return Path(configured) / APP_NAME
+
+    folder = user_cache_path(APP_NAME, appauthor=False) / "kernels"
+    if _exists_or_can_be_created(folder):
+        return folder
+    return _private_temporary_folder() or folder
+
+
+def _exists_or_can_be_created(folder: Path) -> bool:
+    if os.path.exists(folder):
+        return True
+    ancestor = next(parent for parent in folder.parents if os.path.exists(parent))
+    return ancestor.is_dir() and os.access(ancestor, os.W_OK)
+
+
+def _private_temporary_folder() -> Path | None:
+    """Return a temporary folder that only this user can write, since kernels are unpickled; None if there is none."""
+    if not hasattr(os, "getuid"):
+        return None
+
+    folder = Path(tempfile.gettempdir()) / f"{APP_NAME}-{os.getuid()}"
+    try:
+        folder.mkdir(mode=stat.S_IRWXU, exist_ok=True)
+        status = folder.lstat()
+    except OSError:
+        return None
+
+    is_owned_folder = stat.S_ISDIR(status.st_mode) and status.st_uid == os.getuid()
+    is_open_to_others = status.st_mode & (stat.S_IRWXG | stat.S_IRWXO)
+    return folder if is_owned_folder and not is_open_to_others else None

@@ -1,46 +1,55 @@
-"""TODO."""
+"""An account of the time spent compiling or loading kernels, which counts against no time limit and no solver."""
 
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import NamedTuple
 
 
-class _Pause:
-    """Time that does not count for solvers, since kernels were compiled or loaded."""
+class _WallTime(NamedTuple):
+    """Replaced as a whole, so that other threads can read it without the lock."""
+
+    finished: float  # the seconds of all pauses that have ended
+    since: float | None  # when the current pause began, if there is one
+
+
+class _Pauses:
+    """The pauses of this process. Use `with paused(): ...` to add one."""
 
     def __init__(self) -> None:
-        self.cpu = 0.0  # processor seconds of all pauses that have ended
-        self._threads: set[int] = set()  # those inside a pause
+        self.cpu = 0.0  # the processor seconds of all pauses that have ended
+        self._wall = _WallTime(0.0, None)
+        self._paused_threads: set[int] = set()
         self._lock = threading.Lock()
-        self._state: tuple[float, float | None] = 0.0, None  # total before, start; other threads read both
 
     def seconds(self) -> float:
-        """Return the total of all pauses so far, including the current one."""
-        before, since = self._state
-        return before if since is None else before + time.perf_counter() - since
+        """Return the wall time of all pauses so far, including the current one."""
+        finished, since = self._wall
+        return finished if since is None else finished + time.perf_counter() - since
 
     @contextmanager
     def __call__(self) -> Iterator[None]:
         """Stop the clock in all threads. Pauses may be nested, and those of several threads may overlap."""
         thread = threading.get_ident()
-        if thread in self._threads:
+        if thread in self._paused_threads:
             yield
             return
 
-        cpu = time.thread_time()
+        cpu_at_start = time.thread_time()
         with self._lock:
-            if not self._threads:
-                self._state = self._state[0], time.perf_counter()
-            self._threads.add(thread)
+            if not self._paused_threads:
+                self._wall = _WallTime(self._wall.finished, time.perf_counter())
+            self._paused_threads.add(thread)
+
         try:
             yield
         finally:
             with self._lock:
-                self._threads.remove(thread)
-                self.cpu += time.thread_time() - cpu
-                if not self._threads:
-                    self._state = self.seconds(), None
+                self._paused_threads.remove(thread)
+                self.cpu += time.thread_time() - cpu_at_start
+                if not self._paused_threads:
+                    self._wall = _WallTime(self.seconds(), None)
 
 
-paused = _Pause()
+paused = _Pauses()

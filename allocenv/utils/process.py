@@ -1,51 +1,49 @@
-"""TODO."""
+"""A function call in a forked process. Unlike with an executor, it need not be picklable, and it can be killed."""
 
+import multiprocessing
 import signal
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Generic, TypeVar, cast
+from multiprocessing.connection import Connection
+from typing import Generic, TypeVar, cast
 
 T = TypeVar("T")
 
 
 class Background(Generic[T]):
-    """Call that runs in a forked process, beside Python code of the caller; without fork, it runs in `result`.
+    """A call that starts at once in a forked process. Where there is no fork, it runs when `result` is called.
 
-    Leaving the context ends the process.
+    Use it as a context manager: leaving the block ends the process.
     """
 
     def __init__(self, function: Callable[[], T]) -> None:
-        import multiprocessing
+        self.function = function
+        self.process = None
 
-        self.function, self.process = function, None
         if "fork" in multiprocessing.get_all_start_methods():
             self.receiver, sender = multiprocessing.Pipe(duplex=False)
-            self.process = multiprocessing.get_context("fork").Process(target=self._send, args=(sender,), daemon=True)
+            self.process = multiprocessing.get_context("fork").Process(target=self._run, args=(sender,), daemon=True)
             self.process.start()
             sender.close()
 
-    def _send(self, sender: Any) -> None:
-        signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the caller, who ends this process
-        self.receiver.close()
-        try:
-            answer: tuple[T | None, Exception | None] = self.function(), None
-        except Exception as error:
-            answer = None, error
-        with suppress(BrokenPipeError):  # the caller was killed
-            sender.send(answer)
-
     def is_done(self, seconds: float) -> bool:
-        """Wait at most so long; return whether the result is due."""
+        """Wait for at most `seconds`, and return whether it is time to call `result`."""
         return self.process is None or self.receiver.poll(seconds)
 
     def result(self) -> T:
-        """Return what the call returns, or raise what it raises; ChildProcessError if the process died."""
+        """Return what the function returns, or raise what it raises.
+
+        Raises:
+            ChildProcessError: the process died.
+        """
         if self.process is None:
             return self.function()
+
         try:
             value, error = self.receiver.recv()
         except EOFError:
             raise ChildProcessError("a background process died (out of memory?)") from None
+
         if error is not None:
             raise error
         return cast(T, value)
@@ -53,7 +51,22 @@ class Background(Generic[T]):
     def __enter__(self) -> "Background[T]":
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, *exception: object) -> None:
         if self.process is not None:
             self.process.kill()
             self.process.join()
+
+    def _run(self, sender: Connection) -> None:
+        """Call the function in the child process, and send its value and its error."""
+        signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the parent, which ends this process
+        self.receiver.close()
+
+        value = None
+        error = None
+        try:
+            value = self.function()
+        except Exception as raised:
+            error = raised
+
+        with suppress(BrokenPipeError):  # the parent was killed
+            sender.send((value, error))

@@ -1,51 +1,58 @@
-"""TODO."""
+"""Measurement of the time and memory that a block of code uses."""
 
+import math
 import time
 from pathlib import Path
-from types import TracebackType
-
-import numpy as np
 
 from allocenv.utils.pause import paused
 
-_FORGET_PEAK = "5"  # proc(5), clear_refs: reset the peak resident set size
+_RESET_PEAK_MEMORY = "5"  # see clear_refs in proc(5)
 
 
 class Usage:
-    """Context manager that measures what a block uses, apart from compiling.
+    """A context manager that measures its block, apart from compiling.
 
-    `with Usage() as used: ...` sets `used.wall` and `used.cpu`, seconds, the latter of all threads, and `used.peak_mb`,
-    the peak memory beyond what was in use before, in 10**6 bytes; NaN where the system does not report it.
+    Attributes:
+        wall: the elapsed seconds.
+        cpu: the processor seconds of all threads.
+        peak_mb: the peak memory beyond what was in use before, in 10**6 bytes; NaN except on Linux.
     """
 
-    peak_mb = float("nan")
+    wall = math.nan
+    cpu = math.nan
+    peak_mb = math.nan
 
     def __enter__(self) -> "Usage":
         try:
-            Path("/proc/self/clear_refs").write_text(_FORGET_PEAK)
-            self._before = _kilobytes("VmRSS")
+            Path("/proc/self/clear_refs").write_text(_RESET_PEAK_MEMORY)
+            self._start_memory = _memory_kib("VmRSS")
         except OSError:
-            self._before = np.nan
-        self.wall, self.cpu = _used()
+            self._start_memory = math.nan
+
+        self._start_wall = _wall_seconds()
+        self._start_cpu = _cpu_seconds()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        wall, cpu = _used()
-        self.wall, self.cpu = wall - self.wall, cpu - self.cpu
-        if np.isfinite(self._before):  # the peak is that of the process, which Linux can reset
-            self.peak_mb = max(_kilobytes("VmHWM") - self._before, 0.0) * 1024 / 1e6
+    def __exit__(self, *exception: object) -> None:
+        self.wall = _wall_seconds() - self._start_wall
+        self.cpu = _cpu_seconds() - self._start_cpu
+
+        if math.isfinite(self._start_memory):
+            growth_kib = max(_memory_kib("VmHWM") - self._start_memory, 0.0)
+            self.peak_mb = growth_kib * 1024 / 1e6
 
 
-def _used() -> tuple[float, float]:
-    """Return the wall time and this process's processor time so far, without pauses."""
-    return time.perf_counter() - paused.seconds(), time.process_time() - paused.cpu
+def _wall_seconds() -> float:
+    return time.perf_counter() - paused.seconds()
 
 
-def _kilobytes(what: str) -> float:
-    """Return a field of the process's status. Raises OSError if there is none."""
+def _cpu_seconds() -> float:
+    return time.process_time() - paused.cpu
+
+
+def _memory_kib(field: str) -> float:
+    """Return a field of /proc/self/status. Raises OSError if there is none."""
     for line in Path("/proc/self/status").read_text().splitlines():
-        if line.startswith(what):
+        if line.startswith(field):
             return float(line.split()[1])
-    raise OSError(f"Expected {what} in /proc/self/status.")
+    raise OSError(f"Expected {field} in /proc/self/status.")

@@ -1,10 +1,11 @@
-"""TODO."""
+"""Where a result comes from: the command, the code, the versions and the machine."""
 
 import os
 import platform
 import shlex
 import subprocess
 import sys
+from contextlib import suppress
 from datetime import datetime, timezone
 from functools import cache
 from hashlib import blake2b
@@ -13,54 +14,62 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Any
 
-_DECIDING = ("numpy", "numba", "scipy", "torch", "ortools")  # packages whose version may change results
-_SUFFIXES = (".py", ".safetensors", ".json")
-_PACKAGES = ("allocenv", "numpy", "numba", "gymnasium", "torch", "stable-baselines3", "sb3-contrib")
+_REPORTED_PACKAGES = ("allocenv", "numpy", "numba", "gymnasium", "torch", "stable-baselines3", "sb3-contrib")
+_NUMERICAL_PACKAGES = ("numpy", "numba", "scipy", "torch", "ortools")  # their version may change results
+_SOURCE_SUFFIXES = (".py", ".safetensors", ".json")
 
 
 def provenance() -> dict[str, Any]:
-    """Return everything needed to reproduce a run."""
+    """Return what is needed to reproduce this run."""
     return {
         "time": datetime.now(timezone.utc).isoformat(timespec="seconds"),
         "command": _command(),
         "commit": _commit(),
         "python": platform.python_version(),
         "machine": machine(),
-        "versions": {name: _version(name) for name in _PACKAGES},
+        "versions": {name: _version(name) for name in _REPORTED_PACKAGES},
     }
+
+
+def machine() -> str:
+    """Return the number and model of the processors, to print with measurements."""
+    with suppress(OSError):
+        for line in Path("/proc/cpuinfo").read_text().splitlines():
+            if line.startswith("model name"):
+                return f"{os.cpu_count()} x {line.split(':')[1].strip()}"
+    return f"{os.cpu_count()} x unknown processor"
+
+
+@cache
+def code_fingerprint() -> str:
+    """Return a hash of our sources and weights and of the numerical packages' versions, as 32 hexadecimal digits."""
+    digest = blake2b(digest_size=16)
+    for name, path in sorted(_source_files().items()):
+        digest.update(f"{name}:{path.stat().st_size};".encode())
+        digest.update(path.read_bytes())
+
+    versions = [platform.python_version(), *(_version(name) for name in _NUMERICAL_PACKAGES)]
+    digest.update(repr(versions).encode())
+    return digest.hexdigest()
+
+
+def _source_files() -> dict[str, Path]:
+    """Return our files by their path in the installed package."""
+    sources = {}
+    for package in ("allocenv", "allocenv.agents"):  # these are two folders in a checkout
+        folder = Path(str(files(package)))
+        for path in folder.rglob("*"):
+            if path.suffix in _SOURCE_SUFFIXES:
+                sources[f"{package.replace('.', '/')}/{path.relative_to(folder).as_posix()}"] = path
+    return sources
 
 
 def _command() -> str:
     """Return the command that started this process: ours, or a user's script."""
     program = Path(sys.argv[0])
-    is_ours = program.stem == "allocenv" or program.parts[-2:] == ("allocenv", "__main__.py")
-    return shlex.join([*(["allocenv"] if is_ours else ["python", program.name]), *sys.argv[1:]])
-
-
-@cache
-def code_fingerprint() -> str:
-    """Return the hash, 32 hexadecimal digits, of our sources and weights and of the versions of key dependencies."""
-    digest, sources = blake2b(digest_size=16), dict[str, Path]()
-    for package in ("allocenv", "allocenv.agents"):  # two folders in a checkout
-        folder = Path(str(files(package)))
-        paths = (path for path in folder.rglob("*") if path.suffix in _SUFFIXES)
-        sources |= {f"{package.replace('.', '/')}/{path.relative_to(folder).as_posix()}": path for path in paths}
-    for name, path in sorted(sources.items()):
-        digest.update(f"{name}:{path.stat().st_size};".encode())
-        digest.update(path.read_bytes())
-    digest.update(repr([platform.python_version(), *(_version(name) for name in _DECIDING)]).encode())
-    return digest.hexdigest()
-
-
-def machine() -> str:
-    """Return a description of the machine, to print with measurements."""
-    model = "unknown processor"
-    try:
-        with open("/proc/cpuinfo") as info:
-            model = next((line.split(":")[1].strip() for line in info if line.startswith("model name")), model)
-    except OSError:
-        pass
-    return f"{os.cpu_count()} x {model}"
+    is_allocenv = program.stem == "allocenv" or program.parts[-2:] == ("allocenv", "__main__.py")
+    launcher = ["allocenv"] if is_allocenv else ["python", program.name]
+    return shlex.join([*launcher, *sys.argv[1:]])
 
 
 def _version(package: str) -> str | None:
@@ -72,16 +81,16 @@ def _version(package: str) -> str | None:
 
 def _commit() -> str | None:
     """Return the commit of the source, with `+` appended if files differ from it; None outside a repository."""
-    file = Path(__file__).resolve()
-    here = file.parent
     try:
-        _git(here, "ls-files", "--error-unmatch", file.name)  # an installed copy may lie in another repository
-        commit = _git(here, "rev-parse", "HEAD")
-        return commit + ("+" if _git(here, "status", "--porcelain", "--untracked-files=no") else "")
+        _git("ls-files", "--error-unmatch", Path(__file__).name)  # an installed copy may lie in another repository
+        commit = _git("rev-parse", "HEAD")
+        changes = _git("status", "--porcelain", "--untracked-files=no")
     except (OSError, subprocess.CalledProcessError):
         return None
+    return f"{commit}+" if changes else commit
 
 
-def _git(folder: Path, *arguments: str) -> str:
-    done = subprocess.run(["git", "-C", str(folder), *arguments], capture_output=True, text=True, check=True)
-    return done.stdout.strip()
+def _git(*arguments: str) -> str:
+    folder = Path(__file__).resolve().parent
+    process = subprocess.run(["git", "-C", str(folder), *arguments], capture_output=True, text=True, check=True)
+    return process.stdout.strip()

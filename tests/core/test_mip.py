@@ -9,7 +9,7 @@ import scipy.optimize
 from scipy.optimize import Bounds, LinearConstraint
 
 from allocenv.core.clock import counted, perf_counter
-from allocenv.core.mip import NODES_A_SECOND, run_milp
+from allocenv.core.mip import NODES_PER_SECOND, run_milp
 
 # max 8x + 11y + 6z + 4w, weights 5, 7, 4, 3, room for 14: y, z and w, worth 21
 KNAPSACK = {
@@ -35,9 +35,9 @@ def test_by_the_counted_clock_nodes_are_the_limit(monkeypatch):
     with counted():
         before = perf_counter()
         found = run_milp(COST, 2.0, **KNAPSACK)
-        assert perf_counter() - before >= found.mip_node_count / NODES_A_SECOND
+        assert perf_counter() - before >= found.mip_node_count / NODES_PER_SECOND
     assert given[0] == {"time_limit": 2.0, "mip_rel_gap": 0.0}
-    assert given[1]["node_limit"] == 2.0 * NODES_A_SECOND
+    assert given[1]["node_limit"] == 2.0 * NODES_PER_SECOND
 
 
 def test_what_compiled_code_prints_is_not_seen(monkeypatch, capfd):

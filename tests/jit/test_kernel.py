@@ -13,7 +13,7 @@ import pytest
 
 from allocenv.jit import decorators as kernels
 from allocenv.jit import interpreted, kernel
-from allocenv.jit.dispatcher import frozen_in
+from allocenv.jit.cache_key import source_digest
 from allocenv.utils.pause import paused
 
 MODULE = """
@@ -104,7 +104,7 @@ def test_a_helper_is_compiled_once_for_all_numbers_that_its_callers_pass(monkeyp
 
 
 def test_with_another_numba_kernels_are_compiled_the_plain_way(monkeypatch, tmp_path):
-    monkeypatch.setattr(kernels, "TRIED", ((99, 0), (99, 1)))
+    monkeypatch.setattr(kernels, "OLDEST_TESTED_NUMBA", (99, 0))
     monkeypatch.setenv("NUMBA_CACHE_DIR", str(tmp_path))
 
     @kernel
@@ -123,7 +123,7 @@ def test_with_another_numba_kernels_are_compiled_the_plain_way(monkeypatch, tmp_
 
 @pytest.mark.parametrize(("problem", "most"), [("vm", 45), ("storage", 65)])
 def test_a_first_step_compiles_few_functions(problem, most, tmp_path):
-    """An update of numba that undid what `core/dispatcher.py` saves would show here, not in any result."""
+    """An update of numba that undid what `jit/dispatcher.py` saves would show here, not in any result."""
     code = f"""
 import numpy as np
 from numba.core import event
@@ -156,7 +156,7 @@ def test_the_digest_of_a_kernel_ignores_where_it_stands():
     elsewhere: dict[str, object] = {"__name__": one.__module__}
     exec(compile(text, "elsewhere.py", "exec"), elsewhere)
     elsewhere["one"].__qualname__ = one.__qualname__  # type: ignore[attr-defined]
-    assert frozen_in(kernel(one)) == frozen_in(kernel(elsewhere["one"]))
+    assert source_digest(kernel(one)) == source_digest(kernel(elsewhere["one"]))
 
 
 @kernel
@@ -188,7 +188,7 @@ def digest_of(body: str, constant: int) -> bytes:
     package.module.LIMIT = constant
     scope = {"K": constant, "package": package, "Mode": IntEnum("Mode", {"FAST": constant})}
     scope |= {"add_one": adder(1), "add_constant": adder(constant)}
-    return frozen_in(kernel(eval(f"lambda x: {body}", scope)))
+    return source_digest(kernel(eval(f"lambda x: {body}", scope)))
 
 
 @pytest.mark.parametrize("body", ["(lambda: K)()", "package.module.LIMIT", "Mode.FAST", "add_constant(x) + add_one(x)"])

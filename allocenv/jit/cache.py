@@ -1,0 +1,152 @@
+"""The disk cache of compiled kernels, in `utils.paths.cache_folder`.
+
+Processes that need the same kernel at the same time compile it once. An entry begins with a checksum, and a damaged one
+is compiled again. If the folder is not writable, kernels are compiled at every start.
+"""
+
+import logging
+import os
+import pickle
+import time
+from contextlib import suppress
+from functools import cache, cached_property
+from hashlib import blake2b
+from pathlib import Path
+
+from filelock import BaseFileLock, FileLock
+from numba import types
+from numba.core import serialize
+from numba.core.base import BaseContext
+from numba.core.caching import _Cache
+from numba.core.codegen import Codegen
+from numba.core.compiler import CompileResult
+from numba.core.dispatcher import Dispatcher
+from numba.core.typing import Signature
+
+from allocenv.jit.cache_key import entry_key, source_digest
+from allocenv.utils.io import write_atomically
+from allocenv.utils.paths import cache_folder
+from allocenv.utils.pause import paused
+
+CHECKSUM_BYTES = 16
+UNUSED_SECONDS = 30 * 24 * 3600.0  # entries that were not loaded for this long are removed
+QUIET_SECONDS = 2.0  # of compiling, before a message explains the delay
+
+_log = logging.getLogger("allocenv")
+
+
+class KernelCache(_Cache):  # type: ignore[misc]
+    """The cache of one kernel, with the interface that numba's dispatcher expects."""
+
+    def __init__(self, dispatcher: Dispatcher) -> None:
+        self._dispatcher = dispatcher
+        self._locks: list[BaseFileLock] = []
+
+    @property
+    def cache_path(self) -> str:
+        return str(cache_folder())
+
+    @property
+    def n_locks(self) -> int:
+        """The number of entries that this process is compiling. A recursive kernel can need several at once."""
+        return len(self._locks)
+
+    def load_overload(self, signature: Signature | tuple[types.Type, ...], target: BaseContext) -> CompileResult | None:
+        """Return the machine code for these argument types, or None if it must be compiled.
+
+        In that case the entry stays locked until `release_locks`, and other processes wait instead of compiling it too.
+        """
+        target.refresh()
+        path = self._entry_path(signature, target.codegen())
+        compiled = _load_entry(path, target)
+        if compiled is not None:
+            return compiled
+
+        lock = FileLock(path.with_suffix(".lock"))
+        try:
+            lock.acquire()
+        except (OSError, NotImplementedError):  # a read-only folder, or a file system without locks
+            return None
+
+        self._locks.append(lock)
+        return _load_entry(path, target)  # another process may have compiled it meanwhile
+
+    def save_overload(self, signature: Signature | tuple[types.Type, ...], compiled: CompileResult) -> None:
+        """Store the machine code for these argument types."""
+        if paused.seconds() > QUIET_SECONDS:
+            _warn_once(f"Compiling for this machine; later starts find it in {cache_folder()}.")
+        if compiled.library.has_dynamic_globals or compiled.lifted:  # it holds addresses of this process
+            return
+
+        path = self._entry_path(signature, compiled.codegen)
+        payload = serialize.dumps(compiled._reduce())
+        try:
+            write_atomically(path, _checksum(path, payload) + payload)
+        except OSError as error:
+            _warn_once(
+                f"Kernels are compiled at every start: {path.parent} cannot be written ({error.strerror}). "
+                "Set NUMBA_CACHE_DIR to a folder that can."
+            )
+        else:
+            _remove_unused_once(path.parent)
+
+    def release_locks(self, keep: int) -> None:
+        """Release all locks but the first `keep`."""
+        while len(self._locks) > keep:
+            lock = self._locks.pop()
+            with suppress(OSError):
+                os.unlink(lock.lock_file)
+            lock.release()
+
+    def enable(self) -> None: ...
+
+    def disable(self) -> None: ...
+
+    def flush(self) -> None: ...
+
+    @cached_property
+    def _source_digest(self) -> bytes:
+        return source_digest(self._dispatcher)
+
+    def _entry_path(self, signature: Signature | tuple[types.Type, ...], codegen: Codegen) -> Path:
+        argument_types = signature if isinstance(signature, tuple) else signature.args
+        key = entry_key(self._source_digest, argument_types, codegen)
+        return cache_folder() / f"{self._dispatcher.py_func.__name__}-{key}.kernel"
+
+
+def _load_entry(path: Path, target: BaseContext) -> CompileResult | None:
+    """Return the machine code of an entry, or None if it is missing or damaged."""
+    try:
+        content = path.read_bytes()
+    except OSError:
+        return None
+
+    # A flipped bit in machine code would unpickle without an error, and then run.
+    payload = content[CHECKSUM_BYTES:]
+    if content[:CHECKSUM_BYTES] != _checksum(path, payload):
+        _warn_once(f"Damaged kernels in {path.parent} are compiled again.")
+        return None
+
+    with suppress(OSError):  # the folder may be read-only
+        os.utime(path)
+    return CompileResult._rebuild(target, *pickle.loads(payload))
+
+
+def _checksum(path: Path, payload: bytes) -> bytes:
+    """Return the checksum of an entry. It covers the name, so that no entry passes for another."""
+    return blake2b(path.name.encode() + payload, digest_size=CHECKSUM_BYTES).digest()
+
+
+@cache
+def _remove_unused_once(folder: Path) -> None:
+    """Remove the entries that were not loaded for a month."""
+    oldest_kept = time.time() - UNUSED_SECONDS
+    for entry in os.scandir(folder):
+        with suppress(OSError):
+            if entry.stat().st_mtime < oldest_kept:
+                os.unlink(entry.path)
+
+
+@cache
+def _warn_once(message: str) -> None:
+    _log.warning(message)
