@@ -5,15 +5,16 @@ It suits policies that choose among compiled proposals: returns need no gradient
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Annotated, Any
 
 import numpy as np
 import torch
+from msgspec import Meta
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.base import Phase, Trainable
-from allocenv.agents.config import ConfigError, RunConfig, in_range
+from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.core import Array, Problem
 from allocenv.core.rollout import Policy
 from allocenv.core.spec import FitnessFunction
@@ -93,15 +94,14 @@ class EvolutionParams:
     `fitness` holds settings of the problem's fitness. Training steps are episodes.
     """
 
-    population: int = 16
-    step_size: float = 0.1
-    least_step_size: float = 0.02
+    population: Annotated[int, Meta(ge=4, le=10_000)] = 16
+    step_size: Annotated[float, Meta(ge=1e-9, le=1e6)] = 0.1
+    min_step_size: float = 0.02
     fitness: dict[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        in_range(self, "population", 4, 10_000)
-        in_range(self, "step_size", 1e-9, 1e6)
-        in_range(self, "least_step_size", 0, self.step_size)
+        if not 0 <= self.min_step_size <= self.step_size:
+            raise ValueError(f"Expected min_step_size from 0 to step_size, got {self.min_step_size}.")
 
 
 class EvolutionAgent(Trainable):
@@ -114,7 +114,7 @@ class EvolutionAgent(Trainable):
         self.config, self.problem, self.logger = config, problem, logger
         params = config.agent_params
         self.fitness = fitness_of(problem, config)
-        self.strategy = Strategy(self.fitness.start(), params.step_size, params.population, params.least_step_size)
+        self.strategy = Strategy(self.fitness.start(), params.step_size, params.population, params.min_step_size)
         self.recent: dict[str, float] = {}
 
     @property

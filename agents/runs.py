@@ -1,54 +1,114 @@
-"""Finding run folders, and telling seeds of one experiment from different experiments."""
+"""Finding run folders, and grouping the runs that are seeds of one experiment.
 
-from collections import Counter
+runs/<problem>/<agent>/<name>/
+    config.toml      the complete config
+    run.json         the manifest: the commit and versions of each session
+    results.json     every evaluation, and the baselines
+    checkpoints/     the best and the latest few
+    tensorboard/     the curves
+runs/<problem>/baselines-<hash>/     the baselines' curves, shared by all runs with the same validation instances
+"""
+
+import re
+from collections import Counter, defaultdict
 from collections.abc import Hashable, Sequence
 from pathlib import Path
 
-from allocenv.agents.config import without_seed
+CONFIG_FILE = "config.toml"
+MANIFEST_FILE = "run.json"
+RESULTS_FILE = "results.json"
+CHECKPOINTS_FOLDER = "checkpoints"
+TENSORBOARD_FOLDER = "tensorboard"
+BASELINES_FOLDER = "baselines"  # of a run that does not share them
+
+_SEED_SUFFIX = re.compile(r"-seed[0-9]+")
 
 
 def is_run(folder: Path) -> bool:
     """Return whether a training has written to this folder."""
-    return (folder / "config.toml").is_file() and ((folder / "run.json").exists() or (folder / "checkpoints").exists())
+    if not (folder / CONFIG_FILE).is_file():
+        return False
+    return (folder / MANIFEST_FILE).exists() or (folder / CHECKPOINTS_FOLDER).exists()
 
 
 def find_runs(folder: Path) -> list[Path]:
-    """Return the folder if it is a run, else all runs below it."""
+    """Return the folder if it is a run, and otherwise all runs below it."""
     if is_run(folder):
         return [folder]
-    return sorted(file.parent for file in folder.rglob("config.toml") if is_run(file.parent))
+    return sorted(file.parent for file in folder.rglob(CONFIG_FILE) if is_run(file.parent))
+
+
+def without_seed(name: str) -> str:
+    """Return the name or path of a run without its `-seedN`."""
+    return _SEED_SUFFIX.sub("", name)
 
 
 def group_seeds(recipes: Sequence[Hashable], seeds: Sequence[int], paths: Sequence[Path]) -> list[list[int]]:
-    """Return the indices of runs, grouped by recipe (`RunConfig.recipe`).
+    """Return the indices of the runs of each experiment. No group has a seed twice.
 
-    If a recipe has a seed twice, the experiment was repeated, perhaps with other code. Its runs are then grouped by
-    their folder and name too; no group has a seed twice.
+    Runs with the same recipe form one experiment. But if a recipe has a seed twice, it was repeated, perhaps with other
+    code. Its runs are then told apart by their paths too.
+
+    Args:
+        recipes: each run's `RunConfig.recipe`.
+        seeds: each run's seed.
+        paths: each run's folder.
     """
-    counts = Counter(zip(recipes, seeds, strict=True))
-    repeated = {recipe for (recipe, _), count in counts.items() if count > 1}
+    run_counts = Counter(zip(recipes, seeds, strict=True))
+    repeated_recipes = {recipe for (recipe, _), count in run_counts.items() if count > 1}
 
-    groups: dict[Hashable, list[int]] = {}
+    groups: defaultdict[Hashable, list[int]] = defaultdict(list)
     occurrences: Counter[Hashable] = Counter()
     for index, (recipe, seed, path) in enumerate(zip(recipes, seeds, paths, strict=True)):
-        experiment = (recipe, without_seed(str(path)) if recipe in repeated else None)
+        location = without_seed(str(path)) if recipe in repeated_recipes else None
+        experiment = (recipe, location)
+
+        # If even the paths are the same, the second run with a seed starts a second group.
         occurrences[experiment, seed] += 1
-        groups.setdefault((experiment, occurrences[experiment, seed]), []).append(index)
+        repetition = occurrences[experiment, seed]
+        groups[experiment, repetition].append(index)
+
     return list(groups.values())
 
 
 def group_names(groups: Sequence[Sequence[int]], names: Sequence[str], paths: Sequence[Path]) -> list[str]:
-    """Return a name for each group of runs; equal ones get the parts in which their paths differ, or else a number."""
-    names = [without_seed(names[first]) if others else names[first] for first, *others in groups]
-    paths = [paths[group[0]] for group in groups]
+    """Return a unique name for each group of runs.
+
+    Args:
+        groups: the result of `group_seeds`.
+        names: each run's name. A group is named after its first run, without the seed if it has several.
+        paths: each run's folder. Groups of the same name get the parts in which their paths differ, or else a number.
+    """
+    first_paths = [paths[group[0]] for group in groups]
+
+    base_names = []
+    for group in groups:
+        first_name = names[group[0]]
+        base_names.append(without_seed(first_name) if len(group) > 1 else first_name)
+
+    return _number_duplicates(_add_distinct_path_parts(base_names, first_paths))
+
+
+def _add_distinct_path_parts(names: Sequence[str], paths: Sequence[Path]) -> list[str]:
+    """Append to each name the parts of its path that not all paths with this name share."""
+    paths_by_name = defaultdict(list)
+    for name, path in zip(names, paths, strict=True):
+        paths_by_name[name].append(path)
 
     labels = []
     for name, path in zip(names, paths, strict=True):
-        rivals = [other for other_name, other in zip(names, paths, strict=True) if other_name == name]
-        own_parts = [part for part in path.parts if not all(part in rival.parts for rival in rivals)]
-        labels.append(f"{name} [{'/'.join(own_parts)}]" if own_parts else name)
+        shared_parts = set.intersection(*(set(other.parts) for other in paths_by_name[name]))
+        distinct_parts = [part for part in path.parts if part not in shared_parts]
+        labels.append(f"{name} [{'/'.join(distinct_parts)}]" if distinct_parts else name)
+    return labels
 
-    return [
-        f"{label} [{labels[: index + 1].count(label)}]" if labels.count(label) > 1 else label
-        for index, label in enumerate(labels)
-    ]
+
+def _number_duplicates(labels: Sequence[str]) -> list[str]:
+    """Append [1], [2], ... to the labels that occur more than once."""
+    occurrences: Counter[str] = Counter()
+    numbered_labels = []
+    for label in labels:
+        occurrences[label] += 1
+        is_duplicate = labels.count(label) > 1
+        numbered_labels.append(f"{label} [{occurrences[label]}]" if is_duplicate else label)
+    return numbered_labels

@@ -13,6 +13,7 @@ from stable_baselines3.common.logger import Logger
 from allocenv.agents.acting import Agent, Observations
 from allocenv.agents.base import Trainable, build_agent
 from allocenv.agents.config import RunConfig, format_assignments
+from allocenv.agents.config.renamed import upgrade_keys
 from allocenv.agents.pretrained.catalog import PRETRAINED_FOLDER
 from allocenv.agents.shapes import describe_problem_shapes, describe_shapes, shape_mismatch
 from allocenv.agents.training.checkpoint import read_checkpoint
@@ -66,7 +67,7 @@ class TrainedAgent(Agent):
         card_file = file.with_suffix(".json")
         card = read_verified(card_file)
         try:
-            values = dict(card["config"])
+            values = upgrade_keys(card["config"])
         except (ValueError, KeyError, TypeError) as error:
             raise InputError(str(card_file), "config", str(error), "a card of `allocenv export weights`") from None
 

@@ -15,7 +15,8 @@ from stable_baselines3.common.logger import Logger
 from stable_baselines3.common.utils import set_random_seed
 
 from allocenv.agents.base import Phase, Trainable
-from allocenv.agents.config import ConfigError, RunConfig, in_range
+from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.config.bounds import Coefficient, Size, UnitInterval
 from allocenv.agents.preassign.actor import PreassignActor
 from allocenv.agents.preassign.learner import Learner
 from allocenv.agents.preassign.network import PreassignNetwork
@@ -36,23 +37,20 @@ class PreassignParams:
     Training steps are episodes.
     """
 
-    width: int = 64
-    replay_rounds: int = 1_000
-    replay_draws: int = 20_000
-    learning_starts: int = 100  # rounds
-    batch_rounds: int = 32
-    batch_draws: int = 128
-    updates: int = 1  # per stage, after each decision of the batch
-    entropy: float = 0.01
-    tau: float = 0.005
-    tries: int = 1  # in evaluation: pre-assignments sampled per round, of which the best is used
+    width: Size = 64
+    replay_rounds: Size = 1_000
+    replay_draws: Size = 20_000
+    learning_starts: Size = 100  # rounds
+    batch_rounds: Size = 32
+    batch_draws: Size = 128
+    updates: Size = 1  # per stage, after each decision of the batch
+    entropy: Coefficient = 0.01
+    tau: UnitInterval = 0.005
+    tries: Size = 1  # in evaluation: pre-assignments sampled per round, of which the best is used
 
     def __post_init__(self) -> None:
-        for name in ("width", "replay_rounds", "replay_draws", "batch_rounds", "batch_draws", "updates", "tries"):
-            in_range(self, name, 1, 1e7)
-        in_range(self, "learning_starts", 1, self.replay_rounds)
-        in_range(self, "entropy", 0, 1e3)
-        in_range(self, "tau", 0, 1)
+        if self.learning_starts > self.replay_rounds:
+            raise ValueError(f"Expected learning_starts of at most replay_rounds, got {self.learning_starts}.")
 
 
 class PreassignAgent(Trainable):

@@ -11,7 +11,7 @@ from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
 from allocenv.agents.sb3.base import SB3Agent
 from allocenv.agents.sb3.off_policy import OffPolicyAgent
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
-from allocenv.agents.sb3.params import SetPPOParams, params_class
+from allocenv.agents.sb3.params import SetPPOParams, make_params_class
 from allocenv.utils.imports import import_subclass
 
 
@@ -53,4 +53,4 @@ def agent_for(path: str) -> type[SB3Agent]:
 @cache
 def _agent_class(algorithm: type[BaseAlgorithm]) -> type[SB3Agent]:
     base = OnPolicyAgent if issubclass(algorithm, OnPolicyAlgorithm) else OffPolicyAgent
-    return type(f"{algorithm.__name__}Agent", (base,), {"algorithm": algorithm, "Params": params_class(algorithm)})
+    return type(f"{algorithm.__name__}Agent", (base,), {"algorithm": algorithm, "Params": make_params_class(algorithm)})

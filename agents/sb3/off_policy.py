@@ -11,7 +11,7 @@ from allocenv.core import Array, Problem
 
 
 class OffPolicyAgent(SB3Agent):
-    """Off-policy algorithm such as DQN: a unit alternates steps and updates for `unit_steps` steps."""
+    """Off-policy algorithm such as DQN: a unit alternates steps and updates for `steps_per_iteration` steps."""
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
         super().__init__(config, problem, logger)
@@ -28,7 +28,7 @@ class OffPolicyAgent(SB3Agent):
 
     def run_iteration(self) -> None:
         model = self.model
-        end = min(model.num_timesteps + self.config.agent_params.unit_steps, self.config.train.total_steps)
+        end = min(model.num_timesteps + self.config.agent_params.steps_per_iteration, self.config.train.total_steps)
         while model.num_timesteps < end:
             rollout = model.collect_rollouts(
                 self.env,

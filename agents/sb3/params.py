@@ -1,135 +1,168 @@
-"""The table [agent_params] of Stable-Baselines3 algorithms."""
+"""The table [agent_params] of Stable-Baselines3's algorithms."""
 
 import inspect
 from dataclasses import asdict, dataclass, field, make_dataclass
-from typing import Any
+from typing import Annotated, Any, TypeAlias
 
+from msgspec import Meta
 from sb3_contrib import MaskablePPO
 from stable_baselines3 import PPO
+from stable_baselines3.common.base_class import BaseAlgorithm
 from stable_baselines3.common.off_policy_algorithm import OffPolicyAlgorithm
 
-from allocenv.agents.config import in_range
+from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
 
-WIDTH = 64
-BUFFER_SIZE = 50_000  # SB3's million observations of a cluster would take 60 GB
-UNIT_STEPS = 1_000  # of an off-policy algorithm, between two chances to evaluate or save the run
+DEFAULT_WIDTH = 64
+DEFAULT_BUFFER_SIZE = 50_000  # SB3's default, a million observations, would take 60 GB for a cluster
+DEFAULT_STEPS_PER_ITERATION = 1_000  # of an off-policy algorithm, between two chances to evaluate or save the run
 
-# Arguments of an algorithm that other parts of a config determine, or that `train` has no use for.
-_RESERVED = {"self", "policy", "env", "learning_rate", "policy_kwargs", "seed", "device", "verbose", "tensorboard_log"}
-_RANGES: dict[str, tuple[float, float]] = {
-    "n_steps": (1, 1e6),
-    "batch_size": (2, 1e7),
-    "n_epochs": (1, 1e4),
-    "width": (1, 1e4),
-    "gamma": (0, 1),
-    "gae_lambda": (0, 1),
-    "clip_range": (1e-9, 1e3),
-    "ent_coef": (0, 1e3),
-    "vf_coef": (0, 1e3),
-    "max_grad_norm": (1e-9, 1e9),
-    "target_kl": (1e-9, 1e3),
-    "buffer_size": (1, 1e8),
-    "learning_starts": (0, 1e9),
-    "tau": (0, 1),
-    "train_freq": (1, 1e6),
-    "gradient_steps": (-1, 1e6),  # -1: as many as steps were taken
-    "target_update_interval": (1, 1e9),
-    "exploration_fraction": (0, 1),
-    "exploration_final_eps": (0, 1),
-    "unit_steps": (1, 1e7),
+_Width: TypeAlias = Annotated[int, Meta(ge=1, le=10_000)]
+_RolloutLength: TypeAlias = Annotated[int, Meta(ge=1, le=1_000_000)]
+_BatchSize: TypeAlias = Annotated[int, Meta(ge=2, le=10_000_000)]
+_EpochCount: TypeAlias = Annotated[int, Meta(ge=1, le=10_000)]
+_GradientNorm: TypeAlias = Annotated[float, Meta(ge=1e-9, le=1e9)]
+
+#: The types and ranges of well-known arguments, in whichever algorithm they occur.
+_ARGUMENT_TYPES: dict[str, object] = {
+    "n_steps": _RolloutLength,
+    "batch_size": _BatchSize,
+    "n_epochs": _EpochCount,
+    "width": _Width,
+    "gamma": UnitInterval,
+    "gae_lambda": UnitInterval,
+    "clip_range": Threshold,
+    "ent_coef": Coefficient,
+    "vf_coef": Coefficient,
+    "max_grad_norm": _GradientNorm,
+    "target_kl": Threshold,
+    "buffer_size": Annotated[int, Meta(ge=1, le=10**8)],
+    "learning_starts": Annotated[int, Meta(ge=0, le=10**9)],
+    "tau": UnitInterval,
+    "train_freq": Annotated[int, Meta(ge=1, le=10**6)],
+    "gradient_steps": Annotated[int, Meta(ge=-1, le=10**6)],  # -1: one for each step that was collected
+    "target_update_interval": Annotated[int, Meta(ge=1, le=10**9)],
+    "exploration_fraction": UnitInterval,
+    "exploration_final_eps": UnitInterval,
 }
 
+#: The type of an argument about which nothing is known.
+_AnyValue: TypeAlias = bool | int | float | str | dict[str, Any] | tuple[int | float, ...] | None
 
-def expect_ranges(params: object) -> None:
-    """Raise ValueError if a field listed in `_RANGES` is out of range."""
-    for name, (low, high) in _RANGES.items():
-        if isinstance(getattr(params, name, None), int | float):
-            in_range(params, name, low, high)
+#: Arguments that other parts of a config determine, or that `train` has no use for.
+_RESERVED_ARGUMENTS = frozenset(
+    ["self", "policy", "env", "learning_rate", "policy_kwargs", "seed", "device", "verbose", "tensorboard_log"]
+)
 
 
 @dataclass(frozen=True)
 class PPOParams:
-    """PPO hyperparameters under SB3's names; `width` is that of the network."""
+    """PPO's hyperparameters under SB3's names, and the `width` of the network's hidden layers."""
 
-    n_steps: int = 128
-    batch_size: int = 256
-    n_epochs: int = 4
-    gamma: float = 0.99
-    gae_lambda: float = 0.95
-    clip_range: float = 0.2
+    n_steps: _RolloutLength = 128
+    batch_size: _BatchSize = 256
+    n_epochs: _EpochCount = 4
+    gamma: UnitInterval = 0.99
+    gae_lambda: UnitInterval = 0.95
+    clip_range: Threshold = 0.2
     normalize_advantage: bool = True
-    ent_coef: float = 0.0
-    vf_coef: float = 0.5
-    max_grad_norm: float = 0.5
-    target_kl: float | None = None
-    width: int = WIDTH
-
-    def __post_init__(self) -> None:
-        expect_ranges(self)
+    ent_coef: Coefficient = 0.0
+    vf_coef: Coefficient = 0.5
+    max_grad_norm: _GradientNorm = 0.5
+    target_kl: Threshold | None = None
+    width: _Width = DEFAULT_WIDTH
 
 
 @dataclass(frozen=True)
 class PolicyParams:
-    """Choice of the network: by default a set policy of this `width`.
+    """The choice of network. The default is a set policy; see `policies.py`.
 
     Args:
+        width: the units of each hidden layer.
         policy: an SB3 policy class as `module:Class`, or one of SB3's aliases, such as `MultiInputPolicy`.
-        policy_kwargs: its arguments; classes among them are written as `module:Class`.
+        policy_kwargs: its arguments. Classes among them are written as `module:Class`.
     """
 
-    width: int = WIDTH
+    width: _Width = DEFAULT_WIDTH
     policy: str | None = None
     policy_kwargs: dict[str, Any] = field(default_factory=dict)
-
-    def __post_init__(self) -> None:
-        expect_ranges(self)
 
 
 @dataclass(frozen=True)
 class SetPPOParams(PolicyParams, PPOParams):
-    """Hyperparameters of the agents `ppo` and `maskable_ppo`."""
+    """The hyperparameters of the agents `ppo` and `maskable_ppo`."""
 
 
-def algorithm_parameters(algorithm: type) -> dict[str, inspect.Parameter]:
-    """Return the arguments that a config can pass to an algorithm, including those it passes on by `**kwargs`.
+def is_from_sb3(definition: object) -> bool:
+    """Return whether a class or function is part of Stable-Baselines3 or sb3-contrib, rather than a user's."""
+    return definition.__module__.startswith(("stable_baselines3.", "sb3_contrib."))
 
-    Where PPO or MaskablePPO declares an argument, the default is that of `PPOParams`. A subclass then differs from the
-    built-in agent only in what it changes itself.
-    """
+
+def algorithm_parameters(algorithm: type[BaseAlgorithm]) -> dict[str, inspect.Parameter]:
+    """Return the arguments that a config can pass to an algorithm, including those it forwards as `**kwargs`."""
     parameters: dict[str, inspect.Parameter] = {}
-    for owner in algorithm.__mro__:
-        if "__init__" not in vars(owner):
+
+    for ancestor in algorithm.__mro__:
+        constructor = vars(ancestor).get("__init__")
+        if constructor is None:
             continue
 
-        defaults = asdict(PPOParams()) if owner in (PPO, MaskablePPO) else {}
-        if owner.__module__.startswith(("stable_baselines3.", "sb3_contrib.")):
-            defaults["buffer_size"] = BUFFER_SIZE
+        declared_parameters = inspect.signature(constructor).parameters.values()
+        defaults = _replaced_defaults(ancestor)
+        for parameter in declared_parameters:
+            if _is_configurable(parameter) and parameter.name not in parameters:
+                default = defaults.get(parameter.name, parameter.default)
+                parameters[parameter.name] = parameter.replace(default=default)
 
-        signature = inspect.signature(vars(owner)["__init__"]).parameters
-        for name, parameter in signature.items():
-            is_variadic = parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
-            if not (is_variadic or name in _RESERVED or name.startswith("_")):
-                parameters.setdefault(name, parameter.replace(default=defaults.get(name, parameter.default)))
-
-        if not any(parameter.kind is parameter.VAR_KEYWORD for parameter in signature.values()):
+        forwards_kwargs = any(parameter.kind is parameter.VAR_KEYWORD for parameter in declared_parameters)
+        if not forwards_kwargs:
             break
 
     return parameters
 
 
-def params_class(algorithm: type) -> type[PolicyParams]:
-    """Return a dataclass with a field for each argument of the algorithm."""
-    fields = [(name, *_type_and_default(parameter)) for name, parameter in algorithm_parameters(algorithm).items()]
+def make_params_class(algorithm: type[BaseAlgorithm]) -> type[PolicyParams]:
+    """Return a dataclass for [agent_params] with a field for each argument of the algorithm."""
+    fields = [_field_for(parameter) for parameter in algorithm_parameters(algorithm).values()]
     if issubclass(algorithm, OffPolicyAlgorithm):
-        fields.append(("unit_steps", int, UNIT_STEPS))
+        fields.append(("steps_per_iteration", Size, DEFAULT_STEPS_PER_ITERATION))
+
     return make_dataclass(f"{algorithm.__name__}Params", fields, bases=(PolicyParams,), frozen=True)
 
 
-def _type_and_default(parameter: inspect.Parameter) -> tuple[Any, Any]:
-    """Return the type and the default of an argument in a config; a default of None leaves it to the algorithm."""
+def _is_configurable(parameter: inspect.Parameter) -> bool:
+    is_variadic = parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
+    is_private = parameter.name.startswith("_")
+    return not (is_variadic or is_private or parameter.name in _RESERVED_ARGUMENTS)
+
+
+def _replaced_defaults(algorithm: type) -> dict[str, Any]:
+    """Return the defaults that allocenv uses instead of those in this class's constructor.
+
+    PPO and MaskablePPO get those of `PPOParams`, so that a user's subclass differs from the built-in agent only in what
+    it changes itself.
+    """
+    defaults = {}
+    if algorithm in (PPO, MaskablePPO):
+        defaults.update(asdict(PPOParams()))
+    if is_from_sb3(algorithm):
+        defaults["buffer_size"] = DEFAULT_BUFFER_SIZE
+    return defaults
+
+
+def _field_for(parameter: inspect.Parameter) -> tuple[str, Any, Any]:
+    """Return the name, type and default of an argument's field. A value of None is not passed to the algorithm."""
+    name = parameter.name
     default = parameter.default
-    if not isinstance(default, bool | int | float | str):
-        return bool | int | float | str | dict[str, Any] | tuple[float, ...] | None, None
-    if type(default) is int and parameter.annotation not in (int, "int"):  # such as `weight=1`
-        return int | float, default
-    return type(default), default
+
+    if isinstance(default, bool | str):
+        return name, type(default), default
+
+    if isinstance(default, int | float):
+        # A user who writes `weight=1` without an annotation may well mean a float.
+        may_be_float = isinstance(default, int) and parameter.annotation not in (int, "int")
+        number_type = int | float if may_be_float else type(default)
+        return name, _ARGUMENT_TYPES.get(name, number_type), default
+
+    if name in _ARGUMENT_TYPES:
+        return name, _ARGUMENT_TYPES[name] | None, None  # type: ignore[operator]
+    return name, _AnyValue, None

@@ -10,7 +10,7 @@ from stable_baselines3.common.policies import ActorCriticPolicy, BasePolicy
 from stable_baselines3.dqn.policies import DQNPolicy
 from torch import nn, optim
 
-from allocenv.agents.sb3.params import WIDTH, PolicyParams
+from allocenv.agents.sb3.params import DEFAULT_WIDTH, PolicyParams
 from allocenv.agents.sb3.policies import SetPolicy, SetQPolicy, SetQuantilePolicy
 from allocenv.utils.imports import import_subclass, is_import_path
 
@@ -35,7 +35,7 @@ def choose_policy(algorithm: type[BaseAlgorithm], params: PolicyParams) -> tuple
     is_set_policy = issubclass(policy_class, tuple(SET_POLICIES.values()))
     if is_set_policy or "width" in inspect.signature(policy_class).parameters:
         return policy_class, {"width": params.width, **arguments}
-    if params.width != WIDTH:
+    if params.width != DEFAULT_WIDTH:
         raise ValueError(
             f"agent_params.width: found {params.width}, but {policy_class.__name__} takes no width. "
             "Leave it out, and set the size in agent_params.policy_kwargs."

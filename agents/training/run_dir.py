@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from allocenv.agents.config import ConfigError, RunConfig, read_toml
+from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.config.toml import read_toml
 from allocenv.agents.training.checkpoint import _STATE, CheckpointError, Checkpoints, _is_best, _possibly_best
 from allocenv.agents.training.validation import OBJECTIVE
 from allocenv.utils.checksums import read_verified, with_checksum

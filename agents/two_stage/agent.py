@@ -28,6 +28,7 @@ from torch.nn.functional import cross_entropy, mse_loss
 from allocenv.agents.acting import Agent
 from allocenv.agents.base import Phase
 from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, ForwardPass, Widths
@@ -288,11 +289,11 @@ class TwoStageParams(PPOParams):
     built with `network_kwargs`, and with `width` and `n_queries` if it has such arguments.
     """
 
-    gamma: float = 1.0  # episodes are short and their return is the objective
-    clip_range: float = 0.1
-    vf_coef: float = 0.02  # values are in units of reward, up to dozens
-    target_kl: float | None = 0.02
-    n_queries: int = 8
+    gamma: UnitInterval = 1.0  # episodes are short and their return is the objective
+    clip_range: Threshold = 0.1
+    vf_coef: Coefficient = 0.02  # values are in units of reward, up to dozens
+    target_kl: Threshold | None = 0.02
+    n_queries: Size = 8
     network: str | None = None
     network_kwargs: dict[str, Any] = field(default_factory=dict)
     macro_credit: bool = True
@@ -300,15 +301,12 @@ class TwoStageParams(PPOParams):
     imitation_rows: int = 32
     imitation_epochs: int = 1
     imitation_batch_size: int = 32
-    imitation_rollin_prob: float = 0.5
+    imitation_rollin_prob: UnitInterval = 0.5
     imitation_learning_rate: float = 1e-3
     imitation_value_weight: float = 0.005
     imitation_variants: tuple[dict[str, Any], ...] = ()
 
     def __post_init__(self) -> None:
-        super().__post_init__()
-        if self.n_queries < 1:
-            raise ValueError(f"Expected n_queries >= 1, got {self.n_queries}.")
         _ = self.imitation  # validates the imitation settings
 
     @property

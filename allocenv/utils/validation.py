@@ -24,7 +24,7 @@ _TYPES_IN_WORDS = {
 }
 
 
-def convert(data: Any, target: type[T], source: str, prefix: str = "") -> T:
+def convert(data: Any, target: type[T], source: str, prefix: str = "", error_class: type[InputError] = InputError) -> T:
     """Return the data as the target type, checked by msgspec. Unknown keys are left for the caller to check.
 
     Args:
@@ -32,6 +32,7 @@ def convert(data: Any, target: type[T], source: str, prefix: str = "") -> T:
         target: a dataclass or any other type that msgspec supports. `Annotated[int, msgspec.Meta(ge=1)]` adds a range.
         source: the name of the file, for errors.
         prefix: the place of `data` within the file, such as `train`.
+        error_class: the subclass of InputError to raise.
 
     Raises:
         InputError: a field is missing, has the wrong type or is out of range.
@@ -39,23 +40,24 @@ def convert(data: Any, target: type[T], source: str, prefix: str = "") -> T:
     try:
         return msgspec.convert(data, target)
     except msgspec.ValidationError as error:
-        raise _input_error(str(error), data, source, prefix) from None
+        field, value, expected = _explain(str(error), data, prefix)
+        raise error_class(source, field, value, expected) from None
 
 
-def _input_error(message: str, data: Any, source: str, prefix: str) -> InputError:
-    """Reword a message of msgspec, such as "Expected `int` >= 1, got `str` - at `$.rows[0].seed`"."""
+def _explain(message: str, data: Any, prefix: str) -> tuple[str, Any, str]:
+    """Return the field, its value and what was expected, from a message such as "Expected `int` - at `$.seed`"."""
     parts = _MESSAGE.fullmatch(message)
     assert parts is not None  # the pattern matches any text
     path = parts["path"] or ""
 
     missing = _MISSING_FIELD.fullmatch(parts["problem"])
     if missing:
-        return InputError(source, f"{prefix}{path}.{missing['key']}".lstrip("."), None, "a value")
+        return f"{prefix}{path}.{missing['key']}".lstrip("."), None, "a value"
 
     expected = parts["problem"].removeprefix("Expected ").partition(", got ")[0]
     expected = _TYPE_NAME.sub(_type_in_words, expected)
     field = f"{prefix}{path}".lstrip(".") or "content"
-    return InputError(source, field, _value_at(data, path), expected)
+    return field, _value_at(data, path), expected
 
 
 def _type_in_words(match: re.Match[str]) -> str:

@@ -19,8 +19,20 @@ PARAMS = {
     "sb3_contrib:TRPO": {"n_steps": 8, "batch_size": 16, "width": 8},
     "sb3_contrib:RecurrentPPO": {"n_steps": 8, "batch_size": 16, "policy_kwargs": {"lstm_hidden_size": 4}},
     "stable_baselines3:A2C": {"n_steps": 8, "width": 8},
-    "stable_baselines3:DQN": {"learning_starts": 8, "buffer_size": 64, "batch_size": 8, "unit_steps": 16, "width": 8},
-    "sb3_contrib:QRDQN": {"learning_starts": 8, "buffer_size": 64, "batch_size": 8, "unit_steps": 16, "width": 8},
+    "stable_baselines3:DQN": {
+        "learning_starts": 8,
+        "buffer_size": 64,
+        "batch_size": 8,
+        "steps_per_iteration": 16,
+        "width": 8,
+    },
+    "sb3_contrib:QRDQN": {
+        "learning_starts": 8,
+        "buffer_size": 64,
+        "batch_size": 8,
+        "steps_per_iteration": 16,
+        "width": 8,
+    },
 }
 
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from allocenv.agents.config import ConfigError, RunConfig, TrainConfig
+from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, format_assignments, parse_assignments
+from allocenv.agents.config.renamed import RENAMED_KEYS
 from allocenv.utils.errors import InputError
 
 TEXT = """
@@ -66,13 +67,13 @@ def test_overrides_are_toml_values_or_else_strings(file):
         ("sed=1", r"sed: .*did you mean `seed`"),
         ("agent=pop", r"agent: found 'pop', expected one of .*did you mean `ppo`"),
         ("problem=vn", r"problem: found 'vn', expected one of .*vm"),
-        ("train.n_envs=many", r"train.n_envs: found 'many', expected an integer"),
-        ("train.n_envs=true", r"train.n_envs: found True, expected an integer"),
-        ("train.n_envs=1.5", r"train.n_envs: found 1.5, expected an integer"),
+        ("train.n_envs=many", r"train.n_envs: found 'many', expected a whole number"),
+        ("train.n_envs=true", r"train.n_envs: found True, expected a whole number"),
+        ("train.n_envs=1.5", r"train.n_envs: found 1.5, expected a whole number"),
         ("train.learning_rate='x'", r"train.learning_rate: found 'x', expected a number"),
         ("train.learning_rate_decay=1", r"expected true or false"),
         ("params.goal='x'", r"params.goal: found 'x', expected a number"),
-        ("train.n_envs=0", r"train: .* n_envs from 1 to .*, got 0"),
+        ("train.n_envs=0", r"train.n_envs: found 0, expected a whole number >= 1"),
         ("train=3", r"train: found 3, expected a table"),
         ("name='../up'", r"name: .*names a folder"),
         ("nothing", r"--set: nothing: .*key=value"),
@@ -100,18 +101,22 @@ def test_a_file_that_is_no_toml_is_named(tmp_path):
 @pytest.mark.parametrize(
     ("agent", "override", "message"),
     [
-        ("ppo", "agent_params.n_steps=0", r"n_steps from 1 to .*, got 0"),
-        ("ppo", "agent_params.gamma=1.5", r"gamma from 0 to 1, got 1.5"),
-        ("ppo", "agent_params.gamma=nan", r"gamma from 0 to 1, got nan"),
-        ("two_stage", "agent_params.n_queries=0", r"n_queries >= 1, got 0"),
-        ("two_stage", "agent_params.imitation_rollin_prob=2.0", r"wander in \[0, 1\]"),
+        ("ppo", "agent_params.n_steps=0", r"agent_params.n_steps: found 0, expected a whole number >= 1"),
+        ("ppo", "agent_params.gamma=1.5", r"agent_params.gamma: found 1.5, expected a number <= 1"),
+        ("ppo", "agent_params.gamma=nan", r"agent_params.gamma: found nan, expected a number >= 0"),
+        ("two_stage", "agent_params.n_queries=0", r"agent_params.n_queries: found 0, expected a whole number >= 1"),
+        (
+            "two_stage",
+            "agent_params.imitation_rollin_prob=2.0",
+            r"imitation_rollin_prob: found 2.0, expected a number <= 1",
+        ),
         (
             "two_stage",
             "agent_params.imitation_variants=[3]",
-            r"agent_params.imitation_variants: found \[3\], expected a list",
+            r"agent_params.imitation_variants\[0\]: found 3, expected a table",
         ),
         ("ppo", "train.device='abacus'", r"device such as cpu"),
-        ("ppo", "seed=-1", r"seed: found -1, expected an integer from 0"),
+        ("ppo", "seed=-1", r"seed: found -1, expected a whole number from 0"),
         ("ppo", "params.source=3", r"params.source: found 3, expected a string"),
         ("ppo", "params.goal=inf", r"finite goal"),
     ],
@@ -136,3 +141,33 @@ def test_whatever_is_in_a_lesson_reads_back_equal(tmp_path):
 def test_a_file_that_is_not_there_is_one_line(tmp_path):
     with pytest.raises(InputError, match=r"missing.toml: file: found 'No such file"):
         RunConfig.load(tmp_path / "missing.toml")
+
+
+@pytest.mark.parametrize(("old_key", "new_key"), RENAMED_KEYS.items())
+def test_an_old_key_names_the_new_one(file, old_key, new_key):
+    message = rf"{old_key}: found .*, expected `{new_key}`, the new name of this key"
+    with pytest.raises(ConfigError, match=message):
+        RunConfig.load(file, [f"{old_key}=1"])
+
+    file.write_text(f'problem = "vm"\nagent = "ppo"\n{old_key} = 1')
+    with pytest.raises(ConfigError, match=message):
+        RunConfig.load(file)
+
+    file.write_text(f'{TEXT}[search]\n"{old_key}" = {{ choices = [1, 2] }}')
+    with pytest.raises(ConfigError, match=f"search.{message}"):
+        RunConfig.load(file)
+
+
+def test_the_config_of_an_older_run_is_read_with_its_old_keys(tmp_path):
+    path = tmp_path / "config.toml"
+    path.write_text('problem = "vm"\nagent = "two_stage"\n[agent_params]\nimitation_wander = 0.25\nlessons = [{}]')
+    (tmp_path / "run.json").write_text("{}")
+
+    params = RunConfig.load(path).agent_params
+    assert params.imitation_rollin_prob == 0.25
+    assert params.imitation_variants == ({},)
+
+
+def test_assignments_read_back_equal():
+    values = {"text": 'a "b"\n', "numbers": [1, 2.5, float("inf")], "flag": True, "table": {"a b": [1]}}
+    assert parse_assignments(format_assignments(values)) == values

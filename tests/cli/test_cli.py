@@ -266,7 +266,7 @@ def test_an_evaluation_animates_its_best_plan(cli, tmp_path):
         (("vm", "--against", ",", "--limit", 1), "or all; got none"),
         (("vm", "--agent", "nowhere", "--limit", 1), "nowhere: expected a run folder"),
         (("vm", "--set", "foo=1"), "--set: params.foo: found 1, expected a key in [params] among"),
-        (("vm", "--set", "n_pms=many"), "--set: params.n_pms: found 'many', expected an integer"),
+        (("vm", "--set", "n_pms=many"), "--set: params.n_pms: found 'many', expected a whole number"),
         (("vm", "--set", "n_pms"), "key=value"),
         (("vm", "--set", "source=3"), "--set: params.source: found 3"),
         (("vm", "--set", "objective=cpu"), "Expected an objective such as"),

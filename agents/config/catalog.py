@@ -1,0 +1,55 @@
+"""The built-in configs, such as `vm/two_stage`: the files in the folder `configs`."""
+
+import os
+from difflib import get_close_matches
+from pathlib import Path
+
+from allocenv.agents.config.toml import read_toml
+from allocenv.utils.errors import InputError
+
+# `configs` lies beside `agents`, both in the repository and in the installed package.
+CONFIG_FOLDER = Path(__file__).resolve().parents[2] / "configs"
+
+
+def config_names() -> list[str]:
+    """Return the names of all built-in configs."""
+    return sorted(f"{path.parent.name}/{path.stem}" for path in CONFIG_FOLDER.glob("*/*.toml"))
+
+
+def configs_for_problem(problem: str) -> dict[str, str]:
+    """Return the name of each built-in config of a problem, and the agent that it trains."""
+    agent_by_config = {}
+    for name in config_names():
+        tables = read_toml(find_config(name))
+        if tables.get("problem") == problem:
+            agent_by_config[name] = tables["agent"]
+    return agent_by_config
+
+
+def find_config(config: str | os.PathLike[str]) -> Path:
+    """Return the file of a config, given as a path or as the name of a built-in config.
+
+    Raises:
+        InputError: neither exists. The message suggests similar names.
+    """
+    path = Path(config)
+    if path.is_file():
+        return path
+
+    if path.as_posix() in config_names():
+        return CONFIG_FOLDER / f"{path.as_posix()}.toml"
+
+    raise InputError(str(config), "file", "No such file", f"a TOML file or a built-in config ({_suggestion(path)})")
+
+
+def _suggestion(path: Path) -> str:
+    """Return a hint at the built-in configs that the user may have meant."""
+    names = config_names()
+    name = path.with_suffix("").as_posix().removeprefix("configs/")
+    if name in names:
+        return f"nearest: {name}"
+
+    similar_names = get_close_matches(name, names, n=3)
+    if similar_names:
+        return f"nearest: {', '.join(similar_names)}"
+    return "`allocenv list` names them"

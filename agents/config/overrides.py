@@ -1,0 +1,88 @@
+"""Changes to a config: `--set key=value` on the command line, or a dictionary in Python.
+
+A dotted key such as `train.learning_rate` names an entry of a nested table.
+"""
+
+import os
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import numpy as np
+
+from allocenv.agents.config.errors import ConfigError
+from allocenv.agents.config.toml import format_value, parse_value
+from allocenv.utils.imports import import_path
+
+
+def parse_assignments(assignments: Iterable[str]) -> dict[str, Any]:
+    """Return the values of texts `key=value` by key. A value that is not a TOML literal is taken as a string.
+
+    Raises:
+        ConfigError: a text has no key or no equals sign.
+    """
+    values = {}
+    for assignment in assignments:
+        key, equals_sign, literal = assignment.partition("=")
+        key = key.strip()
+        if not equals_sign or not key:
+            raise ConfigError("--set", assignment, assignment, "key=value, for example train.learning_rate=1e-4")
+
+        try:
+            values[key] = parse_value(literal)
+        except ValueError:
+            values[key] = literal.strip()
+    return values
+
+
+def format_assignments(values: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return a text `key=value` for each entry; the inverse of `parse_assignments`."""
+    return tuple(f"{key}={format_value(value)}" for key, value in values.items())
+
+
+def apply_override(tables: dict[str, Any], dotted_key: str, value: object) -> None:
+    """Set one entry of a config in place. A dictionary for a whole table, such as `train`, is merged into it.
+
+    Raises:
+        ConfigError: the key leads through an entry that is not a table.
+    """
+    *parent_keys, key = dotted_key.split(".")
+
+    table = tables
+    for parent_key in parent_keys:
+        table = table.setdefault(parent_key, {})
+        if not isinstance(table, dict):
+            raise ConfigError("--set", dotted_key, table, f"`{parent_key}` to be a table")
+
+    is_top_level_table = not parent_keys and isinstance(table.get(key), dict)
+    if is_top_level_table and isinstance(value, dict):
+        table[key] = table[key] | value
+    else:
+        table[key] = value
+
+
+def to_plain(value: object) -> Any:
+    """Return a copy of a Python value as a config file would state it: a class as `module:Class`, a path as text."""
+    if isinstance(value, Mapping):
+        return {key: to_plain(entry) for key, entry in value.items()}
+    if type(value) is list:
+        return [to_plain(item) for item in value]
+    if type(value) is tuple:  # a NamedTuple is an object, and stays as it is
+        return tuple(to_plain(item) for item in value)
+    if isinstance(value, type):
+        return import_path(value)
+    if isinstance(value, os.PathLike):
+        return os.fspath(value)
+    if isinstance(value, np.generic):
+        return value.item()
+    return value
+
+
+def flatten_tables(tables: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
+    """Return the entries of nested tables by dotted key, except those that are None."""
+    entries = {}
+    for key, value in tables.items():
+        if isinstance(value, Mapping):
+            entries.update(flatten_tables(value, f"{prefix}{key}."))
+        elif value is not None:
+            entries[f"{prefix}{key}"] = value
+    return entries

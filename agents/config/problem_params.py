@@ -1,0 +1,85 @@
+"""The table [params] of a config: the arguments of its problem.
+
+From Python, some parameters also take objects that no file can state, such as a trace for `source`. These are passed
+on unchecked, and the problem validates them.
+"""
+
+import operator
+from collections.abc import Mapping
+from datetime import date, time
+from functools import reduce
+from types import NoneType, UnionType
+from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
+
+from allocenv.agents.config.errors import ConfigError
+from allocenv.agents.config.overrides import to_plain
+from allocenv.agents.config.tables import read_value, validate_keys
+from allocenv.core import Problem
+from allocenv.problems.registry import PROBLEMS
+
+_PLAIN_TYPES = (NoneType, bool, int, float, str, date, time, list, tuple, dict)
+
+
+def build_problem(name: str, params: Mapping[str, Any], source: str) -> Problem:
+    """Return a problem with these parameters.
+
+    Args:
+        name: a registered problem, or `module:Class`.
+        params: the parameters that differ from the problem's defaults.
+        source: where the parameters come from, for errors.
+
+    Raises:
+        ConfigError: a parameter is unknown or invalid.
+    """
+    problem_class = PROBLEMS.find(name)
+    checked_params = read_problem_params(to_plain(params), problem_class, source)
+
+    try:
+        return problem_class(**checked_params)
+    except (TypeError, ValueError) as error:
+        raise ConfigError(source, "params", dict(params), f"parameters of {name} ({error})") from error
+
+
+def read_problem_params(
+    params: Mapping[str, Any], problem_class: type[Problem], source: str, table_name: str = "params"
+) -> dict[str, Any]:
+    """Return the given parameters as the types of the problem's fields, without adding its defaults.
+
+    Raises:
+        ConfigError: a key is unknown, or a value has the wrong type.
+    """
+    validate_keys(params, problem_class, source, table_name)
+    type_hints = get_type_hints(problem_class)
+    return {key: _read_param(value, type_hints[key], source, f"{table_name}.{key}") for key, value in params.items()}
+
+
+def _read_param(value: object, type_hint: Any, source: str, dotted_key: str) -> object:
+    is_union = get_origin(type_hint) in (Union, UnionType)
+    alternatives = get_args(type_hint) if is_union else (type_hint,)
+    plain_types = [alternative for alternative in alternatives if _is_plain_type(alternative)]
+    object_types = [alternative for alternative in alternatives if alternative not in plain_types]
+
+    if object_types and type(value) not in _PLAIN_TYPES:
+        return value
+
+    takes_tuple_of_objects = any(get_origin(object_type) is tuple for object_type in object_types)
+    if takes_tuple_of_objects and isinstance(value, list | tuple):
+        holds_only_objects = all(type(item) not in _PLAIN_TYPES for item in value)
+        if holds_only_objects:
+            return tuple(value)
+
+    if not plain_types:
+        raise ConfigError(source, dotted_key, value, f"{type_hint}, which can only be passed from Python")
+    return read_value(value, reduce(operator.or_, plain_types), source, dotted_key)
+
+
+def _is_plain_type(type_hint: Any) -> bool:
+    """Return whether a config file can state the values of a type."""
+    origin = get_origin(type_hint)
+    if origin is None:
+        return type_hint in (*_PLAIN_TYPES, Any, Ellipsis)
+    if origin is Literal:
+        return True
+
+    is_container = origin in (list, tuple, dict, Union, UnionType)
+    return is_container and all(_is_plain_type(argument) for argument in get_args(type_hint))

@@ -1,0 +1,58 @@
+"""Config keys that have been renamed.
+
+In what a user writes, an old key is an error that names the new one. In run folders and model cards, which allocenv
+wrote itself, it is translated, so that older agents still load.
+"""
+
+import copy
+from collections.abc import Mapping
+from typing import Any
+
+from allocenv.agents.config.errors import ConfigError
+
+#: The old and the new dotted key, both in the same table. A renamed table comes before the keys inside it.
+RENAMED_KEYS = {
+    "agent_params.lessons": "agent_params.imitation_variants",
+    "agent_params.imitation_wander": "agent_params.imitation_rollin_prob",
+    "agent_params.course": "agent_params.fitness",
+    "agent_params.least_step_size": "agent_params.min_step_size",
+    "agent_params.unit_steps": "agent_params.steps_per_iteration",
+}
+
+
+def reject_renamed_keys(tables: Mapping[str, Any], source: str) -> None:
+    """Raise ConfigError if a config sets an old key, or searches over one."""
+    search = tables.get("search")
+
+    for old_key, new_key in RENAMED_KEYS.items():
+        expected = f"`{new_key}`, the new name of this key"
+
+        table, name = _locate(tables, old_key)
+        if name in table:
+            raise ConfigError(source, old_key, table[name], expected)
+        if isinstance(search, Mapping) and old_key in search:
+            raise ConfigError(source, f"search.{old_key}", search[old_key], expected)
+
+
+def upgrade_keys(tables: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a copy of a stored config in which old keys have their new names."""
+    upgraded = copy.deepcopy(dict(tables))
+
+    for old_key, new_key in RENAMED_KEYS.items():
+        table, old_name = _locate(upgraded, old_key)
+        if old_name in table:
+            new_name = new_key.rpartition(".")[2]
+            table[new_name] = table.pop(old_name)
+
+    return upgraded
+
+
+def _locate(tables: Mapping[str, Any], dotted_key: str) -> tuple[dict[str, Any], str]:
+    """Return the nested table that would hold a key, or an empty one if it is missing, and the key's name in it."""
+    *parent_keys, name = dotted_key.split(".")
+
+    table = dict(tables)
+    for parent_key in parent_keys:
+        child = table.get(parent_key)
+        table = child if isinstance(child, dict) else {}
+    return table, name

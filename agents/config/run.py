@@ -1,0 +1,272 @@
+"""The complete config of a training run.
+
+    problem = "vm"
+    agent = "ppo"   # or an SB3 algorithm as module:Class
+    init = "..."    # optional: weights to fine-tune, as for `allocenv.load`
+    [params]        # fields of the problem
+    [train]         # fields of TrainConfig
+    [agent_params]  # fields of the agent's own Params
+    [search]        # ranges that `allocenv tune` searches; ignored in training
+    "train.learning_rate" = { low = 1e-5, high = 1e-3, log = true }
+    "agent_params.batch_size" = { choices = [64, 128, 256] }
+
+A file states only what differs from the defaults; `RunConfig.to_toml` writes out everything.
+"""
+
+import dataclasses
+import json
+import os
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from allocenv.agents.config.catalog import find_config
+from allocenv.agents.config.errors import ConfigError
+from allocenv.agents.config.overrides import apply_override, parse_assignments, to_plain
+from allocenv.agents.config.problem_params import build_problem, read_problem_params
+from allocenv.agents.config.renamed import reject_renamed_keys, upgrade_keys
+from allocenv.agents.config.search import SearchRange, read_search
+from allocenv.agents.config.tables import get_table, read_table, read_value, validate_keys
+from allocenv.agents.config.toml import format_toml, read_toml
+from allocenv.agents.config.train import TrainConfig
+from allocenv.agents.registry import AGENTS, FORMER_AGENTS, agent_class
+from allocenv.agents.runs import CONFIG_FILE, is_run, without_seed
+from allocenv.core import Problem
+from allocenv.problems.registry import PROBLEMS, REGISTRY
+from allocenv.utils.imports import is_import_path
+from allocenv.utils.spelling import did_you_mean
+
+DEFAULT_AGENT = "maskable_ppo"  # it trains on every problem without further settings
+DEFAULT_NAME = "default"
+MAX_SEED = 499_999  # evaluation instances use the seeds from 500,000; see `INSTANCE_SEEDS`
+
+_FOLDER_NAME = re.compile(r"[A-Za-z0-9_][\w.-]{0,199}")
+
+
+@dataclass(frozen=True)
+class RunConfig:
+    """Everything that determines a training run: with the same versions, the same config gives the same weights.
+
+    Create one with `load` or `from_dict`, which check all entries.
+
+    Args:
+        problem: a registered problem, or `module:Class`.
+        agent: a built-in agent, or an SB3 algorithm as `module:Class`.
+        name: of the run's folder.
+        seed: of the network, the environments and the optimisation.
+        params: the problem's parameters that differ from its defaults.
+        train: the length of the training and its resources.
+        agent_params: the hyperparameters, as an instance of the agent's `Params`; None for the defaults.
+        search: the ranges for `allocenv tune` by dotted key. They are neither compared nor written.
+        init: the weights that training starts from.
+    """
+
+    problem: str
+    agent: str
+    name: str = DEFAULT_NAME
+    seed: int = 0
+    params: Mapping[str, Any] = field(default_factory=dict)
+    train: TrainConfig = field(default_factory=TrainConfig)
+    agent_params: Any = None
+    search: Mapping[str, SearchRange] = field(default_factory=dict, compare=False)
+    init: str | None = None
+
+    def __post_init__(self) -> None:
+        if self.agent_params is None:
+            object.__setattr__(self, "agent_params", agent_class(self.agent).Params())
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # Pickled as plain values, because the Params class of a `module:Class` algorithm is created at run time.
+        return self.from_dict, (self.to_dict(),), {"search": self.search}
+
+    @classmethod
+    def load(
+        cls,
+        config: str | os.PathLike[str] | Mapping[str, Any],
+        overrides: Mapping[str, Any] | Iterable[str] = (),
+        seed: int | None = None,
+    ) -> "RunConfig":
+        """Read a config. A run without a name is named after the file and the seed.
+
+        Args:
+            config: a TOML file; a built-in config such as `vm/two_stage`; a problem, for its recommended config; or
+                the tables as a dictionary.
+            overrides: values by dotted key, or texts `key=value`.
+            seed: replaces the config's seed, and becomes part of the name.
+
+        Raises:
+            InputError: there is no such config, or an entry is invalid.
+        """
+        tables, source, short_name = _read_tables(config)
+
+        if not isinstance(overrides, Mapping):
+            overrides = parse_assignments(overrides)
+        for dotted_key, value in overrides.items():
+            apply_override(tables, dotted_key, to_plain(value))
+
+        if seed is not None:
+            tables["seed"] = seed
+            if "name" in tables:
+                base_name = without_seed(str(tables["name"]))
+                tables["name"] = f"{base_name}-seed{seed}"
+        tables.setdefault("name", f"{short_name}-seed{tables.get('seed', 0)}")
+
+        return cls.from_dict(tables, source)
+
+    @classmethod
+    def from_dict(cls, tables: Mapping[str, Any], source: str = "config") -> "RunConfig":
+        """Build a config from nested dictionaries.
+
+        Raises:
+            ConfigError: an entry is invalid. The message begins with `source`.
+        """
+        reject_renamed_keys(tables, source)
+        validate_keys(tables, cls, source)
+
+        problem = _read_problem_name(tables.get("problem"), source)
+        agent = _read_agent_name(tables.get("agent"), source)
+        problem_class = PROBLEMS[problem]
+        params_class = agent_class(agent).Params
+
+        params = read_problem_params(get_table(tables, "params", source), problem_class, source)
+        train = read_table(get_table(tables, "train", source), TrainConfig, source, "train")
+        agent_params = read_table(get_table(tables, "agent_params", source), params_class, source, "agent_params")
+
+        table_classes = {"params": problem_class, "train": TrainConfig, "agent_params": params_class}
+        search = read_search(tables, table_classes, source)
+
+        return cls(
+            problem=problem,
+            agent=agent,
+            seed=_read_seed(tables.get("seed", 0), source),
+            name=_read_run_name(tables.get("name", DEFAULT_NAME), params, source),
+            params=params,
+            train=train,
+            agent_params=agent_params,
+            search=search,
+            init=read_value(tables["init"], str, source, "init") if "init" in tables else None,
+        )
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return all entries except the search, defaults included, as nested dictionaries."""
+        tables: dict[str, Any] = {"problem": self.problem, "agent": self.agent, "name": self.name, "seed": self.seed}
+        if self.init is not None:
+            tables["init"] = self.init
+
+        tables["params"] = dict(self.params)
+        tables["train"] = dataclasses.asdict(self.train)
+        tables["agent_params"] = dataclasses.asdict(self.agent_params)
+        return tables
+
+    def to_toml(self) -> str:
+        """Return `to_dict` as TOML, which `load` reads back unchanged."""
+        return format_toml(self.to_dict())
+
+    def make_problem(self) -> Problem:
+        """Return the problem with the config's parameters."""
+        return build_problem(self.problem, self.params, self.name)
+
+    def for_acting(self) -> "RunConfig":
+        """Return a config for inference: the same network, with one environment and the smallest buffers."""
+        is_off_policy = hasattr(self.agent_params, "buffer_size")
+        if is_off_policy:  # there, `n_steps` is the horizon of returns and takes no memory
+            buffer_fields = ["buffer_size"]
+        else:
+            buffer_fields = [name for name in ("n_steps", "batch_size") if hasattr(self.agent_params, name)]
+        smallest_sizes = dict.fromkeys(buffer_fields, 2)  # SB3 refuses 1
+
+        return dataclasses.replace(
+            self,
+            train=dataclasses.replace(self.train, n_envs=1, env_threads=1, device="cpu"),
+            agent_params=dataclasses.replace(self.agent_params, **smallest_sizes),
+        )
+
+    @property
+    def agent_name(self) -> str:
+        """The agent's name in folders and tables. For `module:Class` it is the class."""
+        return self.agent.rpartition(":")[2]
+
+    @property
+    def recipe(self) -> str:
+        """A text that is the same for all runs that differ only in their name and seed."""
+        tables = self.to_dict() | {"name": "", "seed": 0, "init": without_seed(self.init or "")}
+        return json.dumps(tables, sort_keys=True, default=str)
+
+    def label(self, run: Path) -> str:
+        """Return the name under which the run in this folder appears in comparisons."""
+        return f"{self.agent_name}:{run.resolve().name}"
+
+    def folder(self, root: str | Path = "runs") -> Path:
+        """Return the run's folder: `root/problem/agent/name`."""
+        return Path(root) / self.problem.replace(":", ".") / self.agent_name / self.name
+
+
+def _read_tables(config: str | os.PathLike[str] | Mapping[str, Any]) -> tuple[dict[str, Any], str, str]:
+    """Return the unchecked tables of a config, its source for error messages, and a short name for its runs."""
+    if isinstance(config, Mapping):
+        return to_plain(config), "config", "run"
+
+    name = os.fspath(config)
+    is_problem_name = name in PROBLEMS and not Path(name).is_file()
+    if is_problem_name:
+        if name not in REGISTRY or not REGISTRY[name].config:
+            return {"problem": name, "agent": DEFAULT_AGENT}, name, DEFAULT_AGENT
+        name = REGISTRY[name].config
+
+    path = find_config(name)
+    tables = read_toml(path)
+    if path.name == CONFIG_FILE and is_run(path.parent):  # an earlier version may have written it
+        tables = upgrade_keys(tables)
+    return tables, str(path), path.stem
+
+
+def _read_problem_name(value: object, source: str) -> str:
+    name = str(value)
+    if name not in PROBLEMS:
+        expected = f"one of {', '.join(PROBLEMS)} or module:Class{did_you_mean(name, PROBLEMS)}"
+        raise ConfigError(source, "problem", value, expected)
+
+    try:
+        PROBLEMS.find(name)
+    except ValueError as error:
+        raise ConfigError(source, "problem", name, f"module:Class that can be imported ({error})") from None
+    return name
+
+
+def _read_agent_name(value: object, source: str) -> str:
+    name = str(value)
+    if name in FORMER_AGENTS:
+        expected = f"{FORMER_AGENTS[name]}, its name now; or maskable_ppo, which is the better first choice"
+        raise ConfigError(source, "agent", value, expected)
+
+    if name not in AGENTS and not is_import_path(name):
+        choices = ", ".join(sorted(AGENTS))
+        expected = f"one of {choices}, or an SB3 algorithm as module:Class{did_you_mean(name, AGENTS)}"
+        raise ConfigError(source, "agent", value, expected)
+
+    try:
+        agent_class(name)
+    except ValueError as error:
+        raise ConfigError(source, "agent", value, f"an SB3 algorithm ({error})") from error
+    return name
+
+
+def _read_run_name(value: object, problem_params: Mapping[str, Any], source: str) -> str:
+    name = read_value(value, str, source, "name")
+
+    # Tables and curves show the name. They must not present a run that observed a teacher as one that learned unaided.
+    if problem_params.get("teacher_score") and "teacher_score" not in name:
+        name = f"teacher_score-{name}"
+
+    if not _FOLDER_NAME.fullmatch(name):
+        raise ConfigError(source, "name", name, "letters, digits, `.`, `_`, `-`: it names a folder")
+    return name
+
+
+def _read_seed(value: object, source: str) -> int:
+    seed = read_value(value, int, source, "seed")
+    if not 0 <= seed <= MAX_SEED:
+        raise ConfigError(source, "seed", seed, f"a whole number from 0 to {MAX_SEED}")
+    return seed

@@ -1,0 +1,54 @@
+"""Conversion of a config's tables into dataclasses. msgspec checks the types and ranges of the values."""
+
+import dataclasses
+from collections.abc import Mapping
+from typing import Any, TypeVar
+
+from allocenv.agents.config.errors import ConfigError
+from allocenv.utils.spelling import did_you_mean
+from allocenv.utils.validation import convert
+
+T = TypeVar("T")
+
+
+def get_table(tables: Mapping[str, Any], name: str, source: str) -> Mapping[str, Any]:
+    """Return a top-level table of a config, or an empty one. Raises ConfigError if the entry is not a table."""
+    table = tables.get(name, {})
+    if not isinstance(table, Mapping):
+        raise ConfigError(source, name, table, f"a table [{name}]")
+    return table
+
+
+def read_table(table: Mapping[str, Any], table_class: type[T], source: str, table_name: str) -> T:
+    """Return a table as a dataclass.
+
+    Args:
+        table: the entries.
+        table_class: a dataclass with a field for each allowed key.
+        source: the config's file, for errors.
+        table_name: the table's dotted key, for errors.
+
+    Raises:
+        ConfigError: a key is unknown, or a value has the wrong type or is out of range.
+    """
+    validate_keys(table, table_class, source, table_name)
+    return read_value(dict(table), table_class, source, table_name)
+
+
+def read_value(value: object, value_type: type[T], source: str, dotted_key: str) -> T:
+    """Return one entry as the given type. Raises ConfigError if it has another type or is out of range."""
+    return convert(value, value_type, source, dotted_key, error_class=ConfigError)
+
+
+def validate_keys(table: Mapping[str, Any], table_class: type[Any], source: str, table_name: str = "") -> None:
+    """Raise ConfigError, with a spelling hint, if a key is not an argument of the dataclass."""
+    known_keys = sorted(field.name for field in dataclasses.fields(table_class) if field.init)
+
+    for key, value in table.items():
+        if key in known_keys:
+            continue
+
+        choices = ", ".join(known_keys) + did_you_mean(key, known_keys)
+        if table_name:
+            raise ConfigError(source, f"{table_name}.{key}", value, f"a key in [{table_name}] among {choices}")
+        raise ConfigError(source, key, value, f"a key among {choices}")

@@ -1,0 +1,64 @@
+"""Reading and writing TOML."""
+
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import tomli_w
+
+from allocenv.agents.config.errors import ConfigError
+from allocenv.utils.io import read_text
+
+if sys.version_info >= (3, 11):
+    import tomllib
+else:
+    import tomli as tomllib
+
+
+def read_toml(path: Path) -> dict[str, Any]:
+    """Return the tables of a TOML file.
+
+    Raises:
+        ConfigError: the file cannot be read or is not TOML.
+    """
+    try:
+        return tomllib.loads(read_text(path))
+    except RecursionError:
+        raise ConfigError(str(path), "the file", "lists within lists", "less deep nesting") from None
+    except ValueError as error:
+        raise ConfigError(str(path), "the file", str(error), "TOML") from None
+
+
+def format_toml(tables: Mapping[str, Any]) -> str:
+    """Return nested tables as a TOML document. Entries that are None are left out, because TOML has no null."""
+    return tomli_w.dumps(_without_none(tables))
+
+
+def parse_value(text: str) -> Any:
+    """Return the value of a TOML literal, such as `1e-4` or `[1, 2]`. Raises ValueError if the text is none."""
+    return tomllib.loads(f"value = {text}")["value"]
+
+
+def format_value(value: object) -> str:
+    """Return a value as a TOML literal on one line; the inverse of `parse_value`."""
+    # tomli-w would spread lists and tables over several lines.
+    if isinstance(value, list | tuple):
+        items = [format_value(item) for item in value]
+        return "[" + ", ".join(items) + "]"
+    if isinstance(value, Mapping):
+        entries = [f"{format_value(key)} = {format_value(item)}" for key, item in value.items()]
+        return "{" + ", ".join(entries) + "}"
+
+    line = tomli_w.dumps({"value": value})
+    return line.removeprefix("value = ").rstrip("\n")
+
+
+def _without_none(table: Mapping[str, Any]) -> dict[str, Any]:
+    entries = {}
+    for key, value in table.items():
+        if isinstance(value, Mapping):
+            entries[key] = _without_none(value)
+        elif value is not None:
+            entries[key] = value
+    return entries

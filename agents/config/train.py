@@ -1,0 +1,51 @@
+"""The table [train] of a config."""
+
+import re
+from dataclasses import dataclass
+from typing import Annotated, TypeAlias
+
+from msgspec import Meta
+
+from allocenv.agents.config.bounds import Count, LearningRate
+
+_EnvCount: TypeAlias = Annotated[int, Meta(ge=1, le=2**16)]
+_ThreadCount: TypeAlias = Annotated[int, Meta(ge=1, le=2**10)]
+
+_DEVICE_NAME = re.compile(r"auto|cpu|mps|cuda(:[0-9]{1,3})?")
+
+
+@dataclass(frozen=True)
+class TrainConfig:
+    """The length of a training and its resources. Steps are counted over all environments together.
+
+    Args:
+        total_steps: environment steps to train for.
+        n_envs: the number of environments that are stepped together.
+        learning_rate: of the optimiser.
+        learning_rate_decay: whether the rate decreases linearly, to zero at `total_steps`.
+        checkpoint_every: steps between checkpoints.
+        keep_checkpoints: how many recent checkpoints to keep, besides the best.
+        eval_every: steps between evaluations on the validation instances.
+        n_eval_episodes: the number of validation instances, on which the best checkpoint is chosen.
+        figures: whether to log a picture of a solved instance at every evaluation.
+        device: the torch device.
+        num_threads: PyTorch's threads. Two on shared cores make SB3's PPO 20 to 40 times slower.
+        env_threads: the threads that step the environments.
+    """
+
+    total_steps: Count = 1_000_000
+    n_envs: _EnvCount = 16
+    learning_rate: LearningRate = 3e-4
+    learning_rate_decay: bool = False
+    checkpoint_every: Count = 50_000
+    keep_checkpoints: Count = 3
+    eval_every: Count = 50_000
+    n_eval_episodes: _EnvCount = 16
+    figures: bool = True
+    device: str = "cpu"
+    num_threads: _ThreadCount = 1
+    env_threads: _ThreadCount = 1
+
+    def __post_init__(self) -> None:
+        if not _DEVICE_NAME.fullmatch(self.device):
+            raise ValueError(f"Expected a device such as cpu, cuda, cuda:0 or auto, got {self.device!r}.")
