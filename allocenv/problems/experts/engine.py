@@ -15,28 +15,30 @@ Tensors are PyTorch's, but this module does not import it.
 """
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, TypeAlias
 
 import numpy as np
 
-from allocenv.core import Array, IntArray
-from allocenv.problems.experts.model import settled
-from allocenv.problems.experts.placement import (
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.problems.experts.balance import align_slots
+from allocenv.problems.experts.plan.deployment import Deployment
+from allocenv.problems.experts.plan.layer import (
     TOLERANCE,
-    Deployment,
-    fresh_if_better,
-    place_afresh,
+    from_scratch_if_better,
+    place_from_scratch,
     place_incrementally,
 )
 
+Tensor: TypeAlias = Any  # torch.Tensor; problems may not import torch, even for types
+
 
 class FewCopies:
-    """Policy for vLLM that gives at most `max_copies` slots of each layer other weights, as long as that works.
+    """A policy for vLLM that gives new weights to at most `max_copies` slots per layer, as long as that works.
 
-    A layer is placed anew, with about as many copies as by EPLB, if it has no valid placement yet, or if further calls
-    would not bring its hottest GPU / mean within `tolerance` of EPLB's. That happens where hot groups share a node.
-    While a layer is in the order with which engines start, `first_tolerance` applies instead: that cost is paid once.
-    A subclass that sets both to `math.inf` keeps the limit.
+    A layer is placed from scratch, with about as many copies as EPLB makes, if it has no valid placement yet, or if
+    further calls would not bring its imbalance (hottest GPU / mean) within `tolerance` of EPLB's. That happens where
+    hot groups share a node. While a layer is in the order that engines start with, `first_tolerance` applies instead,
+    because that cost is paid only once. A subclass that sets both to `math.inf` keeps to the limit.
     """
 
     max_copies = 64
@@ -46,58 +48,94 @@ class FewCopies:
     @classmethod
     def rebalance_experts(
         cls,
-        weight: Any,
+        weight: Tensor,
         num_replicas: int,
         num_groups: int,
         num_nodes: int,
         num_ranks: int,
-        old_global_expert_indices: Any = None,
-    ) -> Any:
-        """Return the expert in each slot [layers, num_replicas] for the loads `weight` [layers, experts]."""
-        loads = weight.double().cpu().numpy()
-        held = [None] * len(loads) if old_global_expert_indices is None else old_global_expert_indices.cpu().numpy()
-        deployment = Deployment(num_replicas, num_ranks, num_groups, num_nodes)
+        old_global_expert_indices: Tensor | None = None,
+    ) -> Tensor:
+        """Return the expert in each slot, [layers, slots]. The signature is vLLM's.
+
+        Args:
+            weight: the loads, [layers, experts].
+            num_replicas: the number of slots in a layer.
+            num_groups: the number of groups of experts in the router.
+            num_nodes: the number of nodes.
+            num_ranks: the number of GPUs.
+            old_global_expert_indices: the current placement, [layers, slots], if there is one.
+        """
         if num_groups % num_nodes:  # EPLB ignores nodes then, too
             deployment = Deployment(num_replicas, num_ranks)
+        else:
+            deployment = Deployment(num_replicas, num_ranks, num_groups, num_nodes)
 
-        placement = [cls._place(load, now, deployment) for load, now in zip(loads, held, strict=True)]
-        return weight.long().new_tensor(np.array(placement))
+        loads = weight.double().cpu().numpy()
+        if old_global_expert_indices is None:
+            current = [None] * len(loads)
+        else:
+            current = old_global_expert_indices.cpu().numpy()
+
+        placements = [
+            cls._place_layer(layer_loads, layer_current, deployment)
+            for layer_loads, layer_current in zip(loads, current, strict=True)
+        ]
+        return weight.long().new_tensor(np.array(placements))
 
     @classmethod
-    def _place(cls, loads: Array, held: IntArray | None, deployment: Deployment) -> IntArray:
-        """Return the placement [P] of one layer."""
-        if held is None or len(held) != deployment.slots or set(held.tolist()) != set(range(len(loads))):
-            return place_afresh(loads, deployment)
-        if deployment.splits_groups(held):
-            return settled(held, place_afresh(loads, deployment), deployment.gpus)
+    def _place_layer(cls, loads: Array, current: IntArray | None, deployment: Deployment) -> IntArray:
+        n_experts = len(loads)
+        if current is None or len(current) != deployment.slots or set(current.tolist()) != set(range(n_experts)):
+            return place_from_scratch(loads, deployment)
+        if deployment.splits_groups(current):
+            return align_slots(current, place_from_scratch(loads, deployment), deployment.gpus)
 
-        placement = place_incrementally(loads, held, deployment, cls.max_copies)
-        eventual = place_incrementally(loads, placement, deployment, deployment.slots)
-        is_first = np.array_equal(held, np.arange(len(held)) % len(loads))
-        fresh = fresh_if_better(loads, held, eventual, deployment, cls.first_tolerance if is_first else cls.tolerance)
-        return placement if fresh is None else fresh
+        placement = place_incrementally(loads, current, deployment, cls.max_copies)
+        after_more_calls = place_incrementally(loads, placement, deployment, max_copies=deployment.slots)
+
+        is_initial = np.array_equal(current, np.arange(deployment.slots) % n_experts)
+        tolerance = cls.first_tolerance if is_initial else cls.tolerance
+        from_scratch = from_scratch_if_better(loads, current, after_more_calls, deployment, tolerance)
+        return placement if from_scratch is None else from_scratch
 
 
-def for_sglang(current: Callable[[], Any], policy: type[FewCopies] = FewCopies) -> Callable[..., tuple[Any, Any, Any]]:
-    """Return a function with the signature of SGLang's `rebalance_experts`; `current` returns the present map."""
+def for_sglang(
+    current: Callable[[], Tensor | None], policy: type[FewCopies] = FewCopies
+) -> Callable[..., tuple[Tensor, Tensor, Tensor]]:
+    """Return a function with the signature of SGLang's `rebalance_experts`.
+
+    Args:
+        current: returns the current placement, [layers, slots], or None if there is none yet.
+        policy: `FewCopies`, or a subclass with other limits.
+    """
 
     def rebalance_experts(
-        tokens_per_expert: Any,  # [windows, layers, experts]
+        tokens_per_expert: Tensor,  # [windows, layers, experts]
         num_physical_experts: int,
         num_local_physical_experts: int,
         num_groups: int | None,
         num_nodes: int,
-        algorithm: Any = None,
-    ) -> tuple[Any, Any, Any]:
-        """Return the expert in each slot, the slots of each expert (-1: no more), and its number of copies."""
-        loads, gpus = tokens_per_expert.sum(dim=0), num_physical_experts // num_local_physical_experts
-        placement = policy.rebalance_experts(loads, num_physical_experts, num_groups or 1, num_nodes, gpus, current())
-        layers, experts = loads.shape
-        slots = np.full((layers, experts, num_physical_experts - experts + 1), -1)
-        copies = np.zeros((layers, experts), np.int64)
-        for (layer, slot), expert in np.ndenumerate(placement.cpu().numpy()):
-            slots[layer, expert, copies[layer, expert]] = slot
-            copies[layer, expert] += 1
-        return placement, placement.new_tensor(slots), placement.new_tensor(copies)
+        algorithm: object = None,
+    ) -> tuple[Tensor, Tensor, Tensor]:
+        """Return the expert in each slot, the slots of each expert, and its number of replicas."""
+        loads = tokens_per_expert.sum(dim=0)
+        n_gpus = num_physical_experts // num_local_physical_experts
+        placement = policy.rebalance_experts(loads, num_physical_experts, num_groups or 1, num_nodes, n_gpus, current())
+
+        slots_of_expert, n_replicas = _invert(placement.cpu().numpy(), n_experts=loads.shape[1])
+        return placement, placement.new_tensor(slots_of_expert), placement.new_tensor(n_replicas)
 
     return rebalance_experts
+
+
+def _invert(placement: LongArray, n_experts: int) -> tuple[LongArray, LongArray]:
+    """Return each expert's slots, [layers, experts, spare + 1], padded with -1, and their number, [layers, experts]."""
+    n_layers, n_slots = placement.shape
+    max_replicas = n_slots - n_experts + 1
+    slots_of_expert = np.full((n_layers, n_experts, max_replicas), -1)
+    n_replicas = np.zeros((n_layers, n_experts), np.int64)
+
+    for (layer, slot), expert in np.ndenumerate(placement):
+        slots_of_expert[layer, expert, n_replicas[layer, expert]] = slot
+        n_replicas[layer, expert] += 1
+    return slots_of_expert, n_replicas

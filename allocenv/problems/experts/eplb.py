@@ -1,7 +1,8 @@
-"""Placement from nothing, rebuilt from the description of DeepSeek's EPLB (github.com/deepseek-ai/EPLB).
+"""Placement from scratch, rebuilt from the description of DeepSeek's EPLB (github.com/deepseek-ai/EPLB).
 
-It is the default of current serving engines: give every spare slot to the expert with the heaviest copies, then put the
-copies on GPUs, heaviest first. The present placement is ignored, so nearly every slot gets new weights.
+EPLB is the default of current serving engines. It gives every spare slot to the expert with the heaviest replicas, then
+packs the replicas onto GPUs, heaviest first. It ignores the current placement, so nearly every slot gets new weights.
+It is both a baseline and the origin of the placements that generated instances start from.
 """
 
 from heapq import heapify, heappop, heappush, heapreplace
@@ -11,45 +12,57 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 
 
-def eplb(loads: Array, slots: int, gpus: int, groups: int = 1, nodes: int = 1) -> IntArray:
-    """Return the expert of each slot [P] for the loads [E] of one layer; GPU g has the slots from g * P / gpus on.
+def eplb(loads: Array, n_slots: int, n_gpus: int, n_groups: int = 1, n_nodes: int = 1) -> IntArray:
+    """Return the expert in each slot, [P], for the loads [E] of one layer.
 
-    With several nodes that divide the groups of experts, each group is put on one node ("hierarchical" in EPLB).
+    If the groups of experts divide evenly among the nodes, each group is put on one node ("hierarchical" in EPLB).
     """
-    if groups % nodes:
-        groups = nodes = 1
-    size = len(loads) // groups
-    node_of = np.repeat(_pack(loads.reshape(groups, size).sum(axis=1), nodes), size)  # [E]
-    placement = []
-    for node in range(nodes):
-        experts = np.flatnonzero(node_of == node)
-        copies = replicate(loads[experts], slots // nodes)
-        of_slot = np.repeat(np.arange(len(experts)), copies)
-        gpu_of = _pack((loads[experts] / copies)[of_slot], gpus // nodes)
-        placement.append(experts[of_slot[np.argsort(gpu_of, kind="stable")]])
-    return np.concatenate(placement).astype(np.int32)
+    if n_groups % n_nodes:
+        n_groups = 1
+        n_nodes = 1
+
+    group_size = len(loads) // n_groups
+    group_loads = loads.reshape(n_groups, group_size).sum(axis=1)
+    node_of_expert = np.repeat(_pack_evenly(group_loads, n_nodes), group_size)
+
+    node_placements = []
+    for node in range(n_nodes):
+        experts = np.flatnonzero(node_of_expert == node)
+        n_replicas = replicate(loads[experts], n_slots // n_nodes)
+        replica_experts = np.repeat(experts, n_replicas)
+        replica_loads = np.repeat(loads[experts] / n_replicas, n_replicas)
+
+        gpu_of_replica = _pack_evenly(replica_loads, n_gpus // n_nodes)
+        node_placements.append(replica_experts[np.argsort(gpu_of_replica, kind="stable")])
+
+    return np.concatenate(node_placements).astype(np.int32)
 
 
-def replicate(loads: Array, slots: int) -> LongArray:
-    """Return how many copies of each expert [E] fill the slots so that the heaviest copy is as light as possible."""
-    copies = [1] * len(loads)
-    heap = [(-load, expert) for expert, load in enumerate(loads.tolist())]
-    heapify(heap)
-    for _ in range(slots - len(loads)):
-        expert = heap[0][1]
-        copies[expert] += 1
-        heapreplace(heap, (-float(loads[expert]) / copies[expert], expert))
-    return np.array(copies, np.int64)
+def replicate(loads: Array, n_slots: int) -> LongArray:
+    """Return the numbers of replicas [E] that fill the slots and make the heaviest replica as light as possible."""
+    n_replicas = [1] * len(loads)
+    heaviest_first = [(-load, expert) for expert, load in enumerate(loads.tolist())]
+    heapify(heaviest_first)
+
+    for _ in range(n_slots - len(loads)):
+        _, expert = heaviest_first[0]
+        n_replicas[expert] += 1
+        heapreplace(heaviest_first, (-float(loads[expert]) / n_replicas[expert], expert))
+
+    return np.array(n_replicas, np.int64)
 
 
-def _pack(weights: Array, bins: int) -> LongArray:
-    """Put equally many items into each bin, heaviest first into the lightest bin with room; return the bins [n]."""
-    room, found = [len(weights) // bins] * bins, np.zeros(len(weights), np.int64)
-    heap = [(0.0, each) for each in range(bins)]
+def _pack_evenly(weights: Array, n_bins: int) -> LongArray:
+    """Return the bin of each item. All bins get equally many: heaviest first, into the lightest bin with room."""
+    bin_of = np.zeros(len(weights), np.int64)
+    room = [len(weights) // n_bins] * n_bins
+    lightest_first = [(0.0, bin_index) for bin_index in range(n_bins)]
+
     for item in np.argsort(-weights, kind="stable").tolist():
-        total, chosen = heappop(heap)
-        found[item] = chosen
-        room[chosen] -= 1
-        if room[chosen]:
-            heappush(heap, (total + float(weights[item]), chosen))
-    return found
+        total, bin_index = heappop(lightest_first)
+        bin_of[item] = bin_index
+        room[bin_index] -= 1
+        if room[bin_index]:
+            heappush(lightest_first, (total + float(weights[item]), bin_index))
+
+    return bin_of

@@ -1,48 +1,48 @@
-"""Layers whose expert loads drifted since the last rebalance, and the named sets for evaluation."""
+"""Layers whose expert loads have drifted since the last rebalance, and the named sets for evaluation."""
 
 from collections.abc import Iterator
-from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, IntArray
 from allocenv.core.instance_sets import bare_name
 from allocenv.problems.experts.eplb import eplb
+from allocenv.problems.experts.model import Layer
 
-SPREAD = 0.85  # standard deviation of the logarithm of the loads, as in issue 22 of github.com/deepseek-ai/EPLB
-DRIFTS = {"small": 0.95, "large": 0.8}  # correlation of the logarithms between two rebalances
-SEEDS = {"default": 700_000, "validation": 700_001}  # training uses smaller ones
-COUNT = 12  # layers of each drift
+LOG_LOAD_STD = 0.85  # as in the counts in issue 22 of github.com/deepseek-ai/EPLB
+DRIFT_CORRELATIONS = {"small": 0.95, "large": 0.8}  # of the loads' logarithms between two rebalances
+
 VERSION = 1  # raised whenever the content of a set changes
-# Name -> description; for `allocenv list experts`.
+SEEDS = {"default": 700_000, "validation": 700_001}  # training uses smaller ones
+LAYERS_PER_DRIFT = 12
 INSTANCE_SETS = {
-    "default": f"{COUNT} layers after a small drift of the loads and {COUNT} after a large one",
-    "validation": "other layers of the same kind: to choose and tune by",
+    "default": f"{LAYERS_PER_DRIFT} layers after a small drift of the loads and {LAYERS_PER_DRIFT} after a large one",
+    "validation": "other layers of the same kind, for model selection and tuning",
 }
 
 
-class Layer(NamedTuple):
-    """One mixture-of-experts layer at a rebalance."""
+def sample_layer(rng: np.random.Generator, n_experts: int, n_slots: int, n_gpus: int, correlation: float) -> Layer:
+    """Return a layer with log-normal loads, which EPLB has balanced for earlier loads.
 
-    loads: Array  # [E]  tokens of each expert
-    held: IntArray  # [P]  expert in each slot, whose weights the GPUs have
-    placement: IntArray  # [P]  expert in each slot as planned so far
+    `correlation` is that between the logarithms of the earlier and the present loads.
+    """
+    earlier, noise = rng.normal(size=(2, n_experts))
+    present = correlation * earlier + np.sqrt(1.0 - correlation**2) * noise
 
-
-def drifted(rng: np.random.Generator, experts: int, slots: int, gpus: int, correlation: float) -> Layer:
-    """Return a layer with log-normal loads that was balanced by EPLB for earlier ones."""
-    before, change = rng.normal(size=(2, experts))
-    held = eplb(np.exp(SPREAD * before), slots, gpus)
-    loads = np.exp(SPREAD * (correlation * before + np.sqrt(1.0 - correlation**2) * change))
-    return Layer(loads, held, held)
+    current = eplb(np.exp(LOG_LOAD_STD * earlier), n_slots, n_gpus)
+    return Layer(loads=np.exp(LOG_LOAD_STD * present), held=current, placement=current)
 
 
-def instance_set(name: str, experts: int, slots: int, gpus: int) -> Iterator[tuple[str, Layer]]:
-    """Yield pairs (label, layer). Raises ValueError for an unknown name or version."""
+def instance_set(name: str, n_experts: int, n_slots: int, n_gpus: int) -> Iterator[tuple[str, Layer]]:
+    """Yield the label and the layer of each member of a set.
+
+    Raises:
+        ValueError: the name or its version is unknown.
+    """
     name = bare_name(name, VERSION)
     if name not in INSTANCE_SETS:
         raise ValueError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
-    for drift, correlation in DRIFTS.items():
-        for i in range(COUNT):
-            rng = np.random.default_rng([SEEDS[name], i])
-            yield f"{drift}-{i}", drifted(rng, experts, slots, gpus, correlation)
+
+    for drift, correlation in DRIFT_CORRELATIONS.items():
+        for index in range(LAYERS_PER_DRIFT):
+            rng = np.random.default_rng([SEEDS[name], index])
+            yield f"{drift}-{index}", sample_layer(rng, n_experts, n_slots, n_gpus, correlation)

@@ -1,8 +1,8 @@
 """State, legal actions and transitions of expert placement. Start reading here.
 
-A layer has P slots for copies of its E experts, equally many on each GPU. The tokens of an expert spread evenly over
-its copies. In terms of the core: copy = item, GPU = bin. Every slot is always full, so there is no room to account for
-and the state is the map from slot to expert. Written with NumPy; nothing to compile.
+A layer has P slots for replicas of its E experts, equally many on each of G GPUs. The tokens of an expert spread evenly
+over its replicas. In the terms of the core, a replica is an item and a GPU is a bin. Every slot is always full, so
+there is no capacity to account for, and the state is the map from slot to expert. The model is plain NumPy.
 """
 
 from typing import NamedTuple
@@ -10,88 +10,99 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.problems.experts.balance import gpu_of_slots, replicas_on_gpus, sum_by_gpu
+
+
+class Layer(NamedTuple):
+    """An instance: one mixture-of-experts layer at a rebalance."""
+
+    loads: Array  # [E]  tokens of each expert
+    held: IntArray  # [P]  the current placement: the expert whose weights each slot holds
+    placement: IntArray  # [P]  the expert in each slot as planned so far
 
 
 class State(NamedTuple):
     """B layers."""
 
-    load: Array  # [B, E]  of each expert, in mean loads of a GPU
-    held: IntArray  # [B, P]  expert in each slot before the rebalance
-    placement: IntArray  # [B, P]  expert in each slot as planned so far
-    copies: LongArray  # [B, E]
-    changed: LongArray  # [B]  slots that get new weights
+    loads: Array  # [B, E]  of each expert, in units of the mean load of a GPU
+    current: IntArray  # [B, P]  the expert in each slot before the rebalance
+    placement: IntArray  # [B, P]  the expert in each slot as planned so far
+    n_replicas: LongArray  # [B, E]  in `placement`
+    n_changed: LongArray  # [B]  slots that get new weights
     stopped: BoolArray  # [B]
     steps: LongArray  # [B]
 
 
-def copy_expert(s: State, b: int, source: int, slot: int) -> None:
-    """Put the expert of the slot `source` into `slot`. An expert that would lose its only copy moves to `source`."""
-    placement = s.placement[b]
-    expert, replaced = placement[source], placement[slot]
-    placement[slot] = expert
-    if s.copies[b, replaced] > 1:
-        s.copies[b, replaced] -= 1
-        s.copies[b, expert] += 1
+def copy_expert(state: State, row: int, source: int, target: int) -> None:
+    """Put the expert of slot `source` into slot `target`. An expert that would lose its only slot moves to `source`."""
+    placement = state.placement[row]
+    expert = placement[source]
+    displaced = placement[target]
+
+    placement[target] = expert
+    if state.n_replicas[row, displaced] > 1:
+        state.n_replicas[row, displaced] -= 1
+        state.n_replicas[row, expert] += 1
     else:
-        placement[source] = replaced
-    s.changed[b] = np.count_nonzero(placement != s.held[b])
+        placement[source] = displaced
+
+    state.n_changed[row] = np.count_nonzero(placement != state.current[row])
 
 
-def legal(s: State, b: int, sources: LongArray, max_copies: int) -> BoolArray:
-    """Return which slots [n, P] may get the experts of the slots `sources` [n], with `max_copies` changed at most."""
-    now, held = s.placement[b], s.held[b]
-    expert, source_held, differs = now[sources, None], held[sources, None], now != held
-    moves_back = s.copies[b, now] == 1  # [P]  the expert there has no other copy
-    after = s.changed[b] - differs + (expert != held)  # [n, P]
-    after += moves_back * ((now != source_held).astype(np.int64) - differs[sources, None])
-    allowed: BoolArray = (expert != now) & (after <= max_copies) & ~s.stopped[b]
-    return allowed
+def legal_targets(state: State, row: int, sources: LongArray, max_copies: int) -> BoolArray:
+    """Return the slots [n, P] that may get the expert of each of the slots `sources` [n].
+
+    A target must hold another expert, and at most `max_copies` slots may differ from the current placement afterwards.
+    """
+    placement = state.placement[row]
+    current = state.current[row]
+    experts = placement[sources, None]
+    is_changed = placement != current
+
+    n_changed = state.n_changed[row] - is_changed + (experts != current)  # [n, P]
+
+    # An exchange changes the source slot too.
+    is_exchange = state.n_replicas[row, placement] == 1  # [P]
+    source_will_differ = placement != current[sources, None]
+    n_changed += is_exchange * (source_will_differ.astype(np.int64) - is_changed[sources, None])
+
+    legal: BoolArray = (experts != placement) & (n_changed <= max_copies) & ~state.stopped[row]
+    return legal
 
 
-def gpu_loads(s: State, b: int, gpus: int) -> Array:
-    """Return the load of each GPU [G]; the mean is 1."""
-    loads: Array = (s.load[b] / s.copies[b])[s.placement[b]].reshape(gpus, -1).sum(axis=1)
+def slot_loads(state: State, row: int) -> Array:
+    """Return the load of the replica in each slot, [P]."""
+    replica_loads = state.loads[row] / state.n_replicas[row]
+    loads: Array = replica_loads[state.placement[row]]
     return loads
 
 
-def loads_after(s: State, b: int, source: int, gpus: int) -> Array:
-    """Return the load of each GPU [P, G] after copying the expert of the slot `source` into each slot."""
-    now, load, copies = s.placement[b], s.load[b], s.copies[b]
-    gpu, share = np.arange(len(now)) * gpus // len(now), (load / copies)[now]
-    held = np.bincount(now * gpus + gpu, minlength=len(load) * gpus).reshape(-1, gpus)  # [E, G]
-    replaces, expert = copies[now] > 1, now[source]  # otherwise the expert there moves to `source`
-    new = np.where(replaces, load[expert] / (copies[expert] + 1), share[source])  # [P]  load of each copy afterwards
-    other = np.where(replaces, load[now] / np.maximum(copies[now] - 1, 1), share)
-    after: Array = held[expert] * (new - share[source])[:, None] + held[now] * (other - share)[:, None]
-    after += gpu_loads(s, b, gpus)
-    after[np.arange(len(now)), gpu] += new - other
-    after[:, gpu[source]] += np.where(replaces, 0.0, other - new)
+def gpu_loads(state: State, row: int, n_gpus: int) -> Array:
+    """Return the load of each GPU, [G]. The mean is 1."""
+    return sum_by_gpu(slot_loads(state, row), n_gpus)
+
+
+def gpu_loads_after(state: State, row: int, source: int, n_gpus: int) -> Array:
+    """Return the load of each GPU after copying the expert of slot `source` into each slot, [P, G]."""
+    placement = state.placement[row]
+    loads = state.loads[row]
+    n_replicas = state.n_replicas[row]
+    expert = placement[source]
+    gpu_of = gpu_of_slots(len(placement), n_gpus)
+    on_gpu = replicas_on_gpus(placement, len(loads), n_gpus)
+
+    # For each target, the new load of one replica of the copied and of the displaced expert. An exchange keeps both.
+    before = slot_loads(state, row)
+    replaces = n_replicas[placement] > 1
+    copied_load = np.where(replaces, loads[expert] / (n_replicas[expert] + 1), before[source])
+    displaced_load = np.where(replaces, loads[placement] / np.maximum(n_replicas[placement] - 1, 1), before)
+
+    # First the replicas of both experts get their new loads where they are ...
+    after: Array = on_gpu[expert] * (copied_load - before[source])[:, None]
+    after += on_gpu[placement] * (displaced_load - before)[:, None]
+    after += gpu_loads(state, row, n_gpus)
+
+    # ... then the target changes its expert, and in an exchange the source does too.
+    after[np.arange(len(placement)), gpu_of] += copied_load - displaced_load
+    after[:, gpu_of[source]] += np.where(replaces, 0.0, displaced_load - copied_load)
     return after
-
-
-def level(loads: Array) -> Array:
-    """Return the 16-norm mean of loads over the last axis: close to the hottest GPU, but every hot one counts."""
-    mean: Array = (loads**16).mean(axis=-1) ** (1 / 16)
-    return mean
-
-
-def imbalance(loads: Array, placement: IntArray, gpus: int) -> float:
-    """Return the load of the hottest GPU / mean for the loads [E] of one layer; 1 if it has none."""
-    share = loads / np.bincount(placement, minlength=len(loads))
-    total = share[placement].reshape(gpus, -1).sum(axis=1)
-    return float(total.max() / total.mean()) if total.any() else 1.0
-
-
-def settled(held: IntArray, placement: IntArray, gpus: int) -> IntArray:
-    """Return the placement [P] with each expert that stays on its GPU in the slot where its weights are."""
-    found = placement.copy()
-    for slots in np.arange(len(held)).reshape(gpus, -1):
-        left, free = placement[slots].tolist(), []
-        for slot, expert in zip(slots.tolist(), held[slots].tolist(), strict=True):
-            if expert in left:
-                left.remove(expert)
-                found[slot] = expert
-            else:
-                free.append(slot)
-        found[free] = left
-    return found

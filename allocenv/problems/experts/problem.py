@@ -1,41 +1,48 @@
-"""Expert placement as a Problem: its parameters, and what the other files add up to."""
+"""Expert placement as a `Problem`."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Any
+from typing import TYPE_CHECKING
 
 import numpy as np
+from typing_extensions import Self
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Problem, Sizes
 from allocenv.problems.experts import observation
-from allocenv.problems.experts.instance_sets import DRIFTS, Layer, drifted, instance_set
-from allocenv.problems.experts.model import State, copy_expert, gpu_loads, legal
+from allocenv.problems.experts.instance_sets import DRIFT_CORRELATIONS, instance_set, sample_layer
+from allocenv.problems.experts.model import Layer, State, copy_expert, gpu_loads, legal_targets
+from allocenv.problems.experts.render import plot_gpu_loads
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+MIN_VALUES = {"experts": 2, "spare": 0, "gpus": 2, "max_copies": 1}
 
 
 @dataclass(frozen=True)
 class Experts(Problem[State, Layer]):
     """Place the experts of a mixture-of-experts layer on GPUs, with few copies of weights over the network.
 
-    The GPUs work in step, so the hottest one sets the pace. Loads drift with the traffic; every slot that gets another
-    expert has to be sent its weights.
+    The GPUs work in lockstep, so the hottest one sets the pace. Loads drift with the traffic, and every slot that gets
+    another expert has to be sent its weights.
 
-    Action: a slot, and the slot (GPU and position) that gets a copy of its expert. An expert that would lose its only
-        copy moves to the first slot. The last slot stops.
+    Action: a slot, and the slot (GPU and position) that gets a replica of its expert. An expert that would lose its
+        only replica moves to the first slot. The last slot stops.
 
-    Observation: slots are the places for copies of experts, and bins are the GPUs.
+    Observation: slots are the places for replicas of experts, and bins are the GPUs.
 
-    Rewards: the decrease of the hottest GPU's load, in mean loads of a GPU.
+    Rewards: the decrease in the hottest GPU's load, in units of the mean load of a GPU.
 
     Start: a layer that was balanced for earlier loads, which have drifted since.
 
     End: the agent stops. Truncated after `max_copies` actions, enough for every placement within the limit.
 
     Args:
-        experts: of the layer, E.
-        spare: slots for further copies of experts.
-        gpus: they divide the E + `spare` slots evenly.
-        max_copies: slots that may get other weights.
+        experts: the number of experts in the layer, E.
+        spare: the number of slots for redundant replicas.
+        gpus: the number of GPUs, which share the E + `spare` slots evenly.
+        max_copies: the maximum number of slots that get new weights.
 
     Source: DeepSeek-V3 (arXiv 2412.19437, section 3.4) for the problem, its sizes and redundant experts.
     """
@@ -52,25 +59,34 @@ class Experts(Problem[State, Layer]):
     max_copies: int = 64
 
     def __post_init__(self) -> None:
-        for name, least in (("experts", 2), ("spare", 0), ("gpus", 2), ("max_copies", 1)):
-            if getattr(self, name) < least:
-                raise ValueError(f"Expected {name} of at least {least}, got {getattr(self, name)}.")
+        for name, minimum in MIN_VALUES.items():
+            value = getattr(self, name)
+            if value < minimum:
+                raise ValueError(f"Expected {name} of at least {minimum}, got {value}.")
+
         if self.slots % self.gpus:
             raise ValueError(f"Expected experts + spare to be a multiple of gpus, got {self.slots} for {self.gpus}.")
 
     @property
     def slots(self) -> int:
-        """Number of slots P."""
+        """The number of slots for replicas, P. The stop action has the slot after them."""
         return self.experts + self.spare
 
     @cached_property
     def sizes(self) -> Sizes:
-        features = (len(names) for names in observation.FEATURES)
-        return Sizes(self.slots + 1, self.gpus, self.slots // self.gpus, *features)
+        return Sizes(
+            slots=self.slots + 1,
+            bins=self.gpus,
+            variants=self.slots // self.gpus,
+            slot_features=len(observation.SLOT_FEATURES),
+            bin_features=len(observation.BIN_FEATURES),
+            context=len(observation.CONTEXT_FEATURES),
+            placement_features=len(observation.PLACEMENT_FEATURES),
+        )
 
     @property
     def feature_names(self) -> FeatureNames:
-        return FeatureNames(*observation.FEATURES)
+        return observation.FEATURE_NAMES
 
     @property
     def noop_action(self) -> tuple[int, int]:
@@ -80,79 +96,86 @@ class Experts(Problem[State, Layer]):
     def max_steps(self) -> int:
         return self.max_copies
 
+    # Instances
+
     def sample_instance(self, rng: np.random.Generator) -> Layer:
-        correlation = rng.uniform(min(DRIFTS.values()), max(DRIFTS.values()))
-        return drifted(rng, self.experts, self.slots, self.gpus, correlation)
-
-    def allocate_state(self, n: int) -> State:
-        slots, numbers = np.zeros((2, n, self.slots), np.int32), np.zeros((2, n), np.int64)
-        load, copies = np.zeros((n, self.experts)), np.ones((n, self.experts), np.int64)
-        return State(load, slots[0], slots[1], copies, numbers[0], np.zeros(n, np.bool_), numbers[1])
-
-    def reset_row(self, state: State, b: int, instance: Layer) -> None:
-        state.load[b] = instance.loads * self.gpus / instance.loads.sum()
-        state.held[b], state.placement[b] = instance.held, instance.placement
-        state.copies[b] = np.bincount(instance.placement, minlength=self.experts)
-        state.changed[b] = np.count_nonzero(instance.placement != instance.held)
-        state.stopped[b] = state.steps[b] = 0
-
-    def placement_mask(self, state: State, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
-        for b in range(lo, hi):
-            if slots[b] < self.slots:
-                out[b] = legal(state, b, slots[b : b + 1].astype(np.int64), self.max_copies)[0]
-            else:
-                out[b, 0] = not state.stopped[b]
-
-    def act(self, state: State, b: int, slot: int, placement: int) -> None:
-        if slot < self.slots:
-            copy_expert(state, b, slot, placement)
-        else:
-            state.stopped[b] = True
-
-    def is_over(self, state: State, b: int) -> bool:
-        return bool(state.stopped[b])
-
-    def cost(self, state: State, b: int) -> float:
-        return float(gpu_loads(state, b, self.gpus).max())
-
-    def observe(self, state: State, out: Observation, lo: int, hi: int) -> None:
-        for b in range(lo, hi):
-            observation.observe(state, b, self.gpus, self.max_copies, out)
-
-    def placement_features(self, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        for b in range(lo, hi):
-            if slots[b] < self.slots:
-                observation.describe(state, b, int(slots[b]), self.gpus, out[b])
-
-    def metrics(self, state: State, b: int) -> dict[str, float]:
-        return {"objective": self.cost(state, b), "copied": float(state.changed[b])}
-
-    def check(self, state: State, b: int) -> None:
-        copies = np.bincount(state.placement[b], minlength=self.experts)
-        if not copies.all() or (copies != state.copies[b]).any() or state.changed[b] > self.max_copies:
-            raise ValueError(f"Row {b} is inconsistent: expected every expert in a slot, and few enough changes.")
-
-    def snapshot(self, instance: Layer, state: State, b: int) -> Layer:
-        return instance._replace(placement=state.placement[b].copy())
-
-    def for_instances(self, instances: Sequence[Layer]) -> "Experts":
-        loads, held, _ = instances[0]
-        return replace(self, experts=len(loads), spare=len(held) - len(loads))
+        correlations = DRIFT_CORRELATIONS.values()
+        correlation = rng.uniform(min(correlations), max(correlations))
+        return sample_layer(rng, self.experts, self.slots, self.gpus, correlation)
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Layer]]:
         return instance_set(name, self.experts, self.slots, self.gpus)
 
-    def render_figure(self, state: State, b: int) -> Any:
-        """Return the load of each GPU, before the rebalance and as planned."""
-        from matplotlib.figure import Figure
+    def for_instances(self, instances: Sequence[Layer]) -> Self:
+        n_experts = len(instances[0].loads)
+        n_slots = len(instances[0].held)
+        return replace(self, experts=n_experts, spare=n_slots - n_experts)
 
-        before = state.load[b] / np.bincount(state.held[b], minlength=self.experts)
-        figure = Figure(figsize=(7, 3), layout="constrained")
-        axes = figure.subplots()
-        axes.bar(
-            range(self.gpus), before[state.held[b]].reshape(self.gpus, -1).sum(axis=1), color="0.8", label="before"
+    def snapshot(self, instance: Layer, state: State, row: int) -> Layer:
+        return instance._replace(placement=state.placement[row].copy())
+
+    # Dynamics
+
+    def allocate_state(self, n_rows: int) -> State:
+        return State(
+            loads=np.zeros((n_rows, self.experts)),
+            current=np.zeros((n_rows, self.slots), np.int32),
+            placement=np.zeros((n_rows, self.slots), np.int32),
+            n_replicas=np.ones((n_rows, self.experts), np.int64),
+            n_changed=np.zeros(n_rows, np.int64),
+            stopped=np.zeros(n_rows, np.bool_),
+            steps=np.zeros(n_rows, np.int64),
         )
-        axes.bar(range(self.gpus), gpu_loads(state, b, self.gpus), width=0.4, label="as planned")
-        axes.set(title=self.render_text(state, b), xlabel="GPU", ylabel="load / mean")
-        axes.legend(loc="lower right")
-        return figure
+
+    def reset_row(self, state: State, row: int, instance: Layer) -> None:
+        state.loads[row] = instance.loads * self.gpus / instance.loads.sum()
+        state.current[row] = instance.held
+        state.placement[row] = instance.placement
+        state.n_replicas[row] = np.bincount(instance.placement, minlength=self.experts)
+        state.n_changed[row] = np.count_nonzero(instance.placement != instance.held)
+        state.stopped[row] = False
+        state.steps[row] = 0
+
+    def placement_mask(self, state: State, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
+        for row in range(lo, hi):
+            if slots[row] < self.slots:
+                sources = np.array([slots[row]], np.int64)
+                out[row] = legal_targets(state, row, sources, self.max_copies)[0]
+            else:
+                out[row, 0] = not state.stopped[row]
+
+    def act(self, state: State, row: int, slot: int, placement: int) -> None:
+        if slot < self.slots:
+            copy_expert(state, row, source=slot, target=placement)
+        else:
+            state.stopped[row] = True
+
+    def is_over(self, state: State, row: int) -> bool:
+        return bool(state.stopped[row])
+
+    def check(self, state: State, row: int) -> None:
+        n_replicas = np.bincount(state.placement[row], minlength=self.experts)
+        counts_are_valid = n_replicas.all() and np.array_equal(n_replicas, state.n_replicas[row])
+        if not counts_are_valid or state.n_changed[row] > self.max_copies:
+            raise ValueError(f"Row {row} is inconsistent: expected every expert in a slot, and few enough changes.")
+
+    # Observations and results
+
+    def observe(self, state: State, out: Observation, lo: int, hi: int) -> None:
+        for row in range(lo, hi):
+            observation.observe_row(state, row, self.gpus, self.max_copies, out)
+
+    def placement_features(self, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
+        for row in range(lo, hi):
+            if slots[row] < self.slots:
+                observation.write_placement_features(state, row, int(slots[row]), self.gpus, out[row])
+
+    def cost(self, state: State, row: int) -> float:
+        return float(gpu_loads(state, row, self.gpus).max())
+
+    def metrics(self, state: State, row: int) -> dict[str, float]:
+        return {"objective": self.cost(state, row), "copied": float(state.n_changed[row])}
+
+    def render_figure(self, state: State, row: int) -> "Figure":
+        """Return a picture of the load of each GPU, before the rebalance and as planned."""
+        return plot_gpu_loads(state, row, self.gpus, title=self.render_text(state, row))

@@ -3,7 +3,7 @@
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.experts.instance_sets import INSTANCE_SETS, VERSION
 from allocenv.problems.experts.problem import Experts
-from allocenv.problems.experts.solvers import expert, solvers_for
+from allocenv.problems.experts.solvers.registry import expert, solvers_for
 
 SPEC = ProblemSpec(
     Experts,

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 import torch
 
+from allocenv.problems.experts.balance import imbalance
 from allocenv.problems.experts.engine import FewCopies, for_sglang
-from allocenv.problems.experts.model import imbalance
 
 LAYERS, EXPERTS, SLOTS, GPUS = 3, 32, 40, 8
 
@@ -22,8 +22,13 @@ def loads():
 def test_it_has_the_signature_of_vllms_policies():
     """docs.vllm.ai/en/latest/api/vllm/distributed/eplb/policy/abstract"""
     assert list(inspect.signature(FewCopies.rebalance_experts).parameters) == [
-        "weight", "num_replicas", "num_groups", "num_nodes", "num_ranks", "old_global_expert_indices",
-    ]  # fmt: skip
+        "weight",
+        "num_replicas",
+        "num_groups",
+        "num_nodes",
+        "num_ranks",
+        "old_global_expert_indices",
+    ]
 
 
 def test_vllm_gets_a_better_map_with_few_changes(loads):
@@ -32,19 +37,19 @@ def test_vllm_gets_a_better_map_with_few_changes(loads):
     class Fewer(FewCopies):
         max_copies = 10
 
-    found = Fewer.rebalance_experts(loads, SLOTS, 1, 1, GPUS, now)
-    assert (found.dtype, found.shape) == (torch.int64, (LAYERS, SLOTS))
-    assert (found != now).sum(dim=1).tolist() == [10, 0, 10]
+    placement = Fewer.rebalance_experts(loads, SLOTS, 1, 1, GPUS, now)
+    assert (placement.dtype, placement.shape) == (torch.int64, (LAYERS, SLOTS))
+    assert (placement != now).sum(dim=1).tolist() == [10, 0, 10]
     for layer in (0, 2):
-        assert set(found[layer].tolist()) == set(range(EXPERTS))
-        before, after = (imbalance(loads[layer].numpy(), each[layer].numpy(), GPUS) for each in (now, found))
+        assert set(placement[layer].tolist()) == set(range(EXPERTS))
+        before, after = (imbalance(loads[layer].numpy(), each[layer].numpy(), GPUS) for each in (now, placement))
         assert after < 0.8 * before
 
 
 @pytest.mark.parametrize("old", [torch.arange(SLOTS - GPUS), torch.arange(SLOTS) - 1])
 def test_a_map_of_other_sizes_or_with_empty_slots_is_planned_anew(loads, old):
-    found = FewCopies.rebalance_experts(loads, SLOTS, 1, 1, GPUS, old.repeat(LAYERS, 1))
-    assert torch.equal(found, FewCopies.rebalance_experts(loads, SLOTS, 1, 1, GPUS))
+    placement = FewCopies.rebalance_experts(loads, SLOTS, 1, 1, GPUS, old.repeat(LAYERS, 1))
+    assert torch.equal(placement, FewCopies.rebalance_experts(loads, SLOTS, 1, 1, GPUS))
 
 
 def test_groups_of_experts_stay_on_their_node(loads):

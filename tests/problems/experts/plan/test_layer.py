@@ -12,13 +12,15 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner
 
 from allocenv.cli.app import app
+from allocenv.problems.experts.balance import imbalance
 from allocenv.problems.experts.engine import FewCopies
 from allocenv.problems.experts.eplb import eplb
-from allocenv.problems.experts.model import imbalance
-from allocenv.problems.experts.placement import Deployment, place_afresh, place_incrementally
-from allocenv.problems.experts.plan import MAP, read_loads
+from allocenv.problems.experts.plan.deployment import Deployment
+from allocenv.problems.experts.plan.layer import place_from_scratch, place_incrementally
+from allocenv.problems.experts.readers.loads import read_loads
+from allocenv.problems.experts.readers.placement import PLACEMENT_KEY
 
-CASES = Path(__file__).parents[2] / "data" / "cases" / "budget"
+CASES = Path(__file__).parents[3] / "data" / "cases" / "budget"
 HOT_GROUPS = CASES / "experts_hot_groups.csv"
 
 
@@ -34,7 +36,7 @@ def run(loads, folder, options, current=None, fails=False):
 
 
 def written(folder):
-    return np.array(json.loads((folder / "placement.json").read_text())[MAP])
+    return np.array(json.loads((folder / "placement.json").read_text())[PLACEMENT_KEY])
 
 
 def duplicates(placement, gpus):
@@ -72,7 +74,7 @@ def test_with_free_copies_a_plan_is_as_good_as_eplbs(case, options, deployment, 
 def test_few_experts_with_many_copies_are_placed_as_well_as_by_eplb():
     loads = np.random.default_rng(0).lognormal(sigma=1.5, size=(60, 16))
     deployment = Deployment(24, 8)
-    assert_as_good_as_eplb(loads, [place_afresh(layer, deployment) for layer in loads], deployment)
+    assert_as_good_as_eplb(loads, [place_from_scratch(layer, deployment) for layer in loads], deployment)
 
 
 def test_an_engine_separates_hot_groups_unless_its_limit_is_strict():
@@ -100,13 +102,13 @@ def test_the_command_keeps_its_limit_and_says_where_more_copies_help(tmp_path):
 def test_incremental_plans_keep_the_limit_and_the_groups_and_add_no_duplicates(seed, limit, nodes):
     before, loads = np.random.default_rng(seed).lognormal(sigma=1.5, size=(2, 32))
     deployment = Deployment(48, 8, 4, nodes)
-    held = eplb(before, *deployment)
-    placement = place_incrementally(loads, held, deployment, limit)
+    current = eplb(before, *deployment)
+    placement = place_incrementally(loads, current, deployment, limit)
 
     assert_valid(placement, 32, deployment)
-    assert np.count_nonzero(placement != held) <= limit
-    assert duplicates(placement, 8) <= duplicates(held, 8)
-    assert imbalance(loads, placement, 8) <= imbalance(loads, held, 8) + 0.02
+    assert np.count_nonzero(placement != current) <= limit
+    assert duplicates(placement, 8) <= duplicates(current, 8)
+    assert imbalance(loads, placement, 8) <= imbalance(loads, current, 8) + 0.02
 
 
 def test_flaws_of_the_present_placement_are_listed_and_repaired(tmp_path):

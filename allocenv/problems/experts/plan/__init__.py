@@ -1,0 +1,1 @@
+"""`allocenv plan experts`. Start reading at `planner.py`."""

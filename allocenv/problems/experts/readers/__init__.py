@@ -1,0 +1,1 @@
+"""Readers of expert loads and placements, from CSV and JSON."""

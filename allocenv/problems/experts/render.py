@@ -1,0 +1,25 @@
+"""A picture of the load of each GPU, before the rebalance and as planned."""
+
+from typing import TYPE_CHECKING
+
+from allocenv.problems.experts.balance import loads_under
+from allocenv.problems.experts.model import State, gpu_loads
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+
+def plot_gpu_loads(state: State, row: int, n_gpus: int, title: str) -> "Figure":
+    """Return a bar chart of one row."""
+    from matplotlib.figure import Figure
+
+    before = loads_under(state.loads[row], state.current[row], n_gpus)
+    planned = gpu_loads(state, row, n_gpus)
+
+    figure = Figure(figsize=(7, 3), layout="constrained")
+    axes = figure.subplots()
+    axes.bar(range(n_gpus), before, color="0.8", label="before")
+    axes.bar(range(n_gpus), planned, width=0.4, label="as planned")
+    axes.set(title=title, xlabel="GPU", ylabel="load / mean")
+    axes.legend(loc="lower right")
+    return figure

@@ -1,0 +1,1 @@
+"""Solvers for expert placement. `registry.py` lists them."""
