@@ -61,7 +61,7 @@ _add_group(app, "evaluate", "Compare agents and solvers on the same data, with c
 plan = _add_group(app, "plan", "Compute a feasible plan for real data, with an optimality bound where known.")
 plan.callback()(_end_search_on_interrupt)
 
-export = _add_group(app, "export", "Export trained policies as weights, C, ONNX or TorchScript.")
+export = _add_group(app, "export", "Export trained policies as weights or as C.")
 export.command("weights")(export_weights)
 
 data = typer.Typer(cls=ProblemGroup, invoke_without_command=True, rich_markup_mode=None)

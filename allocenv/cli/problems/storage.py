@@ -4,7 +4,7 @@ The implementations are in `solvers/`, `plan.py`, `export.py`, `fitting.py`, `ge
 """
 
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -205,8 +205,7 @@ def export_command(
     ] = None,
     devices: Annotated[str, typer.Option(help="Comma-separated, fastest first, such as H,M or H,M,L_SSD.")] = "H,M",
     fast: Fast = None,
-    style: Annotated[str, typer.Option(help="Comma-separated output formats: c, onnx, torchscript.")] = "c",
-    out: Annotated[Path, typer.Option(help="Folder for NAME.h, .onnx, .pt and .json.")] = Path("out/export"),
+    out: Annotated[Path, typer.Option(help="Folder for NAME.h and NAME.json.")] = Path("out/export"),
     weights: Annotated[
         Path | None,
         typer.Option(help="Export this NAME.json of an earlier export instead of training; --trace then evaluates it."),
@@ -221,18 +220,12 @@ def export_command(
     ] = None,
     force: Annotated[bool, typer.Option("--force", help="Export the policy even if simpler rules are faster.")] = False,
 ) -> None:
-    """Train a placement policy on a trace and export it as C, ONNX or TorchScript if it beats simpler rules."""
+    """Train a placement policy on a trace and export it as a C header if it beats simpler rules."""
     from allocenv.problems.storage.export import run_export
     from allocenv.problems.storage.readers import TraceOptions
 
     source = None if trace is None else TraceOptions(trace, format, columns=columns)
-    run_export(source, devices, fast, style, out, weights, name, seed, force, _converter)
-
-
-def _converter(style: str) -> Any:
-    from allocenv.agents.export import CONVERTERS  # imports torch
-
-    return CONVERTERS[style]
+    run_export(source, devices, fast, out, weights, name, seed, force)
 
 
 def generate_command(

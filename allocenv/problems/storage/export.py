@@ -15,7 +15,7 @@ import json
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 import typer
@@ -197,7 +197,6 @@ def _rules_of_one_feature(devices: int) -> Array:
     return np.array(found)
 
 
-ENDINGS = {"c": "h", "onnx": "onnx", "torchscript": "pt"}
 TIE = 0.01  # relative differences below this may be noise
 HINDSIGHT = 0.05  # what a rule may gain because it is chosen on the requests that it is judged on
 
@@ -227,23 +226,17 @@ def run_export(
     source: TraceOptions | None,
     devices: str,
     fast: str | None,
-    style: str,
     out: Path,
     weights: Path | None,
     name: str,
     seed: int,
     force: bool,
-    converter: Callable[[str], Callable[[Any], bytes]],
 ) -> None:
     """Write the files and print their latency and sizes. If one of the styles cannot be made, nothing is written.
 
     Raises:
         ValueError: the policy loses and `force` is not set, or an option is wrong.
     """
-    styles = [one.strip() for one in style.split(",")]
-    unknown = [one for one in styles if one not in ENDINGS]
-    if unknown:
-        raise ValueError(f"Expected --style among {', '.join(ENDINGS)}, got {unknown[0]!r}.")
     if source is None and weights is None:
         raise ValueError("Expected either --trace to train on or --weights to read.")
     check_name(name)
@@ -263,12 +256,7 @@ def run_export(
             )
         judgement = judge_export(policy, read.trace, system, seed)
     assert policy is not None
-    made = {
-        out / f"{name}.{ENDINGS[one]}": header_of(policy, name, origin).encode()
-        if one == "c"
-        else converter(one)(policy)
-        for one in styles
-    }
+    made = {out / f"{name}.h": header_of(policy, name, origin).encode()}
     if judgement is None or judgement.good or force:
         if weights is None:
             save_policy(policy, out / f"{name}.json")

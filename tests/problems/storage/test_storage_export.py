@@ -1,16 +1,12 @@
-"""The exported policy: the same in C, NumPy, PyTorch and the simulator, free of libraries, and worth its place."""
+"""The exported policy: the same in C, NumPy and the simulator, free of libraries, and worth its place."""
 
-import io
 import subprocess
-import warnings
 from pathlib import Path
 
 import numpy as np
 import pytest
-import torch
 import typer
 
-from allocenv.agents.export import CONVERTERS, onnx_bytes, torchscript_bytes
 from allocenv.cli.problems.storage import export_command
 from allocenv.evaluation.runner import compare
 from allocenv.problems.storage.c_header import header_of
@@ -78,31 +74,10 @@ def test_scores_fit_32_bits():
 
 @needs_compiler
 @pytest.mark.parametrize("devices", [2, 3, 8])
-def test_c_numpy_and_pytorch_are_equal_in_every_state(devices, tmp_path):
+def test_c_and_numpy_are_equal_in_every_state(devices, tmp_path):
     policy, states = random_policy(devices), random_states(devices, 1_000_000, seed=1)
     expected = choices(policy, states)
     np.testing.assert_array_equal(chosen_in_c(header_of(policy), states, tmp_path), expected)
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)
-        module = torch.jit.load(io.BytesIO(torchscript_bytes(policy)))
-    np.testing.assert_array_equal(module(torch.from_numpy(states.astype(np.int64))).numpy(), expected)
-
-
-def test_onnx_chooses_as_numpy_does():
-    for name in ("onnx", "onnxscript", "onnxruntime"):
-        pytest.importorskip(name)
-    import onnxruntime
-
-    policy, states = random_policy(4), random_states(4, 10_000)
-    session = onnxruntime.InferenceSession(onnx_bytes(policy))
-    (chosen,) = session.run(None, {"bins": states.astype(np.int64)})
-    np.testing.assert_array_equal(chosen, choices(policy, states))
-
-
-def test_onnx_without_its_packages_is_a_clear_error(monkeypatch):
-    monkeypatch.setattr("allocenv.agents.export.find_spec", lambda name: None)
-    with pytest.raises(ValueError, match=r"pip install '\.\[export\]'"):
-        onnx_bytes(random_policy())
 
 
 def test_the_simulator_sends_writes_where_the_policy_says_and_reads_only_up():
@@ -271,8 +246,8 @@ def export(tmp_path, monkeypatch, capsys):
     app.command("storage")(export_command)
 
     @app.callback()
-    def offer(context: typer.Context) -> None:
-        context.obj = CONVERTERS.__getitem__
+    def group() -> None:
+        """With a callback, Typer keeps the only command as a subcommand."""
 
     def call(*arguments):
         app(["storage", *arguments], standalone_mode=False)
@@ -281,12 +256,12 @@ def export(tmp_path, monkeypatch, capsys):
     return call
 
 
-def test_the_command_writes_every_style_and_reads_its_weights_again(export):
+def test_the_command_writes_the_header_and_reads_its_weights_again(export):
     save_policy(random_policy(), "weights.json")
-    told = export("--weights", "weights.json", "--style", "c,torchscript", "--out", "o", "--name", "tier")
+    told = export("--weights", "weights.json", "--out", "o", "--name", "tier")
     assert (Path("o") / "tier.h").read_text().startswith("/* tier.h")
-    assert f"{(Path('o') / 'tier.pt').stat().st_size:,} bytes" in told
-    assert sorted(path.name for path in Path("o").iterdir()) == ["tier.h", "tier.pt"]
+    assert f"{(Path('o') / 'tier.h').stat().st_size:,} bytes" in told
+    assert sorted(path.name for path in Path("o").iterdir()) == ["tier.h"]
 
 
 @pytest.fixture
@@ -333,7 +308,6 @@ def test_where_nothing_comes_again_no_policy_is_written(export):
 @pytest.mark.parametrize(
     ("arguments", "told"),
     [
-        (["--weights", "w.json", "--style", "rust"], "--style among c, onnx, torchscript, got 'rust'"),
         ([], "either --trace"),
         (["--weights", "none.json"], "No such file"),
         (["--weights", "none.json", "--name", "../up"], "up to 31 letters"),
