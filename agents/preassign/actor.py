@@ -10,7 +10,7 @@ from allocenv.agents.acting import Agent, Observations
 from allocenv.agents.preassign.network import PreassignNetwork
 from allocenv.agents.preassign.observation import RawObservation, Rounds
 from allocenv.agents.preassign.plans import Plans
-from allocenv.agents.preassign.teams import preassigned, selected
+from allocenv.agents.preassign.teams import assign_candidates, select_teams
 from allocenv.core import Array, LongArray
 from allocenv.wrappers.two_step import SLOT
 
@@ -73,8 +73,8 @@ class PreassignActor(Agent):
         for index, row in enumerate(rows):
             generator = torch.Generator().manual_seed(_draw_seed(generators[row]))
             tries = rounds.take(np.full(len(greedy), index))
-            choice = preassigned(self.network, tries, greedy, generator)
-            teams = selected(self.network, tries, choice, greedy, generator)
+            choice = assign_candidates(self.network, tries, greedy, generator)
+            teams = select_teams(self.network, tries, choice, greedy, generator)
             assignments.append(teams.assignment[teams.net.argmax()].numpy())
         return np.stack(assignments)
 

@@ -22,12 +22,14 @@ from allocenv.agents.preassign.learner import Learner
 from allocenv.agents.preassign.network import PreassignNetwork
 from allocenv.agents.preassign.observation import N_EXTRA_COLUMNS, RawObservation, Rounds
 from allocenv.agents.preassign.plans import Plans
-from allocenv.agents.preassign.replay import Replay
-from allocenv.agents.preassign.teams import preassigned, selected
+from allocenv.agents.preassign.replay import ReplayBuffer
+from allocenv.agents.preassign.teams import assign_candidates, select_teams
 from allocenv.core import LongArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import Policy
 from allocenv.wrappers.conversion import as_dict
+
+SEED_STRIDE = 1_000_003  # between iterations; above every seed of evaluation instances
 
 
 @dataclass(frozen=True)
@@ -62,29 +64,37 @@ class PreassignAgent(Trainable):
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
         if not hasattr(problem, "observation"):
             raise ConfigError("config", "agent", "preassign", "another agent: this one is for the problem task")
-        if (observation := config.params.get("observation", "derived")) != "raw":
+        observation = config.params.get("observation", "derived")
+        if observation != "raw":
             raise ConfigError("config", "params.observation", observation, "'raw' for the agent preassign")
 
-        self.config, self.problem, self.logger = config, problem, logger
+        self.config = config
+        self.problem = problem
+        self.logger = logger
+
         params = config.agent_params
         set_random_seed(config.seed)
         self.batch = Batch(problem, config.train.n_envs, config.seed)
         self.network = PreassignNetwork(problem.sizes.slot_features - N_EXTRA_COLUMNS, params.width)
         self.learner = Learner(self.network, config.train.learning_rate, params.entropy, params.tau)
-        self.rounds, self.draws = Replay(params.replay_rounds), Replay(params.replay_draws)
-        self.units = 0
+
+        self.round_buffer = ReplayBuffer(params.replay_rounds)
+        self.draw_buffer = ReplayBuffer(params.replay_draws)
+        self.iterations = 0
         self.recent: dict[str, float] = {}
 
     @property
     def phases(self) -> tuple[Phase, ...]:
         return (
-            Phase("preassign", self.run_iteration, lambda: self.units * self.batch.n, self.config.train.total_steps),
+            Phase(
+                "preassign", self.run_iteration, lambda: self.iterations * self.batch.n, self.config.train.total_steps
+            ),
         )
 
     def run_iteration(self) -> None:
         """Play a batch of fresh episodes to the end, sampling actions, and learn after every decision."""
-        batch, problem = self.batch, self.problem
-        batch.seed(self.config.seed + 1_000_003 * (self.units + 1))  # above every seed of evaluation instances
+        batch = self.batch
+        batch.seed(self.config.seed + SEED_STRIDE * (self.iterations + 1))
         batch.reset()
         losses: list[dict[str, float]] = []
 
@@ -98,38 +108,41 @@ class PreassignAgent(Trainable):
         while not obs.over.all():
             batch.step(plans.actions(obs, decide_and_learn))
             obs = RawObservation(as_dict(batch.observe()))
-        self.units += 1
+        self.iterations += 1
 
-        figures = [problem.metrics(batch.state, b) for b in range(batch.n)]
-        means = {name: float(np.mean([one[name] for one in figures])) for name in figures[0]}
-        for name, value in means.items():
+        episode_metrics = _means([self.problem.metrics(batch.state, row) for row in range(batch.n)])
+        for name, value in episode_metrics.items():
             self.logger.record(f"rollout/{name}", value)
-        for name in losses[0] if losses else ():
-            self.logger.record(f"loss/{name}", float(np.mean([one[name] for one in losses])))
-        self.recent = {"objective": means["objective"]}
+        for name, value in _means(losses).items():
+            self.logger.record(f"loss/{name}", value)
+        self.recent = {"objective": episode_metrics["objective"]}
 
     @torch.no_grad()
-    def _decide(self, x: Rounds) -> LongArray:
-        """Sample the task of each entity [B, M], and store rounds and draws for replay."""
-        sampling = torch.zeros(len(x.entities), dtype=torch.bool)
+    def _decide(self, rounds: Rounds) -> LongArray:
+        """Sample the task of each entity [B, M], and store the rounds and draws for replay."""
+        greedy = torch.zeros(len(rounds.entities), dtype=torch.bool)
         generator = torch.default_generator  # checkpoints hold its state
-        choice = preassigned(self.network, x, sampling, generator)
-        teams = selected(self.network, x, choice, sampling, generator)
-        rows = {"entities": x.entities, "tasks": x.tasks, "fits": x.fits, "choice": choice, "net": teams.net}
-        self.rounds.add(rows)
+        choice = assign_candidates(self.network, rounds, greedy, generator)
+        teams = select_teams(self.network, rounds, choice, greedy, generator)
+
+        inputs = {"entities": rounds.entities, "tasks": rounds.tasks, "fits": rounds.fits}
+        self.round_buffer.add(inputs | {"choice": choice, "net": teams.net})
         for draw in teams.draws:
-            self.draws.add({"entities": x.entities[teams.rounds[draw.pair]]} | draw._asdict())
+            self.draw_buffer.add({"entities": rounds.entities[teams.round_of[draw.pair]]} | draw._asdict())
         return teams.assignment.numpy()
 
     def _learn(self) -> list[dict[str, float]]:
-        params, learner = self.config.agent_params, self.learner
-        if self.rounds.count < params.learning_starts or not len(self.draws):
+        """Update both stages from the replay buffers, and return the losses of each update."""
+        params = self.config.agent_params
+        if self.round_buffer.count < params.learning_starts or len(self.draw_buffer) == 0:
             return []
-        return [
-            learner.assign(self.rounds.sample(params.batch_rounds))
-            | learner.select(self.draws.sample(params.batch_draws))
-            for _ in range(params.updates)
-        ]
+
+        losses = []
+        for _ in range(params.updates):
+            assignment_losses = self.learner.update_assignment(self.round_buffer.sample(params.batch_rounds))
+            selection_losses = self.learner.update_selection(self.draw_buffer.sample(params.batch_draws))
+            losses.append(assignment_losses | selection_losses)
+        return losses
 
     def metrics(self) -> dict[str, float]:
         return self.recent
@@ -144,17 +157,17 @@ class PreassignAgent(Trainable):
         return {
             "weights": self.weights(),
             "optimizers": [optimizer.state_dict() for optimizer in self.learner.optimizers],
-            "replays": [replay.state_dict() for replay in (self.rounds, self.draws)],
-            "units": self.units,
+            "replays": [replay.state_dict() for replay in (self.round_buffer, self.draw_buffer)],
+            "units": self.iterations,
         }
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         self.load_weights(saved["weights"])
         for optimizer, state in zip(self.learner.optimizers, saved["optimizers"], strict=True):
             optimizer.load_state_dict(state)
-        for replay, state in zip((self.rounds, self.draws), saved["replays"], strict=True):
+        for replay, state in zip((self.round_buffer, self.draw_buffer), saved["replays"], strict=True):
             replay.load_state_dict(state)
-        self.units = saved["units"]
+        self.iterations = saved["units"]
 
     def weights(self) -> Mapping[str, Any]:
         return self.network.state_dict()
@@ -165,3 +178,10 @@ class PreassignAgent(Trainable):
     def close(self) -> None:
         """Stop the worker threads."""
         self.batch.close()
+
+
+def _means(records: list[dict[str, float]]) -> dict[str, float]:
+    """Return the mean of each key over records with the same keys."""
+    if not records:
+        return {}
+    return {name: float(np.mean([record[name] for record in records])) for name in records[0]}

@@ -5,64 +5,95 @@ code: targets are detached and come from the target network, the entropy is that
 stage two learns from a replay buffer, and features are in natural units.
 """
 
-from dataclasses import dataclass
-
 import torch
 from torch import Tensor, nn
 
 from allocenv.agents.preassign.network import PreassignNetwork
 
-MOST_GRADIENT = 10.0  # maximum gradient norm of a stage
+MAX_GRAD_NORM = 10.0
 
 
-@dataclass
 class Learner:
-    """Network with one optimiser per stage."""
+    """The network with one optimiser per stage.
 
-    network: PreassignNetwork
-    learning_rate: float
-    entropy: float  # weight of the entropy, in units of value
-    tau: float  # update rate of the target network
+    Args:
+        network: is changed in place.
+        learning_rate: of both optimisers.
+        entropy: the weight of the entropy, in units of value.
+        tau: the update rate of the target network.
+    """
 
-    def __post_init__(self) -> None:
-        x = self.network
-        stages = ([x.assign, x.assign_value, x.mixing], [x.select, x.select_value])
-        self.optimizers = [torch.optim.Adam(nn.ModuleList(stage).parameters(), self.learning_rate) for stage in stages]
+    def __init__(self, network: PreassignNetwork, learning_rate: float, entropy: float, tau: float) -> None:
+        self.network = network
+        self.entropy = entropy
+        self.tau = tau
 
-    def assign(self, rows: dict[str, Tensor]) -> dict[str, float]:
-        """Update stage one on rounds with their pre-assignment `choice` and net value `net`."""
-        x, fits = self.network, rows["fits"]
-        acting, chosen = fits.any(-1), rows["choice"].clamp_min(0)[..., None]
-        values = x.assign_value(rows["entities"], rows["tasks"])  # [B, M, T]
-        whole = x.mixing(values.gather(-1, chosen).squeeze(-1), rows["entities"], acting)
-        critic = nn.functional.mse_loss(whole, rows["net"])
-        logits = x.assign_logits(rows["entities"], rows["tasks"], fits)
-        log_p = logits.log_softmax(-1)
-        each = (log_p.exp() * (self.entropy * log_p - values.detach())).masked_fill(~fits, 0.0).sum(-1)
-        actor = (each * acting).sum() / acting.sum().clamp_min(1)
-        self._step(0, critic + actor)
-        return {"assign_critic": critic.item(), "assign_actor": actor.item()}
+        stage_one = nn.ModuleList([network.assign, network.assign_value, network.mixing])
+        stage_two = nn.ModuleList([network.select, network.select_value])
+        self.assign_optimizer = torch.optim.Adam(stage_one.parameters(), learning_rate)
+        self.select_optimizer = torch.optim.Adam(stage_two.parameters(), learning_rate)
 
-    def select(self, rows: dict[str, Tensor]) -> dict[str, float]:
-        """Update stage two on single draws."""
-        x, entities = self.network, rows["entities"]
-        with torch.no_grad():
-            log_p = x.select_logits(entities, rows["next_task"], rows["next_candidates"]).log_softmax(-1)
-            later = x.select_target(entities, rows["next_task"][:, None]).squeeze(-1) - self.entropy * log_p
-            ahead = (log_p.exp() * later).masked_fill(~rows["next_candidates"], 0.0).sum(-1)
-            target = rows["reward"] + ahead.where(~rows["over"], 0.0)
-        values = x.select_value(entities, rows["task"][:, None]).squeeze(-1)  # [B, M]
-        critic = nn.functional.mse_loss(values.gather(-1, rows["chosen"][:, None]).squeeze(-1), target)
-        log_p = x.select_logits(entities, rows["task"], rows["candidates"]).log_softmax(-1)
-        each = (log_p.exp() * (self.entropy * log_p - values.detach())).masked_fill(~rows["candidates"], 0.0)
-        actor = each.sum(-1).mean()
-        self._step(1, critic + actor)
-        x.follow(self.tau)
-        return {"select_critic": critic.item(), "select_actor": actor.item()}
+    @property
+    def optimizers(self) -> tuple[torch.optim.Optimizer, ...]:
+        """Those of stage one and stage two."""
+        return self.assign_optimizer, self.select_optimizer
 
-    def _step(self, stage: int, loss: Tensor) -> None:
-        optimizer = self.optimizers[stage]
-        optimizer.zero_grad()
-        loss.backward()  # type: ignore[no-untyped-call]
-        nn.utils.clip_grad_norm_(optimizer.param_groups[0]["params"], MOST_GRADIENT)
-        optimizer.step()
+    def update_assignment(self, rounds: dict[str, Tensor]) -> dict[str, float]:
+        """Update stage one on rounds with their pre-assignment `choice` and net value `net`. Return the losses."""
+        entities = rounds["entities"]
+        tasks = rounds["tasks"]
+        fits = rounds["fits"]
+        acting = fits.any(-1)
+
+        q_values = self.network.assign_value(entities, tasks)  # [B, M, T]
+        chosen_q_values = q_values.gather(-1, rounds["choice"].clamp_min(0)[..., None]).squeeze(-1)
+        total_value = self.network.mixing(chosen_q_values, entities, acting)
+        critic_loss = nn.functional.mse_loss(total_value, rounds["net"])
+
+        logits = self.network.assign_logits(entities, tasks, fits)
+        entity_losses = self._actor_losses(logits, q_values, fits)
+        actor_loss = (entity_losses * acting).sum() / acting.sum().clamp_min(1)
+
+        _gradient_step(self.assign_optimizer, critic_loss + actor_loss)
+        return {"assign_critic": critic_loss.item(), "assign_actor": actor_loss.item()}
+
+    def update_selection(self, draws: dict[str, Tensor]) -> dict[str, float]:
+        """Update stage two on single draws, with the fields of `teams.Draw`. Return the losses."""
+        entities = draws["entities"]
+        target = self._selection_target(draws)
+
+        q_values = self.network.select_value(entities, draws["task"][:, None]).squeeze(-1)  # [B, M]
+        chosen_q_values = q_values.gather(-1, draws["chosen"][:, None]).squeeze(-1)
+        critic_loss = nn.functional.mse_loss(chosen_q_values, target)
+
+        logits = self.network.select_logits(entities, draws["task"], draws["candidates"])
+        actor_loss = self._actor_losses(logits, q_values, draws["candidates"]).mean()
+
+        _gradient_step(self.select_optimizer, critic_loss + actor_loss)
+        self.network.update_target(self.tau)
+        return {"select_critic": critic_loss.item(), "select_actor": actor_loss.item()}
+
+    @torch.no_grad()
+    def _selection_target(self, draws: dict[str, Tensor]) -> Tensor:
+        """Return each draw's reward plus the soft value of the state that follows, [B]."""
+        entities = draws["entities"]
+        next_task = draws["next_task"]
+        next_candidates = draws["next_candidates"]
+
+        log_probs = self.network.select_logits(entities, next_task, next_candidates).log_softmax(-1)
+        soft_q_values = self.network.select_target(entities, next_task[:, None]).squeeze(-1) - self.entropy * log_probs
+        next_value: Tensor = (log_probs.exp() * soft_q_values).masked_fill(~next_candidates, 0.0).sum(-1)
+        return draws["reward"] + next_value.where(~draws["over"], 0.0)
+
+    def _actor_losses(self, logits: Tensor, q_values: Tensor, mask: Tensor) -> Tensor:
+        """Return minus the expected value and weighted entropy of each choice, whose options are the last axis."""
+        log_probs = logits.log_softmax(-1)
+        option_losses = log_probs.exp() * (self.entropy * log_probs - q_values.detach())
+        return option_losses.masked_fill(~mask, 0.0).sum(-1)
+
+
+def _gradient_step(optimizer: torch.optim.Optimizer, loss: Tensor) -> None:
+    optimizer.zero_grad()
+    loss.backward()  # type: ignore[no-untyped-call]
+    nn.utils.clip_grad_norm_(optimizer.param_groups[0]["params"], MAX_GRAD_NORM)
+    optimizer.step()

@@ -6,7 +6,7 @@ Shapes: B rounds, M entities, T tasks, F columns of a row, D width.
 import torch
 from torch import Tensor, nn
 
-from allocenv.agents.two_stage.inference import FORBIDDEN
+from allocenv.agents.two_stage.kernels import FORBIDDEN
 from allocenv.agents.two_stage.network import mlp
 
 
@@ -35,7 +35,9 @@ class Mixing(nn.Module):
 
     def __init__(self, columns: int, width: int) -> None:
         super().__init__()
-        self.query, self.key, self.value = (mlp(columns, width, width) for _ in range(3))
+        self.query = mlp(columns, width, width)
+        self.key = mlp(columns, width, width)
+        self.value = mlp(columns, width, width)
         self.base = nn.Linear(width, width)
         self.out = nn.Linear(width, 1)
         self.width = width
@@ -44,9 +46,10 @@ class Mixing(nn.Module):
         """Return total values [B] from the values of choices [B, M]; `acting` [B, M] masks the entities [B, M, F]."""
         scores = self.query(entities) @ self.key(entities).transpose(1, 2) / self.width**0.5
         attention = scores.masked_fill(~acting[:, None], FORBIDDEN).softmax(-1)
-        seen = attention @ self.value(entities)  # [B, M, D]
-        weighted = (seen.abs() * (chosen * acting)[..., None]).sum(1)  # [B, D]
-        mean = (seen * acting[..., None]).sum(1) / acting.sum(1, keepdim=True).clamp_min(1)
+        mixing_weights = attention @ self.value(entities)  # [B, M, D]
+
+        weighted = (mixing_weights.abs() * (chosen * acting)[..., None]).sum(1)  # [B, D]
+        mean = (mixing_weights * acting[..., None]).sum(1) / acting.sum(1, keepdim=True).clamp_min(1)
         hidden = nn.functional.elu(weighted + self.base(mean))
         return (hidden * self.out.weight[0].abs()).sum(-1) + self.out.bias[0]
 
@@ -56,13 +59,15 @@ class PreassignNetwork(nn.Module):
 
     def __init__(self, columns: int, width: int) -> None:
         super().__init__()
-        gentle = width**-0.5
-        self.assign = Attention(columns, width, gentle)
-        self.assign_value = Attention(columns, width, gentle)
+        scale = width**-0.5
+
+        self.assign = Attention(columns, width, scale)
+        self.assign_value = Attention(columns, width, scale)
         self.mixing = Mixing(columns, width)
-        self.select = Attention(columns, width, gentle)
-        self.select_value = Attention(columns, width, gentle)
-        self.select_target = Attention(columns, width, gentle)
+
+        self.select = Attention(columns, width, scale)
+        self.select_value = Attention(columns, width, scale)
+        self.select_target = Attention(columns, width, scale)
         self.select_target.load_state_dict(self.select_value.state_dict())
 
     def assign_logits(self, entities: Tensor, tasks: Tensor, fits: Tensor) -> Tensor:
@@ -76,7 +81,7 @@ class PreassignNetwork(nn.Module):
         return logits.masked_fill(~candidates, FORBIDDEN)
 
     @torch.no_grad()
-    def follow(self, share: float) -> None:
-        """Move the target network towards the critic by `share`."""
-        for slow, fast in zip(self.select_target.parameters(), self.select_value.parameters(), strict=True):
-            slow.lerp_(fast, share)
+    def update_target(self, tau: float) -> None:
+        """Move the target network towards the critic by the fraction `tau`."""
+        for target, source in zip(self.select_target.parameters(), self.select_value.parameters(), strict=True):
+            target.lerp_(source, tau)

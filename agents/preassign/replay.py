@@ -7,7 +7,7 @@ import torch
 from torch import Tensor
 
 
-class Replay:
+class ReplayBuffer:
     """Replay buffer of at most `size` rows, sampled at random; tensors are allocated with the first rows."""
 
     def __init__(self, size: int) -> None:
@@ -20,25 +20,27 @@ class Replay:
 
     def add(self, rows: Mapping[str, Tensor]) -> None:
         """Add n rows, each tensor [n, ...], and overwrite the oldest ones."""
-        n = len(next(iter(rows.values())))
+        n_new = len(next(iter(rows.values())))
         if not self.rows:
             self.rows = {name: rows[name].new_zeros(self.size, *rows[name].shape[1:]) for name in rows}
-        latest = min(n, self.size)
-        where = torch.arange(self.count + n - latest, self.count + n) % self.size
+
+        n_kept = min(n_new, self.size)
+        self.count += n_new
+        positions = torch.arange(self.count - n_kept, self.count) % self.size
         for name, tensor in rows.items():
-            self.rows[name][where] = tensor[n - latest :]
-        self.count += n
+            self.rows[name][positions] = tensor[n_new - n_kept :]
 
     def sample(self, n: int) -> dict[str, Tensor]:
         """Sample n rows with replacement."""
-        which = torch.randint(len(self), (n,))
-        return {name: tensor[which] for name, tensor in self.rows.items()}
+        indices = torch.randint(len(self), (n,))
+        return {name: tensor[indices] for name, tensor in self.rows.items()}
 
     def state_dict(self) -> dict[str, Any]:
         return {"count": self.count, "rows": {name: tensor[: len(self)].clone() for name, tensor in self.rows.items()}}
 
     def load_state_dict(self, saved: Mapping[str, Any]) -> None:
-        self.count, self.rows = saved["count"], {}
-        for name, kept in saved["rows"].items():
-            self.rows[name] = kept.new_zeros(self.size, *kept.shape[1:])
-            self.rows[name][: len(kept)] = kept
+        self.count = saved["count"]
+        self.rows = {}
+        for name, tensor in saved["rows"].items():
+            self.rows[name] = tensor.new_zeros(self.size, *tensor.shape[1:])
+            self.rows[name][: len(tensor)] = tensor

@@ -11,7 +11,9 @@ import torch
 from torch import Generator, Tensor
 
 from allocenv.agents.preassign.network import PreassignNetwork
-from allocenv.agents.preassign.observation import AMOUNTS, Rounds
+from allocenv.agents.preassign.observation import AMOUNTS, NO_TASK, Rounds
+
+AMOUNT_TOLERANCE = 1e-5  # a smaller need is the rounding of float32
 
 
 class Draw(NamedTuple):
@@ -30,61 +32,91 @@ class Draw(NamedTuple):
 class Teams(NamedTuple):
     """Teams that stage two selected from a pre-assignment."""
 
-    assignment: Tensor  # [B, M]  task of each entity that is sent, or -1
+    assignment: Tensor  # [B, M]  task of each entity that is sent, or NO_TASK
     net: Tensor  # [B]  value minus cost of the teams sent
-    rounds: Tensor  # [pairs]  round of each team
+    round_of: Tensor  # [P]  the round of each team
     draws: list[Draw]
 
 
-def preassigned(network: PreassignNetwork, x: Rounds, greedy: Tensor, generator: Generator) -> Tensor:
-    """Run stage one: return the task of each entity [B, M], or -1 if none fits. Rows in `greedy` [B] do not sample."""
-    logits = network.assign_logits(x.entities, x.tasks, x.fits)
-    drawn = torch.multinomial(logits.softmax(-1).flatten(0, 1), 1, generator=generator).view(logits.shape[:2])
-    return torch.where(greedy[:, None], logits.argmax(-1), drawn).where(x.fits.any(-1), -1)
+def assign_candidates(network: PreassignNetwork, rounds: Rounds, greedy: Tensor, generator: Generator) -> Tensor:
+    """Run stage one, and return the task [B, M] for which each entity becomes a candidate, or NO_TASK if none fits.
+
+    The rounds in the mask `greedy` [B] take the most likely choices; the others sample with the generator.
+    """
+    logits = network.assign_logits(rounds.entities, rounds.tasks, rounds.fits)
+    sampled = torch.multinomial(logits.softmax(-1).flatten(0, 1), 1, generator=generator).view(logits.shape[:2])
+    choice = torch.where(greedy[:, None], logits.argmax(-1), sampled)
+    return choice.where(rounds.fits.any(-1), NO_TASK)
 
 
-def selected(network: PreassignNetwork, x: Rounds, choice: Tensor, greedy: Tensor, generator: Generator) -> Teams:
-    """Run stage two: draw each task's team from its candidates `choice` [B, M]; reject teams that do not pay off."""
-    n_tasks = x.tasks.shape[1]
-    mine = choice[:, None] == torch.arange(n_tasks)[:, None]  # [B, T, M]
-    rounds, tasks = mine.any(-1).nonzero(as_tuple=True)
-    entities, left = x.entities[rounds], mine[rounds, tasks]  # [pairs, M, F], [pairs, M]
-    task, cost = x.tasks[rounds, tasks].clone(), x.cost[rounds, :, tasks]  # [pairs, F], [pairs, M]
-    member, net = torch.zeros_like(left), torch.zeros(len(rounds))
-    complete = torch.zeros(len(rounds), dtype=torch.bool)
-    going, draws = torch.arange(len(rounds)), []
-    while len(going):
-        logits = network.select_logits(entities[going], task[going], left[going])
+def select_teams(
+    network: PreassignNetwork, rounds: Rounds, choice: Tensor, greedy: Tensor, generator: Generator
+) -> Teams:
+    """Run stage two: draw each task's team from its candidates, and reject the teams that do not pay off.
+
+    `choice` [B, M] is the result of `assign_candidates`; the other arguments are as there.
+    """
+    n_tasks = rounds.tasks.shape[1]
+    is_candidate = choice[:, None] == torch.arange(n_tasks)[:, None]  # [B, T, M]
+    round_of, task_of = is_candidate.any(-1).nonzero(as_tuple=True)  # [P]
+    n_teams = len(round_of)
+
+    entities = rounds.entities[round_of]  # [P, M, F]
+    cost = rounds.cost[round_of, :, task_of]  # [P, M]
+    candidates = is_candidate[round_of, task_of]  # [P, M]
+    task = rounds.tasks[round_of, task_of].clone()  # [P, F]  with the amounts still missing
+
+    members = torch.zeros_like(candidates)
+    net_value = torch.zeros(n_teams)
+    complete = torch.zeros(n_teams, dtype=torch.bool)
+    draws = []
+
+    forming = torch.arange(n_teams)
+    while len(forming):
+        logits = network.select_logits(entities[forming], task[forming], candidates[forming])
         sampled = torch.multinomial(logits.softmax(-1), 1, generator=generator).squeeze(-1)
-        chosen = torch.where(greedy[rounds[going]], logits.argmax(-1), sampled)
+        chosen = torch.where(greedy[round_of[forming]], logits.argmax(-1), sampled)
 
-        draw = _drawn(entities[going], task[going], left[going], cost[going], chosen, going)
-        member[going, draw.chosen] = True
-        net[going] += draw.reward
-        task[going], left[going] = draw.next_task, draw.next_candidates
-        complete[going] = ~_lacks(draw.next_task)
+        draw = _add_members(entities[forming], task[forming], candidates[forming], cost[forming], chosen, forming)
         draws.append(draw)
-        going = going[~draw.over]
-    sent = complete & (net > 0)
-    assignment = torch.full(choice.shape, -1)
-    for_pair, who = (member & sent[:, None]).nonzero(as_tuple=True)
-    assignment[rounds[for_pair], who] = tasks[for_pair]
-    total = torch.zeros(len(choice)).index_add(0, rounds, net * sent)
-    return Teams(assignment, total, rounds, draws)
+        members[forming, chosen] = True
+        net_value[forming] += draw.reward
+        task[forming] = draw.next_task
+        candidates[forming] = draw.next_candidates
+        complete[forming] = _is_covered(draw.next_task)
+        forming = forming[~draw.over]
+
+    sent = complete & (net_value > 0)
+    team, entity = (members & sent[:, None]).nonzero(as_tuple=True)
+    assignment = torch.full(choice.shape, NO_TASK)
+    assignment[round_of[team], entity] = task_of[team]
+
+    round_values = torch.zeros(len(choice)).index_add(0, round_of, net_value * sent)
+    return Teams(assignment, round_values, round_of, draws)
 
 
-def _drawn(entities: Tensor, task: Tensor, left: Tensor, cost: Tensor, chosen: Tensor, pair: Tensor) -> Draw:
+def _add_members(
+    entities: Tensor, task: Tensor, candidates: Tensor, cost: Tensor, chosen: Tensor, pair: Tensor
+) -> Draw:
+    """Return the draw in which the chosen entity joins each team."""
     rows = torch.arange(len(pair))
-    joined = entities[rows, chosen]
-    after, still = task.clone(), left.clone()
-    after[:, AMOUNTS] = (task[:, AMOUNTS] - joined[:, AMOUNTS]).clamp_min(0.0).where(task[:, AMOUNTS] > 0, 0.0)
-    after[:, AMOUNTS][after[:, AMOUNTS] < 1e-5] = 0.0  # float32 rounding
-    still[rows, chosen] = False
-    still &= ((entities[:, :, AMOUNTS] > 0) & (after[:, None, AMOUNTS] > 0)).any(-1)
-    complete = ~_lacks(after)
+    need = task[:, AMOUNTS]
+    abilities = entities[rows, chosen][:, AMOUNTS]
+
+    missing = (need - abilities).clamp_min(0.0).where(need > 0, 0.0)
+    missing[missing < AMOUNT_TOLERANCE] = 0.0
+    next_task = task.clone()
+    next_task[:, AMOUNTS] = missing
+
+    still_helps = ((entities[:, :, AMOUNTS] > 0) & (missing[:, None] > 0)).any(-1)
+    next_candidates = candidates & still_helps
+    next_candidates[rows, chosen] = False
+
+    complete = _is_covered(next_task)
     reward = task[:, 0] * complete - cost[rows, chosen]
-    return Draw(pair, task, left, chosen, reward, after, still, complete | ~still.any(-1))
+    over = complete | ~next_candidates.any(-1)
+    return Draw(pair, task, candidates, chosen, reward, next_task, next_candidates, over)
 
 
-def _lacks(task: Tensor) -> Tensor:
-    return (task[:, AMOUNTS] > 0).any(-1)
+def _is_covered(task: Tensor) -> Tensor:
+    return ~(task[:, AMOUNTS] > 0).any(-1)

@@ -9,7 +9,7 @@ import torch
 from torch import Tensor, nn
 
 from allocenv.agents.two_stage.decoding import Decodable
-from allocenv.agents.two_stage.inference import FORBIDDEN
+from allocenv.agents.two_stage.kernels import FORBIDDEN
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Sizes
 
 

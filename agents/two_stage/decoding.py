@@ -9,13 +9,13 @@ from typing import Any, Protocol
 import numpy as np
 
 from allocenv.agents.acting import Agent, Observations
-from allocenv.agents.two_stage.inference import FORBIDDEN
+from allocenv.agents.two_stage.kernels import FORBIDDEN
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation, Problem
 from allocenv.core.batch import Batch
 from allocenv.wrappers.conversion import from_dict
 from allocenv.wrappers.two_step import PLACEMENT
 
-STOP_ABOVE = 0.8
+MIN_STOP_PROBABILITY = 0.8
 
 
 class Scores(Protocol):
@@ -50,8 +50,9 @@ class TwoStagePolicy:
     VMR2L (EuroSys 2025, section 4.4) prunes improbable actions by quantiles; simulation is exact, so the best row is
     kept.
 
-    Slots in `barred` [B, S] are not chosen. The policy stops only if that is more likely than `STOP_ABOVE`, or if
-    nothing else is legal: the probability of continuing is spread over many slots, and the stop would beat each alone.
+    Slots in `barred` [B, S] are not chosen. The policy stops only if that is more likely than
+    `MIN_STOP_PROBABILITY`: the probability of continuing is spread over many slots, and the stop would beat each
+    of them alone.
     """
 
     network: Decodable
@@ -63,27 +64,33 @@ class TwoStagePolicy:
     _scorer: Scores | None = field(default=None, repr=False)
 
     def __call__(self, batch: Batch) -> IntArray:
-        seen = batch.observe()
-        if self._scorer is None or self._scorer.network is not self.network or not self._scorer.fits(seen):
-            self._scorer = self.network.scorer(seen)
-        scores = self._scorer.slot_logits(seen)
-        if self.barred is not None:
-            scores[self.barred] = FORBIDDEN
-        if batch.problem.has_stop_slot:
-            _hold_back(scores, batch.problem.noop_action[0])
-        slots = self._pick(scores, self.slot_choices)
-        logits = self._scorer.placement_logits(slots, batch.placement_features(slots), placements_of(batch, slots))
-        return np.stack([slots, self._pick(logits, self.placement_choices)], axis=1)
+        obs = batch.observe()
+        if self._scorer is None or self._scorer.network is not self.network or not self._scorer.fits(obs):
+            self._scorer = self.network.scorer(obs)
 
-    def _pick(self, logits: FloatArray, choices: int) -> IntArray:
-        """Return the most likely option [B], or a sample of the most likely ones in all rows but the first."""
-        picked: IntArray = logits.argmax(1).astype(np.int32)
-        if self.rng is not None and len(logits) > 1:
-            top = np.argpartition(-logits[1:], min(choices, logits.shape[1]) - 1)[:, :choices]
-            odds = np.take_along_axis(logits[1:], top, 1) / self.temperature
-            drawn = (odds + self.rng.gumbel(size=odds.shape)).argmax(1)  # a sample of softmax(odds)
-            picked[1:] = np.take_along_axis(top, drawn[:, None], 1)[:, 0]
-        return picked
+        slot_logits = self._scorer.slot_logits(obs)
+        if self.barred is not None:
+            slot_logits[self.barred] = FORBIDDEN
+        if batch.problem.has_stop_slot:
+            _mask_unlikely_stop(slot_logits, batch.problem.noop_action[0])
+        slots = self._pick(slot_logits, self.slot_choices)
+
+        features = batch.placement_features(slots)
+        placement_logits = self._scorer.placement_logits(slots, features, placements_of(batch, slots))
+        placements = self._pick(placement_logits, self.placement_choices)
+        return np.stack([slots, placements], axis=1)
+
+    def _pick(self, logits: FloatArray, top_k: int) -> IntArray:
+        """Return the most likely option [B]; with a generator, a sample of the `top_k` in all rows but the first."""
+        choices: IntArray = logits.argmax(1).astype(np.int32)
+        if self.rng is None or len(logits) == 1:
+            return choices
+
+        top_options = np.argpartition(-logits[1:], min(top_k, logits.shape[1]) - 1)[:, :top_k]
+        top_logits = np.take_along_axis(logits[1:], top_options, 1) / self.temperature
+        sampled = (top_logits + self.rng.gumbel(size=top_logits.shape)).argmax(1)  # a sample of the softmax
+        choices[1:] = np.take_along_axis(top_options, sampled[:, None], 1)[:, 0]
+        return choices
 
 
 class TwoStageActor(Agent):
@@ -119,7 +126,7 @@ class TwoStageActor(Agent):
 
         if self.problem.has_stop_slot:
             stop = self._stop_action(n_slots, n_placements)
-            _hold_back(slot_logits, stop[0])
+            _mask_unlikely_stop(slot_logits, stop[0])
             _allow_only_stop(mask, chosen, stop)
 
         placement_logits = self._scorer.placement_logits(chosen, np.ascontiguousarray(obs["placements"]), mask)
@@ -161,7 +168,8 @@ def _allow_only_stop(mask: BoolArray, slots: IntArray, stop: tuple[int, int]) ->
     mask[stopping, stop[1]] = True
 
 
-def _hold_back(scores: FloatArray, stop: int) -> None:
-    """Mask the stop in rows of scores [B, S] where it is not more likely than STOP_ABOVE."""
-    odds = np.exp(scores - scores.max(1, keepdims=True))
-    scores[odds[:, stop] <= STOP_ABOVE * odds.sum(1), stop] = FORBIDDEN
+def _mask_unlikely_stop(logits: FloatArray, stop_slot: int) -> None:
+    """Mask the stop in the rows of the logits [B, S] in which it is not more likely than `MIN_STOP_PROBABILITY`."""
+    odds = np.exp(logits - logits.max(1, keepdims=True))
+    is_unlikely = odds[:, stop_slot] <= MIN_STOP_PROBABILITY * odds.sum(1)
+    logits[is_unlikely, stop_slot] = FORBIDDEN

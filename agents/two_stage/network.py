@@ -24,7 +24,8 @@ from torch.nn.functional import linear, pad
 
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths
 from allocenv.agents.two_stage.decoding import Decodable
-from allocenv.agents.two_stage.inference import CLIP, FORBIDDEN, FrozenNetwork
+from allocenv.agents.two_stage.inference import FrozenNetwork
+from allocenv.agents.two_stage.kernels import CLIP, FORBIDDEN
 
 
 class Trees(NamedTuple):
@@ -39,7 +40,7 @@ class Encoding(NamedTuple):
     """Input of the heads."""
 
     trees: Trees
-    whole: Tensor  # [B, D]  the global view
+    global_view: Tensor  # [B, D]
 
 
 class TwoStageNetwork(BaseTwoStageNetwork):
@@ -57,18 +58,26 @@ class TwoStageNetwork(BaseTwoStageNetwork):
         super().__init__(widths)
         self.width = width
         self.n_queries = n_queries
+
+        # Trees
         self.embed_slot = mlp(widths.slot_features, width, width)
         self.embed_bin = mlp(widths.bin_features, width, width)
         self.slot_key_value = nn.Linear(width, 2 * width)
         self.bin_query = nn.Linear(width, width)
         self.update_bin = mlp(2 * width, width, width)
         self.update_slot = mlp(2 * width, width, width)
+
+        # Global view
         self.queries = nn.Parameter(torch.randn(n_queries, width) / width**0.5)
         self.bin_key_value = nn.Linear(width, 2 * width)
         self.view = mlp((n_queries + 1) * width + widths.context, width, width)
+
+        # Stage one: the slot
         self.slot_hidden = nn.Linear(width, width)
         self.slot_view = nn.Linear(width, width)
         self.slot_out = nn.Linear(width, 1)
+
+        # Stage two: its placement
         with warnings.catch_warnings():  # a problem need not have placement features
             warnings.filterwarnings("ignore", "Initializing zero-element")
             self.place_features = nn.Linear(widths.placement_features, width)
@@ -77,6 +86,7 @@ class TwoStageNetwork(BaseTwoStageNetwork):
         self.place_view = nn.Linear(width, width)
         self.place_mix = nn.Linear(width, width)
         self.place_out = nn.Linear(width, 1)
+
         self.value_out = mlp(width, width, 1)
 
     def for_decoding(self) -> Decodable:
@@ -86,67 +96,111 @@ class TwoStageNetwork(BaseTwoStageNetwork):
 
     def encode(self, obs: Mapping[str, Tensor]) -> Encoding:
         trees = self.encode_trees(obs["slots"], obs["bins"], obs["slot_bin"])
-        return Encoding(trees, self.encode_whole(trees, real_bins(obs["bins"]), obs["context"]))
+        return Encoding(trees, self.encode_global_view(trees, real_bins(obs["bins"]), obs["context"]))
 
     def encode_trees(self, slots: Tensor, bins: Tensor, slot_bin: Tensor) -> Trees:
-        """Encode slots [B, S, F] and bins [B, N, G]; slot_bin [B, S] is the bin that holds each slot, or -1."""
-        (n, n_bins), d = bins.shape[:2], self.width
-        rows = n_bins * torch.arange(n, device=bins.device)[:, None]
-        owner = (slot_bin.long() + rows).where(slot_bin >= 0, n * n_bins).flatten()  # a spare row for those without
+        """Encode slots [B, S, F] and bins [B, N, G]; `slot_bin` [B, S] is the bin that holds each slot, or -1."""
+        n_rows, n_bins = bins.shape[:2]
+        membership = _Membership(slot_bin, n_bins)
+        embed_in, embed_out = _linear_layers(self.embed_slot)
+        update_in, _ = _linear_layers(self.update_slot)
 
-        def of_owner(x: Tensor) -> Tensor:
-            return pad(x, (0, 0, 0, 1)).index_select(0, owner)
+        embedded = embed_in(slots.flatten(0, 1)).relu_()  # [B S, D]
+        bin_encodings = self.embed_bin(bins.flatten(0, 1))  # [B N, D]
 
-        def per_bin(x: Tensor) -> Tensor:
-            return x.new_zeros(n * n_bins + 1, x.shape[1]).index_add_(0, owner, x)[:-1]
+        # Each bin attends to its own slots.
+        message = self._attend_to_slots(bin_encodings, embedded, membership)
+        bin_encodings = bin_encodings + self.update_bin(torch.cat([bin_encodings, message], 1))
 
-        (embed, embed_out), (update, _) = _layers(self.embed_slot), _layers(self.update_slot)
-        slot, bin_ = embed(slots.flatten(0, 1)).relu_(), self.embed_bin(bins.flatten(0, 1))
+        # Each slot reads its own bin. This is `update_in(cat([embed_out(embedded), its bin]))`.
+        from_slot, from_bin = update_in.weight.chunk(2, 1)
+        updated = membership.bin_of_each_slot(linear(bin_encodings, from_bin))
+        updated = updated.add_(from_slot @ embed_out.bias + update_in.bias)
+        updated = updated.addmm_(embedded, (from_slot @ embed_out.weight).T).relu_()
+
+        shape = (n_rows, -1, self.width)
+        return Trees(embedded.view(shape), updated.view(shape), bin_encodings.view(shape))
+
+    def _attend_to_slots(self, bins: Tensor, embedded: Tensor, membership: "_Membership") -> Tensor:
+        """Return the message [B N, D] that each bin gets from its slots' hidden units [B S, D]; zero if it has none."""
+        _, embed_out = _linear_layers(self.embed_slot)
         key, value = (self.slot_key_value.weight @ embed_out.weight).chunk(2)
         key_bias, value_bias = self.slot_key_value(embed_out.bias).chunk(2)
-        query = self.bin_query(bin_) / d**0.5
-        score = (of_owner(query @ key) * slot).sum(1, keepdim=True) + of_owner(query @ key_bias[:, None])
-        weight = score.clamp(-CLIP, CLIP).exp()
-        total = per_bin(weight)
-        message = linear(per_bin(slot * weight) / total.clamp_min(1e-6), value, value_bias) * (total > 0)
-        bin_ = bin_ + self.update_bin(torch.cat([bin_, message], 1))
-        own, above = update.weight.chunk(2, 1)
-        updated = of_owner(linear(bin_, above)).add_(own @ embed_out.bias + update.bias)
-        updated = updated.addmm_(slot, (own @ embed_out.weight).T).relu_()
-        return Trees(*(each.view(n, -1, d) for each in (slot, updated, bin_)))
+        query = self.bin_query(bins) / self.width**0.5
 
-    def encode_whole(self, trees: Trees, real: Tensor, context: Tensor) -> Tensor:
-        """Return the global view [B, D] of the real bins [B, N] and the context [B, C]."""
+        scores = (membership.bin_of_each_slot(query @ key) * embedded).sum(1, keepdim=True)
+        scores = scores + membership.bin_of_each_slot(query @ key_bias[:, None])
+        attention = scores.clamp(-CLIP, CLIP).exp()
+
+        total_attention = membership.sum_per_bin(attention)
+        mean = membership.sum_per_bin(embedded * attention) / total_attention.clamp_min(1e-6)
+        return linear(mean, value, value_bias) * (total_attention > 0)
+
+    def encode_global_view(self, trees: Trees, real: Tensor, context: Tensor) -> Tensor:
+        """Return the global view [B, D] of the real bins, a mask [B, N], and of the context [B, C]."""
         key, value = self.bin_key_value.weight.chunk(2)  # the keys' bias does not change the softmax
-        score = linear(trees.bins, self.queries @ key / self.width**0.5).transpose(1, 2)
-        weight = score.masked_fill(~real[:, None], FORBIDDEN).softmax(-1)
-        views = linear(weight @ trees.bins, value, self.bin_key_value.bias[self.width :]).flatten(1)
+        scores = linear(trees.bins, self.queries @ key / self.width**0.5).transpose(1, 2)  # [B, Q, N]
+        attention = scores.masked_fill(~real[:, None], FORBIDDEN).softmax(-1)
+        summaries = linear(attention @ trees.bins, value, self.bin_key_value.bias[self.width :]).flatten(1)
+
         mean = (trees.bins * real[..., None]).sum(1) / real.sum(1, keepdim=True).clamp_min(1)
-        whole: Tensor = self.view(torch.cat([views, mean, context], -1))
-        return whole
+        global_view: Tensor = self.view(torch.cat([summaries, mean, context], -1))
+        return global_view
 
     def slot_logits(self, encoding: Encoding) -> Tensor:
-        trees, whole = encoding
-        embed, update, layer = _layers(self.embed_slot)[1], _layers(self.update_slot)[1], self.slot_hidden
-        hidden = linear(trees.embedded.flatten(0, 1), layer.weight @ embed.weight)
-        hidden = hidden.addmm_(trees.updated.flatten(0, 1), (layer.weight @ update.weight).T).view_as(trees.updated)
-        shared = self.slot_view(whole) + layer(embed.bias + update.bias)
+        trees, global_view = encoding
+        _, embed_out = _linear_layers(self.embed_slot)
+        _, update_out = _linear_layers(self.update_slot)
+
+        # This is `slot_hidden(embed_out(embedded) + update_out(updated))`, with the biases left to `shared`.
+        hidden = linear(trees.embedded.flatten(0, 1), self.slot_hidden.weight @ embed_out.weight)
+        hidden = hidden.addmm_(trees.updated.flatten(0, 1), (self.slot_hidden.weight @ update_out.weight).T)
+        hidden = hidden.view_as(trees.updated)
+        shared = self.slot_view(global_view) + self.slot_hidden(embed_out.bias + update_out.bias)
+
         logits: Tensor = self.slot_out((hidden + shared[:, None]).relu_()).squeeze(-1)
         return logits
 
     def placement_logits(self, encoding: Encoding, chosen: Tensor, features: Tensor, mask: Tensor) -> Tensor:
-        trees, whole = encoding
-        at = torch.arange(len(chosen), device=chosen.device), chosen
-        slot = self.embed_slot[2](trees.embedded[at]) + self.update_slot[2](trees.updated[at])
-        about_bin = self.place_bin(trees.bins) + (self.place_slot(slot) + self.place_view(whole))[:, None]  # [B, N, D]
-        legal, variants = mask.flatten().nonzero()[:, 0], mask.shape[1] // about_bin.shape[1]
-        about = self.place_features(features[mask]) + about_bin.flatten(0, 1).index_select(0, legal // variants)
-        logits = self.place_out(self.place_mix(about.relu_()).relu_())
-        return whole.new_full(mask.shape, FORBIDDEN).masked_scatter(mask, logits)
+        trees, global_view = encoding
+        _, embed_out = _linear_layers(self.embed_slot)
+        _, update_out = _linear_layers(self.update_slot)
+
+        rows = torch.arange(len(chosen), device=chosen.device)
+        slot = embed_out(trees.embedded[rows, chosen]) + update_out(trees.updated[rows, chosen])
+        per_bin = self.place_bin(trees.bins) + (self.place_slot(slot) + self.place_view(global_view))[:, None]
+
+        # Only the legal placements are scored.
+        n_variants = mask.shape[1] // per_bin.shape[1]
+        bin_of_legal = mask.flatten().nonzero()[:, 0] // n_variants
+        inputs = self.place_features(features[mask]) + per_bin.flatten(0, 1).index_select(0, bin_of_legal)
+        logits = self.place_out(self.place_mix(inputs.relu_()).relu_())
+        return global_view.new_full(mask.shape, FORBIDDEN).masked_scatter(mask, logits)
 
     def value(self, encoding: Encoding) -> Tensor:
-        value: Tensor = self.value_out(encoding.whole).squeeze(-1)
+        value: Tensor = self.value_out(encoding.global_view).squeeze(-1)
         return value
+
+
+class _Membership:
+    """Which bin holds which slot, for tensors whose first two axes are flattened: [B S, ...] and [B N, ...]."""
+
+    def __init__(self, slot_bin: Tensor, n_bins: int) -> None:
+        n_rows = len(slot_bin)
+        self.total_bins = n_rows * n_bins
+
+        # Slots without a bin belong to a spare one at the end.
+        row_offsets = n_bins * torch.arange(n_rows, device=slot_bin.device)[:, None]
+        self.bin_index = (slot_bin.long() + row_offsets).where(slot_bin >= 0, self.total_bins).flatten()
+
+    def bin_of_each_slot(self, bins: Tensor) -> Tensor:
+        """Return for each slot the row of its bin in a tensor [B N, D], or zeros: [B S, D]."""
+        return pad(bins, (0, 0, 0, 1)).index_select(0, self.bin_index)
+
+    def sum_per_bin(self, slots: Tensor) -> Tensor:
+        """Return for each bin the sum of its slots' rows in a tensor [B S, D]: [B N, D]."""
+        sums = slots.new_zeros(self.total_bins + 1, slots.shape[1])
+        return sums.index_add_(0, self.bin_index, slots)[:-1]
 
 
 def real_bins(bins: Tensor) -> Tensor:
@@ -154,10 +208,10 @@ def real_bins(bins: Tensor) -> Tensor:
     return (bins != 0).any(-1)
 
 
-def mlp(wide: int, hidden: int, out: int) -> nn.Sequential:
+def mlp(n_inputs: int, n_hidden: int, n_outputs: int) -> nn.Sequential:
     """Return an MLP with two layers."""
-    return nn.Sequential(nn.Linear(wide, hidden), nn.ReLU(), nn.Linear(hidden, out))
+    return nn.Sequential(nn.Linear(n_inputs, n_hidden), nn.ReLU(), nn.Linear(n_hidden, n_outputs))
 
 
-def _layers(mlp: nn.Sequential) -> list[nn.Linear]:
+def _linear_layers(mlp: nn.Sequential) -> list[nn.Linear]:
     return [layer for layer in mlp if isinstance(layer, nn.Linear)]

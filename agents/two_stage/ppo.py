@@ -21,7 +21,9 @@ from allocenv.agents.two_stage.decoding import placements_of
 from allocenv.core import Array, BoolArray, FloatArray
 from allocenv.core.batch import Batch
 
-MASK, FEATURES = "placement_mask", "placement_features"
+# The keys under which the buffer stores the inputs of stage two.
+MASK = "placement_mask"
+FEATURES = "placement_features"
 
 
 class StageTwo:
@@ -33,7 +35,7 @@ class StageTwo:
         self.mask: BoolArray = np.zeros((batch.n, sizes.placements), np.bool_)
         self.features: FloatArray = np.zeros((batch.n, sizes.placements, sizes.placement_features), np.float32)
 
-    def look(self, slots: Tensor) -> tuple[Tensor, Tensor]:
+    def observe(self, slots: Tensor) -> tuple[Tensor, Tensor]:
         """Return features [B, L, P] and mask [B, L] of the placements for the chosen slots [B]."""
         chosen = slots.cpu().numpy().astype(np.int32)
         self.mask = placements_of(self.batch, chosen)
@@ -61,24 +63,27 @@ class TwoStageActorCritic(ActorCriticPolicy):
         network: BaseTwoStageNetwork,
         **kwargs: Any,
     ) -> None:
-        self._given = (stage_two, network)
+        # A tuple, since torch refuses to set a module as an attribute before `Module.__init__` has run.
+        self._build_arguments = (stage_two, network)
         super().__init__(observation_space, action_space, lr_schedule, net_arch=[], **kwargs)
 
     def _build(self, lr_schedule: Schedule) -> None:
-        self.stage_two, self.network = self._given
+        self.stage_two, self.network = self._build_arguments
         self.features_extractor = torch.nn.Identity()  # type: ignore[assignment]
-        optimizer: Any = self.optimizer_class
-        self.optimizer = optimizer(self.network.parameters(), lr=lr_schedule(1), **self.optimizer_kwargs)
+        optimizer_kwargs = {"lr": lr_schedule(1), **self.optimizer_kwargs}
+        self.optimizer = self.optimizer_class(self.network.parameters(), **optimizer_kwargs)
 
     def forward(self, obs: PyTorchObs, deterministic: bool = False) -> tuple[Tensor, Tensor, Tensor]:
         """Choose both stages: actions [B, 2] ([B] if there is one slot), values [B], log-probabilities [B]."""
         outputs = self._outputs(obs)
         slot_logits = outputs.slot_logits()
         slots = _choose(slot_logits, deterministic)
-        features, mask = self.stage_two.look(slots)
-        logits = outputs.placement_logits(slots, features, mask)
-        placements = _choose(logits, deterministic)
-        log_prob = _log_prob(slot_logits, slots) + _log_prob(logits, placements)
+
+        features, mask = self.stage_two.observe(slots)
+        placement_logits = outputs.placement_logits(slots, features, mask)
+        placements = _choose(placement_logits, deterministic)
+
+        log_prob = _log_prob(slot_logits, slots) + _log_prob(placement_logits, placements)
         actions = placements if isinstance(self.action_space, spaces.Discrete) else torch.stack([slots, placements], -1)
         return actions, outputs.value(), log_prob
 
@@ -87,11 +92,16 @@ class TwoStageActorCritic(ActorCriticPolicy):
         assert isinstance(obs, dict)
         outputs = self._outputs(obs)
         slot_logits = outputs.slot_logits()
-        actions = actions.long()
-        slots, placements = actions.unbind(-1) if actions.ndim == 2 else (torch.zeros_like(actions), actions)
-        logits = outputs.placement_logits(slots, obs[FEATURES], obs[MASK].bool())
-        log_prob = _log_prob(slot_logits, slots) + _log_prob(logits, placements)
-        return outputs.value(), log_prob, _entropy(slot_logits) + _entropy(logits)
+
+        if actions.ndim == 2:
+            slots, placements = actions.long().unbind(-1)
+        else:
+            placements = actions.long()
+            slots = torch.zeros_like(placements)
+
+        placement_logits = outputs.placement_logits(slots, obs[FEATURES], obs[MASK].bool())
+        log_prob = _log_prob(slot_logits, slots) + _log_prob(placement_logits, placements)
+        return outputs.value(), log_prob, _entropy(slot_logits) + _entropy(placement_logits)
 
     def predict_values(self, obs: PyTorchObs) -> Tensor:
         """Return the predicted returns: [B]."""
@@ -113,18 +123,28 @@ class TwoStageBuffer(DictRolloutBuffer):
     sum over an episode stays the same.
     """
 
-    def __init__(self, *args: Any, stage_two: StageTwo, macro_credit: bool = True, **kwargs: Any) -> None:
-        self.stage_two, self.macro_credit = stage_two, macro_credit
-        size, space, *others = args
-        extended = spaces.Dict({**space.spaces, **stage_two.spaces()})
-        super().__init__(size, extended, *others, **kwargs)
+    def __init__(
+        self,
+        buffer_size: int,
+        observation_space: spaces.Dict,
+        *args: Any,
+        stage_two: StageTwo,
+        macro_credit: bool = True,
+        **kwargs: Any,
+    ) -> None:
+        self.stage_two = stage_two
+        self.macro_credit = macro_credit
+        stored_space = spaces.Dict({**observation_space.spaces, **stage_two.spaces()})
+        super().__init__(buffer_size, stored_space, *args, **kwargs)
 
     def add(self, obs: dict[str, Array], *args: Any, **kwargs: Any) -> None:  # type: ignore[override]
         super().add({**obs, MASK: self.stage_two.mask, FEATURES: self.stage_two.features}, *args, **kwargs)
 
     def compute_returns_and_advantage(self, last_values: Tensor, dones: Array) -> None:
         if self.macro_credit:
-            slots = self.actions[:, :, 0].astype(np.int64) * (self.action_dim == 2)  # else they are placements
+            slots = np.zeros(self.rewards.shape, np.int64)  # with a single slot, an action is only the placement
+            if self.action_dim == 2:
+                slots[:] = self.actions[:, :, 0]
             sources = np.take_along_axis(self.observations["slot_bin"], slots[..., None], axis=2)[..., 0]
             share_credit(self.rewards, sources, self.episode_starts.astype(bool))
         super().compute_returns_and_advantage(last_values, dones)
@@ -138,19 +158,22 @@ def share_credit(rewards: Array, sources: Array, starts: Array) -> None:
         sources: [T, B] the bin that held the chosen slot's item, or -1
         starts: [T, B] whether the step is the first of an episode
     """
-    for b in range(rewards.shape[1]):
-        waiting: dict[int, list[int]] = {}
-        for t in range(len(rewards)):
-            if starts[t, b]:
-                waiting = {}
-            source = int(sources[t, b])
-            if source < 0 or rewards[t, b] < 0:
+    n_steps, n_rows = rewards.shape
+    for row in range(n_rows):
+        unrewarded: dict[int, list[int]] = {}  # source -> its steps since its last reward
+        for step in range(n_steps):
+            if starts[step, row]:
+                unrewarded = {}
+
+            source = int(sources[step, row])
+            reward = rewards[step, row]
+            if source < 0 or reward < 0:
                 continue
-            steps = waiting.setdefault(source, [])
-            steps.append(t)
-            if rewards[t, b] > 0:
-                rewards[steps, b] = rewards[t, b] / len(steps)
-                waiting[source] = []
+
+            unrewarded.setdefault(source, []).append(step)
+            if reward > 0:
+                macro_move = unrewarded.pop(source)
+                rewards[macro_move, row] = reward / len(macro_move)
 
 
 def _choose(logits: Tensor, deterministic: bool) -> Tensor:

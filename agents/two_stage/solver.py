@@ -2,89 +2,127 @@
 
 from collections.abc import Callable
 from functools import partial
+from typing import NamedTuple
 
 import numpy as np
 
 from allocenv.agents.two_stage.decoding import Decodable, TwoStagePolicy
-from allocenv.core import Array, Instance, IntArray, Problem
+from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import is_counted, perf_counter
 from allocenv.core.solver import Solution, Solver, SolverOptions
 
-STEP_SECONDS, ROW_SECONDS = 4e-4, 4e-4  # of decoding per step and per row, between two checks of the clock
-ROWS = 24  # parallel trajectories: enough to share the cost of a step, few enough for the CPU caches
+# What one step of decoding takes, for the counted clock.
+SECONDS_PER_STEP = 4e-4
+SECONDS_PER_ROW = 4e-4
+
+BATCH_ROWS = 24  # parallel trajectories: enough to share the cost of a step, few enough for the CPU caches
+
+
+class Trajectory(NamedTuple):
+    """The best prefix of a decoded episode."""
+
+    objective: float  # infinite if no prefix is a valid plan
+    actions: IntArray  # [n, 2]
 
 
 class TwoStageSolver:
-    """Solver that decodes until the time is up or `trajectories` have been tried."""
+    """A solver that decodes greedily once, then samples until the time is up or `trajectories` have been tried."""
 
     def __init__(self, network: Decodable, trajectories: int | None = None, name: str = "two_stage") -> None:
-        self.network, self.trajectories, self.name = network, trajectories, name
+        self.network = network
+        self.trajectories = trajectories
+        self.name = name
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        began = perf_counter()
+        start_time = perf_counter()
 
-        def over(rows: int = 1) -> bool:
-            return options.stop() or perf_counter(STEP_SECONDS + ROW_SECONDS * rows) - began >= options.seconds
+        def should_stop(n_rows: int = 1) -> bool:
+            if options.stop():
+                return True
+            return perf_counter(SECONDS_PER_STEP + SECONDS_PER_ROW * n_rows) - start_time >= options.seconds
 
-        must_finish = is_counted() and not problem.may_stop  # as `PolicySolver`: part of an episode would be no plan
-        best = trajectory(self.network, problem, instance, 1, None, options.stop if must_finish else over)
-        tried = 1
-        while not over() and (self.trajectories is None or tried < self.trajectories):
-            rows = ROWS if self.trajectories is None else min(ROWS, self.trajectories - tried)
-            found = trajectory(self.network, problem, instance, rows, options.rng, partial(over, rows))
-            best = min(best, found, key=lambda pair: pair[0])
-            tried += rows
-        if options.start is not None and options.start.objective <= best[0]:
+        must_finish = is_counted() and not problem.may_stop  # as in `PolicySolver`: a fragment would be no plan
+        best = best_trajectory(self.network, problem, instance, 1, None, options.stop if must_finish else should_stop)
+
+        n_tried = 1
+        while not should_stop() and (self.trajectories is None or n_tried < self.trajectories):
+            n_rows = BATCH_ROWS if self.trajectories is None else min(BATCH_ROWS, self.trajectories - n_tried)
+            stop = partial(should_stop, n_rows)
+            sampled = best_trajectory(self.network, problem, instance, n_rows, options.rng, stop)
+            if sampled.objective < best.objective:
+                best = sampled
+            n_tried += n_rows
+
+        if options.start is not None and options.start.objective <= best.objective:
             return options.start
-        return Solution(best[1], best[0], found_by=self.name, seconds=perf_counter() - began)
+        return Solution(best.actions, best.objective, found_by=self.name, seconds=perf_counter() - start_time)
 
 
 class GuidedSolver:
-    """Search that starts from the network's greedy trajectory."""
+    """A search that starts from the network's greedy trajectory."""
 
     def __init__(self, network: Decodable, search: Solver, name: str = "two_stage_guided") -> None:
-        self.first, self.search = TwoStageSolver(network, 1, name), search
+        self.greedy = TwoStageSolver(network, trajectories=1, name=name)
+        self.search = search
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        began = perf_counter()
-        guess = self.first(problem, instance, options)
-        left = options.seconds - (perf_counter() - began)
-        return self.search(problem, instance, options._replace(seconds=left, start=guess)) if left > 0 else guess
+        start_time = perf_counter()
+        initial = self.greedy(problem, instance, options)
+
+        seconds_left = options.seconds - (perf_counter() - start_time)
+        if seconds_left <= 0:
+            return initial
+        return self.search(problem, instance, options._replace(seconds=seconds_left, start=initial))
 
 
-def trajectory(
+def best_trajectory(
     network: Decodable,
     problem: Problem,
     instance: Instance,
-    rows: int,
+    n_rows: int,
     rng: np.random.Generator | None,
-    over: Callable[[], bool],
-) -> tuple[float, IntArray]:
-    """Decode `rows` trajectories in parallel; return the lowest objective reached and the actions up to it.
+    stop: Callable[[], bool],
+) -> Trajectory:
+    """Decode several trajectories in one batch, and return the prefix that reaches the lowest objective.
 
-    If a plan may stop and slots persist, no item is acted on twice: the choice depends only on the state and would go
-    in circles. If it may not stop, only finished episodes count; the objective is infinite if there is none.
+    If a plan may not stop early, only finished episodes count.
+
+    Args:
+        network: scores the actions.
+        problem: must have room for the instance.
+        instance: where all trajectories start.
+        n_rows: the number of trajectories. The first is greedy.
+        rng: samples the others; with None they are greedy too.
+        stop: called before each step; decoding ends once it returns True.
     """
-    batch = Batch(problem, rows)
-    batch.load([instance] * rows)
+    batch = Batch(problem, n_rows)
+    batch.load([instance] * n_rows)
+
+    # The choice depends only on the state, so a policy that may act on an item twice could go in circles.
     policy = TwoStagePolicy(network, rng)
-    done = np.zeros((rows, problem.sizes.slots), np.bool_)  # acted on
+    acted_on = np.zeros((n_rows, problem.sizes.slots), np.bool_)
     if problem.slots_persist and problem.may_stop:
-        policy.barred = done
-    costs, actions = [np.where(problem.may_stop, batch.costs(), np.inf)], []
-    ended = np.zeros(rows, np.bool_)
-    while not ended.all() and not over():
-        chosen = policy(batch)
-        chosen[ended] = problem.noop_action
-        outcome = batch.step(chosen)
-        is_plan = ~(ended | outcome.illegal) & (outcome.terminated | problem.may_stop)
+        policy.barred = acted_on
+
+    cost_history = [np.where(problem.may_stop, batch.costs(), np.inf)]
+    action_history = []
+    ended = np.zeros(n_rows, np.bool_)
+
+    while not ended.all() and not stop():
+        actions = policy(batch)
+        actions[ended] = problem.noop_action
+        outcome = batch.step(actions)
+
+        is_valid_plan = ~(ended | outcome.illegal) & (outcome.terminated | problem.may_stop)
+        cost_history.append(np.where(is_valid_plan, batch.costs(), np.inf))
+        action_history.append(actions)
+
         ended |= outcome.terminated | outcome.truncated | outcome.illegal
-        done[np.arange(rows), chosen[:, 0]] = True
-        done[:, problem.noop_action[0]] = False
-        actions.append(chosen)
-        costs.append(np.where(is_plan, batch.costs(), np.inf))
-    table: Array = np.array(costs)  # [steps + 1, rows]
-    length, row = np.unravel_index(int(table.argmin()), table.shape)
-    taken = np.array(actions, np.int32).reshape(len(actions), rows, 2)[:length, row]
-    return float(table[length, row]), taken
+        acted_on[np.arange(n_rows), actions[:, 0]] = True
+        acted_on[:, problem.noop_action[0]] = False
+
+    costs = np.array(cost_history)  # [steps + 1, n_rows]
+    length, row = np.unravel_index(int(costs.argmin()), costs.shape)
+    all_actions = np.array(action_history, np.int32).reshape(len(action_history), n_rows, 2)
+    return Trajectory(float(costs[length, row]), all_actions[:length, row])

@@ -9,8 +9,8 @@ from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.preassign.actor import PreassignActor
 from allocenv.agents.preassign.network import Mixing, PreassignNetwork
 from allocenv.agents.preassign.observation import AMOUNTS, RawObservation, Rounds
-from allocenv.agents.preassign.replay import Replay
-from allocenv.agents.preassign.teams import preassigned, selected
+from allocenv.agents.preassign.replay import ReplayBuffer
+from allocenv.agents.preassign.teams import assign_candidates, select_teams
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training.loop import train
 from allocenv.core.batch import Batch
@@ -38,7 +38,7 @@ def network():
 
 
 def teams_of(network, x, choice):
-    return selected(network, x, torch.tensor([choice]), torch.tensor([False]), torch.default_generator)
+    return select_teams(network, x, torch.tensor([choice]), torch.tensor([False]), torch.default_generator)
 
 
 def small(**changes):
@@ -100,15 +100,15 @@ def test_who_brings_nothing_that_is_lacking_is_not_drawn(network):
 def test_entities_are_assigned_only_where_they_fit(network):
     x = a_round([1, 1, 1], [[1, 0], [0, 1], [0, 0]], [5, 7], [[1, 0], [0, 1]])
     for greedy in (True, False):
-        assert preassigned(network, x, torch.tensor([greedy]), torch.default_generator).tolist() == [[0, 1, -1]]
+        assert assign_candidates(network, x, torch.tensor([greedy]), torch.default_generator).tolist() == [[0, 1, -1]]
 
 
 def test_the_replay_keeps_the_latest_rows():
-    replay = Replay(4)
+    replay = ReplayBuffer(4)
     for start in (0, 3, 6):
         replay.add({"x": torch.arange(start, start + 3)})
     assert sorted(replay.rows["x"].tolist()) == [5, 6, 7, 8]
-    other = Replay(4)
+    other = ReplayBuffer(4)
     other.load_state_dict(replay.state_dict())
     other.add({"x": torch.tensor([9])})
     assert sorted(other.rows["x"].tolist()) == [6, 7, 8, 9]

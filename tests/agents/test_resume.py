@@ -17,7 +17,7 @@ warnings.simplefilter("error")
 from allocenv.agents import checkpoint
 from allocenv.agents.config import RunConfig
 from allocenv.agents.training.loop import train
-from allocenv.agents.two_stage.agent import Imitator
+from allocenv.agents.two_stage.imitation import Imitator
 from allocenv.wrappers.sb3 import AllocVecEnv
 
 def kill_at(owner, name, count):

@@ -2,7 +2,7 @@
 
 import torch
 
-from allocenv.agents.two_stage.inference import CLIP, FORBIDDEN
+from allocenv.agents.two_stage.kernels import CLIP, FORBIDDEN
 
 
 def judged(net, slots, bins, slot_bin, context, slot_mask, chosen, features, placement_mask):

@@ -78,14 +78,14 @@ def test_a_run_resumes_exactly_and_serves_each_of_its_problems(config, tmp_path,
         if cuts and step > cuts[0]:
             raise RuntimeError(cuts.pop(0))
 
-    whole = train(config, tmp_path / "whole", False, evaluate=judge)
+    whole = train(config, tmp_path / "global_view", False, evaluate=judge)
     for _ in range(2):
         with pytest.raises(RuntimeError):
             train(config, tmp_path / "cut", False, evaluate=judge, report=cut)
     train(config, tmp_path / "cut", False, evaluate=judge)
     assert whole.best == whole.last
     torch.testing.assert_close(
-        *(TrainedAgent.from_run(tmp_path / run).weights for run in ("whole", "cut")), rtol=0, atol=0
+        *(TrainedAgent.from_run(tmp_path / run).weights for run in ("global_view", "cut")), rtol=0, atol=0
     )
 
     results = allocenv.evaluate("task", whole.folder, against=[], limit=1)

@@ -5,10 +5,10 @@ import pytest
 import torch
 
 from allocenv.agents.two_stage import TwoStagePolicy
-from allocenv.agents.two_stage.agent import Imitation, Imitator
 from allocenv.agents.two_stage.base_network import Widths
-from allocenv.agents.two_stage.decoding import _hold_back, placements_of
-from allocenv.agents.two_stage.inference import FORBIDDEN
+from allocenv.agents.two_stage.decoding import _mask_unlikely_stop, placements_of
+from allocenv.agents.two_stage.imitation import Imitation, Imitator
+from allocenv.agents.two_stage.kernels import FORBIDDEN
 from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
@@ -70,6 +70,6 @@ def test_imitation_learns_nothing_that_gives_a_team_up(problem, network):
 def test_a_stop_is_held_back_unless_it_is_likely_or_alone():
     scores = np.log(np.array([[0.7, 0.2, 0.1], [0.9, 0.06, 0.04], [1.0, 1.0, 1.0]]))
     scores[2, 1:] = FORBIDDEN
-    _hold_back(scores, 0)
+    _mask_unlikely_stop(scores, 0)
     assert (scores[:, 0] == FORBIDDEN).tolist() == [True, False, False]
     assert scores.argmax(-1).tolist() == [1, 0, 0]

@@ -11,7 +11,8 @@ import allocenv
 from allocenv import Problem, Sizes
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.two_stage import TwoStageSolver
-from allocenv.agents.two_stage.agent import ExpertEpisodes, TwoStageAgent, TwoStageParams
+from allocenv.agents.two_stage.agent import TwoStageAgent, TwoStageParams
+from allocenv.agents.two_stage.expert_episodes import ExpertEpisodes
 from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
 from allocenv.core.replay import replay
@@ -92,7 +93,7 @@ def test_the_experts_order_is_learnt():
 
 @pytest.mark.parametrize("plan", [(), ((0, 0),) * 4, ((0, 3),), (1, 2, 3, 0)])
 def test_an_expert_without_a_legal_plan_is_refused(plan):
-    with pytest.raises(ValueError, match=r"Makespan\.expert: expected"):
+    with pytest.raises(ValueError, match=r"expert of Makespan: expected"):
         first_step(Makespan(plan))
 
 

@@ -5,7 +5,7 @@ import pytest
 
 import allocenv.agents.two_stage.solver as module
 from allocenv.agents.two_stage import GuidedSolver, TwoStagePolicy, TwoStageSolver
-from allocenv.agents.two_stage.solver import trajectory
+from allocenv.agents.two_stage.solver import best_trajectory
 from allocenv.core.replay import replay
 from allocenv.core.solver import Solution, SolverOptions
 
@@ -42,7 +42,7 @@ def greedy_episode(problem, instance, network):
 def test_a_trajectory_is_cut_where_it_stood_best(problem, network, seed):
     instance = problem.sample_instance(RANDOM(seed))
     actions, costs = greedy_episode(problem, instance, network)
-    objective, taken = trajectory(network, problem, instance, 1, None, lambda: False)
+    objective, taken = best_trajectory(network, problem, instance, 1, None, lambda: False)
     assert objective == costs.min()
     assert np.array_equal(taken, actions[: int(costs.argmin())])
 
@@ -52,7 +52,7 @@ def test_no_item_is_acted_on_twice(problem, instance, network, monkeypatch):
     monkeypatch.setattr(
         module.Batch, "step", lambda self, actions: (slots.append(actions[:, 0].copy()), step(self, actions))[1]
     )
-    trajectory(network, problem, instance, 8, RANDOM(0), lambda: False)
+    best_trajectory(network, problem, instance, 8, RANDOM(0), lambda: False)
     for row in np.array(slots).T:
         acted_on = row[row != problem.noop_action[0]].tolist()
         assert len(set(acted_on)) == len(acted_on)
@@ -112,7 +112,7 @@ def test_a_guided_search_begins_at_the_greedy_trajectory(problem, instance, netw
         return options.start
 
     found = GuidedSolver(network, search)(problem, instance, SolverOptions(60, RANDOM(0)))
-    objective, actions = trajectory(network, problem, instance, 1, None, lambda: False)
+    objective, actions = best_trajectory(network, problem, instance, 1, None, lambda: False)
     assert found is starts[0]
     assert found.objective == objective
     assert np.array_equal(found.actions, actions)

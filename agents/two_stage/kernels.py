@@ -1,0 +1,256 @@
+"""The forward pass of the built-in network as kernels. They give the same scores as `network.py`.
+
+Only the trees (a bin with its slots) that changed since the last observation are encoded again.
+
+Shapes: B rows, S slots, N bins, L placements, D width, Q queries, C features of the context.
+"""
+
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.agents.two_stage.fused_weights import FusedWeights
+from allocenv.agents.two_stage.layers import ONE, ZERO, add, dot, linear, relu
+from allocenv.core import BoolArray, FloatArray, IntArray, Observation
+from allocenv.jit import kernel, merged
+
+CLIP = 8.0  # the bound of attention scores before exp, which spares a search for the maximum
+FORBIDDEN = -1e9  # the logit of masked options
+NEGLIGIBLE = 1e-12  # as a weight in a mean whose largest weight is 1; subnormal numbers are slow
+
+
+class Encoding(NamedTuple):
+    """What the network has computed from a batch's last observation, and scratch space."""
+
+    slots: FloatArray  # [B, S, 2 D]  the hidden units of `embed_slot` and of `update_slot`
+    slot_hidden: FloatArray  # [B, D, S]  before the global view is added
+    bins: FloatArray  # [B, N, 3 D + Q]  the outputs of `bin_out`
+    real: BoolArray  # [B, N]  the bins that are not padding, i.e. have a feature other than zero
+    global_view: FloatArray  # [B, D]
+    stale_slots: BoolArray  # [B, S]  those that the last observation changed
+    stale_bins: BoolArray  # [B, N]
+    bin_scratch: FloatArray  # [N, 3 D + 2]  a bin's embedding, the weighted sum of its slots, their weight, its query
+    view_scratch: FloatArray  # [(Q + 1) D + C]
+    scratch: FloatArray  # [3, D]
+
+
+@kernel
+def score_slots(
+    weights: FusedWeights, encoding: Encoding, last_obs: Observation, obs: Observation, logits: FloatArray
+) -> None:
+    """Bring the encoding from the last observation to this one, and write the stage-one logits [B, S]."""
+    shared = encoding.scratch[0]
+    n_slots = logits.shape[1]
+
+    for row in range(len(logits)):
+        _mark_stale(encoding.stale_slots[row], encoding.stale_bins[row], last_obs, obs, row)
+        _encode_trees(weights, encoding, obs, row)
+
+        view = encoding.global_view[row]
+        _summarise_bins(encoding.view_scratch, encoding.bins[row], encoding.real[row], obs.context[row], len(view))
+        linear(view, encoding.view_scratch, weights.global_view)
+        relu(view)
+        linear(shared, view, weights.slot_view)
+
+        # The last layer, with the slots in the inner loop so that it is vectorised.
+        row_logits = logits[row]
+        for slot in range(n_slots):
+            row_logits[slot] = weights.slot_out[-1, 0]
+        for j in range(len(shared)):
+            hidden = encoding.slot_hidden[row, j]
+            shift = shared[j]
+            weight = weights.slot_out[j, 0]
+            for slot in range(n_slots):
+                unit = hidden[slot] + shift
+                row_logits[slot] += weight * (unit if unit > ZERO else ZERO)
+
+        for slot in range(n_slots):
+            if not obs.slot_mask[row, slot]:
+                row_logits[slot] = FORBIDDEN
+
+
+@kernel
+def score_placements(
+    weights: FusedWeights, encoding: Encoding, chosen: IntArray, features: FloatArray, mask: BoolArray, out: FloatArray
+) -> None:
+    """Write the stage-two logits of the legal placements of the chosen slots [B] into `out`, [B, L]."""
+    shared = encoding.scratch[0]
+    inputs = encoding.scratch[1]
+    hidden = encoding.scratch[2]
+    width = len(shared)
+    n_variants = mask.shape[1] // encoding.bins.shape[1]
+
+    for row in range(len(out)):
+        linear(shared, encoding.slots[row, chosen[row]], weights.place_slot)
+        linear(inputs, encoding.global_view[row], weights.place_view)
+        add(shared, inputs, ONE)
+
+        for placement in range(mask.shape[1]):
+            if mask[row, placement]:
+                linear(inputs, features[row, placement], weights.place_features)
+                add(inputs, encoding.bins[row, placement // n_variants, 2 * width : 3 * width], ONE)
+                add(inputs, shared, ONE)
+                relu(inputs)
+                linear(hidden, inputs, weights.place_mix)
+                relu(hidden)
+                out[row, placement] = dot(hidden, weights.place_out[:, 0])
+
+
+@kernel
+def _mark_stale(slots: BoolArray, bins: BoolArray, last_obs: Observation, obs: Observation, row: int) -> None:
+    """Mark the slots [S] and bins [N] that differ between two observations, and all others of their trees."""
+    _mark_changed(bins, last_obs.bins[row], obs.bins[row])
+    _mark_changed(slots, last_obs.slots[row], obs.slots[row])
+    old_bin = last_obs.slot_bin[row]
+    new_bin = obs.slot_bin[row]
+
+    for slot in range(len(slots)):
+        if slots[slot] or old_bin[slot] != new_bin[slot]:
+            slots[slot] = True
+            if old_bin[slot] >= 0:
+                bins[old_bin[slot]] = True
+            if new_bin[slot] >= 0:
+                bins[new_bin[slot]] = True
+
+    for slot in range(len(slots)):
+        if new_bin[slot] >= 0:
+            slots[slot] = bins[new_bin[slot]]
+
+
+@kernel
+def _mark_changed(changed: BoolArray, before: FloatArray, after: FloatArray) -> None:
+    """Mark the rows [n] that differ between two arrays [n, F]."""
+    for i in range(len(changed)):
+        differs = False
+        for j in range(after.shape[1]):
+            differs |= before[i, j] != after[i, j]
+        changed[i] = differs
+
+
+@kernel
+def _encode_trees(weights: FusedWeights, encoding: Encoding, obs: Observation, row: int) -> None:
+    """Encode the row's stale bins and slots: a bin attends to its slots, then a slot reads its bin."""
+    _embed_bins(weights, encoding, obs, row)
+    _embed_and_pool_slots(weights, encoding, obs, row)
+    _update_bins(weights, encoding, row)
+    _update_slots(weights, encoding, obs, row)
+
+
+@merged
+def _embed_bins(weights: FusedWeights, encoding: Encoding, obs: Observation, row: int) -> None:
+    width = encoding.scratch.shape[1]
+    for bin_index in range(obs.bins.shape[1]):
+        if encoding.stale_bins[row, bin_index]:
+            scratch = encoding.bin_scratch[bin_index]
+            linear(scratch, obs.bins[row, bin_index], weights.embed_bin)
+            relu(scratch[:width])
+            for j in range(width, 2 * width + 1):  # no slots are pooled yet
+                scratch[j] = 0.0
+
+            encoding.real[row, bin_index] = False
+            for j in range(obs.bins.shape[2]):
+                encoding.real[row, bin_index] |= obs.bins[row, bin_index, j] != 0
+
+
+@merged
+def _embed_and_pool_slots(weights: FusedWeights, encoding: Encoding, obs: Observation, row: int) -> None:
+    """Embed each stale slot, and add it to its bin's sum with its attention weight."""
+    width = encoding.scratch.shape[1]
+    for slot in range(obs.slots.shape[1]):
+        if encoding.stale_slots[row, slot]:
+            embedding = encoding.slots[row, slot, :width]
+            linear(embedding, obs.slots[row, slot], weights.embed_slot)
+            relu(embedding)
+
+            bin_index = obs.slot_bin[row, slot]
+            if bin_index >= 0:
+                scratch = encoding.bin_scratch[bin_index]
+                query = scratch[2 * width + 1 :]
+                if scratch[2 * width] == 0:  # computed at the first slot, since an empty bin needs no query
+                    linear(query, scratch[:width], weights.query)
+                attention = np.float32(np.exp(min(max(dot(embedding, query), -CLIP), CLIP)))
+                add(scratch[width:], embedding, attention)
+                scratch[2 * width] += attention
+
+
+@merged
+def _update_bins(weights: FusedWeights, encoding: Encoding, row: int) -> None:
+    hidden = encoding.scratch[1]
+    width = len(hidden)
+    for bin_index in range(encoding.bins.shape[1]):
+        if encoding.stale_bins[row, bin_index]:
+            scratch = encoding.bin_scratch[bin_index]
+            total_attention = scratch[2 * width]
+            n_inputs = width
+            if total_attention > 0:
+                n_inputs = 2 * width + 1
+                for j in range(width, n_inputs):
+                    scratch[j] /= total_attention
+
+            linear(hidden, scratch[:n_inputs], weights.update_bin)
+            relu(hidden)
+            for j in range(width):
+                scratch[width + j] = hidden[j]
+            linear(encoding.bins[row, bin_index], scratch[: 2 * width], weights.bin_out)
+
+
+@merged
+def _update_slots(weights: FusedWeights, encoding: Encoding, obs: Observation, row: int) -> None:
+    hidden = encoding.scratch[1]
+    width = len(hidden)
+    for slot in range(obs.slots.shape[1]):
+        if encoding.stale_slots[row, slot]:
+            units = encoding.slots[row, slot]
+            linear(units[width:], units[:width], weights.update_slot)
+            bin_index = obs.slot_bin[row, slot]
+            if bin_index >= 0:
+                add(units[width:], encoding.bins[row, bin_index, width : 2 * width], ONE)
+            relu(units[width:])
+
+            linear(hidden, units, weights.slot_hidden)
+            for j in range(width):
+                encoding.slot_hidden[row, j, slot] = hidden[j]
+
+
+@kernel
+def _summarise_bins(out: FloatArray, bins: FloatArray, real: BoolArray, context: FloatArray, width: int) -> None:
+    """Write the inputs of the global view: what each query sees of the real bins, their mean, and the context."""
+    n_queries = bins.shape[1] - 3 * width
+    for j in range(len(out)):
+        out[j] = 0.0
+
+    for query in range(n_queries):
+        _attend(out[query * width : (query + 1) * width], bins, real, 3 * width + query)
+
+    mean = out[n_queries * width : (n_queries + 1) * width]
+    n_real = ZERO
+    for bin_index in range(len(bins)):
+        if real[bin_index]:
+            add(mean, bins[bin_index, :width], ONE)
+            n_real += ONE
+    if n_real > 0:
+        for j in range(width):
+            mean[j] /= n_real
+
+    add(out[(n_queries + 1) * width :], context, ONE)
+
+
+@merged
+def _attend(out: FloatArray, bins: FloatArray, real: BoolArray, score_column: int) -> None:
+    """Write the mean of the real bins' encodings into zeros [D], weighted by the softmax of a column of scores."""
+    max_score = np.float32(FORBIDDEN)
+    for bin_index in range(len(bins)):
+        if real[bin_index] and bins[bin_index, score_column] > max_score:
+            max_score = bins[bin_index, score_column]
+
+    total = ZERO
+    for bin_index in range(len(bins)):
+        score = bins[bin_index, score_column] if real[bin_index] else np.float32(FORBIDDEN)
+        attention = np.exp(score - max_score)
+        if attention > NEGLIGIBLE:
+            add(out, bins[bin_index, : len(out)], attention)
+            total += attention
+
+    if total > 0:
+        for j in range(len(out)):
+            out[j] /= total
