@@ -3,6 +3,10 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 MARK := $(VENV)/.installed
+CONSTRAINTS ?= -c constraints.txt
+
+# Real data beside the repository, if there is any and nothing else is set; otherwise the user's data folder.
+export ALLOCENV_DATA ?= $(realpath ../shared/data)
 
 .PHONY: setup kubernetes demo test kernels check constraints bench readme notebooks docs clean
 .DEFAULT_GOAL := help
@@ -14,7 +18,7 @@ setup: $(MARK)  ## create .venv and install the pinned versions
 
 $(MARK): constraints.txt pyproject.toml setup.py
 	$(PYTHON) -m venv $(VENV)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[dev]'
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(CONSTRAINTS) -e '.[dev]'
 	touch $(MARK)
 
 kubernetes: setup  ## install a control plane, on which `make test` then carries plans out; needs micromamba
@@ -38,7 +42,9 @@ kernels: setup  ## the dynamics tests with bounds checks, and a plan on the fall
 
 check: setup  ## ruff, mypy, import contracts
 	$(BIN)/ruff check .
+	$(BIN)/ruff check --preview --select non-empty-init-module allocenv agents
 	$(BIN)/ruff format --check .
+	! git grep -nE '# fmt: (skip|off)' -- '*.py'
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
@@ -56,7 +62,7 @@ notebooks: setup  ## execute the notebooks and store their outputs (five minutes
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python notebooks/execute.py notebooks/*.ipynb
 
 docs: setup  ## build the documentation site from READMEs, notebooks and docstrings into out/docs
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[docs]'
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(CONSTRAINTS) -e '.[docs]'
 	$(BIN)/python -m sphinx -W --keep-going -q -c .ci/docs . out/docs
 	cp out/docs/README.html out/docs/index.html
 

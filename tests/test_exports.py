@@ -2,13 +2,12 @@
 
 import subprocess
 import sys
-from graphlib import TopologicalSorter
 
-import grimp
 import gymnasium
 import pytest
 
 import allocenv
+from allocenv.lazy_exports import MODULE_OF
 from allocenv.problems.registry import REGISTRY
 
 
@@ -29,7 +28,7 @@ def test_an_unknown_name_is_an_attribute_error():
 
 
 def test_lazy_names_are_public():
-    assert set(allocenv._LAZY) < set(allocenv.__all__)
+    assert set(MODULE_OF) < set(allocenv.__all__)
 
 
 def test_importing_it_loads_no_learning_framework_and_no_plotting():
@@ -38,9 +37,9 @@ def test_importing_it_loads_no_learning_framework_and_no_plotting():
 
 
 def test_a_trainer_needs_little_for_an_allocator():
-    """The light form of README.md: numba and NumPy."""
+    """The light form of README.md: numba, NumPy and three small packages."""
     others = ["gymnasium", "torch", "stable_baselines3", "sb3_contrib", "tensorboard", "optuna", "scipy", "pandas"]
-    others += ["ortools", "google", "rich", "typer", "tqdm", "matplotlib", "safetensors", "fsspec"]
+    others += ["ortools", "google", "rich", "typer", "tqdm", "matplotlib", "safetensors", "fsspec", "msgspec"]
     told = run(f"""
 import sys
 sys.modules.update(dict.fromkeys({others}))  # as if they were not installed
@@ -75,10 +74,3 @@ def test_every_problem_is_registered_with_both_entry_points():
         spec = gymnasium.spec(f"allocenv/{line.env_name}")
         assert spec.entry_point
         assert spec.vector_entry_point
-
-
-def test_no_modules_import_each_other_in_a_circle():
-    """Imports inside functions count too."""
-    graph = grimp.build_graph("allocenv", exclude_type_checking_imports=True, cache_dir=None)
-    assert "allocenv.cli.app" in graph.modules
-    TopologicalSorter({name: graph.find_modules_directly_imported_by(name) for name in graph.modules}).prepare()

@@ -22,6 +22,7 @@ include_patterns = [
     "CONTRIBUTING.md",
     "allocenv/problems/README.md",
     "allocenv/problems/*/README.md",
+    "allocenv/problems/*/PLANNING.md",
     f"{ENVIRONMENTS}/*.md",
     "agents/README.md",
     "agents/engines/README.md",
@@ -58,6 +59,14 @@ ENVIRONMENT_PAGES
 
 Training and configs <agents/README>
 Clusters with Ray <agents/engines/README>
+```
+
+```{toctree}
+:hidden:
+:caption: Planning on your data
+:glob:
+
+allocenv/problems/*/PLANNING
 ```
 
 ```{toctree}

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import is_dataclass
 from functools import cache
 from importlib.metadata import entry_points
+from importlib.util import find_spec
 from inspect import isabstract
 from pkgutil import resolve_name
 from typing import Any, NamedTuple
@@ -176,7 +177,10 @@ def are_related(first: type[Problem], second: type[Problem]) -> bool:
 
 
 def register_environments() -> None:
-    """Register every built-in problem with Gymnasium."""
+    """Register every built-in problem with Gymnasium, if that is installed: the rollout allocator does without it."""
+    if find_spec("gymnasium") is None:
+        return
+
     import gymnasium
 
     for name, entry in REGISTRY.items():

@@ -1,0 +1,46 @@
+"""The public names that `allocenv` imports on first use, so that `import allocenv` loads neither torch nor numba."""
+
+import sys
+from importlib import import_module
+
+MODULE_OF = {
+    "Agent": "allocenv.agents.acting",
+    "SetPolicy": "allocenv.agents.sb3.policies",
+    "BaseTwoStageNetwork": "allocenv.agents.two_stage.base_network",
+    "TwoStageNetwork": "allocenv.agents.two_stage.network",
+    "evaluate": "allocenv.api",
+    "load": "allocenv.api",
+    "plan": "allocenv.api",
+    "train": "allocenv.api",
+    "Problem": "allocenv.core",
+    "Sizes": "allocenv.core",
+    "Batch": "allocenv.core.batch",
+    "Policy": "allocenv.core.rollout",
+    "PolicySolver": "allocenv.core.rollout",
+    "Solution": "allocenv.core.solver",
+    "SolverSpec": "allocenv.core.solver",
+    "ProblemSpec": "allocenv.core.spec",
+    "Results": "allocenv.evaluation.results",
+    "HEURISTICS": "allocenv.heuristics",
+    "Allocator": "allocenv.problems.budget.allocator",
+    "MissingData": "allocenv.utils.paths",
+    "make_sb3": "allocenv.wrappers.sb3",
+    "make": "allocenv.wrappers.single",
+    "make_two_step": "allocenv.wrappers.single",
+    "make_vec": "allocenv.wrappers.vector",
+}
+
+
+def import_export(name: str) -> object:
+    """Import a public name, and keep it in the package for the next access. Raises AttributeError for other names."""
+    if name not in MODULE_OF:
+        raise AttributeError(f"module 'allocenv' has no attribute {name!r}")
+
+    value = getattr(import_module(MODULE_OF[name]), name)
+    setattr(sys.modules["allocenv"], name, value)
+    return value
+
+
+def list_exports() -> list[str]:
+    """Return the names in the package, including those that are not imported yet."""
+    return sorted({*vars(sys.modules["allocenv"]), *MODULE_OF})
