@@ -1,1 +1,4 @@
-"""Thin adapters over one `Batch`: Gymnasium (`single`, `vector`), SB3 and PettingZoo; they hold no problem rules."""
+"""Adapters from a `Batch` to Gymnasium (`single`, `vector`), Stable-Baselines3, PettingZoo and RLlib.
+
+They hold no rules of any problem. The other modules of this package contain what the adapters share.
+"""

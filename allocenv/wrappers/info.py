@@ -1,33 +1,42 @@
-"""TODO."""
+"""A problem's metrics as entries of an environment's `info`.
 
-from collections.abc import Callable, Mapping
-from typing import Any
+Infos are flat and hold NumPy values, so that every tool can stack them: Gymnasium's vector environments make an array
+of each key, and TorchRL a tensor. A flag is an array of shape (), because Gymnasium would store other NumPy booleans
+as objects.
+"""
+
+from collections.abc import Mapping
+from functools import cache
+from typing import Any, TypeAlias
 
 import numpy as np
 
 from allocenv.core import Array, BoolArray
+from allocenv.core.batch import Batch
+
+Info: TypeAlias = dict[str, Any]
 
 
-class _Keys(dict[str, str]):
-    """Cache of metric -> key in `info`, which is looked up in every step."""
-
-    def __missing__(self, metric: str) -> str:
-        self[metric] = key = f"metrics/{metric}"
-        return key
+def metric_infos(metrics: Mapping[str, float]) -> Info:
+    """Return the metrics of one instance as float64 under their keys in `info`, such as `metrics/objective`."""
+    return {_info_key(name): np.float64(value) for name, value in metrics.items()}
 
 
-_KEYS = _Keys()
+def vector_metric_infos(batch: Batch, included: BoolArray) -> dict[str, Array]:
+    """Return the metrics of the included rows, [B], as entries of a vector environment's `infos`.
 
-
-def metric_infos(metrics: Mapping[str, float]) -> dict[str, Any]:
-    """Return the metrics of one instance under their keys in `info`: `metrics/objective` and so on, float64."""
-    return {_KEYS[metric]: np.float64(value) for metric, value in metrics.items()}
-
-
-def vector_metric_infos(metrics: Callable[[int], Mapping[str, float]], rows: BoolArray) -> dict[str, Array]:
-    """Return the metrics of these rows [B] as the `infos` of a vector environment: arrays [B], and masks `_KEY`."""
+    As Gymnasium requires, each key holds an array [B], and `_KEY` is the mask of the rows that have a value.
+    """
     infos: dict[str, Array] = {}
-    for b in np.flatnonzero(rows).tolist():
-        for key, value in metric_infos(metrics(b)).items():
-            infos.setdefault(key, np.zeros(len(rows)))[b] = value
-    return infos | {f"_{key}": rows.copy() for key in infos}
+    for row in np.flatnonzero(included).tolist():
+        metrics = batch.problem.metrics(batch.state, row)
+        for key, value in metric_infos(metrics).items():
+            infos.setdefault(key, np.zeros(batch.n))[row] = value
+
+    masks = {f"_{key}": included.copy() for key in infos}
+    return infos | masks
+
+
+@cache  # called for every metric in every step
+def _info_key(metric_name: str) -> str:
+    return f"metrics/{metric_name}"

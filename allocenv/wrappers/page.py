@@ -1,16 +1,19 @@
-"""Reference page of an environment, generated from the code, in the order of Gymnasium's own pages."""
+"""The reference page of an environment, generated from the problem's code in the layout of Gymnasium's own pages."""
 
 import re
+from collections.abc import Sequence
 from dataclasses import fields
 from inspect import getdoc
-from typing import Any
 
-from allocenv.core import FeatureNames, Problem
+from gymnasium import spaces
+
+from allocenv.core import Problem
 from allocenv.problems.registry import PROBLEMS, REGISTRY, BuiltInProblem
 from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
 
-SECTIONS = ("Action", "Observation", "Rewards", "Start", "End", "Args", "Source")  # of a problem's docstring
-KEYS = {
+#: The sections that the docstring of a built-in problem must have.
+SECTIONS = ("Action", "Observation", "Rewards", "Start", "End", "Args", "Source")
+OBSERVATION_KEYS = {
     "slots": "one row of features per slot",
     "bins": "one row of features per bin",
     "context": "features of the whole instance",
@@ -21,95 +24,110 @@ KEYS = {
     "stage": "0: choose a slot (`placements` is all zero); 1: choose its placement",
     "chosen": "the chosen slot; -1 in stage 0",
 }
-_SECTION = re.compile(rf"^({'|'.join(SECTIONS)}):[ \n]", re.M)
+
+_SECTION_TITLE = re.compile(rf"^({'|'.join(SECTIONS)}):[ \n]", re.MULTILINE)
 
 
 def environment_page(name: str, picture: str | None = None) -> str:
     """Return the page of a built-in problem's default environment as Markdown.
 
     Args:
-        name: of the problem, such as `vm`.
-        picture: address of an image to show below the description.
+        name: the problem's name, such as `vm`.
+        picture: the address of an image to show below the description.
 
     Raises:
         ValueError: an unknown problem, or one whose docstring lacks a section.
     """
-    kind = PROBLEMS.find(name)
-    problem = kind()
-    spec = REGISTRY[name]
-    env_id = spec.two_step_env_name if spec.two_step else spec.env_name
-    space = two_step_space(problem.sizes) if spec.two_step else observation_space(problem.sizes)
+    problem_class = PROBLEMS.find(name)
+    problem = problem_class()
+    entry = REGISTRY[name]
 
-    description, texts = sections(getdoc(kind) or "")
-    missing = [f"`{title}:`" for title in SECTIONS if title not in texts]
+    description, sections = split_sections(getdoc(problem_class) or "")
+    missing = [f"`{title}:`" for title in SECTIONS if title not in sections]
     if missing:
-        raise ValueError(f"{kind.__name__}: expected {', '.join(missing)} in its docstring.")
-    prose = {title: text[:1].upper() + text[1:] for title, text in texts.items()}
+        raise ValueError(f"{problem_class.__name__}: expected {', '.join(missing)} in its docstring.")
 
-    paragraphs = [
-        f"# allocenv/{spec.env_name}",
-        description,
-        *([f"![An episode of {spec.env_name}]({picture})"] if picture else []),
+    env_id = entry.two_step_env_name if entry.two_step else entry.env_name
+    space = two_step_space(problem.sizes) if entry.two_step else observation_space(problem.sizes)
+    feature_lists = [_feature_list(key, names) for key, names in problem.feature_names._asdict().items()]
+
+    paragraphs = [f"# allocenv/{entry.env_name}", description]
+    if picture:
+        paragraphs.append(f"![An episode of {entry.env_name}]({picture})")
+    paragraphs += [
         f'```python\nenv = allocenv.make("{name}")  # or:\nenv = gymnasium.make("allocenv:allocenv/{env_id}")\n```',
         "Spaces and features are those of the default arguments.",
         "## Action space",
-        _describe_action_space(problem, spec),
-        prose["Action"],
+        _describe_action_space(problem, entry),
+        _capitalize(sections["Action"]),
         "## Observation space",
-        prose["Observation"],
-        _key_table(space),
-        *(_feature_list(problem, key) for key in FeatureNames._fields),
+        _capitalize(sections["Observation"]),
+        _observation_table(space),
+        *feature_lists,
         "## Rewards",
-        prose["Rewards"],
+        _capitalize(sections["Rewards"]),
         f'The objective, `info["metrics/objective"]`, is minimised: {problem.minimises}.',
         "## Starting state",
-        prose["Start"],
+        _capitalize(sections["Start"]),
         "## Episode end",
-        prose["End"],
+        _capitalize(sections["End"]),
         "## Arguments",
-        _argument_list(problem, texts["Args"]),
+        _argument_list(problem_class, sections["Args"]),
         "## Source",
-        prose["Source"],
+        _capitalize(sections["Source"]),
     ]
     return "\n\n".join(paragraphs) + "\n"
 
 
-def sections(text: str) -> tuple[str, dict[str, str]]:
-    """Return the text before the first section of a docstring, and section -> text, including later paragraphs."""
-    description, *pieces = _SECTION.split(text)
-    bodies = [re.sub(r"^ {4}", "", body, flags=re.M).strip() for body in pieces[1::2]]
-    return description.strip(), dict(zip(pieces[::2], bodies, strict=True))
+def split_sections(docstring: str) -> tuple[str, dict[str, str]]:
+    """Return the text before a docstring's first section, and the unindented text of each section by its title."""
+    description, *pieces = _SECTION_TITLE.split(docstring)  # titles and bodies alternate
+
+    sections = {}
+    for title, body in zip(pieces[::2], pieces[1::2], strict=True):
+        sections[title] = re.sub(r"^ {4}", "", body, flags=re.MULTILINE).strip()
+    return description.strip(), sections
 
 
-def _describe_action_space(problem: Problem, spec: BuiltInProblem) -> str:
+def _capitalize(text: str) -> str:
+    """Capitalize the first letter. Unlike `str.capitalize`, leave the others as they are."""
+    return text[:1].upper() + text[1:]
+
+
+def _describe_action_space(problem: Problem, entry: BuiltInProblem) -> str:
     summary = f"`Discrete({n_choices(problem.sizes)})`, with an exact mask in the observation."
-    if not spec.two_step:
+    if not entry.two_step:
         return summary
 
     return (
         f"{summary} An action is a pair (slot, placement),\n"
         "chosen in two steps; the reward comes with the second. With `two_step=False`, or as\n"
-        f"`allocenv/{spec.env_name}`, the pair is one step of `{action_space(problem.sizes)}`. That form\n"
+        f"`allocenv/{entry.env_name}`, the pair is one step of `{action_space(problem.sizes)}`. That form\n"
         "has no exact mask, and lacks the keys `placements`, `action_mask`, `stage` and `chosen`."
     )
 
 
-def _key_table(space: Any) -> str:
-    rows = [
-        f"| `{key}` | {space[key].dtype} {list(space[key].shape)} | {meaning} |"
-        for key, meaning in KEYS.items()
-        if key in space.spaces
-    ]
-    return "\n".join(["| key | array | meaning |", "| --- | --- | --- |", *rows])
+def _observation_table(space: spaces.Dict) -> str:
+    lines = ["| key | array | meaning |", "| --- | --- | --- |"]
+    for key, meaning in OBSERVATION_KEYS.items():
+        if key in space.spaces:
+            shape = list(space[key].shape or ())
+            lines.append(f"| `{key}` | {space[key].dtype} {shape} | {meaning} |")
+    return "\n".join(lines)
 
 
-def _feature_list(problem: Problem, key: str) -> str:
-    items = [f"{column}. {feature}" for column, feature in enumerate(getattr(problem.feature_names, key))]
+def _feature_list(key: str, feature_names: Sequence[str]) -> str:
+    items = [f"{column}. {name}" for column, name in enumerate(feature_names)]
     return "\n".join([f"### Features of `{key}`", "", *items])
 
 
-def _argument_list(problem: Any, text: str) -> str:
-    """Return a docstring's `Args` as a list, with the default of each argument."""
-    defaults = {field.name: field.default for field in fields(problem)}
-    one_line_each = re.sub(r"\n +", " ", text)
-    return re.sub(r"^(\w+):", lambda match: f"- `{match[1]}={defaults[match[1]]!r}`:", one_line_each, flags=re.M)
+def _argument_list(problem_class: type, args_section: str) -> str:
+    """Return the section `Args` of a problem's docstring as a list, with the default of each argument."""
+    defaults = {field.name: field.default for field in fields(problem_class)}
+
+    def list_item(match: re.Match[str]) -> str:
+        name = match[1]
+        return f"- `{name}={defaults[name]!r}`:"
+
+    unwrapped = re.sub(r"\n +", " ", args_section)
+    return re.sub(r"^(\w+):", list_item, unwrapped, flags=re.MULTILINE)

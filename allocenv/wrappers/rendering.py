@@ -1,41 +1,40 @@
-"""TODO."""
+"""The render modes: `ansi` returns text, `rgb_array` returns an image, and `human` prints text to the terminal."""
 
 import sys
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Sequence
 
+from allocenv.core import Array
 from allocenv.core.batch import Batch
 
-# Render modes: `ansi` returns text, `rgb_array` an image, `human` prints text to the terminal. Only single environments
-# have `human`, which is drawn automatically in every step.
 HUMAN = "human"
-BATCH_MODES = ["ansi", "rgb_array"]
-RENDER_MODES = [*BATCH_MODES, HUMAN]
+VECTOR_RENDER_MODES = ["ansi", "rgb_array"]
+RENDER_MODES = [*VECTOR_RENDER_MODES, HUMAN]  # in mode `human`, a single environment renders itself at every step
 RENDER_FPS = 4
-_CLEAR = "\x1b[H\x1b[2J"
+
+_CLEAR_SCREEN = "\x1b[H\x1b[2J"
 
 
-def expect_render_mode(mode: str | None, modes: list[str]) -> None:
-    """Raise ValueError for an unknown render mode."""
-    if mode is not None and mode not in modes:
-        raise ValueError(f"Expected render_mode None or one of {', '.join(modes)}, got {mode!r}.")
+def validate_render_mode(mode: str | None, supported: Sequence[str]) -> None:
+    """Raise ValueError unless the mode is None or supported."""
+    if mode is not None and mode not in supported:
+        raise ValueError(f"Expected render_mode None or one of {', '.join(supported)}, got {mode!r}.")
 
 
-def rendered(mode: str | None, text: Callable[[], str], figure: Callable[[], Any]) -> Any:
-    """Return text, an array uint8 [height, width, 3], or None if the text was printed or no render mode is set."""
+def render_row(batch: Batch, row: int, mode: str | None) -> str | Array | None:
+    """Return one row of a batch as text or as an image. Return None without a mode, or after printing the text."""
     if mode == "ansi":
-        return text()
+        return batch.problem.render_text(batch.state, row)
     if mode == "rgb_array":
-        from allocenv.utils.plotting import to_pixels
+        return render_image(batch, row)
 
-        return to_pixels(figure())
     if mode == HUMAN:
-        sys.stdout.write((_CLEAR if sys.stdout.isatty() else "\n") + text() + "\n")
-        sys.stdout.flush()
+        separator = _CLEAR_SCREEN if sys.stdout.isatty() else "\n"
+        print(separator + batch.problem.render_text(batch.state, row), flush=True)
     return None
 
 
-def render_row(batch: Batch, b: int, mode: str | None) -> Any:
-    """Render row b of a batch; see `rendered`."""
-    problem, state = batch.problem, batch.state
-    return rendered(mode, lambda: problem.render_text(state, b), lambda: problem.render_figure(state, b))
+def render_image(batch: Batch, row: int) -> Array:
+    """Return one row of a batch as an image, uint8 [height, width, 3]."""
+    from allocenv.utils.plotting import to_pixels  # imports matplotlib
+
+    return to_pixels(batch.problem.render_figure(batch.state, row))

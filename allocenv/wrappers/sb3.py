@@ -1,4 +1,4 @@
-"""Stable-Baselines3 VecEnv over one batch: no environment objects, no processes."""
+"""The Stable-Baselines3 VecEnv of a problem: one batch, without environment objects or subprocesses."""
 
 import time
 from collections.abc import Sequence
@@ -12,106 +12,109 @@ from stable_baselines3.common.vec_env.base_vec_env import VecEnvIndices, VecEnvS
 
 from allocenv.core import Array, BoolArray, Outcome, Problem
 from allocenv.core.batch import Batch
-from allocenv.wrappers.conversion import action_masks, as_dict, as_pairs, as_problem, copy_row, one_slot_choices
-from allocenv.wrappers.info import metric_infos
-from allocenv.wrappers.rendering import RENDER_FPS, RENDER_MODES, expect_render_mode, render_row
+from allocenv.wrappers.conversion import (
+    ObsDict,
+    action_masks,
+    as_dict,
+    as_pairs,
+    as_problem,
+    copy_row,
+    from_dict,
+    one_slot_choices,
+)
+from allocenv.wrappers.info import Info, metric_infos
+from allocenv.wrappers.rendering import RENDER_FPS, RENDER_MODES, render_image, render_row, validate_render_mode
 from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
 from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
 
-def make_sb3(
-    problem: str | Problem,
-    n_envs: int = 16,
-    seed: int = 0,
-    two_step: bool | None = None,
-    threads: int = 1,
-    render_mode: str | None = None,
-    **params: Any,
-) -> "AllocVecEnv":
-    """Create the VecEnv of a problem, given as an object or by its name with parameters.
-
-    By default actions are Discrete and exactly masked; `two_step` and `render_mode` are as in `make`.
-    """
-    problem = as_problem(problem, params)
-    env_class = TwoStepVecEnv if is_two_step(problem, two_step) else AllocVecEnv
-    return env_class(problem, n_envs, seed, threads, render_mode)
-
-
 class AllocVecEnv(VecEnv):
-    """VecEnv of n instances of a problem; the action is the pair (slot, placement).
+    """A VecEnv whose actions are pairs (slot, placement), or placements if the problem has one slot.
 
-    A finished row restarts in the same step, as SB3 expects. Its `infos[i]` then holds `terminal_observation`,
-    `TimeLimit.truncated`, `metrics/objective` and the other metrics and, as from SB3's Monitor, `episode`: return `r`,
-    length `l`, seconds `t`, and the metrics at the end of the episode. Every `infos[i]` holds `illegal`.
+    Every info holds `illegal`. A row whose episode ends restarts in the same step, as SB3 expects. Its info then also
+    holds `terminal_observation`, `TimeLimit.truncated`, `metrics/objective` and the other metrics, and `episode`. As
+    with SB3's Monitor, `episode` has the return `r`, the length `l` and the seconds `t`; it repeats the metrics.
+
+    Args:
+        problem: the problem of all rows.
+        n_envs: the number of rows, B.
+        seed: the seed of the rows' generators.
+        threads: how many threads share the rows. Only the speed depends on it.
+        render_mode: `ansi`, `rgb_array`, `human` or None.
     """
 
     def __init__(
         self, problem: Problem, n_envs: int, seed: int = 0, threads: int = 1, render_mode: str | None = None
     ) -> None:
-        expect_render_mode(render_mode, RENDER_MODES)
-        self.render_mode = render_mode
+        validate_render_mode(render_mode, RENDER_MODES)
+        self.render_mode = render_mode  # `VecEnv.__init__` reads it
         self.problem = problem
         self.batch = Batch(problem, n_envs, seed, threads)
-        self._returns: Array = np.zeros(n_envs)  # [B] float64
-        self._lengths: Array = np.zeros(n_envs, np.int64)  # [B]
-        self._began = time.time()
-        self._reseed: int | None = None
-        self._seen: dict[str, Array] = {}
-        super().__init__(n_envs, *self._spaces())
+
+        self._episode_returns: Array = np.zeros(n_envs, np.float64)
+        self._episode_lengths: Array = np.zeros(n_envs, np.int64)
+        self._start_time = time.time()
+        self._next_seed: int | None = None
+        self._obs: ObsDict = {}
+
+        super().__init__(n_envs, *self._single_spaces())
         self.metadata: dict[str, Any] = {"render_modes": RENDER_MODES, "render_fps": RENDER_FPS}
 
-    def reset(self) -> dict[str, Array]:
-        """Start a new episode in every row; after `seed`, with new generators."""
-        self._reset(self._reseed)
-        self._reseed = None
-        self._returns[:] = 0
-        self._lengths[:] = 0
+    def seed(self, seed: int | None = None) -> Sequence[int | None]:
+        """Seed the generators of all rows at the next reset. None leaves them as they are."""
+        self._next_seed = seed
+        return [seed] * self.num_envs
+
+    def reset(self) -> ObsDict:
+        """Start a new episode in every row."""
+        self._reset_batch(self._next_seed)
+        self._next_seed = None
+        self._episode_returns[:] = 0
+        self._episode_lengths[:] = 0
         return self.observe()
 
-    def observe(self) -> dict[str, Array]:
-        """Return the current observation in fresh arrays."""
-        self._seen = self._observe()
-        return self._seen
-
-    def seed(self, seed: int | None = None) -> Sequence[int | None]:
-        """Seed the generators of all rows at the next reset; None leaves them as they are."""
-        self._reseed = seed
-        return [seed] * self.num_envs
+    def observe(self) -> ObsDict:
+        """Return the current observation in new arrays."""
+        self._obs = self._observe_batch()
+        return self._obs
 
     def step_async(self, actions: Array) -> None:
         self._actions = actions
 
     def step_wait(self) -> VecEnvStepReturn:
-        outcome = self._carry_out(self._actions)
+        outcome = self._apply(self._actions)
         rewards = outcome.rewards.copy()  # SB3 modifies it in place
         dones = outcome.terminated | outcome.truncated
-        self._returns += rewards
-        self._lengths += 1
-        infos: list[dict[str, Any]] = [{"illegal": illegal} for illegal in outcome.illegal]
-        seen = self.observe()
+        infos: list[Info] = [{"illegal": illegal} for illegal in outcome.illegal]
+
+        self._episode_returns += rewards
+        self._episode_lengths += 1
+        self.observe()
+
         if dones.any():
-            finished = np.flatnonzero(dones).tolist()
-            for b in finished:
-                cut = bool(outcome.truncated[b] and not outcome.terminated[b])
-                infos[b] |= self._episode(b) | {"terminal_observation": copy_row(seen, b), "TimeLimit.truncated": cut}
-            self._returns[finished] = 0
-            self._lengths[finished] = 0
-            self._restart(finished)
-            seen = self._seen
-        return seen, rewards, dones, infos
+            ended_rows = np.flatnonzero(dones).tolist()
+            for row in ended_rows:
+                infos[row] |= self._final_info(row, outcome)
+
+            self._episode_returns[ended_rows] = 0
+            self._episode_lengths[ended_rows] = 0
+            self._restart(ended_rows)
+
+        return self._obs, rewards, dones, infos
 
     def action_masks(self) -> BoolArray:
-        """Return the masks of `wrappers.action_masks`: [B, number of logits]; with `two_step=True` they are exact."""
-        return action_masks(self.batch, self._seen["slot_mask"].view(np.bool_))
+        """Return the masks of `conversion.action_masks`: [B, N * V] with one slot, else [B, S + N * V]."""
+        return action_masks(self.batch, self._obs["slot_mask"].view(np.bool_))
 
     def env_method(
         self, method_name: str, *method_args: Any, indices: VecEnvIndices = None, **method_kwargs: Any
     ) -> list[Any]:
-        """Return `action_masks` of the requested rows; there are no environment objects with other methods."""
+        """Return `action_masks` of the requested rows. There are no environment objects with other methods."""
         if method_name != "action_masks":
             raise AttributeError(f"Expected the method 'action_masks', got {method_name!r}.")
+
         masks = self.action_masks()
-        return [masks[b] for b in self._get_indices(indices)]
+        return [masks[row] for row in self._get_indices(indices)]
 
     def has_attr(self, attr_name: str) -> bool:
         return hasattr(self, attr_name)
@@ -125,15 +128,15 @@ class AllocVecEnv(VecEnv):
         raise AttributeError(f"Expected no attribute to be set on single rows of a batch, got {attr_name!r}.")
 
     def env_is_wrapped(self, wrapper_class: type[Any], indices: VecEnvIndices = None) -> list[bool]:
-        """Return whether the rows behave as if wrapped so: they do keep the statistics of SB3's Monitor."""
+        """Return True for each row if the wrapper is SB3's Monitor, whose statistics this class keeps itself."""
         return [wrapper_class is Monitor for _ in self._get_indices(indices)]
 
     def get_images(self) -> Sequence[Array]:
-        """Return a picture of each row: uint8 [height, width, 3]."""
-        return [render_row(self.batch, b, "rgb_array") for b in range(self.num_envs)]
+        """Return an image of each row, uint8 [height, width, 3]."""
+        return [render_image(self.batch, row) for row in range(self.num_envs)]
 
     def render(self, mode: str | None = None) -> Any:
-        """Return all rows tiled in one picture (`rgb_array`), or the first as text (`ansi`; `human` prints it)."""
+        """Return all rows tiled in one image (`rgb_array`), or the first row as text (`ansi`; `human` prints it)."""
         if self.render_mode in (None, "rgb_array"):
             return super().render(mode)
         return render_row(self.batch, 0, mode or self.render_mode)
@@ -142,80 +145,110 @@ class AllocVecEnv(VecEnv):
         self.batch.close()
 
     def state_dict(self) -> dict[str, Any]:
-        """Return a copy of everything that determines further steps."""
+        """Return a copy of everything that determines the future."""
         return {
             "batch": self.batch.state_dict(),
-            "returns": self._returns.copy(),
-            "lengths": self._lengths.copy(),
+            "returns": self._episode_returns.copy(),
+            "lengths": self._episode_lengths.copy(),
         }
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
-        """Continue exactly where `state_dict` was taken."""
+        """Resume exactly where `state_dict` was taken."""
         self.batch.load_state_dict(saved["batch"])
-        self._returns[:] = saved["returns"]
-        self._lengths[:] = saved["lengths"]
-        self._reseed = None
+        self._episode_returns[:] = saved["returns"]
+        self._episode_lengths[:] = saved["lengths"]
+        self._next_seed = None
         self.observe()
 
-    def _episode(self, b: int) -> dict[str, Any]:
-        metrics = self.problem.metrics(self.batch.state, b)
-        seconds = round(time.time() - self._began, 6)
-        counts = {"r": float(self._returns[b]), "l": int(self._lengths[b]), "t": seconds}
-        return metric_infos(metrics) | {"episode": counts | metrics}
+    def _final_info(self, row: int, outcome: Outcome) -> Info:
+        """Return the info of a row whose episode has just ended."""
+        metrics = self.problem.metrics(self.batch.state, row)
+        episode = {
+            "r": float(self._episode_returns[row]),
+            "l": int(self._episode_lengths[row]),
+            "t": round(time.time() - self._start_time, 6),
+        }
+        return {
+            **metric_infos(metrics),
+            "episode": episode | metrics,
+            "terminal_observation": copy_row(self._obs, row),
+            "TimeLimit.truncated": bool(outcome.truncated[row] and not outcome.terminated[row]),
+        }
 
-    def _spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
+    # `TwoStepVecEnv` overrides the methods below.
+
+    def _single_spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
+        """Return the observation space and the action space of one row."""
         return observation_space(self.problem.sizes), action_space(self.problem.sizes)
 
-    def _reset(self, seed: int | None) -> None:
+    def _reset_batch(self, seed: int | None) -> None:
         self.batch.reset(seed)
 
     def _restart(self, rows: list[int]) -> None:
+        """Start a new episode in these rows, and update the observation."""
         self.batch.restart(rows)
-        self.batch.refresh_observation(self._observation, rows)  # also updates `_seen`, which shares its arrays
-        self._seen.update(one_slot_choices(self.batch))
+        self.batch.refresh_observation(from_dict(self._obs), rows)
+        self._obs.update(one_slot_choices(self.batch))
 
-    def _carry_out(self, actions: Array) -> Outcome:
+    def _apply(self, actions: Array) -> Outcome:
         return self.batch.step(as_pairs(actions, self.num_envs, self.problem.sizes))
 
-    def _observe(self) -> dict[str, Array]:
-        self._observation = self.batch.observe()
-        return as_dict(self._observation) | one_slot_choices(self.batch)
+    def _observe_batch(self) -> ObsDict:
+        return as_dict(self.batch.observe()) | one_slot_choices(self.batch)
 
 
 class TwoStepVecEnv(AllocVecEnv):
-    """VecEnv that takes slot and placement as two choices of one Discrete space, under exact masks."""
+    """A VecEnv that takes the slot and the placement in two Discrete steps, each with an exact mask."""
 
     def __init__(
         self, problem: Problem, n_envs: int, seed: int = 0, threads: int = 1, render_mode: str | None = None
     ) -> None:
         super().__init__(problem, n_envs, seed, threads, render_mode)
-        self._halves = TwoStepBatch(self.batch)
+        self.two_step = TwoStepBatch(self.batch)
 
     def action_masks(self) -> BoolArray:
-        """Return the mask of legal choices: [B, max(S, N * V)]."""
-        return self._seen["action_mask"].view(np.bool_)
+        """Return the legal choices, [B, max(S, N * V)]."""
+        return self._obs["action_mask"].view(np.bool_)
 
     def state_dict(self) -> dict[str, Any]:
-        return super().state_dict() | {"stage": self._halves.stage.copy(), "chosen": self._halves.chosen.copy()}
+        return super().state_dict() | {"stage": self.two_step.stage.copy(), "chosen": self.two_step.chosen.copy()}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
-        self._halves.stage[:] = saved["stage"]
-        self._halves.chosen[:] = saved["chosen"]
+        self.two_step.stage[:] = saved["stage"]
+        self.two_step.chosen[:] = saved["chosen"]
         super().load_state_dict(saved)
 
-    def _spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
+    def _single_spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
         sizes = self.problem.sizes
         return two_step_space(sizes), spaces.Discrete(n_choices(sizes))
 
-    def _reset(self, seed: int | None) -> None:
-        self._halves.reset(seed)
+    def _reset_batch(self, seed: int | None) -> None:
+        self.two_step.reset(seed)
 
     def _restart(self, rows: list[int]) -> None:
-        self._halves.restart(rows)
+        self.two_step.restart(rows)
         self.observe()
 
-    def _carry_out(self, actions: Array) -> Outcome:
-        return self._halves.step(actions)
+    def _apply(self, actions: Array) -> Outcome:
+        return self.two_step.step(actions)
 
-    def _observe(self) -> dict[str, Array]:
-        return self._halves.observe()
+    def _observe_batch(self) -> ObsDict:
+        return self.two_step.observe()
+
+
+def make_sb3(
+    problem: str | Problem,
+    n_envs: int = 16,
+    seed: int = 0,
+    two_step: bool | None = None,
+    threads: int = 1,
+    render_mode: str | None = None,
+    **params: Any,
+) -> AllocVecEnv:
+    """Create a Stable-Baselines3 VecEnv. By default its actions are Discrete, with exact masks.
+
+    `problem`, `two_step` and `params` are as in `make`, and the other arguments as in `AllocVecEnv`.
+    """
+    problem = as_problem(problem, params)
+    env_class = TwoStepVecEnv if is_two_step(problem, two_step) else AllocVecEnv
+    return env_class(problem, n_envs, seed, threads, render_mode)

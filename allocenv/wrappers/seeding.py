@@ -1,8 +1,8 @@
-"""TODO."""
+"""The seeds that `reset` accepts, and the random generators that they give the rows of a batch."""
 
+import operator
 from collections.abc import Sequence
-from operator import index
-from typing import Any, TypeAlias
+from typing import SupportsIndex, TypeAlias, cast
 
 import numpy as np
 
@@ -11,37 +11,43 @@ from allocenv.core import Array
 Seeds: TypeAlias = int | Sequence[int | None] | Array | None
 
 
-def row_generators(seeds: Seeds, n: int) -> list[np.random.Generator | None]:
-    """Return new generators for n rows; None for a row that keeps its own.
+def row_generators(seeds: Seeds, n_rows: int) -> list[np.random.Generator | None]:
+    """Return a new generator for each row, or None where a row keeps its generator.
 
-    An int seeds the whole batch: row b draws from `[seed, b]`. A sequence or an array has a seed, or None, for each
-    row, which then begins as a single environment with that seed does.
+    An integer seeds the whole batch: each row draws from `[seed, row]`. A sequence or an array holds a seed or None for
+    each row, which then starts like a single environment with that seed.
 
     Raises:
-        ValueError: the number of seeds is not n, or a seed is not an integer of at least 0.
+        ValueError: there is not one seed per row, or a seed is not a non-negative integer.
     """
     if seeds is None:
-        return [None] * n
-    whole = whole_seed(seeds)
-    if whole is not None:
-        return [np.random.default_rng([whole, b]) for b in range(n)]
-    each: list[Any] = list(seeds)  # type: ignore[arg-type]
-    if len(each) != n:
-        raise ValueError(f"Expected one seed a row, {n}, got {len(each)}.")
-    return [None if seed is None else np.random.default_rng([checked_seed(seed), 0]) for seed in each]
+        return [None] * n_rows
+
+    shared_seed = batch_seed(seeds)
+    if shared_seed is not None:
+        return [np.random.default_rng([shared_seed, row]) for row in range(n_rows)]
+
+    row_seeds = list(cast("Sequence[int | None]", seeds))
+    if len(row_seeds) != n_rows:
+        raise ValueError(f"Expected one seed per row, {n_rows}, got {len(row_seeds)}.")
+    return [None if seed is None else np.random.default_rng([validate_seed(seed), 0]) for seed in row_seeds]
 
 
-def whole_seed(seeds: Any) -> int | None:
-    """Return the one seed of a whole batch, or None where the rows have their own or there is none."""
-    return checked_seed(seeds) if seeds is not None and np.ndim(seeds) == 0 else None
+def batch_seed(seeds: Seeds) -> int | None:
+    """Return the seed of the whole batch; None if there is no seed, or one for each row."""
+    if seeds is None or np.asarray(seeds, object).ndim > 0:
+        return None
+    return validate_seed(seeds)
 
 
-def checked_seed(seed: Any) -> int:
-    """Return the seed as an int. Raises ValueError unless it is an integer of at least 0."""
+def validate_seed(seed: object) -> int:
+    """Return the seed as an int. Raises ValueError unless it is a non-negative integer."""
+    message = f"Expected a seed that is a non-negative integer, got {seed!r}."
     try:
-        whole = index(seed)
+        value = operator.index(cast(SupportsIndex, seed))
     except TypeError:
-        whole = -1
-    if whole < 0:
-        raise ValueError(f"Expected a seed that is a whole number from 0 on, got {seed!r}.")
-    return whole
+        raise ValueError(message) from None
+
+    if value < 0:
+        raise ValueError(message)
+    return value

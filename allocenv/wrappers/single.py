@@ -1,40 +1,44 @@
-"""Gymnasium environment of a problem: a batch of one."""
+"""The Gymnasium environment of a problem: a batch of one row."""
 
 from typing import Any
 
 import gymnasium
 import numpy as np
 from gymnasium import spaces
+from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, Instance, Observation, Outcome, Problem
 from allocenv.core.batch import Batch
-from allocenv.wrappers.conversion import action_masks, as_pairs, as_problem
-from allocenv.wrappers.info import metric_infos
-from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, expect_render_mode, render_row
-from allocenv.wrappers.seeding import checked_seed
+from allocenv.wrappers.conversion import ObsDict, action_masks, as_pairs, as_problem
+from allocenv.wrappers.info import Info, metric_infos
+from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, render_row, validate_render_mode
+from allocenv.wrappers.seeding import validate_seed
 from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
 from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
-Observed = dict[str, Array]
-Info = dict[str, Any]
 
+class AllocEnv(gymnasium.Env[ObsDict, Any]):
+    """A Gymnasium environment that runs one instance of a problem at a time.
 
-class AllocEnv(gymnasium.Env[Observed, Any]):
-    """Gymnasium environment of one instance of a problem at a time.
+    An action is a pair (slot, placement), MultiDiscrete([S, N * V]). If the problem has one slot, it is the placement
+    alone, Discrete(N * V). An illegal action never raises: it has no effect, is penalised and sets `info["illegal"]`.
+    Which placements are legal depends on the slot, and a mask of MultiDiscrete cannot express that. So call
+    `placement_mask(slot)` after choosing the slot, or use `TwoStepEnv`.
 
-    Action: the pair (slot, placement) as MultiDiscrete([S, N * V]); the placement alone, Discrete(N * V), if the
-    problem has one slot. An illegal action never raises: it does nothing, is penalised and sets `info["illegal"]`.
-    Which placements are legal depends on the slot, which a mask of MultiDiscrete cannot express: call
-    `placement_mask(slot)` between the two choices, or use `TwoStepEnv`.
+    `info` has the same keys after `reset` and after `step`:
 
-    `info` is flat and holds NumPy values, from the reset on: `illegal` (bool, shape ()), `metrics/objective` and the
-    problem's other metrics (float64), and `slot_mask` (int8 [S]: slots with at least one legal placement) or, if there
-    is one slot, `action_mask` (int8 [N * V]). The observation then holds `action_mask` and `placements` too.
+    - `illegal`: bool, shape ().
+    - `metrics/objective` and the problem's other metrics: float64.
+    - `slot_mask`: int8 [S], the slots with at least one legal placement. A problem with one slot has `action_mask`
+      instead, int8 [N * V]; its observation then holds `action_mask` and `placements` too.
 
-    `copy.deepcopy(env)` and `pickle` give an independent environment that continues from the same state.
+    `reset(seed=s)` starts the same episode as row 0 of any `Batch` with the seed s. `copy.deepcopy` and `pickle` give
+    an independent environment that continues from the same state.
 
-    `reset(seed=s)` starts the same episode as row 0 of any `Batch` seeded s; `reset(options={"instance": x})` starts on
-    the given instance.
+    Args:
+        problem: a name such as `vm`, `module:Class`, or a `Problem`.
+        render_mode: `ansi`, `rgb_array`, `human` or None.
+        params: the parameters of a named problem.
     """
 
     metadata = {"render_modes": RENDER_MODES, "render_fps": RENDER_FPS}  # noqa: RUF012
@@ -42,118 +46,129 @@ class AllocEnv(gymnasium.Env[Observed, Any]):
     action_space: spaces.Space[Any]
 
     def __init__(self, problem: str | Problem, render_mode: str | None = None, **params: Any) -> None:
-        expect_render_mode(render_mode, RENDER_MODES)
+        validate_render_mode(render_mode, RENDER_MODES)
+        self.render_mode = render_mode
         self.problem = as_problem(problem, params)
         self.batch = Batch(self.problem, 1)
-        self.render_mode = render_mode
-        self.observation_space = observation_space(self.problem.sizes)
-        self.action_space = action_space(self.problem.sizes)
-        self._seeded = False
-        self._one_slot = self.problem.sizes.slots == 1
-        self._slot, self._pair = np.zeros(1, np.int32), np.zeros((1, 2), np.int32)
-        self._blank = Observation.zeros(1, self.problem.sizes)
 
-    def reset(self, *, seed: int | None = None, options: dict[str, Any] | None = None) -> tuple[Observed, Info]:
-        """Begin an episode, with `options={"instance": x}` on the given instance."""
-        super().reset(seed=None if seed is None else checked_seed(seed))
-        instance = _instance(options)
-        if seed is not None or not self._seeded:
+        sizes = self.problem.sizes
+        self.observation_space = observation_space(sizes)
+        self.action_space = action_space(sizes)
+        self._has_one_slot = sizes.slots == 1
+        self._is_seeded = False
+
+        # A step takes microseconds, so allocating these arrays every time would be noticeable.
+        self._slot_buffer = np.zeros(1, np.int32)
+        self._action_buffer = np.zeros((1, 2), np.int32)
+        self._empty_observation = Observation.zeros(1, sizes)
+
+    def reset(self, *, seed: int | None = None, options: dict[str, Any] | None = None) -> tuple[ObsDict, Info]:
+        """Start an episode on a random instance, or with `options={"instance": x}` on the given one."""
+        super().reset(seed=None if seed is None else validate_seed(seed))
+        instance = _instance_option(options or {})
+
+        if seed is not None or not self._is_seeded:
             self.batch.seed(self.np_random_seed)
-            self._seeded = True
-        self._begin(instance)
-        seen = self._observe()
-        if self.render_mode == HUMAN:
-            self.render()
-        return seen, self._info(seen, illegal=False)
+            self._is_seeded = True
+        self._start_episode(instance)
 
-    def step(self, action: Any) -> tuple[Observed, float, bool, bool, Info]:
-        done = self._carry_out(action)
-        seen = self._observe()
-        info = self._info(seen, done.illegal.item(0))
+        obs = self._observe()
         if self.render_mode == HUMAN:
             self.render()
-        return seen, done.rewards.item(0), done.terminated.item(0), done.truncated.item(0), info
+        return obs, self._info(obs, illegal=False)
+
+    def step(self, action: ArrayLike) -> tuple[ObsDict, float, bool, bool, Info]:
+        """Carry out an action. Return the observation, the reward, `terminated`, `truncated` and `info`."""
+        outcome = self._apply(action)
+        obs = self._observe()
+        info = self._info(obs, outcome.illegal.item(0))
+
+        if self.render_mode == HUMAN:
+            self.render()
+        return obs, outcome.rewards.item(0), outcome.terminated.item(0), outcome.truncated.item(0), info
 
     def placement_mask(self, slot: int) -> Array:
-        """Return the mask of legal placements for the slot, in the form that `Discrete.sample` takes: int8 [N * V]."""
-        mask: Array = np.zeros((1, self.problem.sizes.placements), np.int8)
-        self._slot[0] = slot
-        self.problem.placement_mask(self.batch.state, self._slot, mask.view(np.bool_), 0, 1)
-        row: Array = mask[0]
-        return row
+        """Return the legal placements of a slot, int8 [N * V], which is the form that `Discrete.sample` takes."""
+        masks: Array = np.zeros((1, self.problem.sizes.placements), np.int8)
+        self._slot_buffer[0] = slot
+        self.problem.placement_mask(self.batch.state, self._slot_buffer, masks.view(np.bool_), 0, 1)
+
+        mask: Array = masks[0]
+        return mask
 
     def action_masks(self) -> BoolArray:
-        """Return the masks of `wrappers.action_masks` for this instance: [N * V] with one slot, else [S + N * V]."""
+        """Return the mask for sb3-contrib: [N * V] with one slot, else [S + N * V]. See `conversion.action_masks`."""
         mask: BoolArray = action_masks(self.batch, self.batch.observe().slot_mask)[0]
         return mask
 
     def render(self) -> Any:
-        """Return the instance as text (`ansi`) or as an array uint8 [height, width, 3] (`rgb_array`).
+        """Return the instance as text (`ansi`) or as an image, uint8 [height, width, 3] (`rgb_array`).
 
-        Return None without a render mode, and in mode `human`, which prints the instance as every step does by itself.
+        Return None without a render mode, and in mode `human`, which prints the text.
         """
         return render_row(self.batch, 0, self.render_mode)
 
     def close(self) -> None:
         self.batch.close()
 
-    def _begin(self, instance: Instance | None) -> None:
+    # `TwoStepEnv` overrides the methods below.
+
+    def _start_episode(self, instance: Instance | None) -> None:
         if instance is None:
             self.batch.reset()
         else:
             self.batch.load([instance])
 
-    def _carry_out(self, action: Any) -> Outcome:
-        if self._one_slot and isinstance(action, (int, np.integer)):  # fast paths of the general case below
-            self._pair[0, 1] = action
-        elif not self._one_slot and isinstance(action, np.ndarray) and action.shape == (2,):
-            self._pair[0] = action
+    def _apply(self, action: ArrayLike) -> Outcome:
+        # The two common types of action take a fast path, which skips the conversions and checks of `Batch.step`.
+        if self._has_one_slot and isinstance(action, (int, np.integer)):
+            self._action_buffer[0, 1] = action
+        elif not self._has_one_slot and isinstance(action, np.ndarray) and action.shape == (2,):
+            self._action_buffer[0] = action
         else:
             return self.batch.step(as_pairs(np.asarray(action)[None], 1, self.problem.sizes))
-        self.problem.step(self.batch.state, self._pair, self.batch.outcome, 0, 1)
+
+        self.problem.step(self.batch.state, self._action_buffer, self.batch.outcome, 0, 1)
         return self.batch.outcome
 
-    def _observe(self) -> Observed:
-        seen = Observation._make(map(np.ndarray.copy, self._blank))
-        self.problem.observe(self.batch.state, seen, 0, 1)
-        arrays = {
-            "slots": seen.slots[0],
-            "bins": seen.bins[0],
-            "context": seen.context[0],
-            "slot_mask": seen.slot_mask.view(np.int8)[0],
-            "slot_bin": seen.slot_bin[0],
-        }
-        if self._one_slot:
-            arrays["action_mask"] = self.placement_mask(0)
-            arrays["placements"] = self.batch.placement_features(self._slot)[0]
-        return arrays
+    def _observe(self) -> ObsDict:
+        observation = Observation._make(map(np.ndarray.copy, self._empty_observation))
+        self.problem.observe(self.batch.state, observation, 0, 1)
 
-    def _info(self, seen: Observed, illegal: bool) -> Info:
-        info: Info = metric_infos(self.problem.metrics(self.batch.state, 0))
+        obs = {
+            "slots": observation.slots[0],
+            "bins": observation.bins[0],
+            "context": observation.context[0],
+            "slot_mask": observation.slot_mask.view(np.int8)[0],
+            "slot_bin": observation.slot_bin[0],
+        }
+        if self._has_one_slot:
+            obs["action_mask"] = self.placement_mask(0)  # also puts slot 0 into the buffer
+            obs["placements"] = self.batch.placement_features(self._slot_buffer)[0]
+        return obs
+
+    def _info(self, obs: ObsDict, illegal: bool) -> Info:
+        info = metric_infos(self.problem.metrics(self.batch.state, 0))
         info["illegal"] = np.array(illegal)
-        if self._one_slot:
-            info["action_mask"] = seen["action_mask"].copy()
+        if "action_mask" in obs:
+            info["action_mask"] = obs["action_mask"].copy()
         else:
-            info["slot_mask"] = seen["slot_mask"]
+            info["slot_mask"] = obs["slot_mask"]
         return info
 
 
-def _instance(options: dict[str, Any] | None) -> Any:
-    """Return the instance in the options of a reset, or None."""
-    options = options or {}
-    unknown = sorted(options.keys() - {"instance"})
-    if unknown:
-        raise ValueError(f"Expected no reset option but 'instance', got {', '.join(unknown)}.")
-    return options.get("instance")
-
-
 class TwoStepEnv(AllocEnv):
-    """Gymnasium environment that takes slot and placement in two steps: Discrete(max(S, N * V)).
+    """A Gymnasium environment that takes the slot and the placement in two steps, each of Discrete(max(S, N * V)).
 
-    The observation gains `stage` (0: choose a slot, 1: choose its placement), `chosen` (the slot, or -1),
-    `placements` (features of every placement of the chosen slot) and `action_mask`, which `info` and
-    `action_masks()` repeat. A slot outside the mask is accepted, but then no placement is legal, and the penalty comes
-    with the second choice. Everything else is as in `AllocEnv`.
+    The observation has four more keys:
+
+    - `stage`: 0 to choose a slot, 1 to choose its placement.
+    - `chosen`: the chosen slot, or -1.
+    - `placements`: the features of every placement of the chosen slot.
+    - `action_mask`: the legal choices, which `info` and `action_masks()` repeat.
+
+    A slot outside the mask is accepted, but then no placement is legal, and the penalty comes with the second step.
+    Everything else is as in `AllocEnv`.
     """
 
     def __init__(self, problem: str | Problem, render_mode: str | None = None, **params: Any) -> None:
@@ -163,38 +178,34 @@ class TwoStepEnv(AllocEnv):
         self.action_space = spaces.Discrete(n_choices(self.problem.sizes))
 
     def action_masks(self) -> BoolArray:
-        """Return the mask of legal choices: [max(S, N * V)]."""
+        """Return the legal choices, [max(S, N * V)]."""
         mask: BoolArray = self.two_step.action_masks()[0]
         return mask
 
-    def _begin(self, instance: Instance | None) -> None:
+    def _start_episode(self, instance: Instance | None) -> None:
         if instance is None:
             self.two_step.reset()
         else:
             self.two_step.load([instance])
 
-    def _carry_out(self, action: Any) -> Outcome:
+    def _apply(self, action: ArrayLike) -> Outcome:
         return self.two_step.step(np.asarray(action)[None])
 
-    def _observe(self) -> Observed:
+    def _observe(self) -> ObsDict:
         return {name: array[0] for name, array in self.two_step.observe().items()}
-
-    def _info(self, seen: Observed, illegal: bool) -> Info:
-        info = metric_infos(self.problem.metrics(self.batch.state, 0))
-        return info | {"illegal": np.array(illegal), "action_mask": seen["action_mask"].copy()}
 
 
 def make(
     problem: str | Problem, render_mode: str | None = None, *, two_step: bool | None = None, **params: Any
 ) -> AllocEnv:
-    """Create a Gymnasium environment: by default with Discrete actions, whose exact mask is in the observation.
+    """Create a Gymnasium environment. By default its actions are Discrete, with an exact mask in the observation.
 
     Args:
         problem: a name such as `vm`, `module:Class`, or a `Problem`.
         render_mode: `ansi`, `rgb_array`, `human` or None.
         two_step: whether slot and placement are chosen in two steps; by default, if there are several slots. With
             False an action is the pair (slot, placement), for which no mask is exact.
-        params: parameters of a named problem; `allocenv list PROBLEM` shows them.
+        params: the parameters of a named problem; `allocenv list PROBLEM` shows them.
 
     Raises:
         ValueError: an unknown problem, render mode or value of a parameter.
@@ -205,5 +216,13 @@ def make(
 
 
 def make_two_step(problem: str | Problem, render_mode: str | None = None, **params: Any) -> TwoStepEnv:
-    """Create a Gymnasium environment that takes slot and placement in two Discrete steps, each under its exact mask."""
+    """Create a Gymnasium environment that takes slot and placement in two Discrete steps, each with an exact mask."""
     return TwoStepEnv(problem, render_mode, **params)
+
+
+def _instance_option(options: dict[str, Any]) -> Instance | None:
+    """Return the instance among the options of `reset`, if any. Raises ValueError for other options."""
+    unknown = sorted(options.keys() - {"instance"})
+    if unknown:
+        raise ValueError(f"Expected no reset option but 'instance', got {', '.join(unknown)}.")
+    return options.get("instance")

@@ -1,117 +1,137 @@
-"""TODO."""
+"""The two-step form of a batch: an agent chooses a slot, and then its placement.
+
+Which placements are legal depends on the slot. Two Discrete steps therefore have exact masks, and a pair does not.
+"""
 
 from collections.abc import Iterable, Sequence
 from typing import Any
 
 import numpy as np
+from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, FloatArray, Instance, IntArray, Outcome, Problem
 from allocenv.core.batch import Batch
-from allocenv.wrappers.conversion import as_dict
+from allocenv.wrappers.conversion import ObsDict, as_dict
 from allocenv.wrappers.spaces import n_choices
+
+# The stages of an action: what is chosen next.
+SLOT = 0
+PLACEMENT = 1
+
+NO_CHOICE = -1  # nothing has been chosen yet, or the choice was out of range
 
 
 def is_two_step(problem: Problem, two_step: bool | None = None) -> bool:
-    """Return whether slot and placement are chosen in two steps; by default, where exact masks need that."""
-    return problem.sizes.slots > 1 if two_step is None else two_step
-
-
-NO_CHOICE = -1  # in `chosen`: no slot yet, or one that does not exist
-SLOT, PLACEMENT = 0, 1  # stages
+    """Return whether slot and placement are chosen in two steps. By default they are if there are several slots."""
+    if two_step is None:
+        return problem.sizes.slots > 1
+    return two_step
 
 
 class TwoStepBatch:
-    """Batch that takes slot and placement in two steps.
+    """A batch that takes the slot and the placement of an action in two steps.
 
-    A slot that cannot be chosen is accepted, but then no placement is legal. The penalty comes with the second choice,
-    like every reward, so each episode has an even number of choices.
+    An illegal slot is accepted, but then no placement is legal. The penalty comes with the second step, like every
+    reward, so each episode has an even number of steps.
+
+    Attributes:
+        stage: SLOT or PLACEMENT for each row, [B].
+        chosen: the slot of each row that is at the stage PLACEMENT, else NO_CHOICE, [B].
     """
 
     def __init__(self, batch: Batch) -> None:
         self.batch = batch
-        self.stage: IntArray = np.full(batch.n, SLOT, np.int32)  # [B]
-        self.chosen: IntArray = np.full(batch.n, NO_CHOICE, np.int32)  # [B]
+        self.stage: IntArray = np.full(batch.n, SLOT, np.int32)
+        self.chosen: IntArray = np.full(batch.n, NO_CHOICE, np.int32)
         self._sizes = batch.problem.sizes
 
     def reset(self, seed: int | None = None) -> None:
         """Start a new episode in every row."""
         self.batch.reset(seed)
-        self.expect_slots(range(self.batch.n))
+        self.clear_choices(range(self.batch.n))
 
     def load(self, instances: Sequence[Instance]) -> None:
         """Start an episode on each of the given instances, one per row."""
         self.batch.load(instances)
-        self.expect_slots(range(self.batch.n))
+        self.clear_choices(range(self.batch.n))
 
     def restart(self, rows: Iterable[int]) -> None:
-        """Start a new episode in these rows and discard slots already chosen there."""
+        """Start a new episode in these rows."""
         rows = list(rows)
         self.batch.restart(rows)
-        self.expect_slots(rows)
+        self.clear_choices(rows)
 
-    def expect_slots(self, rows: Iterable[int]) -> None:
-        """Make the next choice of these rows a slot."""
+    def clear_choices(self, rows: Iterable[int]) -> None:
+        """Discard the slots chosen in these rows, so that their next choice is a slot."""
         rows = list(rows)
         self.stage[rows] = SLOT
         self.chosen[rows] = NO_CHOICE
 
-    def step(self, choices: Any) -> Outcome:
-        """Take one choice per row [B]: a slot, or the placement that completes the action.
+    def step(self, choices: ArrayLike) -> Outcome:
+        """Take one choice per row, [B]: a slot, or the placement that completes the action.
 
-        The next step reuses the returned arrays.
+        The next step overwrites the returned arrays.
         """
         choices = np.asarray(choices)
         if choices.shape != (self.batch.n,):
-            raise ValueError(f"Expected one choice a row, shape ({self.batch.n},), got {choices.shape}.")
-        pairs = np.stack([self.chosen, _existing(choices, self._sizes.placements)], axis=1)
-        outcome = self.batch.step_rows(pairs, np.flatnonzero(self.stage == PLACEMENT))
-        self.chosen = np.where(self.stage == SLOT, _existing(choices, self._sizes.slots), NO_CHOICE).astype(np.int32)
-        self.stage = PLACEMENT - self.stage
+            raise ValueError(f"Expected one choice per row, shape ({self.batch.n},), got {choices.shape}.")
+
+        placements = _within_range(choices, self._sizes.placements)
+        actions = np.stack([self.chosen, placements], axis=1)
+        outcome = self.batch.step_rows(actions, np.flatnonzero(self.stage == PLACEMENT))
+
+        slots = _within_range(choices, self._sizes.slots)
+        self.chosen = np.where(self.stage == SLOT, slots, NO_CHOICE).astype(np.int32)
+        self.stage = PLACEMENT - self.stage  # swaps the two stages
         return outcome
 
-    def observe(self) -> dict[str, Array]:
-        """Return the observation in fresh arrays, named as in `two_step_space`, each with B rows."""
+    def observe(self) -> ObsDict:
+        """Return the observation in new arrays with B rows, under the keys of `spaces.two_step_space`."""
         observation = self.batch.observe()
         return {
             **as_dict(observation),
             "stage": self.stage[:, None].astype(np.int8),
             "chosen": self.chosen[:, None].copy(),
-            "placements": self._placements(),
-            "action_mask": self._mask(observation.slot_mask).view(np.int8),
+            "placements": self._placement_features(),
+            "action_mask": self._action_mask(observation.slot_mask).view(np.int8),
         }
 
     def action_masks(self) -> BoolArray:
-        """Return the mask of legal choices [B, max(S, N * V)], which is the `action_mask` of `observe`."""
-        return self._mask(self.batch.observe().slot_mask)
+        """Return the legal choices, [B, max(S, N * V)]. They equal the observation's `action_mask`."""
+        return self._action_mask(self.batch.observe().slot_mask)
 
     def state_dict(self) -> dict[str, Any]:
-        """Return a copy of everything that determines further steps."""
+        """Return a copy of everything that determines the future."""
         return {"batch": self.batch.state_dict(), "stage": self.stage.copy(), "chosen": self.chosen.copy()}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
-        """Continue exactly where `state_dict` was taken."""
+        """Resume exactly where `state_dict` was taken."""
         self.batch.load_state_dict(saved["batch"])
         self.stage[:] = saved["stage"]
         self.chosen[:] = saved["chosen"]
 
-    def _placements(self) -> FloatArray:
-        """Return the features of each placement for the chosen slots; zero where no slot is chosen."""
-        if (self.chosen == NO_CHOICE).all():
-            sizes = self._sizes
-            return np.zeros((self.batch.n, sizes.placements, sizes.placement_features), np.float32)
-        rows = self.batch.placement_features(np.maximum(self.chosen, 0))
-        rows[self.chosen == NO_CHOICE] = 0.0
-        return rows
+    def _placement_features(self) -> FloatArray:
+        """Return the features of each placement of the chosen slots, [B, N * V, P]; zeros in rows without a slot."""
+        has_slot = self.chosen != NO_CHOICE
+        if not has_slot.any():
+            return np.zeros((self.batch.n, self._sizes.placements, self._sizes.placement_features), np.float32)
 
-    def _mask(self, slot_mask: BoolArray) -> BoolArray:
+        features = self.batch.placement_features(np.maximum(self.chosen, 0))
+        features[~has_slot] = 0.0
+        return features
+
+    def _action_mask(self, slot_mask: BoolArray) -> BoolArray:
         mask = np.zeros((self.batch.n, n_choices(self._sizes)), np.bool_)
         mask[:, : self._sizes.slots] = slot_mask & (self.stage == SLOT)[:, None]
-        if not (self.chosen == NO_CHOICE).all():
-            legal = self.batch.placement_mask(np.maximum(self.chosen, 0))
-            mask[:, : self._sizes.placements] |= legal & (self.chosen != NO_CHOICE)[:, None]
+
+        has_slot = self.chosen != NO_CHOICE
+        if has_slot.any():
+            placement_mask = self.batch.placement_mask(np.maximum(self.chosen, 0))
+            mask[:, : self._sizes.placements] |= placement_mask & has_slot[:, None]
         return mask
 
 
-def _existing(choices: Array, n: int) -> IntArray:
-    """Return the choices, with those outside 0..n-1 replaced by NOTHING."""
-    return np.where((choices >= 0) & (choices < n), choices, NO_CHOICE).astype(np.int32)
+def _within_range(choices: Array, n_options: int) -> IntArray:
+    """Return the choices, with NO_CHOICE in place of those outside `range(n_options)`."""
+    in_range = (choices >= 0) & (choices < n_options)
+    return np.where(in_range, choices, NO_CHOICE).astype(np.int32)

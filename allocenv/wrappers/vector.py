@@ -1,4 +1,4 @@
-"""Gymnasium vector environment of a problem: a batch, without a loop over its rows."""
+"""The Gymnasium vector environment of a problem: one batch, stepped without a Python loop over its rows."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -8,10 +8,12 @@ from gymnasium import spaces
 from gymnasium.error import ResetNeeded
 from gymnasium.vector import AutoresetMode, VectorEnv
 from gymnasium.vector.utils import batch_space
+from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, Instance, IntArray, Outcome, Problem
 from allocenv.core.batch import Batch
 from allocenv.wrappers.conversion import (
+    ObsDict,
     action_masks,
     as_dict,
     as_pairs,
@@ -20,30 +22,28 @@ from allocenv.wrappers.conversion import (
     from_dict,
     one_slot_choices,
 )
-from allocenv.wrappers.info import vector_metric_infos
-from allocenv.wrappers.rendering import BATCH_MODES, RENDER_FPS, expect_render_mode, render_row
-from allocenv.wrappers.seeding import Seeds, row_generators, whole_seed
+from allocenv.wrappers.info import Info, vector_metric_infos
+from allocenv.wrappers.rendering import RENDER_FPS, VECTOR_RENDER_MODES, render_row, validate_render_mode
+from allocenv.wrappers.seeding import Seeds, batch_seed, row_generators
 from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
 from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
-Observed = dict[str, Array]
-Infos = dict[str, Any]
 
+class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
+    """A Gymnasium vector environment. Its spaces are those of `AllocEnv`, with a first axis of `num_envs` rows.
 
-class AllocVectorEnv(VectorEnv[Observed, Any, Array]):
-    """Vector environment of `num_envs` instances; spaces are as in `AllocEnv`, with `num_envs` in front.
+    `infos` holds `illegal` for every row, and `action_mask` if the problem has one slot. For the rows whose episode has
+    just ended, it also holds `metrics/objective` and the other metrics. The legal slots are part of the observation.
 
-    `autoreset_mode` determines what happens to a row whose episode has ended. NEXT_STEP restarts it in place of its
-    next step (that action is ignored, reward 0). SAME_STEP restarts it at once (the last observation is in
-    `infos["final_obs"]`, the last info in `infos["final_info"]`). DISABLED leaves that to `reset(options={"reset_mask":
-    rows})`.
-
-    `infos` holds `illegal` for every row, `action_mask` if the problem has one slot, and `metrics/objective` and the
-    other metrics for rows whose episode has just ended. Legal slots are part of the observation.
-
-    `reset(seed=s)` with an int starts the same episodes as a `Batch` seeded s; with a sequence or an array, row b
-    starts the same episode as a single environment seeded s[b]. `reset(options={"instances": xs})` starts on the given
-    instances, one for each row that is reset. `threads` changes only the speed.
+    Args:
+        problem: a name such as `vm`, `module:Class`, or a `Problem`.
+        num_envs: the number of rows, B.
+        autoreset_mode: what happens to a row whose episode has ended. NEXT_STEP restarts it in place of its next step,
+            which ignores the action and has the reward 0. SAME_STEP restarts it at once, and puts its last observation
+            and info into `infos["final_obs"]` and `infos["final_info"]`. With DISABLED, the caller has to `reset` it.
+        threads: how many threads share the rows. Only the speed depends on it.
+        render_mode: `ansi`, `rgb_array` or None.
+        params: the parameters of a named problem.
     """
 
     def __init__(
@@ -56,161 +56,178 @@ class AllocVectorEnv(VectorEnv[Observed, Any, Array]):
         **params: Any,
     ) -> None:
         super().__init__()
-        expect_render_mode(render_mode, BATCH_MODES)
+        validate_render_mode(render_mode, VECTOR_RENDER_MODES)
+
         self.problem = as_problem(problem, params)
         self.batch = Batch(self.problem, num_envs, threads=threads)
         self.num_envs = num_envs
         self.autoreset_mode = AutoresetMode(autoreset_mode)
         self.render_mode = render_mode
         self.metadata = {
-            "render_modes": BATCH_MODES,
+            "render_modes": VECTOR_RENDER_MODES,
             "render_fps": RENDER_FPS,
             "autoreset_mode": self.autoreset_mode,
         }
-        self.single_observation_space, self.single_action_space = self._spaces()
+
+        self.single_observation_space, self.single_action_space = self._single_spaces()
         self.observation_space: spaces.Space[Any] = batch_space(self.single_observation_space, num_envs)
         self.action_space: spaces.Space[Any] = batch_space(self.single_action_space, num_envs)
-        self._done = np.zeros(num_envs, np.bool_)
-        self._seeded = False
 
-    def reset(
-        self,
-        *,
-        seed: Seeds = None,
-        options: dict[str, Any] | None = None,
-    ) -> tuple[Observed, Infos]:
-        """Start a new episode in every row, or in those of `options["reset_mask"]`."""
+        self._needs_reset = np.zeros(num_envs, np.bool_)
+        self._is_seeded = False
+
+    def reset(self, *, seed: Seeds = None, options: dict[str, Any] | None = None) -> tuple[ObsDict, Info]:
+        """Start a new episode in every row.
+
+        Args:
+            seed: an integer starts the same episodes as a `Batch` with that seed. With a sequence or an array, each
+                row starts the same episode as a single environment with the row's seed.
+            options: `reset_mask`, bool [B], resets only these rows. `instances` holds an instance to start on for each
+                row that is reset.
+        """
         options = options or {}
         rows = self._rows_to_reset(options)
-        self._seed(seed, rows)
-        self._begin(rows, options.get("instances"))
-        self._done[rows] = False
-        seen = self._observe()
-        return seen, self._infos(seen, np.zeros(self.num_envs, np.bool_))
 
-    def step(self, actions: Any) -> tuple[Observed, Array, BoolArray, BoolArray, Infos]:
-        over = np.flatnonzero(self._done).tolist()
-        if over and self.autoreset_mode == AutoresetMode.DISABLED:
-            raise ResetNeeded(f"Expected the ended rows {over} to be reset before the next step.")
-        done = self._carry_out(actions, over)
-        rewards, illegal = done.rewards.copy(), done.illegal.copy()
-        terminated, truncated = done.terminated.copy(), done.truncated.copy()
-        if over:
-            self._restart(over)
-            rewards[over], terminated[over], truncated[over], illegal[over] = 0.0, False, False, False
-        ended = terminated | truncated
-        rows = np.flatnonzero(ended).tolist()
+        self._seed_rows(seed, rows)
+        self._start_episodes(rows, options.get("instances"))
+        self._needs_reset[rows] = False
+
+        obs = self._observe()
+        return obs, self._infos(obs, illegal=np.zeros(self.num_envs, np.bool_))
+
+    def step(self, actions: ArrayLike) -> tuple[ObsDict, Array, BoolArray, BoolArray, Info]:
+        """Carry out one action per row. Return the observations, rewards, `terminated`, `truncated` and `infos`."""
+        reset_rows = np.flatnonzero(self._needs_reset).tolist()
+        if reset_rows and self.autoreset_mode == AutoresetMode.DISABLED:
+            raise ResetNeeded(f"Expected the ended rows {reset_rows} to be reset before the next step.")
+
+        # The batch overwrites its outcome in the next step, so the caller gets a copy.
+        outcome = Outcome._make(array.copy() for array in self._apply(actions, reset_rows))
+        if reset_rows:
+            self._start_episodes(reset_rows)
+            for array in outcome:
+                array[reset_rows] = 0
+
+        ended = outcome.terminated | outcome.truncated
+        obs = self._observe()
         if self.autoreset_mode == AutoresetMode.SAME_STEP:
-            seen, infos = self._restart_at_once(rows, illegal)
+            obs, infos = self._reset_in_same_step(obs, ended, outcome.illegal)
         else:
-            self._done = ended
-            seen = self._observe()
-            infos = {**self._infos(seen, illegal), **self._metrics(ended)}
-        return seen, rewards, terminated, truncated, infos
+            self._needs_reset = ended
+            infos = self._infos(obs, outcome.illegal) | vector_metric_infos(self.batch, ended)
+
+        return obs, outcome.rewards, outcome.terminated, outcome.truncated, infos
 
     def placement_mask(self, slots: IntArray) -> BoolArray:
-        """Return the mask of legal placements for the chosen slot of each row: [B, N * V]."""
+        """Return the legal placements, [B, N * V], of each row's chosen slot, [B]."""
         return self.batch.placement_mask(slots)
 
     def action_masks(self) -> BoolArray:
-        """Return the masks of `wrappers.action_masks`: [B, N * V] with one slot, else [B, S + N * V]."""
+        """Return the masks of `conversion.action_masks`: [B, N * V] with one slot, else [B, S + N * V]."""
         return action_masks(self.batch, self.batch.observe().slot_mask)
 
     def render(self) -> tuple[Any, ...] | None:
-        """Return each instance as text (`ansi`) or as an array uint8 [height, width, 3] (`rgb_array`)."""
+        """Return each row as text (`ansi`) or as an image, uint8 [height, width, 3] (`rgb_array`)."""
         if self.render_mode is None:
             return None
-        return tuple(render_row(self.batch, b, self.render_mode) for b in range(self.num_envs))
+        return tuple(render_row(self.batch, row, self.render_mode) for row in range(self.num_envs))
 
     def close_extras(self, **kwargs: Any) -> None:
         if hasattr(self, "batch"):  # Gymnasium 1.2 also closes environments whose constructor failed
             self.batch.close()
 
-    def _spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
-        """Return the observation space and the action space of one row."""
-        return observation_space(self.problem.sizes), action_space(self.problem.sizes)
-
-    def _carry_out(self, actions: Any, over: list[int]) -> Outcome:
-        """Execute one action per row; ignore those of rows that have ended."""
-        pairs = as_pairs(actions, self.num_envs, self.problem.sizes)
-        pairs[over] = -1
-        return self.batch.step(pairs)
-
-    def _restart(self, rows: list[int]) -> None:
-        self.batch.restart(rows)
-
-    def _observe(self) -> Observed:
-        return as_dict(self.batch.observe()) | one_slot_choices(self.batch)
-
-    def _observe_again(self, seen: Observed, rows: list[int]) -> Observed:
-        """Return the observation after only these rows have changed."""
-        self.batch.refresh_observation(from_dict(seen), rows)
-        return seen | one_slot_choices(self.batch)
-
     def _rows_to_reset(self, options: dict[str, Any]) -> list[int]:
+        """Validate the options of `reset`, and return the rows that they select."""
         unknown = sorted(options.keys() - {"reset_mask", "instances"})
         if unknown:
             raise ValueError(f"Expected reset options 'reset_mask' and 'instances', got {', '.join(unknown)}.")
+
         mask = options.get("reset_mask", np.ones(self.num_envs, np.bool_))
-        if not (isinstance(mask, np.ndarray) and mask.dtype == np.bool_ and mask.shape == (self.num_envs,)):
+        if not isinstance(mask, np.ndarray) or mask.dtype != np.bool_ or mask.shape != (self.num_envs,):
             raise ValueError(f"Expected a reset_mask of {self.num_envs} booleans in an array, got {mask!r}.")
         if not mask.any():
             raise ValueError("Expected a reset_mask with at least one row to reset.")
+
         rows: list[int] = np.flatnonzero(mask).tolist()
         return rows
 
-    def _seed(self, seed: Seeds, rows: list[int]) -> None:
-        """Give the rows the generators of the seed; the first reset seeds all rows even without one."""
-        fresh = row_generators(seed, self.num_envs)
-        super().reset(seed=whole_seed(seed))
-        if not self._seeded:
-            self.batch.seed(self.np_random_seed or 0)
-            self._seeded = True
-        for b in rows:
-            self.batch.rngs[b] = fresh[b] or self.batch.rngs[b]
+    def _seed_rows(self, seed: Seeds, rows: list[int]) -> None:
+        """Give these rows the generators of the seed. The first reset seeds all rows, even without a seed."""
+        new_rngs = row_generators(seed, self.num_envs)
+        super().reset(seed=batch_seed(seed))
 
-    def _begin(self, rows: list[int], instances: Sequence[Any] | None) -> None:
+        if not self._is_seeded:
+            self.batch.seed(self.np_random_seed or 0)
+            self._is_seeded = True
+
+        for row in rows:
+            rng = new_rngs[row]
+            if rng is not None:
+                self.batch.rngs[row] = rng
+
+    def _reset_in_same_step(self, obs: ObsDict, ended: BoolArray, illegal: BoolArray) -> tuple[ObsDict, Info]:
+        """Restart the rows that have ended. Return the new observation, and infos that hold their final values."""
+        rows = np.flatnonzero(ended).tolist()
+        if not rows:
+            return obs, self._infos(obs, illegal)
+
+        final_obs = np.full(self.num_envs, None, object)
+        for row in rows:
+            final_obs[row] = copy_row(obs, row)
+        final_info = {"illegal": illegal, "_illegal": ended.copy(), **vector_metric_infos(self.batch, ended)}
+
+        self._start_episodes(rows)
+        obs = self._refresh_observation(obs, rows)
+
+        return obs, {
+            "final_obs": final_obs,
+            "_final_obs": ended,
+            "final_info": final_info,
+            "_final_info": ended.copy(),
+            **self._infos(obs, illegal & ~ended),
+        }
+
+    def _infos(self, obs: ObsDict, illegal: BoolArray) -> Info:
+        """Return the infos that every row has. In Gymnasium, `_KEY` is the mask of the rows that have a `KEY`."""
+        all_rows = np.ones(self.num_envs, np.bool_)
+        infos = {"illegal": illegal, "_illegal": all_rows}
+        if "action_mask" in obs:
+            infos["action_mask"] = obs["action_mask"]
+            infos["_action_mask"] = all_rows.copy()
+        return infos
+
+    # `TwoStepVectorEnv` overrides the methods below.
+
+    def _single_spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
+        """Return the observation space and the action space of one row."""
+        return observation_space(self.problem.sizes), action_space(self.problem.sizes)
+
+    def _start_episodes(self, rows: list[int], instances: Sequence[Instance] | None = None) -> None:
         if instances is None:
             self.batch.restart(rows)
             return
+
         if len(instances) != len(rows):
             raise ValueError(f"Expected {len(rows)} instances, one for each row to reset, got {len(instances)}.")
-        for b, instance in zip(rows, instances, strict=True):
-            self.problem.reset_row(self.batch.state, b, instance)
+        for row, instance in zip(rows, instances, strict=True):
+            self.problem.reset_row(self.batch.state, row, instance)
 
-    def _restart_at_once(self, rows: list[int], illegal: BoolArray) -> tuple[Observed, Infos]:
-        seen = self._observe()
-        infos: Infos = {}
-        if rows:
-            ended = self._only(rows)
-            last = np.full(self.num_envs, None, object)
-            for b in rows:
-                last[b] = copy_row(seen, b)
-            about = {"illegal": illegal.copy(), "_illegal": ended.copy(), **self._metrics(ended)}
-            infos = {"final_obs": last, "_final_obs": ended, "final_info": about, "_final_info": ended.copy()}
-            self._restart(rows)
-            seen = self._observe_again(seen, rows)
-            illegal[rows] = False
-        return seen, {**infos, **self._infos(seen, illegal)}
+    def _apply(self, actions: ArrayLike, ignored_rows: list[int]) -> Outcome:
+        pairs = as_pairs(actions, self.num_envs, self.problem.sizes)
+        pairs[ignored_rows] = -1  # an illegal action has no effect
+        return self.batch.step(pairs)
 
-    def _infos(self, seen: Observed, illegal: BoolArray) -> Infos:
-        every = np.ones(self.num_envs, np.bool_)
-        infos: Infos = {"illegal": illegal, "_illegal": every}
-        if "action_mask" in seen:
-            return {**infos, "action_mask": seen["action_mask"], "_action_mask": every.copy()}
-        return infos
+    def _observe(self) -> ObsDict:
+        return as_dict(self.batch.observe()) | one_slot_choices(self.batch)
 
-    def _metrics(self, ended: BoolArray) -> Infos:
-        return vector_metric_infos(lambda b: self.problem.metrics(self.batch.state, b), ended)
-
-    def _only(self, rows: list[int]) -> BoolArray:
-        mask = np.zeros(self.num_envs, np.bool_)
-        mask[rows] = True
-        return mask
+    def _refresh_observation(self, obs: ObsDict, rows: list[int]) -> ObsDict:
+        """Return the observation after only these rows have changed."""
+        self.batch.refresh_observation(from_dict(obs), rows)
+        return obs | one_slot_choices(self.batch)
 
 
 class TwoStepVectorEnv(AllocVectorEnv):
-    """Vector environment with the two-step actions of `TwoStepEnv`; everything else is as in `AllocVectorEnv`.
+    """A vector environment with the two-step actions of `TwoStepEnv`. Everything else is as in `AllocVectorEnv`.
 
     `infos["action_mask"]` repeats the masks of the observation.
     """
@@ -220,27 +237,25 @@ class TwoStepVectorEnv(AllocVectorEnv):
         self.two_step = TwoStepBatch(self.batch)
 
     def action_masks(self) -> BoolArray:
-        """Return the mask of legal choices: [B, max(S, N * V)]."""
+        """Return the legal choices, [B, max(S, N * V)]."""
         return self.two_step.action_masks()
 
-    def _spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
+    def _single_spaces(self) -> tuple[spaces.Space[Any], spaces.Space[Any]]:
         sizes = self.problem.sizes
         return two_step_space(sizes), spaces.Discrete(n_choices(sizes))
 
-    def _begin(self, rows: list[int], instances: Sequence[Instance] | None) -> None:
-        super()._begin(rows, instances)
-        self.two_step.expect_slots(rows)
+    def _start_episodes(self, rows: list[int], instances: Sequence[Instance] | None = None) -> None:
+        super()._start_episodes(rows, instances)
+        self.two_step.clear_choices(rows)
 
-    def _carry_out(self, actions: Any, over: list[int]) -> Outcome:
-        return self.two_step.step(actions)  # no effect in ended rows, which expect a slot
+    def _apply(self, actions: ArrayLike, ignored_rows: list[int]) -> Outcome:
+        # The ignored rows have ended, so they only choose a slot, which their restart discards.
+        return self.two_step.step(actions)
 
-    def _restart(self, rows: list[int]) -> None:
-        self.two_step.restart(rows)
-
-    def _observe(self) -> Observed:
+    def _observe(self) -> ObsDict:
         return self.two_step.observe()
 
-    def _observe_again(self, seen: Observed, rows: list[int]) -> Observed:
+    def _refresh_observation(self, obs: ObsDict, rows: list[int]) -> ObsDict:
         return self._observe()
 
 
@@ -256,7 +271,7 @@ def make_vec(
 ) -> AllocVectorEnv:
     """Create a native Gymnasium vector environment of `num_envs` instances.
 
-    `problem`, `two_step` and `params` are as in `make`, the other arguments as in `AllocVectorEnv`.
+    `problem`, `two_step` and `params` are as in `make`, and the other arguments as in `AllocVectorEnv`.
     """
     problem = as_problem(problem, params)
     env_class = TwoStepVectorEnv if is_two_step(problem, two_step) else AllocVectorEnv

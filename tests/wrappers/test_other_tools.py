@@ -144,7 +144,7 @@ def test_every_form_of_seed_repeats(name):
         assert_same(row(first, 0), alone)
     for seed in (-1, 0.5, "a"):
         for each in (env, envs):
-            with pytest.raises(ValueError, match="whole number from 0 on"):
+            with pytest.raises(ValueError, match="non-negative integer"):
                 each.unwrapped.reset(seed=seed)
 
 

@@ -8,7 +8,7 @@ import pytest
 import allocenv
 from allocenv.core import FeatureNames
 from allocenv.problems.registry import PROBLEMS, REGISTRY
-from allocenv.wrappers.page import environment_page, sections
+from allocenv.wrappers.page import environment_page, split_sections
 
 ORDER = [
     "Action space",
@@ -57,6 +57,6 @@ def test_it_explains_every_argument_with_its_default(name):
 
 def test_sections_are_told_apart():
     text = "What it is.\n\nAction: a pair\n    of two.\n\nArgs:\n    a: one\n        more.\n\nSource: somebody."
-    before, told = sections(text)
+    before, told = split_sections(text)
     assert before == "What it is."
     assert told == {"Action": "a pair\nof two.", "Args": "a: one\n    more.", "Source": "somebody."}

@@ -183,7 +183,7 @@ def test_wrong_options_say_what_was_expected(options, expected):
 
 
 def test_wrong_seeds_and_actions_say_what_was_expected():
-    with pytest.raises(ValueError, match="one seed a row, 2, got 1"):
+    with pytest.raises(ValueError, match="one seed per row, 2, got 1"):
         begin().reset(seed=[1])
     with pytest.raises(ValueError, match=r"actions of shape \(2, 2\), got \(2,\)"):
         begin().step(np.array([0, 1]))
