@@ -1,219 +1,165 @@
-"""Implementation of `allocenv compare`: show the results of evaluations and trainings together."""
+"""`allocenv compare`: the results of evaluations, training runs and hyperparameter searches, shown together."""
 
-import re
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple
 
 import numpy as np
 from rich.table import Table
 
-from allocenv.agents.config import RunConfig
-from allocenv.agents.runs import group_names, group_seeds
-from allocenv.agents.training.run_dir import read_baselines
-from allocenv.agents.training.tensorboard import evaluation_tag, read_scalars, with_problem
-from allocenv.agents.training.validation import INVALID, OBJECTIVE
+from allocenv.agents.evaluation.curves import TrainingRun, learning_curves, read_training
+from allocenv.agents.runs import CONFIG_FILE
 from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
-from allocenv.core.result_files import FILE, read_results
-from allocenv.evaluation.charts import Curve
-from allocenv.evaluation.html import Chapter, Search, page
-from allocenv.evaluation.statistics import margin
-from allocenv.evaluation.tables import markdown_table, print_table
+from allocenv.core import Array
+from allocenv.core.result_files import FILE as RESULTS_FILE
+from allocenv.core.result_files import read_results
+from allocenv.evaluation.charts import LearningCurve
+from allocenv.evaluation.html import SavedEvaluation, TuningTrials, render_report
+from allocenv.evaluation.merging import merge_comparable
+from allocenv.evaluation.statistics import margin_of_error
+from allocenv.evaluation.summary import validate_reference
+from allocenv.evaluation.tables import latex_table, markdown_table, print_table
 from allocenv.utils.console import report_console, summary_table
-from allocenv.utils.errors import InputError
 from allocenv.utils.io import write_atomically
 
 
-def run_comparison(
-    folders: Sequence[Path],
-    reference: str | None,
-    html: Path,
-    markdown: Path | None,
-    latex: Path | None = None,
-) -> None:
-    """Print the tables, write the page and the optional files.
+@dataclass
+class _FolderContents:
+    """What could be read from the folders, and why the rest could not."""
 
-    Results on the same instances share a table. A folder that cannot be read is reported and skipped.
+    evaluations: list[SavedEvaluation] = field(default_factory=list)
+    runs: list[TrainingRun] = field(default_factory=list)
+    searches: list[TuningTrials] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
+
+
+def compare_folders(
+    folders: Sequence[Path], reference: str | None, html: Path, markdown: Path | None, latex: Path | None
+) -> None:
+    """Print the tables, and write the HTML report and the optional files.
+
+    Evaluations on the same instances share a table. A folder that cannot be read is reported and skipped.
+
+    Args:
+        folders: written by `evaluate`, `train` or `tune`, or folders above those.
+        reference: the baseline for paired differences, in the evaluations that include this method.
+        html: the file for the report.
+        markdown: a file for the evaluations' tables.
+        latex: another file for them.
 
     Raises:
         ValueError: no folder can be read, or the reference is not among the methods.
     """
-    chapters, trainings, searches, missing = [], [], [], []
-    for folder in _with_contents(folders):
-        try:
-            if not folder.exists():
-                raise ValueError(f"Expected a folder with {FILE} or a run folder, got {folder}, which is not there.")
-            if (folder / "config.toml").is_file():
-                trainings.append(read_training(folder))
-            elif (folder / TRIALS_TABLE).is_file():
-                head, rows = read_trials(folder)
-                searches.append(Search(folder.name, head, rows, (folder / TRIALS_PLOT).read_bytes()))
-            else:
-                chapters.append(Chapter(read_results(folder), folder if folder.is_dir() else folder.parent))
-        except (ValueError, OSError) as error:
-            missing.append(str(error))
-    chapters, curves = joined(chapters), learning_curves(trainings)
-    if not (chapters or curves or searches):
-        raise ValueError(missing[0])
-    taking_part = {name for chapter in chapters for name in chapter.results.methods}
-    if reference is not None and reference not in taking_part:
-        raise ValueError(f"--reference: expected one of {', '.join(sorted(taking_part))}, got {reference!r}.")
-    tables = []
-    for chapter in chapters:
-        results = chapter.results
-        wanted = reference if reference in results.methods else None
-        tables.append(f"## {results.problem}: {results.instances}\n\n{markdown_table(results, wanted)}")
+    contents = _read_folders(folders)
+    if not (contents.evaluations or contents.runs or contents.searches):
+        raise ValueError(contents.errors[0])
+
+    evaluations = merge_comparable(contents.evaluations)
+    curves = learning_curves(contents.runs)
+    methods = {method for evaluation in evaluations for method in evaluation.results.methods}
+    validate_reference(reference, sorted(methods))
+
+    files = {html: render_report(evaluations, curves, reference, contents.searches)}
     if markdown is not None:
-        write_atomically(markdown, "\n".join(tables))
+        files[markdown] = _markdown_document(evaluations, reference)
     if latex is not None:
-        write_atomically(latex, "\n".join(map(as_latex, tables)))
-    write_atomically(html, page(chapters, curves, reference, searches))
+        files[latex] = _latex_document(evaluations, reference)
+    for path, text in files.items():
+        write_atomically(path, text)
+
     console = report_console()
-    for chapter in chapters:
-        results = chapter.results
-        print_table(results, reference if reference in results.methods else None)
+    for evaluation in evaluations:
+        print_table(evaluation.results, evaluation.applicable_reference(reference), console)
     if curves:
         console.print(_training_table(curves))
-    for why in missing:
-        console.print(f"Left out: {why}", soft_wrap=True)
-    written = [html, *(path for path in (markdown, latex) if path is not None)]
-    console.print(f"Written: {', '.join(map(str, written))}", soft_wrap=True)
+    for error in contents.errors:
+        console.print(f"Skipped: {error}", soft_wrap=True)
+    console.print(f"Written: {', '.join(map(str, files))}", soft_wrap=True)
 
 
-def _with_contents(folders: Sequence[Path]) -> list[Path]:
-    """Return the folders; those that only hold others, such as `runs`, are replaced by these."""
-    markers = ("config.toml", TRIALS_TABLE, FILE)
-    expanded = []
+def _read_folders(folders: Sequence[Path]) -> _FolderContents:
+    contents = _FolderContents()
+    for folder in _find_result_folders(folders):
+        try:
+            _read_folder(folder, contents)
+        except (ValueError, OSError) as error:
+            contents.errors.append(str(error))
+    return contents
+
+
+def _find_result_folders(folders: Sequence[Path]) -> list[Path]:
+    """Return the folders without duplicates. One that only holds others, such as `runs`, is replaced by those."""
+    result_folders = []
     for folder in folders:
-        holders = {file.parent for marker in markers for file in folder.rglob(marker)}
-        outermost = [holder for holder in sorted(holders) if holders.isdisjoint(holder.parents)]
-        expanded += outermost or [folder]
-    return list(dict.fromkeys(expanded))
+        candidates = {file.parent for name in (CONFIG_FILE, TRIALS_TABLE, RESULTS_FILE) for file in folder.rglob(name)}
+
+        # A search contains the runs of its trials, which are not shown separately.
+        outermost = [candidate for candidate in sorted(candidates) if candidates.isdisjoint(candidate.parents)]
+        result_folders += outermost or [folder]
+    return list(dict.fromkeys(result_folders))
 
 
-def as_latex(text: str) -> str:
-    """Return the table of a Markdown text as LaTeX."""
-    rows = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| ")]
-    columns = "".join("r" if rule.endswith(":") else "l" for rule in rows.pop(1))
-    head, *body = (" & ".join(re.sub(r"([%&_#$])", r"\\\1", cell) for cell in row) + r" \\" for row in rows)
-    begin, end = rf"\begin{{tabular}}{{{columns}}}", r"\end{tabular}"
-    return "\n".join([begin, r"\toprule", head, r"\midrule", *body, r"\bottomrule", end, ""])
+def _read_folder(path: Path, contents: _FolderContents) -> None:
+    """Add a run, a search or an evaluation to the contents. The path may also be an evaluation's results file."""
+    if not path.exists():
+        raise ValueError(f"Expected a folder with {RESULTS_FILE} or a run folder, got {path}, which does not exist.")
+
+    if (path / CONFIG_FILE).is_file():
+        contents.runs.append(read_training(path))
+    elif (path / TRIALS_TABLE).is_file():
+        headers, rows = read_trials(path)
+        contents.searches.append(TuningTrials(path.name, headers, rows, (path / TRIALS_PLOT).read_bytes()))
+    else:
+        folder = path if path.is_dir() else path.parent
+        contents.evaluations.append(SavedEvaluation(read_results(path), folder))
 
 
-def joined(chapters: Sequence[Chapter]) -> list[Chapter]:
-    """Put results together that have the same objective, instances, parameters and seeds."""
-    found: dict[str, Chapter] = {}
-    for chapter in chapters:
-        told = chapter.results
-        start = sorted({(row.instance, row.start) for row in told.rows})  # by another objective, this differs
-        same = (told.objective, sorted(told.fingerprints.items()), sorted(told.params.items()), told.seeds, start)
-        key = str(chapter.folder) if told.columns else repr(same)  # a problem's own figures may compare its rows
-        found[key] = _join(found[key], chapter) if key in found else chapter
-    return list(found.values())
+def _markdown_document(evaluations: Sequence[SavedEvaluation], reference: str | None) -> str:
+    sections = []
+    for evaluation in evaluations:
+        table = markdown_table(evaluation.results, evaluation.applicable_reference(reference))
+        sections.append(f"## {evaluation.title}\n\n{table}")
+    return "\n".join(sections)
 
 
-def _join(one: Chapter, other: Chapter) -> Chapter:
-    """Return the first chapter with the methods of the other, renamed where the name stands for other results."""
-    ours, theirs = one.results, other.results
-    rows, kinds, warnings = list(ours.rows), dict(ours.kinds), dict(ours.warnings)
-    for name in theirs.methods:
-        reached, known = (
-            {(row.instance, row.seed, row.limit, row.run): row.objective for row in each if row.method == name}
-            for each in (theirs.rows, rows)
-        )
-        if reached == known:
-            continue
-        new = f"{name} ({other.folder})" if known else name
-        rows += [replace(row, method=new) for row in theirs.rows if row.method == name]
-        kinds[new] = theirs.kinds.get(name, "rule")
-        warnings |= {new: theirs.warnings[name]} if name in theirs.warnings else {}
-    told = {**ours.provenance, "command": f"{ours.command} && {theirs.command}"}
-    return Chapter(replace(ours, rows=rows, kinds=kinds, warnings=warnings, provenance=told), one.folder)
+def _latex_document(evaluations: Sequence[SavedEvaluation], reference: str | None) -> str:
+    tables = [latex_table(evaluation.results, evaluation.applicable_reference(reference)) for evaluation in evaluations]
+    return "\n".join(tables)
 
 
-def _training_table(curves: Sequence[Curve]) -> Table:
-    """Return a table of trainings with their best reference lines; of several seeds, the mean and its interval."""
+def _training_table(curves: Sequence[LearningCurve]) -> Table:
+    """Return a table of each config's best and last validation objective, beside its best baseline."""
     rows = []
     for curve in curves:
-        best = np.fmin.reduce(curve.values)  # ignores NaN
-        spread = f" ± {margin(best):.4f}" if len(best) > 1 else ""
-        name, value = min(curve.marks.items(), key=lambda mark: mark[1], default=("none", None))
-        line = name if value is None else f"{name} {value:.4f}"
-        values = (f"{best.mean():.4f}{spread}", f"{curve.values[-1].mean():.4f}")
-        told = ("no valid plan" if "nan" in text else text for text in values)
-        rows.append((curve.name, *told, line, f"{curve.minutes[-1]:.1f}"))
-    columns = ("run", "best", "last", "best reference", "minutes")
-    return summary_table("Trainings: validation objective, lower is better", columns, rows)
+        best_by_seed = np.fmin.reduce(curve.values)  # ignores NaN
+        last_by_seed = curve.values[-1]
+        rows.append(
+            (
+                curve.name,
+                _format_mean(best_by_seed, show_margin=len(best_by_seed) > 1),
+                _format_mean(last_by_seed, show_margin=False),
+                _format_best_baseline(curve),
+                f"{curve.minutes[-1]:.1f}",
+            )
+        )
+
+    headers = ("run", "best", "last", "best baseline", "minutes")
+    return summary_table("Training runs: validation objective, lower is better", headers, rows)
 
 
-class Evaluation(NamedTuple):
-    """Evaluation during a training."""
+def _format_mean(objectives: Array, show_margin: bool) -> str:
+    if np.isnan(objectives).any():
+        return "no valid plan"
 
-    step: int
-    minutes: float  # since the first one
-    objective: float  # NaN: with invalid episodes, see `checkpoint.score`
-
-
-class Training(NamedTuple):
-    """Run folder of a training, as far as curves need it."""
-
-    config: RunConfig
-    name: str
-    evaluations: Sequence[Evaluation]
-    marks: Mapping[str, float]  # reference line -> objective
-    folder: Path
+    text = f"{objectives.mean():.4f}"
+    if show_margin:
+        text += f" ± {margin_of_error(objectives):.4f}"
+    return text
 
 
-def read_training(run: Path) -> Training:
-    """Read the evaluations of a run and the objectives of its reference lines.
+def _format_best_baseline(curve: LearningCurve) -> str:
+    if not curve.baselines:
+        return "none"
 
-    An evaluation with invalid episodes has no objective.
-
-    Times assume an uninterrupted training. A run that was stopped early may have only one evaluation.
-
-    Raises:
-        InputError: the folder holds no evaluations.
-    """
-    config = RunConfig.load(run / "config.toml")
-    tag = with_problem(evaluation_tag(OBJECTIVE), config.problem)
-    ours = read_scalars(run / "tensorboard", tag)
-    if not ours:
-        raise InputError(str(run / "tensorboard"), tag, 0, "at least one evaluation")
-
-    began = ours[0].wall_time
-    invalid_shares = read_scalars(run / "tensorboard", with_problem(evaluation_tag(INVALID), config.problem))
-    invalid = {event.step for event in invalid_shares if event.value}
-    evaluations = [
-        Evaluation(event.step, (event.wall_time - began) / 60, np.nan if event.step in invalid else event.value)
-        for event in ours
-    ]
-    return Training(config, config.label(run), evaluations, read_baselines(run), run)
-
-
-def learning_curves(trainings: Sequence[Training]) -> list[Curve]:
-    """Return one curve for all runs whose configs differ only in name and seed, at the steps that they share."""
-    recipes = [training.config.recipe for training in trainings]
-    folders = [training.folder for training in trainings]
-    groups = group_seeds(recipes, [training.config.seed for training in trainings], folders)
-    names = group_names(groups, [training.name for training in trainings], folders)
-
-    curves = []
-    for name, group in zip(names, groups, strict=True):
-        runs = [trainings[index]._replace(name=name) for index in group]
-        found = [{each.step: each for each in run.evaluations} for run in runs]
-        steps = sorted(set.intersection(*map(set, found)))
-        if len(runs) == 1 or not steps:
-            curves += [_curve([run], [at], sorted(at)) for run, at in zip(runs, found, strict=True)]
-        else:
-            curves.append(_curve(runs, found, steps))
-    return curves
-
-
-def _curve(runs: Sequence[Training], found: Sequence[Mapping[int, Evaluation]], steps: Sequence[int]) -> Curve:
-    minutes = np.array([[each[step].minutes for each in found] for step in steps]).mean(axis=1)
-    values = np.array([[each[step].objective for each in found] for step in steps])
-    more = f", {len(runs)} seeds" if len(runs) > 1 else ""
-    config = runs[0].config
-    params = ", ".join(f"{name}={value}" for name, value in config.params.items())
-    return Curve(runs[0].name + more, np.array(steps), minutes, values, runs[0].marks, f"{config.problem} ({params})")
+    name = min(curve.baselines, key=lambda name: curve.baselines[name])
+    return f"{name} {curve.baselines[name]:.4f}"

@@ -1,4 +1,4 @@
-"""A plan for one instance of an instance set, by the problem's solvers and optionally an agent."""
+"""`allocenv plan` for any problem: one instance of a set, planned by the problem's solvers and optionally an agent."""
 
 import json
 from collections.abc import Mapping
@@ -11,20 +11,23 @@ import numpy as np
 from allocenv.agents.acting import Agent
 from allocenv.agents.config import build_problem
 from allocenv.core import Instance, Problem
-from allocenv.core.solver import Solution, SolverOptions, SolverSpec
-from allocenv.evaluation.benchmark import draw_plan, with_room_for
-from allocenv.evaluation.instances import instances_of
-from allocenv.planner import run_portfolio
+from allocenv.core.solver import SolverOptions, SolverSpec
+from allocenv.evaluation.drawing import draw_plan
+from allocenv.evaluation.instances import instances_of, with_room_for
+from allocenv.planner import PlanResult, run_portfolio
 from allocenv.problems.registry import PROBLEMS, solvers_of
 from allocenv.utils.console import report_console
 from allocenv.utils.io import write_atomically
 
+PLAN_FILE = "plan.json"
+
 
 def run_plan(
     problem_name: str,
+    *,
     params: Mapping[str, Any],
-    instances: str,
-    number: int,
+    set_name: str,
+    index: int,
     seconds: float,
     seed: int,
     out: Path,
@@ -32,69 +35,94 @@ def run_plan(
 ) -> None:
     """Plan an instance, write the actions and a picture of the result, and print a summary.
 
-    `agent` joins the solvers; the problem then has the parameters that it was trained for.
+    Args:
+        problem_name: such as `best_of_n`, or `module:Class`.
+        params: the parameters of the problem.
+        set_name: the instance set.
+        index: the position of the instance in the set.
+        seconds: the wall-time limit.
+        seed: the seed of all solvers.
+        out: the folder for the files.
+        agent: joins the solvers. The parameters that it was trained with then become the defaults.
 
     Raises:
-        ValueError: an unknown problem, parameter, instance set or run, a number beyond the last instance, or no plan.
+        ValueError: an unknown problem, parameter or instance set, an index beyond the last instance, or no plan.
     """
     if agent is not None:
-        params = {**(agent.training_params(PROBLEMS.find(problem_name)) or {}), **params}
+        training_params = agent.training_params(PROBLEMS.find(problem_name)) or {}
+        params = {**training_params, **params}
     problem = build_problem(problem_name, params, "--set")
 
-    chosen = next(islice(instances_of(problem, instances), number, None), None)
-    if chosen is None:
-        raise ValueError(f"--number: expected an instance of {instances!r}, got {number}; it has fewer.")
-    label, instance = chosen
+    label, instance = _instance_at(problem, set_name, index)
     problem = with_room_for(problem, [instance])
 
-    console = report_console()
     solvers = solvers_of(problem)
     if agent is not None:
         solvers = {agent.name: _agent_spec(agent, problem, instance, seed), **solvers}
+
+    console = report_console()
     with console.status(f"planning {label}"):
-        found = run_portfolio(problem, instance, solvers, seconds, seed)
-    best = found.solution
-    if found.cut_off:
-        raise ValueError(
-            f"No solver finished the episode: it is cut off after {problem.max_steps} actions. Expected a `max_steps` "
-            "that suffices, and an `is_over` that becomes true once everything is done."
-        )
-    if not np.isfinite(best.objective):
-        raise ValueError("No solver reached the end of the episode. Unless a line above says why, try a longer --time.")
+        result = run_portfolio(problem, instance, solvers, seconds, seed)
+    _validate_finished(result, problem)
 
-    document = {
-        "problem": problem_name,
-        "instance": label,
-        "objective_before": found.start,
-        "objective": best.objective,
-        "bound": found.bound if np.isfinite(found.bound) else None,
-        "found_by": best.found_by,
-        "actions": best.actions.tolist(),  # [n, 2]  (slot, placement)
-    }
-    write_atomically(out / "plan.json", json.dumps(document) + "\n")
-
-    def planned(*_: object) -> Solution:
-        return best
-
-    pictures = draw_plan(problem, instance, planned)
+    write_atomically(out / PLAN_FILE, _plan_document(problem_name, label, result))
+    pictures = draw_plan(problem, instance, result.solution.actions)
     for name, content in pictures.items():
         write_atomically(out / name, content)
 
-    proof = ", proven optimal" if found.proven else ""
-    console.print(
-        f"{label}: {problem.minimises} {found.start:.4f} -> {best.objective:.4f}{proof}, "
-        f"{len(best.actions)} actions by {best.found_by}.",
-        soft_wrap=True,
-    )
-    console.print(f"Written: {', '.join(map(str, [out / name for name in ('plan.json', *pictures)]))}", soft_wrap=True)
+    paths = [str(out / name) for name in (PLAN_FILE, *pictures)]
+    console.print(f"{label}: {_describe_plan(result, problem)}", soft_wrap=True)
+    console.print(f"Written: {', '.join(paths)}", soft_wrap=True)
+
+
+def _instance_at(problem: Problem, set_name: str, index: int) -> tuple[str, Instance]:
+    """Return the label and the instance at a position of a set."""
+    labelled = next(islice(instances_of(problem, set_name), index, None), None)
+    if labelled is None:
+        raise ValueError(f"--number: expected an instance of {set_name!r}, got {index}; it has fewer.")
+    return labelled
 
 
 def _agent_spec(agent: Agent, problem: Problem, instance: Instance, seed: int) -> SolverSpec:
     from allocenv.agents.solvers import episode_solver, sampling_solver  # imports torch
 
-    if sampler := sampling_solver(agent, problem):
+    sampler = sampling_solver(agent, problem)
+    if sampler is not None:
         return SolverSpec(sampler, "anytime", learned=True)
 
-    # The first step of an episode loads much, so it is played outside the time limit.
+    # An agent's first step is slow because of all that it loads, so the episode runs before the time limit starts.
     solution = episode_solver(agent)(problem, instance, SolverOptions(np.inf, np.random.default_rng(seed)))
-    return SolverSpec(lambda *_: solution, "quick", learned=True)
+    return SolverSpec(lambda problem, instance, options: solution, "quick", learned=True)
+
+
+def _validate_finished(result: PlanResult, problem: Problem) -> None:
+    """Raise ValueError unless the plan is a valid episode."""
+    if result.cut_off:
+        raise ValueError(
+            f"No solver finished the episode: it is cut off after {problem.max_steps} actions. Expected a `max_steps` "
+            "that suffices, and an `is_over` that becomes true once everything is done."
+        )
+    if not np.isfinite(result.solution.objective):
+        raise ValueError("No solver reached the end of the episode. Unless a line above says why, try a longer --time.")
+
+
+def _plan_document(problem_name: str, label: str, result: PlanResult) -> str:
+    document = {
+        "problem": problem_name,
+        "instance": label,
+        "objective_before": result.start,
+        "objective": result.solution.objective,
+        "bound": result.bound if np.isfinite(result.bound) else None,
+        "found_by": result.solution.found_by,
+        "actions": result.solution.actions.tolist(),  # pairs (slot, placement)
+    }
+    return json.dumps(document) + "\n"
+
+
+def _describe_plan(result: PlanResult, problem: Problem) -> str:
+    solution = result.solution
+    proof = ", proven optimal" if result.proven else ""
+    return (
+        f"{problem.minimises} {result.start:.4f} -> {solution.objective:.4f}{proof}, "
+        f"{len(solution.actions)} actions by {solution.found_by}."
+    )

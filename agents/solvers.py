@@ -1,4 +1,4 @@
-"""Agents as solvers, to stand beside heuristics and search in evaluations and plans."""
+"""Agents as solvers, so that they can join heuristics and search in evaluations and plans."""
 
 from typing import NamedTuple
 
@@ -13,7 +13,7 @@ from allocenv.core.solver import Solution, Solver, SolverOptions
 
 def episode_solver(agent: Agent) -> Solver:
     """Return the solver that plays one episode with the agent's most likely actions, as `predict` chooses them."""
-    return _OnOneThread(PolicySolver(lambda problem, rng: agent.policy(problem), agent.name))
+    return _SingleThreaded(PolicySolver(lambda problem, rng: agent.policy(problem), agent.name))
 
 
 def sampling_solver(agent: Agent, problem: Problem) -> Solver | None:
@@ -23,14 +23,15 @@ def sampling_solver(agent: Agent, problem: Problem) -> Solver | None:
     """
     if not problem.fully_observable:
         return None
+
     policy = agent.policy(problem)
     if not isinstance(policy, TwoStagePolicy):
         return None
-    return _OnOneThread(TwoStageSolver(policy.network, name=agent.name))
+    return _SingleThreaded(TwoStageSolver(policy.network, name=agent.name))
 
 
-class _OnOneThread(NamedTuple):
-    """Solver whose torch uses one thread: more are slower on such small inputs, and round differently."""
+class _SingleThreaded(NamedTuple):
+    """A solver that runs torch on one thread. More threads are slower on such small inputs, and round differently."""
 
     solver: Solver
 

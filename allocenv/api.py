@@ -51,14 +51,14 @@ def train(
     Args:
         config: a problem such as `"vm"`, for its recommended config; a built-in config such as `"vm/maskable_ppo"`; a
             TOML file; or its tables as a dictionary.
-        seed: of the training; by default the config's, which is 0 unless it says otherwise.
+        seed: overrides the config's seed, which is 0 by default.
         init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file.
         overrides: changes to the config, such as `{"train.total_steps": 10_000, "agent": MyPPO}`.
         out: parent of the run folders; `tensorboard --logdir OUT` shows the curves.
         resume: continue a run of the same name. False deletes it and starts again.
         progress: show a progress bar and the validation results.
         engine: `"local"`, or `"ray"` to run PPO on a Ray cluster.
-        address: of the Ray cluster; by default one is started on this machine.
+        address: the Ray cluster's address; by default one is started on this machine.
         env_runners: Ray only: processes that share the environments (default: 1).
         learners: Ray only: processes that share the update (default: 0, this process).
 
@@ -82,6 +82,8 @@ def train(
 
     folder = run_config.folder(Path(out))
     validation = Validation(run_config.make_problem(), run_config.train.n_eval_episodes)
+
+    # Runs with the same validation instances share their baselines.
     validation_key = checksum(f"{validation.problem!r} {len(validation.instances)}")[:6]
     baselines_folder = folder.parents[1] / f"baselines-{validation_key}"
     baselines = partial(start_baselines, validation, baselines_folder / "cache")
@@ -98,7 +100,7 @@ def train(
     return folder
 
 
-def load(source: Any) -> Agent:
+def load(source: object) -> Agent:
     """Load an agent, whose `predict` then chooses actions from observations.
 
     The source is one of:
@@ -125,7 +127,7 @@ def load(source: Any) -> Agent:
 
 def evaluate(
     problem: str | Problem,
-    agents: Any = None,
+    agents: object = None,
     *,
     against: str | Sequence[str] = "all",
     instances: PathLike | Sequence[Instance] = "test",
@@ -145,14 +147,14 @@ def evaluate(
     """Compare agents with heuristics, search, exact solvers and pretrained agents on the same instances.
 
     Each agent plays one episode per instance with its most likely actions, and the environment replays every plan to
-    check it. All but the measured times is reproducible.
+    check it. Everything but the measured times is reproducible.
 
     Args:
         problem: a name such as `"vm"`, `"module:Class"`, or a `Problem`.
         agents: name -> anything that `load` takes. A list, or a folder of runs, stands for the seeds of one agent and
             gives one row with an interval over them. Without names, runs are grouped by their configs.
         against: the baselines, as a list or comma-separated; `"all"`; or `[]` for none.
-        instances: `"test"`, drawn as in training but with other seeds; a named set (`allocenv list PROBLEM`); a file
+        instances: `"test"`, sampled as in training but with other seeds; a named set (`allocenv list PROBLEM`); a file
             that the problem's parameter `source` takes; or a list of instances.
         seconds: time limit of each search on each instance, counted in work done rather than wall time.
         out: folder for results.json, rows.csv, table.md and a picture.
@@ -163,36 +165,38 @@ def evaluate(
         animate: with `out`, also write the best plan of the first instance as a GIF.
         processes: parallel processes on this machine.
         engine: `"local"` or `"ray"`.
-        address: of the Ray cluster; by default one is started on this machine.
+        address: the Ray cluster's address; by default one is started on this machine.
         params: parameters of the problem. On `test`, runs bring those of their training; these override them.
         more_params: the same as keywords, such as `n_pms=10`.
 
     Raises:
         ValueError: an argument is invalid or would have no effect, or an agent does not fit the environment.
     """
-    if not 0 < seconds < MAX_SECONDS:
-        raise ValueError(f"--seconds: expected a positive number, got {seconds}.")
-    for name, count in {"limit": limit, "seeds": seeds, "processes": processes}.items():
-        if count is not None and count < 1:
-            raise ValueError(f"{name}: expected at least 1, got {count}.")
-    if animate and out is None:
-        raise ValueError("--animate: expected --out with it, the folder for the animation.")
+    _validate_limits(seconds, limit=limit, seeds=seeds, processes=processes)
+    engine_options = EngineOptions(engine, address, processes)
 
-    choice = EngineOptions(engine, address, processes)
     folder = None if out is None else Path(out)
     if folder is not None:
         validate_folder(folder)
+    elif animate:
+        raise ValueError("--animate: expected --out with it, the folder for the animation.")
 
-    lineup = {}
+    agent_groups = {}
     if agents is not None:
-        from allocenv.agents.evaluation.lineup import line_up
+        from allocenv.agents.evaluation.grouping import load_agent_groups
 
-        lineup = line_up(agents)
+        agent_groups = load_agent_groups(agents)
 
-    setting = choose_setting(problem, {**(params or {}), **more_params}, instances, limit, lineup)
-    baselines = against if isinstance(against, str) else ",".join(against)
-    job = EvaluationJob(setting, lineup, baselines, seconds, seed, seeds)
-    return run_evaluation(job, choice, reference, folder, animate)
+    all_params = {**(params or {}), **more_params}
+    job = EvaluationJob(
+        setting=choose_setting(problem, all_params, instances, limit, agent_groups),
+        agents=agent_groups,
+        against=against if isinstance(against, str) else ",".join(against),
+        seconds=seconds,
+        seed=seed,
+        seeds=seeds,
+    )
+    return run_evaluation(job, engine_options, reference, folder, animate)
 
 
 def plan(
@@ -212,7 +216,7 @@ def plan(
         problem: the problem to plan for.
         instance: the instance to solve.
         seconds: the wall-time limit. A proof of optimality ends the run early.
-        seed: of all randomness. Under a time limit, results still depend on the machine's speed.
+        seed: the seed of all solvers. Under a time limit, results still depend on the machine's speed.
         workers: the number of threads; by default one per core.
         solvers: the portfolio by name; by default the problem's. Quick solvers run in this order.
         listener: called with the seconds, solver and objective of every improvement.
@@ -223,3 +227,13 @@ def plan(
     """
     portfolio = solvers_of(problem) if solvers is None else solvers
     return run_portfolio(problem, instance, portfolio, seconds, seed, workers, listener)
+
+
+def _validate_limits(seconds: float, **counts: int | None) -> None:
+    """Raise ValueError unless the time limit, and each count that is given, is positive."""
+    if not 0 < seconds < MAX_SECONDS:
+        raise ValueError(f"--seconds: expected a positive number, got {seconds}.")
+
+    for name, count in counts.items():
+        if count is not None and count < 1:
+            raise ValueError(f"{name}: expected at least 1, got {count}.")

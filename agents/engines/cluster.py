@@ -1,7 +1,7 @@
-"""Connection to a Ray cluster, an existing one or a new one on this machine, and its worker pool.
+"""The connection to a Ray cluster, existing or started on this machine, and a pool of its workers.
 
-A job is sent once and prepared once per worker process; tasks are short texts. A task whose worker or machine dies is
-repeated elsewhere: its result depends only on its name.
+A job is sent once, and prepared once per worker process; its tasks are short strings. A task whose worker or machine
+dies is repeated elsewhere, which is safe because its result depends only on its name.
 """
 
 import logging
@@ -9,116 +9,139 @@ import os
 import pickle
 import socket
 from collections.abc import Iterator, Sequence
+from concurrent.futures import Future
 from contextlib import contextmanager
 from hashlib import blake2b
-from typing import Any, cast
+from types import ModuleType
+from typing import TYPE_CHECKING, NamedTuple
 
-from allocenv.evaluation.pool import Done, Job, Pool, Task, Ticket, Work, do_chunk
+from allocenv.evaluation.pool import ChunkResult, Job, Pool, Task, Work, run_chunk
 from allocenv.utils.errors import one_line
 from allocenv.utils.provenance import code_fingerprint
 
-OBJECT_STORE_BYTES = 200_000_000  # on this machine; only parameters, rows and weights are transferred
+if TYPE_CHECKING:
+    from ray import ObjectRef
+
+OBJECT_STORE_BYTES = 200_000_000  # of a cluster on this machine; only parameters, rows and weights are transferred
+CONNECT_TIMEOUT_SECONDS = 10
+MAX_RETRIES = 5  # of a chunk whose worker died; a chunk that kills this many workers would kill them all
 
 
 @contextmanager
-def connected(address: str | None = None, cpus: int | None = None) -> Iterator[Any]:
-    """Connect to a Ray cluster and yield the module `ray`; reuse an existing connection and leave it open.
+def connected(address: str | None = None, cpus: int | None = None) -> Iterator[ModuleType]:
+    """Connect to a Ray cluster, and provide the module `ray`. An existing connection is reused and left open.
 
     Args:
-        address: of a cluster, as `ray start --head` prints it; None: start a cluster on this machine.
-        cpus: number of CPUs of a cluster started on this machine.
+        address: the cluster's address, as `ray start --head` prints it. By default a cluster starts on this machine.
+        cpus: the number of CPUs of a cluster on this machine.
 
     Raises:
         ValueError: no cluster answers at the address.
     """
-    os.environ.setdefault("RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO", "0")  # Ray leaves CUDA_VISIBLE_DEVICES alone
+    os.environ.setdefault("RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO", "0")  # so that Ray leaves CUDA_VISIBLE_DEVICES alone
     import ray
 
     if ray.is_initialized():
         yield ray
         return
-    if address is not None:
-        _expect_answer(address)
-    own = {} if address else {"num_cpus": cpus, "object_store_memory": OBJECT_STORE_BYTES, "include_dashboard": False}
+
+    if address:
+        _validate_reachable(address)
+        local_options = {}
+    else:
+        local_options = {"num_cpus": cpus, "object_store_memory": OBJECT_STORE_BYTES, "include_dashboard": False}
+
     try:
-        ray.init(address=address or "local", log_to_driver=False, logging_level=logging.ERROR, **own)
+        ray.init(address=address or "local", log_to_driver=False, logging_level=logging.ERROR, **local_options)
     except ConnectionError as error:
         hint = "one that asks for a token needs RAY_AUTH_MODE=token"
         raise ValueError(f"--address: no Ray cluster answers at {address} ({hint}): {error}") from None
+
     try:
         yield ray
     finally:
         ray.shutdown()
 
 
-def _expect_answer(address: str) -> None:
-    """Raise ValueError if nothing listens at `host:port`; Ray itself would retry for minutes."""
+@contextmanager
+def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> Iterator[Pool]:
+    """Open a pool with one worker per CPU of a cluster. `connected` describes `address` and `cpus`.
+
+    Raises:
+        ValueError: the cluster is not available or has another version of allocenv, or a chunk's worker died too often.
+            Errors of the tasks themselves are passed on.
+    """
+    with connected(address, cpus) as ray:
+        try:
+            yield _RayPool(ray, job)
+        except ray.exceptions.RayTaskError as error:
+            raise error.cause from None
+        except ray.exceptions.RayError as error:
+            first_line = str(error).strip().splitlines()[0]
+            raise ValueError(f"--engine ray: {one_line(first_line)}") from None
+
+
+def _validate_reachable(address: str) -> None:
+    """Raise ValueError if nothing listens at `host:port`. Ray itself would retry for minutes."""
     host, _, port = address.rpartition(":")
     if not port.isdigit() or "//" in host:
-        return  # `auto` or the address of a Ray client: left to Ray
+        return  # `auto`, or the address of a Ray client
+
     try:
-        socket.create_connection((host, int(port)), timeout=10).close()
+        socket.create_connection((host, int(port)), timeout=CONNECT_TIMEOUT_SECONDS).close()
     except OSError as error:
         raise ValueError(f"--address: no Ray cluster answers at {address}: {error}") from None
 
 
-RETRIES = 5  # per chunk whose worker died; a chunk that kills this many workers would kill them all
+class _JobHandle(NamedTuple):
+    """A job in Ray's object store.
 
-
-@contextmanager
-def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> Iterator[Pool]:
-    """Open a pool of cluster workers, one per core; see `connected` for the arguments.
-
-    Raises:
-        ValueError: Ray is not available, a chunk's worker died too often, or the cluster runs other sources.
-            Errors of the work itself are passed on.
+    Ray would fetch a bare reference among a call's arguments for every call. Inside this tuple it is fetched on demand.
     """
-    with connected(address, cpus) as ray:
-        try:
-            yield _Cluster(ray, job)
-        except ray.exceptions.RayTaskError as error:
-            raise error.cause from None
-        except ray.exceptions.RayError as error:
-            raise ValueError(f"--engine ray: {one_line(str(error).strip().splitlines()[0])}") from None
+
+    pickled_job: "ObjectRef[bytes]"
+    key: str  # a hash of the pickle
+    code_fingerprint: str  # of the process that submitted it
 
 
-class _Cluster:
-    def __init__(self, ray: Any, job: Job) -> None:
-        packed = ray.cloudpickle.dumps(job)  # it may hold a user's function
-        self._ray, self._key = ray, blake2b(packed, digest_size=16).hexdigest()
-        self._job = [ray.put(packed)]  # in a list, so that workers fetch it on demand instead of with every chunk
-        self._do = ray.remote(num_cpus=1, max_retries=RETRIES)(_do)
-        for _ in range(self.workers):
-            self.submit(())  # starts the preparation in parallel with the caller's
+class _RayPool:
+    """A pool of the workers of a Ray cluster."""
+
+    def __init__(self, ray: ModuleType, job: Job) -> None:
+        self.ray = ray
+        self.run_remotely = ray.remote(num_cpus=1, max_retries=MAX_RETRIES)(_run_in_worker)
+
+        pickled_job = ray.cloudpickle.dumps(job)  # unlike pickle, it can send a user's function
+        key = blake2b(pickled_job, digest_size=16).hexdigest()
+        self.handle = _JobHandle(ray.put(pickled_job), key, code_fingerprint())
+
+        # Empty chunks make the workers prepare the job while the caller does the same.
+        for _ in range(self.n_workers):
+            self.run_remotely.remote(self.handle, [])
 
     @property
-    def workers(self) -> int:
-        return max(1, int(self._ray.cluster_resources().get("CPU", 1)))
+    def n_workers(self) -> int:
+        return max(1, int(self.ray.cluster_resources().get("CPU", 1)))
 
-    def submit(self, tasks: Sequence[Task]) -> Ticket:
-        return self._do.remote(self._job, self._key, code_fingerprint(), list(tasks))
-
-    def ended(self, tickets: Sequence[Ticket]) -> Sequence[Ticket]:
-        self._ray.wait(tickets, num_returns=1)
-        return cast("list[Ticket]", self._ray.wait(tickets, num_returns=len(tickets), timeout=0)[0])
-
-    def result(self, ticket: Ticket) -> Done:
-        return cast("Done", self._ray.get(ticket))
+    def submit(self, tasks: Sequence[Task]) -> Future[ChunkResult]:
+        future: Future[ChunkResult] = self.run_remotely.remote(self.handle, list(tasks)).future()
+        return future
 
 
-_prepared: tuple[str, Work] | None = None  # in a worker: the key of its job, and the work
+_prepared_work: dict[str, Work] = {}  # in a worker: the work of its current job, by the job's key
 
 
-def _do(job: Sequence[Any], key: str, code: str, tasks: Sequence[Task]) -> Done:
-    """Run tasks in a worker; prepare the job first if it is new."""
-    global _prepared
-    if _prepared is None or _prepared[0] != key:
-        import ray
+def _run_in_worker(handle: _JobHandle, tasks: Sequence[Task]) -> ChunkResult:
+    """Run tasks in a worker process. Prepare their job first, if it is new to this process."""
+    import ray
 
-        if code_fingerprint() != code:
-            where = ray.util.get_node_ip_address()
-            raise ValueError(f"--engine ray: expected the same allocenv on all machines; {where} has another version.")
-        described: Job = pickle.loads(ray.get(job[0]))
-        _prepared = None  # free the previous job first
-        _prepared = key, described.prepare()
-    return do_chunk(_prepared[1], tasks)
+    if handle.key not in _prepared_work:
+        if code_fingerprint() != handle.code_fingerprint:
+            node = ray.util.get_node_ip_address()
+            raise ValueError(f"--engine ray: expected the same allocenv on all machines; {node} has another version.")
+
+        _prepared_work.clear()  # frees the memory of the previous job
+        job: Job = pickle.loads(ray.get(handle.pickled_job))
+        _prepared_work[handle.key] = job.prepare()
+
+    return run_chunk(_prepared_work[handle.key], tasks)

@@ -1,1 +1,1 @@
-"""What `allocenv.evaluate` does with agents: line them up, choose their instances, and run them beside the solvers."""
+"""The part of `allocenv evaluate` and `allocenv compare` that deals with agents and their training runs."""

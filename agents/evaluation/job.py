@@ -10,11 +10,12 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.config import format_assignments
 from allocenv.agents.evaluation.setting import Setting
 from allocenv.agents.pretrained.solvers import needed_params, pretrained_solvers
+from allocenv.core import Problem
 from allocenv.core.clock import counted
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import ORACLE, Solver, SolverOptions, SolverSpec
-from allocenv.evaluation.benchmark import Benchmark, Method, within
-from allocenv.evaluation.runner import Show
+from allocenv.evaluation.benchmark import Benchmark, Method, with_time_limit
+from allocenv.evaluation.runner import ShowProgress, no_progress
 from allocenv.heuristics import random_legal
 from allocenv.planner import as_solver
 from allocenv.problems.registry import solvers_of
@@ -22,65 +23,73 @@ from allocenv.utils.hashing import fingerprint
 from allocenv.utils.provenance import code_fingerprint
 from allocenv.utils.spelling import parse_names
 
-SAMPLED = "_sampled"  # ends the name of an agent's best of many trajectories
-SHORTER = (0.01, 0.1)  # shares of the time limit at which searches also run, to show quality over time
-_USES_TIME = ("search", "exact", "planner")
-_KIND_OF_ROLE = {"quick": "rule", "anytime": "search", "exact": "exact", "none": "rule"}
+SAMPLED_SUFFIX = "_sampled"  # names the row of an agent's best of many trajectories
+
+# Methods that use their time limit also run with these shares of it, to show their quality over time.
+SHORT_LIMIT_SHARES = (0.01, 0.1)
+ANYTIME_KINDS = ("search", "exact", "planner")
+
+KIND_BY_ROLE = {"quick": "rule", "anytime": "search", "exact": "exact", "none": "rule"}
 
 
-class Entry(NamedTuple):
-    """One row of the table."""
+class UntimedMethod(NamedTuple):
+    """A method that has no time limit yet."""
 
-    solvers: Sequence[Solver]  # one for each training seed
-    kind: str  # one of `benchmark.KINDS`
+    solvers: Sequence[Solver]  # one for each training run
+    kind: str  # as in `Method`
 
-    def method(self, seconds: float) -> Method:
-        """Return the method under a time limit."""
-        first, *others = (within(solver, seconds) for solver in self.solvers)
-        return Method(first, self.kind, seconds, others)
+    def with_limit(self, seconds: float) -> Method:
+        """Return the method with a time limit."""
+        first_run, *other_runs = [with_time_limit(solver, seconds) for solver in self.solvers]
+        return Method(first_run, self.kind, seconds, other_runs)
 
 
 @dataclass(frozen=True)
 class EvaluationJob:
-    """Picklable description of an evaluation; the fields are as in `allocenv.evaluate`."""
+    """A picklable description of an evaluation. `allocenv.evaluate` describes the fields."""
 
     setting: Setting
-    agents: Mapping[str, Sequence[Agent]]
+    agents: Mapping[str, Sequence[Agent]]  # name of a row -> one agent for each training run
     against: str
     seconds: float
     seed: int
     seeds: int
 
     @property
-    def key(self) -> str | None:
-        """Hash of everything that determines the results; None with a user's code, which may have changed."""
-        weights = {name: [agent.fingerprint for agent in seeds] for name, seeds in self.agents.items()}
+    def cache_key(self) -> str | None:
+        """A hash of everything that determines the results. None if an agent is a user's code, which may change."""
+        weights = {name: [agent.fingerprint for agent in runs] for name, runs in self.agents.items()}
         if any(None in fingerprints for fingerprints in weights.values()):
             return None
+
         setting = self.setting
         options = (self.against, self.seconds, self.seed, self.seeds, repr(sorted(setting.params.items())))
         return fingerprint((setting.problem_name, setting.instances, options, weights, code_fingerprint()))
 
-    def prepare(self, show: Show = lambda text, share: None) -> Benchmark:
-        """Load and compile all methods, so that no measured time includes that, and return their benchmark."""
-        problem = self.setting.problem
-        _, first_instance = self.setting.instances[0]
+    def prepare(self, show_progress: ShowProgress = no_progress) -> Benchmark:
+        """Load and compile all methods, and return their benchmark. Its last round has them all, at the full limit."""
         methods = self._methods()
-
         for name, method in methods.items():
-            show(f"{name}: compiling", 0.0)
-            for solver in method.solvers:
-                with counted():  # as it will run: a wall-time limit would cut plans short
-                    options = SolverOptions(SHORTER[0] * self.seconds, np.random.default_rng(self.seed))
-                    solver(problem, first_instance, options)
+            show_progress(f"{name}: compiling", 0.0)
+            self._warm_up(method)
 
-        searches = {name: method for name, method in methods.items() if method.kind in _USES_TIME}
-        rounds = [_round(searches, share * self.seconds) for share in SHORTER]
-        return Benchmark(problem, self.setting.instances, [*rounds, _round(methods, self.seconds)])
+        anytime_methods = {name: method for name, method in methods.items() if method.kind in ANYTIME_KINDS}
+        rounds = [_with_limit(anytime_methods, share * self.seconds) for share in SHORT_LIMIT_SHARES]
+        rounds.append(_with_limit(methods, self.seconds))
+        return Benchmark(self.setting.problem, self.setting.instances, rounds)
 
-    def _methods(self) -> dict[str, Entry]:
-        """Return the user's agents, then the baselines; an agent that does not fit thus fails before a long wait."""
-        methods = self._agents() if self.agents else {}
+    def _warm_up(self, method: UntimedMethod) -> None:
+        """Run a method once, so that no measured time includes loading or compiling."""
+        _, first_instance = self.setting.instances[0]
+        for solver in method.solvers:
+            options = SolverOptions(min(SHORT_LIMIT_SHARES) * self.seconds, np.random.default_rng(self.seed))
+            with counted():  # as in the benchmark; a limit of wall time would cut plans short
+                solver(self.setting.problem, first_instance, options)
+
+    def _methods(self) -> dict[str, UntimedMethod]:
+        """Return the user's agents, then the baselines. So an agent that does not fit fails before a long wait."""
+        methods = self._agent_methods() if self.agents else {}
+
         for name, baseline in self._baselines().items():
             if name in methods and baseline.kind == "agent":
                 name = f"pretrained {name}"
@@ -89,48 +98,58 @@ class EvaluationJob:
             methods[name] = baseline
         return methods
 
-    def _agents(self) -> dict[str, Entry]:
+    def _agent_methods(self) -> dict[str, UntimedMethod]:
+        """Return each agent with its most likely actions and, where possible, with the best of many samples."""
         from allocenv.agents.solvers import episode_solver, sampling_solver  # imports torch
 
         methods = {}
-        for name, seeds in self.agents.items():
-            methods[name] = Entry([episode_solver(agent) for agent in seeds], "agent")
+        for name, runs in self.agents.items():
+            methods[name] = UntimedMethod([episode_solver(agent) for agent in runs], "agent")
 
-            samplers = [solver for agent in seeds if (solver := sampling_solver(agent, self.setting.problem))]
-            if len(samplers) == len(seeds) and name + SAMPLED not in self.agents:
-                methods[name + SAMPLED] = Entry(samplers, "agent")
+            candidates = [sampling_solver(agent, self.setting.problem) for agent in runs]
+            samplers = [solver for solver in candidates if solver is not None]
+            sampled_name = name + SAMPLED_SUFFIX
+            if len(samplers) == len(runs) and sampled_name not in self.agents:
+                methods[sampled_name] = UntimedMethod(samplers, "agent")
         return methods
 
-    def _baselines(self) -> dict[str, Entry]:
-        """Return those of the problem's solvers, the planner and the pretrained agents that `against` names."""
+    def _baselines(self) -> dict[str, UntimedMethod]:
+        """Return the baselines that `against` names."""
         if self.agents and not self.against.strip(", "):
             return {}
 
         problem = self.setting.problem
-        planner = "planner" if problem.fully_observable else f"{ORACLE}planner"  # keeping the best try is hindsight
-        specs = {
-            "random": SolverSpec(PolicySolver(lambda problem, rng: random_legal(rng)), "none"),
-            **solvers_of(problem),
-            planner: SolverSpec(as_solver(solvers_of(problem)), "none"),
-            **pretrained_solvers(problem),
-        }
+        specs = _available_baselines(problem)
         for name in self.against.split(","):
-            if name not in specs and (needed := needed_params(name, problem)):
-                raise ValueError(
-                    f"--against {name}: its weights need --set {' --set '.join(format_assignments(needed))}."
-                )
+            if name not in specs and (params := needed_params(name, problem)):
+                options = " ".join(f"--set {assignment}" for assignment in format_assignments(params))
+                raise ValueError(f"--against {name}: its weights need {options}.")
 
         names = parse_names(self.against, specs, "--against")
-        return {name: Entry([specs[name].solver], _kind(name, specs[name])) for name in names}
+        return {name: UntimedMethod([specs[name].solver], _kind_of(name, specs[name])) for name in names}
 
 
-def _round(methods: Mapping[str, Entry], seconds: float) -> dict[str, Method]:
-    return {name: method.method(seconds) for name, method in methods.items()}
+def _available_baselines(problem: Problem) -> dict[str, SolverSpec]:
+    """Return random actions, the problem's solvers, the planner, and the pretrained agents that fit the problem."""
+    # If part of an instance is hidden, the planner's choice of the best plan is hindsight.
+    planner_name = "planner" if problem.fully_observable else f"{ORACLE}planner"
+    return {
+        "random": SolverSpec(PolicySolver(lambda problem, rng: random_legal(rng)), "none"),
+        **solvers_of(problem),
+        planner_name: SolverSpec(as_solver(solvers_of(problem)), "none"),
+        **pretrained_solvers(problem),
+    }
 
 
-def _kind(name: str, spec: SolverSpec) -> str:
+def _with_limit(methods: Mapping[str, UntimedMethod], seconds: float) -> dict[str, Method]:
+    return {name: method.with_limit(seconds) for name, method in methods.items()}
+
+
+def _kind_of(name: str, spec: SolverSpec) -> str:
     if name.startswith(ORACLE):
         return "oracle"
     if name == "planner":
         return "planner"
-    return "agent" if spec.learned else _KIND_OF_ROLE[spec.role]
+    if spec.learned:
+        return "agent"
+    return KIND_BY_ROLE[spec.role]

@@ -1,17 +1,22 @@
-"""Running an evaluation: the benchmark, the checks for leakage, and the files."""
+"""Running an evaluation: the checks for leakage, the benchmark, and the output files."""
 
-from functools import cache, partial
+import functools
 from pathlib import Path
 
+import numpy as np
+
 from allocenv.agents.engines.options import EngineOptions
-from allocenv.agents.evaluation.job import SAMPLED, EvaluationJob
-from allocenv.core.results import Results as Records
-from allocenv.evaluation.benchmark import Benchmark, draw_plan
-from allocenv.evaluation.cache import SHARDS, ResultCache
-from allocenv.evaluation.leakage import TRAINED_ON_THESE, warnings_of
+from allocenv.agents.evaluation.job import SAMPLED_SUFFIX, EvaluationJob
+from allocenv.core.clock import counted
+from allocenv.core.results import Results as BaseResults
+from allocenv.evaluation.benchmark import Benchmark
+from allocenv.evaluation.cache import SHARDS_FOLDER, ResultCache
+from allocenv.evaluation.drawing import draw_plan
+from allocenv.evaluation.leakage import TRAINED_ON_THESE, leakage_warnings
 from allocenv.evaluation.results import Results
-from allocenv.evaluation.runner import show_rows
-from allocenv.evaluation.tables import save
+from allocenv.evaluation.runner import progress_listener
+from allocenv.evaluation.saving import PictureFile, save_results
+from allocenv.evaluation.summary import validate_reference
 from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.errors import one_line
 from allocenv.utils.hashing import fingerprint
@@ -21,26 +26,25 @@ from allocenv.utils.provenance import provenance
 def run_evaluation(
     job: EvaluationJob, engine: EngineOptions, reference: str | None, out: Path | None, animate: bool
 ) -> Results:
-    """Run the job and return its results. With `out`, write them there, and resume what an earlier call left."""
+    """Run a job and return its results. With `out`, write them there, and resume what an earlier call left."""
     console = report_console(force_jupyter=False)
-    shards = None
-    if out is not None and (key := job.key) is not None:
-        shards = ResultCache(out / SHARDS, key, partial(console.print, soft_wrap=True))
+    cache = None
+    if out is not None and (cache_key := job.cache_key) is not None:
+        cache = ResultCache(out / SHARDS_FOLDER, cache_key, functools.partial(console.print, soft_wrap=True))
 
-    with progress_bar(console) as show:
-        prepare = cache(partial(job.prepare, show))
-        with engine.pool(job, prepare) as pool:  # a cluster prepares in parallel
-            benchmark = prepare()
+    with progress_bar(console) as show_progress:
+        # A local pool needs the benchmark to start. A cluster starts first, and prepares while this process does.
+        get_benchmark = functools.cache(functools.partial(job.prepare, show_progress))
+        with engine.pool(job, get_benchmark) as pool:
+            benchmark = get_benchmark()
             methods = benchmark.rounds[-1]
-            if reference is not None and reference not in methods:
-                raise ValueError(f"--reference: expected one of {', '.join(methods)}, got {reference!r}.")
+            validate_reference(reference, list(methods))
 
-            show("checking for leakage", 0.0)
-            warnings = _leakage(job, benchmark)
+            show_progress("checking for leakage", 0.0)
+            warnings = _check_leakage(job, benchmark)
 
-            n_solves = sum(len(method.runs) for round_ in benchmark.rounds for method in round_.values())
-            listener = show_rows(show, len(benchmark.instances) * job.seeds * n_solves)
-            rows = benchmark.run(pool, job.seed, job.seeds, listener, shards)
+            listener = progress_listener(show_progress, job.seeds * _rows_per_seed(benchmark))
+            rows = benchmark.run(pool, job.seed, job.seeds, listener, cache)
 
     setting = job.setting
     results = Results(
@@ -57,37 +61,52 @@ def run_evaluation(
     )
 
     if out is not None:
-        save(results, partial(_draw_best, benchmark=benchmark, animate=animate), out)
-    if shards is not None:
-        shards.remove()
+        save_results(results, functools.partial(_draw_best_plan, benchmark=benchmark, animate=animate), out)
+    if cache is not None:
+        cache.remove()
     return results
 
 
-def _leakage(job: EvaluationJob, benchmark: Benchmark) -> dict[str, str]:
-    """Return method -> why its results do not count."""
-    instances = [instance for _, instance in benchmark.instances]
-    warnings: dict[str, str] = {}
-    for name, method in benchmark.rounds[-1].items():
-        for solve in method.runs:
-            warnings |= warnings_of(benchmark.problem, instances, {name: solve}, job.seed)
+def _rows_per_seed(benchmark: Benchmark) -> int:
+    rows_per_instance = sum(len(method.runs) for methods in benchmark.rounds for method in methods.values())
+    return len(benchmark.instances) * rows_per_instance
 
-    for name, seeds in job.agents.items():
-        if any(agent.was_trained_on(benchmark.problem, instances) for agent in seeds):
-            warnings |= {row: TRAINED_ON_THESE for row in (name, name + SAMPLED) if row in benchmark.rounds[-1]}
+
+def _check_leakage(job: EvaluationJob, benchmark: Benchmark) -> dict[str, str]:
+    """Return the warning of each method that reads the future, or was trained on these instances."""
+    instances = [instance for _, instance in benchmark.instances]
+    methods = benchmark.rounds[-1]
+
+    warnings: dict[str, str] = {}
+    for name, method in methods.items():
+        for solve in method.runs:
+            warnings |= leakage_warnings(benchmark.problem, instances, {name: solve}, job.seed)
+
+    for name, runs in job.agents.items():
+        if any(agent.was_trained_on(benchmark.problem, instances) for agent in runs):
+            warnings[name] = TRAINED_ON_THESE
+            if name + SAMPLED_SUFFIX in methods:
+                warnings[name + SAMPLED_SUFFIX] = TRAINED_ON_THESE
     return warnings
 
 
-def _draw_best(results: Records, benchmark: Benchmark, animate: bool) -> dict[str, tuple[str, bytes]]:
-    """Draw the first instance under the best plan; return file name -> caption and content."""
+def _draw_best_plan(results: BaseResults, benchmark: Benchmark, animate: bool) -> list[PictureFile]:
+    """Draw the first instance after the best plan that any method found for it."""
     label, instance = benchmark.instances[0]
-    legal = [row for row in results.rows if row.instance == label and row.legal]
-    plans = [row for row in legal if row.decisions or row.objective >= row.start]  # the others only report a bound
-    if not plans:
-        return {}
+    legal_rows = [row for row in results.rows if row.instance == label and row.legal]
 
-    best = min(plans, key=lambda row: row.objective)
-    at_each_limit = [round_[best.method] for round_ in benchmark.rounds if best.method in round_]
-    method = next(method for method in at_each_limit if method.limit == best.limit)
+    # A row that improves on the start without any action only reports a bound.
+    rows_with_plan = [row for row in legal_rows if row.decisions > 0 or row.objective >= row.start]
+    if not rows_with_plan:
+        return []
+    best = min(rows_with_plan, key=lambda row: row.objective)
 
-    pictures = draw_plan(benchmark.problem, instance, method.runs[best.run], animate)
-    return {name: (f"The instance {label} under the best plan found.", content) for name, content in pictures.items()}
+    # Rows do not store their actions, so the method plans again.
+    at_all_limits = [methods[best.method] for methods in benchmark.rounds if best.method in methods]
+    method = next(method for method in at_all_limits if method.limit == best.limit)
+    with counted():
+        solution = method.runs[best.run](benchmark.problem, instance, np.random.default_rng([0, 0]))
+
+    files = draw_plan(benchmark.problem, instance, solution.actions, animate)
+    caption = f"The instance {label} after the best plan found."
+    return [PictureFile(name, caption, content) for name, content in files.items()]

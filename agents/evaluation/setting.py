@@ -10,24 +10,23 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.config import build_problem
 from allocenv.core import Instance, Problem
 from allocenv.core.instance_sets import full_name
-from allocenv.evaluation.benchmark import with_room_for
-from allocenv.evaluation.instances import TEST, check_params_used, instances_of, is_test, version_of
+from allocenv.evaluation.instances import TEST_SET, instances_of, is_test_set, validate_params_used, with_room_for
 from allocenv.problems.registry import PROBLEMS, built_in, spec_of
 from allocenv.utils.errors import one_line
 from allocenv.wrappers.conversion import as_problem
 
-GIVEN = "given"  # the name of instances that the caller passed as objects
+GIVEN_SET = "given"  # the name of instances that the caller passed as objects
 
 
 class Setting(NamedTuple):
-    """Problem and instances that all methods face."""
+    """The problem and the instances on which all methods are evaluated."""
 
     problem_name: str
     problem: Problem  # with room for the instances
-    params: Mapping[str, Any]
-    set_name: str
-    instances: list[tuple[str, Instance]]
-    notes: list[str]  # for the reader of the table
+    params: Mapping[str, Any]  # those that the user gave, or that the agents brought
+    set_name: str  # with its version
+    instances: list[tuple[str, Instance]]  # with their labels
+    notes: list[str]  # printed below the table
 
 
 def choose_setting(
@@ -35,98 +34,132 @@ def choose_setting(
     params: Mapping[str, Any],
     instances: str | os.PathLike[str] | Sequence[Instance],
     limit: int | None,
-    lineup: Mapping[str, Sequence[Agent]],
+    agent_groups: Mapping[str, Sequence[Agent]],
 ) -> Setting:
     """Return the setting for the arguments of `allocenv.evaluate`.
 
     Raises:
         ValueError: an unknown problem, parameter or instance set, or a parameter that would have no effect.
     """
-    agents = [agent for seeds in lineup.values() for agent in seeds]
+    agents = [agent for group in agent_groups.values() for agent in group]
     problem_class = PROBLEMS.find(problem) if isinstance(problem, str) else type(problem)
-    set_name = os.fspath(instances) if isinstance(instances, str | os.PathLike) else GIVEN
-    if set_name != GIVEN and _is_source(set_name, problem_class):
+    set_name = os.fspath(instances) if isinstance(instances, str | os.PathLike) else GIVEN_SET
+
+    # A user's file becomes the problem's `source`, from which the test set is sampled.
+    if _is_user_file(set_name, problem_class):
         if "source" in params:
             raise ValueError(f"Expected either source={params['source']} or the instances {set_name}, got both.")
         params = {**params, "source": set_name}
-        set_name = TEST
+        set_name = TEST_SET
 
     if isinstance(problem, str):
-        name = problem
-        all_params = _inherited_params(agents, problem_class, set_name, params) | dict(params)
-        problem = build_problem(name, all_params, "--set")
+        problem_name = problem
+        all_params = _params_of_agents(agents, problem_class, set_name, params) | dict(params)
+        problem = build_problem(problem_name, all_params, "--set")
     else:
-        problem = as_problem(problem, dict(params))
-        name = built_in(problem_class) or problem_class.__name__
-        all_params = _changed_fields(problem)
+        problem_name = built_in(problem_class) or problem_class.__name__
+        problem = as_problem(problem, params)
+        all_params = _non_default_params(problem)
 
     if isinstance(instances, str | os.PathLike):
         labelled = list(islice(instances_of(problem, set_name), limit))
     else:
-        labelled = [(f"{GIVEN}-{index}", instance) for index, instance in enumerate(islice(instances, limit))]
-    _check_labels(labelled)
+        labelled = [(f"{GIVEN_SET}-{index}", instance) for index, instance in enumerate(islice(instances, limit))]
+    _validate_labels([label for label, _ in labelled])
 
-    # Instances from elsewhere may have other resources, so only the problem's own are tried in its present arrays.
-    bare = [instance for _, instance in labelled]
-    has_fixed_size = any(agent.has_fixed_sizes(problem) for agent in agents)
-    fitted = problem.for_instances(bare) if set_name == GIVEN and not has_fixed_size else with_room_for(problem, bare)
-    if not (has_fixed_size and fitted is problem):  # else the parameters give the agent its spaces
-        check_params_used(problem, params, set_name)
+    has_fixed_sizes = any(agent.has_fixed_sizes(problem) for agent in agents)
+    resized = _resize(problem, [instance for _, instance in labelled], set_name, has_fixed_sizes)
 
-    versioned = GIVEN if set_name == GIVEN else full_name(set_name, version_of(problem))
-    return Setting(name, fitted, all_params, versioned, labelled, _notes(problem, all_params, lineup))
+    # Parameters that give an agent the spaces it was trained on do have an effect.
+    params_set_spaces = has_fixed_sizes and resized is problem
+    if not params_set_spaces:
+        validate_params_used(problem, params, set_name)
+
+    if set_name != GIVEN_SET:
+        set_name = full_name(set_name, spec_of(problem).instance_set_version)
+    return Setting(
+        problem_name=problem_name,
+        problem=resized,
+        params=all_params,
+        set_name=set_name,
+        instances=labelled,
+        notes=_notes(problem, all_params, agent_groups),
+    )
 
 
-def _is_source(name: str, problem_class: type[Problem]) -> bool:
-    """Return whether the name is a user's file, not an instance set."""
-    known = {TEST, *spec_of(problem_class).instance_sets}
-    return "source" in problem_class.sampling_params and name not in known and os.path.exists(name)
+def _is_user_file(name: str, problem_class: type[Problem]) -> bool:
+    """Return whether the name is that of a file which the problem can take as its source, not of an instance set."""
+    set_names = {GIVEN_SET, TEST_SET, *spec_of(problem_class).instance_sets}
+    return "source" in problem_class.sampling_params and name not in set_names and os.path.exists(name)
 
 
-def _check_labels(instances: Sequence[tuple[str, Instance]]) -> None:
-    labels = [label for label, _ in instances]
+def _validate_labels(labels: list[str]) -> None:
     if not labels:
         raise ValueError("instances: expected at least one, got none.")
     if len(set(labels)) < len(labels):
         raise ValueError(f"instances: expected different names, got {max(labels, key=labels.count)} twice.")
 
 
-def _inherited_params(
-    agents: Sequence[Agent], problem_class: type[Problem], set_name: str, given: Mapping[str, Any]
+def _resize(problem: Problem, instances: Sequence[Instance], set_name: str, has_fixed_sizes: bool) -> Problem:
+    """Return the problem with room for the instances."""
+    # The caller's instances may have other resources, so the problem's arrays are kept only if an agent needs them.
+    if set_name == GIVEN_SET and not has_fixed_sizes:
+        return problem.for_instances(instances)
+    return with_room_for(problem, instances)
+
+
+def _params_of_agents(
+    agents: Sequence[Agent], problem_class: type[Problem], set_name: str, user_params: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """Return the parameters that the agents need and, for `test`, those on which their trainings agree.
+    """Return the parameters that the agents need and, for the test set, those that all were trained with.
 
     A named set keeps its own rules, such as T1's 50 moves, so that its results can be compared with published ones.
     """
-    inherited: dict[str, Any] = {}
-    if is_test(set_name):
-        trainings = [params for agent in agents if (params := agent.training_params(problem_class)) is not None]
-        for key, value in trainings[0].items() if trainings else ():
-            is_replaced = "source" in given and key in problem_class.sampling_params
-            if not is_replaced and all(other.get(key) == value for other in trainings):
-                inherited[key] = value
+    params = _shared_training_params(agents, problem_class) if is_test_set(set_name) else {}
+    if "source" in user_params:  # it replaces the way in which the training sampled its instances
+        params = {name: value for name, value in params.items() if name not in problem_class.sampling_params}
 
     for agent in agents:
-        inherited = agent.required_params(problem_class) | inherited
-    return inherited
+        params = agent.required_params(problem_class) | params
+    return params
 
 
-def _changed_fields(problem: Any) -> dict[str, Any]:
-    values = {field.name: getattr(problem, field.name) for field in fields(problem)}
-    plain = {key: value for key, value in values.items() if isinstance(value, int | float | str)}
-    return {key: value for key, value in plain.items() if value != getattr(type(problem), key, None)}
+def _shared_training_params(agents: Sequence[Agent], problem_class: type[Problem]) -> dict[str, Any]:
+    """Return the parameters that are the same for all agents that were trained on this problem."""
+    params_by_agent = [agent.training_params(problem_class) for agent in agents]
+    trainings = [params for params in params_by_agent if params is not None]
+    if not trainings:
+        return {}
+
+    first, *others = trainings
+    return {name: value for name, value in first.items() if all(other.get(name) == value for other in others)}
 
 
-def _notes(problem: Problem, params: Mapping[str, Any], lineup: Mapping[str, Sequence[Agent]]) -> list[str]:
-    """Return the parameters in use, and those in which an agent's training differed."""
-    notes = [f"Parameters: {_listed(params)}."] if params else []
-    for name, (agent, *_) in lineup.items():
-        trained = agent.training_params(type(problem)) or agent.required_params(type(problem))
-        differing = {key: value for key, value in trained.items() if getattr(problem, key, None) != value}
+def _non_default_params(problem: Any) -> dict[str, Any]:
+    """Return those numbers and strings among the fields of a problem, a dataclass, that differ from their defaults."""
+    params = {}
+    for field in fields(problem):
+        value = getattr(problem, field.name)
+        default = getattr(type(problem), field.name, None)
+        if isinstance(value, int | float | str) and value != default:
+            params[field.name] = value
+    return params
+
+
+def _notes(problem: Problem, params: Mapping[str, Any], agent_groups: Mapping[str, Sequence[Agent]]) -> list[str]:
+    """Return sentences that state the parameters in use, and those in which an agent's training differed."""
+    notes = []
+    if params:
+        notes.append(f"Parameters: {_format_params(params)}.")
+
+    for name, group in agent_groups.items():
+        agent = group[0]
+        training_params = agent.training_params(type(problem)) or agent.required_params(type(problem))
+        differing = {key: value for key, value in training_params.items() if getattr(problem, key, None) != value}
         if differing:
-            notes.append(f"{name} was trained with {_listed(differing)}.")
+            notes.append(f"{name} was trained with {_format_params(differing)}.")
     return notes
 
 
-def _listed(params: Mapping[str, Any]) -> str:
-    return one_line(", ".join(f"{key}={value}" for key, value in params.items()))
+def _format_params(params: Mapping[str, Any]) -> str:
+    return one_line(", ".join(f"{name}={value}" for name, value in params.items()))

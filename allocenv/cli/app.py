@@ -16,6 +16,9 @@ from allocenv.cli.tune import tune_command
 from allocenv.core.clock import ended_by_interrupt
 from allocenv.utils.errors import one_line
 
+USER_ERROR = 2  # the exit status, as for a wrong option
+MAX_ERROR_LENGTH = 1000
+
 app = typer.Typer(
     name="allocenv",
     help="Train agents for allocation problems, compare them with other solvers, and plan on real data.",
@@ -27,6 +30,7 @@ app = typer.Typer(
 
 
 def _add_group(parent: typer.Typer, name: str, summary: str) -> typer.Typer:
+    """Add a group whose commands come from the table in `commands.py`."""
     group = typer.Typer(cls=ProblemGroup, help=summary, no_args_is_help=True, rich_markup_mode=None)
     parent.add_typer(group, name=name)
     return group
@@ -44,10 +48,11 @@ def _global_options(
         bool, typer.Option("--version", callback=_print_version, help="Show the version and exit.")
     ] = False,
 ) -> None:
-    pass
+    """Declare the options that precede a command."""
 
 
 def _end_search_on_interrupt(context: typer.Context) -> None:
+    """Let Ctrl-C end the search early, so that the best plan so far is still written."""
     context.with_resource(ended_by_interrupt())
 
 
@@ -76,5 +81,5 @@ def main() -> None:
     try:
         app(prog_name="allocenv")
     except (ValueError, OSError) as error:
-        typer.echo(f"Error: {one_line(str(error), 1000)}", err=True)
-        sys.exit(2)
+        typer.echo(f"Error: {one_line(str(error), MAX_ERROR_LENGTH)}", err=True)
+        sys.exit(USER_ERROR)

@@ -5,24 +5,24 @@ from typing import Annotated
 
 import typer
 
+from allocenv.cli.options import Reference
+
+DEFAULT_REPORT = Path("out/report.html")
+
 
 def compare_command(
     runs: Annotated[
         list[Path],
-        typer.Argument(help="Folders written by `allocenv evaluate --out`, `train` or `tune`, or above them."),
+        typer.Argument(help="Folders written by `allocenv evaluate --out`, `train` or `tune`, or folders above them."),
     ],
-    reference: Annotated[
-        str | None, typer.Option(help="Baseline for paired differences (default: the best non-oracle method).")
-    ] = None,
-    html: Annotated[Path, typer.Option(help="HTML report with all tables, charts and figures.")] = Path(
-        "out/report.html"
-    ),
+    reference: Reference = None,
+    html: Annotated[Path, typer.Option(help="HTML report with all tables, charts and pictures.")] = DEFAULT_REPORT,
     markdown: Annotated[Path | None, typer.Option(help="Also write the tables to this Markdown file.")] = None,
     latex: Annotated[
-        Path | None, typer.Option(help="Also write them to this LaTeX file, for \\input; needs booktabs.")
+        Path | None, typer.Option(help="Also write the tables to this LaTeX file, for \\input; needs booktabs.")
     ] = None,
 ) -> None:
     """Compare results in the terminal and in a self-contained HTML report."""
-    from allocenv.agents.comparison import run_comparison
+    from allocenv.agents.comparison import compare_folders
 
-    run_comparison(runs, reference, html, markdown, latex)
+    compare_folders(runs, reference, html, markdown, latex)

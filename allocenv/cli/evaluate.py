@@ -71,8 +71,8 @@ def evaluate_episodes(
 
 
 def _parse_agents(arguments: Sequence[str]) -> dict[str, Sequence[object]]:
-    """Return the seeds of each row of the table, by name, from the values of --agent: `AGENT` or `NAME=AGENT`."""
-    from allocenv.agents.evaluation.lineup import line_up
+    """Return the agents of each row of the table by its name, from the values of --agent: `AGENT` or `NAME=AGENT`."""
+    from allocenv.agents.evaluation.grouping import load_agent_groups
 
     named: dict[str, list[str]] = {}
     unnamed = []
@@ -83,8 +83,8 @@ def _parse_agents(arguments: Sequence[str]) -> dict[str, Sequence[object]]:
         else:
             unnamed.append(argument)
 
-    lineup = line_up(unnamed)
-    duplicates = lineup.keys() & named.keys()
+    groups = load_agent_groups(unnamed)
+    duplicates = groups.keys() & named.keys()
     if duplicates:
         raise ValueError(f"--agent: two agents are called {min(duplicates)}; give one of them another NAME.")
-    return {**lineup, **named}
+    return {**groups, **named}

@@ -10,10 +10,10 @@ def list_command(
 ) -> None:
     """List problems, agents, solvers, instance sets, pretrained weights and configs."""
     from allocenv.agents.config import config_names, find_config
-    from allocenv.cli.listing import print_all, print_problem
+    from allocenv.cli.listing import print_overview, print_problem
 
     if name is None:
-        print_all()
+        print_overview()
     elif name in config_names():
         typer.echo(find_config(name).read_text(encoding="utf-8"), nl=False)
     else:

@@ -1,5 +1,6 @@
-"""Output of `allocenv list`: all that there is, and the page of one problem, in the order of Gymnasium's own pages."""
+"""The output of `allocenv list`: an overview of everything, and the page of one problem."""
 
+from collections.abc import Mapping
 from inspect import getdoc
 
 from rich.table import Table
@@ -11,42 +12,56 @@ from allocenv.problems.registry import PROBLEMS, REGISTRY, solvers_of, spec_of
 from allocenv.utils.console import report_console
 from allocenv.wrappers.page import environment_page
 
-DRAWN_SETS = {  # of a problem without sets of its own
-    "default": "20 drawn instances",
-    "validation": "20 others; training chooses its best checkpoint by the first 16",
+#: The instance sets of a problem that has none of its own.
+DEFAULT_INSTANCE_SETS = {
+    "default": "20 random instances",
+    "validation": "20 other instances; training chooses its best checkpoint by the first 16",
 }
-FRESH = {"test": "20 instances drawn as in training, with the parameters of --set; no training has seen them"}
+TEST_SET_DESCRIPTION = "20 instances sampled as in training, with the parameters of --set; no training has seen them"
 
 
-def print_all() -> None:
-    """Print problems, agents, shipped weights and configs."""
+def print_overview() -> None:
+    """Print the problems, agents, pretrained weights and configs."""
+    table = Table("problem", "Gymnasium id", "description", title="Problems")
+    for name, entry in REGISTRY.items():
+        first_paragraph, _, _ = (getdoc(PROBLEMS[name]) or "").partition("\n\n")
+        table.add_row(name, f"allocenv/{entry.env_name}", first_paragraph.replace("\n", " "))
+
+    config_names = [config for problem_name in REGISTRY for config in configs_for_problem(problem_name)]
+
     console = report_console()
-    table = Table("problem", "Gymnasium id", "what it is", title="Problems")
-    for name, line in REGISTRY.items():
-        summary = (getdoc(PROBLEMS[name]) or "").split("\n\n")[0].replace("\n", " ")
-        table.add_row(name, f"allocenv/{line.env_name}", summary)
     console.print(table)
     console.print(f"Agents: {', '.join(AGENTS)}")
-    console.print(f"Shipped weights: {', '.join(model_cards()) or 'none'}")
-    console.print(f"Configs: {', '.join(name for problem in REGISTRY for name in configs_for_problem(problem))}")
+    console.print(f"Pretrained weights: {', '.join(model_cards()) or 'none'}")
+    console.print(f"Configs: {', '.join(config_names)}")
     console.print("More: allocenv list PROBLEM; allocenv train CONFIG")
 
 
 def print_problem(name: str) -> None:
-    """Print one problem: the page of its environment, its solvers, configs and instance sets."""
-    kind = PROBLEMS.find(name)
-    problem, console = kind(), report_console()
-    page = environment_page(name) if name in REGISTRY else f"# {name}\n\n{getdoc(kind)}\n"
+    """Print the page of a problem's environment, and its solvers, configs and instance sets."""
+    problem_class = PROBLEMS.find(name)
+    problem = problem_class()
+    spec = spec_of(problem_class)
+
+    page = environment_page(name) if name in REGISTRY else f"# {name}\n\n{getdoc(problem_class)}\n"
+    solvers = [f"{solver_name} ({solver.role})" for solver_name, solver in solvers_of(problem).items()]
+    configs = [f"{config_name} ({agent})" for config_name, agent in configs_for_problem(name).items()]
+
+    instance_sets = dict(spec.instance_sets or DEFAULT_INSTANCE_SETS)
+    if not problem.instances_share_data:
+        instance_sets["test"] = TEST_SET_DESCRIPTION
+
+    console = report_console()
     console.print(page, soft_wrap=True, highlight=False)
-    console.print(f"Solvers: {', '.join(f'{n} ({entry.role})' for n, entry in solvers_of(problem).items())}")
-    console.print(f"Configs: {', '.join(f'{n} ({agent})' for n, agent in configs_for_problem(name).items()) or 'none'}")
-    spec = spec_of(kind)
-    found = {
-        **(spec.instance_sets or DRAWN_SETS),
-        **({} if problem.instances_share_data else FRESH),
-    }
-    for title, lines in {"Instance sets": found, **spec.catalogue}.items():
-        table = Table("name", "what it is", title=title)
-        for line in lines.items():
-            table.add_row(*line)
-        console.print(table)
+    console.print(f"Solvers: {', '.join(solvers)}")
+    console.print(f"Configs: {', '.join(configs) or 'none'}")
+    console.print(_description_table("Instance sets", instance_sets))
+    for title, descriptions in spec.catalogue.items():
+        console.print(_description_table(title, descriptions))
+
+
+def _description_table(title: str, descriptions: Mapping[str, str]) -> Table:
+    table = Table("name", "description", title=title)
+    for name, description in descriptions.items():
+        table.add_row(name, description)
+    return table

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 import allocenv
-from allocenv.cli.options import AGENT_SOURCES
+from allocenv.cli.options import AGENT_SOURCES, Params
 
 
 def plan_instance(
@@ -14,7 +14,7 @@ def plan_instance(
     instances: Annotated[str, typer.Option(help="Instance set; see `allocenv list PROBLEM`.")] = "default",
     number: Annotated[int, typer.Option(min=0, help="Index of the instance in the set, from 0.")] = 0,
     time: Annotated[str, typer.Option(help="Planning time limit, such as 5s, 500ms or 2m.")] = "5s",
-    set_: Annotated[list[str] | None, typer.Option("--set", help="Override a problem parameter (key=value).")] = None,
+    set_: Params = None,
     seed: Annotated[int, typer.Option(min=0, help="Random seed.")] = 0,
     agent: Annotated[str | None, typer.Option(help=f"An agent that joins the solvers: {AGENT_SOURCES}.")] = None,
     out: Annotated[Path, typer.Option(help="Folder for plan.json and picture.png.")] = Path("out/plan"),
@@ -24,6 +24,13 @@ def plan_instance(
     from allocenv.agents.planning import run_plan
     from allocenv.core.clock import parse_seconds
 
-    params = parse_assignments(set_ or [])
-    loaded = None if agent is None else allocenv.load(agent)
-    run_plan(context.info_name or "", params, instances, number, parse_seconds(time), seed, out, loaded)
+    run_plan(
+        context.info_name or "",
+        params=parse_assignments(set_ or []),
+        set_name=instances,
+        index=number,
+        seconds=parse_seconds(time),
+        seed=seed,
+        out=out,
+        agent=None if agent is None else allocenv.load(agent),
+    )

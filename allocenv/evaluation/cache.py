@@ -1,81 +1,85 @@
-"""TODO."""
+"""The results of an unfinished run on disk, from which the run resumes after it was stopped or killed."""
 
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
-from allocenv.evaluation.pool import Pool, Task, finished
+from allocenv.evaluation.pool import Pool, Task, TaskResult, run_tasks
 from allocenv.utils.errors import one_line
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import write_atomically
 
-FORMAT = "allocenv-shard-1"
-SHARDS = "shards"  # subfolder of the results
+SHARD_FORMAT = "allocenv-shard-1"
+SHARDS_FOLDER = "shards"  # inside the output folder of an evaluation
 
 
 class ResultCache:
-    """Results of a run so far: files FOLDER/<key>/<tasks>.json, written atomically and never changed.
+    """A folder of shards. A shard is a JSON file with the results of some tasks, written atomically and never changed.
 
-    The key stands for everything that determines the results, so files of other settings are left alone. `tell`
-    receives messages, such as on damaged files, whose work is done again.
+    Args:
+        folder: the shards go into its subfolder `key`.
+        key: a hash of everything that determines the results. Shards with other keys are left alone.
+        log: receives messages for the user, such as about damaged shards.
     """
 
-    def __init__(self, folder: Path, key: str, tell: Callable[[str], None]) -> None:
-        self.folder, self.key, self.tell = folder / key, key, tell
+    def __init__(self, folder: Path, key: str, log: Callable[[str], None]) -> None:
+        self.folder = folder / key
+        self.key = key
+        self.log = log
 
-    def read(self) -> dict[Task, Any]:
-        """Return the finished tasks and their results."""
-        found: dict[Task, Any] = {}
+    def read(self) -> dict[Task, TaskResult]:
+        """Return the results of the finished tasks. Damaged shards are reported and skipped."""
+        results: dict[Task, TaskResult] = {}
         for file in sorted(self.folder.glob("*.json")):
             try:
-                found.update(self._results(file))
+                results.update(self._read_shard(file))
             except (ValueError, OSError) as error:
-                self.tell(f"{file} is left out, its work is done again: {one_line(str(error))}.")
-        return found
+                self.log(f"Ignoring {file} and repeating its work: {one_line(str(error))}.")
+        return results
 
-    def write(self, results: Mapping[Task, Any]) -> None:
-        """Store the results of some tasks."""
-        text = json.dumps(results)
-        document = {"format": FORMAT, "key": self.key, "sum": checksum(text), "results": results}
-        write_atomically(self.folder / f"{checksum(json.dumps(list(results)))}.json", json.dumps(document) + "\n")
+    def write(self, results: Mapping[Task, TaskResult]) -> None:
+        """Store the results of some tasks as a shard."""
+        shard = {"format": SHARD_FORMAT, "key": self.key, "sum": checksum(json.dumps(results)), "results": results}
+        name = checksum(json.dumps(list(results)))
+        write_atomically(self.folder / f"{name}.json", json.dumps(shard) + "\n")
 
     def remove(self) -> None:
-        """Delete the cache, once the run has written its results."""
-        for file in self.folder.glob("*"):  # including partial files of a killed run
+        """Delete the cache. Call this once the run has written its results."""
+        for file in self.folder.glob("*"):  # including the partial files of a killed run
             file.unlink()
+
         for folder in (self.folder, self.folder.parent):
             with suppress(OSError):  # missing, or not empty
                 folder.rmdir()
 
-    def _results(self, file: Path) -> dict[Task, Any]:
-        """Return the results in a file. Raises ValueError if it is damaged."""
-        document = json.loads(file.read_text(encoding="utf-8"))
-        results = document.get("results") if isinstance(document, dict) else None
-        if not isinstance(results, dict) or document.get("format") != FORMAT:
-            raise ValueError(f"expected a shard of format {FORMAT!r}")
-        if document.get("key") != self.key:
-            raise ValueError(f"key: found {document.get('key')!r}, expected {self.key!r}")
-        if document.get("sum") != checksum(json.dumps(results)):
-            raise ValueError("its check sum is not that of its results")
+    def _read_shard(self, file: Path) -> dict[Task, TaskResult]:
+        """Return the results in a shard. Raises ValueError if it is damaged."""
+        shard = json.loads(file.read_text(encoding="utf-8"))
+        results = shard.get("results") if isinstance(shard, dict) else None
+
+        if not isinstance(results, dict) or shard.get("format") != SHARD_FORMAT:
+            raise ValueError(f"expected a shard of format {SHARD_FORMAT!r}")
+        if shard.get("key") != self.key:
+            raise ValueError(f"key: found {shard.get('key')!r}, expected {self.key!r}")
+        if shard.get("sum") != checksum(json.dumps(results)):
+            raise ValueError("the checksum does not match the results")
         return results
 
 
-def run_resumable(
-    pool: Pool, tasks: Sequence[Task], kept: ResultCache | None, worth: Callable[[Any], bool] = lambda value: True
-) -> Iterator[dict[Task, Any]]:
-    """Yield the results of all tasks: first the cached ones, then new ones as they finish, which are cached too.
+def run_resumable(pool: Pool, tasks: Sequence[Task], cache: ResultCache | None) -> Iterator[dict[Task, TaskResult]]:
+    """Yield the results of all tasks: first those in the cache, then the others, which are cached as they finish."""
+    if cache is None:
+        yield from run_tasks(pool, tasks)
+        return
 
-    `worth`: returns whether to cache a result; if not, the next run repeats the task.
-    """
-    before = {} if kept is None else kept.read()
-    before = {task: before[task] for task in tasks if task in before}
-    if kept is not None and before:
-        kept.tell(f"Done before, in {kept.folder}: {len(before)} of {len(tasks)}.")
-        yield before
-    for results in finished(pool, [task for task in tasks if task not in before]):
-        lasting = {task: value for task, value in results.items() if worth(value)}
-        if kept is not None and lasting:
-            kept.write(lasting)
+    stored = cache.read()
+    cached = {task: stored[task] for task in tasks if task in stored}
+    if cached:
+        cache.log(f"Resuming from {cache.folder}. Tasks already finished: {len(cached)} of {len(tasks)}.")
+        yield cached
+
+    remaining = [task for task in tasks if task not in cached]
+    for results in run_tasks(pool, remaining):
+        cache.write(results)
         yield results

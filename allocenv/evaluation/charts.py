@@ -1,4 +1,7 @@
-"""TODO."""
+"""The charts of the HTML report, as inline SVG whose lines and text take the colour of the page.
+
+The palette is Okabe and Ito's (2008), which colour-blind readers can distinguish. The markers differ as well.
+"""
 
 import itertools
 import re
@@ -6,171 +9,218 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from io import StringIO
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.results import Results
-from allocenv.evaluation.statistics import margin, profile
-from allocenv.evaluation.summary import Line, gap_unit, gaps
+from allocenv.evaluation.statistics import margin_of_error, performance_profile
+from allocenv.evaluation.summary import PERCENT, MethodSummary, best_known, gap_unit, gaps
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
 
 COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8c8c8c", "#7a5fb5")
 MARKERS = ("o", "s", "^", "D", "v", "P", "X", "*")
-DASHES = (":", "--", "-.", (0, (1, 4)), (0, (9, 3)), (0, (6, 2, 1, 2, 1, 2)))  # of reference lines
-INK = "#010203"  # replaced by the page's own colour
-MOST = 8  # maximum number of methods in a chart
-SIZE = (7.2, 3.6)  # inches
+BASELINE_DASHES = (":", "--", "-.", (0, (1, 4)), (0, (9, 3)), (0, (6, 2, 1, 2, 1, 2)))
+TEXT_COLOUR = "#010203"  # a placeholder, which `_to_svg` replaces by the colour of the page's text
 
-
-def shown(lines: Sequence[Line]) -> list[str]:
-    """Return the methods to show in a chart: the best ones, and the last for scale."""
-    names = [line.method for line in lines if line.counts] or [line.method for line in lines]
-    return names if len(names) <= MOST else [*names[: MOST - 1], names[-1]]
-
-
-def quality_over_time(results: Results, lines: Sequence[Line]) -> str:
-    """Plot the mean gap to the best known against the measured wall time, with one point per time limit."""
-    highest = 0.0
-    with _chart("time") as (axes, out):
-        for name, style in zip(shown(lines), _styles(), strict=False):
-            points = []
-            for limit in sorted({row.limit for row in results.rows if row.method == name}):
-                rows = [row for row in results.rows if row.method == name and row.limit == limit]
-                points.append((np.mean([row.wall for row in rows]), _mean_gap(results, rows)))
-            axes.plot(*zip(*points, strict=True), label=name, clip_on=False, **style)
-            highest = np.nanmax([highest, *(gap for _, gap in points)])
-        axes.set_xscale("log")
-        _symlog(axes, "y", highest)
-        axes.set_xlabel("seconds an instance (measured)")
-        axes.set_ylabel(_gap_label(results))
-        _legend(axes)
-    return out[0]
-
-
-def profiles(results: Results, lines: Sequence[Line]) -> str:
-    """Plot the share of instances on which a method's gap is at most x."""
-    final = results.final()
-    of = {name: gap_unit(results)[0] * gaps(final, name).mean(axis=1) for name in shown(lines)}
-    top = max(1e-3, float(np.nanmax([np.nanquantile(values, 0.95) for values in of.values()])))
-    at = np.linspace(0.0, top, 200)
-    with _chart("profile") as (axes, out):
-        for (name, values), style in zip(of.items(), _styles(), strict=False):
-            axes.plot(at, profile(values, at), label=name, color=style["color"], linewidth=1.6)
-        axes.set_xlabel(f"{_gap_label(results)}, at most")
-        axes.set_ylabel("share of instances")
-        axes.set_ylim(-0.03, 1.03)
-        _legend(axes)
-    return out[0]
-
-
-def by_instance_chart(results: Results, lines: Sequence[Line]) -> str:
-    """Plot the gap of every method on every instance."""
-    final, highest = results.final(), 0.0
-    with _chart("instances") as (axes, out):
-        for (i, name), style in zip(enumerate(shown(lines)), _styles(), strict=False):
-            values = gap_unit(results)[0] * gaps(final, name).mean(axis=1)
-            spread = np.linspace(-0.3, 0.3, len(values)) if len(values) > 1 else np.zeros(1)
-            axes.plot(values, i + spread, clip_on=False, **{**style, "linewidth": 0})
-            highest = np.nanmax([highest, *values])
-        axes.set_yticks(range(len(shown(lines))), shown(lines))
-        axes.set_ylim(len(shown(lines)) - 0.5, -0.5)
-        _symlog(axes, "x", highest)
-        axes.set_xlabel(f"{_gap_label(results)}; a mark an instance")
-    return out[0]
+FIGURE_INCHES = (7.2, 3.6)
+LINE_WIDTH = 1.6
+MAX_METHODS = len(COLOURS)
+LINEAR_GAP_RANGE = 1.0  # axes of gaps are logarithmic, but linear below this, where the best methods lie
+PROFILE_QUANTILE = 0.95  # a performance profile leaves out the gaps above this quantile
 
 
 @dataclass(frozen=True)
-class Curve:
-    """Learning curve of one config: the validation objective at n evaluations, for each of S seeds."""
+class LearningCurve:
+    """The validation objective of one config at n points of its training, for each of S seeds."""
 
     name: str
-    steps: Array  # [n] of training, as the agent counts them
-    minutes: Array  # [n] of training, mean over the seeds
+    steps: Array  # [n]  as the agent counts them
+    minutes: Array  # [n]  the mean over the seeds
     values: Array  # [n, S]
-    marks: Mapping[str, float] = field(default_factory=dict)  # reference line -> objective
-    judged_on: str = ""  # the validation instances; curves judged on the same ones share a chart
+    baselines: Mapping[str, float] = field(default_factory=dict)  # name -> objective on the same instances
+    validation_set: str = ""  # curves with the same description share a chart
 
 
-def learning_curves(title: str, curves: Sequence[Curve], unit: Literal["steps", "minutes"]) -> str:
-    """Plot validation objectives against steps or minutes of training, with reference lines.
+def methods_to_plot(summaries: Sequence[MethodSummary]) -> list[str]:
+    """Return the best valid methods, and the worst one for scale. The summaries are sorted best first."""
+    valid = [summary for summary in summaries if summary.valid]
+    methods = [summary.method for summary in valid or summaries]
+    if len(methods) <= MAX_METHODS:
+        return methods
+    return [*methods[: MAX_METHODS - 1], methods[-1]]
 
-    Of several seeds, the mean and its 95 % interval (Student's t) are shown.
+
+def plot_gap_over_time(results: Results, methods: Sequence[str]) -> str:
+    """Plot each method's mean gap against its measured wall time, with one point per time limit."""
+    with _chart("time") as (figure, axes):
+        max_gap = 0.0
+        for method, style in zip(methods, _styles(), strict=False):
+            seconds, mean_gaps = _time_and_gap_by_limit(results, method)
+            axes.plot(seconds, mean_gaps, label=method, clip_on=False, **style)
+            max_gap = np.nanmax([max_gap, *mean_gaps])
+
+        axes.set_xscale("log")
+        axes.set_xlabel("measured seconds per instance")
+        axes.set_yscale("symlog", linthresh=LINEAR_GAP_RANGE)
+        axes.set_ylim(_gap_limits(max_gap))
+        axes.set_ylabel(_gap_label(results))
+        _add_legend(axes)
+        return _to_svg(figure)
+
+
+def plot_gaps_by_instance(results: Results, methods: Sequence[str]) -> str:
+    """Plot the gap of every method on every instance."""
+    n_instances = len(results.labels)
+    offsets = np.linspace(-0.3, 0.3, n_instances) if n_instances > 1 else np.zeros(1)  # separates equal gaps
+
+    with _chart("instances") as (figure, axes):
+        max_gap = 0.0
+        for position, (method, style) in enumerate(zip(methods, _styles(), strict=False)):
+            instance_gaps = _instance_gaps(results, method)
+            axes.plot(instance_gaps, position + offsets, clip_on=False, linestyle="none", **style)
+            max_gap = np.nanmax([max_gap, *instance_gaps])
+
+        axes.set_xscale("symlog", linthresh=LINEAR_GAP_RANGE)
+        axes.set_xlim(_gap_limits(max_gap))
+        axes.set_xlabel(_gap_label(results))
+        axes.set_yticks(range(len(methods)), methods)
+        axes.set_ylim(len(methods) - 0.5, -0.5)  # the best at the top
+        return _to_svg(figure)
+
+
+def plot_performance_profiles(results: Results, methods: Sequence[str]) -> str:
+    """Plot the share of instances on which each method's gap is at most x."""
+    gaps_by_method = {method: _instance_gaps(results, method) for method in methods}
+    quantiles = [np.nanquantile(instance_gaps, PROFILE_QUANTILE) for instance_gaps in gaps_by_method.values()]
+    max_threshold = max(1e-3, float(np.nanmax(quantiles)))
+    thresholds = np.linspace(0.0, max_threshold, 200)
+
+    with _chart("profile") as (figure, axes):
+        for method, colour in zip(methods, COLOURS, strict=False):
+            shares = performance_profile(gaps_by_method[method], thresholds)
+            axes.plot(thresholds, shares, label=method, color=colour, linewidth=LINE_WIDTH)
+
+        axes.set_xlabel(_gap_label(results))
+        axes.set_ylabel("share of instances within this gap")
+        axes.set_ylim(-0.03, 1.03)
+        _add_legend(axes)
+        return _to_svg(figure)
+
+
+def plot_learning_curves(curves: Sequence[LearningCurve], unit: Literal["steps", "minutes"]) -> str:
+    """Plot curves of the same validation set against the steps or minutes of training, with their baselines.
+
+    A curve of several seeds shows their mean, and its 95 % interval (Student's t) as a band.
     """
-    marks = {name: value for curve in curves for name, value in curve.marks.items()}
-    with _chart(f"learning {title} {unit}") as (axes, out):
+    baselines = {name: objective for curve in curves for name, objective in curve.baselines.items()}
+
+    with _chart(f"learning {curves[0].validation_set} {unit}") as (figure, axes):
         for curve, style in zip(curves, _styles(), strict=False):
             progress = curve.steps if unit == "steps" else curve.minutes
-            mean = curve.values.mean(axis=1)
-            axes.plot(progress, mean, label=curve.name, clip_on=False, **style)
-            spread = np.array([margin(values) for values in curve.values])
-            if spread.any():
-                axes.fill_between(progress, mean - spread, mean + spread, color=style["color"], alpha=0.2, lw=0)
-        for (baseline, value), dash in zip(marks.items(), itertools.cycle(DASHES), strict=False):
-            axes.axhline(value, color=INK, linestyle=dash, linewidth=1, label=baseline)
+            means = curve.values.mean(axis=1)
+            axes.plot(progress, means, label=curve.name, clip_on=False, **style)
+
+            margins = np.array([margin_of_error(values) for values in curve.values])
+            if margins.any():
+                axes.fill_between(progress, means - margins, means + margins, color=style["color"], alpha=0.2, lw=0)
+
+        for (name, objective), dashes in zip(baselines.items(), itertools.cycle(BASELINE_DASHES), strict=False):
+            axes.axhline(objective, color=TEXT_COLOUR, linestyle=dashes, linewidth=1, label=name)
+
         axes.set_xlabel(f"{unit} of training")
         axes.xaxis.set_major_formatter("{x:,.10g}")
         axes.locator_params(axis="x", nbins=5)
         axes.set_ylabel("validation objective, lower is better")
-        _legend(axes)
-    return out[0]
+        _add_legend(axes)
+        return _to_svg(figure)
 
 
-def _mean_gap(results: Results, rows: Sequence[Any]) -> float:
-    from allocenv.evaluation.summary import best_known
+def _instance_gaps(results: Results, method: str) -> Array:
+    """Return a method's gap on each instance at its longest time limit, in the unit of the axes, [instances]."""
+    instance_gaps: Array = gap_unit(results).factor * gaps(results.final(), method).mean(axis=1)
+    return instance_gaps
 
-    best = dict(zip(results.labels, best_known(results), strict=True))
-    scale = abs(float(np.nanmean(list(best.values())))) or 1.0
-    return gap_unit(results)[0] * float(np.mean([row.objective - best[row.instance] for row in rows])) / scale
+
+def _time_and_gap_by_limit(results: Results, method: str) -> tuple[list[float], list[float]]:
+    """Return a method's mean wall time and its mean gap, in the unit of the axes, for each of its time limits."""
+    best_by_instance = dict(zip(results.labels, best_known(results), strict=True))
+    scale = abs(float(np.nanmean(best_known(results)))) or 1.0
+    factor = gap_unit(results).factor
+    method_rows = [row for row in results.rows if row.method == method]
+
+    seconds = []
+    mean_gaps = []
+    for limit in sorted({row.limit for row in method_rows}):
+        rows = [row for row in method_rows if row.limit == limit]
+        mean_difference = float(np.mean([row.objective - best_by_instance[row.instance] for row in rows]))
+        seconds.append(float(np.mean([row.wall for row in rows])))
+        mean_gaps.append(factor * mean_difference / scale)
+    return seconds, mean_gaps
 
 
 def _gap_label(results: Results) -> str:
-    return f"gap to the best known{gap_unit(results)[2].replace(' ', ', ')}"
+    return "gap to the best known (%)" if gap_unit(results) == PERCENT else "gap to the best known"
+
+
+def _gap_limits(max_gap: float) -> tuple[float, float]:
+    """Return the limits of an axis of gaps, with room for the markers at both ends."""
+    return -0.15, 1.5 * max(LINEAR_GAP_RANGE, max_gap)
 
 
 def _styles() -> Iterator[dict[str, Any]]:
-    for colour, marker in zip(itertools.cycle(COLOURS), itertools.cycle(MARKERS), strict=False):
-        yield {"color": colour, "marker": marker, "markersize": 4, "linewidth": 1.6}
+    """Yield the arguments of `plot` for one line after another."""
+    for colour, marker in itertools.cycle(zip(COLOURS, MARKERS, strict=True)):
+        yield {"color": colour, "marker": marker, "markersize": 4, "linewidth": LINE_WIDTH}
 
 
-def _symlog(axes: Any, which: str, highest: float) -> None:
-    """Set a log scale that is linear below one percent, where the best methods lie; leave room for markers."""
-    getattr(axes, f"set_{which}scale")("symlog", linthresh=1.0)
-    getattr(axes, f"set_{which}lim")(-0.15, 1.5 * max(1.0, highest))
-
-
-def _legend(axes: Any) -> None:
+def _add_legend(axes: "Axes") -> None:
     axes.legend(frameon=False, fontsize=8, loc="center left", bbox_to_anchor=(1.0, 0.5))
 
 
 @contextmanager
-def _chart(salt: str) -> Iterator[tuple[Any, list[str]]]:
-    """Provide axes to draw on, and a list that receives the SVG afterwards."""
-    import matplotlib as mpl
+def _chart(name: str) -> Iterator[tuple["Figure", "Axes"]]:
+    """Provide an empty chart in the report's style. The name makes the ids within its SVG reproducible."""
+    import matplotlib
     from matplotlib.figure import Figure
 
-    ink: dict[Any, Any] = dict.fromkeys(
-        ("text.color", "axes.labelcolor", "axes.edgecolor", "xtick.color", "ytick.color"), INK
-    )
-    with mpl.rc_context({"svg.fonttype": "none", "svg.hashsalt": salt, "font.size": 9, **ink}):
-        figure = Figure(figsize=SIZE, layout="constrained")
+    settings: dict[Any, Any] = {
+        "svg.fonttype": "none",
+        "svg.hashsalt": name,
+        "font.size": 9,
+        "text.color": TEXT_COLOUR,
+        "axes.labelcolor": TEXT_COLOUR,
+        "axes.edgecolor": TEXT_COLOUR,
+        "xtick.color": TEXT_COLOUR,
+        "ytick.color": TEXT_COLOUR,
+    }
+    with matplotlib.rc_context(settings):
+        figure = Figure(figsize=FIGURE_INCHES, layout="constrained")
         axes = figure.subplots()
         axes.spines[["top", "right"]].set_visible(False)
-        axes.grid(color=INK, alpha=0.12)
-        out: list[str] = []
-        yield axes, out
-        text = StringIO()
-        figure.savefig(
-            text, format="svg", transparent=True, metadata={"Date": None}, bbox_inches="tight", pad_inches=0.15
-        )
-        out.append(_inline(text.getvalue()))
+        axes.grid(color=TEXT_COLOUR, alpha=0.12)
+        yield figure, axes
 
 
-def _inline(svg: str) -> str:
-    """Return an SVG file to embed in a page: no prolog, sized by the page, hidden from screen readers (see caption)."""
-    body = svg[svg.index("<svg") :]
-    body = re.sub(r"<metadata>.*?</metadata>", "", body, flags=re.S)
-    body = re.sub(r'(<svg[^>]*?) width="[^"]*"', r"\1", body, count=1)
-    body = re.sub(r'(<svg[^>]*?) height="[^"]*"', r"\1", body, count=1)
-    body = body.replace("<svg", '<svg aria-hidden="true" focusable="false"', 1)
-    return body.replace(INK, "currentColor")
+def _to_svg(figure: "Figure") -> str:
+    """Return a figure as an `<svg>` element to embed in a page."""
+    buffer = StringIO()
+    figure.savefig(
+        buffer, format="svg", transparent=True, metadata={"Date": None}, bbox_inches="tight", pad_inches=0.15
+    )
+    document = buffer.getvalue()
+
+    svg = document[document.index("<svg") :]
+    svg = re.sub(r"<metadata>.*?</metadata>", "", svg, flags=re.DOTALL)
+
+    # The page sets the size.
+    svg = re.sub(r'(<svg[^>]*?) width="[^"]*"', r"\1", svg, count=1)
+    svg = re.sub(r'(<svg[^>]*?) height="[^"]*"', r"\1", svg, count=1)
+
+    # Screen readers get the caption instead, and the numbers from the tables.
+    svg = svg.replace("<svg", '<svg aria-hidden="true" focusable="false"', 1)
+    return svg.replace(TEXT_COLOUR, "currentColor")

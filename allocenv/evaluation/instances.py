@@ -1,67 +1,93 @@
-"""The instances of an evaluation: a named set, or fresh ones drawn as in training."""
+"""The instances of an evaluation: a named set, or new ones that are sampled as in training."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import fields, replace
 from typing import Any
 
 import numpy as np
 
 from allocenv.core import Instance, Problem
-from allocenv.problems.registry import spec_of
+from allocenv.core.batch import Batch
 from allocenv.utils.hashing import fingerprint
 
-TEST = "test"  # drawn with the problem's parameters; no training has seen them or chosen a checkpoint by them
-PROBES = 3  # draws that show whether a parameter has an effect
+#: The set that is sampled with the problem's parameters. No training has seen it, or chosen a checkpoint by it.
+TEST_SET = "test"
+
+N_PROBES = 3  # the number of instances that are sampled to see whether a parameter has an effect
 
 
-def instances_of(problem: Problem, name: str) -> Iterator[tuple[str, Instance]]:
-    """Yield the pairs (label, instance) of a set: one of the problem's own, or `test`.
+def instances_of(problem: Problem, set_name: str) -> Iterator[tuple[str, Instance]]:
+    """Yield the label and the instance of each member of a set: one of the problem's own, or `test`.
 
     Raises:
-        ValueError: an unknown name.
+        ValueError: there is no set of this name.
     """
-    if not is_test(name) or problem.instances_share_data:  # its draws would overlap with the training's
-        yield from problem.instance_set(name)
+    # Where instances share data, sampled ones would overlap with those of the training.
+    if not is_test_set(set_name) or problem.instances_share_data:
+        yield from problem.instance_set(set_name)
         return
 
-    # A source of one snapshot draws it every time. Copies would pass for independent evidence.
-    drawn = set()
+    # A source with one snapshot gives the same instance every time. Its copies would pass for independent evidence.
+    fingerprints = set()
     for index, (_, instance) in enumerate(Problem.instance_set(problem, "default")):
-        if (key := fingerprint(instance)) not in drawn:
-            drawn.add(key)
-            yield f"{TEST}-{index}", instance
+        instance_fingerprint = fingerprint(instance)
+        if instance_fingerprint not in fingerprints:
+            fingerprints.add(instance_fingerprint)
+            yield f"{TEST_SET}-{index}", instance
 
 
-def is_test(name: str) -> bool:
+def is_test_set(set_name: str) -> bool:
     """Return whether the name is `test`, with or without a version."""
-    return name.partition("-v")[0] == TEST
+    return set_name.partition("-v")[0] == TEST_SET
 
 
-def version_of(problem: Problem) -> int:
-    """Return the version of the problem's instance sets."""
-    return spec_of(problem).instance_set_version
+def with_room_for(problem: Problem, instances: Sequence[Instance]) -> Problem:
+    """Return `problem.for_instances(instances)`, or the problem itself if that is merely larger than necessary.
+
+    Keeping the problem keeps its spaces, which a network of a fixed size needs.
+    """
+    resized = problem.for_instances(instances)
+    current = problem.sizes
+    needed = resized.sizes
+
+    has_room = needed.slots <= current.slots and needed.bins <= current.bins
+    has_same_features = needed._replace(slots=current.slots, bins=current.bins) == current
+    if needed == current or not has_room or not has_same_features:
+        return resized
+
+    try:
+        Batch(problem, len(instances)).load(instances)
+    except ValueError:  # an array that `sizes` does not describe is too small
+        return resized
+    return problem
 
 
-def check_params_used(problem: Problem, params: Mapping[str, Any], instances: str) -> None:
-    """Raise ValueError if one of the given parameters has no effect on these instances."""
-    dataclass: Any = problem
-    defaults = {field.name: field.default for field in fields(dataclass)}
-
+def validate_params_used(problem: Problem, params: Mapping[str, Any], set_name: str) -> None:
+    """Raise ValueError if one of the parameters that the user gave has no effect on this instance set."""
     for name, value in params.items():
-        if name not in problem.sampling_params or value == instances:
+        if name not in problem.sampling_params or value == set_name:
             continue
-        if not is_test(instances):
-            raise ValueError(
-                f"{name}={value} has no effect on the fixed instances `{instances}`. "
-                f"Leave it out, or use the instances `{TEST}`, which are drawn with it."
-            )
 
-        source = getattr(problem, "source", None)
-        if name == "source" or source == defaults.get("source") or value == defaults[name]:
-            continue
-        if _probe(problem) == _probe(replace(dataclass, **{name: defaults[name]})):
+        if not is_test_set(set_name):
+            raise ValueError(
+                f"{name}={value} has no effect on the fixed instances `{set_name}`. "
+                f"Leave it out, or use the instances `{TEST_SET}`, which are sampled with it."
+            )
+        if _is_ignored_by_source(problem, name, value):
+            source = getattr(problem, "source", None)
             raise ValueError(f"{name}={value} has no effect with source={source}. Leave it out.")
 
 
-def _probe(problem: Problem) -> str:
-    return fingerprint([problem.sample_instance(np.random.default_rng(seed)) for seed in range(PROBES)])
+def _is_ignored_by_source(problem: Any, name: str, value: object) -> bool:
+    """Return whether the problem, a dataclass, has a source whose instances do not depend on a changed parameter."""
+    defaults = {field.name: field.default for field in fields(problem)}
+    has_default_source = getattr(problem, "source", None) == defaults.get("source")
+    if name == "source" or has_default_source or value == defaults[name]:
+        return False
+
+    with_default = replace(problem, **{name: defaults[name]})
+    return _sample_fingerprint(problem) == _sample_fingerprint(with_default)
+
+
+def _sample_fingerprint(problem: Problem) -> str:
+    return fingerprint([problem.sample_instance(np.random.default_rng(seed)) for seed in range(N_PROBES)])

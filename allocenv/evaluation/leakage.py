@@ -1,97 +1,126 @@
 """Checks for leakage, in addition to the replay of every plan by the environment.
 
-A method not named `oracle_...` must not know the future: if the hidden part of an instance changes, it must act the
-same until it can observe the change. And a trained policy must not be evaluated on its training instances.
+A method whose name does not start with `oracle_` must not know the future: if the hidden part of an instance changes,
+it must act the same until it can observe the change. And a trained policy must not be evaluated on its training data.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
 
 import numpy as np
 
-from allocenv.core import Instance, IntArray, Observation, Problem
+from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
 from allocenv.core.solver import ORACLE
-from allocenv.evaluation.benchmark import Solve, with_room_for
+from allocenv.evaluation.benchmark import Solve
+from allocenv.evaluation.instances import with_room_for
 from allocenv.utils.hashing import fingerprint
 
+# The warnings, as tables show them.
 READS_THE_FUTURE = "READS THE FUTURE"
-DOES_NOT_REPEAT = "DOES NOT REPEAT"  # not deterministic, so leakage cannot be checked
+NOT_REPRODUCIBLE = "NOT REPRODUCIBLE"  # so leakage cannot be checked
 TRAINED_ON_THESE = "TRAINED ON THESE INSTANCES"
-LOOKED_AT = 2  # instances checked
-TRAINING_DRAWS = 256  # training instances that are drawn again
+
+N_CHECKED_INSTANCES = 2
+N_TRAINING_INSTANCES = 256  # that are sampled again, to compare them with those of the evaluation
 
 
-def reads_the_future(problem: Problem, instances: Sequence[Instance], method: Solve, seed: int = 0) -> bool:
-    """Return whether the method acts differently if only unobservable data changes.
+def leakage_warnings(
+    problem: Problem, instances: Sequence[Instance], methods: Mapping[str, Solve], seed: int = 0
+) -> dict[str, str]:
+    """Return the warning of each method that reads the future or cannot be checked. Oracles are exempt."""
+    has_hidden_future = problem.resample_future(instances[0], np.random.default_rng(seed)) is not None
+    if not has_hidden_future:
+        return {}
 
-    Replays the actions before the first difference between its two plans. If the observations were the same until then,
-    the method used hidden data.
+    warnings = {}
+    for name, solve in methods.items():
+        if name.startswith(ORACLE):
+            continue
+        if not is_reproducible(problem, instances[0], solve, seed):
+            warnings[name] = NOT_REPRODUCIBLE
+        elif reads_the_future(problem, instances, solve, seed):
+            warnings[name] = READS_THE_FUTURE
+    return warnings
+
+
+def is_reproducible(problem: Problem, instance: Instance, solve: Solve, seed: int = 0) -> bool:
+    """Return whether a method gives the same plan twice on the same instance with the same seed."""
+    first_plan = _plan(problem, instance, solve, [seed, 0])
+    second_plan = _plan(problem, instance, solve, [seed, 0])
+    return np.array_equal(first_plan, second_plan)
+
+
+def reads_the_future(problem: Problem, instances: Sequence[Instance], solve: Solve, seed: int = 0) -> bool:
+    """Return whether a method acts differently when only data that it cannot observe has changed.
+
+    The method plans an instance, and a variant with another future. If the plans part before anything observable
+    differs, it has used hidden data.
     """
-    for i, instance in enumerate(instances[:LOOKED_AT]):
-        other = problem.resample_future(instance, np.random.default_rng([seed, i]))
-        if other is None:
+    for index, instance in enumerate(instances[:N_CHECKED_INSTANCES]):
+        variant = problem.resample_future(instance, np.random.default_rng([seed, index]))
+        if variant is None:
             return False
-        plans = [_plan(problem, each, method, [seed, i]) for each in (instance, other)]
-        shortest = min(map(len, plans))
-        differ = np.flatnonzero((plans[0][:shortest] != plans[1][:shortest]).any(axis=1))
-        if len(differ) and _look_the_same(problem, instance, other, plans[0][: int(differ[0])]):
+
+        plan = _plan(problem, instance, solve, [seed, index])
+        variant_plan = _plan(problem, variant, solve, [seed, index])
+        n_steps = min(len(plan), len(variant_plan))
+        differing_steps = np.flatnonzero((plan[:n_steps] != variant_plan[:n_steps]).any(axis=1))
+        if len(differing_steps) == 0:
+            continue
+
+        shared_actions = plan[: differing_steps[0]]
+        if _are_indistinguishable(problem, instance, variant, shared_actions):
             return True
     return False
 
 
-def repeats(problem: Problem, instance: Instance, method: Solve, seed: int = 0) -> bool:
-    """Return whether the method repeats its plan on the same instance with the same seed."""
-    one, again = (_plan(problem, instance, method, [seed, 0]) for _ in range(2))
-    return np.array_equal(one, again)
+def trained_on(problem: Problem, training_problem: Problem, instances: Iterable[Instance], seed: int) -> bool:
+    """Return whether a training run with this seed starts episodes on any of the instances, or on part of their data.
+
+    Args:
+        problem: the problem of the evaluation.
+        training_problem: the problem with the parameters of the training.
+        instances: those of the evaluation.
+        seed: the seed of the training.
+    """
+    training_instances = [
+        training_problem.sample_instance(np.random.default_rng([seed, row])) for row in range(N_TRAINING_INSTANCES)
+    ]
+    if problem.instances_share_data:
+        return any(problem.overlap(instance, other) for instance in instances for other in training_instances)
+
+    training_fingerprints = {fingerprint(instance) for instance in training_instances}
+    return any(fingerprint(instance) in training_fingerprints for instance in instances)
 
 
-def _plan(problem: Problem, instance: Instance, method: Solve, seed: Sequence[int]) -> IntArray:
-    """Return the method's actions on the instance: [n, 2]."""
+def _plan(problem: Problem, instance: Instance, solve: Solve, seed: Sequence[int]) -> IntArray:
+    """Return a method's actions on an instance, [n, 2]."""
     with counted():
-        actions = method(with_room_for(problem, [instance]), instance, np.random.default_rng(seed)).actions
-    return np.asarray(actions, np.int32).reshape(-1, 2)
+        solution = solve(with_room_for(problem, [instance]), instance, np.random.default_rng(seed))
+    return np.asarray(solution.actions, np.int32).reshape(-1, 2)
 
 
-def _look_the_same(problem: Problem, one: Instance, other: Instance, actions: np.ndarray) -> bool:
-    """Return whether both instances give the same observations and rewards before, during and after the actions."""
-    batches = [Batch(problem.for_instances([each]), 1) for each in (one, other)]
-    for batch, each in zip(batches, (one, other), strict=True):
-        batch.load([each])
-    if not _equal(*(batch.observe() for batch in batches)):
+def _are_indistinguishable(problem: Problem, instance: Instance, variant: Instance, actions: IntArray) -> bool:
+    """Return whether two instances give the same observations and rewards at the start and after each action."""
+    batch = _start_episode(problem, instance)
+    variant_batch = _start_episode(problem, variant)
+    if not _have_same_observation(batch, variant_batch):
         return False
+
     for action in actions:
-        outcomes = [batch.step(action[None]) for batch in batches]
-        if outcomes[0].rewards[0] != outcomes[1].rewards[0] or not _equal(*(batch.observe() for batch in batches)):
+        reward = batch.step(action[None]).rewards[0]
+        variant_reward = variant_batch.step(action[None]).rewards[0]
+        if reward != variant_reward or not _have_same_observation(batch, variant_batch):
             return False
     return True
 
 
-def _equal(one: Observation, other: Observation) -> bool:
-    return all(a.shape == b.shape and np.array_equal(a, b) for a, b in zip(one, other, strict=True))
+def _start_episode(problem: Problem, instance: Instance) -> Batch:
+    batch = Batch(problem.for_instances([instance]), 1)
+    batch.load([instance])
+    return batch
 
 
-def trained_on(problem: Problem, training: Problem, instances: Iterable[Instance], seed: int) -> bool:
-    """Return whether training with this seed starts episodes on evaluation instances or on parts of their data."""
-    drawn = [training.sample_instance(np.random.default_rng([seed, row])) for row in range(TRAINING_DRAWS)]
-    if problem.instances_share_data:
-        return any(problem.overlap(one, other) for one in instances for other in drawn)
-    known = {fingerprint(each) for each in drawn}
-    return any(fingerprint(each) in known for each in instances)
-
-
-def warnings_of(
-    problem: Problem, instances: Sequence[Instance], methods: Mapping[str, Solve], seed: int = 0
-) -> dict[str, str]:
-    """Return method -> why its figures do not count; oracles, which may know the future, are not checked."""
-    if problem.resample_future(instances[0], np.random.default_rng(seed)) is None:
-        return {}
-
-    found = {}
-    for name, each in methods.items():
-        if not name.startswith(ORACLE):
-            if not repeats(problem, instances[0], each, seed):
-                found[name] = DOES_NOT_REPEAT
-            elif reads_the_future(problem, instances, each, seed):
-                found[name] = READS_THE_FUTURE
-    return found
+def _have_same_observation(first: Batch, second: Batch) -> bool:
+    return all(map(np.array_equal, first.observe(), second.observe()))

@@ -1,142 +1,158 @@
-"""TODO."""
+"""Worker pools that run tasks in chunks, and return the results as they finish.
+
+A task is a string and its result is a JSON value, so that both can be stored in a `ResultCache`. A pool runs in this
+process, in its forks, or on a Ray cluster (`agents/engines/cluster.py`). The results depend neither on the pool nor on
+the chunks.
+"""
 
 import multiprocessing
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import contextmanager
-from typing import Any, Protocol, TypeAlias
+from typing import Any, NamedTuple, Protocol, TypeAlias
 
 Task: TypeAlias = str
-Work: TypeAlias = Callable[[Task], Any]  # Any: a JSON value
-Ticket: TypeAlias = Any  # identifies a submitted chunk; hashable
-Done: TypeAlias = tuple[float, list[Any]]  # seconds that a chunk took, and the result of each of its tasks
+TaskResult: TypeAlias = Any  # a JSON value
+Work: TypeAlias = Callable[[Task], TaskResult]
 
-CHUNK_SECONDS = 1.0  # of work: far more than the overhead of a chunk, but little to lose
-CHUNKS_A_SECOND = 200  # at most, over all workers: one process can easily submit and store this many
-CHUNKS_LEFT = 4  # minimum for each worker among the remaining tasks, so that all workers finish at about the same time
-AHEAD = 2  # chunks in flight per worker, so that the next is ready when one ends
+TARGET_CHUNK_SECONDS = 1.0  # far more than the overhead of a chunk, but little to lose if the run is killed
+MAX_CHUNKS_PER_SECOND = 200  # over all workers; one process can easily submit and store this many
+MIN_CHUNKS_PER_WORKER = 4  # among the remaining tasks, so that all workers finish at about the same time
+SUBMITTED_CHUNKS_PER_WORKER = 2  # so that a worker's next chunk is ready when it finishes one
+
+
+class ChunkResult(NamedTuple):
+    """The results of a chunk's tasks, and how long they took together."""
+
+    seconds: float
+    results: list[TaskResult]
 
 
 class Job(Protocol):
-    """Picklable description of work, with everything that another machine needs."""
+    """A picklable description of work, with everything that another machine needs."""
 
     def prepare(self) -> Work:
-        """Load and compile what the tasks need, once per process, and return the function that runs them."""
+        """Load and compile what the tasks need, and return the function that runs them. Called once per process."""
 
 
 class Pool(Protocol):
-    """Workers for one job."""
+    """The workers of one job."""
 
     @property
-    def workers(self) -> int:
-        """Number of chunks that run in parallel; it may change."""
+    def n_workers(self) -> int:
+        """The number of chunks that run in parallel. On a cluster, it may change."""
 
-    def submit(self, tasks: Sequence[Task]) -> Ticket:
-        """Submit these tasks as one chunk, to run in order."""
-
-    def ended(self, tickets: Sequence[Ticket]) -> Sequence[Ticket]:
-        """Return the tickets of finished chunks; wait until there is one."""
-
-    def result(self, ticket: Ticket) -> Done:
-        """Return the results of a chunk, or raise the exception of its tasks."""
+    def submit(self, tasks: Sequence[Task]) -> Future[ChunkResult]:
+        """Have one worker run these tasks in order."""
 
 
-def do_chunk(work: Work, tasks: Sequence[Task]) -> Done:
-    """Run the tasks in order."""
-    began = time.perf_counter()
-    found = [work(task) for task in tasks]
-    return time.perf_counter() - began, found
+def run_chunk(work: Work, tasks: Sequence[Task]) -> ChunkResult:
+    """Run the tasks in order, in this process."""
+    start_time = time.perf_counter()
+    results = [work(task) for task in tasks]
+    return ChunkResult(time.perf_counter() - start_time, results)
 
 
-def finished(pool: Pool, tasks: Sequence[Task]) -> Iterator[dict[Task, Any]]:
-    """Yield the results of all tasks as they finish, in no particular order; one dictionary may cover several chunks.
+def run_tasks(pool: Pool, tasks: Sequence[Task]) -> Iterator[dict[Task, TaskResult]]:
+    """Run all tasks, and yield the results of one or more chunks whenever these finish, in no particular order.
 
     Raises:
-        ValueError: a worker died and was not replaced; or whatever the work raises.
+        ValueError: a worker died and was not replaced. Errors of the tasks themselves are passed on.
     """
-    left, done, spent = list(reversed(tasks)), 0, 0.0
-    under_way: dict[Ticket, list[Task]] = {}
-    while left or under_way:
-        workers = pool.workers
-        while left and len(under_way) < AHEAD * workers:
-            size = _chunk_size(len(left), workers, spent / done if done else CHUNK_SECONDS)
-            chunk = [left.pop() for _ in range(size)]
-            under_way[pool.submit(chunk)] = chunk
-        results: dict[Task, Any] = {}
-        for ticket in pool.ended(list(under_way)):
-            chunk = under_way.pop(ticket)
-            seconds, found = pool.result(ticket)
-            done, spent = done + len(chunk), spent + seconds
-            results.update(zip(chunk, found, strict=True))
+    waiting = deque(tasks)
+    submitted: dict[Future[ChunkResult], list[Task]] = {}
+    n_finished = 0
+    total_seconds = 0.0
+
+    while waiting or submitted:
+        n_workers = pool.n_workers
+        seconds_per_task = total_seconds / n_finished if n_finished else TARGET_CHUNK_SECONDS
+
+        while waiting and len(submitted) < SUBMITTED_CHUNKS_PER_WORKER * n_workers:
+            chunk = [waiting.popleft() for _ in range(_chunk_size(len(waiting), n_workers, seconds_per_task))]
+            future = pool.submit(chunk)
+            submitted[future] = chunk
+            if future.done():  # the chunk ran in this process; let the caller store it before the next one runs
+                break
+
+        results: dict[Task, TaskResult] = {}
+        for future in wait(submitted, return_when=FIRST_COMPLETED).done:
+            chunk = submitted.pop(future)
+            seconds, chunk_results = future.result()
+            results.update(zip(chunk, chunk_results, strict=True))
+            n_finished += len(chunk)
+            total_seconds += seconds
         yield results
 
 
-def _chunk_size(left: int, workers: int, seconds: float) -> int:
-    """Return the size of the next chunk, given the seconds per task."""
-    most = max(1, left // (CHUNKS_LEFT * workers))
-    wanted = max(CHUNK_SECONDS, workers / CHUNKS_A_SECOND)
-    return min(most, max(1, int(wanted / max(seconds, 1e-9))))
+def _chunk_size(n_waiting: int, n_workers: int, seconds_per_task: float) -> int:
+    """Return the number of tasks for the next chunk."""
+    target_seconds = max(TARGET_CHUNK_SECONDS, n_workers / MAX_CHUNKS_PER_SECOND)
+    target_size = int(target_seconds / max(seconds_per_task, 1e-9))
+    max_size = n_waiting // (MIN_CHUNKS_PER_WORKER * n_workers)
+    return max(1, min(target_size, max_size))
 
 
 @contextmanager
 def local_pool(work: Work, processes: int = 1) -> Iterator[Pool]:
-    """Provide this process, or forks of it, as a pool. Forks inherit what is loaded here, so nothing has to be sent.
+    """Open a pool of this process, or of its forks. Forks inherit `work`, which therefore need not be picklable.
 
     Raises:
-        ValueError: more than one process where processes cannot be forked.
+        ValueError: several processes on a system that cannot fork, or one of them died.
     """
     if processes == 1:
-        yield _Here(work)
+        yield _InProcessPool(work)
         return
+
     if "fork" not in multiprocessing.get_all_start_methods():
         raise ValueError(f"--processes: expected 1 on this system, which cannot fork; got {processes}.")
-    global _work
-    _work = work
-    executor = ProcessPoolExecutor(processes, multiprocessing.get_context("fork"))
+
+    pool = _ForkPool(work, processes)
     try:
-        yield _Forks(executor, processes)
+        yield pool
     except BrokenProcessPool:
         raise ValueError("A process of this evaluation died (out of memory?). Start it again.") from None
     finally:
-        executor.shutdown(cancel_futures=True)
+        pool.executor.shutdown(cancel_futures=True)
 
 
-class _Here:
-    """Pool of this process alone, which runs a chunk when its result is requested."""
+class _InProcessPool:
+    """A pool that runs each chunk in the caller's thread, where Ctrl-C and debuggers work."""
 
-    workers = 1
+    n_workers = 1
 
     def __init__(self, work: Work) -> None:
-        self._work = work
+        self.work = work
 
-    def submit(self, tasks: Sequence[Task]) -> tuple[Task, ...]:
-        return tuple(tasks)
-
-    def ended(self, tickets: Sequence[tuple[Task, ...]]) -> Sequence[tuple[Task, ...]]:
-        return tickets[:1]
-
-    def result(self, ticket: tuple[Task, ...]) -> Done:
-        return do_chunk(self._work, ticket)
+    def submit(self, tasks: Sequence[Task]) -> Future[ChunkResult]:
+        future: Future[ChunkResult] = Future()
+        future.set_result(run_chunk(self.work, tasks))
+        return future
 
 
-class _Forks:
-    def __init__(self, executor: ProcessPoolExecutor, processes: int) -> None:
-        self._executor, self.workers = executor, processes
+class _ForkPool:
+    """A pool of forks of this process."""
 
-    def submit(self, tasks: Sequence[Task]) -> Future[Done]:
-        return self._executor.submit(_forked, list(tasks))
+    def __init__(self, work: Work, n_workers: int) -> None:
+        self.n_workers = n_workers
+        self.executor = ProcessPoolExecutor(
+            n_workers, multiprocessing.get_context("fork"), initializer=_set_worker_work, initargs=(work,)
+        )
 
-    def ended(self, tickets: Sequence[Future[Done]]) -> Sequence[Future[Done]]:
-        return list(wait(tickets, return_when=FIRST_COMPLETED).done)
-
-    def result(self, ticket: Future[Done]) -> Done:
-        return ticket.result()
-
-
-_work: Work
+    def submit(self, tasks: Sequence[Task]) -> Future[ChunkResult]:
+        return self.executor.submit(_run_in_worker, list(tasks))
 
 
-def _forked(tasks: Sequence[Task]) -> Done:
-    return do_chunk(_work, tasks)
+_worker_work: Work  # set only in the processes of a `_ForkPool`
+
+
+def _set_worker_work(work: Work) -> None:
+    global _worker_work
+    _worker_work = work
+
+
+def _run_in_worker(tasks: Sequence[Task]) -> ChunkResult:
+    return run_chunk(_worker_work, tasks)

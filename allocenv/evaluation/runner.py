@@ -1,32 +1,63 @@
-"""Evaluation of solvers and policies: paired on the same data, with intervals.
-
-Here a problem's own `Comparison` is run, such as that of storage policies on a trace; `benchmark` compares solvers and
-policies on the instances of any problem. Both report their results by `output`.
-
-Both run in worker pools, which do tasks in chunks, return results as they finish, and store them to resume a killed
-run. A task is a string and its result a JSON value, so that both can be stored in a file (`ResultCache`). A `Pool`
-runs the tasks in this process, in its forks or on a cluster (`allocenv/agents/engines`). Results depend neither on the
-pool nor on the chunks.
-"""
+"""Running tasks whose results are rows of a table, and in particular a problem's own `Comparison`."""
 
 import itertools
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from typing import Any, TypeAlias
 
 from allocenv.core.comparison import Comparison
 from allocenv.core.results import Results, Row
-from allocenv.evaluation import tables as output
-from allocenv.evaluation.cache import SHARDS, ResultCache, run_resumable
+from allocenv.evaluation.cache import SHARDS_FOLDER, ResultCache, run_resumable
 from allocenv.evaluation.pool import Pool, Task, local_pool
+from allocenv.evaluation.saving import PictureFile, save_results
+from allocenv.evaluation.tables import print_table
 from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.io import validate_folder
 from allocenv.utils.profiling import Usage
 from allocenv.utils.provenance import code_fingerprint, provenance
 
-Show = Callable[[str, float], None]  # receives a text and the share done
+ShowProgress: TypeAlias = Callable[[str, float], None]  # receives a description and the share that is done
+RowListener: TypeAlias = Callable[[Row], None]
+
+
+def no_progress(description: str, share: float) -> None:
+    """Show nothing."""
+
+
+def progress_listener(show_progress: ShowProgress, n_rows: int) -> RowListener:
+    """Return a listener that shows each row as it arrives, with the share of the `n_rows` rows that is done."""
+    counter = itertools.count(1)
+
+    def show_row(row: Row) -> None:
+        show_progress(f"{row.instance}: {row.method} {row.objective:.4f} in {row.wall:.2f} s", next(counter) / n_rows)
+
+    return show_row
+
+
+def collect_rows(
+    pool: Pool, tasks: Sequence[Task], listener: RowListener | None = None, cache: ResultCache | None = None
+) -> list[Row]:
+    """Run tasks that each return a list of `Row.to_dict()`, and return all rows in the order of the tasks.
+
+    Args:
+        pool: runs the tasks.
+        tasks: their names.
+        listener: called with each row as it arrives.
+        cache: holds the results of finished tasks, which are not run again.
+    """
+    rows_by_task: dict[Task, list[Row]] = {}
+    for results in run_resumable(pool, tasks, cache):
+        for task, records in results.items():
+            rows_by_task[task] = [Row(**record) for record in records]
+            if listener is not None:
+                for row in rows_by_task[task]:
+                    listener(row)
+
+    return [row for task in tasks for row in rows_by_task[task]]
 
 
 def compare(
@@ -34,79 +65,97 @@ def compare(
     seed: int = 0,
     seeds: int = 1,
     processes: int = 1,
-    show: Show = lambda text, share: None,
+    show_progress: ShowProgress = no_progress,
     cache: ResultCache | None = None,
 ) -> Results:
-    """Run every method with `seeds` seeds from `seed` on. Only times depend on the number of processes."""
-    names, results = list(comparison.results.kinds), comparison.results
-    (instance,) = results.fingerprints  # the data, which all methods share
-    jobs = [f"{one}/{name}" for name in names for one in range(seed, seed + seeds)]
-    for name in names:
-        show(f"{name}: compiling", 0.0)
-        comparison.prepare(name)
+    """Run every method of a comparison, and return the results.
 
-    def work(job: Task) -> list[dict[str, object]]:
-        number, _, name = job.partition("/")
+    Args:
+        comparison: the methods and their data.
+        seed: the first seed.
+        seeds: how many consecutive seeds each method runs with.
+        processes: how many runs go on in parallel. Only the measured times depend on it.
+        show_progress: called during and after each run.
+        cache: holds the results of finished runs, which are not repeated.
+    """
+    methods = list(comparison.results.kinds)
+    for method in methods:
+        show_progress(f"{method}: compiling", 0.0)
+        comparison.prepare(method)
 
-        def progress(share: float) -> None:
-            if processes == 1:  # forks share no display
-                show(f"{name}, seed {number}", (jobs.index(job) + share) / len(jobs))
+    tasks = [f"{run_seed}/{method}" for method in methods for run_seed in range(seed, seed + seeds)]
 
-        progress(0.0)
-        with Usage() as used:
-            run = comparison.run(name, int(number), progress)
-        row = Row(
-            name, instance, math.nan, run.objective, -math.inf, run.decisions, True, used.wall, used.cpu, int(number),
-            peak_mb=used.peak_mb, metrics=run.metrics, curves=run.curves if int(number) == seed else {},
-        )  # fmt: skip
+    def run_task(task: Task) -> list[dict[str, Any]]:
+        seed_text, _, method = task.partition("/")
+        run_seed = int(seed_text)
+
+        def report_progress(share_of_run: float) -> None:
+            if processes == 1:  # forks cannot share the display
+                show_progress(f"{method}, seed {run_seed}", (tasks.index(task) + share_of_run) / len(tasks))
+
+        report_progress(0.0)
+        row = _run_method(comparison, method, run_seed, report_progress)
+        if run_seed != seed:
+            row = replace(row, curves={})  # charts show only the first seed
         return [row.to_dict()]
 
-    with local_pool(work, processes) as pool:
-        rows = run_jobs(pool, jobs, show_rows(show, len(jobs)), cache)
+    with local_pool(run_task, processes) as pool:
+        rows = collect_rows(pool, tasks, progress_listener(show_progress, len(tasks)), cache)
+
     return replace(
-        results,
+        comparison.results,
         rows=comparison.complete(rows),
         warnings=comparison.warn(rows),
-        provenance={**provenance(), "seed": seed, **results.provenance},
+        provenance={**provenance(), "seed": seed, **comparison.results.provenance},
     )
 
 
-def show_rows(show: Show, total: int) -> Callable[[Row], None]:
-    """Return a listener that shows each row as it comes, and the share of all rows that are done."""
-    done = itertools.count(1)
-    return lambda row: show(f"{row.instance}: {row.method} {row.objective:.4f} in {row.wall:.2f} s", next(done) / total)
-
-
-def run_jobs(
-    pool: Pool, jobs: Sequence[Task], listener: Callable[[Row], None] | None = None, cache: ResultCache | None = None
-) -> list[Row]:
-    """Return the rows of all jobs, in their order; `listener` is called with each row as it comes."""
-    rows: dict[Task, list[Row]] = {}
-    for results in run_resumable(pool, jobs, cache):
-        for job, values in results.items():
-            rows[job] = [Row(**value) for value in values]
-            if listener is not None:
-                for row in rows[job]:
-                    listener(row)
-    return [row for job in jobs for row in rows[job]]
-
-
 def run_comparison(comparison: Comparison, seed: int, seeds: int, processes: int, out: Path | None) -> Results:
-    """Run a problem's own comparison for `allocenv evaluate`, and report the results."""
-    console, cache = report_console(), None
+    """Run `compare` for the command line: show progress, write the results into `out`, and print their table."""
+    console = report_console()
+    cache = None
     if out is not None:
         validate_folder(out)
         key = fingerprint((comparison.results, seed, seeds, code_fingerprint()))
-        cache = ResultCache(out / SHARDS, key, lambda text: console.print(text, soft_wrap=True))
-    with progress_bar(console) as show:
-        results = compare(comparison, seed, seeds, processes, show, cache)
+        cache = ResultCache(out / SHARDS_FOLDER, key, partial(console.print, soft_wrap=True))
 
-    def draw(results: Results) -> dict[str, tuple[str, bytes]]:
-        from allocenv.utils.plotting import to_png
+    with progress_bar(console) as show_progress:
+        results = compare(comparison, seed, seeds, processes, show_progress, cache)
 
-        return {name: (caption, to_png(figure)) for name, (caption, figure) in comparison.draw(results).items()}
+    files = [] if out is None else save_results(results, partial(_draw_pictures, comparison), out)
+    print_table(results, console=console)
+    if files:
+        console.print(f"Written: {', '.join(map(str, files))}", soft_wrap=True)
 
-    output.report(results, draw, out)
     if cache is not None:
         cache.remove()
     return results
+
+
+def _run_method(comparison: Comparison, method: str, seed: int, report_progress: Callable[[float], None]) -> Row:
+    with Usage() as usage:
+        run = comparison.run(method, seed, report_progress)
+
+    (data_label,) = comparison.results.fingerprints  # all methods run on the same data, which counts as one instance
+    return Row(
+        method=method,
+        instance=data_label,
+        start=math.nan,
+        objective=run.objective,
+        bound=-math.inf,
+        decisions=run.decisions,
+        legal=True,
+        wall=usage.wall,
+        cpu=usage.cpu,
+        seed=seed,
+        peak_mb=usage.peak_mb,
+        metrics=run.metrics,
+        curves=run.curves,
+    )
+
+
+def _draw_pictures(comparison: Comparison, results: Results) -> list[PictureFile]:
+    from allocenv.utils.plotting import to_png  # imports matplotlib
+
+    pictures = comparison.draw(results)
+    return [PictureFile(name, caption, to_png(figure)) for name, (caption, figure) in pictures.items()]

@@ -1,19 +1,26 @@
-"""TODO."""
+"""Estimates with 95 % confidence intervals.
+
+The bootstrap resamples instances, each with all of its seeds. See Agarwal et al., "Deep reinforcement learning at the
+edge of the statistical precipice", NeurIPS 2021, sections 4.1 to 4.3.
+"""
 
 import math
+import warnings
 from collections.abc import Callable, Sequence
-from typing import NamedTuple
+from typing import Literal, NamedTuple, TypeAlias
 
 import numpy as np
-from scipy.special import ndtr, ndtri, stdtrit
 
 from allocenv.core import Array
 
-RESAMPLES = 5_000
+Values: TypeAlias = Sequence[float] | Array
+
+N_RESAMPLES = 5_000
+TIE_TOLERANCE = 1e-12  # a smaller difference is rounding noise
 
 
 class Interval(NamedTuple):
-    """Estimate with its 95 % interval."""
+    """An estimate with its 95 % confidence interval."""
 
     mean: float
     low: float
@@ -24,80 +31,93 @@ class Interval(NamedTuple):
 
     def widened(self, half_width: float) -> "Interval":
         """Return the interval with an independent uncertainty added in quadrature."""
+        if half_width == 0:
+            return self
+
         below = math.hypot(self.mean - self.low, half_width)
         above = math.hypot(self.high - self.mean, half_width)
-        return Interval(self.mean, self.mean - below, self.mean + above) if half_width else self
+        return Interval(self.mean, self.mean - below, self.mean + above)
 
 
-def mean_interval(values: Sequence[float] | Array, seed: int = 0) -> Interval:
-    """Return the mean of one value per instance, with a bias-corrected bootstrap interval over instances."""
-    return _interval(np.asarray(values, np.float64), _mean, seed, corrected=True)
+def mean_interval(values: Values, seed: int = 0) -> Interval:
+    """Return the mean of one value per instance, with its bias-corrected and accelerated (BCa) bootstrap interval."""
+    return _bootstrap(values, np.mean, "BCa", seed)
 
 
-def iqm_interval(values: Sequence[float] | Array, seed: int = 0) -> Interval:
-    """Return the mean of the middle half of the values, [n] or [n, S] for n instances with S seeds, with its interval.
+def iqm_interval(values: Values, seed: int = 0) -> Interval:
+    """Return the interquartile mean, which is robust against outliers, with its percentile bootstrap interval.
 
-    The bootstrap resamples instances, each with all its seeds. Unlike the mean, it is robust against single instances.
+    Args:
+        values: [instances] or [instances, seeds].
+        seed: the seed of the resampling.
     """
-    return _interval(np.asarray(values, np.float64), _iqm, seed, corrected=False)
+    return _bootstrap(values, _interquartile_mean, "percentile", seed)
 
 
-def improvement(ours: Sequence[float] | Array, theirs: Sequence[float] | Array, seed: int = 0) -> Interval:
-    """Return the probability that `ours` [n] is lower than `theirs` [n] on an instance; ties count half."""
-    ours, theirs = np.asarray(ours, np.float64), np.asarray(theirs, np.float64)
-    return _interval((ours < theirs - 1e-12) + 0.5 * (np.abs(ours - theirs) <= 1e-12), _mean, seed, corrected=False)
+def probability_of_improvement(objectives: Values, baseline: Values, seed: int = 0) -> Interval:
+    """Return the share of instances whose objective is lower than the baseline's. A tie counts half."""
+    objectives = np.asarray(objectives, np.float64)
+    baseline = np.asarray(baseline, np.float64)
+
+    wins = objectives < baseline - TIE_TOLERANCE
+    ties = np.abs(objectives - baseline) <= TIE_TOLERANCE
+    return _bootstrap(wins + 0.5 * ties, np.mean, "percentile", seed)
 
 
-def profile(gaps: Sequence[float] | Array, at: Sequence[float] | Array) -> Array:
-    """Return the share of instances whose gap is at most each of `at`: [len(at)] (Dolan and More, 2002)."""
-    share: Array = np.mean(np.asarray(gaps)[None] <= np.asarray(at)[:, None] + 1e-12, axis=1)
-    return share
+def performance_profile(gaps: Values, thresholds: Values) -> Array:
+    """Return, for each threshold, the share of instances whose gap is at most that (Dolan and Moré, 2002)."""
+    is_within = np.asarray(gaps)[None, :] <= np.asarray(thresholds)[:, None] + TIE_TOLERANCE
+    shares: Array = is_within.mean(axis=1)
+    return shares
 
 
-def margin(values: Sequence[float] | Array) -> float:
-    """Return half the width of the 95 % interval of the mean of a few seeds (Student's t); 0 for a single one."""
+def margin_of_error(values: Values) -> float:
+    """Return half the width of Student's t interval for the mean of a few seeds; 0 for a single value."""
+    from scipy.special import stdtrit
+
     n = len(values)
-    return float(stdtrit(n - 1, 0.975) * np.std(values, ddof=1) / np.sqrt(n)) if n > 1 else 0.0
+    if n < 2:
+        return 0.0
+    return float(stdtrit(n - 1, 0.975) * np.std(values, ddof=1) / np.sqrt(n))
 
 
-def _mean(values: Array) -> Array:
-    """Return the mean over the last axis."""
-    mean: Array = values.mean(axis=-1)
-    return mean
+def _interquartile_mean(values: Array, axis: int) -> Array:
+    """Return the mean without the lowest and the highest quarter of the values, rounded down."""
+    from scipy.stats import trim_mean
+
+    means: Array = trim_mean(values, 0.25, axis=axis)
+    return means
 
 
-def _iqm(values: Array) -> Array:
-    """Return the mean over the last axis, without the lowest and the highest quarter, rounded down."""
-    cut = values.shape[-1] // 4
-    mean: Array = np.sort(values, axis=-1)[..., cut : values.shape[-1] - cut].mean(axis=-1)
-    return mean
+def _bootstrap(
+    values: Values, statistic: Callable[..., Array], method: Literal["BCa", "percentile"], seed: int
+) -> Interval:
+    """Return `statistic(values, axis=...)` of all values, [instances] or [instances, seeds], with its interval."""
+    from scipy.stats import bootstrap  # takes half a second to import
 
+    sample = np.asarray(values, np.float64)
+    estimate = float(statistic(sample.reshape(-1), axis=-1))
+    if len(sample) < 2 or not np.isfinite(sample).all() or np.ptp(sample) == 0:
+        return Interval(estimate, estimate, estimate)
 
-def _interval(values: Array, statistic: Callable[[Array], Array], seed: int, corrected: bool) -> Interval:
-    """Return the statistic of all values, [n] or [n, S], with its interval over instances, the first axis."""
-    value = float(statistic(values.reshape(-1)))
-    n = len(values)
-    if n < 2 or np.ptp(values) == 0 or not np.isfinite(values).all():
-        return Interval(value, value, value)
-    drawn = np.random.default_rng(seed).integers(n, size=(RESAMPLES, n))
-    again = statistic(values[drawn].reshape(RESAMPLES, -1))
-    levels = np.array([0.025, 0.975])
-    if corrected:
-        levels = _corrected(levels, value, again, values, statistic)
-    low, high = np.quantile(again, levels)
-    return Interval(value, float(low), float(high))
+    # Each seed is one of SciPy's paired samples, so an instance is always resampled with all of its seeds.
+    samples_by_seed = tuple(sample.reshape(len(sample), -1).T)
 
+    def pooled_statistic(*samples: Array, axis: int) -> Array:
+        return statistic(np.concatenate(samples, axis=axis), axis=axis)
 
-def _corrected(levels: Array, value: float, again: Array, values: Array, statistic: Callable[[Array], Array]) -> Array:
-    """Return quantile levels of the bootstrap distribution, corrected for its bias and skew (BCa: Efron, 1987)."""
-    n = len(values)
-    bias = ndtri(np.mean((again < value) + 0.5 * (again == value)))
-    left_out = statistic(np.broadcast_to(values, (n, n))[~np.eye(n, dtype=np.bool_)].reshape(n, n - 1))
-    away = left_out.mean() - left_out
-    spread = (away**2).sum() ** 1.5
-    if spread == 0 or not np.isfinite(bias):
-        return levels  # values that differ by less than floating-point precision
-    skew = (away**3).sum() / (6 * spread)
-    shifted = bias + ndtri(levels)
-    found: Array = ndtr(bias + shifted / (1 - skew * shifted))
-    return found
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", RuntimeWarning)  # about a degenerate sample, which is handled below
+        low, high = bootstrap(
+            samples_by_seed,
+            pooled_statistic,
+            n_resamples=N_RESAMPLES,
+            paired=True,
+            method=method,
+            rng=np.random.default_rng(seed),
+        ).confidence_interval
+
+    # The correction is undefined for values that differ by hardly more than the floating-point precision.
+    if method == "BCa" and not np.isfinite([low, high]).all():
+        return _bootstrap(sample, statistic, "percentile", seed)
+    return Interval(estimate, float(low), float(high))

@@ -1,62 +1,149 @@
-"""TODO."""
+"""The results of each method over all instances: its mean objective, its gap to the best, and paired differences."""
 
 import itertools
 import math
 from collections.abc import Sequence
-from typing import NamedTuple
+from dataclasses import dataclass
+from typing import Literal, NamedTuple
 
 import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.results import Column, Results, Row
-from allocenv.evaluation.statistics import Interval, improvement, iqm_interval, margin, mean_interval
+from allocenv.evaluation.statistics import (
+    Interval,
+    iqm_interval,
+    margin_of_error,
+    mean_interval,
+    probability_of_improvement,
+)
 
-NEAR_ZERO = 0.1  # share of the objective before any action
+GAP_TOLERANCE = 1e-9  # an objective this close to the best known one, or to a bound, has reached it
+
+# Percentages of a best known objective near zero say little. So gaps are absolute differences if it is below this
+# share of the objective before any action.
+MIN_SHARE_FOR_PERCENTAGES = 0.1
 
 
-class Line(NamedTuple):
-    """Summary of one method over all instances."""
+class MetricSummary(NamedTuple):
+    """The values of one of a problem's own columns."""
+
+    mean: float
+    margin: float  # half the width of the 95 % interval over seeds; 0 if the column shows none
+
+
+@dataclass(frozen=True)
+class MethodSummary:
+    """The results of one method over all instances."""
 
     method: str
     kind: str
+    n_runs: int  # the number of training runs; with several, the interval of `objective` is over them
+    legal: bool  # the environment accepted all plans
+    valid: bool  # legal and without a warning; only valid methods are ranked
+
     objective: Interval
-    gap: float  # mean objective / mean best known - 1
-    iqm: Interval  # interquartile mean of the gaps of single instances, shares of the mean best known
-    difference: Interval  # of the objective to the reference, paired by instance
-    better: Interval  # probability of the lower objective on an instance
-    won: float  # share of instances on which no method was better
-    proven: int
-    decisions: float
+    gap: float  # the mean of `gaps`
+    gap_iqm: Interval  # the interquartile mean of `gaps`
+    difference: Interval  # of the objective to that of the reference method, paired by instance
+    improvement: Interval  # the probability of a lower objective than the reference method's
+    share_best: float  # the share of instances on which no method was better
+    n_proven: int  # the number of plans that the method has proven optimal
+
+    decisions: float  # the mean length of a plan
     wall: float  # mean seconds
-    cpu: float
+    cpu: float  # mean seconds
     peak_mb: float
-    legal: bool
-    counts: bool  # legal, and without a warning; otherwise it is compared with nobody
-    own: tuple[tuple[float, str], ...]  # mean and text of each of `Results.columns`
-    n_runs: int = 1  # training seeds; with several, the interval of `objective` is over them
+    metrics: tuple[MetricSummary, ...]  # one for each of `Results.columns`
 
 
-def by_instance(results: Results, method: str, what: str = "objective") -> Array:
-    """Return one figure of a method, [instances, seeds], averaged over its training seeds."""
-    means: Array = by_run(results, method, what).mean(axis=0)
+class GapUnit(NamedTuple):
+    """How gaps are printed."""
+
+    factor: float
+    digits: int
+    suffix: str
+
+    def number(self, gap: float) -> str:
+        """Return a gap in this unit, without the suffix."""
+        return f"{self.factor * gap:.{self.digits}f}"
+
+    def text(self, gap: float) -> str:
+        """Return a gap in this unit, such as `4.20 %`."""
+        return self.number(gap) + self.suffix
+
+
+PERCENT = GapUnit(factor=100.0, digits=2, suffix=" %")
+ABSOLUTE = GapUnit(factor=1.0, digits=4, suffix="")
+
+
+def summarize(results: Results, reference: str | None = None) -> list[MethodSummary]:
+    """Return a summary of each method at its longest time limit: best first, and invalid methods last.
+
+    Args:
+        results: the results of all methods.
+        reference: the baseline for paired differences; see `choose_reference`.
+    """
+    results = results.final()
+    reference = choose_reference(results, reference)
+
+    summaries = [_summarize_method(results, method, reference) for method in results.methods]
+    return sorted(summaries, key=lambda summary: (not summary.valid, summary.objective.mean))
+
+
+def choose_reference(results: Results, requested: str | None = None) -> str:
+    """Return the baseline for paired differences.
+
+    It is the requested method; or else the one that the evaluation was run with; or else the best valid method that is
+    not an oracle.
+
+    Raises:
+        ValueError: the requested method is not among the results.
+    """
+    if requested is not None:
+        validate_reference(requested, results.methods)
+        return requested
+    if results.details.get("reference") in results.methods:
+        return str(results.details["reference"])
+
+    def rank(method: str) -> tuple[bool, bool, float]:
+        is_oracle = results.kinds.get(method) == "oracle"
+        return not is_valid(results, method), is_oracle, values_by_instance(results, method).mean()
+
+    return min(results.methods, key=rank)
+
+
+def validate_reference(reference: str | None, methods: Sequence[str]) -> None:
+    """Raise ValueError unless the reference is None or one of the methods."""
+    if reference is not None and reference not in methods:
+        raise ValueError(f"--reference: expected one of {', '.join(methods)}, got {reference!r}.")
+
+
+def is_valid(results: Results, method: str) -> bool:
+    """Return whether all of a method's plans are legal, and it has no warning."""
+    all_legal = all(row.legal for row in results.rows if row.method == method)
+    return all_legal and method not in results.warnings
+
+
+def values_by_run(results: Results, method: str, field: Literal["objective", "start"] = "objective") -> Array:
+    """Return a field of a method's rows, [training runs, instances, seeds]."""
+    values = {(row.run, row.instance, row.seed): getattr(row, field) for row in results.rows if row.method == method}
+    runs = sorted({run for run, _, _ in values})
+    labels = results.labels
+    seeds = results.seeds
+
+    flat = np.array([values[key] for key in itertools.product(runs, labels, seeds)], np.float64)
+    return flat.reshape(len(runs), len(labels), len(seeds))
+
+
+def values_by_instance(results: Results, method: str, field: Literal["objective", "start"] = "objective") -> Array:
+    """Return a field of a method's rows, averaged over its training runs, [instances, seeds]."""
+    means: Array = values_by_run(results, method, field).mean(axis=0)
     return means
 
 
-def by_run(results: Results, method: str, what: str = "objective") -> Array:
-    """Return one figure of a method, [training seeds, instances, seeds]."""
-    values = {(row.run, row.instance, row.seed): getattr(row, what) for row in results.rows if row.method == method}
-    axes = (sorted({run for run, _, _ in values}), results.labels, results.seeds)
-    table = np.array([values[key] for key in itertools.product(*axes)], np.float64)
-    return table.reshape([len(axis) for axis in axes])
-
-
-def seed_margin(results: Results, method: str) -> float:
-    """Return half the 95 % interval of a method's mean objective over its training seeds; 0 for a single one."""
-    return margin(by_run(results, method).mean(axis=(1, 2)))
-
-
 def best_known(results: Results) -> Array:
-    """Return the lowest objective of a valid plan for each instance, [instances]; NaN where there is none."""
+    """Return the lowest objective of a valid plan on each instance, [instances]; NaN where there is none."""
     best = dict.fromkeys(results.labels, np.nan)
     for row in results.rows:
         if row.legal and row.method not in results.warnings:
@@ -64,105 +151,87 @@ def best_known(results: Results) -> Array:
     return np.array(list(best.values()))
 
 
-def counts(results: Results, method: str) -> bool:
-    """Return whether the method is ranked: all its plans are legal, and it has no warning."""
-    legal = all(row.legal for row in results.rows if row.method == method)
-    return legal and method not in results.warnings
-
-
 def gaps(results: Results, method: str) -> Array:
-    """Return the method's gaps to the best known, [instances, seeds], as shares of the mean best known.
+    """Return how far a method's objectives lie above the best known ones, [instances, seeds].
 
-    NaN for a method that does not count.
+    Gaps are shares of the mean best known objective or, if that is near zero, differences; see `gap_unit`. They are NaN
+    for an invalid method.
     """
-    if not counts(results, method):
+    if not is_valid(results, method):
         return np.full((len(results.labels), len(results.seeds)), np.nan)
-    differences = by_instance(results, method) - best_known(results)[:, None]
-    return differences / (_gap_scale(results) or 1.0)
+
+    differences: Array = values_by_instance(results, method) - best_known(results)[:, None]
+    return differences / (gap_scale(results) or 1.0)
 
 
-def _gap_scale(results: Results) -> float:
-    """Return the size of the mean best known, or 0 if it is so near zero that percentages of it would say little."""
+def gap_scale(results: Results) -> float | None:
+    """Return the magnitude of the mean best known objective, or None if it is too near zero to divide by."""
     best = best_known(results)
-    scale = abs(float(np.nanmean(best))) if np.isfinite(best).any() else 0.0
-    start = abs(float(np.mean([row.start for row in results.rows])))
-    return 0.0 if scale < NEAR_ZERO * start else scale
+    if not np.isfinite(best).any():
+        return None
+
+    scale = abs(float(np.nanmean(best)))
+    initial_objective = abs(float(np.mean([row.start for row in results.rows])))
+    if scale == 0 or scale < MIN_SHARE_FOR_PERCENTAGES * initial_objective:
+        return None
+    return scale
 
 
-def gap_unit(results: Results) -> tuple[float, int, str]:
-    """Return factor, digits and unit of printed gaps: percentages or, near a best known of zero, differences."""
-    return (100.0, 2, " %") if _gap_scale(results.final()) else (1.0, 4, "")
+def gap_unit(results: Results) -> GapUnit:
+    """Return the unit in which the gaps of these results are printed."""
+    return ABSOLUTE if gap_scale(results.final()) is None else PERCENT
 
 
-def reference_of(results: Results, wanted: str | None = None) -> str:
-    """Return the baseline for paired differences: `wanted`, the evaluation's own, or the best valid non-oracle.
+def _summarize_method(results: Results, method: str, reference: str) -> MethodSummary:
+    rows = [row for row in results.rows if row.method == method]
+    objectives = _independent_objectives(results, method)
+    reference_objectives = _independent_objectives(results, reference)
+    method_gaps = gaps(results, method)
 
-    Raises:
-        ValueError: `wanted` is not a method.
-    """
-    names = results.methods
-    if wanted is not None:
-        if wanted not in names:
-            raise ValueError(f"--reference: expected one of {', '.join(names)}, got {wanted!r}.")
-        return wanted
-    if results.details.get("reference") in names:
-        return str(results.details["reference"])
-    oracle = {name: results.kinds.get(name) == "oracle" for name in names}
-    return min(names, key=lambda name: (not counts(results, name), oracle[name], by_instance(results, name).mean()))
+    objective = mean_interval(objectives)
+    training_margin = _training_margin(results, method)
+    if results.n_runs(method) > 1:
+        objective = Interval(objective.mean, objective.mean - training_margin, objective.mean + training_margin)
 
+    # A difference has to hold on other instances and for other training runs, so both uncertainties are combined.
+    difference = mean_interval(objectives - reference_objectives)
+    if method != reference:
+        difference = difference.widened(math.hypot(training_margin, _training_margin(results, reference)))
 
-def lines(results: Results, reference: str | None = None) -> list[Line]:
-    """Return a summary of each method, sorted by mean objective, best first; last, those that do not count."""
-    results = results.final()
-    reference = reference_of(results, reference)
-    found = [_line(results, name, reference) for name in results.methods]
-    return sorted(found, key=lambda line: (not line.counts, line.objective.mean))
-
-
-def _units(values: Array) -> Array:
-    """Return the units to resample of values [instances, seeds]: instances or, if there is only one, its seeds."""
-    units: Array = values.mean(axis=1) if len(values) > 1 else values[0]
-    return units
-
-
-def _line(results: Results, name: str, reference: str) -> Line:
-    rows = [row for row in results.rows if row.method == name]
-    ours, above = _units(by_instance(results, name)), gaps(results, name)
-    theirs = _units(by_instance(results, reference))
-
-    objective = mean_interval(ours)
-    half = seed_margin(results, name)
-    if results.n_runs(name) > 1:
-        objective = Interval(objective.mean, objective.mean - half, objective.mean + half)
-
-    # A difference has to hold on other instances and for other trainings, so the two uncertainties are combined.
-    difference = mean_interval(ours - theirs)
-    if name != reference:
-        difference = difference.widened(math.hypot(half, seed_margin(results, reference)))
-
-    return Line(
-        method=name,
-        kind=results.kinds.get(name, "rule"),
+    return MethodSummary(
+        method=method,
+        kind=results.kinds.get(method, "rule"),
+        n_runs=results.n_runs(method),
+        legal=all(row.legal for row in rows),
+        valid=is_valid(results, method),
         objective=objective,
-        gap=float(above.mean()),
-        iqm=iqm_interval(above),
+        gap=float(method_gaps.mean()),
+        gap_iqm=iqm_interval(method_gaps),
         difference=difference,
-        better=improvement(ours, theirs),
-        won=float(np.mean(above <= 1e-9)),
-        proven=sum(row.objective <= row.bound + 1e-9 for row in rows),
+        improvement=probability_of_improvement(objectives, reference_objectives),
+        share_best=float(np.mean(method_gaps <= GAP_TOLERANCE)),
+        n_proven=sum(row.objective <= row.bound + GAP_TOLERANCE for row in rows),
         decisions=float(np.mean([row.decisions for row in rows])),
         wall=float(np.mean([row.wall for row in rows])),
         cpu=float(np.mean([row.cpu for row in rows])),
         peak_mb=float(np.max([row.peak_mb for row in rows])),
-        legal=all(row.legal for row in rows),
-        counts=counts(results, name),
-        own=tuple(_own(column, rows) for column in results.columns),
-        n_runs=results.n_runs(name),
+        metrics=tuple(_summarize_metric(column, rows) for column in results.columns),
     )
 
 
-def _own(column: Column, rows: Sequence[Row]) -> tuple[float, str]:
-    """Return the mean of a problem's figure, and its text such as `4.21 ± 0.03`."""
+def _independent_objectives(results: Results, method: str) -> Array:
+    """Return the objectives that the bootstrap resamples: one per instance or, with one instance, one per seed."""
+    objectives = values_by_instance(results, method)
+    independent: Array = objectives.mean(axis=1) if len(objectives) > 1 else objectives[0]
+    return independent
+
+
+def _training_margin(results: Results, method: str) -> float:
+    """Return the margin of error of a method's mean objective over its training runs; 0 for a single run."""
+    return margin_of_error(values_by_run(results, method).mean(axis=(1, 2)))
+
+
+def _summarize_metric(column: Column, rows: Sequence[Row]) -> MetricSummary:
     values = column.scale * np.array([row.metrics.get(column.metric, np.nan) for row in rows])
-    mean, half = float(values.mean()), round(margin(values), column.digits) if column.interval else 0.0
-    return mean, f"{mean:,.{column.digits}f}" + (f" ± {half:,.{column.digits}f}" if half > 0 else "")
+    margin = margin_of_error(values) if column.interval else 0.0
+    return MetricSummary(float(values.mean()), margin)

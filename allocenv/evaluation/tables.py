@@ -1,198 +1,188 @@
-"""Results as tables, one row per method, and as files: for the terminal, a README, the report and other tools.
+"""Results as a table with one row per method: for the terminal, as Markdown, and as LaTeX.
 
-The bootstrap resamples instances, each with all its values (Agarwal et al., "Deep reinforcement learning at the
-edge of the statistical precipice", NeurIPS 2021, sections 4.1 to 4.3). `scipy.stats` gives the same intervals,
-but importing it takes longer than many evaluations.
+If the results have `columns` of their own, these replace the general columns.
 """
 
-from collections.abc import Callable, Mapping
-from dataclasses import replace
-from pathlib import Path
+import math
+import re
+from collections.abc import Sequence
 
-import numpy as np
 from rich.console import Console
 from rich.table import Table
 
-from allocenv.core.result_files import write_results
 from allocenv.core.results import Results
-from allocenv.evaluation.summary import Line, gap_unit, lines, reference_of
+from allocenv.evaluation.cells import NOT_RANKED, Cell, general_cells, metric_cells, name_cell, objective_cell
+from allocenv.evaluation.statistics import Interval
+from allocenv.evaluation.summary import MethodSummary, choose_reference, gap_unit, summarize
 from allocenv.utils.console import report_console, summary_table
-from allocenv.utils.io import write_atomically
 from allocenv.utils.provenance import machine
 
-HEADERS = (
-    "method", "kind", "objective (95 %)", "gap to best", "IQM of gaps (95 %)", "against {}", "better than it",
-    "best on", "proven", "decisions", "wall s", "cpu s", "peak MB",
-)  # fmt: skip
-README = ("method", "kind", "objective (95 %)", "gap to best", "against {}", "best on", "proven", "wall s", "cpu s")
+# A difference between these sizes gets six digits instead of four: on budgets, 0.0001 is a large difference.
+MIN_SMALL_DIFFERENCE = 5e-7
+MAX_SMALL_DIFFERENCE = 1e-3
 
 
-def headers(results: Results, reference: str | None = None) -> tuple[str, ...]:
-    """Return the headers of the columns of `cells`."""
-    general = (header.format(reference_of(results.final(), reference)) for header in HEADERS)
-    return (*general, *(column.header for column in results.columns))
+def print_table(results: Results, reference: str | None = None, console: Console | None = None) -> None:
+    """Print the table, the notes of the evaluation, and a warning for each invalid method."""
+    console = console or report_console()
+    console.print(terminal_table(results, reference))
+
+    for note in results.details.get("notes", ()):
+        console.print(note, soft_wrap=True)
+    for warning in describe_invalid_methods(results):
+        console.print(f"Warning: {warning}", soft_wrap=True)
 
 
-def named(line: Line, warnings: Mapping[str, str]) -> str:
-    """Return the method's name, its number of seeds and, in capitals, why its figures do not count."""
-    why = [*([] if line.legal else ["ILLEGAL"]), *([warnings[line.method]] if line.method in warnings else [])]
-    if line.n_runs > 1:
-        why.insert(0, f"{line.n_runs} seeds")
-    return f"{line.method} ({', '.join(why)})" if why else line.method
+def terminal_table(results: Results, reference: str | None = None) -> Table:
+    """Return a `rich` table of the few columns that fit a terminal."""
+    reference = choose_reference(results.final(), reference)
+    rows = [_terminal_row(summary, results, reference) for summary in summarize(results, reference)]
+
+    if not results.columns:
+        caption = f"Gaps are to the best result on each instance, differences to {reference}.{_runs_note(results)}"
+    elif len(results.seeds) > 1:
+        caption = f"{results.note} ±: half the 95 % interval over seeds."
+    else:
+        caption = results.note
+
+    return summary_table(table_title(results), _headers(rows), _texts(rows), caption=caption)
 
 
-def _mean_over_seeds(line: Line) -> str:
-    mean, _, high = line.objective
-    return f"{mean:.4f} ± {high - mean:.4f}" if line.n_runs > 1 else f"{mean:.4f}"
+def markdown_table(results: Results, reference: str | None = None) -> str:
+    """Return the table as Markdown, followed by the command, the method of measurement and the machine."""
+    rows = _document_rows(results, reference)
+    alignments = ["---" if cell.number is None else "---:" for cell in rows[0]]
+    table = "\n".join(f"| {' | '.join(texts)} |" for texts in [_headers(rows), alignments, *_texts(rows)])
+
+    machine_name = results.provenance.get("machine") or machine()
+    footer = f"`{results.command}`; {_describe_measurement(results)}; {machine_name}."
+    if results.note:
+        footer += f" {results.note}"
+    return f"{table}\n\n{footer}{_runs_note(results)}\n"
 
 
-def seeds_note(results: Results) -> str:
-    """Return a sentence that explains rows of several training seeds; empty if there are none."""
-    if not any(row.run for row in results.rows):
-        return ""
-    return " ±: half the 95 % interval over training seeds; differences include it."
+def latex_table(results: Results, reference: str | None = None) -> str:
+    """Return the columns of the Markdown table as a LaTeX `tabular`, which needs the package booktabs."""
+    rows = _document_rows(results, reference)
+    alignments = "".join("l" if cell.number is None else "r" for cell in rows[0])
+
+    lines = [
+        rf"\begin{{tabular}}{{{alignments}}}",
+        r"\toprule",
+        _latex_row(_headers(rows)),
+        r"\midrule",
+        *map(_latex_row, _texts(rows)),
+        r"\bottomrule",
+        r"\end{tabular}",
+    ]
+    return "\n".join(lines) + "\n"
 
 
-def _difference_range(line: Line, results: Results) -> str:
-    mean, low, high = line.difference
-    digits = 6 if 5e-7 < max(-low, high) < 1e-3 else 4  # on budgets, 0.0001 is a large difference
-    if low == high and len(results.labels) * len(results.seeds) == 1:  # one measurement has no interval
+def table_title(results: Results) -> str:
+    """Return the problem, the instances, the seeds and the objective in one line."""
+    size = _count_instances(results)
+    if len(results.seeds) > 1:
+        size += f", {len(results.seeds)} seeds"
+    return f"{results.problem}, {results.instances}: {size}; {results.objective}"
+
+
+def describe_invalid_methods(results: Results) -> list[str]:
+    """Return a sentence for each warning, and for each method with an illegal plan."""
+    sentences = [f"{method}: {warning.lower()}; it is not ranked." for method, warning in results.warnings.items()]
+
+    for method in results.methods:
+        illegal_rows = [row for row in results.rows if row.method == method and not row.legal]
+        if not illegal_rows:
+            continue
+
+        n_instances = len({row.instance for row in illegal_rows})
+        first = illegal_rows[0]
+        example = f", such as {first.instance}, {first.refused}" if first.refused else ""
+        sentences.append(f"{method}: ILLEGAL on {n_instances} of {len(results.labels)} instances{example}.")
+    return sentences
+
+
+def _terminal_row(summary: MethodSummary, results: Results, reference: str) -> list[Cell]:
+    # The warning itself would make the column too wide; it is printed below the table.
+    name = name_cell(summary, "NOT RANKED" if summary.method in results.warnings else None)
+    if results.columns:
+        return [name, *(cell for cell in metric_cells(summary, results) if cell.brief)]
+
+    gap = gap_unit(results).text(summary.gap) if summary.valid else NOT_RANKED
+    difference = ""
+    if summary.valid and summary.method != reference:
+        difference = _difference_range(summary.difference, n_measurements=len(results.labels) * len(results.seeds))
+
+    return [
+        name,
+        Cell("objective", objective_cell(summary).text),
+        Cell("gap to best", gap),
+        Cell("difference (95 %)", difference),
+        Cell("time (s)", f"{summary.wall:.3g}"),
+    ]
+
+
+def _difference_range(difference: Interval, n_measurements: int) -> str:
+    mean, low, high = difference
+    digits = 6 if MIN_SMALL_DIFFERENCE < max(-low, high) < MAX_SMALL_DIFFERENCE else 4
+
+    if low == high and n_measurements == 1:  # a single measurement has no interval
         return f"{mean:+.{digits}f}"
     return f"{low:+.{digits}f} to {high:+.{digits}f}"
 
 
-def cells(line: Line, results: Results) -> tuple[str, ...]:
-    """Return one row of the table as text."""
-    n = len(results.labels) * len(results.seeds) * line.n_runs
-    factor, digits, unit = gap_unit(results)
-    gap, iqm, low, high = (f"{factor * value:.{digits}f}" for value in (line.gap, *line.iqm))
-    compared = (
-        f"{gap}{unit}",
-        f"{iqm} [{low}, {high}]{unit}",
-        f"{line.difference.mean:+.4f} [{line.difference.low:+.4f}, {line.difference.high:+.4f}]",
-        f"{100 * line.better.mean:.0f} %",
-        f"{100 * line.won:.0f} %",
-        f"{line.proven}/{n}",
-    )
-    return (
-        named(line, results.warnings),
-        line.kind,
-        _mean_over_seeds(line) if line.n_runs > 1 else str(line.objective),
-        *(compared if line.counts else ["–"] * len(compared)),
-        f"{line.decisions:.1f}",
-        f"{line.wall:.3g}",
-        f"{line.cpu:.3g}",
-        f"{line.peak_mb:.3g}",
-        *(text for _, text in line.own),
-    )
+def _document_rows(results: Results, reference: str | None) -> list[list[Cell]]:
+    """Return the rows of the Markdown and LaTeX tables."""
+    rows = []
+    for summary in summarize(results, reference):
+        name = name_cell(summary, results.warnings.get(summary.method))
+        if results.columns:
+            rows.append([name, *metric_cells(summary, results)])
+        else:
+            numbers = [cell for cell in general_cells(summary, results, reference) if cell.brief]
+            rows.append([name, Cell("kind", summary.kind), *numbers])
+    return rows
 
 
-def title_of(results: Results) -> str:
-    """Return problem, instances and seeds in one line."""
-    seeds = f", {len(results.seeds)} seeds" if len(results.seeds) > 1 else ""
-    n = len(results.labels)
-    counted = f"{n} instance{'s' if n > 1 else ''}{seeds}"
-    return f"{results.problem}, {results.instances}: {counted}; {results.objective}"
+def _headers(rows: Sequence[Sequence[Cell]]) -> list[str]:
+    return [cell.header for cell in rows[0]]
 
 
-def terminal_table(results: Results, reference: str | None = None) -> Table:
-    """Return a `rich` table of the main columns; the files and the page have all."""
-    unfair = dict.fromkeys(results.warnings, "DOES NOT COUNT")
+def _texts(rows: Sequence[Sequence[Cell]]) -> list[list[str]]:
+    return [[cell.full_text for cell in row] for row in rows]
+
+
+def _latex_row(texts: Sequence[str]) -> str:
+    escaped = [re.sub(r"([%&_#$])", r"\\\1", text) for text in texts]
+    return " & ".join(escaped) + r" \\"
+
+
+def _count_instances(results: Results) -> str:
+    n_instances = len(results.labels)
+    return "1 instance" if n_instances == 1 else f"{n_instances} instances"
+
+
+def _describe_measurement(results: Results) -> str:
+    """Return on what the numbers were measured, and what their intervals mean."""
+    n_seeds = len(results.seeds)
+    if results.columns and n_seeds == 1:
+        return f"{results.instances}; 1 seed"
     if results.columns:
-        shown = [i for i, column in enumerate(results.columns) if column.brief]
-        heads = ("method", *(results.columns[i].header for i in shown))
-        found = [(named(line, unfair), *(line.own[i][1] for i in shown)) for line in lines(results)]
-        intervals = " ±: half the 95 % interval over seeds." if len(results.seeds) > 1 else ""
-        return summary_table(title_of(results), heads, found, caption=results.note + intervals)
-    theirs = reference_of(results.final(), reference)
-    factor, digits, unit = gap_unit(results)
-    columns = ("method", "objective", "gap to best", "difference (95 %)", "wall s")
-    rows = [
-        (
-            named(line, unfair),
-            _mean_over_seeds(line),
-            f"{factor * line.gap:.{digits}f}{unit}" if line.counts else "–",
-            _difference_range(line, results) if line.counts and line.method != theirs else "",
-            f"{line.wall:.3g}",
-        )
-        for line in lines(results, reference)
-    ]
-    return summary_table(
-        title_of(results),
-        columns,
-        rows,
-        caption=f"Gaps are to the best result on each instance, differences to {theirs}.{seeds_note(results)}",
-    )
+        return f"{results.instances}; {n_seeds} seeds, ± is half the 95 % interval"
+
+    sample = _count_instances(results)
+    if n_seeds > 1:
+        sample += f" with {n_seeds} seeds"
+    resampled = "instances" if len(results.labels) > 1 else "seeds"
+
+    times = "times are measured"
+    if any(math.isfinite(row.limit) for row in results.rows):
+        times = "time limits count work done, so results repeat exactly; the times shown are measured"
+    return f"{sample}, 95 % BCa bootstrap intervals over {resampled}; {times}"
 
 
-def faults(results: Results) -> list[str]:
-    """Return a sentence for each method whose figures do not count."""
-    told = [f"{name}: {why.lower()}; its figures do not count." for name, why in results.warnings.items()]
-    for name in results.methods:
-        broken = [row for row in results.rows if row.method == name and not row.legal]
-        if broken:
-            where = f"{len({row.instance for row in broken})} of {len(results.labels)} instances"
-            why = f", such as {broken[0].instance}, {broken[0].refused}" if broken[0].refused else ""
-            told.append(f"{name}: ILLEGAL on {where}{why}.")
-    return told
-
-
-def markdown_table(results: Results, reference: str | None = None) -> str:
-    """Return the table for a README, followed by the command, the intervals and the machine."""
-    found = [headers(results, reference), *(cells(line, results) for line in lines(results, reference))]
-    own = [0, *range(len(HEADERS), len(found[0]))]
-    shown, words = (own, 1) if results.columns else ([HEADERS.index(header) for header in README], 2)
-    head, *body = ([row[i] for i in shown] for row in found)
-    body = [head, ["---"] * words + ["---:"] * (len(shown) - words), *body]
-    text = "\n".join(f"| {' | '.join(row)} |" for row in body)
-    measured = results.provenance.get("machine") or machine()
-    note = f" {results.note}" if results.note else ""
-    return f"{text}\n\n`{results.command}`; {_protocol(results)}; {measured}.{note}{seeds_note(results)}\n"
-
-
-def _protocol(results: Results) -> str:
-    """Return how the figures of the Markdown table were measured."""
-    n, seeds = len(results.labels), len(results.seeds)
-    if results.columns:
-        return f"{results.instances}; {f'{seeds} seeds, ± is half the 95 % interval' if seeds > 1 else '1 seed'}"
-    limits = any(np.isfinite(row.limit) for row in results.rows)
-    return (
-        f"{n} instance{'s' if n > 1 else ''}{f' with {seeds} seeds' if seeds > 1 else ''}, "
-        f"95 % BCa bootstrap intervals over {'instances' if n > 1 else 'seeds'}; "
-        f"{'limits are those of the counted clock, ' if limits else ''}"
-        "wall and CPU time are measured"
-    )
-
-
-Draw = Callable[[Results], Mapping[str, tuple[str, bytes]]]  # returns file name -> caption and content
-
-
-def save(results: Results, draw: Draw, out: Path, reference: str | None = None) -> list[Path]:
-    """Write the results, their table and their pictures into a folder; return the files."""
-    write_results(results, out)  # first: drawing may fail
-    write_atomically(out / "table.md", markdown_table(results, reference))
-
-    pictures = draw(results)
-    for name, (_, content) in pictures.items():
-        write_atomically(out / name, content)
-
-    results = replace(results, pictures={name: caption for name, (caption, _) in pictures.items()})
-    return [*write_results(results, out), *(out / name for name in pictures), out / "table.md"]
-
-
-def report(results: Results, draw: Draw, out: Path | None, reference: str | None = None) -> None:
-    """Write the requested files, then print the table; `reference`: see `reference_of`."""
-    written = [] if out is None else save(results, draw, out, reference)
-    print_table(results, reference)
-    if written:
-        report_console().print(f"Written: {', '.join(map(str, written))}", soft_wrap=True)
-
-
-def print_table(results: Results, reference: str | None = None, console: Console | None = None) -> None:
-    """Print the table, and a warning for each method whose figures do not count."""
-    console = console or report_console()
-    console.print(terminal_table(results, reference))
-    for line in results.details.get("notes", ()):
-        console.print(line, soft_wrap=True)
-    for line in faults(results):
-        console.print(f"Warning: {line}", soft_wrap=True)
+def _runs_note(results: Results) -> str:
+    """Return a sentence, after a space, that explains rows of several training runs; empty if there are none."""
+    if not any(row.run > 0 for row in results.rows):
+        return ""
+    return " ±: half the 95 % interval over training seeds; differences include it."

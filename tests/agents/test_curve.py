@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from allocenv.agents.comparison import learning_curves, read_training
+from allocenv.agents.evaluation.curves import learning_curves, read_training
 from allocenv.agents.training.loop import train
 from allocenv.utils.errors import InputError
 
@@ -17,7 +17,7 @@ def test_a_curve_has_its_reference_lines_though_nothing_has_changed(tiny, tmp_pa
         tiny(total_steps=16), tmp_path, progress=False, evaluate=lambda policy: FIGURES, baselines={"greedy": FIGURES}
     )
     training = read_training(tmp_path)
-    assert {each.objective for each in training.evaluations} == {0.25} == set(training.marks.values())
+    assert {each.objective for each in training.evaluations} == {0.25} == set(training.baselines.values())
 
 
 def test_a_run_that_nothing_judged_is_refused(tiny, tmp_path):

@@ -229,8 +229,8 @@ def test_compare_shows_what_evaluations_wrote(cli, fails, tmp_path):
     assert "greedy" in (tmp_path / "out" / "report.html").read_text()
     table = (tmp_path / "found" / "table.md").read_text()
     assert "## vm: test" in (tmp_path / "all.md").read_text()
-    assert "against random" in (tmp_path / "all.md").read_text()
-    assert "against greedy" in table
+    assert "difference to random" in (tmp_path / "all.md").read_text()
+    assert "difference to greedy" in table
     assert "--reference: expected one of greedy, random" in fails("compare", "found", "--reference", "who")
     assert "results.json" in fails("compare", "nowhere")
 

@@ -139,7 +139,7 @@ def test_a_policy_that_moves_more_than_the_devices_can_do_does_not_count(cli, tm
     for moves in ("charged", "background"):
         out = evaluated(cli, tmp_path / "w.csv", "--loop", "open", "--moves", moves)
         assert "Warning: lru: a device would need 1.9 times as long" in out
-        assert "lru (DOES NOT COUNT)" in " ".join(out.split())
+        assert "lru (NOT RANKED)" in " ".join(out.split())
         assert "Warning: slow_only" not in out
 
 

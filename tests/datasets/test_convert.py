@@ -100,8 +100,13 @@ def test_a_run_becomes_counts_of_8_for_two_of_three_prompts():
 
 def test_equal_answers_share_a_number():
     problem = {
-        "idx": 3, "level": "Level 5", "question": "1+1?", "response": ["It is 2", "3", "2"], "pred": ["2", "3", "2"],
-        "score": [True, False, True], "pred_score": [[0.5], [-1.25], [2.0]],
-    }  # fmt: skip
+        "idx": 3,
+        "level": "Level 5",
+        "question": "1+1?",
+        "response": ["It is 2", "3", "2"],
+        "pred": ["2", "3", "2"],
+        "score": [True, False, True],
+        "pred_score": [[0.5], [-1.25], [2.0]],
+    }
     rows = text(convert.math_samples({"x": json.dumps(problem).encode()})).splitlines()
     assert rows[1:] == ["3,5,0,1,0.5,0,7,3,4", "3,5,1,0,-1.25,1,1,1,4", "3,5,2,1,2.0,0,1,1,4"]

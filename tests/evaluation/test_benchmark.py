@@ -10,7 +10,14 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.results import methods_of
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, SolverOptions
-from allocenv.evaluation.benchmark import Benchmark, Method, acting, judge, run_benchmark, within
+from allocenv.evaluation.benchmark import (
+    Benchmark,
+    Method,
+    evaluate_method,
+    from_policy,
+    run_benchmark,
+    with_time_limit,
+)
 from allocenv.evaluation.cache import ResultCache
 from allocenv.evaluation.pool import local_pool
 from allocenv.heuristics import first_fit, random_legal
@@ -26,12 +33,12 @@ def returning(actions, objective=0.0, bound=-np.inf):
 
 def test_the_environment_says_what_a_plan_reaches():
     # All three items are placed, which costs -3, whatever the solver claims.
-    row = judge(Toy(), "three", ROOMS[1][1], "x", returning([[0, 0], [1, 0], [2, 1]], -99.0, -3.5), None)
+    row = evaluate_method(Toy(), "three", ROOMS[1][1], "x", returning([[0, 0], [1, 0], [2, 1]], -99.0, -3.5), None)
     assert (row.start, row.objective, row.decisions, row.legal, row.bound) == (0, -3, 3, True, -3.5)
 
 
 def test_a_plan_that_the_environment_refuses_is_marked_illegal():
-    row = judge(Toy(), "one", ROOMS[0][1], "x", returning([[0, 0], [0, 0]]), None)
+    row = evaluate_method(Toy(), "one", ROOMS[0][1], "x", returning([[0, 0], [0, 0]]), None)
     assert not row.legal
     assert row.objective == -1
 
@@ -41,7 +48,7 @@ def test_a_row_holds_the_contenders_own_time():
         time.sleep(0.05)
         return Solution(np.zeros((0, 2), np.int32), 0.0)
 
-    row = judge(Toy(), "one", ROOMS[0][1], "slow", slow, None)
+    row = evaluate_method(Toy(), "one", ROOMS[0][1], "slow", slow, None)
     assert row.wall >= 0.05
     assert row.cpu < row.wall
 
@@ -50,8 +57,11 @@ def test_everybody_meets_every_instance_in_order():
     heard = []
     rows = run_benchmark(Toy(), ROOMS, {"a": returning([]), "b": returning([[0, 0]])}, listener=heard.append)
     assert [(row.instance, row.method) for row in rows] == [
-        ("one", "a"), ("one", "b"), ("three", "a"), ("three", "b"),
-    ]  # fmt: skip
+        ("one", "a"),
+        ("one", "b"),
+        ("three", "a"),
+        ("three", "b"),
+    ]
     assert heard == rows
     assert methods_of(rows) == ["a", "b"]
 
@@ -75,7 +85,9 @@ def test_a_contenders_randomness_depends_on_seed_and_instance_alone():
 
 
 def test_a_policy_acts_to_the_end_of_the_episode():
-    rows = run_benchmark(Toy(), ROOMS, {"first_fit": acting(lambda rng: first_fit), "random": acting(random_legal)})
+    rows = run_benchmark(
+        Toy(), ROOMS, {"first_fit": from_policy(lambda rng: first_fit), "random": from_policy(random_legal)}
+    )
     assert [row.objective for row in rows] == [-1, -1, -3, -3]  # the toy cannot be played badly, only slowly
     assert all(row.legal for row in rows)
     assert [row.decisions for row in rows if row.method == "first_fit"] == [1, 3]
@@ -88,7 +100,7 @@ def test_a_solver_is_held_to_its_seconds():
         given.append(options.seconds)
         return Solution(np.zeros((0, 2), np.int32), 0.0)
 
-    run_benchmark(Toy(), ROOMS, {"x": within(solver, 0.25)})
+    run_benchmark(Toy(), ROOMS, {"x": with_time_limit(solver, 0.25)})
     assert given == [0.25, 0.25]
 
 
@@ -106,7 +118,7 @@ def test_the_machine_is_named():
 
 
 def test_processes_find_what_one_finds():
-    methods = {"first_fit": acting(lambda rng: first_fit), "random": acting(random_legal)}
+    methods = {"first_fit": from_policy(lambda rng: first_fit), "random": from_policy(random_legal)}
     alone, together = (run_benchmark(Toy(), ROOMS, methods, seed=3, seeds=2, processes=n) for n in (1, 2))
     timeless = [[replace(row, wall=0, cpu=0, peak_mb=0) for row in rows] for rows in (alone, together)]
     assert timeless[0] == timeless[1]
@@ -128,12 +140,12 @@ def test_a_row_holds_the_memory_that_a_contender_needed():
         np.ones(40_000_000)
         return Solution(np.zeros((0, 2), np.int32), 0.0)
 
-    row = judge(Toy(), "one", ROOMS[0][1], "x", greedy_for_memory, None)
+    row = evaluate_method(Toy(), "one", ROOMS[0][1], "x", greedy_for_memory, None)
     assert np.isnan(row.peak_mb) or 250 < row.peak_mb < 700  # 320 MB; NaN where the system does not say
 
 
 def test_a_row_holds_the_problems_own_figures():
-    (row,) = run_benchmark(Toy(), ROOMS[1:], {"first_fit": acting(lambda rng: first_fit)})
+    (row,) = run_benchmark(Toy(), ROOMS[1:], {"first_fit": from_policy(lambda rng: first_fit)})
     assert row.metrics["placed"] == 3
 
 

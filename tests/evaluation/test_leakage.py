@@ -6,8 +6,14 @@ import numpy as np
 import pytest
 
 from allocenv.core.solver import Solution
-from allocenv.evaluation.benchmark import acting, judge, within
-from allocenv.evaluation.leakage import DOES_NOT_REPEAT, READS_THE_FUTURE, reads_the_future, trained_on, warnings_of
+from allocenv.evaluation.benchmark import evaluate_method, from_policy, with_time_limit
+from allocenv.evaluation.leakage import (
+    NOT_REPRODUCIBLE,
+    READS_THE_FUTURE,
+    leakage_warnings,
+    reads_the_future,
+    trained_on,
+)
 from allocenv.heuristics import first_fit, random_legal
 from allocenv.problems.registry import PROBLEMS, solvers_of
 from allocenv.utils.hashing import fingerprint
@@ -41,12 +47,12 @@ def peeking(problem, instance, rng):
 
 def test_who_acts_by_what_nobody_can_know_is_caught():
     assert reads_the_future(Weather(), [FINE], peeking)
-    assert warnings_of(Weather(), [FINE, STORM], {"peek": peeking}) == {"peek": READS_THE_FUTURE}
+    assert leakage_warnings(Weather(), [FINE, STORM], {"peek": peeking}) == {"peek": READS_THE_FUTURE}
 
 
 def test_who_acts_by_what_is_to_be_seen_is_not():
-    methods = {"first_fit": acting(lambda rng: first_fit), "random": acting(random_legal)}
-    assert warnings_of(Weather(), [FINE, STORM], methods) == {}
+    methods = {"first_fit": from_policy(lambda rng: first_fit), "random": from_policy(random_legal)}
+    assert leakage_warnings(Weather(), [FINE, STORM], methods) == {}
 
 
 def test_who_draws_from_elsewhere_is_told_from_who_reads_the_future():
@@ -55,11 +61,11 @@ def test_who_draws_from_elsewhere_is_told_from_who_reads_the_future():
     def drawing(problem, instance, rng):
         return Solution(np.array([[int(elsewhere.integers(3)), 0] for _ in range(8)], np.int32), 0.0)
 
-    assert warnings_of(Weather(), [FINE], {"x": drawing}) == {"x": DOES_NOT_REPEAT}
+    assert leakage_warnings(Weather(), [FINE], {"x": drawing}) == {"x": NOT_REPRODUCIBLE}
 
 
 def test_oracles_may():
-    assert warnings_of(Weather(), [FINE], {"oracle_peek": peeking}) == {}
+    assert leakage_warnings(Weather(), [FINE], {"oracle_peek": peeking}) == {}
 
 
 def test_who_acts_otherwise_after_the_future_has_shown_itself_is_not_caught():
@@ -91,7 +97,9 @@ def peeking_blindly(problem, instance, rng):
 
 
 def test_a_plan_that_the_environment_refuses_is_found_by_its_replay():
-    row = judge(Toy(), "one", np.array([1, 0]), "x", lambda *_: Solution(np.array([[0, 1]], np.int32), -9.0), None)
+    row = evaluate_method(
+        Toy(), "one", np.array([1, 0]), "x", lambda *_: Solution(np.array([[0, 1]], np.int32), -9.0), None
+    )
     assert not row.legal
     assert row.objective == 0
 
@@ -140,8 +148,10 @@ def test_the_sets_to_judge_and_to_tune_by_share_nothing(name, other):
 def test_rules_that_know_only_the_present_pass_in_every_problem_with_a_future(name, params):
     problem = PROBLEMS.find(name)(**params)
     chosen = [instance for _, instance in list(problem.instance_set("default"))[:1]]
-    quick = {key: within(entry.solver, 0.2) for key, entry in solvers_of(problem).items() if entry.role == "quick"}
-    assert warnings_of(problem.for_instances(chosen), chosen, quick) == {}
+    quick = {
+        key: with_time_limit(entry.solver, 0.2) for key, entry in solvers_of(problem).items() if entry.role == "quick"
+    }
+    assert leakage_warnings(problem.for_instances(chosen), chosen, quick) == {}
 
 
 @pytest.mark.parametrize("name", ["storage", "task", "budget", "best_of_n"])

@@ -47,10 +47,13 @@ def test_the_best_solver_of_each_part_becomes_a_line():
             "strong": SolverSpec(reaching(-6.0), "quick"),
             "trained": SolverSpec(reaching(-5.5), "quick", learned=True),
             "search": SolverSpec(reaching(1.0, improves=True), "anytime"),
-            "exact": SolverSpec(reaching(2.0, improves=True), "exact", ),
+            "exact": SolverSpec(
+                reaching(2.0, improves=True),
+                "exact",
+            ),
             "baseline": SolverSpec(reaching(-99.0), "none"),
         }
-    )  # fmt: skip
+    )
     assert found == {"strong": -6.0, "trained": -5.5, "search": -7.0, "exact": -9.0}
 
 

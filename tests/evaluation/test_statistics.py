@@ -7,13 +7,13 @@ from hypothesis import strategies as st
 from scipy.stats import bootstrap, norm, trim_mean
 
 from allocenv.evaluation.statistics import (
-    RESAMPLES,
+    N_RESAMPLES,
     Interval,
-    improvement,
     iqm_interval,
-    margin,
+    margin_of_error,
     mean_interval,
-    profile,
+    performance_profile,
+    probability_of_improvement,
 )
 
 
@@ -73,13 +73,13 @@ def test_the_interquartile_mean_leaves_out_the_outer_quarters():
 
 
 def test_the_probability_of_improvement_counts_equal_ones_half():
-    found = improvement([1.0, 2.0, 3.0, 4.0], [2.0, 2.0, 2.0, 2.0])
+    found = probability_of_improvement([1.0, 2.0, 3.0, 4.0], [2.0, 2.0, 2.0, 2.0])
     assert found.mean == pytest.approx((1 + 0.5 + 0 + 0) / 4)
-    assert improvement([1.0, 1.0], [2.0, 2.0]) == Interval(1.0, 1.0, 1.0)
+    assert probability_of_improvement([1.0, 1.0], [2.0, 2.0]) == Interval(1.0, 1.0, 1.0)
 
 
 def test_a_profile_rises_from_the_share_of_wins_to_one():
-    assert profile([0.0, 0.0, 0.1, 0.3], [0.0, 0.05, 0.1, 1.0]).tolist() == [0.5, 0.5, 0.75, 1.0]
+    assert performance_profile([0.0, 0.0, 0.1, 0.3], [0.0, 0.05, 0.1, 1.0]).tolist() == [0.5, 0.5, 0.75, 1.0]
 
 
 @settings(max_examples=20)
@@ -90,12 +90,12 @@ def test_intervals_are_those_of_scipy(values, seed):
         (iqm_interval, lambda x, axis: trim_mean(x, 0.25, axis=axis), "percentile"),
     ):
         theirs = bootstrap(
-            (values,), statistic, n_resamples=RESAMPLES, method=method, rng=np.random.default_rng(seed)
+            (values,), statistic, n_resamples=N_RESAMPLES, method=method, rng=np.random.default_rng(seed)
         ).confidence_interval
         found = ours(values, seed)
         assert (found.low, found.high) == pytest.approx((theirs.low, theirs.high), rel=1e-9, abs=1e-9)
 
 
 def test_the_margin_of_a_few_seeds_is_students():
-    assert margin([2.0]) == 0
-    assert margin([1.0, 3.0]) == pytest.approx(12.706, abs=1e-3)
+    assert margin_of_error([2.0]) == 0
+    assert margin_of_error([1.0, 3.0]) == pytest.approx(12.706, abs=1e-3)

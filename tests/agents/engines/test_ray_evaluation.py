@@ -100,7 +100,7 @@ def test_another_problem_too(evaluated, on_ray):
 
 
 def test_a_worker_that_is_killed_is_replaced(evaluated, cluster, on_ray, alone):
-    killer = Killer("hit", lambda: workers_of(cluster, "_do"))
+    killer = Killer("hit", lambda: workers_of(cluster, "_run_in_worker"))
     evaluated("hit", *VM, *on_ray)
     assert killer.killed is not None
     assert killer.finished_by_then < MEETINGS

@@ -9,11 +9,16 @@ from allocenv.evaluation.runner import compare
 from allocenv.evaluation.tables import markdown_table
 
 RESULTS = Results(
-    "toy", "a trace", "cost", (), {"good": "rule", "bad": "rule"}, fingerprints={"trace": "ab12"},
+    "toy",
+    "a trace",
+    "cost",
+    (),
+    {"good": "rule", "bad": "rule"},
+    fingerprints={"trace": "ab12"},
     provenance={"command": "allocenv evaluate toy", "machine": "a machine"},
     columns=(Column("cost", "cost", 1), Column("share %", "share", 0, scale=100, interval=False)),
     note="Cheap is good.",
-)  # fmt: skip
+)
 
 
 def run(name, seed, progress):
@@ -26,8 +31,11 @@ def run(name, seed, progress):
 def test_all_run_with_all_seeds_and_curves_are_kept_once(processes):
     rows = compare(Comparison(RESULTS, run), seed=3, seeds=2, processes=processes).rows
     assert [(row.method, row.seed, row.objective) for row in rows] == [
-        ("good", 3, 4.0), ("good", 4, 5.0), ("bad", 3, 6.0), ("bad", 4, 7.0),
-    ]  # fmt: skip
+        ("good", 3, 4.0),
+        ("good", 4, 5.0),
+        ("bad", 3, 6.0),
+        ("bad", 4, 7.0),
+    ]
     assert [row.curves for row in rows] == [{"costs": [4.0, 4.0]}, {}, {"costs": [6.0, 6.0]}, {}]
 
 

@@ -5,8 +5,8 @@ import pytest
 from rich.console import Console
 
 from allocenv.core.results import Results, Row
-from allocenv.evaluation.summary import lines, reference_of
-from allocenv.evaluation.tables import README, markdown_table, terminal_table
+from allocenv.evaluation.summary import choose_reference, summarize
+from allocenv.evaluation.tables import markdown_table, terminal_table
 
 
 def row(method, instance, objective, **other):
@@ -29,45 +29,48 @@ ROWS = results(
 
 
 def test_contenders_are_listed_best_first():
-    assert [line.method for line in lines(ROWS)] == ["exact", "greedy"]
+    assert [summary.method for summary in summarize(ROWS)] == ["exact", "greedy"]
 
 
 def test_a_line_sums_a_contender_up():
-    exact, greedy = lines(ROWS)
+    exact, greedy = summarize(ROWS)
     assert greedy.objective.mean == pytest.approx(0.35)
     assert greedy.gap == pytest.approx(0.1 / 0.25)  # 0.35 over a mean best of 0.25
-    assert greedy.won == 0.5
+    assert greedy.share_best == 0.5
     assert greedy.decisions == 3
-    assert greedy.proven == 0
-    assert (exact.gap, exact.won, exact.proven) == (0, 1, 1)
+    assert greedy.n_proven == 0
+    assert (exact.gap, exact.share_best, exact.n_proven) == (0, 1, 1)
     assert exact.wall == pytest.approx(0.5)
 
 
 def test_who_plans_illegally_is_compared_with_nobody():
     case = results(row("cheat", "i", 0.1, legal=False), row("honest", "i", 0.2), row("slow", "i", 0.3))
-    honest, slow, cheat = lines(case)
-    assert (honest.method, honest.gap, honest.won) == ("honest", 0, 1)
+    honest, slow, cheat = summarize(case)
+    assert (honest.method, honest.gap, honest.share_best) == ("honest", 0, 1)
     assert slow.difference.mean == pytest.approx(0.1)
     assert np.isnan(cheat.gap)
     assert "| cheat (ILLEGAL) | rule | 0.1000 [0.1000, 0.1000] | – | – | – | – |" in markdown_table(case)
 
 
 def test_a_table_of_illegal_plans_alone_has_no_gap():
-    (line,) = lines(results(row("cheat", "i", 0.1, legal=False)))
-    assert np.isnan(line.gap)
-    assert line.won == 0
+    (summary,) = summarize(results(row("cheat", "i", 0.1, legal=False)))
+    assert np.isnan(summary.gap)
+    assert summary.share_best == 0
 
 
 def test_where_the_best_is_zero_the_gap_is_the_difference():
     case = results(row("a", "i", 0.0), row("b", "i", 0.2))
-    assert {line.method: line.gap for line in lines(case)} == {"a": 0, "b": 0.2}
+    assert {summary.method: summary.gap for summary in summarize(case)} == {"a": 0, "b": 0.2}
     assert "| 0.2000 | +0.2000 [" in markdown_table(case)  # 0.2 is no percentage of zero
 
 
 def test_the_markdown_can_be_checked_by_the_command_below_it():
     head, rule, exact, greedy, empty, note, end = markdown_table(ROWS).split("\n")
-    assert head == f"| {' | '.join(README)} |".replace("{}", "exact")
-    assert rule == "| --- | --- " + "| ---: " * (len(README) - 2) + "|"
+    assert head == (
+        "| method | kind | objective (95 %) | gap to best | difference to exact | best or tied | proven optimal "
+        "| time (s) | CPU time (s) |"
+    )
+    assert rule == "| --- | --- " + "| ---: " * 7 + "|"
     assert exact.startswith(
         "| exact | rule | 0.2500 [0.2000, 0.3000] | 0.00 % | +0.0000 [+0.0000, +0.0000] | 100 % | 1/2 |"
     )
@@ -88,44 +91,54 @@ def test_the_terminal_shows_the_same_cells():
 
 def test_differences_are_paired_by_instance():
     # To b, a lies 0.1 lower on every instance, however different the instances are.
-    found = {line.method: line for line in lines(
-        results(row("a", "i", 0.1), row("b", "i", 0.2), row("a", "j", 5.1), row("b", "j", 5.2)), "b"
-    )}  # fmt: skip
+    found = {
+        summary.method: summary
+        for summary in summarize(
+            results(row("a", "i", 0.1), row("b", "i", 0.2), row("a", "j", 5.1), row("b", "j", 5.2)), "b"
+        )
+    }
     assert found["a"].difference.mean == pytest.approx(-0.1)
     assert found["a"].difference.high == pytest.approx(-0.1)
-    assert found["a"].better.mean == 1.0
+    assert found["a"].improvement.mean == 1.0
     assert found["b"].difference.mean == 0
-    assert found["b"].better.mean == 0.5
+    assert found["b"].improvement.mean == 0.5
 
 
 def test_nobody_is_compared_with_an_oracle_or_a_cheat_unless_that_is_asked_for():
     case = results(
-        row("oracle_x", "i", 0.1), row("cheat", "i", 0.2), row("honest", "i", 0.3), row("slow", "i", 0.4),
-        kinds={"oracle_x": "oracle"}, warnings={"cheat": "READS THE FUTURE"},
-    )  # fmt: skip
-    assert reference_of(case) == "honest"
-    assert reference_of(case, "slow") == "slow"
+        row("oracle_x", "i", 0.1),
+        row("cheat", "i", 0.2),
+        row("honest", "i", 0.3),
+        row("slow", "i", 0.4),
+        kinds={"oracle_x": "oracle"},
+        warnings={"cheat": "READS THE FUTURE"},
+    )
+    assert choose_reference(case) == "honest"
+    assert choose_reference(case, "slow") == "slow"
     with pytest.raises(ValueError, match="--reference: expected one of oracle_x, cheat, honest, slow, got 'who'"):
-        reference_of(case, "who")
+        choose_reference(case, "who")
 
 
 def test_a_cheat_is_not_the_best_known_and_is_named_one():
     case = results(row("cheat", "i", 0.1), row("honest", "i", 0.2), warnings={"cheat": "READS THE FUTURE"})
-    honest, _ = lines(case)
-    assert (honest.gap, honest.won) == (0, 1)
+    honest, _ = summarize(case)
+    assert (honest.gap, honest.share_best) == (0, 1)
     assert "| cheat (READS THE FUTURE) |" in markdown_table(case)
 
 
 def test_of_several_limits_the_longest_counts():
     case = results(row("a", "i", 0.4, limit=0.1), row("a", "i", 0.2, limit=1.0), row("b", "i", 0.3))
-    assert {line.method: line.objective.mean for line in lines(case)} == {"a": 0.2, "b": 0.3}
+    assert {summary.method: summary.objective.mean for summary in summarize(case)} == {"a": 0.2, "b": 0.3}
 
 
 def test_seeds_are_averaged_within_their_instance():
     case = results(
-        row("a", "i", 0.1), row("a", "i", 0.3, seed=1), row("b", "i", 0.2), row("b", "i", 0.2, seed=1),
-    )  # fmt: skip
-    found = {line.method: line for line in lines(case, "b")}
+        row("a", "i", 0.1),
+        row("a", "i", 0.3, seed=1),
+        row("b", "i", 0.2),
+        row("b", "i", 0.2, seed=1),
+    )
+    found = {summary.method: summary for summary in summarize(case, "b")}
     assert found["a"].objective.mean == pytest.approx(0.2)
     assert found["a"].difference.mean == pytest.approx(0.0)
-    assert found["a"].won == 0.5  # of the two runs; 0.3 is above the best known, 0.1
+    assert found["a"].share_best == 0.5  # of the two runs; 0.3 is above the best known, 0.1

@@ -5,14 +5,22 @@ import pytest
 
 from allocenv.core.result_files import PICTURE
 from allocenv.core.results import Results, Row
-from allocenv.evaluation.charts import Curve
-from allocenv.evaluation.html import Chapter, page
+from allocenv.evaluation.charts import LearningCurve
+from allocenv.evaluation.html import SavedEvaluation, render_report
 from tests.support.browser import browse
 
 METHODS = {
-    "annealing": "search", "exact": "exact", "planner": "planner", "two_stage": "agent", "greedy": "rule",
-    "oracle_search": "oracle", "first_fit": "rule", "best_fit": "rule", "random <b>": "rule", "peek": "rule",
-}  # fmt: skip
+    "annealing": "search",
+    "exact": "exact",
+    "planner": "planner",
+    "two_stage": "agent",
+    "greedy": "rule",
+    "oracle_search": "oracle",
+    "first_fit": "rule",
+    "best_fit": "rule",
+    "random <b>": "rule",
+    "peek": "rule",
+}
 
 
 def made_up(problem, seed):
@@ -29,9 +37,17 @@ def made_up(problem, seed):
                     )
     told = {"command": f"allocenv evaluate {problem}", "machine": "2 x something", "seed": 0}
     return Results(
-        problem, "default", "an objective, lower is better", rows, METHODS, {"peek": "READS THE FUTURE"},
-        {f"i{i}": f"{i:016x}" for i in range(12)}, {}, told, {PICTURE: "The instance i0 under the best plan."},
-    )  # fmt: skip
+        problem,
+        "default",
+        "an objective, lower is better",
+        rows,
+        METHODS,
+        {"peek": "READS THE FUTURE"},
+        {f"i{i}": f"{i:016x}" for i in range(12)},
+        {},
+        told,
+        {PICTURE: "The instance i0 under the best plan."},
+    )
 
 
 @pytest.fixture(scope="module")
@@ -40,12 +56,14 @@ def report(tmp_path_factory):
 
     folder = tmp_path_factory.mktemp("report")
     Figure(figsize=(6, 3)).savefig(folder / PICTURE)
-    chapters = [Chapter(made_up(name, i), folder) for i, name in enumerate(("vm", "storage", "task", "budget"))]
-    curve = Curve(
+    evaluations = [
+        SavedEvaluation(made_up(name, i), folder) for i, name in enumerate(("vm", "storage", "task", "budget"))
+    ]
+    curve = LearningCurve(
         "two_stage", 50_000 * np.arange(3), np.arange(3.0), np.array([[0.5], [0.4], [0.35]]), {"greedy": 0.42}
     )
     file = folder / "report.html"
-    file.write_text(page(chapters, [curve]))
+    file.write_text(render_report(evaluations, [curve]))
     return file
 
 
@@ -69,7 +87,7 @@ def test_what_was_found_stands_in_it(report):
 
 
 def test_the_summary_names_the_best_contender_whatever_the_reference(tmp_path):
-    assert "annealing (search)" in page([Chapter(made_up("vm", 0), tmp_path)], reference="greedy")
+    assert "annealing (search)" in render_report([SavedEvaluation(made_up("vm", 0), tmp_path)], reference="greedy")
 
 
 def test_it_loads_without_a_word_on_the_console_its_tables_sort_and_its_charts_are_whole(report):

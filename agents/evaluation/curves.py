@@ -1,0 +1,102 @@
+"""Learning curves from the TensorBoard files of training runs. The seeds of one config share a curve."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.agents.config import RunConfig
+from allocenv.agents.runs import CONFIG_FILE, TENSORBOARD_FOLDER, group_names, group_seeds
+from allocenv.agents.training.run_dir import read_baselines
+from allocenv.agents.training.tensorboard import evaluation_tag, read_scalars, with_problem
+from allocenv.agents.training.validation import INVALID, OBJECTIVE
+from allocenv.evaluation.charts import LearningCurve
+from allocenv.utils.errors import InputError
+
+
+class CurvePoint(NamedTuple):
+    """One evaluation on the validation instances during a training run."""
+
+    step: int
+    minutes: float  # since the first evaluation
+    objective: float  # NaN if an episode was invalid
+
+
+class TrainingRun(NamedTuple):
+    """What a learning curve needs of a run folder."""
+
+    config: RunConfig
+    name: str
+    evaluations: Sequence[CurvePoint]
+    baselines: Mapping[str, float]  # name -> objective on the validation instances
+    folder: Path
+
+
+def read_training(folder: Path) -> TrainingRun:
+    """Read the evaluations and the baselines of a run.
+
+    The minutes assume that the training was not interrupted. A run that was stopped early may have only one evaluation.
+
+    Raises:
+        InputError: the folder holds no evaluations.
+    """
+    config = RunConfig.load(folder / CONFIG_FILE)
+    log_folder = folder / TENSORBOARD_FOLDER
+    objective_tag = with_problem(evaluation_tag(OBJECTIVE), config.problem)
+    invalid_tag = with_problem(evaluation_tag(INVALID), config.problem)
+
+    events = read_scalars(log_folder, objective_tag)
+    if not events:
+        raise InputError(str(log_folder), objective_tag, 0, "at least one evaluation")
+    invalid_steps = {event.step for event in read_scalars(log_folder, invalid_tag) if event.value > 0}
+
+    evaluations = []
+    for event in events:
+        minutes = (event.wall_time - events[0].wall_time) / 60
+        objective = np.nan if event.step in invalid_steps else event.value
+        evaluations.append(CurvePoint(event.step, minutes, objective))
+    return TrainingRun(config, config.label(folder), evaluations, read_baselines(folder), folder)
+
+
+def learning_curves(runs: Sequence[TrainingRun]) -> list[LearningCurve]:
+    """Return one curve for each group of runs whose configs differ only in name and seed, at the steps they share."""
+    folders = [run.folder for run in runs]
+    groups = group_seeds([run.config.recipe for run in runs], [run.config.seed for run in runs], folders)
+    names = group_names(groups, [run.name for run in runs], folders)
+
+    curves = []
+    for name, indices in zip(names, groups, strict=True):
+        group = [runs[index] for index in indices]
+        if _shared_steps(group):
+            curves.append(_combine(name, group))
+        else:
+            curves += [_combine(name, [run]) for run in group]
+    return curves
+
+
+def _shared_steps(runs: Sequence[TrainingRun]) -> list[int]:
+    """Return the steps at which all of the runs were evaluated."""
+    steps_by_run = [{point.step for point in run.evaluations} for run in runs]
+    return sorted(set.intersection(*steps_by_run))
+
+
+def _combine(name: str, runs: Sequence[TrainingRun]) -> LearningCurve:
+    steps = _shared_steps(runs)
+    minutes = np.zeros((len(steps), len(runs)))
+    objectives = np.zeros((len(steps), len(runs)))
+    for column, run in enumerate(runs):
+        points = {point.step: point for point in run.evaluations}
+        minutes[:, column] = [points[step].minutes for step in steps]
+        objectives[:, column] = [points[step].objective for step in steps]
+
+    config = runs[0].config
+    params = ", ".join(f"{key}={value}" for key, value in config.params.items())
+    return LearningCurve(
+        name=f"{name}, {len(runs)} seeds" if len(runs) > 1 else name,
+        steps=np.array(steps),
+        minutes=minutes.mean(axis=1),
+        values=objectives,
+        baselines=runs[0].baselines,
+        validation_set=f"{config.problem} ({params})",
+    )

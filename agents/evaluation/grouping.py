@@ -1,0 +1,76 @@
+"""Loading the agents of an evaluation, grouped into the rows of its table: the seeds of one config share a row."""
+
+import os
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from pathlib import Path
+
+from allocenv.agents.acting import Agent
+from allocenv.agents.loading import load
+from allocenv.agents.runs import find_runs, group_names, group_seeds
+from allocenv.agents.trained import TrainedAgent
+
+
+def load_agent_groups(agents: object) -> dict[str, list[Agent]]:
+    """Return the name of each row, and its agents: one for each training seed.
+
+    Args:
+        agents: a source that `allocenv.load` takes, a folder of runs, or a collection of these; runs are then grouped
+            by their configs. Or a mapping from names to any of these, each of which is one group.
+
+    Raises:
+        ValueError: an agent cannot be loaded, or those under one name are not different seeds of one config.
+    """
+    if isinstance(agents, Mapping):
+        return {str(name): _load_named_group(name, _flatten(sources)) for name, sources in agents.items()}
+    return _load_and_group(_flatten(agents))
+
+
+def _load_and_group(sources: Sequence[object]) -> dict[str, list[Agent]]:
+    agents = [load(source) for source in sources]
+    paths = [Path(source) if isinstance(source, str | os.PathLike) else Path() for source in sources]
+    seeds = [agent.config.seed if isinstance(agent, TrainedAgent) else 0 for agent in agents]
+
+    groups = group_seeds([_experiment_key(agent) for agent in agents], seeds, paths)
+    names = group_names(groups, [agent.name for agent in agents], paths)
+    return {name: [agents[index] for index in group] for name, group in zip(names, groups, strict=True)}
+
+
+def _experiment_key(agent: Agent) -> Hashable:
+    """Return a value that is equal for agents that differ only in their training seed."""
+    if not isinstance(agent, TrainedAgent):
+        return id(agent)
+
+    _, _, checkpoint = agent.name.partition("@")  # empty for the best checkpoint
+    return agent.config.recipe, checkpoint
+
+
+def _load_named_group(name: str, sources: Sequence[object]) -> list[Agent]:
+    if not sources:
+        raise ValueError(f"{name}: expected at least one agent, got an empty list.")
+    agents = [load(source) for source in sources]
+
+    configs = [agent.config for agent in agents if isinstance(agent, TrainedAgent)]
+    if len({config.recipe for config in configs}) > 1:
+        raise ValueError(f"{name}: expected seeds of one config, got runs of several. Give each config its own name.")
+
+    repeats_source = len({_identity(source) for source in sources}) < len(sources)
+    repeats_seed = len({config.seed for config in configs}) < len(configs)
+    if repeats_source or repeats_seed:
+        raise ValueError(f"{name}: expected different seeds, got the same one twice; the interval would be too narrow.")
+    return agents
+
+
+def _identity(source: object) -> Hashable:
+    return Path(source).resolve() if isinstance(source, str | os.PathLike) else id(source)
+
+
+def _flatten(sources: object) -> list[object]:
+    """Return one source or many as a list, in which each folder of runs is replaced by its runs."""
+    if isinstance(sources, list | tuple | set | Iterator):
+        return [source for item in sources for source in _flatten(item)]
+
+    if isinstance(sources, str | os.PathLike):
+        runs = find_runs(Path(sources).expanduser())
+        if runs:
+            return list(runs)
+    return [sources]

@@ -1,0 +1,35 @@
+"""The output folder of an evaluation."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from allocenv.core.result_files import write_results
+from allocenv.core.results import Results
+from allocenv.evaluation.tables import markdown_table
+from allocenv.utils.io import write_atomically
+
+TABLE_FILE = "table.md"
+
+
+class PictureFile(NamedTuple):
+    """A picture that is stored beside the results."""
+
+    name: str
+    caption: str
+    content: bytes
+
+
+def save_results(results: Results, draw: Callable[[Results], Sequence[PictureFile]], folder: Path) -> list[Path]:
+    """Write the results, their table and the pictures that `draw` returns into a folder. Return the files' paths."""
+    write_results(results, folder)  # first, so that the results are safe even if drawing fails
+    write_atomically(folder / TABLE_FILE, markdown_table(results))
+
+    pictures = draw(results)
+    for picture in pictures:
+        write_atomically(folder / picture.name, picture.content)
+
+    captions = {picture.name: picture.caption for picture in pictures}
+    result_files = write_results(replace(results, pictures=captions), folder)
+    return [*result_files, *(folder / name for name in captions), folder / TABLE_FILE]
