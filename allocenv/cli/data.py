@@ -8,9 +8,9 @@ import typer
 def list_data(context: typer.Context) -> None:
     """List, download, convert and generate data. Without a command: published data sets, licences and data folder."""
     if context.invoked_subcommand is None:
-        from allocenv.datasets.download import print_data
+        from allocenv.datasets.commands import print_datasets
 
-        print_data()
+        print_datasets()
 
 
 def get_data_sets(
@@ -26,7 +26,7 @@ def get_data_sets(
     ] = None,
 ) -> None:
     """Download published data sets. They are verified and converted for the benchmarks; valid files are kept."""
-    from allocenv.datasets.download import get_data
+    from allocenv.datasets.commands import get_datasets
 
-    if not get_data(names or (), base):
+    if not get_datasets(names or (), base):
         raise typer.Exit(1)

@@ -1,1 +1,1 @@
-"""Published data for the benchmarks: its sources, its licences, and the files made from it."""
+"""The published data of the benchmarks: where it comes from, and how `allocenv data get` downloads and converts it."""

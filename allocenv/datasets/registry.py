@@ -1,13 +1,12 @@
-"""Published data for the benchmarks: its sources, its licences, and the files made from it.
-
-`allocenv data get` (see `download.py`) downloads it into the data folder.
-"""
+"""The published data sets of the benchmarks: their sources, their licences, and the files that are made from them."""
 
 from typing import NamedTuple
 
+from allocenv.datasets.converters import budget, common, storage, task
+
 
 class Dataset(NamedTuple):
-    """Data set: files of a public GitHub repository, pinned to a commit, and the data files made from them."""
+    """Files of a public GitHub repository, pinned to a commit, and the data files that are made from them."""
 
     problem: str
     description: str
@@ -15,25 +14,17 @@ class Dataset(NamedTuple):
     cite: str
     repository: str  # OWNER/NAME
     commit: str
-    originals: tuple[str, ...]
+    originals: tuple[str, ...]  # paths in the repository
     sha256: str  # of the originals, joined in this order
-    files: tuple[str, ...]  # below the data folder
-    content_sha256: str  # of the files, unpacked and joined
-    convert: str = "copy"  # name of the function in `convert.py` that makes the files from the originals
-    only_named: str = ""  # reason why it is downloaded only by name
+    files: tuple[str, ...]  # paths below the data folder
+    content_sha256: str  # of the files, decompressed and joined
+    convert: common.Converter = common.copy  # makes the files from the originals
+    opt_in_reason: str = ""  # why the data set is downloaded only when it is named
 
 
-_KEPT = [i for i in range(50) if i % 3 != 2]  # published figures refer to two of every three problems
-_GAP = """
-    a05100 a05200 a10200 a20100 b05100 b05200 b10200 b20100 c05100 c0515_1 c0515_2 c0515_4 c0515_5 c05200 c0520_2
-    c0520_3 c0520_5 c0525_1 c0525_3 c0525_4 c0530_1 c0530_2 c0530_4 c0530_5 c0824_2 c0824_3 c0824_5 c0832_1 c0832_3
-    c0832_4 c0840_1 c0840_2 c0840_4 c0840_5 c0848_2 c0848_3 c0848_5 c10200 c1030_1 c1030_3 c1030_4 c10400 c1040_1
-    c1040_2 c1040_4 c1040_5 c1050_2 c1050_3 c1050_5 c1060_1 c1060_3 c1060_4 c20100 c201600 c20400 c30900 c40400
-    c60900 d05100 d05200 d10200 d10400 d20100 d201600 d20400 d30900 d40400 d60900 e05100 e05200 e10200 e10400 e20100
-    e201600 e20400 e30900 e40400 e60900
-""".split()  # noqa: SIM905
-_OPENB = ("node_list_all_node", "pod_list_default", "pod_list_gpuspec33")
-_ROADEF = [f"{part}_{i}" for part in ("a1", "a2") for i in range(1, 6)]
+_ROUTING_IDS = [i for i in range(50) if i % 3 != 2]  # our published results use two of every three problems
+_OPENB_TABLES = ("node_list_all_node", "pod_list_default", "pod_list_gpuspec33")
+_DCMRTA_FILES = (*(f"{method}.csv" for method in task.DCMRTA_METHODS), *(f"env_{i}.pkl" for i in _ROUTING_IDS))
 _W106 = "simulator/src/main/resources/com/github/benmanes/caffeine/cache/simulator/parser/cloud_physics/w106.trace.xz"
 
 DATASETS: dict[str, Dataset] = {
@@ -48,7 +39,7 @@ DATASETS: dict[str, Dataset] = {
         sha256="60a4db31443d83f8d5d18ce95ade9adeb62b67d0f8ee19360a68ed0d9de1ee1f",
         files=("vm/bytedance/medium.json.gz",),
         content_sha256="0bfe37206a8dcd7f9b6dfb3b8fbd0266b557e157fa234a46c8e95c4de2e631c5",
-        convert="compact_json",
+        convert=common.compact_json,
     ),
     "large": Dataset(
         problem="vm",
@@ -61,7 +52,7 @@ DATASETS: dict[str, Dataset] = {
         sha256="3155d73bded95f3f236f074618a6b7a5601edb2c48898e6bc2e3c5d0a7c65a19",
         files=("vm/bytedance/large.json.gz",),
         content_sha256="412949545db2bc639cdb3e8107fae9b8b2a7845007420f441aab0a44d32d731d",
-        convert="compact_json",
+        convert=common.compact_json,
     ),
     "openb": Dataset(
         problem="vm",
@@ -70,36 +61,10 @@ DATASETS: dict[str, Dataset] = {
         cite="Weng et al., Beware of Fragmentation, USENIX ATC 2023",
         repository="hkust-adsl/kubernetes-scheduler-simulator",
         commit="8f3d6417353c5083c6d56617f255fadd8dc306bc",
-        originals=tuple(f"data/csv/openb_{part}.csv" for part in _OPENB),
+        originals=tuple(f"data/csv/openb_{table}.csv" for table in _OPENB_TABLES),
         sha256="435667776f1cea2a1eb1e1d73b80f4824120ac2dacd3bb6c75d8feacf3e3b138",
-        files=tuple(f"vm/openb/openb_{part}.csv.gz" for part in _OPENB),
+        files=tuple(f"vm/openb/openb_{table}.csv.gz" for table in _OPENB_TABLES),
         content_sha256="435667776f1cea2a1eb1e1d73b80f4824120ac2dacd3bb6c75d8feacf3e3b138",
-    ),
-    "roadef2012": Dataset(
-        problem="vm",
-        description="ROADEF/EURO challenge 2012, set A",
-        licence="ISC",
-        cite="ROADEF/EURO challenge 2012, Google",
-        repository="gturri/roadef2012",
-        commit="563177f9ea9170d9b6c663252c44e05bf644d288",
-        originals=tuple(f"instances/{part}_{i}.txt" for part in ("assignment", "model") for i in _ROADEF),
-        sha256="eea23d03a5652d282421a831d9ab916a06c7dace03410f78570817d8ae4d9dbd",
-        files=tuple(f"vm/roadef2012/A/{part}_{i}.txt.gz" for part in ("assignment", "model") for i in _ROADEF),
-        content_sha256="eea23d03a5652d282421a831d9ab916a06c7dace03410f78570817d8ae4d9dbd",
-        only_named="nothing reads it yet",
-    ),
-    "roadef2012_bounds": Dataset(
-        problem="vm",
-        description="costs at the start and lower bounds of roadef2012",
-        licence="none",
-        cite="ROADEF/EURO challenge 2012, Google",
-        repository="wjaskowski/roadef-challange-2012-public",
-        commit="02ae65a3e903692d334260eb752d7f5ee20f9a31",
-        originals=tuple(f"data/A/{part}_{i}.txt" for part in ("lb", "original_cost") for i in _ROADEF),
-        sha256="347ab7be690d4582798b378e1317f0bda7e7494394719e5b5841bd8847c0ecce",
-        files=tuple(f"vm/roadef2012/A/{part}_{i}.txt.gz" for part in ("lb", "original_cost") for i in _ROADEF),
-        content_sha256="347ab7be690d4582798b378e1317f0bda7e7494394719e5b5841bd8847c0ecce",
-        only_named="nothing reads it yet, and its repository has no licence",
     ),
     "cloudphysics": Dataset(
         problem="storage",
@@ -112,7 +77,7 @@ DATASETS: dict[str, Dataset] = {
         sha256="3e67d66a07e9292bb47f6c765eb24ab3ea3f1f7de7d64a1b9e8c28b38b7439b9",
         files=("storage/cloudphysics_sample.csv.xz",),
         content_sha256="6a45dd5f3449fc278fab64f52b8f6da0f97c37efed882c6c30d80ab36a1634f0",
-        convert="vscsi_trace",
+        convert=storage.vscsi_trace,
     ),
     "w106": Dataset(
         problem="storage",
@@ -137,7 +102,7 @@ DATASETS: dict[str, Dataset] = {
         sha256="e834010fa51a97c6cb411aba8df468aa4241ee1ed6445252f2fb6da675b2c745",
         files=("storage/umass_financial1_first10k.csv.xz",),
         content_sha256="5033a076890ba772668a72fd088bb9e03e818428388bd13e717229913f956549",
-        convert="disksim_trace",
+        convert=storage.disksim_trace,
     ),
     "OLTP": Dataset(
         problem="storage",
@@ -150,7 +115,7 @@ DATASETS: dict[str, Dataset] = {
         sha256="2a81096104b6de28aae54558b764bb32fe2ac3beb8a7dcdee1259af8798d3531",
         files=("storage/arc_OLTP.csv.xz",),
         content_sha256="bffe4a0a5d225f9f187a6926c821f857bebf85ac88a3f52a7593c4a480cd4ca7",
-        convert="arc_trace",
+        convert=storage.arc_trace,
     ),
     "P2": Dataset(
         problem="storage",
@@ -163,7 +128,7 @@ DATASETS: dict[str, Dataset] = {
         sha256="ac686282cd29e715066f7370eecf64c36060218537d51483a7834ad6cf400aed",
         files=("storage/arc_P2.csv.xz",),
         content_sha256="455557bc857771632351ed00536fcbdc6e8beb1c2f3f12d7bb2964a966738c52",
-        convert="arc_trace",
+        convert=storage.arc_trace,
     ),
     "P3": Dataset(
         problem="storage",
@@ -176,7 +141,7 @@ DATASETS: dict[str, Dataset] = {
         sha256="4110048c690756400675b14f200989fae351b62147705dac9637bbcff6d29751",
         files=("storage/arc_P3.csv.xz",),
         content_sha256="3e5129cd602e573ba121651ce29d4f36b922d76e8a0558712289fdd4722b77fa",
-        convert="arc_trace",
+        convert=storage.arc_trace,
     ),
     "tpcc": Dataset(
         problem="storage",
@@ -189,7 +154,7 @@ DATASETS: dict[str, Dataset] = {
         sha256="404dd97c3fd4bf605c23abb1f57823226d31da9ed5caeb37b01236496a81fa56",
         files=("storage/mqsim_tpcc_small.csv.xz",),
         content_sha256="90e18a31634923fc434e39acad13fa758f6798fc6f814116b50c392f9a6e6eb5",
-        convert="disksim_trace",
+        convert=storage.disksim_trace,
     ),
     "wsrch": Dataset(
         problem="storage",
@@ -202,20 +167,7 @@ DATASETS: dict[str, Dataset] = {
         sha256="84ebefd565aeb5db3bb807ef3c609e952aeaa59c4e78e132181059d0c5ea74d1",
         files=("storage/mqsim_wsrch_small.csv.xz",),
         content_sha256="9cdbf65215bcec302e749cba957409f24105068ef162e4ad62984b700e995420",
-        convert="disksim_trace",
-    ),
-    "gap": Dataset(
-        problem="task",
-        description="78 generalised assignment problems of OR-Library and Yagiura",
-        licence="MIT",
-        cite="Beasley, OR-Library, 1990; Yagiura, instances of the generalized assignment problem",
-        repository="rafaelmartinelli/AssignmentProblems.jl",
-        commit="416b73566baf6193a37e0dabced2473ae10388f5",
-        originals=("data/bounds.txt", *(f"data/{name}.zip" for name in _GAP)),
-        sha256="57365a5c0c413bda918d85d4c4a150c0e6490593dd3689b6d3fe010f28beccf8",
-        files=("task/gap_instances.zip", "task/gap_bounds.tsv"),
-        content_sha256="d77dc4a4417a077815c90d243028e9cdafeb693ed988d2d0bdbe5974df6e7f02",
-        convert="gap_problems",
+        convert=storage.disksim_trace,
     ),
     "dcmrta": Dataset(
         problem="task",
@@ -224,20 +176,11 @@ DATASETS: dict[str, Dataset] = {
         cite="Dai et al., Dynamic Coalition Formation and Routing, ICRA 2024",
         repository="marmotlab/DCMRTA",
         commit="029aeb81c28a38ecd69667153223e4aa740e01dd",
-        originals=tuple(
-            f"testSet_20A_50T_CONDET/{file}"
-            for file in (
-                "CTAS-D_300s.csv",
-                "OR-Tools.csv",
-                "REINFORCE_IA.csv",
-                "REINFORCE_LF.csv",
-                *(f"env_{i}.pkl" for i in _KEPT),
-            )
-        ),
+        originals=tuple(f"testSet_20A_50T_CONDET/{file}" for file in _DCMRTA_FILES),
         sha256="6919bb4fae7a04e8c1dee7ffaadf84dfacf7556e66d9b76a0da5dc9966ec3b58",
         files=("task/dcmrta_20a50t.json",),
         content_sha256="5bb6f6088a7f81fd18356a9876e51538c32ceac7951a10fa38c8f1e08d315d2f",
-        convert="dcmrta_problems",
+        convert=task.dcmrta_problems,
     ),
     "heteromrta": Dataset(
         problem="task",
@@ -248,13 +191,13 @@ DATASETS: dict[str, Dataset] = {
         commit="2c2efdf5420cc333a7ec9d952b7e3eaffad12fa4",
         originals=tuple(
             f"RALTestSet/env_{i}/{file}"
-            for i in _KEPT
+            for i in _ROUTING_IDS
             for file in ("config.json", "results.yaml", "taco.solution", "sas.solution")
         ),
         sha256="55978d8902fcc2bc80ce2583d2e8bf9d3f238146f83bc2a4c05a7ea559f65583",
         files=("task/heteromrta_15r20t.json",),
         content_sha256="358513ed41ae55aa1cf73548f4b0fe0eb0735fb02a3a114eb82b227b459011cb",
-        convert="heteromrta_problems",
+        convert=task.heteromrta_problems,
     ),
     "taskalloc": Dataset(
         problem="task",
@@ -267,8 +210,8 @@ DATASETS: dict[str, Dataset] = {
         sha256="78c52fd236de128ef5289286f47f5aef54e5c3f9029fde1f6915590f04ba3024",
         files=("task/taskalloc_presets.json",),
         content_sha256="5a88c882543a74deca54c09515bbccea349024297df8bbab5dc211a014d08d86",
-        convert="taskalloc_presets",
-        only_named="its repository has no licence: use it to compare on your own machine, do not pass it on",
+        convert=task.taskalloc_presets,
+        opt_in_reason="its repository has no licence: use it to compare on your own machine, do not pass it on",
     ),
     "grpo": Dataset(
         problem="budget",
@@ -281,7 +224,7 @@ DATASETS: dict[str, Dataset] = {
         sha256="c34cd885edc77dc9494b0ababa239483799be5978e288e0181047f139f2efd34",
         files=("reasoning/grpo_trajectories.csv.xz",),
         content_sha256="eb6b44a1e3439b0afa97304c88f74c3fc201316fa1844e09f688449b531331df",
-        convert="grpo_run",
+        convert=budget.grpo_run,
     ),
     "math": Dataset(
         problem="budget",
@@ -294,6 +237,6 @@ DATASETS: dict[str, Dataset] = {
         sha256="5b9128525733336c4b5bf5d3222f72b18655a305258dc09c301b546e9365ba5e",
         files=("reasoning/math100_best_of_8.csv.xz",),
         content_sha256="cbe70ef344d0619c291c3767316e09c04e25cd35b97124ef480a377e4f3bef94",
-        convert="math_samples",
+        convert=budget.math_samples,
     ),
 }

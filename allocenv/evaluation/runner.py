@@ -17,6 +17,7 @@ from allocenv.evaluation.tables import print_table
 from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.io import validate_folder
+from allocenv.utils.plotting import to_png
 from allocenv.utils.profiling import Usage
 from allocenv.utils.provenance import code_fingerprint, provenance
 
@@ -155,7 +156,5 @@ def _run_method(comparison: Comparison, method: str, seed: int, report_progress:
 
 
 def _draw_pictures(comparison: Comparison, results: Results) -> list[PictureFile]:
-    from allocenv.utils.plotting import to_png  # imports matplotlib
-
     pictures = comparison.draw(results)
     return [PictureFile(name, caption, to_png(figure)) for name, (caption, figure) in pictures.items()]

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from allocenv.core import Array
 from allocenv.core.batch import Batch
+from allocenv.utils.plotting import to_pixels
 
 HUMAN = "human"
 VECTOR_RENDER_MODES = ["ansi", "rgb_array"]
@@ -35,6 +36,4 @@ def render_row(batch: Batch, row: int, mode: str | None) -> str | Array | None:
 
 def render_image(batch: Batch, row: int) -> Array:
     """Return one row of a batch as an image, uint8 [height, width, 3]."""
-    from allocenv.utils.plotting import to_pixels  # imports matplotlib
-
     return to_pixels(batch.problem.render_figure(batch.state, row))

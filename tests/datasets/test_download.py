@@ -9,8 +9,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from allocenv.datasets import download
-from allocenv.datasets.download import DownloadError, HostError, chosen, contents_sum, is_right, joined_sum
+from allocenv.datasets import commands, fetch
+from allocenv.datasets.commands import select_datasets
+from allocenv.datasets.download import content_checksum, download, is_downloaded, joined_checksum
+from allocenv.datasets.fetch import DownloadError, HostError
 from allocenv.datasets.registry import DATASETS, Dataset
 
 CONTENT = {f"{name}.txt": f"{name} {'x' * 1000}\n".encode() for name in "abcd"}
@@ -21,7 +23,7 @@ def dataset(names="a", folder="small"):
     """A data set of the first files of CONTENT."""
     originals = tuple(f"{name}.txt" for name in names)
     files = tuple(f"{folder}/{name}.gz" for name in originals)
-    content = joined_sum(CONTENT[name] for name in originals)
+    content = joined_checksum(CONTENT[name] for name in originals)
     return Dataset("vm", "letters", "MIT", "nobody", "owner/name", "c0ffee", originals, content, files, content)
 
 
@@ -47,7 +49,7 @@ class Host(BaseHTTPRequestHandler):
 @pytest.fixture
 def host(monkeypatch):
     monkeypatch.setenv("no_proxy", "127.0.0.1")
-    monkeypatch.setattr(download, "time", Clock())
+    monkeypatch.setattr(fetch, "time", Clock())
     handler = type("Handler", (Host,), {"answers": {}, "asked": []})
     handler.answers.update({f"{PLACE}/{name}": [(200, {}, content)] for name, content in CONTENT.items()})
     with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
@@ -72,9 +74,9 @@ class Clock:
 
 def test_what_comes_is_packed_and_right(host, tmp_path):
     come = []
-    download.download(dataset("ab"), tmp_path, host.base, lambda n, wait: come.append(n))
+    download(dataset("ab"), tmp_path, host.base, lambda n, wait: come.append(n))
     assert gzip.decompress((tmp_path / "small/b.txt.gz").read_bytes()) == CONTENT["b.txt"]
-    assert is_right(dataset("ab"), tmp_path)
+    assert is_downloaded(dataset("ab"), tmp_path)
     assert sum(come) == len(CONTENT["a.txt"] + CONTENT["b.txt"])
 
 
@@ -83,10 +85,10 @@ def test_a_folder_serves_as_well(tmp_path):
     path.parent.mkdir(parents=True)
     path.write_bytes(CONTENT["a.txt"])
     mirror = (tmp_path / "mirror").as_uri()
-    download.download(dataset(), tmp_path, mirror)
-    assert is_right(dataset(), tmp_path)
+    download(dataset(), tmp_path, mirror)
+    assert is_downloaded(dataset(), tmp_path)
     with pytest.raises(DownloadError, match=r"b\.txt"):
-        download.download(dataset("b"), tmp_path, mirror)
+        download(dataset("b"), tmp_path, mirror)
 
 
 def test_a_wrong_check_sum_names_both_and_keeps_the_old_file(host, tmp_path):
@@ -94,41 +96,41 @@ def test_a_wrong_check_sum_names_both_and_keeps_the_old_file(host, tmp_path):
     old.parent.mkdir()
     old.write_bytes(b"old")
     host.answers[f"{PLACE}/a.txt"] = [(200, {}, b"another")]
-    with pytest.raises(DownloadError, match=f"{dataset().sha256}.*{joined_sum([b'another'])}"):
-        download.download(dataset(), tmp_path, host.base)
+    with pytest.raises(DownloadError, match=f"{dataset().sha256}.*{joined_checksum([b'another'])}"):
+        download(dataset(), tmp_path, host.base)
     assert [path.read_bytes() for path in old.parent.iterdir()] == [b"old"]
 
 
 def test_a_broken_connection_is_tried_again_then_named(host, tmp_path):
     broken = (200, {"Content-Length": 5000}, CONTENT["a.txt"][:100])
     host.answers[f"{PLACE}/a.txt"] = [broken, (200, {}, CONTENT["a.txt"])]
-    download.download(dataset(), tmp_path, host.base)
-    assert is_right(dataset(), tmp_path)
+    download(dataset(), tmp_path, host.base)
+    assert is_downloaded(dataset(), tmp_path)
     host.answers[f"{PLACE}/b.txt"] = [broken]
     with pytest.raises(DownloadError, match="broke after 100 of 5000 bytes"):
-        download.download(dataset("b"), tmp_path, host.base)
+        download(dataset("b"), tmp_path, host.base)
     assert not (tmp_path / "small/b.txt.gz").exists()
 
 
 def test_a_file_that_is_not_there_is_asked_for_once(host, tmp_path):
     del host.answers[f"{PLACE}/a.txt"]
     with pytest.raises(DownloadError, match=r"a\.txt: 404"):
-        download.download(dataset(), tmp_path, host.base)
+        download(dataset(), tmp_path, host.base)
     assert host.asked == [f"{PLACE}/a.txt"]
 
 
 @pytest.mark.parametrize("after", ["7", formatdate(1_000_007, usegmt=True)])
 def test_a_host_that_asks_for_a_pause_gets_it(host, tmp_path, after):
     host.answers[f"{PLACE}/a.txt"].insert(0, (429, {"Retry-After": after}, b""))
-    download.download(dataset(), tmp_path, host.base)
-    assert download.time.waited == [7.0]
+    download(dataset(), tmp_path, host.base)
+    assert fetch.time.waited == [7.0]
 
 
 def test_a_long_pause_ends_the_command_with_what_to_do(host, tmp_path):
     host.answers[f"{PLACE}/a.txt"] = [(429, {"Retry-After": "3000"}, b"")]
     with pytest.raises(HostError, match="no more requests for 50 min: run the same command again"):
-        download.download(dataset(), tmp_path, host.base)
-    assert download.time.waited == []
+        download(dataset(), tmp_path, host.base)
+    assert fetch.time.waited == []
 
 
 def archive(names):
@@ -152,8 +154,8 @@ def test_many_files_come_as_one_archive_and_single_where_it_lacks_them(host, tmp
         ((404, {}, b""), singles),
     ):
         host.answers[address], host.asked[:] = [answer], []
-        download.download(dataset("abcd"), tmp_path, host.base)
-        assert is_right(dataset("abcd"), tmp_path)
+        download(dataset("abcd"), tmp_path, host.base)
+        assert is_downloaded(dataset("abcd"), tmp_path)
         assert host.asked == [address, *asked]
 
 
@@ -162,10 +164,10 @@ def get(host, monkeypatch, tmp_path, capsys):
     """`allocenv data get NAME...` with two small data sets."""
     monkeypatch.setenv("ALLOCENV_DATA", str(tmp_path))
     known = {"one": dataset("a", "first"), "two": dataset("b", "second")}
-    monkeypatch.setattr(download, "DATASETS", known)
+    monkeypatch.setattr(commands, "DATASETS", known)
 
     def run(*names, base=None):
-        done = download.get_data(names, base or host.base)
+        done = commands.get_datasets(names, base or host.base)
         return done, capsys.readouterr().out
 
     return run
@@ -175,13 +177,13 @@ def test_the_command_goes_on_where_it_stopped_and_mends_what_is_broken(get, host
     good, host.answers[f"{PLACE}/a.txt"] = host.answers[f"{PLACE}/a.txt"], [(404, {}, b"")]
     done, out = get()
     assert not done
-    assert "Not downloaded: one. Again: allocenv data get one" in out
+    assert "Not downloaded: one. To retry: allocenv data get one" in out
     assert "Licence: MIT. Cite: nobody." in out
     host.answers[f"{PLACE}/a.txt"], host.asked[:] = good, []
     (tmp_path / "second/b.txt.gz").write_bytes(b"\x1f\x8bbroken")
     assert get()[0]
     assert host.asked == [f"{PLACE}/a.txt", f"{PLACE}/b.txt"]
-    assert get()[1].count("already here") == 2
+    assert get()[1].count("already downloaded") == 2
 
 
 def test_without_a_network_one_line_says_what_to_do(get):
@@ -190,20 +192,22 @@ def test_without_a_network_one_line_says_what_to_do(get):
 
 
 def test_data_sets_are_chosen_by_name_problem_and_path():
-    assert list(chosen(["OLTP"])) == ["OLTP"]
-    assert set(chosen(["vm"])) == {"medium", "large", "openb"}
-    assert list(chosen(["task/gap_bounds.tsv"])) == ["gap"]
-    assert list(chosen(["vm/bytedance"])) == ["medium", "large"]
-    assert set(DATASETS) - set(chosen([])) == {"taskalloc", "roadef2012", "roadef2012_bounds"}
-    assert list(chosen(["task/taskalloc_presets.json"])) == ["taskalloc"]
+    assert list(select_datasets(["OLTP"])) == ["OLTP"]
+    assert set(select_datasets(["vm"])) == {"medium", "large", "openb"}
+    assert list(select_datasets(["task/dcmrta_20a50t.json"])) == ["dcmrta"]
+    assert list(select_datasets(["vm/bytedance"])) == ["medium", "large"]
+    assert set(DATASETS) - set(select_datasets([])) == {"taskalloc"}
+    assert list(select_datasets(["task/taskalloc_presets.json"])) == ["taskalloc"]
     with pytest.raises(ValueError, match=r"among medium, .*got 'mediun'"):
-        chosen(["mediun"])
+        select_datasets(["mediun"])
 
 
 @pytest.mark.data
-@pytest.mark.parametrize("name", [name for name in chosen([]) if name != "grpo"])  # whose file may have a column more
+@pytest.mark.parametrize(
+    "name", [name for name in select_datasets([]) if name != "grpo"]
+)  # whose file may have a column more
 def test_the_data_folder_holds_what_is_published(name):
     from allocenv.utils.paths import data_file
 
     contents = [data_file(file).read_bytes() for file in DATASETS[name].files]
-    assert contents_sum(DATASETS[name].files, contents) == DATASETS[name].content_sha256
+    assert content_checksum(contents) == DATASETS[name].content_sha256

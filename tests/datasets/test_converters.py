@@ -1,15 +1,14 @@
 """Published files become those that the readers take: each converter on a file small enough to check by eye."""
 
-import io
 import json
 import os
 import pickle
 import struct
-import zipfile
 
 import pytest
 
-from allocenv.datasets import convert
+from allocenv.datasets.converters import budget, common, storage, task
+from allocenv.datasets.converters.safe_pickle import load_pickle
 
 
 def text(contents):
@@ -18,33 +17,24 @@ def text(contents):
 
 
 def test_json_loses_its_blanks():
-    assert convert.compact_json({"a.json": b'{"b": [1, 2.50],\n "a": "x y"}'}) == [b'{"b":[1,2.5],"a":"x y"}']
+    assert common.compact_json({"a.json": b'{"b": [1, 2.50],\n "a": "x y"}'}) == [b'{"b":[1,2.5],"a":"x y"}']
 
 
 def test_a_vscsi_trace_begins_at_0():
     records = [(1, 4096, 1, 0x28, 256, 8, 1_000_000), (2, 512, 1, 0x2A, 256, 7, 1_000_250)]
     packed = b"".join(struct.pack("<IIIHHQQ", *record) for record in records)
-    assert text(convert.vscsi_trace({"x": packed})) == "ts_us,op,offset_sector,size_bytes\n0,R,8,4096\n250,W,7,512\n"
+    assert text(storage.vscsi_trace({"x": packed})) == "ts_us,op,offset_sector,size_bytes\n0,R,8,4096\n250,W,7,512\n"
 
 
 def test_in_disksim_traces_1_is_a_read():
-    found = text(convert.disksim_trace({"x": b"10 0 303567 7 0\n20 1 55590 6 1\n"}))
+    found = text(storage.disksim_trace({"x": b"10 0 303567 7 0\n20 1 55590 6 1\n"}))
     assert found == "ts_ns,device,op,offset_sector,size_sectors\n10,0,W,303567,7\n20,1,R,55590,6\n"
 
 
 def test_traces_of_arc_keep_two_of_four_numbers():
     zstandard = pytest.importorskip("zstandard")
     packed = zstandard.ZstdCompressor().compress(b"5 2 0 0\n9 1 0 1\n")
-    assert text(convert.arc_trace({"x": packed})) == "start_block,num_blocks\n5,2\n9,1\n"
-
-
-def test_assignment_problems_get_a_line_for_each_row():
-    packed = convert.zipped({"c0102_1": b"1 2\n 3 4 5\n6 7"})
-    bounds = b"c0102_1_Max\t8\t9\nc0102_1_Min\t6\t7\n"
-    problems, table = convert.gap_problems({"data/bounds.txt": bounds, "data/c0102_1.zip": packed})
-    with zipfile.ZipFile(io.BytesIO(problems)) as archive:
-        assert archive.read("c0102_1.txt") == b"1 2\n3 4\n5 6\n7\n"
-    assert table.decode().splitlines()[1].split("\t") == ["c0102_1", "ORLIB-gap", "1", "2", "6", "7", "8", "9"]
+    assert text(storage.arc_trace({"x": packed})) == "start_block,num_blocks\n5,2\n9,1\n"
 
 
 def test_makespans_are_those_of_the_routes():
@@ -63,7 +53,7 @@ def test_makespans_are_those_of_the_routes():
         "a/env_4/taco.solution": pickle.dumps([[0, 1, 0], [0, 1, 2, 0]]),
         "a/env_4/sas.solution": pickle.dumps([[0, 0], [0, 0]]),
     }
-    (problem,) = json.loads(text(convert.heteromrta_problems(originals)))
+    (problem,) = json.loads(text(task.heteromrta_problems(originals)))
     expected = {"CTASD_600s": 12.345, "CTASD_lower_bound": 10.0, "TACO": 11.0, "SAS": 0.0}
     assert (problem["id"], problem["reference_makespan"]) == (4, expected)
 
@@ -71,7 +61,7 @@ def test_makespans_are_those_of_the_routes():
 def test_robots_that_wait_for_each_other_are_an_error():
     problem = {"robot_xy": [[0, 0]] * 2, "task_xy": [[0, 0]] * 2, "task_time": [1, 1], "velocity": 0.2}
     with pytest.raises(ValueError, match="wait for each other"):
-        convert._makespan(problem, [[0, 1, 2, 0], [0, 2, 1, 0]])
+        task.makespan(problem, [[0, 1, 2, 0], [0, 2, 1, 0]])
 
 
 class Evil:
@@ -80,21 +70,21 @@ class Evil:
 
 
 def test_pickles_hold_numbers_or_are_refused():
-    assert convert._Plain(io.BytesIO(pickle.dumps({"x": [1, 2.5]})), {}).load() == {"x": [1, 2.5]}
-    for known in ({}, convert._ARRAYS):
+    assert load_pickle(pickle.dumps({"x": [1, 2.5]}), {}) == {"x": [1, 2.5]}
+    for known in ({}, task.DCMRTA_GLOBALS):
         with pytest.raises(pickle.UnpicklingError, match=r"Expected numbers, got .*\.system"):
-            convert._Plain(io.BytesIO(pickle.dumps(Evil())), known).load()
+            load_pickle(pickle.dumps(Evil()), known)
 
 
 def test_tables_are_read_from_python_text_in_comments_too():
     source = "# self.a = np.array([[1,2],\n#     [3,4]])\nself.a = [[5.,6],\n   [7,8]]\nself.ab = [9]\n"
-    assert convert._table(source, "a") == [[1, 2], [3, 4]]
-    assert convert._table(source, "a", 1) == [[5, 6], [7, 8]]
+    assert task.assigned_list(source, "a") == [[1, 2], [3, 4]]
+    assert task.assigned_list(source, "a", 1) == [[5, 6], [7, 8]]
 
 
 def test_a_run_becomes_counts_of_8_for_two_of_three_prompts():
     shares = {"4": [0.125], "0": [1.0, 0.5], "2": [0.0, 0.0, 0.0]}
-    found = text(convert.grpo_run({"x": json.dumps(shares).encode()}))
+    found = text(budget.grpo_run({"x": json.dumps(shares).encode()}))
     assert found == "problem_id,n_visits,k0,k1,k2\n0,2,8,4,\n4,1,1,,\n"
 
 
@@ -108,5 +98,5 @@ def test_equal_answers_share_a_number():
         "score": [True, False, True],
         "pred_score": [[0.5], [-1.25], [2.0]],
     }
-    rows = text(convert.math_samples({"x": json.dumps(problem).encode()})).splitlines()
+    rows = text(budget.math_samples({"x": json.dumps(problem).encode()})).splitlines()
     assert rows[1:] == ["3,5,0,1,0.5,0,7,3,4", "3,5,1,0,-1.25,1,1,1,4", "3,5,2,1,2.0,0,1,1,4"]

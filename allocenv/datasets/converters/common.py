@@ -1,0 +1,24 @@
+"""Converters that need to know nothing about a problem, and what the others share."""
+
+import json
+from collections.abc import Callable, Iterable, Mapping
+from typing import TypeAlias
+
+Originals: TypeAlias = Mapping[str, bytes]  # path in the repository -> content
+Converter: TypeAlias = Callable[[Originals], list[bytes]]
+
+
+def copy(originals: Originals) -> list[bytes]:
+    """Return each original unchanged."""
+    return list(originals.values())
+
+
+def compact_json(originals: Originals) -> list[bytes]:
+    """Return each JSON document without whitespace between its tokens."""
+    return [json.dumps(json.loads(text), separators=(",", ":")).encode() for text in originals.values()]
+
+
+def to_csv(header: str, rows: Iterable[Iterable[object]]) -> bytes:
+    """Return a CSV file of values that need no quoting."""
+    lines = [header, *(",".join(map(str, row)) for row in rows)]
+    return ("\n".join(lines) + "\n").encode()
