@@ -1,1 +1,6 @@
 """Everything that learns. README.md in this folder is the guide to training."""
+
+# In a checkout, this folder can also be imported as `agents`. That would load every module a second time, and its
+# classes would differ from those in `allocenv.agents`.
+if __name__ != "allocenv.agents":
+    raise ImportError(f"Import this package as `allocenv.agents`, not as `{__name__}`.")

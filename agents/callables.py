@@ -1,61 +1,78 @@
-"""A user's function, torch module or object with `predict` as an agent."""
+"""A user's function, torch module or object with `predict` as an agent. Each is shown one observation at a time."""
 
 import operator
 import traceback
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import Any, Protocol
 
 import numpy as np
 import torch
-from torch import nn
+from torch import Tensor, nn
 
-from allocenv.agents.acting import Agent, Observations
-from allocenv.agents.shapes import describe_shapes
+from allocenv.agents.acting import Agent, AgentState, Observations
+from allocenv.agents.shapes import HasShape, describe_shapes
 from allocenv.core import Array
 from allocenv.wrappers.conversion import copy_row
 from allocenv.wrappers.two_step import PLACEMENT
 
 
 class FunctionAgent(Agent):
-    """Function that takes one observation, a dictionary of NumPy arrays, and returns the action as an integer."""
+    """A function that takes one observation, a dictionary of NumPy arrays, and returns the action as an integer."""
 
-    def __init__(self, function: Callable[[Mapping[str, Array]], Any], name: str) -> None:
+    def __init__(self, function: Callable[[Mapping[str, Array]], object], name: str) -> None:
         super().__init__(name)
         self.function = function
 
-    def act(self, obs: Observations, state: Any, episode_start: Array | None, deterministic: bool) -> tuple[Array, Any]:
-        actions = [_as_action(self.name, _call(self.name, self.function, single)) for single in _rows(obs)]
+    def act(
+        self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
+    ) -> tuple[Array, AgentState]:
+        actions = []
+        for single_obs in _unbatch(obs):
+            output = _call_user_code(self.name, self.function, single_obs)
+            actions.append(_as_action(self.name, output))
+
         return np.array(actions), None
 
 
-class PredictorAgent(Agent):
-    """Object with a `predict` as in Stable-Baselines3. It is shown one observation at a time."""
+class Predictor(Protocol):
+    """An object with the method `predict` of a Stable-Baselines3 model."""
 
-    def __init__(self, predictor: Any, name: str) -> None:
+    def predict(
+        self, obs: Mapping[str, Array], /, *, state: AgentState, episode_start: Array, deterministic: bool
+    ) -> tuple[object, AgentState]:
+        """Return the action for one observation, and the next state."""
+
+
+class PredictorAgent(Agent):
+    """An object with `predict`. The agent's state is the list of the predictor's states in each environment."""
+
+    def __init__(self, predictor: Predictor, name: str) -> None:
         super().__init__(name)
         self.predictor = predictor
 
-    def act(self, obs: Observations, state: Any, episode_start: Array | None, deterministic: bool) -> tuple[Array, Any]:
+    def act(
+        self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
+    ) -> tuple[Array, AgentState]:
         actions = []
-        states = []
-        for index, single in enumerate(_rows(obs)):
-            starts = state is None or (episode_start is not None and episode_start[index])
-            action, next_state = _call(
+        next_states = []
+        for row, single_obs in enumerate(_unbatch(obs)):
+            is_new_episode = state is None or (episode_start is not None and episode_start[row])
+            output, next_state = _call_user_code(
                 self.name,
                 self.predictor.predict,
-                single,
-                state=None if starts else state[index],
-                episode_start=np.array([starts]),
+                single_obs,
+                state=None if is_new_episode else state[row],
+                episode_start=np.array([is_new_episode]),
                 deterministic=deterministic,
             )
-            actions.append(_as_action(self.name, action))
-            states.append(next_state)
+            actions.append(_as_action(self.name, output))
+            next_states.append(next_state)
 
-        return np.array(actions), states
+        return np.array(actions), next_states
 
 
 class ModuleAgent(Agent):
-    """Torch module that takes an observation as a dictionary of tensors, with a batch axis of 1.
+    """A torch module that takes an observation as a dictionary of tensors, with a batch axis of 1.
 
     It returns a score for every action, [1, A], or only for every slot or placement of the current stage. The agent
     takes the legal action with the highest score. An integer tensor [1] is taken as the action itself.
@@ -65,50 +82,66 @@ class ModuleAgent(Agent):
         super().__init__(name)
         self.module = module
 
-    def act(self, obs: Observations, state: Any, episode_start: Array | None, deterministic: bool) -> tuple[Array, Any]:
+    def act(
+        self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
+    ) -> tuple[Array, AgentState]:
         was_training = self.module.training
         self.module.eval()
         try:
-            return np.array([self._choose(single, deterministic) for single in _rows(obs)]), None
+            actions = [self._choose_action(single_obs, deterministic) for single_obs in _unbatch(obs)]
         finally:
             self.module.train(was_training)
 
+        return np.array(actions), None
+
     @torch.no_grad()
-    def _choose(self, obs: Mapping[str, Array], deterministic: bool) -> int:
-        device = next((weight.device for weight in self.module.parameters()), None)
+    def _choose_action(self, obs: Mapping[str, Array], deterministic: bool) -> int:
+        first_parameter = next(self.module.parameters(), None)
+        device = None if first_parameter is None else first_parameter.device
         tensors = {key: torch.as_tensor(array[None], device=device) for key, array in obs.items()}
-        output = _call(self.name, self.module, tensors)
-        if not (torch.is_tensor(output) and output.is_floating_point()):
-            return _as_action(self.name, output)
 
-        is_placing = "stage" not in obs or obs["stage"][0] == PLACEMENT
-        n_options = len(obs["placements" if is_placing else "slots"])
+        output = _call_user_code(self.name, self.module, tensors)
+        if isinstance(output, Tensor) and output.is_floating_point():
+            return self._choose_by_score(output, obs, deterministic)
+        return _as_action(self.name, output)
+
+    def _choose_by_score(self, scores: Tensor, obs: Mapping[str, Array], deterministic: bool) -> int:
+        is_placement_stage = "stage" not in obs or obs["stage"][0] == PLACEMENT
+        n_stage_actions = len(obs["placements"]) if is_placement_stage else len(obs["slots"])
         n_actions = len(obs["action_mask"])
-        if output.numel() not in (n_options, n_actions):
-            raise ValueError(f"{self.name}: expected scores of shape (1, {n_actions}), got {tuple(output.shape)}.")
+        if scores.numel() not in (n_stage_actions, n_actions):
+            raise ValueError(f"{self.name}: expected scores of shape (1, {n_actions}), got {tuple(scores.shape)}.")
 
-        legal = np.flatnonzero(obs["action_mask"])
-        if not len(legal):  # the episode is over
+        legal_actions = np.flatnonzero(obs["action_mask"])
+        if len(legal_actions) == 0:  # the episode is over
             return 0
 
-        scores = output.flatten().cpu()[legal]
-        if scores.isnan().any():
+        legal_scores = scores.flatten().cpu()[legal_actions]
+        if legal_scores.isnan().any():
             raise ValueError(f"{self.name}: expected a score for every legal action, got NaN.")
-        choice = scores.argmax() if deterministic else torch.multinomial(scores.softmax(0), 1)
-        return int(legal[int(choice)])
+
+        if deterministic:
+            choice = legal_scores.argmax()
+        else:
+            choice = torch.multinomial(legal_scores.softmax(dim=0), num_samples=1)
+        return int(legal_actions[int(choice)])
 
 
-def _rows(obs: Observations) -> list[dict[str, Array]]:
-    return [copy_row(dict(obs), index) for index in range(len(obs["context"]))]
+def _unbatch(obs: Observations) -> list[dict[str, Array]]:
+    """Return a copy of each environment's observation."""
+    n_envs = len(obs["context"])
+    return [copy_row(dict(obs), row) for row in range(n_envs)]
 
 
-def _call(name: str, function: Callable[..., Any], obs: Mapping[str, Any], **arguments: Any) -> Any:
-    """Call a user's code; if it fails, say where, and on what shapes."""
+def _call_user_code(name: str, function: Callable[..., Any], obs: Mapping[str, HasShape], **kwargs: object) -> Any:
+    """Call a user's function on an observation. If it fails, raise a ValueError that says where and on what shapes."""
     try:
-        return function(obs, **arguments)
+        return function(obs, **kwargs)
     except Exception as error:
         frames = traceback.extract_tb(error.__traceback__)
-        frame = next((frame for frame in reversed(frames) if "site-packages" not in frame.filename), frames[-1])
+        user_frames = [frame for frame in frames if "site-packages" not in frame.filename]
+        frame = user_frames[-1] if user_frames else frames[-1]
+
         raise ValueError(
             f"{name} failed on an observation with {describe_shapes(obs)}: "
             f"{type(error).__name__}: {error} ({frame.filename}, line {frame.lineno})."
@@ -116,7 +149,9 @@ def _call(name: str, function: Callable[..., Any], obs: Mapping[str, Any], **arg
 
 
 def _as_action(name: str, output: Any) -> int:
+    """Return an integer, or an array or tensor that holds exactly one, as an int."""
     try:
-        return operator.index(output.item() if hasattr(output, "item") else output)
+        scalar = output.item() if hasattr(output, "item") else output
+        return operator.index(scalar)
     except (TypeError, ValueError, RuntimeError):
         raise ValueError(f"{name}: expected one integer, an index into obs['action_mask'], got {output!r}.") from None

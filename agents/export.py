@@ -1,18 +1,19 @@
-"""Export of trained agents as pretrained weights with a card."""
+"""Export of a run as pretrained weights: a safetensors file and its model card. See `pretrained/catalog.py`."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 import torch
 from safetensors.torch import save
 
-from allocenv.agents.base import Trainable
+from allocenv.agents.base import Trainable, Weights
 from allocenv.agents.config import RunConfig
+from allocenv.agents.pretrained.catalog import ModelCard, Requirements
+from allocenv.agents.runs import MANIFEST_FILE
 from allocenv.agents.trained import TrainedAgent
-from allocenv.agents.training.validation import Validation
-from allocenv.agents.two_stage.generalist import GeneralistAgent
+from allocenv.agents.training.run_dir import read_evaluations
+from allocenv.agents.training.validation import OBJECTIVE, Validation
 from allocenv.agents.weights import canonical_names
 from allocenv.core import Problem
 from allocenv.core.rollout import rollout
@@ -20,70 +21,99 @@ from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import write_atomically
 
+N_REFERENCE_INSTANCES = 3  # a card records the objectives on these, so that a test can verify the weights
+
+#: The fields of `Sizes` on which the shapes of every network depend.
+FEATURE_SIZES = ("slot_features", "bin_features", "context", "placement_features")
+
 
 def export_run(run: Path, which: str, name: str, folder: Path, only: Sequence[str] = ()) -> Path:
-    """Write a run's checkpoint as `<name>.safetensors` with its card.
+    """Write a checkpoint as `<name>.safetensors` with the card `<name>.json`, and return the path of the weights.
 
     Args:
-        only: parameters of the problem that must be as in training for the weights to be offered.
+        run: the run folder.
+        which: the checkpoint: `best`, `last` or `step-N`.
+        name: of the two files.
+        folder: where to write them.
+        only: parameters of the problem that must have their training values for the weights to be used.
 
     Raises:
-        ValueError: the folder is not a run, or its problem lacks a parameter.
+        ValueError: the folder is not a run, or its problem lacks one of the parameters.
     """
-    agent = TrainedAgent.from_run(run, which).build()
-    config = RunConfig.load(run / "config.toml")
-    sessions = read_verified(run / "run.json")["sessions"]
-    results = read_verified(run / "results.json")["evaluations"]
-    card = {
+    agent = TrainedAgent.from_run(run, which)
+    trainable = agent.build()
+    config = agent.config
+
+    sessions = read_verified(run / MANIFEST_FILE)["sessions"]
+    evaluations = read_evaluations(run)
+    config_name = config.name.partition("-seed")[0]
+
+    card: ModelCard = {
         "problem": config.problem,
         "agent": config.agent,
         "checkpoint": which,
         "seed": config.seed,
-        "command": f"allocenv train {config.problem}/{config.name.split('-seed')[0]}",
+        "command": f"allocenv train {config.problem}/{config_name}",
         "config": config.to_dict(),
         "trained_with": sessions[-1],
-        "validation": min(results, key=lambda entry: entry["objective"], default={}),
-        "reproduce": _reproduction(agent, config.make_problem()),
+        "validation": min(evaluations, key=lambda metrics: metrics[OBJECTIVE], default={}),
+        "reproduce": _reference_objectives(trainable, config.make_problem()),
     }
-    if isinstance(agent, GeneralistAgent):
-        adapters = {
-            problem: _offer(each, [key for key in only if hasattr(agent.problems[problem], key)])
-            for problem, each in agent.configs.items()
-        }
-        return _write(agent.weights(), name, {**card, "validation": results[-1], "adapters": adapters}, folder)
-    return _write(agent.weights(), name, {**card, "offer": _offer(config, only)}, folder)
+    if trainable.latest_is_best:
+        card["validation"] = evaluations[-1]
+
+    if config.agent == "generalist":
+        card["adapters"] = _adapter_requirements(config, only)
+    else:
+        card["offer"] = _requirements(config, only)
+
+    return _write_files(trainable.weights(), card, folder / f"{name}.safetensors")
 
 
-def _reproduction(agent: Trainable, problem: Problem) -> list[float]:
-    """Return the objective on each of the first three validation instances, to verify the exported weights."""
-    instances = Validation(problem, 3).instances
-    return [rollout(problem, [instance], agent.policy())[0].metrics["objective"] for instance in instances]
+def _reference_objectives(trainable: Trainable, problem: Problem) -> list[float]:
+    """Return the objective on each of the first validation instances."""
+    objectives = []
+    for instance in Validation(problem, N_REFERENCE_INSTANCES).instances:
+        (episode,) = rollout(problem, [instance], trainable.policy())
+        objectives.append(episode.metrics[OBJECTIVE])
+    return objectives
 
 
-def _offer(config: RunConfig, only: Sequence[str]) -> dict[str, Any]:
-    """Return the parameters and sizes that a problem must share with the training to be offered the weights."""
+def _requirements(config: RunConfig, required_params: Sequence[str]) -> Requirements:
     problem = config.make_problem()
-    unknown = [key for key in only if not hasattr(problem, key)]
-    if unknown:
-        raise ValueError(f"--only: expected a parameter of {config.problem}, got {unknown[0]!r}.")
-    sizes = problem.sizes._asdict()
-    fixed = ["slot_features", "bin_features", "context", "placement_features"]
-    if config.agent != "two_stage":  # set policies embed each variant
-        fixed.insert(0, "variants")
-    return {
-        "params": {key: getattr(problem, key) for key in only},
-        "sizes": {key: sizes[key] for key in fixed},
-    }
+    for name in required_params:
+        if not hasattr(problem, name):
+            raise ValueError(f"--only: expected a parameter of {config.problem}, got {name!r}.")
+
+    required_sizes = list(FEATURE_SIZES)
+    if config.agent != "two_stage":  # a set policy has an embedding for each variant
+        required_sizes.insert(0, "variants")
+
+    return Requirements(
+        params={name: getattr(problem, name) for name in required_params},
+        sizes={name: getattr(problem.sizes, name) for name in required_sizes},
+    )
 
 
-def _write(named: Mapping[str, torch.Tensor], name: str, card: dict[str, Any], folder: Path) -> Path:
-    weights = {
-        key: named[key].detach().to(torch.float32).contiguous()
-        for key in dict.fromkeys(canonical_names(named).values())
-    }
-    path = folder / f"{name}.safetensors"
-    write_atomically(path, save(weights))
-    count = sum(value.numel() for value in weights.values())
-    card = with_checksum({**card, "parameters": count, "weights_checksum": checksum(path)})
-    write_atomically(folder / f"{name}.json", json.dumps(card, indent=1) + "\n")
-    return path
+def _adapter_requirements(config: RunConfig, required_params: Sequence[str]) -> dict[str, Requirements]:
+    """Return a generalist's requirements by problem. Each parameter applies to the problems that have it."""
+    requirements = {}
+    for problem_name, member_config in config.agent_params.load(config.seed).items():
+        problem = member_config.make_problem()
+        applicable_params = [name for name in required_params if hasattr(problem, name)]
+        requirements[problem_name] = _requirements(member_config, applicable_params)
+    return requirements
+
+
+def _write_files(weights: Weights, card: ModelCard, weights_file: Path) -> Path:
+    """Write each distinct tensor once, and the card beside them."""
+    tensors = {}
+    for name, canonical_name in canonical_names(weights).items():
+        if name == canonical_name:
+            tensors[name] = weights[name].detach().to(torch.float32).contiguous()
+    write_atomically(weights_file, save(tensors))
+
+    n_parameters = sum(tensor.numel() for tensor in tensors.values())
+    complete_card = with_checksum({**card, "parameters": n_parameters, "weights_checksum": checksum(weights_file)})
+    write_atomically(weights_file.with_suffix(".json"), json.dumps(complete_card, indent=1) + "\n")
+    return weights_file

@@ -1,4 +1,4 @@
-"""One way in for every kind of agent."""
+"""Loading any kind of agent: the implementation of `allocenv.load`."""
 
 import os
 from pathlib import Path
@@ -10,63 +10,79 @@ from torch import nn
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.callables import FunctionAgent, ModuleAgent, PredictorAgent
-from allocenv.agents.pretrained.catalog import PRETRAINED_FOLDER, model_cards
-from allocenv.agents.runs import find_runs, is_run
+from allocenv.agents.pretrained.catalog import model_cards, weights_file
+from allocenv.agents.runs import CHECKPOINTS_FOLDER, find_runs, is_run
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.trained import TrainedAgent
 from allocenv.utils.imports import import_object, is_import_path
 from allocenv.utils.spelling import did_you_mean
 
 
-def load(source: Any) -> Agent:
-    """Return the agent of a source; see `allocenv.load`."""
-    if not isinstance(source, str | os.PathLike):
-        return _wrap(source, getattr(source, "__name__", type(source).__name__))
+def load(source: object) -> Agent:
+    """Return the agent that a path, a name or an object stands for. `allocenv.load` lists the kinds of source."""
+    if isinstance(source, str | os.PathLike):
+        return _load_by_name(os.fspath(source))
 
-    text = os.fspath(source)
-    path = Path(text).expanduser()
+    name = getattr(source, "__name__", type(source).__name__)
+    return _wrap_object(source, name)
+
+
+def _load_by_name(name: str) -> Agent:
+    """Return the agent at a path, the pretrained agent of this name, or the object `module:name`."""
+    path = Path(name).expanduser()
     if is_run(path):
         return TrainedAgent.from_run(path)
-    if path.absolute().parent.name == "checkpoints" and is_run(path.absolute().parents[1]):
-        return TrainedAgent.from_run(path.absolute().parents[1], path.name)
+
+    parent = path.absolute().parent
+    if parent.name == CHECKPOINTS_FOLDER and is_run(parent.parent):
+        return TrainedAgent.from_run(parent.parent, which=path.name)
+
     if path.is_file() and path.suffix == ".safetensors":
         return TrainedAgent.from_weights(path)
     if path.is_file() and path.suffix == ".zip":
-        return SB3Model.read(path)
-    if text in model_cards():
-        return TrainedAgent.from_weights(PRETRAINED_FOLDER / f"{text}.safetensors")
-    if is_import_path(text):
-        return _wrap(import_object(text), text)
+        return SB3Model.from_zip(path)
+
+    if name in model_cards():
+        return TrainedAgent.from_weights(weights_file(name))
+    if is_import_path(name):
+        return _wrap_object(import_object(name), name)
 
     raise ValueError(
-        f"{text}: expected a run folder, a checkpoint in it, a .safetensors or SB3 .zip file, a pretrained agent or "
+        f"{name}: expected a run folder, a checkpoint in it, a .safetensors or SB3 .zip file, a pretrained agent or "
         f"module:name{_hint(path)}."
     )
 
 
 def _hint(path: Path) -> str:
-    if runs := find_runs(path):
+    """Return what the user may have meant by a path that holds no agent, as the end of a sentence."""
+    runs = find_runs(path)
+    if runs:
         return f"; name one of the runs in it, such as {runs[0]}"
-    if Path(f"{path}.zip").is_file():  # never opened unless it is named: it can run code
+
+    if Path(f"{path}.zip").is_file():  # it can run code, so it is opened only if it is named in full
         return f" (did you mean `{path}.zip`?)"
     if path.exists():
         return ""
     return f"; there is no such file{did_you_mean(str(path), model_cards())}"
 
 
-def _wrap(source: Any, name: str) -> Agent:
+def _wrap_object(source: Any, name: str) -> Agent:
+    """Return a user's model, policy, predictor, torch module or function as an agent."""
     if isinstance(source, type):
         raise ValueError(f"{name}: expected an object with its weights, got a class. Create it, and name that object.")
+
+    # The order matters: an SB3 policy also has `predict` and is a torch module, and a module is callable.
     if isinstance(source, Agent):
         return source
     if isinstance(source, BaseAlgorithm):
-        return SB3Model.of(source, name)
+        return SB3Model.from_model(source, name)
     if isinstance(source, BasePolicy):
-        return SB3Model(source, {}, name)
+        return SB3Model(source, policy_kwargs={}, name=name)
     if hasattr(source, "predict"):
         return PredictorAgent(source, name)
     if isinstance(source, nn.Module):
         return ModuleAgent(source, name)
     if callable(source):
         return FunctionAgent(source, name)
+
     raise ValueError(f"{name}: expected an SB3 model, a torch module or a function, got {type(source).__name__}.")

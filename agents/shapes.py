@@ -1,16 +1,38 @@
-"""TODO."""
+"""The shapes of observations, for telling whether an agent fits an environment and for saying why not."""
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Protocol
 
 from allocenv.core import Problem
 from allocenv.wrappers.spaces import two_step_space
 
+#: The parts of an observation that hold features, as opposed to masks and indices.
+FEATURE_KEYS = ("slots", "bins", "context", "placements")
 
-def describe_shapes(arrays: Mapping[str, Any], batched: bool = False) -> str:
-    """Describe the features of an observation or of its space, such as `slots (404, 14), bins (40, 9), ...`."""
-    keys = [key for key in ("slots", "bins", "context", "placements") if key in list(arrays)]
-    return ", ".join(f"{key} {tuple(arrays[key].shape[int(batched) :])}" for key in keys)
+
+class HasShape(Protocol):
+    """An array, a tensor or a Gymnasium space."""
+
+    @property
+    def shape(self) -> tuple[int, ...] | None:
+        """The size of each axis."""
+
+
+def feature_counts(obs: Mapping[str, HasShape]) -> tuple[int, ...]:
+    """Return the number of features in each of the `FEATURE_KEYS` of an observation or of its space."""
+    return tuple(_shape_of(obs[key])[-1] for key in FEATURE_KEYS)
+
+
+def describe_shapes(obs: Mapping[str, HasShape], batched: bool = False) -> str:
+    """Describe the features of an observation or of its space, as in `slots (404, 14), bins (40, 9), ...`.
+
+    Args:
+        obs: the arrays or spaces by key.
+        batched: whether they have a batch axis, which is left out.
+    """
+    first_axis = 1 if batched else 0
+    descriptions = [f"{key} {_shape_of(obs[key])[first_axis:]}" for key in FEATURE_KEYS if key in obs]
+    return ", ".join(descriptions)
 
 
 def describe_problem_shapes(problem: Problem) -> str:
@@ -21,5 +43,9 @@ def describe_problem_shapes(problem: Problem) -> str:
 def shape_mismatch(
     name: str, expected: str, actual: str, advice: str = "Use the parameters of its training."
 ) -> ValueError:
-    """Return the error for an agent that does not fit the environment."""
+    """Return the error for the agent `name`, which expects other shapes than the environment has."""
     return ValueError(f"{name}: the agent expects {expected}, but the environment has {actual}. {advice}")
+
+
+def _shape_of(part: HasShape) -> tuple[int, ...]:
+    return tuple(part.shape or ())

@@ -1,1 +1,1 @@
-"""Execution engines of evaluation and training: `local` (this process and its forks) or `ray` (a cluster)."""
+"""Where training, tuning and evaluation run: `local` (this process and its forks) or `ray` (a cluster)."""

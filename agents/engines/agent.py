@@ -1,65 +1,76 @@
-"""Agent that runs PPO on a cluster and everything else locally.
+"""An agent that runs PPO on a cluster and everything else locally.
 
 Its state is that of the local agent, so a run can start on one engine and continue on the other.
 """
 
 import copy
-from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, ClassVar
+from typing import Any
 
 from ray.exceptions import RayError
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.base import Phase, Trainable
+from allocenv.agents.base import Phase, Trainable, Weights
 from allocenv.agents.config import RunConfig
-from allocenv.agents.engines.rllib import RolloutPPO, build_algorithm
+from allocenv.agents.engines.rllib.algorithm import IterationResult, RolloutPPO, build_algorithm
 from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 
-AGENTS = ("two_stage", "ppo", "maskable_ppo")  # agents that train with PPO
-TRIES = 3  # attempts at a unit, each with fresh learners
+PPO_AGENTS = ("two_stage", "ppo", "maskable_ppo")
+MAX_ATTEMPTS = 3  # at one iteration, each with new learners
 
 
 class RayAgent(Trainable):
-    """Agent of a config whose PPO is distributed over a cluster.
+    """The agent of a config, with its PPO phase distributed over a cluster.
 
-    Each unit of PPO is a rollout by `runners` and an update by `learners`. Weights and optimiser state return to the
-    local agent after every unit; it alone saves, evaluates and loads them. The runners' environments are not saved: a
-    resumed training starts fresh episodes.
+    In each iteration of PPO, the runners collect a rollout and the learners update on it. The weights and the optimiser
+    state then return to the local agent, which alone saves, loads and evaluates them. The runners' environments are not
+    saved, so a resumed training starts new episodes.
+
+    Args:
+        n_runners: the processes that share the environments.
+        n_learners: the processes that share the update. With 0, it runs in this process.
     """
 
-    Params: ClassVar[type[Any]] = PPOParams  # base class of the Params of all supported agents
+    Params = PPOParams  # the Params of all `PPO_AGENTS` extend it
 
-    def __init__(self, config: RunConfig, problem: Problem, logger: Logger, runners: int, learners: int) -> None:
-        expect_shares(config, runners, learners)
-        self.config = config
-        self.runners, self.learners = runners, learners
+    def __init__(self, config: RunConfig, problem: Problem, logger: Logger, n_runners: int, n_learners: int) -> None:
+        validate_distribution(config, n_runners, n_learners)
+        super().__init__(config, problem, logger)
+
+        self.n_runners = n_runners
+        self.n_learners = n_learners
         self.local: OnPolicyAgent = agent_class(config.agent)(config, problem, logger)
-        self._algorithm: RolloutPPO | None = None
+        self._algorithm: RolloutPPO | None = None  # started by the first iteration of PPO
 
     @property
     def phases(self) -> tuple[Phase, ...]:
-        """Phases of the local agent; the last one, PPO, runs on the cluster."""
-        *before, ppo = self.local.phases
-        return (*before, replace(ppo, run_iteration=self.run_iteration))
+        """The phases of the local agent. The last one, PPO, runs on the cluster."""
+        *earlier_phases, ppo_phase = self.local.phases
+        return (*earlier_phases, replace(ppo_phase, run_iteration=self.run_iteration))
 
     def run_iteration(self) -> None:
-        """Collect a rollout and update on it; retry with fresh learners if one is lost."""
-        model, params = self.local.model, self.config.agent_params
-        steps = model.num_timesteps + params.n_steps * self.config.train.n_envs
-        model._update_current_progress_remaining(steps, self.config.train.total_steps)
-        rate = model.lr_schedule(model._current_progress_remaining)
-        figures, episodes = self._iterate(rate)
-        model.num_timesteps = steps
+        """Collect a rollout and update on it, and advance the local model's counters as SB3 would."""
+        model = self.local.model
+        params = self.config.agent_params
+
+        end_step = model.num_timesteps + params.n_steps * self.config.train.n_envs
+        model._update_current_progress_remaining(end_step, self.config.train.total_steps)
+        learning_rate = model.lr_schedule(model._current_progress_remaining)
+
+        result = self._iterate_with_retries(learning_rate)
+
+        model.num_timesteps = end_step
         model._n_updates += params.n_epochs
-        model.ep_info_buffer.extend(episodes)
-        for name, value in {**figures, "learning_rate": rate}.items():
-            model.logger.record(f"train/{name}", value)
+        self.local.recent_episodes.extend(result.episodes)
+
+        for name, value in result.metrics.items():
+            self.logger.record(f"train/{name}", value)
+        self.logger.record("train/learning_rate", learning_rate)
         self.local.log_episodes()
 
     def metrics(self) -> dict[str, float]:
@@ -75,63 +86,77 @@ class RayAgent(Trainable):
         return self.local.state_dict()
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
-        self._stop()
+        self._stop_algorithm()
         self.local.load_state_dict(saved)
 
-    def weights(self) -> Mapping[str, Any]:
+    def weights(self) -> Weights:
         return self.local.weights()
 
-    def load_weights(self, weights: Mapping[str, Any]) -> None:
-        self._stop()
+    def load_weights(self, weights: Weights) -> None:
+        self._stop_algorithm()
         self.local.load_weights(weights)
 
-    def cpu_seconds(self) -> float:
-        """Return the CPU seconds that the runners have used so far."""
-        return self._algorithm.cpu_seconds() if self._algorithm is not None else 0.0
-
     def close(self) -> None:
-        self._stop()
+        self._stop_algorithm()
         self.local.close()
 
-    def _iterate(self, learning_rate: float) -> tuple[dict[str, float], list[Any]]:
-        policy = self.local.model.policy
-        for left in reversed(range(TRIES)):
-            try:
-                if self._algorithm is None:
-                    self._algorithm = self._begin()
-                figures, episodes = self._algorithm.iterate(policy.state_dict(), learning_rate)
-                weights, optimizer = self._algorithm.state()
-            except RayError:
-                self._stop()
-                if not left:
-                    raise
-            else:
-                policy.load_state_dict(weights)
-                policy.optimizer.load_state_dict(copy.deepcopy(optimizer))
-                break
-        return figures, episodes
+    def cpu_seconds(self) -> float:
+        """Return the CPU time that the runners have used so far."""
+        if self._algorithm is None:
+            return 0.0
+        return self._algorithm.cpu_seconds()
 
-    def _begin(self) -> RolloutPPO:
-        """Start runners and learners from the local agent's weights and optimiser state."""
+    def _iterate_with_retries(self, learning_rate: float) -> IterationResult:
+        """Run one iteration on the cluster. If a learner is lost, repeat it from the local agent's state."""
+        n_failures = 0
+        while True:
+            try:
+                return self._iterate(learning_rate)
+            except RayError:
+                self._stop_algorithm()
+                n_failures += 1
+                if n_failures == MAX_ATTEMPTS:
+                    raise
+
+    def _iterate(self, learning_rate: float) -> IterationResult:
+        if self._algorithm is None:
+            self._algorithm = self._start_algorithm()
+
+        policy = self.local.model.policy
+        result = self._algorithm.iterate(policy.state_dict(), learning_rate)
+
+        weights, optimizer_state = self._algorithm.policy_state()
+        policy.load_state_dict(weights)
+        policy.optimizer.load_state_dict(copy.deepcopy(optimizer_state))  # a local learner still uses these tensors
+        return result
+
+    def _start_algorithm(self) -> RolloutPPO:
+        """Start the runners and learners from the local agent's weights and optimiser state."""
         model = self.local.model
-        algorithm = build_algorithm(self.config, int(model.num_timesteps), self.runners, self.learners)
-        algorithm.take_over(model.policy.state_dict(), model.policy.optimizer.state_dict())
+        algorithm = build_algorithm(self.config, int(model.num_timesteps), self.n_runners, self.n_learners)
+        algorithm.load_policy_state(model.policy.state_dict(), model.policy.optimizer.state_dict())
         return algorithm
 
-    def _stop(self) -> None:
+    def _stop_algorithm(self) -> None:
         if self._algorithm is not None:
             self._algorithm.stop()
             self._algorithm = None
 
 
-def expect_shares(config: RunConfig, runners: int, learners: int) -> None:
-    """Raise ValueError if the agent does not train on a cluster or its work cannot be split evenly."""
-    if config.agent not in AGENTS:
-        expected = f"an agent among {', '.join(AGENTS)}, got {config.agent!r}, which trains with --engine local"
-        raise ValueError(f"--engine ray: expected {expected}.")
-    n_envs, params = config.train.n_envs, config.agent_params
-    if n_envs % runners:
-        raise ValueError(f"--env-runners: expected a divisor of train.n_envs, {n_envs}, got {runners}.")
-    for name, size in (("n_steps * n_envs", params.n_steps * n_envs), ("batch_size", params.batch_size)):
-        if learners > 1 and size % learners:
-            raise ValueError(f"--learners: expected a divisor of {name}, {size}, got {learners}.")
+def validate_distribution(config: RunConfig, n_runners: int, n_learners: int) -> None:
+    """Raise ValueError if the agent cannot train on a cluster, or if its work cannot be split evenly."""
+    if config.agent not in PPO_AGENTS:
+        raise ValueError(
+            f"--engine ray: expected an agent among {', '.join(PPO_AGENTS)}, got {config.agent!r}, "
+            "which trains with --engine local."
+        )
+
+    n_envs = config.train.n_envs
+    if n_envs % n_runners != 0:
+        raise ValueError(f"--env-runners: expected a divisor of train.n_envs, {n_envs}, got {n_runners}.")
+
+    params = config.agent_params
+    shared_sizes = {"n_steps * n_envs": params.n_steps * n_envs, "batch_size": params.batch_size}
+    for name, size in shared_sizes.items():
+        if n_learners > 1 and size % n_learners != 0:
+            raise ValueError(f"--learners: expected a divisor of {name}, {size}, got {n_learners}.")

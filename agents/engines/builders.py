@@ -1,53 +1,62 @@
-"""TODO."""
+"""Building the agent of a training on the chosen engine."""
 
 import os
 import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING
 
-from allocenv.agents.base import build_agent
+from allocenv.agents.base import AgentBuilder, build_agent
+from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.options import validate_engine
-
-if TYPE_CHECKING:
-    from allocenv.agents.base import AgentBuilder
-    from allocenv.agents.config import RunConfig
 
 
 def agent_builder(
-    config: "RunConfig", engine: str, address: str | None, runners: int | None, learners: int | None
-) -> AbstractContextManager["AgentBuilder"]:
-    """Return a context whose value builds the config's agent on this engine; see `ray_builder`."""
-    if validate_engine(engine, address) == "ray":
-        return ray_builder(config, engine, address, runners or 1, learners or 0)
+    config: RunConfig, engine: str, address: str | None, n_runners: int | None, n_learners: int | None
+) -> AbstractContextManager[AgentBuilder]:
+    """Return a context whose value builds the config's agent on this engine. See `ray_builder` for the arguments.
 
-    for option, value in {"--env-runners": runners, "--learners": learners}.items():
-        if value is not None:
-            raise ValueError(f"{option}: expected --engine ray with it, got {engine!r}.")
+    Raises:
+        ValueError: the engine is not available, or an option of Ray is given without it.
+    """
+    validate_engine(engine, address)
+    if engine == "ray":
+        return ray_builder(config, address, n_runners or 1, n_learners or 0)
+
+    if n_runners is not None:
+        raise ValueError(f"--env-runners: expected --engine ray with it, got {engine!r}.")
+    if n_learners is not None:
+        raise ValueError(f"--learners: expected --engine ray with it, got {engine!r}.")
     return nullcontext(build_agent)
 
 
 @contextmanager
 def ray_builder(
-    config: "RunConfig", engine: str, address: str | None = None, runners: int = 1, learners: int = 0
-) -> Iterator["AgentBuilder"]:
-    """Yield a function that builds the agent on a Ray cluster; the connection lasts as long as the context.
+    config: RunConfig, address: str | None = None, n_runners: int = 1, n_learners: int = 0
+) -> Iterator[AgentBuilder]:
+    """Connect to a Ray cluster, and yield a function that builds the agent on it.
 
     Args:
-        runners: processes that share the environments.
-        learners: processes that share the update; 0: it runs in this process.
+        config: of the training.
+        address: of the cluster; None starts one on this machine.
+        n_runners: the processes that share the environments.
+        n_learners: the processes that share the update. With 0, it runs in this process.
 
     Raises:
-        ValueError: another engine, an agent or sizes that do not suit it, or no cluster answers.
+        ValueError: the agent cannot train on a cluster, its work cannot be split evenly, or no cluster answers.
     """
-    validate_engine(engine, address)
-    from allocenv.agents.engines.agent import RayAgent, expect_shares
+    # Ray is optional, and slow to import.
+    import ray
+
+    from allocenv.agents.engines.agent import RayAgent, validate_distribution
     from allocenv.agents.engines.cluster import connected
 
-    expect_shares(config, runners, learners)
-    wanted = runners + learners
-    with connected(address, max(wanted, os.cpu_count() or 1)) as ray:
-        if (there := int(ray.cluster_resources().get("CPU", 0))) < wanted:
-            print(f"The cluster has {there} CPUs; this waits until it has {wanted}.", file=sys.stderr)
-        yield partial(RayAgent, runners=runners, learners=learners)
+    validate_distribution(config, n_runners, n_learners)
+
+    needed_cpus = n_runners + n_learners
+    with connected(address, max(needed_cpus, os.cpu_count() or 1)):
+        available_cpus = int(ray.cluster_resources().get("CPU", 0))
+        if available_cpus < needed_cpus:
+            print(f"The cluster has {available_cpus} CPUs. Waiting until it has {needed_cpus}.", file=sys.stderr)
+
+        yield partial(RayAgent, n_runners=n_runners, n_learners=n_learners)

@@ -1,11 +1,16 @@
-"""Hyperparameter search on a cluster: Ray Tune places the trials, Optuna suggests configs, ASHA stops weak trials."""
+"""Hyperparameter search on a cluster: Ray Tune places the trials, Optuna suggests values, ASHA stops weak trials."""
 
 import os
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
+
+import optuna
+from ray import tune
+from ray.tune.schedulers import ASHAScheduler
+from ray.tune.search.optuna import OptunaSearch
 
 from allocenv.agents.config import RunConfig, SearchRange
 from allocenv.agents.engines.cluster import connected
@@ -13,94 +18,115 @@ from allocenv.agents.training.loop import train
 from allocenv.agents.training.validation import Validation
 from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, Trial, best_score, trial_config
 
-FAILURES = 3  # of a trial's worker before the trial counts as failed; after each, the trial resumes
-SHARE_KEPT = 3  # one in this many trials is promoted to the next rung of ASHA
+EXPERIMENT_NAME = "ray"  # the subfolder in which Ray Tune keeps its state
+MAX_FAILURES = 3  # of a trial's worker before the trial counts as failed; after each, the trial resumes
+REDUCTION_FACTOR = 3  # one in this many trials is promoted to the next rung of ASHA
+# ASHA must never stop a trial for its length. Phases before PPO add steps to `total_steps`, so its limit is far higher.
+STEP_LIMIT_FACTOR = 100
 
 
 def tune_on_cluster(config: RunConfig, folder: Path, n_trials: int, address: str | None, progress: bool) -> list[Trial]:
-    """Try `n_trials` configs, as many at a time as the cluster has CPUs; a killed search resumes where it was.
+    """Run a search with as many trials at a time as the cluster has CPUs, or resume one that was killed.
 
-    The folder must be on a file system that all nodes share.
+    Args:
+        config: a config with a table [search].
+        folder: for the trials' run folders, on a file system that all nodes share.
+        n_trials: the number of trials. A resumed search keeps the number it was started with.
+        address: of the cluster; None starts one on this machine.
+        progress: whether to show Ray Tune's output.
     """
     if not progress:
         os.environ.setdefault("RAY_AIR_NEW_OUTPUT", "0")  # the new output cannot be silenced
+    optuna.logging.set_verbosity(optuna.logging.WARNING)
+
+    folder = folder.resolve()
+    state_path = str(folder / EXPERIMENT_NAME)
+
     with connected(address):
-        import optuna
-        from ray import tune
+        trainable = tune.with_parameters(_run_trial, run_config=config, folder=folder)
+        trainable = tune.with_resources(trainable, {"cpu": config.train.num_threads})
 
-        optuna.logging.set_verbosity(optuna.logging.WARNING)
-        store = folder.resolve()
-        trainable = tune.with_resources(
-            tune.with_parameters(_run_trial, run=config, folder=store), {"cpu": config.train.num_threads}
-        )
-        if tune.Tuner.can_restore(str(store / "ray")):
-            tuner = tune.Tuner.restore(str(store / "ray"), trainable, resume_unfinished=True, restart_errored=True)
+        if tune.Tuner.can_restore(state_path):
+            tuner = tune.Tuner.restore(state_path, trainable, resume_unfinished=True, restart_errored=True)
         else:
-            tuner = _tuner(trainable, config, store, n_trials, progress)
-        trials = sorted((_told(result, config) for result in tuner.fit()), key=lambda trial: trial.name)
+            tuner = _new_tuner(trainable, config, folder, n_trials, progress)
+        trials = [_summarize(result, config) for result in tuner.fit()]
+
     if len(trials) < n_trials:
-        print(f"This search was begun with --trials {len(trials)}; on a cluster that number stays.", file=sys.stderr)
-    return trials
+        print(f"This search was started with --trials {len(trials)}; on a cluster that cannot change.", file=sys.stderr)
+    return sorted(trials, key=lambda trial: trial.name)
 
 
-def _tuner(trainable: Any, config: RunConfig, store: Path, n_trials: int, progress: bool) -> Any:
-    from ray import tune
-    from ray.tune.schedulers import ASHAScheduler
-    from ray.tune.search.optuna import OptunaSearch
-
-    total = config.train.total_steps
-    asha = ASHAScheduler(
+def _new_tuner(
+    trainable: Callable[..., None], config: RunConfig, folder: Path, n_trials: int, progress: bool
+) -> tune.Tuner:
+    total_steps = config.train.total_steps
+    scheduler = ASHAScheduler(
         time_attr="step",
-        max_t=max(total, 2) * 100,  # never stop a trial for its length: phases before PPO count too
-        grace_period=min(config.train.eval_every, total),
-        reduction_factor=SHARE_KEPT,
+        max_t=max(total_steps, 2) * STEP_LIMIT_FACTOR,
+        grace_period=min(config.train.eval_every, total_steps),
+        reduction_factor=REDUCTION_FACTOR,
     )
+    searcher = OptunaSearch(partial(_suggest_values, config.search), metric="objective", mode="min", seed=config.seed)
+
     return tune.Tuner(
         trainable,
         tune_config=tune.TuneConfig(
             metric="objective",
             mode="min",
             num_samples=n_trials,
-            scheduler=asha,
-            search_alg=OptunaSearch(partial(_suggest, config.search), metric="objective", mode="min", seed=config.seed),
+            scheduler=scheduler,
+            search_alg=searcher,
         ),
         run_config=tune.RunConfig(
-            name="ray",
-            storage_path=str(store),
-            failure_config=tune.FailureConfig(max_failures=FAILURES),
+            name=EXPERIMENT_NAME,
+            storage_path=str(folder),
+            failure_config=tune.FailureConfig(max_failures=MAX_FAILURES),
             verbose=int(progress),
         ),
     )
 
 
-def _suggest(search: Mapping[str, SearchRange], trial: Any) -> None:
-    for key, values in search.items():
-        values.suggest(trial, key)
+def _suggest_values(search: Mapping[str, SearchRange], trial: optuna.Trial) -> None:
+    """Define the search space for Ray Tune, which reads the suggested values from the trial."""
+    for key, search_range in search.items():
+        search_range.suggest(trial, key)
 
 
-def _run_trial(values: dict[str, Any], run: RunConfig, folder: Path) -> None:
-    """Run one trial on a cluster worker. Its run folder outlives the worker, so another worker can resume it."""
-    from ray import tune
+def _run_trial(values: dict[str, Any], run_config: RunConfig, folder: Path) -> None:
+    """Run one trial on a worker. Its run folder outlives the worker, so that another worker can resume it."""
 
-    name = _name(tune.get_context().get_trial_id())
+    def report(step: int, score: float) -> None:
+        if step > 0:  # the initial weights say nothing about the values
+            tune.report({"step": step, "objective": score})
 
-    def report(step: int, objective: float) -> None:
-        if step:
-            tune.report({"step": step, "objective": objective})
+    name = _trial_name(tune.get_context().get_trial_id())
+    config = trial_config(run_config, f"{run_config.name}-{name}", values)
+    validation = Validation(run_config.make_problem(), run_config.train.n_eval_episodes)
 
-    problem = run.make_problem()
-    changed = trial_config(run, f"{run.name}-{name}", values)
-    validation = Validation(problem, run.train.n_eval_episodes)
-    result = train(changed, folder / name, False, evaluate=validation, report=report)
-    tune.report({"step": result.step, "objective": best_score(result), "whole": True})
+    result = train(config, folder / name, progress=False, evaluate=validation, report=report)
+    tune.report({"step": result.step, "objective": best_score(result.folder), "completed": True})
 
 
-def _told(result: Any, config: RunConfig) -> Trial:
+def _summarize(result: tune.Result, config: RunConfig) -> Trial:
     metrics = result.metrics or {}
-    state = FAILED if result.error else COMPLETE if metrics.get("whole") else PRUNED
-    values = {key: (result.config or {}).get(key) for key in config.search}
-    return Trial(_name(metrics.get("trial_id", "lost")), state, metrics.get("objective"), metrics.get("step"), values)
+    values = result.config or {}
+
+    if result.error:
+        state = FAILED
+    elif metrics.get("completed"):
+        state = COMPLETE
+    else:
+        state = PRUNED
+
+    return Trial(
+        name=_trial_name(metrics.get("trial_id", "lost")),
+        state=state,
+        objective=metrics.get("objective"),
+        step=metrics.get("step"),
+        values={key: values.get(key) for key in config.search},
+    )
 
 
-def _name(trial_id: str) -> str:
+def _trial_name(trial_id: str) -> str:
     return f"trial-{trial_id}"

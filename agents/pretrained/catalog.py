@@ -1,17 +1,44 @@
-"""Weights shipped with the library, each with a card that documents its training and results."""
+"""The pretrained agents in this folder.
+
+Each is a file `NAME.safetensors` with a model card `NAME.json`, which documents its training and its results.
+`allocenv export weights` writes both.
+"""
 
 import json
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    pass
+from typing import Any, TypeAlias, TypedDict
 
 PRETRAINED_FOLDER = Path(__file__).parent
 
+ModelCard: TypeAlias = dict[str, Any]
 
-def model_cards() -> dict[str, dict[str, Any]]:
-    """Return name -> card of all shipped weights."""
-    return {
-        path.stem: json.loads(path.read_text(encoding="utf-8")) for path in sorted(PRETRAINED_FOLDER.glob("*.json"))
-    }
+
+class Requirements(TypedDict):
+    """What a problem must have in common with the training for pretrained weights to be used on it."""
+
+    params: dict[str, Any]  # values of the problem's parameters
+    sizes: dict[str, int]  # values of fields of `Sizes`
+
+
+def model_cards() -> dict[str, ModelCard]:
+    """Return the card of each pretrained agent by name."""
+    files = sorted(PRETRAINED_FOLDER.glob("*.json"))
+    return {file.stem: json.loads(file.read_text(encoding="utf-8")) for file in files}
+
+
+def weights_file(name: str) -> Path:
+    """Return the path of a pretrained agent's weights."""
+    return PRETRAINED_FOLDER / f"{name}.safetensors"
+
+
+def requirements_for(card: ModelCard, problem: str | None) -> Requirements | None:
+    """Return a card's requirements for the named problem; None if its weights are not offered as a solver for it.
+
+    The card of a generalist lists them by problem under `adapters`. Other cards have them under `offer`.
+    """
+    by_problem: dict[str | None, Requirements | None]
+    if "adapters" in card:
+        by_problem = card["adapters"]
+    else:
+        by_problem = {card["problem"]: card.get("offer")}
+    return by_problem.get(problem)

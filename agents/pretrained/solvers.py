@@ -1,104 +1,114 @@
 """The pretrained agents that fit a problem, as solvers. Torch takes seconds to import, so it is loaded on first use."""
 
-from collections.abc import Mapping
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from allocenv.agents.pretrained.catalog import PRETRAINED_FOLDER, model_cards
-from allocenv.agents.two_stage import GuidedSolver, TwoStagePolicy, TwoStageSolver
+from safetensors.numpy import load_file
+
+from allocenv.agents.pretrained.catalog import Requirements, model_cards, requirements_for, weights_file
+from allocenv.agents.two_stage import FrozenNetwork, GuidedSolver, TwoStagePolicy, TwoStageSolver
+from allocenv.agents.two_stage.inference import TRUNK
 from allocenv.core import Instance, Problem
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.registry import built_in, solvers_of
 
-if TYPE_CHECKING:
-    from allocenv.agents.two_stage import FrozenNetwork
-
 
 def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:
-    """Return name -> solver of all pretrained weights that are meant for the problem."""
+    """Return the solvers of all pretrained agents that are meant for the problem, by name."""
     solvers: dict[str, SolverSpec] = {}
     for name, card in model_cards().items():
-        offer = _offer(card, problem)
-        if offer is None or _unmet(offer, problem):
-            continue
-        if any(getattr(problem.sizes, key) != size for key, size in offer["sizes"].items()):
+        requirements = requirements_for(card, built_in(type(problem)))
+        if requirements is None or not _meets(problem, requirements):
             continue
 
+        # The two-stage solvers keep the best of several plans. With a hidden future, that would be hindsight.
         if card["agent"] == "two_stage" and problem.fully_observable:
-            solvers |= _two_stage_solvers(name, problem)
+            solvers.update(_two_stage_solvers(name, problem))
         else:
-            solvers[card["agent"]] = SolverSpec(_LazySolver(name), "none", learned=True)
+            solvers[card["agent"]] = SolverSpec(_LazySolver(name), role="none", learned=True)
     return solvers
 
 
 def needed_params(agent: str, problem: Problem) -> dict[str, Any]:
-    """Return the parameters that have to change for the pretrained weights of this agent to be offered."""
+    """Return the parameters of the problem that must change for this agent's pretrained weights to be offered."""
     for card in model_cards().values():
-        if card["agent"] == agent and (offer := _offer(card, problem)):
-            return _unmet(offer, problem)
+        requirements = requirements_for(card, built_in(type(problem)))
+        if card["agent"] == agent and requirements is not None:
+            return _unmet_params(problem, requirements)
     return {}
 
 
-def _offer(card: Mapping[str, Any], problem: Problem) -> Any:
-    """Return the `params` and `sizes` that the weights need of this problem; None if they are not for it."""
-    offers = card.get("adapters", {card["problem"]: card.get("offer")})
-    return offers.get(built_in(type(problem)))
+def load_two_stage_network(name: str, problem: str = "") -> FrozenNetwork:
+    """Return a pretrained two-stage network for compiled inference.
+
+    Args:
+        name: of the weights, such as `vm_two_stage`.
+        problem: for a generalist, the problem whose adapter to use.
+
+    Raises:
+        ValueError: there are no such weights.
+    """
+    file = weights_file(name)
+    if not file.exists():
+        raise ValueError(f"Expected pretrained weights ({', '.join(model_cards())}), got {name!r}.")
+
+    weights = {}
+    for key, array in load_file(file).items():
+        # The keys of a generalist begin with the part that they belong to: the trunk or a problem.
+        part, _, layer = key.rpartition("/")
+        if part in ("", TRUNK, problem):
+            weights[layer] = array
+    return FrozenNetwork.of(weights)
 
 
-def _unmet(offer: Mapping[str, Any], problem: Problem) -> dict[str, Any]:
-    return {key: value for key, value in offer["params"].items() if getattr(problem, key) != value}
+def _meets(problem: Problem, requirements: Requirements) -> bool:
+    if _unmet_params(problem, requirements):
+        return False
+    return all(getattr(problem.sizes, name) == size for name, size in requirements["sizes"].items())
+
+
+def _unmet_params(problem: Problem, requirements: Requirements) -> dict[str, Any]:
+    return {name: value for name, value in requirements["params"].items() if getattr(problem, name) != value}
 
 
 def _two_stage_solvers(name: str, problem: Problem) -> dict[str, SolverSpec]:
-    """Return solvers for one greedy episode, for the best of many, and for a search guided by the network.
+    """Return the ways to plan with a two-stage network.
 
-    The planner starts from `two_stage_pruned`: a greedy episode that moves no item twice and is cut at its best step.
+    - `two_stage_greedy` plays one greedy episode.
+    - `two_stage_pruned` does too, but moves no item twice and stops at its best step. The planner starts from it.
+    - `two_stage` keeps the best of many episodes.
+    - `two_stage_guided` is the problem's own search, guided by the network.
     """
     network = load_two_stage_network(name)
     greedy = PolicySolver(lambda problem, rng: TwoStagePolicy(network), "two_stage_greedy")
+    pruned = TwoStageSolver(network, 1, "two_stage_pruned")
+
     solvers = {
-        "two_stage_greedy": SolverSpec(greedy, "none", learned=True),
-        "two_stage_pruned": SolverSpec(TwoStageSolver(network, 1, "two_stage_pruned"), "quick", learned=True),
-        "two_stage": SolverSpec(TwoStageSolver(network), "anytime", learned=True),
+        "two_stage_greedy": SolverSpec(greedy, role="none", learned=True),
+        "two_stage_pruned": SolverSpec(pruned, role="quick", learned=True),
+        "two_stage": SolverSpec(TwoStageSolver(network), role="anytime", learned=True),
     }
 
     searches = [spec.solver for spec in solvers_of(problem).values() if spec.role == "anytime"]
     if searches:
-        solvers["two_stage_guided"] = SolverSpec(GuidedSolver(network, searches[0]), "none", learned=True)
+        solvers["two_stage_guided"] = SolverSpec(GuidedSolver(network, searches[0]), role="none", learned=True)
     return solvers
 
 
 class _LazySolver:
-    """Solver that loads its pretrained agent on first use."""
+    """A solver that loads its pretrained agent on first use."""
 
     def __init__(self, name: str) -> None:
         self.name = name
 
     @cached_property
     def solver(self) -> Solver:
+        # Both import torch.
         from allocenv.agents.solvers import episode_solver
         from allocenv.agents.trained import TrainedAgent
 
-        return episode_solver(TrainedAgent.from_weights(PRETRAINED_FOLDER / f"{self.name}.safetensors"))
+        return episode_solver(TrainedAgent.from_weights(weights_file(self.name)))
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
         return self.solver(problem, instance, options)
-
-
-def load_two_stage_network(name: str, problem: str = "") -> "FrozenNetwork":
-    """Return a shipped two-stage network, such as `vm_two_stage`; of a generalist, with the adapter of `problem`.
-
-    Raises:
-        ValueError: there are no such weights.
-    """
-    from safetensors.numpy import load_file
-
-    from allocenv.agents.two_stage import FrozenNetwork
-    from allocenv.agents.two_stage.inference import TRUNK
-
-    file = PRETRAINED_FOLDER / f"{name}.safetensors"
-    if not file.exists():
-        raise ValueError(f"Expected shipped weights ({', '.join(model_cards())}), got {name!r}.")
-    parts = ((*key.rpartition("/"), weight) for key, weight in load_file(file).items())
-    return FrozenNetwork.of({key: weight for part, _, key, weight in parts if part in ("", TRUNK, problem)})

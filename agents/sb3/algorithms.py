@@ -1,4 +1,4 @@
-"""Agents for Stable-Baselines3's algorithms: two built-in ones, and any other by `module:Class`."""
+"""The agents for Stable-Baselines3's algorithms: two are built in, and any other can be named as `module:Class`."""
 
 from functools import cache
 
@@ -8,15 +8,15 @@ from stable_baselines3.common.base_class import BaseAlgorithm
 from stable_baselines3.common.off_policy_algorithm import OffPolicyAlgorithm
 from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
 
-from allocenv.agents.sb3.base import SB3Agent
+from allocenv.agents.base import Trainable
 from allocenv.agents.sb3.off_policy import OffPolicyAgent
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
-from allocenv.agents.sb3.params import SetPPOParams, make_params_class
+from allocenv.agents.sb3.params import SetPPOParams, is_from_sb3, make_params_class
 from allocenv.utils.imports import import_subclass
 
 
 class PPOAgent(OnPolicyAgent):
-    """PPO. It knows nothing of masks, but its default policy reads them from the observation.
+    """PPO. The algorithm ignores action masks, but its default policy reads them from the observation.
 
     Source: Schulman et al., "Proximal Policy Optimization Algorithms", 2017.
     """
@@ -35,22 +35,23 @@ class MaskablePPOAgent(OnPolicyAgent):
     Params = SetPPOParams
 
 
-def agent_for(path: str) -> type[SB3Agent]:
-    """Return the agent that trains the algorithm `module:Class`.
+def agent_for(path: str) -> type[Trainable]:
+    """Return the class of the agent that trains the algorithm `module:Class`.
 
     Raises:
         ValueError: it is not an on- or off-policy algorithm, or it overrides `learn`, which would never be called.
     """
     algorithm = import_subclass(path, OnPolicyAlgorithm, OffPolicyAlgorithm)
-    if not algorithm.learn.__module__.startswith(("stable_baselines3.", "sb3_contrib.")):
+    if not is_from_sb3(algorithm.learn):
         raise ValueError(
             f"{path} overrides learn(), which allocenv does not call. Override train() or collect_rollouts(), "
             "or call learn() yourself and pass the model to allocenv.evaluate."
         )
-    return _agent_class(algorithm)
+    return _make_agent_class(algorithm)
 
 
-@cache
-def _agent_class(algorithm: type[BaseAlgorithm]) -> type[SB3Agent]:
-    base = OnPolicyAgent if issubclass(algorithm, OnPolicyAlgorithm) else OffPolicyAgent
-    return type(f"{algorithm.__name__}Agent", (base,), {"algorithm": algorithm, "Params": make_params_class(algorithm)})
+@cache  # two configs are equal only if their Params are of the very same class
+def _make_agent_class(algorithm: type[BaseAlgorithm]) -> type[Trainable]:
+    base_class = OnPolicyAgent if issubclass(algorithm, OnPolicyAlgorithm) else OffPolicyAgent
+    attributes = {"algorithm": algorithm, "Params": make_params_class(algorithm)}
+    return type(f"{algorithm.__name__}Agent", (base_class,), attributes)

@@ -1,18 +1,21 @@
-"""A Stable-Baselines3 algorithm, run in units between which it can be evaluated, saved and resumed."""
+"""A Stable-Baselines3 algorithm, run in iterations between which it can be evaluated, saved and resumed."""
 
 import dataclasses
-from collections.abc import Mapping
-from typing import Any, ClassVar
+from abc import abstractmethod
+from collections import deque
+from typing import Any, ClassVar, Generic, TypeAlias, TypeVar, cast
 
 import numpy as np
 import torch
 from sb3_contrib.common.recurrent.type_aliases import RNNStates
 from stable_baselines3.common.base_class import BaseAlgorithm
 from stable_baselines3.common.logger import Logger
+from stable_baselines3.common.policies import BasePolicy
+from stable_baselines3.common.type_aliases import Schedule
 from stable_baselines3.common.utils import LinearSchedule, set_random_seed
 
 from allocenv.agents.acting import Agent
-from allocenv.agents.base import Phase, Trainable
+from allocenv.agents.base import Phase, Trainable, Weights
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.sb3.params import algorithm_parameters
@@ -21,144 +24,198 @@ from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 from allocenv.wrappers.sb3 import make_sb3
 
-_POLICY_PARTS = ("policy", "policy.optimizer")
+AlgorithmT = TypeVar("AlgorithmT", bound=BaseAlgorithm)
+
+#: SB3's record of a finished episode: the three keys below, and the problem's metrics.
+EpisodeInfo: TypeAlias = dict[str, float]
+_RETURN = "r"
+_LENGTH = "l"
+_WALL_TIME = "t"
+
+_SB3_TAGS = {_RETURN: "ep_rew_mean", _LENGTH: "ep_len_mean"}
 
 
-class SB3Agent(Trainable):
-    """SB3 algorithm on the native VecEnv; subclasses add what is specific to on- or off-policy algorithms."""
+class SB3Agent(Trainable, Generic[AlgorithmT]):
+    """An SB3 algorithm on allocenv's vector environment. Subclasses define one iteration of its `learn` loop.
+
+    Attributes:
+        env: the training environments.
+        model: the instance of `algorithm`.
+    """
 
     algorithm: ClassVar[type[BaseAlgorithm]]
-    Params: ClassVar[type[Any]]
-    two_step: ClassVar[bool | None] = None  # the form of the environment; see `allocenv.make`
+    #: The form of the environment; see `allocenv.make`.
+    two_step: ClassVar[bool | None] = None
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
-        train = config.train
-        _check_device(config)
-        set_random_seed(config.seed)  # also seeds networks that `choose_policy` creates
-        self.config = config
-        self.problem = problem
-        self.env = make_sb3(problem, train.n_envs, config.seed, self.two_step, train.env_threads)
+        _validate_device(config)
+        super().__init__(config, problem, logger)
 
-        policy_class, policy_kwargs = self.choose_policy()
-        try:
-            self.model: Any = self.algorithm(
-                policy_class,
-                self.env,
-                seed=config.seed,
-                device=train.device,
-                policy_kwargs=policy_kwargs,
-                **self.algorithm_kwargs(),
-            )
-        except (AssertionError, TypeError) as error:  # SB3 checks spaces and arguments by assertions
-            expected = f"an algorithm that accepts this environment and these [agent_params] ({error})"
-            raise ConfigError(config.name, "agent", config.agent, expected) from error
+        set_random_seed(config.seed)  # SB3 seeds too, but only after `choose_policy`, which may create networks
+        self.env = make_sb3(problem, config.train.n_envs, config.seed, self.two_step, config.train.env_threads)
+        self.model = self._build_model()
 
+        # What `learn` does before its loop
         self.model.set_logger(logger)
-        _, self._callback = self.model._setup_learn(train.total_steps)
+        _, self._callback = self.model._setup_learn(config.train.total_steps)
         self._callback.on_training_start({}, {})
-        self._initial_numbers = self._numbers()
+
+        self._initial_scalars = self._model_scalars()
+
+    def choose_policy(self) -> tuple[type[BasePolicy], dict[str, Any]]:
+        """Return the policy class and its `policy_kwargs`."""
+        return choose_policy(self.algorithm, self.config.agent_params)
 
     def algorithm_kwargs(self) -> dict[str, Any]:
-        """Return the arguments of the algorithm: the learning rate and the fields of Params that it accepts."""
-        train = self.config.train
-        rate = LinearSchedule(train.learning_rate, 0.0, 1.0) if train.learning_rate_decay else train.learning_rate
+        """Return the algorithm's hyperparameters: the learning rate, and the fields of `Params` that it accepts."""
+        kwargs: dict[str, Any] = {"learning_rate": self._learning_rate()}
 
-        accepted = algorithm_parameters(self.algorithm)
-        params = dataclasses.asdict(self.config.agent_params)
-        arguments = {name: value for name, value in params.items() if name in accepted and value is not None}
-        return {"learning_rate": rate, **arguments}
+        accepted_names = algorithm_parameters(self.algorithm)
+        for name, value in dataclasses.asdict(self.config.agent_params).items():
+            if name in accepted_names and value is not None:
+                kwargs[name] = value
+        return kwargs
 
-    def choose_policy(self) -> tuple[Any, dict[str, Any]]:
-        """Return the policy class and its arguments."""
-        return choose_policy(self.algorithm, self.config.agent_params)
+    @abstractmethod
+    def run_iteration(self) -> None:
+        """Collect some experience and learn from it."""
 
     @property
     def phases(self) -> tuple[Phase, ...]:
-        """Single phase: the algorithm's own loop."""
-        name = self.config.agent_name
-        return (Phase(name, self.run_iteration, lambda: int(self.model.num_timesteps), self.config.train.total_steps),)
+        """A single phase: the algorithm's own loop."""
+        phase = Phase(
+            name=self.config.agent_name,
+            run_iteration=self.run_iteration,
+            steps_done=lambda: int(self.model.num_timesteps),
+            total_steps=self.config.train.total_steps,
+        )
+        return (phase,)
 
-    def run_iteration(self) -> None:
-        """Collect experience and learn from it, once."""
-        raise NotImplementedError
+    @property
+    def recent_episodes(self) -> deque[EpisodeInfo]:
+        """The last episodes that ended in training."""
+        assert self.model.ep_info_buffer is not None  # `_setup_learn` has created it
+        return self.model.ep_info_buffer
 
     def log_episodes(self) -> None:
-        """Log the latest finished episodes: return, length and the problem's metrics."""
-        means = self._episode_means()
-        for key, value in means.items():
-            tag = {"r": "ep_rew_mean", "l": "ep_len_mean"}.get(key, key)  # SB3's names
-            self.model.logger.record(f"rollout/{tag}", value)
+        """Log the mean return, length and metrics of the recent episodes."""
+        for key, mean in self._episode_means().items():
+            self.logger.record(f"rollout/{_SB3_TAGS.get(key, key)}", mean)
 
     def metrics(self) -> dict[str, float]:
-        return {"return" if key == "r" else key: value for key, value in self._episode_means().items() if key != "l"}
+        means = self._episode_means()
+        means.pop(_LENGTH, None)
+        return {"return" if key == _RETURN else key: mean for key, mean in means.items()}
 
     def policy(self) -> Policy:
         return self.actor().policy(self.problem)
 
     def actor(self) -> Agent:
-        return SB3Model.of(self.model, self.config.name)
+        return SB3Model.from_model(self.model, self.config.name)
 
     def state_dict(self) -> dict[str, Any]:
         model = self.model
-        # Counters, and whatever a user's subclass adapts while it learns.
-        counters = {name: value for name, value in self._numbers().items() if value != self._initial_numbers.get(name)}
+
+        # The step counters, and whatever a user's subclass adapts while it learns.
+        scalars = self._model_scalars()
+        changed_scalars = {name: value for name, value in scalars.items() if value != self._initial_scalars.get(name)}
+
+        # Networks and optimisers besides the policy's, which a user's subclass may have.
+        other_modules = model.get_parameters()
+        other_modules.pop("policy", None)
+        other_modules.pop("policy.optimizer", None)
+
         return {
             "weights": self.weights(),
             "optimizer": model.policy.optimizer.state_dict(),
             "env": self.env.state_dict(),
-            "counters": counters,
-            "modules": {name: state for name, state in model.get_parameters().items() if name not in _POLICY_PARTS},
-            "lstm_states": getattr(model, "_last_lstm_states", None),
-            "episodes": list(model.ep_info_buffer),
+            "counters": changed_scalars,
+            "modules": other_modules,
+            "lstm_states": getattr(model, "_last_lstm_states", None),  # only RecurrentPPO has them
+            "episodes": list(self.recent_episodes),
             "episode_starts": model._last_episode_starts,
             "action_space": model.action_space.np_random.bit_generator.state,
         }
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         model = self.model
+
         self.load_weights(saved["weights"])
         model.policy.optimizer.load_state_dict(saved["optimizer"])
+        model.set_parameters(saved.get("modules", {}), exact_match=False)
+        vars(model).update(saved["counters"])
+
         self.env.load_state_dict(saved["env"])
         model._last_obs = self.env.observe()
         model._last_episode_starts = saved["episode_starts"]
-
-        vars(model).update(saved["counters"])
-        model.set_parameters(saved.get("modules", {}), exact_match=False)
-        if saved.get("lstm_states") is not None:
-            on_device = (tuple(tensor.to(model.device) for tensor in state) for state in saved["lstm_states"])
-            model._last_lstm_states = RNNStates(*on_device)
-
-        model.ep_info_buffer.clear()
-        model.ep_info_buffer.extend(saved["episodes"])
         model.action_space.np_random.bit_generator.state = saved["action_space"]
 
-    def weights(self) -> Mapping[str, Any]:
-        weights: Mapping[str, Any] = self.model.policy.state_dict()
-        return weights
+        if saved.get("lstm_states") is not None:
+            actor_state, critic_state = saved["lstm_states"]
+            model._last_lstm_states = RNNStates(  # type: ignore[attr-defined]
+                pi=tuple(tensor.to(model.device) for tensor in actor_state),
+                vf=tuple(tensor.to(model.device) for tensor in critic_state),
+            )
 
-    def load_weights(self, weights: Mapping[str, Any]) -> None:
+        self.recent_episodes.clear()
+        self.recent_episodes.extend(saved["episodes"])
+
+    def weights(self) -> Weights:
+        return self.model.policy.state_dict()
+
+    def load_weights(self, weights: Weights) -> None:
         self.model.policy.load_state_dict(weights)
 
     def close(self) -> None:
         self.env.close()
 
-    def _numbers(self) -> dict[str, Any]:
+    def _build_model(self) -> AlgorithmT:
+        policy_class, policy_kwargs = self.choose_policy()
+        try:
+            model = self.algorithm(
+                policy_class,
+                self.env,
+                seed=self.config.seed,
+                device=self.config.train.device,
+                policy_kwargs=policy_kwargs,
+                **self.algorithm_kwargs(),
+            )
+        except (AssertionError, TypeError) as error:  # SB3 checks its spaces and arguments with assertions
+            expected = f"an algorithm that accepts this environment and these [agent_params] ({error})"
+            raise ConfigError(self.config.name, "agent", self.config.agent, expected) from error
+        return cast(AlgorithmT, model)
+
+    def _learning_rate(self) -> float | Schedule:
+        train = self.config.train
+        if train.learning_rate_decay:
+            return LinearSchedule(start=train.learning_rate, end=0.0, end_fraction=1.0)
+        return train.learning_rate
+
+    def _model_scalars(self) -> dict[str, object]:
+        """Return the model's attributes that are numbers."""
         return {name: value for name, value in vars(self.model).items() if isinstance(value, int | float | np.number)}
 
     def _episode_means(self) -> dict[str, float]:
-        episodes = list(self.model.ep_info_buffer)
-        names = [name for name in episodes[0] if name != "t"] if episodes else []
-        return {name: float(np.mean([episode[name] for episode in episodes])) for name in names}
+        episodes = self.recent_episodes
+        if not episodes:
+            return {}
+
+        means = {}
+        for key in episodes[0]:
+            if key != _WALL_TIME:
+                means[key] = float(np.mean([episode[key] for episode in episodes]))
+        return means
 
 
-def _check_device(config: RunConfig) -> None:
-    """Refuse a device that does not exist; SB3 would train on the CPU without a word."""
-    available = ["cpu", "auto"]
+def _validate_device(config: RunConfig) -> None:
+    """Refuse a device that does not exist. SB3 would silently train on the CPU."""
+    devices = ["cpu", "auto"]
     if torch.cuda.is_available():
-        available += ["cuda", *(f"cuda:{index}" for index in range(torch.cuda.device_count()))]
+        devices.append("cuda")
+        devices.extend(f"cuda:{index}" for index in range(torch.cuda.device_count()))
     if torch.backends.mps.is_available():
-        available.append("mps")
+        devices.append("mps")
 
-    if config.train.device not in available:
-        expected = f"a device that PyTorch finds on this machine: {', '.join(available)}"
+    if config.train.device not in devices:
+        expected = f"a device that PyTorch finds on this machine: {', '.join(devices)}"
         raise ConfigError(config.name, "train.device", config.train.device, expected)

@@ -1,10 +1,10 @@
-"""Network for any number of slots and bins: Deep Sets (Zaheer et al., NeurIPS 2017, section 3.1).
+"""A network for any number of slots and bins: Deep Sets (Zaheer et al., NeurIPS 2017, section 3.1).
 
-One small MLP embeds each slot, another each bin. The embeddings are pooled (mean and maximum) and joined with the
-context to a summary. Each slot and each placement is then scored from its own embedding and the summary, so scores are
-equivariant to permutations of slots or bins.
+One small MLP embeds each slot, and another each bin. The embeddings are pooled (mean and maximum) and combined with the
+context into a summary. Each slot and each placement is then scored from its own embedding and the summary, so the
+scores are equivariant to permutations of the slots and of the bins.
 
-Shapes: B instances, S slots, N bins, V variants, A actions, W width.
+Shapes: B environments, S slots, N bins, V variants, A actions, W width, P placement features.
 """
 
 import warnings
@@ -22,9 +22,13 @@ DEFAULT_WIDTH = 32
 
 
 class SetExtractor(BaseFeaturesExtractor):
-    """Features extractor that returns a summary [B, W] followed by a score for each action [B, A].
+    """A features extractor that returns a summary, [B, W], followed by a score for each action, [B, A].
 
-    Illegal actions score `FORBIDDEN`, so even algorithms that know nothing of masks avoid them.
+    Illegal actions score `FORBIDDEN`, so even algorithms that ignore action masks avoid them.
+
+    Args:
+        observation_space: of `allocenv.make`.
+        width: the units of each hidden layer, W.
 
     Raises:
         ValueError: the observation has no `action_mask`.
@@ -36,96 +40,142 @@ class SetExtractor(BaseFeaturesExtractor):
                 "SetPolicy: expected an observation with `action_mask`. "
                 "Use allocenv.make(PROBLEM), allocenv.make_sb3(PROBLEM), or the Gymnasium id with -TwoStep."
             )
-        shapes = {name: space.shape or () for name, space in observation_space.items()}
-        n_bins, bin_features = shapes["bins"]
-        n_placements, placement_features = shapes["placements"]
-        super().__init__(observation_space, width + shapes["action_mask"][0])
 
+        shapes = {key: space.shape or () for key, space in observation_space.items()}
+        _, n_slot_features = shapes["slots"]
+        n_bins, n_bin_features = shapes["bins"]
+        n_placements, n_placement_features = shapes["placements"]
+        (n_context_features,) = shapes["context"]
+        (n_actions,) = shapes["action_mask"]
+
+        super().__init__(observation_space, features_dim=width + n_actions)
         self.width = width
-        self.of_slot = _mlp(shapes["slots"][1], width)
-        self.of_bin = _mlp(bin_features, width)
-        self.of_all = _mlp(4 * width + shapes["context"][0], width)
-        self.slot_score = Score(width, parts=3)
-        self.placement_score = Score(width, parts=3)
+
+        # Saved weights use these names: `of_x` returns the embedding of x, and `of_all` the summary.
+        n_pooled_features = 4 * width  # the mean and the maximum, of the slots and of the bins
+        self.of_slot = _make_mlp(n_slot_features, width)
+        self.of_bin = _make_mlp(n_bin_features, width)
+        self.of_all = _make_mlp(n_pooled_features + n_context_features, width)
+
+        self.slot_score = ScoreHead(width, n_inputs=3)
+        self.placement_score = ScoreHead(width, n_inputs=3)
+
         self.of_variant = nn.Embedding(n_placements // n_bins, width)
         with warnings.catch_warnings():  # a problem need not have placement features
             warnings.filterwarnings("ignore", "Initializing zero-element")
-            self.of_placement = nn.Linear(placement_features, width)
+            self.of_placement = nn.Linear(n_placement_features, width)
 
     def forward(self, obs: dict[str, Tensor]) -> Tensor:
         slots = self.of_slot(obs["slots"])  # [B, S, W]
         bins = self.of_bin(obs["bins"])  # [B, N, W]
-        pooled = [*_pool(slots, obs["slots"]), *_pool(bins, obs["bins"]), obs["context"]]
-        summary = self.of_all(torch.cat(pooled, dim=1))  # [B, W]
+
+        slot_mean, slot_max = _pool(slots, obs["slots"])
+        bin_mean, bin_max = _pool(bins, obs["bins"])
+        summary = self.of_all(torch.cat([slot_mean, slot_max, bin_mean, bin_max, obs["context"]], dim=1))  # [B, W]
 
         if "stage" in obs:
             scores = self._score_stages(obs, slots, bins, summary)
-        else:  # the only slot is part of the summary
+        else:  # there is only one slot, and the summary already describes it
             scores = self._score_placements(bins, summary, torch.zeros_like(summary), obs["placements"])
 
         # A row without legal actions keeps its scores: Q-learning bootstraps from them at the end of a window.
-        legal = obs["action_mask"].bool()
-        scores = scores.masked_fill(~legal & legal.any(dim=1, keepdim=True), FORBIDDEN)
+        is_legal = obs["action_mask"].bool()
+        has_legal_action = is_legal.any(dim=1, keepdim=True)
+        scores = scores.masked_fill(~is_legal & has_legal_action, FORBIDDEN)
+
         return torch.cat([summary, scores], dim=1)
 
     def _score_stages(self, obs: dict[str, Tensor], slots: Tensor, bins: Tensor, summary: Tensor) -> Tensor:
-        """Return slot scores in rows at the first stage, placement scores in rows at the second: [B, A]."""
+        """Return the scores [B, A]: of the slots in rows at the first stage, and of the placements at the second."""
         scores = slots.new_zeros(obs["action_mask"].shape)
+        stage = obs["stage"][:, 0]
 
-        rows = (obs["stage"][:, 0] == SLOT).nonzero()[:, 0]
+        (rows,) = torch.where(stage == SLOT)
         slot_scores = self._score_slots(slots[rows], bins[rows], summary[rows], obs["slot_bin"][rows].long())
         scores[rows, : slot_scores.shape[1]] = slot_scores
 
-        rows = (obs["stage"][:, 0] == PLACEMENT).nonzero()[:, 0]
-        item = slots[rows, obs["chosen"][rows, 0].long().clamp(min=0)]
-        placement_scores = self._score_placements(bins[rows], summary[rows], item, obs["placements"][rows])
+        (rows,) = torch.where(stage == PLACEMENT)
+        chosen_index = obs["chosen"][rows, 0].long().clamp(min=0)
+        chosen_slot = slots[rows, chosen_index]
+        placement_scores = self._score_placements(bins[rows], summary[rows], chosen_slot, obs["placements"][rows])
         scores[rows, : placement_scores.shape[1]] = placement_scores
 
         return scores
 
     def _score_slots(self, slots: Tensor, bins: Tensor, summary: Tensor, slot_bin: Tensor) -> Tensor:
-        """Return the scores [B, S]."""
-        of_slot, of_bin, of_all = self.slot_score.first
-        holder = slot_bin.where(slot_bin >= 0, bins.shape[1])  # a bin of zeros after the others stands for none
-        held_by = _pick(of_bin(pad(bins, (0, 0, 0, 1))), holder)  # [B, S, W]
-        scores: Tensor = self.slot_score(of_slot(slots) + held_by + of_all(summary).unsqueeze(1))
+        """Return the score of each slot, [B, S], from its embedding, that of the bin which holds it, and the summary.
+
+        Args:
+            slots: the embeddings, [B, S, W].
+            bins: the embeddings, [B, N, W].
+            summary: [B, W].
+            slot_bin: the index of each slot's bin, or a negative number if it is in none, [B, S].
+        """
+        slot_layer, bin_layer, summary_layer = self.slot_score.first
+
+        # An extra bin of zeros holds the slots that are in no bin.
+        n_bins = bins.shape[1]
+        padded_bins = pad(bins, (0, 0, 0, 1))
+        bin_index = torch.where(slot_bin >= 0, slot_bin, n_bins)
+        bin_term = _gather_rows(bin_layer(padded_bins), bin_index)  # [B, S, W]
+
+        hidden = slot_layer(slots) + bin_term + summary_layer(summary).unsqueeze(1)
+        scores: Tensor = self.slot_score(hidden)
         return scores
 
-    def _score_placements(self, bins: Tensor, summary: Tensor, item: Tensor, features: Tensor) -> Tensor:
-        """Return the scores [B, N * V] for the item [B, W]."""
-        of_place, of_item, of_all = self.placement_score.first
-        places = (bins.unsqueeze(2) + self.of_variant.weight).flatten(1, 2) + self.of_placement(features)
-        scores: Tensor = self.placement_score(of_place(places) + (of_item(item) + of_all(summary)).unsqueeze(1))
+    def _score_placements(self, bins: Tensor, summary: Tensor, chosen_slot: Tensor, features: Tensor) -> Tensor:
+        """Return the score of each placement of the chosen slot, [B, N * V].
+
+        Args:
+            bins: the embeddings, [B, N, W].
+            summary: [B, W].
+            chosen_slot: its embedding, [B, W].
+            features: of the placements, [B, N * V, P].
+        """
+        placement_layer, slot_layer, summary_layer = self.placement_score.first
+
+        bins_by_variant = bins.unsqueeze(2) + self.of_variant.weight  # [B, N, V, W]
+        placements = bins_by_variant.flatten(1, 2) + self.of_placement(features)  # [B, N * V, W]
+
+        placement_term = placement_layer(placements)
+        shared_term = slot_layer(chosen_slot) + summary_layer(summary)  # [B, W]
+        scores: Tensor = self.placement_score(placement_term + shared_term.unsqueeze(1))
         return scores
 
 
-class Score(nn.Module):
-    """Scoring head: one number from several embeddings, each with its own first layer."""
+class ScoreHead(nn.Module):
+    """An MLP with one hidden layer that computes a score from several embeddings.
 
-    def __init__(self, width: int, parts: int) -> None:
+    Its first layer is split into one part per embedding, `first`. The caller applies these and adds the results, so
+    that an embedding which many actions share is transformed only once.
+    """
+
+    def __init__(self, width: int, n_inputs: int) -> None:
         super().__init__()
-        self.first = nn.ModuleList(nn.Linear(width, width) for _ in range(parts))
+        self.first = nn.ModuleList(nn.Linear(width, width) for _ in range(n_inputs))
         self.last = nn.Linear(width, 1)
 
     def forward(self, hidden: Tensor) -> Tensor:
-        """Return the scores from the sum of what the first layers return."""
+        """Return the scores [...] from the summed outputs of `first`, [..., W]."""
         scores: Tensor = self.last(torch.relu(hidden))
         return scores.squeeze(-1)
 
 
-def _mlp(inputs: int, width: int) -> nn.Sequential:
-    return nn.Sequential(nn.Linear(inputs, width), nn.ReLU(), nn.Linear(width, width), nn.ReLU())
+def _make_mlp(n_inputs: int, width: int) -> nn.Sequential:
+    return nn.Sequential(nn.Linear(n_inputs, width), nn.ReLU(), nn.Linear(width, width), nn.ReLU())
 
 
-def _pool(embedded: Tensor, features: Tensor) -> tuple[Tensor, Tensor]:
-    """Return mean and maximum over the existing rows; padding rows are all zero."""
-    exists = (features != 0).any(dim=2, keepdim=True)  # [B, S, 1]
-    existing = embedded * exists
-    mean = existing.sum(dim=1) / exists.sum(dim=1).clamp(min=1)
-    largest = existing.amax(dim=1)  # embeddings are not negative
-    return mean, largest
+def _pool(embeddings: Tensor, features: Tensor) -> tuple[Tensor, Tensor]:
+    """Return the mean and the maximum, [B, W], of embeddings [B, K, W]. Rows whose features are all 0 are padding."""
+    is_present = (features != 0).any(dim=2, keepdim=True)  # [B, K, 1]
+    masked_embeddings = embeddings * is_present
+
+    mean = masked_embeddings.sum(dim=1) / is_present.sum(dim=1).clamp(min=1)
+    maximum = masked_embeddings.amax(dim=1)  # embeddings are not negative, so the zeros of padding never win
+    return mean, maximum
 
 
-def _pick(rows: Tensor, index: Tensor) -> Tensor:
-    """Return the rows [B, K, W] selected by the index [B, K]."""
-    return rows.gather(1, index.unsqueeze(2).expand(-1, -1, rows.shape[2]))
+def _gather_rows(table: Tensor, index: Tensor) -> Tensor:
+    """Return the rows [B, K, W] of a table [B, M, W] that an index [B, K] selects."""
+    width = table.shape[2]
+    return table.gather(1, index.unsqueeze(2).expand(-1, -1, width))

@@ -1,7 +1,7 @@
 """A trained Stable-Baselines3 model as an agent, from memory or from its .zip file."""
 
 import copy
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -16,39 +16,41 @@ from stable_baselines3.common.torch_layers import CombinedExtractor
 from stable_baselines3.common.utils import ConstantSchedule
 from stable_baselines3.common.vec_env import VecNormalize
 
-from allocenv.agents.acting import Agent, Observations
+from allocenv.agents.acting import Agent, AgentState, Observations
 from allocenv.agents.shapes import describe_shapes, shape_mismatch
-from allocenv.core import Array, Problem, Sizes
+from allocenv.core import Array, BoolArray, Problem, Sizes
 from allocenv.utils.errors import InputError
 from allocenv.wrappers.spaces import n_choices, observation_space, two_step_space
 
 
 class SB3Model(Agent):
-    """The policy of an SB3 model. If its weights allow that, it also acts on instances of other sizes.
+    """The policy of an SB3 model. If its weights allow it, it also acts on instances of other sizes.
 
     Args:
         network: the model's policy.
-        arguments: the `policy_kwargs` that it was built with.
-        normalizer: the statistics of observations, if it was trained under `VecNormalize`.
+        policy_kwargs: the arguments that it was built with.
+        name: for tables and messages.
+        normalizer: the statistics of the observations, if it was trained under `VecNormalize`.
 
     Raises:
         ValueError: it was not trained on allocenv's observations.
     """
 
     def __init__(
-        self, network: BasePolicy, arguments: Mapping[str, Any], name: str, normalizer: VecNormalize | None = None
+        self, network: BasePolicy, policy_kwargs: Mapping[str, Any], name: str, normalizer: VecNormalize | None = None
     ) -> None:
         super().__init__(name)
+
         space = network.observation_space
         if not isinstance(space, spaces.Dict):
             advice = "If it was trained under a wrapper, pass a function that transforms the observation and calls it."
             raise shape_mismatch(name, f"one array {space.shape}", "a dictionary of arrays", advice)
 
         self.network = network
-        self.arguments = arguments
+        self.policy_kwargs = policy_kwargs
         self.normalizer = normalizer
-        self.space = space
-        self._resized: dict[Sizes, BasePolicy] = {}
+        self.observation_space = space
+        self._resized_networks: dict[Sizes, BasePolicy] = {}
 
         if isinstance(network.action_space, spaces.MultiDiscrete):
             self.two_step = False
@@ -56,89 +58,123 @@ class SB3Model(Agent):
             self.two_step = True
 
     @classmethod
-    def of(cls, model: BaseAlgorithm, name: str) -> "SB3Model":
-        """Return the agent of a model in memory."""
-        return cls(model.policy, model.policy_kwargs, name, copy.copy(model.get_vec_normalize_env()))
+    def from_model(cls, model: BaseAlgorithm, name: str) -> "SB3Model":
+        """Return the agent of a model in memory. The two share their weights."""
+        normalizer = copy.copy(model.get_vec_normalize_env())  # a copy holds the statistics, but not the environments
+        return cls(model.policy, model.policy_kwargs, name, normalizer)
 
     @classmethod
-    def read(cls, file: Path) -> "SB3Model":
-        """Read what `model.save` wrote. The file holds pickles, so reading it can run any code.
+    def from_zip(cls, file: Path) -> "SB3Model":
+        """Read the file that `model.save` wrote. It holds pickles, so reading it can run any code.
 
         Raises:
-            InputError: the file is damaged, or names a class that cannot be imported.
+            ValueError: the file is damaged, names a class that cannot be imported, or lacks its normalisation.
         """
         try:
             data, parameters, _ = load_from_zip_file(file, device="cpu")
             if data is None:
                 raise ValueError("no model in the archive")
-            arguments = data["policy_kwargs"]
-            network = _build(data["policy_class"], data["observation_space"], data["action_space"], arguments)
+
+            policy_kwargs = data["policy_kwargs"]
+            network = _build_policy(
+                data["policy_class"], data["observation_space"], data["action_space"], policy_kwargs
+            )
             network.load_state_dict(parameters["policy"])  # type: ignore[arg-type]
         except Exception as error:  # unpickling can raise anything
             expected = "a file of model.save() whose policy classes can be imported"
             raise InputError(str(file), "content", f"{type(error).__name__}: {error}", expected) from error
 
-        # Only VecNormalize makes an on-policy model keep the original observation.
-        if data.get("_last_original_obs") is not None and "buffer_size" not in data:
+        # An on-policy model keeps the original observation only under VecNormalize.
+        is_on_policy = "buffer_size" not in data
+        if is_on_policy and data.get("_last_original_obs") is not None:
             raise ValueError(
                 f"{file} was trained under VecNormalize, whose statistics it does not hold. Load it with that "
                 "environment, as in PPO.load(FILE, VecNormalize.load(...)), and pass the model."
             )
-        return cls(network, arguments, file.stem)
+        return cls(network, policy_kwargs, file.stem)
 
-    def act(self, obs: Observations, state: Any, episode_start: Array | None, deterministic: bool) -> tuple[Array, Any]:
+    def act(
+        self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
+    ) -> tuple[Array, AgentState]:
         network = self._network_for(obs)
-        inputs: Any = {key: obs[key] for key in self.space}
-        if self.normalizer is not None:
-            inputs = self.normalizer.normalize_obs(inputs)
 
-        masks = {"action_masks": self._masks(obs)} if isinstance(network, MaskableActorCriticPolicy) else {}
-        return network.predict(inputs, state, episode_start, deterministic, **masks)
+        known_obs = {key: obs[key] for key in self.observation_space}
+        inputs = known_obs if self.normalizer is None else self.normalizer.normalize_obs(known_obs)
+
+        mask_kwargs = {}
+        if isinstance(network, MaskableActorCriticPolicy):
+            mask_kwargs["action_masks"] = self._action_masks(obs)
+        return network.predict(inputs, state, episode_start, deterministic, **mask_kwargs)
 
     def has_fixed_sizes(self, problem: Problem) -> bool:
+        # SB3's default extractor flattens the slots and bins into one vector.
         return any(isinstance(module, CombinedExtractor) for module in self.network.modules())
 
-    def _masks(self, obs: Observations) -> Array:
+    def _action_masks(self, obs: Observations) -> BoolArray:
         """Return what the environment's `action_masks()` would."""
-        if isinstance(self.network.action_space, spaces.MultiDiscrete):
-            n_placements = int(self.network.action_space.nvec[1])
-            return np.pad(obs["slot_mask"], ((0, 0), (0, n_placements)), constant_values=1).astype(bool)
-        return obs["action_mask"].astype(bool)
+        action_space = self.network.action_space
+        if not isinstance(action_space, spaces.MultiDiscrete):
+            return obs["action_mask"].astype(bool)
+
+        # For pairs (slot, placement), only the slot can be masked.
+        slot_mask = obs["slot_mask"].astype(bool)
+        all_placements = np.ones((len(slot_mask), int(action_space.nvec[1])), bool)
+        return np.concatenate([slot_mask, all_placements], axis=1)
 
     def _network_for(self, obs: Observations) -> BasePolicy:
-        """Return the policy, built anew around the same weights if the numbers of slots or bins differ."""
-        if all(key in obs and obs[key].shape[1:] == part.shape for key, part in self.space.items()):
+        """Return the policy, rebuilt around the same weights if the numbers of slots or bins differ."""
+        if self._matches_training(obs):
             return self.network
 
-        error = shape_mismatch(self.name, describe_shapes(self.space.spaces), describe_shapes(obs, batched=True))
-        if set(obs) != set(self.space) or self.two_step is False:
-            raise error
-        if self.normalizer is not None and self.normalizer.norm_obs:
-            raise error
+        has_same_keys = set(obs) == set(self.observation_space)
+        acts_in_pairs = self.two_step is False
+        normalizes_obs = self.normalizer is not None and self.normalizer.norm_obs  # with statistics for each slot
+        if not has_same_keys or acts_in_pairs or normalizes_obs:
+            raise self._shape_mismatch(obs)
 
-        sizes = _sizes_of(obs)
-        if sizes not in self._resized:
+        sizes = _infer_sizes(obs)
+        if sizes not in self._resized_networks:
             space = two_step_space(sizes) if self.two_step else observation_space(sizes)
-            network = _build(type(self.network), space, spaces.Discrete(n_choices(sizes)), self.arguments)
+            network = _build_policy(type(self.network), space, spaces.Discrete(n_choices(sizes)), self.policy_kwargs)
             try:
                 network.load_state_dict(self.network.state_dict(), assign=True)
-            except RuntimeError:
-                raise error from None
-            self._resized[sizes] = network
-        return self._resized[sizes]
+            except RuntimeError:  # the shapes of its weights depend on the sizes
+                raise self._shape_mismatch(obs) from None
+            self._resized_networks[sizes] = network
+
+        return self._resized_networks[sizes]
+
+    def _matches_training(self, obs: Observations) -> bool:
+        return all(key in obs and obs[key].shape[1:] == space.shape for key, space in self.observation_space.items())
+
+    def _shape_mismatch(self, obs: Observations) -> ValueError:
+        expected = describe_shapes(self.observation_space.spaces)
+        return shape_mismatch(self.name, expected, describe_shapes(obs, batched=True))
 
 
-def _build(
-    policy_class: Any, space: spaces.Space[Any], action_space: spaces.Space[Any], arguments: Mapping[str, Any]
+def _build_policy(
+    policy_class: Callable[..., BasePolicy],
+    obs_space: spaces.Space[Any],
+    action_space: spaces.Space[Any],
+    policy_kwargs: Mapping[str, Any],
 ) -> BasePolicy:
-    with torch.random.fork_rng(devices=[]):  # the caller may be in the middle of a training
-        network: BasePolicy = policy_class(space, action_space, ConstantSchedule(0.0), **arguments)
-    return network
+    """Build a policy for acting, without advancing torch's generator: the caller may be in the middle of a training."""
+    with torch.random.fork_rng(devices=[]):
+        return policy_class(obs_space, action_space, ConstantSchedule(0.0), **policy_kwargs)
 
 
-def _sizes_of(obs: Observations) -> Sizes:
-    _, n_slots, slot_features = obs["slots"].shape
-    _, n_bins, bin_features = obs["bins"].shape
-    _, n_placements, placement_features = obs["placements"].shape
-    _, context = obs["context"].shape
-    return Sizes(n_slots, n_bins, n_placements // n_bins, slot_features, bin_features, context, placement_features)
+def _infer_sizes(obs: Observations) -> Sizes:
+    _, n_slots, n_slot_features = obs["slots"].shape
+    _, n_bins, n_bin_features = obs["bins"].shape
+    _, n_placements, n_placement_features = obs["placements"].shape
+    _, n_context_features = obs["context"].shape
+
+    return Sizes(
+        slots=n_slots,
+        bins=n_bins,
+        variants=n_placements // n_bins,
+        slot_features=n_slot_features,
+        bin_features=n_bin_features,
+        context=n_context_features,
+        placement_features=n_placement_features,
+    )

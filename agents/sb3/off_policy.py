@@ -1,70 +1,101 @@
-"""TODO."""
+"""The agent for off-policy algorithms, such as DQN."""
 
 from typing import Any
 
 import numpy as np
+from stable_baselines3.common.buffers import ReplayBuffer
 from stable_baselines3.common.logger import Logger
+from stable_baselines3.common.off_policy_algorithm import OffPolicyAlgorithm
+from stable_baselines3.common.type_aliases import TrainFreq
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.sb3.base import SB3Agent
 from allocenv.core import Array, Problem
 
+_BUFFER_FIELDS = ("observations", "next_observations", "actions", "rewards", "dones", "timeouts")
 
-class OffPolicyAgent(SB3Agent):
-    """Off-policy algorithm such as DQN: a unit alternates steps and updates for `steps_per_iteration` steps."""
+
+class OffPolicyAgent(SB3Agent[OffPolicyAlgorithm]):
+    """An off-policy algorithm that explores only among legal actions.
+
+    An iteration alternates between steps and updates, as `OffPolicyAlgorithm.learn` does, for `steps_per_iteration`
+    steps. Checkpoints include the replay buffer.
+    """
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
         super().__init__(config, problem, logger)
-        self._sample_any_action = self.model._sample_action
-        self.model._sample_action = self._sample_legal_action
 
-    def _sample_legal_action(self, *args: Any, **kwargs: Any) -> tuple[Array, Array]:
-        """Explore among legal actions. SB3 explores among all, of which most are illegal here."""
-        actions, _ = self._sample_any_action(*args, **kwargs)
-        masks = self.model._last_obs["action_mask"]
-        for row in np.flatnonzero(masks[np.arange(len(actions)), actions] == 0):
-            actions[row] = self.model.action_space.sample(masks[row])
-        return actions, actions
+        # Replaced on the instance, because the class may be any subclass of a user.
+        self._sample_any_action = self.model._sample_action
+        self.model._sample_action = self._sample_legal_action  # type: ignore[method-assign]
+
+    @property
+    def replay_buffer(self) -> ReplayBuffer:
+        """The model's replay buffer."""
+        assert self.model.replay_buffer is not None  # the model has created it
+        return self.model.replay_buffer
 
     def run_iteration(self) -> None:
         model = self.model
-        end = min(model.num_timesteps + self.config.agent_params.steps_per_iteration, self.config.train.total_steps)
-        while model.num_timesteps < end:
+        assert isinstance(model.train_freq, TrainFreq)  # the model has converted it
+
+        end_step = model.num_timesteps + self.config.agent_params.steps_per_iteration
+        end_step = min(end_step, self.config.train.total_steps)
+
+        while model.num_timesteps < end_step:
             rollout = model.collect_rollouts(
                 self.env,
                 train_freq=model.train_freq,
                 callback=self._callback,
                 learning_starts=model.learning_starts,
-                replay_buffer=model.replay_buffer,
+                replay_buffer=self.replay_buffer,
             )
+
             n_updates = model.gradient_steps if model.gradient_steps >= 0 else rollout.episode_timesteps
-            if model.num_timesteps > model.learning_starts and n_updates:
+            if model.num_timesteps > model.learning_starts and n_updates > 0:
                 model.train(batch_size=model.batch_size, gradient_steps=n_updates)
 
         self.log_episodes()
 
     def state_dict(self) -> dict[str, Any]:
-        buffer = self.model.replay_buffer
-        filled = buffer.size()
-        arrays = {name: array[:filled] for name, array in _arrays(buffer).items()}
-        return super().state_dict() | {"replay": {"pos": buffer.pos, "full": buffer.full, "arrays": arrays}}
+        buffer = self.replay_buffer
+        filled_arrays = {name: array[: buffer.size()] for name, array in _buffer_arrays(buffer).items()}
+
+        state = super().state_dict()
+        state["replay"] = {"pos": buffer.pos, "full": buffer.full, "arrays": filled_arrays}
+        return state
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
         super().load_state_dict(saved)
-        buffer = self.model.replay_buffer
-        buffer.pos, buffer.full = saved["replay"]["pos"], saved["replay"]["full"]
-        for name, array in _arrays(buffer).items():
-            kept = saved["replay"]["arrays"][name]
-            array[: len(kept)] = kept
+
+        buffer = self.replay_buffer
+        buffer.pos = saved["replay"]["pos"]
+        buffer.full = saved["replay"]["full"]
+        for name, array in _buffer_arrays(buffer).items():
+            saved_array = saved["replay"]["arrays"][name]
+            array[: len(saved_array)] = saved_array
+
+    def _sample_legal_action(self, *args: Any, **kwargs: Any) -> tuple[Array, Array]:
+        """Return the actions to take and to store. SB3 explores among all actions, most of which are illegal here."""
+        actions, _ = self._sample_any_action(*args, **kwargs)
+
+        obs = self.model._last_obs
+        assert isinstance(obs, dict)
+        masks = obs["action_mask"]
+
+        is_illegal = masks[np.arange(len(actions)), actions] == 0
+        for row in np.flatnonzero(is_illegal):
+            actions[row] = self.model.action_space.sample(masks[row])
+        return actions, actions
 
 
-def _arrays(buffer: Any) -> dict[str, Array]:
-    """Return the arrays of a replay buffer by name; those of a Dict observation are `observations.<key>`."""
-    named: dict[str, Array] = {}
-    for name in ("observations", "next_observations", "actions", "rewards", "dones", "timeouts"):
-        value = getattr(buffer, name)
+def _buffer_arrays(buffer: ReplayBuffer) -> dict[str, Array]:
+    """Return the arrays of a replay buffer by name. Those of a Dict observation are named `observations.<key>`."""
+    arrays = {}
+    for field in _BUFFER_FIELDS:
+        value = getattr(buffer, field)
         if isinstance(value, dict):
-            named |= {f"{name}.{key}": array for key, array in value.items()}
+            arrays.update({f"{field}.{key}": array for key, array in value.items()})
         else:
-            named[name] = value
-    return named
+            arrays[field] = value
+    return arrays

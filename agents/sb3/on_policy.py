@@ -1,14 +1,21 @@
-"""TODO."""
+"""The agent for on-policy algorithms, such as PPO."""
+
+from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
 
 from allocenv.agents.sb3.base import SB3Agent
 
 
-class OnPolicyAgent(SB3Agent):
-    """On-policy algorithm such as PPO: a unit is one rollout and the update on it."""
+class OnPolicyAgent(SB3Agent[OnPolicyAlgorithm]):
+    """An on-policy algorithm. An iteration is one rollout and the update on it, as in `OnPolicyAlgorithm.learn`."""
 
     def run_iteration(self) -> None:
-        model = self.model
-        model.collect_rollouts(self.env, self._callback, model.rollout_buffer, model.n_steps)
-        model._update_current_progress_remaining(model.num_timesteps, self.config.train.total_steps)
-        model.train()
+        self.collect_rollout()
+
+        self.model._update_current_progress_remaining(self.model.num_timesteps, self.config.train.total_steps)
+        self.model.train()
+
         self.log_episodes()
+
+    def collect_rollout(self) -> None:
+        """Fill the model's rollout buffer with `n_steps` steps of each environment."""
+        self.model.collect_rollouts(self.env, self._callback, self.model.rollout_buffer, self.model.n_steps)

@@ -12,7 +12,7 @@ from stable_baselines3.common.off_policy_algorithm import OffPolicyAlgorithm
 
 from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
 
-DEFAULT_WIDTH = 64
+DEFAULT_CONFIG_WIDTH = 64
 DEFAULT_BUFFER_SIZE = 50_000  # SB3's default, a million observations, would take 60 GB for a cluster
 DEFAULT_STEPS_PER_ITERATION = 1_000  # of an off-policy algorithm, between two chances to evaluate or save the run
 
@@ -69,7 +69,7 @@ class PPOParams:
     vf_coef: Coefficient = 0.5
     max_grad_norm: _GradientNorm = 0.5
     target_kl: Threshold | None = None
-    width: _Width = DEFAULT_WIDTH
+    width: _Width = DEFAULT_CONFIG_WIDTH
 
 
 @dataclass(frozen=True)
@@ -82,7 +82,7 @@ class PolicyParams:
         policy_kwargs: its arguments. Classes among them are written as `module:Class`.
     """
 
-    width: _Width = DEFAULT_WIDTH
+    width: _Width = DEFAULT_CONFIG_WIDTH
     policy: str | None = None
     policy_kwargs: dict[str, Any] = field(default_factory=dict)
 

@@ -1,4 +1,7 @@
-"""Policies on `SetExtractor` for each family of Stable-Baselines3's algorithms."""
+"""Policies that use `SetExtractor`, one for each family of Stable-Baselines3's algorithms.
+
+Their features are a summary, [B, W], followed by the score of each action, [B, A].
+"""
 
 from typing import Any
 
@@ -12,8 +15,8 @@ from torch import Tensor, nn
 from allocenv.agents.sb3.extractor import DEFAULT_WIDTH, SetExtractor
 
 
-class _OnSetExtractor:
-    """Mixin for an SB3 policy class: selects the extractor, and no layers after it."""
+class _SetExtractorMixin:
+    """A mixin for an SB3 policy class. It selects `SetExtractor`, with no hidden layers after it."""
 
     def __init__(
         self,
@@ -35,8 +38,8 @@ class _OnSetExtractor:
         super().__init__(observation_space, action_space, lr_schedule, **(defaults | kwargs))  # type: ignore[call-arg]
 
 
-class SetPolicy(_OnSetExtractor, MaskableActorCriticPolicy):  # type: ignore[misc]
-    """Actor-critic policy for Stable-Baselines3 that shares its weights across slots and across bins.
+class SetPolicy(_SetExtractorMixin, MaskableActorCriticPolicy):  # type: ignore[misc]
+    """An actor-critic policy for Stable-Baselines3 that shares its weights across slots and across bins.
 
     Use it in place of `"MultiInputPolicy"`, whose flat MLP has to learn each of hundreds of slots separately:
     `MaskablePPO(SetPolicy, allocenv.make_sb3("vm"))`. It reads the mask from the observation, so it takes only legal
@@ -55,25 +58,27 @@ class SetPolicy(_OnSetExtractor, MaskableActorCriticPolicy):  # type: ignore[mis
         super()._build(lr_schedule)
 
         extractor = self.features_extractor
-        for score in (extractor.slot_score, extractor.placement_score):
-            self.init_weights(score.last, gain=0.01)  # start close to a uniform policy, as SB3 does
+        for head in (extractor.slot_score, extractor.placement_score):
+            self.init_weights(head.last, gain=0.01)  # start close to a uniform policy, as SB3 does
 
         self.action_net = _ActionHead(extractor.width)
         self.value_net = _ValueHead(extractor.width)
+
+        # SB3's optimiser holds the parameters of the heads that were just replaced.
         self.optimizer = self.optimizer_class(self.parameters(), lr=lr_schedule(1), **self.optimizer_kwargs)
 
 
-class SetQPolicy(_OnSetExtractor, DQNPolicy):
-    """Counterpart of `SetPolicy` for DQN."""
+class SetQPolicy(_SetExtractorMixin, DQNPolicy):
+    """The counterpart of `SetPolicy` for DQN."""
 
     def make_q_net(self) -> QNetwork:
         network = super().make_q_net()
-        network.q_net = nn.Sequential(_DuelingHead(self.features_extractor_kwargs["width"], 1))
+        network.q_net = nn.Sequential(_DuelingHead(self.features_extractor_kwargs["width"], n_outputs=1))
         return network
 
 
-class SetQuantilePolicy(_OnSetExtractor, QRDQNPolicy):  # type: ignore[misc]
-    """Counterpart of `SetPolicy` for QR-DQN. An action shifts all quantiles of the return by the same amount."""
+class SetQuantilePolicy(_SetExtractorMixin, QRDQNPolicy):  # type: ignore[misc]
+    """The counterpart of `SetPolicy` for QR-DQN. An action shifts all quantiles of the return by the same amount."""
 
     def make_quantile_net(self) -> QuantileNetwork:
         network = super().make_quantile_net()
@@ -82,7 +87,7 @@ class SetQuantilePolicy(_OnSetExtractor, QRDQNPolicy):  # type: ignore[misc]
 
 
 class _ActionHead(nn.Module):
-    """Head that returns the scores [B, A], which follow the summary."""
+    """A head that returns the scores of the actions, [B, A], as the extractor computed them."""
 
     def __init__(self, width: int) -> None:
         super().__init__()
@@ -93,7 +98,7 @@ class _ActionHead(nn.Module):
 
 
 class _ValueHead(nn.Module):
-    """Head that returns values [B, n_outputs] of the summary."""
+    """A head that computes the state's values, [B, n_outputs], from the summary."""
 
     def __init__(self, width: int, n_outputs: int = 1) -> None:
         super().__init__()
@@ -101,13 +106,20 @@ class _ValueHead(nn.Module):
         self.net = nn.Sequential(nn.Linear(width, width), nn.ReLU(), nn.Linear(width, n_outputs))
 
     def forward(self, features: Tensor) -> Tensor:
-        values: Tensor = self.net(features[:, : self.width])
+        summary = features[:, : self.width]
+        values: Tensor = self.net(summary)
         return values
 
 
 class _DuelingHead(_ValueHead):
-    """Head that returns the state's values plus each action's score, [B, n_outputs * A] (Wang et al., ICML 2016)."""
+    """A head that returns each of the state's values plus each action's score, [B, n_outputs * A].
+
+    Source: Wang et al., "Dueling Network Architectures for Deep Reinforcement Learning", ICML 2016.
+    """
 
     def forward(self, features: Tensor) -> Tensor:
-        values = super().forward(features)
-        return (values[:, :, None] + features[:, None, self.width :]).flatten(1)
+        values = super().forward(features)  # [B, n_outputs]
+        advantages = features[:, self.width :]  # [B, A]
+
+        q_values = values[:, :, None] + advantages[:, None, :]
+        return q_values.flatten(1)

@@ -1,4 +1,4 @@
-"""Choice of an algorithm's policy class from a config."""
+"""The choice of an algorithm's policy class from a config."""
 
 import inspect
 from typing import Any
@@ -10,12 +10,12 @@ from stable_baselines3.common.policies import ActorCriticPolicy, BasePolicy
 from stable_baselines3.dqn.policies import DQNPolicy
 from torch import nn, optim
 
-from allocenv.agents.sb3.params import DEFAULT_WIDTH, PolicyParams
+from allocenv.agents.sb3.params import DEFAULT_CONFIG_WIDTH, PolicyParams
 from allocenv.agents.sb3.policies import SetPolicy, SetQPolicy, SetQuantilePolicy
 from allocenv.utils.imports import import_subclass, is_import_path
 
-# An algorithm's own "MlpPolicy" -> the set policy with the same interface.
-SET_POLICIES = {
+#: For each class that an algorithm calls its "MlpPolicy", the set policy with the same interface.
+SET_POLICIES: dict[type[BasePolicy], type[BasePolicy]] = {
     ActorCriticPolicy: SetPolicy,
     MaskableActorCriticPolicy: SetPolicy,
     DQNPolicy: SetQPolicy,
@@ -23,44 +23,51 @@ SET_POLICIES = {
 }
 
 
-def choose_policy(algorithm: type[BaseAlgorithm], params: PolicyParams) -> tuple[Any, dict[str, Any]]:
-    """Return the policy class that the config asks for, and its arguments.
+def choose_policy(algorithm: type[BaseAlgorithm], params: PolicyParams) -> tuple[type[BasePolicy], dict[str, Any]]:
+    """Return the policy class that the config asks for, and its `policy_kwargs`.
 
     Raises:
         ValueError: the policy is unknown, or `width` is given for a policy that has none.
     """
-    policy_class = _policy_class(algorithm, params.policy)
-    arguments = {name: _resolve(value) for name, value in params.policy_kwargs.items()}
+    policy_class = _find_policy_class(algorithm, params.policy)
+    policy_kwargs = {name: _import_if_class_path(value) for name, value in params.policy_kwargs.items()}
 
     is_set_policy = issubclass(policy_class, tuple(SET_POLICIES.values()))
-    if is_set_policy or "width" in inspect.signature(policy_class).parameters:
-        return policy_class, {"width": params.width, **arguments}
-    if params.width != DEFAULT_WIDTH:
+    takes_width = is_set_policy or "width" in inspect.signature(policy_class).parameters
+    if takes_width:
+        return policy_class, {"width": params.width, **policy_kwargs}
+
+    if params.width != DEFAULT_CONFIG_WIDTH:
         raise ValueError(
             f"agent_params.width: found {params.width}, but {policy_class.__name__} takes no width. "
             "Leave it out, and set the size in agent_params.policy_kwargs."
         )
-    return policy_class, arguments
+    return policy_class, policy_kwargs
 
 
-def _policy_class(algorithm: type[BaseAlgorithm], name: str | None) -> Any:
+def _find_policy_class(algorithm: type[BaseAlgorithm], name: str | None) -> type[BasePolicy]:
+    """Return the named policy. The default is a set policy, or else the algorithm's own for Dict observations."""
     aliases = algorithm.policy_aliases
-    if name is None and aliases.get("MlpPolicy") in SET_POLICIES:
-        return SET_POLICIES[aliases["MlpPolicy"]]
-    if name is not None and is_import_path(name):
-        return import_subclass(name, BasePolicy)
+    dict_aliases = [alias for alias in aliases if alias.startswith("MultiInput")]
 
-    for_dictionaries = [alias for alias in aliases if alias.startswith("MultiInput")]
-    if name is None and for_dictionaries:
-        return aliases[for_dictionaries[0]]
-    if name in for_dictionaries:
+    if name is None:
+        mlp_policy = aliases.get("MlpPolicy")
+        if mlp_policy in SET_POLICIES:
+            return SET_POLICIES[mlp_policy]
+        if dict_aliases:
+            return aliases[dict_aliases[0]]
+    elif is_import_path(name):
+        policy_class: type[BasePolicy] = import_subclass(name, BasePolicy)
+        return policy_class
+    elif name in dict_aliases:
         return aliases[name]
-    raise ValueError(
-        f"agent_params.policy: found {name!r}, expected {' or '.join([*for_dictionaries, 'module:Class'])}."
-    )
+
+    expected = " or ".join([*dict_aliases, "module:Class"])
+    raise ValueError(f"agent_params.policy: found {name!r}, expected {expected}.")
 
 
-def _resolve(value: Any) -> Any:
+def _import_if_class_path(value: object) -> object:
+    """Return the torch module or optimiser class that a text `module:Class` names, and any other value unchanged."""
     if isinstance(value, str) and is_import_path(value):
         return import_subclass(value, nn.Module, optim.Optimizer)
     return value

@@ -1,141 +1,214 @@
-"""TODO."""
+"""The baselines of a training: what the best solvers reach on its validation instances.
+
+They appear as horizontal lines in TensorBoard. There is at most one for each kind of solver: rule, learned policy,
+search and exact solver. The kinds follow from `SolverSpec`, so every problem has baselines. The solvers run under the
+counted clock, so the baselines are the same in every run, on any machine and under any load.
+"""
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TypeAlias, TypedDict
 
 import numpy as np
 
-from allocenv.agents.training.validation import OBJECTIVE, Validation
+from allocenv.agents.training.validation import OBJECTIVE, Metrics, Validation
+from allocenv.core import IntArray, Problem
+from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
 from allocenv.core.rollout import PolicySolver
-from allocenv.core.solver import ORACLE, Solution, SolverOptions, SolverSpec
+from allocenv.core.solver import BOUND_TOLERANCE, ORACLE, Solution, Solver, SolverOptions, SolverSpec
+from allocenv.evaluation.cache import ResultCache, run_resumable
+from allocenv.evaluation.pool import local_pool
 from allocenv.problems.registry import solvers_of
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.process import Background
 from allocenv.utils.provenance import code_fingerprint
 
-SECONDS = {"rule": np.inf, "learned": np.inf, "search": 0.1, "exact": 1.0}  # role -> time limit per instance
-NOTHING, BOUND = "nothing", "bound"  # lines that do not belong to a solver
-PATIENCE = 0.01  # seconds that a caller waits for the lines before it goes on without them
+#: The time limit per instance of each kind of solver, in the order in which they run.
+SECONDS_BY_KIND = {"rule": np.inf, "learned": np.inf, "search": 0.1, "exact": 1.0}
+#: These kinds start from the best plan of the earlier kinds, so that they never end up worse.
+WARM_STARTED_KINDS = ("search", "exact")
 
-Baselines = Mapping[str, Mapping[str, float]]  # name -> metrics, as `Validation` returns them
+# The baselines that are not a solver of the problem.
+DO_NOTHING = "nothing"
+BOUND = "bound"
+
+POLL_SECONDS = 0.01  # how long a training waits for the baselines after each iteration
+TIE_TOLERANCE = 1e-7  # relative; in some problems, all that can be gained is 0.05 % of the objective
+
+#: Each baseline's metrics by its name.
+Baselines: TypeAlias = Mapping[str, Metrics]
 
 
-def start_baselines(validation: Validation, folder: Path | None = None) -> Iterator[Baselines]:
-    """Start a process that computes the lines beside the training; yield {} until it has ended, then the lines.
+def start_baselines(validation: Validation, cache_folder: Path | None = None) -> Iterator[Baselines]:
+    """Start computing the baselines in a background process, which ends when the returned iterator is closed.
 
     Args:
-        folder: cache of finished work, which later calls reuse.
+        validation: the instances.
+        cache_folder: where to keep finished work for later calls.
 
-    Raises:
-        Exception: whatever a solver raises; ChildProcessError if the process died.
+    Returns:
+        An iterator that yields {} while the process runs, and finally the baselines. It raises whatever a solver
+        raises, or ChildProcessError if the process dies.
     """
-    return _awaited(Background(lambda: _compute(validation, folder)))
+    process = Background(lambda: _compute_baselines(validation, cache_folder))
+    return _poll(process)
 
 
-def _awaited(lines: Background[Baselines]) -> Iterator[Baselines]:
-    with lines:  # it ends with the training
-        while not lines.is_done(PATIENCE):
-            yield {}
-        found = lines.result()
-    yield found
+def compare_with_baselines(objective: float, baselines: Baselines) -> str:
+    """Return how an objective compares with each baseline: `4.0% better than greedy, 2.1% worse than exact`."""
+    labels = {DO_NOTHING: "doing nothing", BOUND: "the bound"}
 
-
-def _compute(validation: Validation, folder: Path | None) -> Baselines:
-    """Run all solvers on every instance; what the folder holds is not done again."""
-    from allocenv.evaluation.cache import ResultCache, run_resumable
-    from allocenv.evaluation.pool import local_pool
-
-    work = _Work(validation)
-    tasks = [str(i) for i in range(len(validation.instances))]
-    key = fingerprint((sorted(SECONDS.items()), validation.instances, repr(validation.problem), code_fingerprint()))
-    kept = None if folder is None else ResultCache(folder, key, lambda text: None)
-    found: dict[str, dict[str, Any]] = {}
-    with local_pool(work) as pool:
-        for results in run_resumable(pool, tasks, kept):
-            found |= results
-    return work.lines([found[task] for task in tasks])
-
-
-def compare_with_baselines(objective: float, lines: Baselines) -> str:
-    """Return how an objective compares with each line, such as `4.0% better than greedy, 2.1% worse than exact`."""
-    words = {NOTHING: "doing nothing", BOUND: "the bound"}
     phrases = []
-    for name, line in lines.items():
-        baseline = words.get(name, name)
-        gain = line[OBJECTIVE] - objective
-        # Only rounding counts as a tie: in some problems all that can be gained is 0.05 % of the objective.
-        if math.isclose(line[OBJECTIVE], objective, rel_tol=1e-7):
-            phrases.append(f"as good as {baseline}")
+    for name, metrics in baselines.items():
+        label = labels.get(name, name)
+        baseline_objective = metrics[OBJECTIVE]
+
+        if math.isclose(baseline_objective, objective, rel_tol=TIE_TOLERANCE):
+            phrases.append(f"as good as {label}")
         else:
+            gain = baseline_objective - objective
             direction = "better" if gain > 0 else "worse"
-            phrases.append(f"{_share(gain, line[OBJECTIVE])} {direction} than {baseline}")
+            phrases.append(f"{_format_margin(gain, baseline_objective)} {direction} than {label}")
     return ", ".join(phrases)
 
 
-def _share(gain: float, value: float) -> str:
-    """Return the size of a gain as a percentage of the value that never reads 0.0%; of zero, as a number."""
-    if not value:
+def _format_margin(gain: float, baseline_objective: float) -> str:
+    """Return the size of a gain as a percentage that never reads 0.0%, or as a number if the baseline is zero."""
+    if baseline_objective == 0:
         return f"{abs(gain):.4g}"
-    percent = 100 * abs(gain / value)
+
+    percent = 100 * abs(gain / baseline_objective)
     return f"{percent:.1f}%" if percent >= 0.1 else f"{percent:.2g}%"
 
 
-class _Work:
-    """Job that runs all solvers on one validation instance per task."""
+def _poll(process: Background[Baselines]) -> Iterator[Baselines]:
+    with process:
+        while not process.is_done(POLL_SECONDS):
+            yield {}
+        baselines = process.result()
+    yield baselines
 
-    def __init__(self, validation: Validation) -> None:
 
-        self.problem, self.instances = validation.problem, validation.instances
-        solvers = dict(solvers_of(self.problem))
-        if self.problem.may_stop:  # otherwise doing nothing is no plan
-            nothing = np.array([self.problem.noop_action], np.int32)
-            idle = PolicySolver(lambda *_: lambda batch: np.tile(nothing, (batch.n, 1)))
-            solvers[NOTHING] = SolverSpec(idle, "quick")
-        self.roles: dict[str, dict[str, SolverSpec]] = {role: {} for role in SECONDS}
-        for name, entry in solvers.items():
-            if entry.reference:
-                self.roles["rule"][name] = entry
-            elif entry.role != "none":
-                role = {"quick": "learned" if entry.learned else "rule", "anytime": "search"}.get(entry.role, "exact")
-                self.roles[role][name] = entry
-        if not self.roles["search"] and not self.roles["exact"]:  # then oracles show the room for improvement
-            self.roles["search"] = {name: entry for name, entry in solvers.items() if name.startswith(ORACLE)}
+class _InstanceResult(TypedDict):
+    """What all solvers reach on one instance. It is cached as JSON."""
 
-    def __call__(self, task: str) -> dict[str, Any]:
-        """Return each solver's objective on the instance, those that did not improve their start, and the best bound.
+    objectives: dict[str, float]  # by solver; infinite for an invalid plan
+    unimproved: list[str]  # the solvers that returned their start without proving it optimal
+    bound: float | None  # the highest lower bound
 
-        A search starts from the best plan of a rule, an exact solver from the best plan of all, so that neither ends
-        worse than its start.
-        """
-        i, best, bound = int(task), None, -np.inf
-        reached: dict[str, float] = {}
-        idle: list[str] = []
-        for role, solvers in self.roles.items():
-            start: Solution | None = best if role in ("search", "exact") else None
-            for name, entry in solvers.items():
-                with counted():
-                    rng = np.random.default_rng(i)
-                    found = entry.solver(self.problem, self.instances[i], SolverOptions(SECONDS[role], rng, start))
-                reached[name], bound = found.objective, max(bound, found.bound)
-                if start is not None and not found.proven and np.array_equal(found.actions, start.actions):
-                    idle.append(name)
-                if found.objective < (np.inf if best is None else best.objective):  # an invalid plan reaches infinity
-                    best = found
-        return {"reached": reached, "idle": idle, "bound": bound if np.isfinite(bound) else None}
 
-    def lines(self, found: list[dict[str, Any]]) -> Baselines:
-        """Return the mean of the best solver of each role with a plan everywhere, and the bound if below all."""
-        means = {name: float(np.mean([each["reached"][name] for each in found])) for name in found[0]["reached"]}
-        working = {
-            name for name in means if np.isfinite(means[name]) and any(name not in each["idle"] for each in found)
-        }
-        candidates = [[name for name in solvers if name in working] for solvers in self.roles.values()]
-        lines = {name: means[name] for name in (min(names, key=means.__getitem__) for names in candidates if names)}
-        if all(each["bound"] is not None for each in found):
-            bound = float(np.mean([each["bound"] for each in found]))
-            if all(bound < value - 1e-9 for value in lines.values()):
-                lines[BOUND] = bound
-        return {name: {"objective": value} for name, value in lines.items()}
+def _compute_baselines(validation: Validation, cache_folder: Path | None) -> Baselines:
+    """Run all solvers on the instances that are not in the cache, and choose the baselines."""
+    solvers_by_kind = _solvers_by_kind(validation.problem)
+
+    def solve(task: str) -> _InstanceResult:
+        return _solve_instance(validation, int(task), solvers_by_kind)
+
+    cache = None
+    if cache_folder is not None:
+        settings = (sorted(SECONDS_BY_KIND.items()), validation.instances, repr(validation.problem), code_fingerprint())
+        cache = ResultCache(cache_folder, fingerprint(settings), lambda message: None)
+
+    tasks = [str(index) for index in range(len(validation.instances))]
+    results: dict[str, _InstanceResult] = {}
+    with local_pool(solve) as pool:
+        for new_results in run_resumable(pool, tasks, cache):
+            results.update(new_results)
+
+    return _choose_baselines([results[task] for task in tasks], solvers_by_kind)
+
+
+def _solvers_by_kind(problem: Problem) -> dict[str, dict[str, Solver]]:
+    """Return the candidates for each kind of baseline by name."""
+    specs = solvers_of(problem)
+
+    solvers: dict[str, dict[str, Solver]] = {kind: {} for kind in SECONDS_BY_KIND}
+    for name, spec in specs.items():
+        kind = _kind_of(spec)
+        if kind is not None:
+            solvers[kind][name] = spec.solver
+
+    if problem.may_stop:  # otherwise doing nothing is not a valid plan
+        solvers["rule"][DO_NOTHING] = PolicySolver(lambda problem, rng: _do_nothing)
+
+    if not solvers["search"] and not solvers["exact"]:  # then the oracles show the room for improvement
+        solvers["search"] = {name: spec.solver for name, spec in specs.items() if name.startswith(ORACLE)}
+    return solvers
+
+
+def _kind_of(spec: SolverSpec) -> str | None:
+    """Return the kind of baseline that a solver is a candidate for, if any."""
+    if spec.reference:
+        return "rule"
+    if spec.role == "quick":
+        return "learned" if spec.learned else "rule"
+    if spec.role == "anytime":
+        return "search"
+    if spec.role == "exact":
+        return "exact"
+    return None
+
+
+def _do_nothing(batch: Batch) -> IntArray:
+    noop_action = np.array(batch.problem.noop_action, np.int32)
+    return np.tile(noop_action, (batch.n, 1))
+
+
+def _solve_instance(
+    validation: Validation, index: int, solvers_by_kind: Mapping[str, Mapping[str, Solver]]
+) -> _InstanceResult:
+    """Run all solvers on one validation instance."""
+    objectives = {}
+    unimproved = []
+    bound = -np.inf
+    best_solution: Solution | None = None
+    best_objective = np.inf
+
+    for kind, solvers in solvers_by_kind.items():
+        start = best_solution if kind in WARM_STARTED_KINDS else None
+
+        for name, solver in solvers.items():
+            options = SolverOptions(SECONDS_BY_KIND[kind], np.random.default_rng(index), start)
+            with counted():
+                solution = solver(validation.problem, validation.instances[index], options)
+
+            objectives[name] = solution.objective
+            bound = max(bound, solution.bound)
+            if start is not None and not solution.proven and np.array_equal(solution.actions, start.actions):
+                unimproved.append(name)
+            if solution.objective < best_objective:
+                best_solution = solution
+                best_objective = solution.objective
+
+    return _InstanceResult(objectives=objectives, unimproved=unimproved, bound=bound if np.isfinite(bound) else None)
+
+
+def _choose_baselines(
+    results: Sequence[_InstanceResult], solvers_by_kind: Mapping[str, Mapping[str, Solver]]
+) -> Baselines:
+    """Return the best solver of each kind, and the mean bound if it is below all of them.
+
+    A solver qualifies if it has a valid plan for every instance and adds something to its start on at least one.
+    """
+    objectives = {}
+    for solvers in solvers_by_kind.values():
+        candidates = {}
+        for name in solvers:
+            mean_objective = float(np.mean([result["objectives"][name] for result in results]))
+            never_improved = all(name in result["unimproved"] for result in results)
+            if np.isfinite(mean_objective) and not never_improved:
+                candidates[name] = mean_objective
+
+        if candidates:
+            best_name = min(candidates, key=lambda name: candidates[name])
+            objectives[best_name] = candidates[best_name]
+
+    bounds = [result["bound"] for result in results if result["bound"] is not None]
+    if len(bounds) == len(results):
+        mean_bound = float(np.mean(bounds))
+        if all(mean_bound < objective - BOUND_TOLERANCE for objective in objectives.values()):
+            objectives[BOUND] = mean_bound
+
+    return {name: {OBJECTIVE: objective} for name, objective in objectives.items()}

@@ -1,8 +1,7 @@
-"""Files of a run folder: checkpoints without pickle, the config and the manifest.
+"""Checkpoints: the full state of a training, in JSON and safetensors. Loading one never executes code.
 
-A checkpoint holds the full training state in JSON and safetensors: a folder `step-N` with `state.json` and
-`arrays.safetensors`. It is written under a temporary name and then renamed, so a run killed at any moment leaves only
-complete checkpoints. Checksums detect later damage on disk. Loading reads numbers and text; it never executes code.
+A checkpoint is a folder `step-N` with `state.json` and `arrays.safetensors`. It is written under a temporary name and
+then renamed, so a run that is killed at any moment leaves only complete checkpoints. Checksums detect later damage.
 """
 
 import json
@@ -10,249 +9,297 @@ import os
 import re
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import numpy as np
-import torch
 from safetensors import SafetensorError, safe_open
 from safetensors.numpy import save_file
+from torch import Tensor
 
+from allocenv.agents.training.serialization import decode, encode
 from allocenv.core import Array, Sizes
+from allocenv.utils.errors import InputError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import write_atomically
+from allocenv.utils.validation import convert
 
-FORMAT = 2
-_STATE, _ARRAYS = "state.json", "arrays.safetensors"
-_NAME = re.compile(r"step-([0-9]{10,})")
+FORMAT_VERSION = 2
+STATE_FILE = "state.json"
+ARRAYS_FILE = "arrays.safetensors"
+
+_FOLDER_NAME = re.compile(r"step-[0-9]{10,}")
 
 
-class CheckpointError(ValueError):
-    """Unusable checkpoint: names the file, the field, the value found and the one expected."""
-
-    def __init__(self, file: Path, field: str, found: object, expected: object) -> None:
-        super().__init__(f"{file}: {field}: found {found!r}, expected {expected}.")
+class CheckpointError(InputError):
+    """An unusable checkpoint. The message names the file, the field, the value found and what was expected."""
 
 
 class Header(NamedTuple):
-    """Identity of a checkpoint, compared before anything is loaded."""
+    """What a checkpoint belongs to. It is compared with the run before anything is loaded."""
 
     problem: str
     agent: str
     sizes: Sizes
-    step: int  # progress of the training, all phases together
+    step: int  # the steps of all phases together
     phase: str
     best: bool = False  # no earlier evaluation of the run was better
 
 
-def write_checkpoint(folder: Path, header: Header, tree: Mapping[str, Any]) -> None:
-    """Write a nested dictionary of numbers, text, arrays and tensors atomically."""
+@dataclass(frozen=True)
+class _Envelope:
+    """The top level of `state.json`."""
+
+    state: dict[str, Any]  # the fields of `_Contents`
+    sum: str  # the checksum of `state`
+
+
+@dataclass(frozen=True)
+class _Contents:
+    """The entry `state` of `state.json`: the fields of `Header`, and the training state."""
+
+    problem: str
+    agent: str
+    sizes: dict[str, int]
+    step: int
+    phase: str
+    best: bool
+    arrays: str  # the checksum of the arrays' file
+    tree: dict[str, Any]  # the result of `encode`
+
+
+def write_checkpoint(folder: Path, header: Header, state: Mapping[str, Any]) -> None:
+    """Write a nested dictionary of numbers, text, arrays and tensors as the checkpoint `folder`, atomically."""
     arrays: dict[str, Array] = {}
-    plain = _flatten(tree, "", arrays)
+    tree = encode(state, arrays)
+
     temporary = folder.with_name(f".{folder.name}.{os.getpid()}")
     shutil.rmtree(temporary, ignore_errors=True)
     temporary.mkdir(parents=True)
-    save_file(arrays, temporary / _ARRAYS)
-    _flush(temporary / _ARRAYS)
-    fields = header._asdict() | {"sizes": header.sizes._asdict()}
-    state = {**fields, "arrays": checksum(temporary / _ARRAYS), "tree": plain}
-    document = {"format": FORMAT, "sum": checksum(json.dumps(state)), "state": state}
-    write_atomically(temporary / _STATE, json.dumps(document, indent=1))
+
+    save_file(arrays, temporary / ARRAYS_FILE)
+    _sync_to_disk(temporary / ARRAYS_FILE)
+
+    contents = {
+        **header._asdict(),
+        "sizes": header.sizes._asdict(),
+        "arrays": checksum(temporary / ARRAYS_FILE),
+        "tree": tree,
+    }
+    document = {"format": FORMAT_VERSION, "sum": checksum(json.dumps(contents)), "state": contents}
+    write_atomically(temporary / STATE_FILE, json.dumps(document, indent=1))
+
     shutil.rmtree(folder, ignore_errors=True)
     temporary.rename(folder)
-    _flush(folder.parent)
+    _sync_to_disk(folder.parent)
 
 
 def read_header(folder: Path) -> Header:
-    """Return the header of a checkpoint. Raises CheckpointError."""
-    return _header(folder / _STATE, _read_state(folder / _STATE))
+    """Return the header of a checkpoint. Raises CheckpointError if it is missing or damaged."""
+    contents = _read_contents(folder / STATE_FILE)
+    return Header(
+        problem=contents.problem,
+        agent=contents.agent,
+        sizes=Sizes(**contents.sizes),
+        step=contents.step,
+        phase=contents.phase,
+        best=contents.best,
+    )
 
 
-def read_checkpoint(folder: Path, part: str | None = None) -> Any:
-    """Return the nested dictionary, or only one of its top-level parts. Raises CheckpointError."""
-    state = _read_state(folder / _STATE)
-    _header(folder / _STATE, state)
-    tree, file = state["tree"], folder / _ARRAYS
-    if part is not None:
-        if part not in tree:
-            raise CheckpointError(folder / _STATE, "tree", sorted(tree), f"a part `{part}`")
-        tree = tree[part]
-    if not file.is_file():
-        raise CheckpointError(file, "the file", None, "to exist")
-    if (found := checksum(file)) != state["arrays"]:
-        raise CheckpointError(file, "check sum", found, f"{state['arrays']}: it is truncated or damaged")
+def read_checkpoint(folder: Path, part: str | None = None) -> dict[str, Any]:
+    """Return the state that `write_checkpoint` wrote, or only its top-level entry `part`.
+
+    Raises:
+        CheckpointError: a file is missing or damaged, or there is no such part.
+    """
+    contents = _read_contents(folder / STATE_FILE)
+    if part is not None and part not in contents.tree:
+        raise CheckpointError(str(folder / STATE_FILE), "tree", sorted(contents.tree), f"a part `{part}`")
+    tree = contents.tree if part is None else contents.tree[part]
+
+    arrays_file = folder / ARRAYS_FILE
+    _validate_exists(arrays_file)
+    actual_checksum = checksum(arrays_file)
+    if actual_checksum != contents.arrays:
+        expected = f"{contents.arrays}: the file is truncated or damaged"
+        raise CheckpointError(str(arrays_file), "checksum", actual_checksum, expected)
+
     try:
-        with safe_open(file, framework="numpy") as arrays:
-            return _unflatten(tree, arrays)
+        with safe_open(arrays_file, framework="numpy") as arrays:
+            state: dict[str, Any] = decode(tree, arrays)
     except SafetensorError as error:
-        raise CheckpointError(file, "the file", str(error), "whole safetensors") from None
+        raise CheckpointError(str(arrays_file), "the file", str(error), "a complete safetensors file") from None
+    return state
 
 
-def check_header(folder: Path, found: Header, expected: Header) -> None:
-    """Raise CheckpointError if the checkpoint belongs to another problem, agent or shape."""
-    for field in ("problem", "agent"):
-        if getattr(found, field) != getattr(expected, field):
-            raise CheckpointError(folder / _STATE, field, getattr(found, field), repr(getattr(expected, field)))
-    for field in Sizes._fields:
-        if getattr(found.sizes, field) != getattr(expected.sizes, field):
-            raise CheckpointError(
-                folder / _STATE, f"sizes.{field}", getattr(found.sizes, field), getattr(expected.sizes, field)
-            )
+def validate_header(folder: Path, header: Header, expected: Header) -> None:
+    """Raise CheckpointError if the checkpoint in the folder belongs to another problem, agent or size."""
+    source = str(folder / STATE_FILE)
+
+    if header.problem != expected.problem:
+        raise CheckpointError(source, "problem", header.problem, repr(expected.problem))
+    if header.agent != expected.agent:
+        raise CheckpointError(source, "agent", header.agent, repr(expected.agent))
+
+    for name, size, expected_size in zip(Sizes._fields, header.sizes, expected.sizes, strict=True):
+        if size != expected_size:
+            raise CheckpointError(source, f"sizes.{name}", size, str(expected_size))
+
+
+def validate_shapes(folder: Path, weights: Mapping[str, Tensor], expected: Mapping[str, Tensor]) -> None:
+    """Raise CheckpointError if the weights of the checkpoint in the folder have other names or shapes than expected."""
+    shapes = {name: tuple(tensor.shape) for name, tensor in weights.items()}
+    expected_shapes = {name: tuple(tensor.shape) for name, tensor in expected.items()}
+
+    for name in sorted(shapes.keys() | expected_shapes.keys()):
+        shape = shapes.get(name)
+        expected_shape = expected_shapes.get(name)
+        if shape != expected_shape:
+            raise CheckpointError(str(folder), f"shape of weight {name}", shape, str(expected_shape))
+
+
+class LoadedCheckpoint(NamedTuple):
+    """The result of `Checkpoints.load_newest`."""
+
+    folder: Path | None  # None if the run has no checkpoint
+    state: dict[str, Any] | None
+    skipped: list[CheckpointError]  # why newer checkpoints could not be read
 
 
 class Checkpoints:
-    """Checkpoints of one run: the last, the best and the most recent few."""
+    """The checkpoints of one run.
+
+    Args:
+        folder: holds the checkpoints and nothing else.
+        keep: how many recent checkpoints `save` keeps, besides the best.
+    """
 
     def __init__(self, folder: Path, keep: int = 3) -> None:
         self.folder = folder
         self.keep = keep
 
-    def save(self, header: Header, tree: Mapping[str, Any], best: bool = False) -> Path:
-        """Write a checkpoint as the new last one and delete those no longer needed."""
-        written = self.folder / f"step-{header.step:010d}"
-        write_checkpoint(written, header._replace(best=best), tree)
-        earlier = [folder for folder in self.newest_first() if folder.name < written.name]
-        needed = {written, *earlier[: self.keep - 1]}
+    def save(self, header: Header, state: Mapping[str, Any], best: bool = False) -> Path:
+        """Write a new last checkpoint, delete those that are no longer needed, and return its folder."""
+        checkpoint = self.folder / f"step-{header.step:010d}"
+        write_checkpoint(checkpoint, header._replace(best=best), state)
+
+        older = [other for other in self.newest_first() if _step_of(other) < header.step]
+        needed = {checkpoint, *older[: self.keep - 1]}
         if not best:
-            needed.update(_possibly_best(earlier))
-        for folder in self.folder.iterdir():
-            if folder.is_dir() and folder not in needed:
-                shutil.rmtree(folder)
-        return written
+            needed.update(_candidates_for_best(older))
+
+        # This also removes what a killed writer left behind, and damaged checkpoints beyond a resumed step.
+        for entry in self.folder.iterdir():
+            if entry.is_dir() and entry not in needed:
+                shutil.rmtree(entry)
+        return checkpoint
 
     def find(self, which: str = "last") -> Path | None:
-        """Return the folder of the checkpoint `last`, `best` or a given name; None if it does not exist."""
+        """Return the folder of the checkpoint `last`, `best` or `step-N`; None if it does not exist."""
         if which == "last":
             return next(iter(self.newest_first()), None)
         if which == "best":
             return next(filter(_is_best, self.newest_first()), None)
-        return self.folder / which if (self.folder / which).is_dir() else None
 
-    def newest_whole(self) -> tuple[Path | None, Any, list[CheckpointError]]:
-        """Return the newest readable checkpoint, its tree, and the errors of newer ones.
+        checkpoint = self.folder / which
+        return checkpoint if checkpoint.is_dir() else None
+
+    def validate_best_is_known(self) -> None:
+        """Raise CheckpointError if a damaged checkpoint may be the best one."""
+        for candidate in _candidates_for_best(self.newest_first()):
+            if not _is_best(candidate):
+                expected = "an intact one, since it may be the best (delete its folder to use another)"
+                raise CheckpointError(str(candidate / STATE_FILE), "checkpoint", "damaged", expected)
+
+    def load_newest(self) -> LoadedCheckpoint:
+        """Read the newest intact checkpoint.
 
         Raises:
-            CheckpointError: there are checkpoints, but none is complete.
+            CheckpointError: there are checkpoints, but all are damaged.
         """
-        damages: list[CheckpointError] = []
-        for folder in self.newest_first():
+        errors: list[CheckpointError] = []
+        for checkpoint in self.newest_first():
             try:
-                return folder, read_checkpoint(folder), damages
+                return LoadedCheckpoint(checkpoint, read_checkpoint(checkpoint), errors)
             except CheckpointError as error:
-                damages.append(error)
-        if damages:
-            raise damages[0]
-        return None, None, []
+                errors.append(error)
+
+        if errors:
+            raise errors[0]
+        return LoadedCheckpoint(folder=None, state=None, skipped=[])
 
     def newest_first(self) -> list[Path]:
-        """Return the folders of all checkpoints, damaged ones included."""
-        found = [folder for folder in self.folder.glob("step-*") if _NAME.fullmatch(folder.name) and folder.is_dir()]
-        return sorted(found, key=lambda folder: int(folder.name.removeprefix("step-")), reverse=True)
+        """Return the folders of all checkpoints, including damaged ones."""
+        entries = self.folder.glob("step-*")
+        checkpoints = [entry for entry in entries if entry.is_dir() and _FOLDER_NAME.fullmatch(entry.name)]
+        return sorted(checkpoints, key=_step_of, reverse=True)
 
 
-def _is_best(folder: Path) -> bool:
+def _step_of(checkpoint: Path) -> int:
+    return int(checkpoint.name.removeprefix("step-"))
+
+
+def _is_best(checkpoint: Path) -> bool:
     """Return whether the checkpoint was the best of its run when it was written; False if it cannot be read."""
     try:
-        return read_header(folder).best
+        return read_header(checkpoint).best
     except CheckpointError:
         return False
 
 
-def _possibly_best(newest_first: Iterable[Path]) -> Iterator[Path]:
-    """Yield the best checkpoint, after any newer ones whose header is damaged: these may have been better."""
-    for folder in newest_first:
+def _candidates_for_best(newest_first: Iterable[Path]) -> Iterator[Path]:
+    """Yield the best checkpoint, after any newer ones whose header is damaged: those may have been better."""
+    for checkpoint in newest_first:
         try:
-            if read_header(folder).best:
-                yield folder
-                return
+            header = read_header(checkpoint)
         except CheckpointError:
-            yield folder
+            yield checkpoint
+            continue
+
+        if header.best:
+            yield checkpoint
+            return
 
 
-def _flush(path: Path) -> None:
-    """Wait until a file (or the entries of a folder) has reached the disk."""
-    handle = os.open(path, os.O_RDONLY)
+def _read_contents(file: Path) -> _Contents:
+    """Read a `state.json`, and check its format, its checksum and its fields."""
+    source = str(file)
+    document = _read_json_object(file)
+    if document.get("format") != FORMAT_VERSION:
+        raise CheckpointError(source, "format", document.get("format"), str(FORMAT_VERSION))
+
+    envelope = convert(document, _Envelope, source, error_class=CheckpointError)
+    actual_checksum = checksum(json.dumps(envelope.state))
+    if actual_checksum != envelope.sum:
+        raise CheckpointError(source, "checksum", actual_checksum, f"{envelope.sum}: the file is damaged")
+
+    contents = convert(envelope.state, _Contents, source, prefix="state", error_class=CheckpointError)
+    if set(contents.sizes) != set(Sizes._fields):
+        raise CheckpointError(source, "state.sizes", sorted(contents.sizes), f"the entries {', '.join(Sizes._fields)}")
+    return contents
+
+
+def _read_json_object(file: Path) -> dict[str, Any]:
+    _validate_exists(file)
     try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)
-
-
-def _read_json(file: Path) -> dict[str, Any]:
-    if not file.is_file():
-        raise CheckpointError(file, "the file", None, "to exist")
-    try:
-        value = json.loads(file.read_text(encoding="utf-8"))
+        document = json.loads(file.read_text(encoding="utf-8"))
     except ValueError as error:
-        raise CheckpointError(file, "the file", str(error), "whole JSON: it is truncated or not a checkpoint") from None
-    if not isinstance(value, dict):
-        raise CheckpointError(file, "the file", type(value).__name__, "a JSON object")
-    return value
+        expected = "complete JSON: the file is truncated or not a checkpoint"
+        raise CheckpointError(str(file), "the file", str(error), expected) from None
+
+    return convert(document, dict[str, Any], str(file), error_class=CheckpointError)
 
 
-def _read_state(file: Path) -> dict[str, Any]:
-    document = _read_json(file)
-    if document.get("format") != FORMAT:
-        raise CheckpointError(file, "format", document.get("format"), FORMAT)
-    state = document.get("state")
-    if not isinstance(state, dict):
-        raise CheckpointError(file, "state", type(state).__name__, "a JSON object: the file is damaged")
-    if (found := checksum(json.dumps(state))) != document.get("sum"):
-        raise CheckpointError(file, "check sum", found, f"{document.get('sum')}: the file is damaged")
-    return state
+def _validate_exists(file: Path) -> None:
+    if not file.is_file():
+        raise CheckpointError(str(file), "the file", None, "to exist")
 
 
-def _header(file: Path, state: dict[str, Any]) -> Header:
-    missing = [name for name in (*Header._fields, "arrays", "tree") if name not in state]
-    if missing:
-        raise CheckpointError(file, missing[0], None, "an entry")
-    if sorted(state["sizes"]) != sorted(Sizes._fields):
-        raise CheckpointError(file, "sizes", sorted(state["sizes"]), f"the entries {', '.join(Sizes._fields)}")
-    return Header(**{name: state[name] for name in Header._fields if name != "sizes"}, sizes=Sizes(**state["sizes"]))
-
-
-def _flatten(value: Any, name: str, arrays: dict[str, Array]) -> Any:
-    """Return the value as JSON; move arrays into `arrays` under their path and leave a reference."""
-    if isinstance(value, torch.Tensor):
-        arrays[name] = np.array(value.detach().cpu().numpy(), order="C")
-        return {"$tensor": name}
-    if isinstance(value, np.ndarray):
-        arrays[name] = np.array(value, order="C")
-        return {"$array": name}
-    if isinstance(value, np.generic):
-        return value.item()
-    if isinstance(value, Mapping):
-        if all(isinstance(key, str) and not key.startswith("$") for key in value):
-            return {key: _flatten(v, f"{name}/{key}", arrays) for key, v in value.items()}
-        return {"$items": [[key, _flatten(v, f"{name}/{key}", arrays)] for key, v in value.items()]}
-    if isinstance(value, tuple):
-        return {"$tuple": [_flatten(v, f"{name}/{i}", arrays) for i, v in enumerate(value)]}
-    if isinstance(value, list):
-        return [_flatten(v, f"{name}/{i}", arrays) for i, v in enumerate(value)]
-    if value is None or isinstance(value, bool | int | float | str):
-        return value
-    raise TypeError(f"Expected {name.strip('/')} to be numbers, text or arrays, got {type(value).__name__}.")
-
-
-def _unflatten(value: Any, arrays: Any) -> Any:
-    if isinstance(value, list):
-        return [_unflatten(v, arrays) for v in value]
-    if not isinstance(value, dict):
-        return value
-    if "$tensor" in value:
-        return torch.from_numpy(arrays.get_tensor(value["$tensor"]))
-    if "$array" in value:
-        return arrays.get_tensor(value["$array"])
-    if "$tuple" in value:
-        return tuple(_unflatten(v, arrays) for v in value["$tuple"])
-    if "$items" in value:
-        return {key: _unflatten(v, arrays) for key, v in value["$items"]}
-    return {key: _unflatten(v, arrays) for key, v in value.items()}
-
-
-def check_shapes(file: Path, found: Mapping[str, Any], expected: Mapping[str, Any]) -> None:
-    """Raise CheckpointError if two sets of named tensors differ in a name or a shape."""
-    for name in sorted(found.keys() | expected.keys()):
-        a, b = (tuple(side[name].shape) if name in side else None for side in (found, expected))
-        if a != b:
-            raise CheckpointError(file, f"shape of weight {name}", a, b)
+def _sync_to_disk(path: Path) -> None:
+    """Wait until a file, or the entries of a folder, have reached the disk."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

@@ -1,68 +1,62 @@
-"""Training: from a config to a trained agent in a run folder, resumable after a kill at any moment.
+"""The training loop: from a config to a trained agent in a run folder, resumable after a kill at any moment.
 
-    runs/<problem>/<agent>/<name>/
-        config.toml      complete config           run.json      commit, versions, every start
-        checkpoints/     last, best, latest few    tensorboard/  curves
-        results.json     every evaluation
-    runs/<problem>/baselines-<hash>/                         reference lines, shared by runs with the same validation
-
-After a resume, weights are bit-identical to those of an uninterrupted run (same machine and versions). On a cluster, a
-resumed run keeps its weights, optimiser state and step counts but starts fresh episodes.
-
-The agent is judged on validation instances; reference lines show what the best solvers reach there. These are chosen by
-their role in the portfolio (`core/rollout.py`), so every problem has such lines. They run under the counted clock: the
-lines are the same in every run, on any machine and under any load.
+After a resume, the weights are bit-identical to those of an uninterrupted run on the same machine and versions. On a
+cluster, a resumed run keeps its weights, optimiser state and step counts, but starts new episodes.
 """
 
-import signal
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
 import torch
+from filelock import FileLock, Timeout
+from matplotlib.figure import Figure
 
 from allocenv.agents.base import AgentBuilder, Phase, build_agent, current_phase, is_due, total_steps_done
 from allocenv.agents.config import RunConfig
+from allocenv.agents.runs import BASELINES_FOLDER, CHECKPOINTS_FOLDER, CONFIG_FILE, TENSORBOARD_FOLDER
+from allocenv.agents.training import run_dir
 from allocenv.agents.training.baselines import Baselines, compare_with_baselines
-from allocenv.agents.training.checkpoint import Checkpoints, Header, check_header, check_shapes, read_header
-from allocenv.agents.training.preflight import check_run
+from allocenv.agents.training.checkpoint import Checkpoints, Header, read_header, validate_header, validate_shapes
+from allocenv.agents.training.preflight import dry_run
 from allocenv.agents.training.progress import TrainingProgress
 from allocenv.agents.training.random_state import get_rng_state, preserve_rng_state, set_rng_state
-from allocenv.agents.training.run_dir import (
-    expect_same_run,
-    find_checkpoint,
-    has_no_progress,
-    remove_run,
-    write_json,
-    write_run_files,
-)
+from allocenv.agents.training.signals import catch_stop_signals
 from allocenv.agents.training.tensorboard import TensorBoardWriter, evaluation_tag
-from allocenv.agents.training.validation import INVALID, INVALID_SCORE, OBJECTIVE, PolicyEvaluator, validation_score
+from allocenv.agents.training.validation import (
+    INVALID,
+    INVALID_SCORE,
+    OBJECTIVE,
+    Metrics,
+    PolicyEvaluator,
+    validation_score,
+)
 from allocenv.core import Problem
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import Policy
 from allocenv.utils.errors import InputError, one_line
-from allocenv.utils.locks import hold_lock
 
-Report = Callable[[int, float], None]  # step, lowest `validation_score` so far
-LOCK = "train.lock"
-_FIGURE_SEED = 2**31 - 1
+LOCK_FILE = "train.lock"
+FIGURE_SEED = 2**31 - 1  # of the instance that is pictured at each evaluation
+
+#: Called after each evaluation with the step and the lowest `validation_score` so far.
+ScoreCallback: TypeAlias = Callable[[int, float], None]
 
 
 @dataclass(frozen=True)
 class RunResult:
-    """Result of a training."""
+    """The result of one session of training."""
 
     folder: Path
     step: int
-    finished: bool  # False: interrupted; the same call resumes
+    finished: bool  # False if it was interrupted; the same call resumes it
     seconds: float  # of this session
-    last: Path  # last checkpoint
-    best: Path | None  # checkpoint with the best evaluation; None without `evaluate`
+    last: Path  # the last checkpoint
+    best: Path | None  # the checkpoint with the best evaluation; None if there was no evaluation
     metrics: dict[str, float]  # of the last evaluation
 
 
@@ -74,266 +68,368 @@ def train(
     evaluate: PolicyEvaluator | None = None,
     baselines: Baselines | Callable[[], Iterator[Baselines]] | None = None,
     build: AgentBuilder = build_agent,
-    report: Report | None = None,
+    report: ScoreCallback | None = None,
     baselines_folder: Path | None = None,
 ) -> RunResult:
     """Train the config's agent, or resume its training.
 
-    Args:
-        run_folder: where to write; `config.folder()` if not given.
-        resume: continue from the newest complete checkpoint in the folder. False removes the files of an earlier run.
-        evaluate: evaluates a policy on validation instances; returns `objective` (lower is better) and other metrics.
-        baselines: name -> metrics as `evaluate` returns them, drawn as lines in the same charts. If they take time to
-            compute, a function that starts an iterator, advanced after each unit of training (`reference_lines`).
-        build: builds the agent here or on a cluster (`engines.ray_builder`); a run can switch between them.
-        report: called after every evaluation; an exception that it raises ends the training.
-        baselines_folder: where to draw the lines of `baselines`; by default in the run folder.
+    After one Ctrl-C or SIGTERM, it finishes the iteration, writes a checkpoint and returns. A second one stops at once.
 
-    One Ctrl-C (or SIGTERM) finishes the unit, writes a checkpoint and returns; a second one stops at once.
+    Args:
+        config: what to train.
+        run_folder: where to write; by default `config.folder()`.
+        progress: whether to show a progress bar and the results of evaluations.
+        resume: continue from the newest intact checkpoint in the folder. False removes the files of an earlier run.
+        evaluate: returns a policy's `objective` (lower is better) and other metrics on the validation instances.
+        baselines: the metrics of each baseline, to draw in the same charts. If they take time to compute, a function
+            such as `start_baselines`; its iterator is advanced after each iteration.
+        build: builds the agent in this process or on a cluster. A run can switch between the two.
+        report: called after each evaluation. An exception that it raises ends the training.
+        baselines_folder: where to draw the baselines; by default in the run folder.
 
     Raises:
-        ConfigError: the folder holds a run of another config.
-        CheckpointError: no checkpoint is complete.
-        InputError: another process trains in the folder.
+        ConfigError: a setting is invalid, or the folder holds a run of another config.
+        CheckpointError: all checkpoints are damaged or gone.
+        InputError: another process is training in the folder.
     """
-    folder = Path(run_folder) if run_folder is not None else config.folder()
+    folder = config.folder() if run_folder is None else Path(run_folder)
     torch.set_num_threads(config.train.num_threads)
+
     problem = config.make_problem()
-    initial_weights = check_run(config, problem, folder, resume)
+    initial_weights = dry_run(config, problem, is_resumed=resume and run_dir.has_checkpoints(folder))
 
-    folder.mkdir(parents=True, exist_ok=True)
-    lock = hold_lock(folder / LOCK)
-    if lock is None:
-        raise InputError(str(folder), "run folder", "another training at work in it", "one at a time; wait or stop it")
-    with lock:
-        if not resume or has_no_progress(folder):
-            remove_run(folder)
-        expect_same_run(folder, config)
-        lines = baselines() if callable(baselines) else iter([baselines or {}])
-        run = _Run(config, problem, folder, evaluate, lines, progress, build, report, baselines_folder)
-        try:
+    with _lock_folder(folder):
+        _prepare_folder(folder, config, resume)
+
+        trainer = Trainer(
+            config,
+            problem,
+            folder,
+            build=build,
+            evaluate=evaluate,
+            report=report,
+            pending_baselines=baselines() if callable(baselines) else iter([baselines or {}]),
+            baselines_folder=baselines_folder or folder / BASELINES_FOLDER,
+            show_progress=progress,
+        )
+        with closing(trainer):
             if initial_weights is not None:
-                run.agent.load_weights(initial_weights)
-            with _interruption() as asked:
-                return run.to_the_end(asked)
-        finally:
-            run.close()
+                trainer.agent.load_weights(initial_weights)
+            with catch_stop_signals() as stop_requested:
+                return trainer.run(stop_requested)
 
 
-class _Run:
-    """Training in progress."""
+class Trainer:
+    """One session of a training. It starts from the newest intact checkpoint in its folder, if there is one.
+
+    The arguments are those of `train`, which locks and checks the folder first.
+    """
 
     def __init__(
         self,
         config: RunConfig,
         problem: Problem,
         folder: Path,
-        evaluate: PolicyEvaluator | None,
-        lines: Iterator[Baselines],
-        progress: bool,
+        *,
         build: AgentBuilder,
-        report: Report | None,
-        baselines_folder: Path | None,
+        evaluate: PolicyEvaluator | None,
+        report: ScoreCallback | None,
+        pending_baselines: Iterator[Baselines],
+        baselines_folder: Path,
+        show_progress: bool,
     ) -> None:
-        self.baselines_folder = baselines_folder or folder / "baselines"
-        self.config, self.problem, self.folder = config, problem, folder
-        self.evaluate, self.report = evaluate, report
+        self.config = config
+        self.problem = problem
+        self.folder = folder
+        self.evaluate = evaluate
+        self.report = report
+
         self.baselines: Baselines = {}
-        self.lines: Iterator[Baselines] | None = lines  # None once they are complete
-        self.history: list[dict[str, float]] = []  # one entry per evaluation: its step and metrics
-        self.best: float | None = None  # lowest `validation_score` so far
-        self.checkpoints = Checkpoints(folder / "checkpoints", config.train.keep_checkpoints)
-        start, tree, damages = self.checkpoints.newest_whole()
-        self.saved = read_header(start).step if start else None
-        if start:
-            check_header(start, read_header(start), self._header(0, ""))
-        write_run_files(folder, config, start)
-        self.curves = TensorBoardWriter(folder / "tensorboard", config.problem, self.saved)
-        self.agent = build(config, self.problem, self.curves.logger)
-        if start:
-            self._load(start, tree)
+        self.pending_baselines: Iterator[Baselines] | None = pending_baselines  # None once it is exhausted
+        self.baselines_folder = baselines_folder
+
+        self.evaluations: list[dict[str, float]] = []  # the step and the metrics of each
+        self.best_score: float | None = None  # the lowest `validation_score` so far
+        self.saved_step: int | None = None  # of the last checkpoint
+
+        self.checkpoints = Checkpoints(folder / CHECKPOINTS_FOLDER, config.train.keep_checkpoints)
+        checkpoint = self.checkpoints.load_newest()
+        if checkpoint.folder is not None:
+            header = read_header(checkpoint.folder)
+            validate_header(checkpoint.folder, header, self._header(header.step, header.phase))
+            self.saved_step = header.step
+        run_dir.record_session(folder, config, resumed_from=checkpoint.folder)
+
+        self.writer = TensorBoardWriter(folder / TENSORBOARD_FOLDER, config.problem, self.saved_step)
+        self.agent = build(config, problem, self.writer.logger)
+        if checkpoint.folder is not None and checkpoint.state is not None:
+            self._restore(checkpoint.folder, checkpoint.state)
+
         self.phases = self.agent.phases
-        self.total = sum(phase.total_steps for phase in self.phases)
-        self.display = TrainingProgress(progress, folder, self.total, self.step, self.baselines_folder.parent)
-        for damage in damages:
-            self.display.say(f"Passed over a damaged checkpoint: {damage}")
+        self.total_steps = sum(phase.total_steps for phase in self.phases)
+
+        self.progress = TrainingProgress(self.total_steps, self.step, enabled=show_progress)
+        for error in checkpoint.skipped:
+            self.progress.print(f"Skipped a damaged checkpoint: {error}")
 
     @property
     def step(self) -> int:
+        """The steps done in all phases together."""
         return total_steps_done(self.phases)
 
-    def to_the_end(self, asked: threading.Event) -> RunResult:
-        """Run unit by unit until every phase has ended or a stop is requested."""
-        began = time.perf_counter()
-        with self.display:
-            self._seek_lines()
-            if self.saved is None:
-                self.curves.text("config", self.config.to_toml())
-                better = self._judge()
-                self._name_hparams([evaluation_tag(name) for name in self._last_figures()])
-                self.curves.flush(self.step)
-                self._save("", better)
-            worked = False
-            while (phase := current_phase(self.phases)) is not None and not asked.is_set():
-                self._work(phase)
-                worked = True
-                self._seek_lines()
-            if self.saved != self.step:
-                self._save(phase.name if phase else "", False)
-            while phase is None and self.lines is not None and not asked.is_set():
-                self.display.show("reference lines", self.step, 0.0, {})
-                self._seek_lines()
-            if phase is None and worked:
-                self._finish()
-        if phase is not None:
-            self.display.say(f"Stopped at step {self.step:,}. To go on: allocenv train {self.folder / 'config.toml'}")
-        return self._result(phase is None, time.perf_counter() - began)
+    def run(self, stop_requested: threading.Event) -> RunResult:
+        """Train until every phase is finished or a stop is requested."""
+        start_time = time.perf_counter()
+        had_steps_left = current_phase(self.phases) is not None
+        self._print_start()
+
+        with self.progress:
+            self._poll_baselines()
+            if self.saved_step is None:
+                self._start_new_run()
+
+            phase = current_phase(self.phases)
+            while phase is not None and not stop_requested.is_set():
+                self._run_iteration(phase)
+                self._poll_baselines()
+                phase = current_phase(self.phases)
+
+            if self.saved_step != self.step:
+                self._save(phase.name if phase else "", is_best=False)
+
+            finished = phase is None
+            if finished:
+                self._wait_for_baselines(stop_requested)
+                if had_steps_left:
+                    self._finish()
+
+        if not finished:
+            self.progress.print(f"Stopped at step {self.step:,}. To resume: allocenv train {self.folder / CONFIG_FILE}")
+
+        return RunResult(
+            folder=self.folder,
+            step=self.step,
+            finished=finished,
+            seconds=time.perf_counter() - start_time,
+            last=run_dir.find_checkpoint(self.folder, "last"),
+            best=self.checkpoints.find("best"),
+            metrics=self._last_metrics(),
+        )
 
     def close(self) -> None:
+        """Release the agent's threads and the event file."""
         self.agent.close()
-        self.curves.close()
+        self.writer.close()
 
-    def _seek_lines(self) -> None:
-        """Draw the reference lines once they are known."""
-        if self.lines is None:
-            return
-        try:
-            with preserve_rng_state():
-                lines = next(self.lines, None)
-        except Exception as error:  # a failing solver must not end the training
-            self.display.say(f"No reference lines: {type(error).__name__}: {one_line(str(error))}")
-            lines = None
-        if lines is None:
-            self.lines = None
-        elif lines:
-            self.baselines = lines
-            self.curves.draw_lines(self.baselines_folder, lines, self.total)
-            found = ", ".join(f"{name} {line[OBJECTIVE]:.5g}" for name, line in lines.items())
-            self.display.say(f"For comparison, on the same instances: {found}.")
-            if self.history:
-                self._write_results()
+    # Training
 
-    def _work(self, phase: Phase) -> None:
-        """Run one unit, record its curves, and evaluate or save if due."""
-        before, began = self.step, time.perf_counter()
+    def _start_new_run(self) -> None:
+        """Evaluate and save the initial weights."""
+        self.writer.write_text("config", self.config.to_toml())
+        is_best = self._evaluate()
+
+        # Recorded at the start, so that the table of hyperparameters also shows runs that are aborted.
+        self._record_hparams([evaluation_tag(name) for name in self._last_metrics()])
+        self.writer.flush(self.step)
+
+        self._save(phase_name="", is_best=is_best)
+
+    def _run_iteration(self, phase: Phase) -> None:
+        """Run one iteration and write its curves; evaluate and save if that is due."""
+        previous_step = self.step
+        start_time = time.perf_counter()
         phase.run_iteration()
-        rate = (self.step - before) / (time.perf_counter() - began)
-        self.curves.record("time", {"steps_per_second": rate})
-        self.display.show(phase.name, self.step, rate, self.agent.metrics())
-        train = self.config.train
-        over = current_phase(self.phases) is None
-        better = (over or is_due(before, self.step, train.eval_every)) and self._judge()
-        self.curves.flush(self.step)
-        if better or phase.is_finished or is_due(before, self.step, train.checkpoint_every):
-            self._save(phase.name, better)
 
-    def _judge(self) -> bool:
-        """Evaluate the current agent without affecting its training; return whether it is the best so far."""
-        if self.evaluate is None:
-            return False
-        with preserve_rng_state():
-            policy = self.agent.policy()
-            figures = {name: float(value) for name, value in self.evaluate(policy).items()}
-            if self.config.train.figures:
-                self.curves.figure("solved/instance", solved_figure(self.problem, policy))
-        self.curves.record_evaluation(figures)
-        self.history.append({"step": self.step, **figures})
-        better = (
-            self.best is None or validation_score(figures) < self.best or getattr(self.agent, "latest_is_best", False)
-        )
-        if better:
-            self.best = validation_score(figures)
-        found = f"{self.problem.minimises} {figures[OBJECTIVE]:.5g}{' (best)' if better else ''}"
-        if figures.get(INVALID):
-            found += f", but {figures[INVALID]:.0%} of the episodes are unfinished or have an illegal action"
-        self.display.say(f"step {self.step:,}: {found}")
-        self._write_results()
-        if self.report is not None and self.best is not None:
-            self.report(self.step, self.best)
-        return better
+        steps_per_second = (self.step - previous_step) / (time.perf_counter() - start_time)
+        self.writer.record("time", {"steps_per_second": steps_per_second})
+        self.progress.update(phase.name, self.step, steps_per_second, self.agent.metrics())
+
+        is_best = False
+        is_last_iteration = current_phase(self.phases) is None
+        if is_last_iteration or is_due(previous_step, self.step, self.config.train.eval_every):
+            is_best = self._evaluate()
+        self.writer.flush(self.step)
+
+        if is_best or phase.is_finished or is_due(previous_step, self.step, self.config.train.checkpoint_every):
+            self._save(phase.name, is_best)
 
     def _finish(self) -> None:
-        if not self.history:  # never evaluated: use the metrics of its training episodes
-            figures = self.agent.metrics()
-            self.curves.record("final", figures)
-            self._name_hparams([f"final/{name}" for name in figures])
-        self.curves.flush(self.step)
-        if self.best is not None and self.best >= INVALID_SCORE:
-            self.display.say(
-                "No checkpoint acts legally to the end of every episode: the best is that with fewest faults."
-            )
-        elif self.best is not None and self.baselines:
-            told = f"{self.best:.5g}, {compare_with_baselines(self.best, self.baselines)}"
-            self.display.say(f"Best validation {self.problem.minimises}: {told}.")
-        self.display.say(f"Finished at step {self.step:,}: {self.folder}")
+        """Write the last curves, and print a summary."""
+        if not self.evaluations:  # the table of hyperparameters then shows the metrics of the training episodes
+            metrics = self.agent.metrics()
+            self.writer.record("final", metrics)
+            self._record_hparams([f"final/{name}" for name in metrics])
+        self.writer.flush(self.step)
 
-    def _name_hparams(self, tags: Sequence[str]) -> None:
-        """Add the run to the table of hyperparameters, which shows the last values even of a run that is aborted."""
+        self._print_best_score()
+        self.progress.print(f"Finished at step {self.step:,}: {self.folder}")
+
+    def _record_hparams(self, tags: Sequence[str]) -> None:
         if tags:
-            self.curves.hparams(self.config.to_dict(), tags)
+            self.writer.record_hparams(self.config.to_dict(), tags)
 
-    def _save(self, phase: str, best: bool) -> None:
-        state = self.agent.state_dict()
-        tree = {
-            "weights": state.pop("weights"),
-            "agent": state,
+    # Evaluation
+
+    def _evaluate(self) -> bool:
+        """Evaluate the agent without affecting its training. Return whether it is the best so far."""
+        if self.evaluate is None:
+            return False
+
+        with preserve_rng_state():
+            policy = self.agent.policy()
+            metrics = {name: float(value) for name, value in self.evaluate(policy).items()}
+            if self.config.train.figures:
+                self.writer.record_figure("solved/instance", _render_solved_instance(self.problem, policy))
+
+        score = validation_score(metrics)
+        is_best = self.best_score is None or score < self.best_score or self.agent.latest_is_best
+        if is_best:
+            self.best_score = score
+
+        self.evaluations.append({"step": self.step, **metrics})
+        self.writer.record_evaluation(metrics)
+        self._print_evaluation(metrics, is_best)
+        run_dir.write_results(self.folder, self.evaluations, self.baselines)
+
+        if self.report is not None and self.best_score is not None:
+            self.report(self.step, self.best_score)
+        return is_best
+
+    def _last_metrics(self) -> dict[str, float]:
+        if not self.evaluations:
+            return {}
+        return {name: value for name, value in self.evaluations[-1].items() if name != "step"}
+
+    # Baselines
+
+    def _poll_baselines(self) -> None:
+        """Check whether the baselines have been computed, and if so, draw them."""
+        if self.pending_baselines is None:
+            return
+
+        try:
+            with preserve_rng_state():
+                baselines = next(self.pending_baselines, None)
+        except Exception as error:  # a failing solver must not end the training
+            self.progress.print(f"No baselines: {type(error).__name__}: {one_line(str(error))}")
+            baselines = None
+
+        if baselines is None:
+            self.pending_baselines = None
+        elif baselines:
+            self._publish_baselines(baselines)
+
+    def _wait_for_baselines(self, stop_requested: threading.Event) -> None:
+        while self.pending_baselines is not None and not stop_requested.is_set():
+            self.progress.update("baselines", self.step, steps_per_second=0.0, metrics={})
+            self._poll_baselines()
+
+    def _publish_baselines(self, baselines: Baselines) -> None:
+        self.baselines = baselines
+        self.writer.draw_baselines(self.baselines_folder, baselines, self.total_steps)
+
+        objectives = ", ".join(f"{name} {metrics[OBJECTIVE]:.5g}" for name, metrics in baselines.items())
+        self.progress.print(f"For comparison, on the same instances: {objectives}.")
+
+        if self.evaluations:
+            run_dir.write_results(self.folder, self.evaluations, baselines)
+
+    # Checkpoints
+
+    def _save(self, phase_name: str, is_best: bool) -> None:
+        agent_state = self.agent.state_dict()
+        state = {
+            "weights": agent_state.pop("weights"),  # a part of their own, so that acting need not read the rest
+            "agent": agent_state,
             "random": get_rng_state(),
-            "history": self.history,
-            "best": self.best,
+            "history": self.evaluations,
+            "best": self.best_score,
         }
-        self.checkpoints.save(self._header(self.step, phase), tree, best)
-        self.saved = self.step
+        self.checkpoints.save(self._header(self.step, phase_name), state, is_best)
+        self.saved_step = self.step
 
-    def _load(self, checkpoint: Path, tree: Any) -> None:
-        check_shapes(checkpoint, tree["weights"], self.agent.weights())
-        self.agent.load_state_dict({"weights": tree["weights"], **tree["agent"]})
-        set_rng_state(tree["random"])
-        self.history, self.best = tree["history"], tree["best"]
+    def _restore(self, checkpoint: Path, state: dict[str, Any]) -> None:
+        validate_shapes(checkpoint, state["weights"], self.agent.weights())
+        self.agent.load_state_dict({"weights": state["weights"], **state["agent"]})
 
-    def _header(self, step: int, phase: str) -> Header:
-        return Header(self.config.problem, self.config.agent, self.problem.sizes, step, phase)
+        set_rng_state(state["random"])
+        self.evaluations = state["history"]
+        self.best_score = state["best"]
 
-    def _last_figures(self) -> dict[str, float]:
-        return {name: value for name, value in self.history[-1].items() if name != "step"} if self.history else {}
-
-    def _write_results(self) -> None:
-        baselines = {name: dict(line) for name, line in self.baselines.items()}
-        write_json(self.folder / "results.json", {"evaluations": self.history, "baselines": baselines})
-
-    def _result(self, finished: bool, seconds: float) -> RunResult:
-        last = find_checkpoint(self.folder, "last")
-        return RunResult(
-            self.folder, self.step, finished, seconds, last, self.checkpoints.find("best"), self._last_figures()
+    def _header(self, step: int, phase_name: str) -> Header:
+        return Header(
+            problem=self.config.problem,
+            agent=self.config.agent,
+            sizes=self.problem.sizes,
+            step=step,
+            phase=phase_name,
         )
 
+    # Messages
 
-def solved_figure(problem: Problem, policy: Policy) -> Any:
-    """Return a matplotlib Figure of a fixed instance after the policy has acted on it."""
-    batch = Batch(problem, 1, _FIGURE_SEED)
+    def _print_start(self) -> None:
+        resumed = f", resumed at step {self.step:,}" if self.step else ""
+        logdir = self.baselines_folder.parent  # it holds the curves of both the run and the baselines
+        self.progress.print(f"Training in {self.folder}{resumed}. Curves: tensorboard --logdir {logdir}")
+
+    def _print_evaluation(self, metrics: Metrics, is_best: bool) -> None:
+        message = f"step {self.step:,}: {self.problem.minimises} {metrics[OBJECTIVE]:.5g}"
+        if is_best:
+            message += " (best)"
+        if metrics.get(INVALID):
+            message += f", but {metrics[INVALID]:.0%} of the episodes are unfinished or have an illegal action"
+        self.progress.print(message)
+
+    def _print_best_score(self) -> None:
+        if self.best_score is None:
+            return
+
+        if self.best_score >= INVALID_SCORE:
+            self.progress.print(
+                "No checkpoint acts legally to the end of every episode. The best has the fewest invalid episodes."
+            )
+        elif self.baselines:
+            comparison = compare_with_baselines(self.best_score, self.baselines)
+            self.progress.print(f"Best validation {self.problem.minimises}: {self.best_score:.5g}, {comparison}.")
+
+
+@contextmanager
+def _lock_folder(folder: Path) -> Iterator[None]:
+    """Create the folder, and keep other trainings out of it. The lock ends with the process, even if that is killed."""
+    folder.mkdir(parents=True, exist_ok=True)
+
+    lock = FileLock(folder / LOCK_FILE)
+    try:
+        lock.acquire(blocking=False)
+    except Timeout:
+        expected = "one at a time; wait for it or stop it"
+        raise InputError(str(folder), "run folder", "another training running in it", expected) from None
+
+    try:
+        yield
+    finally:
+        lock.release()
+
+
+def _prepare_folder(folder: Path, config: RunConfig, resume: bool) -> None:
+    """Check that the config can resume the folder's run, or clear the folder for a new one."""
+    if not resume:
+        run_dir.remove_run(folder)
+    elif run_dir.has_checkpoints(folder):
+        run_dir.validate_same_run(folder, config)
+    else:
+        run_dir.validate_nothing_to_lose(folder)
+        run_dir.remove_run(folder)
+
+
+def _render_solved_instance(problem: Problem, policy: Policy) -> Figure:
+    """Return a picture of a fixed instance after the policy has played an episode on it."""
+    batch = Batch(problem, n=1, seed=FIGURE_SEED)
     batch.reset()
+
     for _ in range(problem.max_steps):
         outcome = batch.step(policy(batch))
         if outcome.terminated[0] or outcome.truncated[0]:
             break
+
     return problem.render_figure(batch.state, 0)
-
-
-@contextmanager
-def _interruption() -> Iterator[threading.Event]:
-    """Yield an event that the first Ctrl-C (or SIGTERM) sets; the second one interrupts at once."""
-    asked = threading.Event()
-    if threading.current_thread() is not threading.main_thread():
-        yield asked  # only the main thread receives signals
-        return
-
-    def ask(signum: int, frame: Any) -> None:
-        if asked.is_set():
-            raise KeyboardInterrupt
-        asked.set()
-
-    kept = {number: signal.signal(number, ask) for number in (signal.SIGINT, signal.SIGTERM)}
-    try:
-        yield asked
-    finally:
-        for number, handler in kept.items():
-            signal.signal(number, handler)

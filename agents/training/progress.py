@@ -1,49 +1,53 @@
-"""TODO."""
+"""What a training shows in the terminal."""
 
-from collections.abc import Mapping
-from pathlib import Path
-from types import TracebackType
+from itertools import islice
 
 from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 
+from allocenv.agents.training.validation import Metrics
 from allocenv.utils.console import report_console
+
+MAX_METRICS_SHOWN = 2  # more would not fit beside the bar
 
 
 class TrainingProgress:
-    """Progress bar with speed, recent metrics and time left; silent if not enabled."""
+    """A progress bar with the speed, recent metrics and the time left. It is shown inside a `with` block.
 
-    def __init__(self, enabled: bool, folder: Path, total: int, done: int, logdir: Path) -> None:
+    Args:
+        total_steps: of all phases together.
+        steps_done: before this session.
+        enabled: False silences the bar and all messages.
+    """
+
+    def __init__(self, total_steps: int, steps_done: int, enabled: bool) -> None:
         self._console = report_console(stderr=True, quiet=not enabled)
         self._bar = Progress(
             TextColumn("{task.description}", markup=False),
             BarColumn(),
             TextColumn("{task.completed:,.0f}/{task.total:,.0f}", markup=False),
-            TextColumn("{task.fields[figures]}", markup=False),
+            TextColumn("{task.fields[status]}", markup=False),
             TimeRemainingColumn(),
             console=self._console,
             transient=True,
             disable=not enabled,
         )
-        self._task = self._bar.add_task("", total=total, completed=done, figures="")
-        self._folder, self._done = folder, done
-        self._logdir = logdir
+        self._task = self._bar.add_task("", total=total_steps, completed=steps_done, status="")
 
     def __enter__(self) -> "TrainingProgress":
-        at = f", resumed at step {self._done:,}" if self._done else ""
-        self.say(f"Training in {self._folder}{at}. Curves: tensorboard --logdir {self._logdir}")
         self._bar.start()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *exception: object) -> None:
         self._bar.stop()
 
-    def show(self, phase: str, step: int, rate: float, figures: Mapping[str, float]) -> None:
-        """Update the progress bar."""
-        words = [f"{rate:,.0f}/s", *(f"{name} {value:.4g}" for name, value in list(figures.items())[:2])]
-        self._bar.update(self._task, description=phase, completed=step, figures="  ".join(words))
+    def update(self, phase: str, step: int, steps_per_second: float, metrics: Metrics) -> None:
+        """Redraw the bar."""
+        status = [f"{steps_per_second:,.0f}/s"]
+        for name, value in islice(metrics.items(), MAX_METRICS_SHOWN):
+            status.append(f"{name} {value:.4g}")
 
-    def say(self, text: str) -> None:
-        """Print a permanent line above the progress bar."""
-        self._console.print(text, highlight=False, soft_wrap=True)
+        self._bar.update(self._task, description=phase, completed=step, status="  ".join(status))
+
+    def print(self, message: str) -> None:
+        """Print a permanent line above the bar."""
+        self._console.print(message, highlight=False, soft_wrap=True)

@@ -1,7 +1,7 @@
-"""TODO."""
+"""The state of the global random generators of Python, NumPy and torch. Stable-Baselines3 draws from them."""
 
 import random
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
@@ -10,25 +10,29 @@ import torch
 
 
 def get_rng_state() -> dict[str, Any]:
-    """Return the state of the global random generators."""
-    state = {"python": random.getstate(), "numpy": np.random.get_state(), "torch": torch.get_rng_state()}  # noqa: NPY002
+    """Return the state of all global generators."""
+    state: dict[str, Any] = {
+        "python": random.getstate(),
+        "numpy": np.random.get_state(),  # noqa: NPY002
+        "torch": torch.get_rng_state(),
+    }
     if torch.cuda.is_available():
         state["cuda"] = torch.cuda.get_rng_state_all()
     return state
 
 
-def set_rng_state(saved: dict[str, Any]) -> None:
-    """Restore the state of the global random generators."""
-    random.setstate(saved["python"])
-    np.random.set_state(saved["numpy"])  # noqa: NPY002
-    torch.set_rng_state(saved["torch"])
-    if "cuda" in saved and torch.cuda.is_available():
-        torch.cuda.set_rng_state_all(saved["cuda"])
+def set_rng_state(state: Mapping[str, Any]) -> None:
+    """Restore the result of `get_rng_state`."""
+    random.setstate(state["python"])
+    np.random.set_state(state["numpy"])  # noqa: NPY002
+    torch.set_rng_state(state["torch"])
+    if "cuda" in state and torch.cuda.is_available():
+        torch.cuda.set_rng_state_all(state["cuda"])
 
 
 @contextmanager
 def preserve_rng_state() -> Iterator[None]:
-    """Restore the random state on exit, so that draws inside do not affect training."""
+    """Restore the global generators after the block, so that its draws do not affect training."""
     state = get_rng_state()
     try:
         yield

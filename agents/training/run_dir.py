@@ -1,140 +1,175 @@
-"""TODO."""
+"""The files of a run folder other than its checkpoints and curves. `agents/runs.py` shows the layout."""
 
 import json
 import shutil
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.config.overrides import flatten_tables
 from allocenv.agents.config.toml import read_toml
-from allocenv.agents.training.checkpoint import _STATE, CheckpointError, Checkpoints, _is_best, _possibly_best
-from allocenv.agents.training.validation import OBJECTIVE
+from allocenv.agents.runs import (
+    BASELINES_FOLDER,
+    CHECKPOINTS_FOLDER,
+    CONFIG_FILE,
+    MANIFEST_FILE,
+    RESULTS_FILE,
+    TENSORBOARD_FOLDER,
+)
+from allocenv.agents.training.checkpoint import CheckpointError, Checkpoints
+from allocenv.agents.training.validation import OBJECTIVE, Metrics
 from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.io import write_atomically
 from allocenv.utils.provenance import provenance
 
-# Settings that a resumed run may change: they do not affect what is learned at which step, unless the rate decays.
-_FREE = {"name"} | {
-    f"train.{name}"
-    for name in ("total_steps", "checkpoint_every", "keep_checkpoints", "eval_every", "figures", "device")
-    + ("num_threads", "env_threads")
+#: The keys that a resumed run may change. They do not affect what is learned at which step, unless the rate decays.
+_CHANGEABLE_KEYS = {
+    "name",
+    "train.total_steps",
+    "train.checkpoint_every",
+    "train.keep_checkpoints",
+    "train.eval_every",
+    "train.figures",
+    "train.device",
+    "train.num_threads",
+    "train.env_threads",
 }
 
 
-def write_json(file: Path, document: Mapping[str, Any]) -> None:
-    """Write a JSON object with its checksum, atomically."""
-    write_atomically(file, json.dumps(with_checksum(document), indent=1))
+def record_session(folder: Path, config: RunConfig, resumed_from: Path | None) -> None:
+    """Write the config, and add a session to the manifest.
+
+    Args:
+        folder: the run.
+        config: of this session.
+        resumed_from: the checkpoint that the session starts from; None for a new run.
+    """
+    write_atomically(folder / CONFIG_FILE, config.to_toml())
+
+    sessions = []
+    if resumed_from is not None:
+        sessions = _read_if_intact(folder / MANIFEST_FILE).get("sessions", [])
+    checkpoint_name = resumed_from.name if resumed_from else None
+    sessions.append({**provenance(), "seed": config.seed, "resumed_from": checkpoint_name})
+
+    settings = _fixed_settings(read_toml(folder / CONFIG_FILE))
+    _write_json(folder / MANIFEST_FILE, {"sessions": sessions, "settings": settings})
+
+
+def write_results(folder: Path, evaluations: Sequence[Metrics], baselines: Mapping[str, Metrics]) -> None:
+    """Write the step and metrics of each evaluation, and the metrics of each baseline."""
+    plain_baselines = {name: dict(metrics) for name, metrics in baselines.items()}
+    _write_json(folder / RESULTS_FILE, {"evaluations": evaluations, "baselines": plain_baselines})
+
+
+def read_evaluations(folder: Path) -> list[Metrics]:
+    """Return the step and metrics of each evaluation of a run. Raises InputError if the file is missing or damaged."""
+    return list(read_verified(folder / RESULTS_FILE)["evaluations"])
+
+
+def read_baselines(folder: Path) -> dict[str, float]:
+    """Return each baseline's objective on the validation instances of a run; empty if they are not known."""
+    results = _read_if_intact(folder / RESULTS_FILE)
+    baselines = results.get("baselines") or results.get("opponents", {})  # the key before version 0.3
+    return {name: metrics[OBJECTIVE] for name, metrics in baselines.items()}
 
 
 def find_checkpoint(folder: Path, which: str) -> Path:
-    """Return a checkpoint of the run; `best` falls back to the last one if nothing was evaluated.
+    """Return the checkpoint `best`, `last` or `step-N` of a run. If the run was never evaluated, `best` is the last.
 
     Raises:
-        CheckpointError: there is none, the run's config has changed, or damage hides which one is best.
+        CheckpointError: there is none, the run's config has changed, or damage hides which one is the best.
     """
-    _check_config_unchanged(folder)
-    checkpoints = Checkpoints(folder / "checkpoints")
+    _validate_config_file(folder)
+
+    checkpoints = Checkpoints(folder / CHECKPOINTS_FOLDER)
     if which == "best":
-        for candidate in _possibly_best(checkpoints.newest_first()):
-            if not _is_best(candidate):
-                expected = "a whole one, as it may be the best (delete its folder to use another)"
-                raise CheckpointError(candidate / _STATE, "checkpoint", "damaged", expected)
+        checkpoints.validate_best_is_known()
+        checkpoint = checkpoints.find("best") or checkpoints.find("last")
+    else:
+        checkpoint = checkpoints.find(which)
 
-    found = checkpoints.find(which) or (checkpoints.find("last") if which == "best" else None)
-    if found is None:
-        raise CheckpointError(checkpoints.folder, "checkpoint", None, f"one called {which!r}")
-    return found
-
-
-def flatten(config: Mapping[str, Any], prefix: str = "") -> list[tuple[str, Any]]:
-    """Return the entries of nested dictionaries under dotted keys, without those that are None."""
-    flat: list[tuple[str, Any]] = []
-    for key, value in config.items():
-        if isinstance(value, Mapping):
-            flat += flatten(value, f"{prefix}{key}.")
-        elif value is not None:
-            flat.append((f"{prefix}{key}", value))
-    return flat
+    if checkpoint is None:
+        raise CheckpointError(str(checkpoints.folder), "checkpoint", None, f"one called {which!r}")
+    return checkpoint
 
 
-def expect_same_run(folder: Path, config: RunConfig) -> None:
-    """Raise ConfigError if the folder's checkpoints come from another config."""
-    file = folder / "config.toml"
-    if not file.is_file():
+def has_checkpoints(folder: Path) -> bool:
+    """Return whether the run has a checkpoint, intact or not."""
+    return Checkpoints(folder / CHECKPOINTS_FOLDER).find("last") is not None
+
+
+def validate_nothing_to_lose(folder: Path) -> None:
+    """Raise CheckpointError if a run without checkpoints had made progress, which a restart would silently discard."""
+    evaluations = _read_if_intact(folder / RESULTS_FILE).get("evaluations", [])
+    last_step = max((evaluation.get("step", 0) for evaluation in evaluations), default=0)
+
+    if last_step > 0:
+        expected = f"one of this run, which had reached step {last_step} (to restart from step 0: --no-resume)"
+        raise CheckpointError(str(folder / CHECKPOINTS_FOLDER), "checkpoints", None, expected)
+
+
+def validate_same_run(folder: Path, config: RunConfig) -> None:
+    """Raise ConfigError if the folder holds a run that this config cannot resume."""
+    config_file = folder / CONFIG_FILE
+    if not config_file.is_file():
         return
-    _check_config_unchanged(folder)
-    then, now = (dict(flatten(c.to_dict())) for c in (RunConfig.load(file), config))
-    for key in sorted(then.keys() | now.keys()):
-        if key not in _FREE and then.get(key) != now.get(key):
-            raise ConfigError(
-                str(file),
-                key,
-                now.get(key),
-                f"{then.get(key)!r} as in the run to be resumed (else give it another name, or --no-resume)",
-            )
+    _validate_config_file(folder)
+
+    stored_settings = _fixed_settings(RunConfig.load(config_file).to_dict())
+    settings = _fixed_settings(config.to_dict())
+
+    key = _first_difference(settings, stored_settings)
+    if key is not None:
+        advice = "or give this run another name, or pass --no-resume"
+        expected = f"{stored_settings.get(key)!r} as in the run to be resumed ({advice})"
+        raise ConfigError(str(config_file), key, settings.get(key), expected)
 
 
-def _fixed_settings(config_file: Path) -> dict[str, Any]:
-    """Return the entries of a config file that a run cannot change, under dotted keys."""
-    return {key: value for key, value in flatten(read_toml(config_file)) if key not in _FREE}
+def remove_run(folder: Path) -> None:
+    """Remove the files of an earlier run, and nothing else in the folder."""
+    for name in (CHECKPOINTS_FOLDER, TENSORBOARD_FOLDER, BASELINES_FOLDER):
+        shutil.rmtree(folder / name, ignore_errors=True)
+    for name in (CONFIG_FILE, MANIFEST_FILE, RESULTS_FILE):
+        (folder / name).unlink(missing_ok=True)
 
 
-def _check_config_unchanged(folder: Path) -> None:
-    """Raise CheckpointError if config.toml differs from the manifest. Cut short, it would load with defaults."""
-    recorded = _read_own(folder / "run.json").get("settings")
-    if recorded is None:
+def _validate_config_file(folder: Path) -> None:
+    """Raise CheckpointError if the config differs from the manifest. A truncated one would load, with defaults."""
+    recorded_settings = _read_if_intact(folder / MANIFEST_FILE).get("settings")
+    if recorded_settings is None:
         return
 
-    file = folder / "config.toml"
-    settings = _fixed_settings(file)
-    for key in sorted(recorded.keys() | settings.keys()):
-        if settings.get(key) != recorded.get(key):
-            expected = f"{recorded.get(key)!r} as in training (see run.json): the file is damaged or was edited"
-            raise CheckpointError(file, key, settings.get(key), expected)
+    config_file = folder / CONFIG_FILE
+    settings = _fixed_settings(read_toml(config_file))
+
+    key = _first_difference(settings, recorded_settings)
+    if key is not None:
+        expected = f"{recorded_settings.get(key)!r} as in training (see run.json): the file is damaged or was edited"
+        raise CheckpointError(str(config_file), key, settings.get(key), expected)
 
 
-def write_run_files(folder: Path, config: RunConfig, start: Path | None) -> None:
-    """Write the config, and add a session, resumed from the checkpoint `start` or fresh, to the manifest."""
-    write_atomically(folder / "config.toml", config.to_toml())
-    sessions = _read_own(folder / "run.json").get("sessions", []) if start else []
-    session = {**provenance(), "seed": config.seed, "resumed_from": start.name if start else None}
-    settings = _fixed_settings(folder / "config.toml")
-    write_json(folder / "run.json", {"sessions": [*sessions, session], "settings": settings})
+def _fixed_settings(tables: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the entries of a config that a resumed run cannot change, by dotted key."""
+    return {key: value for key, value in flatten_tables(tables).items() if key not in _CHANGEABLE_KEYS}
 
 
-def has_no_progress(folder: Path) -> bool:
-    """Return whether the folder's run can restart without losing progress.
-
-    Raises:
-        CheckpointError: the run had made progress, but its checkpoints are gone.
-    """
-    checkpoints = Checkpoints(folder / "checkpoints")
-    if checkpoints.newest_first():
-        return False
-    steps = [entry.get("step", 0) for entry in _read_own(folder / "results.json").get("evaluations", [])]
-    if max(steps, default=0) > 0:
-        told = f"one of this run, which had reached step {max(steps)} (to begin at 0 all the same: --no-resume)"
-        raise CheckpointError(checkpoints.folder, "checkpoints", None, told)
-    return True
+def _first_difference(settings: Mapping[str, Any], other_settings: Mapping[str, Any]) -> str | None:
+    """Return the first key whose values differ, or None."""
+    for key in sorted(settings.keys() | other_settings.keys()):
+        if settings.get(key) != other_settings.get(key):
+            return key
+    return None
 
 
-def _read_own(file: Path) -> dict[str, Any]:
-    """Return what the run wrote to the file, or {} if it cannot be read: training does not depend on it."""
+def _write_json(file: Path, document: Mapping[str, Any]) -> None:
+    write_atomically(file, json.dumps(with_checksum(document), indent=1))
+
+
+def _read_if_intact(file: Path) -> dict[str, Any]:
+    """Return what the run wrote to a JSON file, or {} if it is missing or damaged: training does not depend on it."""
     try:
         return read_verified(file)
     except ValueError:
         return {}
-
-
-def read_baselines(folder: Path) -> dict[str, float]:
-    """Return baseline -> its objective on the validation instances of a run; empty if they are not known."""
-    return {name: line[OBJECTIVE] for name, line in _read_own(folder / "results.json").get("baselines", {}).items()}
-
-
-def remove_run(folder: Path) -> None:
-    """Remove the files of an earlier run and nothing else in the folder."""
-    for name in ("checkpoints", "tensorboard", "baselines"):
-        shutil.rmtree(folder / name, ignore_errors=True)
-    for name in ("config.toml", "run.json", "results.json"):
-        (folder / name).unlink(missing_ok=True)

@@ -1,90 +1,120 @@
-"""TensorBoard curves of a run, and the baselines' lines in the same charts.
+"""The TensorBoard curves of a run, and the baselines' lines in the same charts.
 
-A tag is `GROUP/PROBLEM/NAME`, so that each problem has charts of its own. The groups: `eval` the objective on
-validation instances, `eval_metrics` other metrics there, `rollout` results of training episodes, `train` SB3's losses,
-entropy and KL, `loss` losses of other phases, `time` speed, `solved` pictures. TensorBoard sorts groups by name, so the
-objectives come first.
+A tag is `GROUP/PROBLEM/NAME`, so that each problem has its own charts. TensorBoard sorts the groups by name, which puts
+the objective first:
+
+    eval           the objective on the validation instances
+    eval_metrics   the other metrics there
+    loss           the losses of phases that are not SB3's, such as imitation
+    rollout        the results of training episodes
+    solved         pictures of a solved instance
+    time           the speed
+    train          SB3's losses, entropy and KL divergence
 """
 
 import json
 import shutil
 from collections.abc import Iterable, Mapping
-from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
+import matplotlib.figure
+from filelock import FileLock
 from stable_baselines3.common.logger import Figure, HParam, Logger, TensorBoardOutputFormat
-from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
+from tensorboard.backend.event_processing.event_accumulator import EventAccumulator, ScalarEvent
 from torch.utils.tensorboard import SummaryWriter
 
-from allocenv.agents.training.run_dir import flatten
-from allocenv.agents.training.validation import OBJECTIVE
-from allocenv.utils.locks import hold_lock
+from allocenv.agents.config.overrides import flatten_tables
+from allocenv.agents.training.validation import OBJECTIVE, Metrics
 
 
 class TensorBoardWriter:
-    """Writer of one run's curves. After a resume, readers drop the events after `last_step`."""
+    """The writer of one run's curves. The `record` methods collect values, and `flush` writes them.
 
-    def __init__(self, folder: Path, problem: str, last_step: int | None = None) -> None:
+    Args:
+        folder: for the event files.
+        problem: the name that every tag includes.
+        resumed_step: the step of the checkpoint that the run resumes from. TensorBoard drops older events beyond it.
+    """
+
+    def __init__(self, folder: Path, problem: str, resumed_step: int | None = None) -> None:
+        purge_step = None if resumed_step is None else resumed_step + 1
+        self._output = _ProblemOutputFormat(folder, problem, purge_step)
         self.problem = problem
-        output = _Output(str(folder), problem, None if last_step is None else last_step + 1)
-        self.logger = Logger(str(folder), [output])
-        self._writer = output.writer
+        self.logger = Logger(str(folder), [self._output])
 
-    def record(self, group: str, figures: Mapping[str, float]) -> None:
-        """Record metrics under `group/`; `flush` writes them."""
-        for name, value in figures.items():
+    def record(self, group: str, metrics: Metrics) -> None:
+        """Record each metric as `group/name`."""
+        for name, value in metrics.items():
             self.logger.record(f"{group}/{name}", value)
 
-    def flush(self, step: int) -> None:
-        """Write everything recorded since the last flush."""
-        self.logger.dump(step)
-
-    def record_evaluation(self, figures: Mapping[str, float]) -> None:
-        """Record the metrics of an evaluation under their tags; `flush` writes them."""
-        for name, value in figures.items():
+    def record_evaluation(self, metrics: Metrics) -> None:
+        """Record the metrics of an evaluation."""
+        for name, value in metrics.items():
             self.logger.record(evaluation_tag(name), value)
 
-    def draw_lines(self, folder: Path, baselines: Mapping[str, Mapping[str, float]], last_step: int) -> None:
-        """Draw each baseline's metrics as lines from step 0 to `last_step`, in a subfolder of its name.
-
-        Runs with the same validation instances share the folder; its lines are as long as the longest of them.
-        """
-        folder.mkdir(parents=True, exist_ok=True)
-        with hold_lock(folder / "lines.lock", wait=True) or nullcontext():
-            for name, metrics in baselines.items():
-                drawn = read_scalars(folder / name, with_problem(evaluation_tag(OBJECTIVE), self.problem))
-                end = max([last_step, *(event.step for event in drawn)])
-
-                shutil.rmtree(folder / name, ignore_errors=True)
-                with SummaryWriter(str(folder / name)) as writer:
-                    for step in (0, end):
-                        for metric, value in metrics.items():
-                            writer.add_scalar(with_problem(evaluation_tag(metric), self.problem), value, step)
-
-    def figure(self, tag: str, figure: Any) -> None:
-        """Record a matplotlib Figure; `flush` writes it."""
+    def record_figure(self, tag: str, figure: matplotlib.figure.Figure) -> None:
+        """Record a picture."""
         self.logger.record(tag, Figure(figure, close=True))
 
-    def text(self, tag: str, text: str) -> None:
-        """Write preformatted text."""
-        self._writer.add_text(tag, "\n".join(f"    {line}" for line in text.splitlines()), 0)
-
-    def hparams(self, config: Mapping[str, Any], tags: Iterable[str]) -> None:
-        """Add the run to the table of hyperparameters, beside the last values of these curves."""
-        flat = {key: _number_or_text(value) for key, value in flatten(config)}
+    def record_hparams(self, config: Mapping[str, Any], tags: Iterable[str]) -> None:
+        """Record the run's row in the table of hyperparameters: its config, and the last values of these curves."""
+        hparams = {key: _as_hparam(value) for key, value in flatten_tables(config).items()}
         metrics = {with_problem(tag, self.problem): 0.0 for tag in tags}  # only the tags are written
-        self.logger.record("hparams", HParam(flat, metrics))
+        self.logger.record("hparams", HParam(hparams, metrics))
+
+    def flush(self, step: int) -> None:
+        """Write everything that was recorded since the last flush."""
+        self.logger.dump(step)
+
+    def write_text(self, tag: str, text: str) -> None:
+        """Write preformatted text at once."""
+        markdown_block = "\n".join(f"    {line}" for line in text.splitlines())
+        self._output.writer.add_text(tag, markdown_block, global_step=0)
+
+    def draw_baselines(self, folder: Path, baselines: Mapping[str, Metrics], last_step: int) -> None:
+        """Draw each baseline's metrics as horizontal lines from step 0 to `last_step`, in a subfolder of its name.
+
+        Runs with the same validation instances share the folder. Its lines are as long as the longest of these runs.
+        """
+        folder.mkdir(parents=True, exist_ok=True)
+        with FileLock(folder / "lines.lock"):
+            for name, metrics in baselines.items():
+                self._draw_baseline(folder / name, metrics, last_step)
 
     def close(self) -> None:
+        """Close the event file."""
         self.logger.close()
 
+    def _draw_baseline(self, folder: Path, metrics: Metrics, last_step: int) -> None:
+        earlier_events = read_scalars(folder, with_problem(evaluation_tag(OBJECTIVE), self.problem))
+        end_step = max([last_step, *(event.step for event in earlier_events)])
 
-class _Output(TensorBoardOutputFormat):
-    """SB3's TensorBoard output, with the problem in every tag and support for purging."""
+        shutil.rmtree(folder, ignore_errors=True)
+        with SummaryWriter(str(folder)) as writer:
+            for step in (0, end_step):
+                for name, value in metrics.items():
+                    writer.add_scalar(with_problem(evaluation_tag(name), self.problem), value, step)
 
-    def __init__(self, folder: str, problem: str, purge_step: int | None) -> None:
-        self.writer = SummaryWriter(log_dir=folder, purge_step=purge_step)
+
+class ProblemLogger(Logger):
+    """A logger that records into another one under a given problem, for runs that train on several problems."""
+
+    def __init__(self, logger: Logger, problem: str) -> None:
+        super().__init__(folder=None, output_formats=[])
+        self.logger = logger
+        self.problem = problem
+
+    def record(self, key: str, value: Any, exclude: str | tuple[str, ...] | None = None) -> None:
+        self.logger.record(with_problem(key, self.problem), value, exclude)
+
+
+class _ProblemOutputFormat(TensorBoardOutputFormat):
+    """SB3's TensorBoard output, with the problem in every tag."""
+
+    def __init__(self, folder: Path, problem: str, purge_step: int | None) -> None:
+        # SB3's constructor is not called, because it would open a writer without a `purge_step`.
+        self.writer = SummaryWriter(log_dir=str(folder), purge_step=purge_step)
         self.problem = problem
         self._is_closed = False
 
@@ -94,39 +124,35 @@ class _Output(TensorBoardOutputFormat):
         super().write(values, excluded, step)
 
 
-class ProblemLogger(Logger):
-    """Logger that records in another one under a given problem, for runs that train on several."""
-
-    def __init__(self, logger: Logger, problem: str) -> None:
-        super().__init__(None, [])
-        self.logger = logger
-        self.problem = problem
-
-    def record(self, key: str, value: Any, exclude: str | tuple[str, ...] | None = None) -> None:
-        self.logger.record(with_problem(key, self.problem), value, exclude)
-
-
 def with_problem(tag: str, problem: str) -> str:
     """Return `GROUP/PROBLEM/NAME` for `GROUP/NAME`, and any other tag unchanged."""
-    return tag.replace("/", f"/{problem}/") if tag.count("/") == 1 else tag
+    if tag.count("/") != 1:
+        return tag
+
+    group, name = tag.split("/")
+    return f"{group}/{problem}/{name}"
 
 
-def read_scalars(folder: Path, tag: str) -> list[Any]:
-    """Return the events of a curve, each with `step`, `wall_time` and `value`; none if it does not exist."""
+def evaluation_tag(metric: str) -> str:
+    """Return the tag of an evaluation's metric, without the problem."""
+    group = "eval" if metric == OBJECTIVE else "eval_metrics"
+    return f"{group}/{metric}"
+
+
+def read_scalars(folder: Path, tag: str) -> list[ScalarEvent]:
+    """Return the points of a curve, each with `step`, `wall_time` and `value`; empty if there is no such curve."""
     if not folder.is_dir():
         return []
-    events = EventAccumulator(str(folder), size_guidance={"scalars": 0})
+
+    events = EventAccumulator(str(folder), size_guidance={"scalars": 0})  # 0: keep all points
     events.Reload()
-    return list(events.Scalars(tag)) if tag in events.Tags()["scalars"] else []
+    if tag not in events.Tags()["scalars"]:
+        return []
+    return list(events.Scalars(tag))
 
 
-def evaluation_tag(figure: str) -> str:
-    """Return the tag of an evaluation metric."""
-    return f"{'eval' if figure == OBJECTIVE else 'eval_metrics'}/{figure}"
-
-
-def _number_or_text(value: Any) -> float | str:
-    """Return an entry for the table of hyperparameters, which supports neither booleans nor lists."""
-    if isinstance(value, int | float) and not isinstance(value, bool):
+def _as_hparam(value: object) -> float | str:
+    """Return a value for the table of hyperparameters, which supports neither booleans nor lists."""
+    if isinstance(value, int | float | str) and not isinstance(value, bool):
         return value
-    return value if isinstance(value, str) else json.dumps(value)
+    return json.dumps(value)

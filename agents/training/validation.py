@@ -1,6 +1,7 @@
-"""TODO."""
+"""Evaluation during training, on the validation instances by which the best checkpoint is chosen."""
 
 from collections.abc import Callable, Mapping
+from typing import TypeAlias
 
 import numpy as np
 
@@ -8,39 +9,48 @@ from allocenv.core import Problem
 from allocenv.core.instance_sets import INSTANCE_SEEDS
 from allocenv.core.rollout import Policy, rollout
 
-OBJECTIVE = "objective"  # of an evaluation; lower is better
-INVALID = "invalid"  # share of its episodes that are unfinished or have an illegal action
-INVALID_SCORE = 1e12  # above any objective
+OBJECTIVE = "objective"  # the metric to minimise
+INVALID = "invalid"  # the metric for the share of episodes that are unfinished or have an illegal action
+INVALID_SCORE = 1e12  # higher than any objective; see `validation_score`
 
-
-def validation_score(evaluation: Mapping[str, float]) -> float:
-    """Return the number to choose checkpoints by, lower is better: the objective, if every episode is a valid plan.
-
-    An unfinished episode may cost least. The score then exceeds `INVALID_SCORE`, and decreases with the share of invalid
-    episodes and with the return.
-    """
-    invalid = evaluation.get(INVALID, 0.0)
-    return (1 + invalid) * INVALID_SCORE - evaluation["return"] if invalid else evaluation[OBJECTIVE]
-
-
-PolicyEvaluator = Callable[[Policy], Mapping[str, float]]
+#: Values by name. Those of an evaluation include at least `OBJECTIVE`.
+Metrics: TypeAlias = Mapping[str, float]
+#: Returns the metrics of a policy. `Validation` is one.
+PolicyEvaluator: TypeAlias = Callable[[Policy], Metrics]
 
 
 class Validation:
-    """Fixed set of `n` instances that training does not draw, but by which it chooses its best checkpoint.
+    """A fixed set of instances that training never samples. No result is reported on them.
 
-    They begin the set `validation` of a problem without sets of its own; no result is reported on them.
+    For a problem without instance sets of its own, they are the first members of the set `validation`.
     """
 
-    def __init__(self, problem: Problem, n: int = 16) -> None:
+    def __init__(self, problem: Problem, n_instances: int = 16) -> None:
         self.problem = problem
-        self.instances = [
-            problem.sample_instance(np.random.default_rng([INSTANCE_SEEDS["validation"], i])) for i in range(n)
-        ]
+
+        rngs = [np.random.default_rng([INSTANCE_SEEDS["validation"], index]) for index in range(n_instances)]
+        self.instances = [problem.sample_instance(rng) for rng in rngs]
 
     def __call__(self, policy: Policy) -> dict[str, float]:
-        """Return the mean metrics at the end of the episodes, the mean return, and the share of invalid episodes."""
+        """Play one episode on each instance; return the means of their final metrics, `return` and `INVALID`."""
         episodes = rollout(self.problem, self.instances, policy)
-        means = {name: float(np.mean([each.metrics[name] for each in episodes])) for name in episodes[0].metrics}
-        earned = float(np.mean([each.rewards.sum(dtype=np.float64) for each in episodes]))
-        return {**means, "return": earned, INVALID: float(np.mean([not each.valid for each in episodes]))}
+
+        means = {}
+        for name in episodes[0].metrics:
+            means[name] = float(np.mean([episode.metrics[name] for episode in episodes]))
+
+        means["return"] = float(np.mean([episode.rewards.sum(dtype=np.float64) for episode in episodes]))
+        means[INVALID] = float(np.mean([not episode.valid for episode in episodes]))
+        return means
+
+
+def validation_score(metrics: Metrics) -> float:
+    """Return the number by which checkpoints are ranked, lowest first. It is the objective if all episodes are valid.
+
+    An unfinished episode can have the lowest objective of all, so an evaluation with invalid episodes scores above
+    `INVALID_SCORE`. Among those, fewer invalid episodes rank first, and then a higher return.
+    """
+    invalid_share = metrics.get(INVALID, 0.0)
+    if invalid_share:
+        return (1 + invalid_share) * INVALID_SCORE - metrics["return"]
+    return metrics[OBJECTIVE]

@@ -1,12 +1,9 @@
-"""TODO."""
+"""Hyperparameter search on this machine, with Optuna. Any number of processes share it through a journal file."""
 
-import fcntl
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import optuna
+from filelock import BaseFileLock, FileLock, Timeout
 from optuna.storages import JournalStorage
 from optuna.storages.journal import JournalFileBackend
 from optuna.trial import FrozenTrial, TrialState
@@ -15,97 +12,119 @@ from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.validation import PolicyEvaluator
 from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, RUNNING, Trial, best_score, trial_config
-from allocenv.utils.locks import hold_lock
 
-_STATES = {TrialState.COMPLETE: COMPLETE, TrialState.PRUNED: PRUNED, TrialState.FAIL: FAILED}
-_WARM_TRIALS = 3  # that complete before any trial is pruned
+N_STARTUP_TRIALS = 3  # must be complete before any trial is pruned
+
+_FINAL_STATES = {TrialState.COMPLETE: COMPLETE, TrialState.PRUNED: PRUNED, TrialState.FAIL: FAILED}
 
 
 def tune_locally(
     config: RunConfig, folder: Path, n_trials: int, evaluate: PolicyEvaluator, progress: bool
 ) -> list[Trial]:
-    """Try configs until the folder holds `n_trials`; a trial whose process was killed resumes where it was.
+    """Run trials until the folder holds `n_trials`, and return all of them.
 
-    A trial that is worse than the median of the others at the same step is pruned.
+    A trial that is worse than the median of the others at the same step is pruned. A trial whose process was killed
+    resumes from its last checkpoint.
 
     Raises:
-        KeyboardInterrupt: a stop was requested; the same call resumes.
+        KeyboardInterrupt: a stop was requested; the same call resumes the search.
     """
     optuna.logging.set_verbosity(optuna.logging.WARNING)
     study = optuna.create_study(
         study_name="study",
         storage=JournalStorage(JournalFileBackend(str(folder / "journal.log"))),
-        pruner=optuna.pruners.MedianPruner(n_startup_trials=_WARM_TRIALS, n_warmup_steps=1),
+        pruner=optuna.pruners.MedianPruner(n_startup_trials=N_STARTUP_TRIALS, n_warmup_steps=1),
         load_if_exists=True,
     )
-    while True:
-        with _next(study, config, folder, n_trials) as trial:
-            if trial is None:
-                return [_told(frozen) for frozen in study.get_trials(deepcopy=False)]
-            _run(study, trial, config, folder, evaluate, progress)
+
+    while (claim := _claim_trial(study, folder, n_trials, config.seed)) is not None:
+        trial, lock = claim
+        try:
+            _run_trial(study, trial, config, folder, evaluate, progress)
+        finally:
+            lock.release()
+
+    return [_summarize(trial) for trial in study.get_trials(deepcopy=False)]
 
 
-def _run(
+def _claim_trial(
+    study: optuna.Study, folder: Path, n_trials: int, seed: int
+) -> tuple[optuna.Trial, BaseFileLock] | None:
+    """Return an abandoned trial, or else a new one, with its acquired lock. Return None if no trial is left."""
+    with FileLock(folder / "journal.lock"):
+        # A running trial whose lock is free has lost its process.
+        for running_trial in study.get_trials(deepcopy=False, states=(TrialState.RUNNING,)):
+            lock = _trial_lock(folder, running_trial.number)
+            try:
+                lock.acquire(blocking=False)
+            except Timeout:
+                continue
+            return optuna.Trial(study, running_trial._trial_id), lock
+
+        number = len(study.get_trials(deepcopy=False))
+        if number >= n_trials:
+            return None
+
+        # Each trial has its own seed, so that a resumed search suggests the same values.
+        study.sampler = optuna.samplers.TPESampler(seed=seed + number)
+        trial = study.ask()
+
+        lock = _trial_lock(folder, trial.number)
+        lock.acquire()
+        return trial, lock
+
+
+def _trial_lock(folder: Path, number: int) -> BaseFileLock:
+    """Return the lock that a process holds while it runs a trial. The system releases it if the process dies."""
+    trial_folder = folder / _trial_name(number)
+    trial_folder.mkdir(exist_ok=True)
+    return FileLock(trial_folder / ".lock")
+
+
+def _run_trial(
     study: optuna.Study, trial: optuna.Trial, config: RunConfig, folder: Path, evaluate: PolicyEvaluator, progress: bool
 ) -> None:
-    name = _name(trial.number)
+    """Train with the trial's values, and tell the study the outcome."""
 
-    def report(step: int, objective: float) -> None:
-        trial.report(objective, step)
+    def report(step: int, score: float) -> None:
+        trial.report(score, step)
         if trial.should_prune():
             raise optuna.TrialPruned
 
+    name = _trial_name(trial.number)
+    values = {key: search_range.suggest(trial, key) for key, search_range in config.search.items()}
+
     try:
-        values = {key: values.suggest(trial, key) for key, values in config.search.items()}
-        changed = trial_config(config, f"{config.name}-{name}", values)
-        result = train(changed, folder / name, progress, evaluate=evaluate, report=report)
+        run_config = trial_config(config, f"{config.name}-{name}", values)
+        result = train(run_config, folder / name, progress, evaluate=evaluate, report=report)
     except optuna.TrialPruned:
         study.tell(trial, state=TrialState.PRUNED)
-    except ConfigError as error:  # incompatible values
+        return
+    except ConfigError as error:  # the values are incompatible
         trial.set_user_attr("error", str(error))
         study.tell(trial, state=TrialState.FAIL)
-    else:
-        if not result.finished:
-            raise KeyboardInterrupt
-        study.tell(trial, best_score(result))
+        return
+
+    if not result.finished:
+        raise KeyboardInterrupt
+    study.tell(trial, best_score(result.folder))
 
 
-@contextmanager
-def _next(study: optuna.Study, config: RunConfig, folder: Path, n_trials: int) -> Iterator[optuna.Trial | None]:
-    """Yield a trial, locked for the context: an abandoned one, or a new one; None if none is left."""
-    with (folder / "journal.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        for frozen in study.get_trials(deepcopy=False, states=(TrialState.RUNNING,)):
-            if (held := _hold(folder / _name(frozen.number))) is not None:
-                trial: optuna.Trial | None = optuna.Trial(study, frozen._trial_id)
-                break
-        else:
-            number = len(study.get_trials(deepcopy=False))
-            trial = held = None
-            if number < n_trials:
-                study.sampler = optuna.samplers.TPESampler(seed=config.seed + number)  # the same after a resume
-                trial = study.ask()
-                held = _hold(folder / _name(trial.number))
-        fcntl.flock(lock, fcntl.LOCK_UN)
-        try:
-            yield trial
-        finally:
-            if held is not None:
-                held.close()
+def _summarize(trial: FrozenTrial) -> Trial:
+    score_by_step = trial.intermediate_values
+
+    objective = trial.value
+    if objective is None:
+        objective = min(score_by_step.values(), default=None)
+
+    return Trial(
+        name=_trial_name(trial.number),
+        state=_FINAL_STATES.get(trial.state, RUNNING),
+        objective=objective,
+        step=max(score_by_step, default=None),
+        values=trial.params,
+    )
 
 
-def _hold(folder: Path) -> Any:
-    """Return a lock on a trial, which ends with the process; None if another process holds it."""
-    folder.mkdir(exist_ok=True)
-    return hold_lock(folder / ".lock")
-
-
-def _told(frozen: FrozenTrial) -> Trial:
-    reported = frozen.intermediate_values
-    objective = frozen.value if frozen.value is not None else min(reported.values(), default=None)
-    step = max(reported, default=None)
-    return Trial(_name(frozen.number), _STATES.get(frozen.state, RUNNING), objective, step, frozen.params)
-
-
-def _name(number: int) -> str:
+def _trial_name(number: int) -> str:
     return f"trial-{number:04d}"

@@ -1,84 +1,118 @@
-"""TODO."""
+"""The results of a hyperparameter search: a table, a plot and the best config."""
 
 import csv
 import io
 import math
-from collections.abc import Iterable, Sequence
-from dataclasses import asdict
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
 from rich.table import Table
 
 from allocenv.agents.config import RunConfig
 from allocenv.agents.training.validation import INVALID_SCORE
-from allocenv.agents.tuning.trials import COMPLETE, PRUNED, Trial, best_trial, trial_config
+from allocenv.agents.tuning.trials import COMPLETE, PRUNED, Trial, best_trial, rank_trials, trial_config
 from allocenv.utils.console import report_console
 from allocenv.utils.io import read_text, write_atomically
 from allocenv.utils.plotting import to_png
 
-TRIALS_TABLE, TRIALS_PLOT, BEST_CONFIG = "trials.csv", "trials.png", "best.toml"
-_FIXED = ("trial", "state", "objective", "step")
+TRIALS_TABLE = "trials.csv"
+TRIALS_PLOT = "trials.png"
+BEST_CONFIG = "best.toml"
+
+_FIRST_COLUMNS = ("trial", "state", "objective", "step")  # the searched keys follow
+_MARKERS = {COMPLETE: "o", PRUNED: "x"}
+_PANEL_INCHES = 3
 
 
 def write_trials(folder: Path, config: RunConfig, trials: Sequence[Trial]) -> None:
-    """Write the table, the picture, and the best config, if there is one, as a file that `train` accepts."""
+    """Write the table and the plot. If a trial has completed, also write the best config, ready for `train`."""
     keys = list(config.search)
-    text = io.StringIO()
-    writer = csv.writer(text, lineterminator="\n")
-    writer.writerow([*_FIXED, *keys])
-    for trial in trials:
-        row = asdict(trial) | {"objective": _objective(trial)}
-        writer.writerow([trial.name, *(_text(row[name]) for name in _FIXED[1:]), *map(_text, _of(trial, keys))])
-    write_atomically(folder / TRIALS_TABLE, text.getvalue())
-    write_atomically(folder / TRIALS_PLOT, _picture(trials, keys))
+    write_atomically(folder / TRIALS_TABLE, _format_csv(trials, keys))
+    write_atomically(folder / TRIALS_PLOT, to_png(_plot_trials(trials, keys)))
+
     best = best_trial(trials)
     if best is not None:
-        write_atomically(folder / BEST_CONFIG, trial_config(config, f"{config.name}-best", best.values).to_toml())
+        best_config = trial_config(config, f"{config.name}-best", best.values)
+        write_atomically(folder / BEST_CONFIG, best_config.to_toml())
 
 
 def read_trials(folder: Path) -> tuple[list[str], list[list[str]]]:
     """Return the header and the rows of a search's table, as text."""
-    head, *rows = csv.reader(io.StringIO(read_text(folder / TRIALS_TABLE)))
-    return head, rows
+    header, *rows = csv.reader(io.StringIO(read_text(folder / TRIALS_TABLE)))
+    return header, rows
 
 
 def print_trials(config: RunConfig, trials: Sequence[Trial]) -> None:
-    """Print the table in the terminal, best trial first."""
+    """Print the table in the terminal, with the best trial first."""
     keys = list(config.search)
-    table = Table(*_FIXED, *keys)
-    for trial in sorted(trials, key=lambda t: math.inf if t.objective is None else t.objective):
-        found = _objective(trial)
-        told = "" if found is None else "no valid plan" if math.isinf(found) else f"{found:.5g}"
-        table.add_row(trial.name, trial.state, told, _text(trial.step), *map(_text, _of(trial, keys)))
+    table = Table(*_FIRST_COLUMNS, *keys)
+
+    for trial in rank_trials(trials):
+        if trial.objective is None:
+            objective = ""
+        elif _has_no_valid_plan(trial):
+            objective = "no valid plan"
+        else:
+            objective = f"{trial.objective:.5g}"
+        table.add_row(*_table_row(trial, objective, keys))
+
     report_console().print(table)
 
 
-def _objective(trial: Trial) -> float | None:
-    """Return the objective to show: infinity where every evaluation had invalid episodes."""
-    return math.inf if trial.objective is not None and trial.objective >= INVALID_SCORE else trial.objective
+def _format_csv(trials: Sequence[Trial], keys: Sequence[str]) -> str:
+    text = io.StringIO()
+    writer = csv.writer(text, lineterminator="\n")
+    writer.writerow([*_FIRST_COLUMNS, *keys])
+
+    for trial in trials:
+        objective = math.inf if _has_no_valid_plan(trial) else trial.objective
+        writer.writerow(_table_row(trial, _format_cell(objective), keys))
+    return text.getvalue()
 
 
-def _of(trial: Trial, keys: Iterable[str]) -> list[Any]:
-    return [trial.values.get(key) for key in keys]
+def _table_row(trial: Trial, objective: str, keys: Sequence[str]) -> list[str]:
+    values = [_format_cell(trial.values.get(key)) for key in keys]
+    return [trial.name, trial.state, objective, _format_cell(trial.step), *values]
 
 
-def _text(value: Any) -> str:
-    return "" if value is None else f"{value:.6g}" if isinstance(value, float) else str(value)
+def _format_cell(value: object) -> str:
+    if value is None:
+        return ""
+    if isinstance(value, float):
+        return f"{value:.6g}"
+    return str(value)
 
 
-def _picture(trials: Sequence[Trial], keys: Sequence[str]) -> bytes:
-    """Plot the objective against each of the values, as PNG; pruned trials are crosses."""
-    from matplotlib.figure import Figure
+def _has_no_valid_plan(trial: Trial) -> bool:
+    """Return whether every evaluation of the trial had invalid episodes."""
+    return trial.objective is not None and trial.objective >= INVALID_SCORE
 
-    figure = Figure(figsize=(3 * max(len(keys), 1), 3), layout="constrained")
-    for axes, key in zip(figure.subplots(1, max(len(keys), 1), squeeze=False, sharey=True)[0], keys, strict=False):
-        for state, mark in ((COMPLETE, "o"), (PRUNED, "x")):
-            shown = [t for t in trials if t.state == state and t.objective is not None and t.objective < INVALID_SCORE]
-            values = [t.values[key] for t in shown]
-            words = any(not isinstance(t.values.get(key), int | float) for t in trials)
-            axes.scatter([str(v) if words else v for v in values], [t.objective for t in shown], marker=mark)
-        axes.set_xlabel(key)
-        axes.spines[["top", "right"]].set_visible(False)
-    figure.axes[0].set_ylabel("validation objective")
-    return to_png(figure)
+
+def _plot_trials(trials: Sequence[Trial], keys: Sequence[str]) -> Figure:
+    """Return a plot of the objective against each searched key."""
+    n_panels = max(len(keys), 1)
+    figure = Figure(figsize=(_PANEL_INCHES * n_panels, _PANEL_INCHES), layout="constrained")
+    panels = figure.subplots(1, n_panels, squeeze=False, sharey=True)[0]
+
+    for axes, key in zip(panels, keys, strict=False):
+        _plot_key(axes, trials, key)
+    panels[0].set_ylabel("validation objective")
+    return figure
+
+
+def _plot_key(axes: Axes, trials: Sequence[Trial], key: str) -> None:
+    is_numeric = all(isinstance(trial.values.get(key), int | float) for trial in trials)
+
+    for state, marker in _MARKERS.items():
+        values = []
+        objectives = []
+        for trial in trials:
+            if trial.state == state and trial.objective is not None and not _has_no_valid_plan(trial):
+                values.append(trial.values[key] if is_numeric else str(trial.values[key]))
+                objectives.append(trial.objective)
+        axes.scatter(values, objectives, marker=marker)
+
+    axes.set_xlabel(key)
+    axes.spines[["top", "right"]].set_visible(False)

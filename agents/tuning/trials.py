@@ -1,43 +1,57 @@
-"""TODO."""
+"""The trials of a hyperparameter search, on any engine."""
 
+import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from allocenv.agents.config import RunConfig
-from allocenv.agents.training.loop import RunResult
+from allocenv.agents.config.overrides import apply_override
+from allocenv.agents.training.run_dir import read_evaluations
 from allocenv.agents.training.validation import validation_score
-from allocenv.utils.checksums import read_verified
 
-COMPLETE, PRUNED, FAILED, RUNNING = "complete", "pruned", "failed", "running"
+# The states of a trial
+COMPLETE = "complete"
+PRUNED = "pruned"
+FAILED = "failed"
+RUNNING = "running"
 
 
 @dataclass(frozen=True)
 class Trial:
-    """Trial of one config."""
+    """One training with values from the search ranges."""
 
     name: str  # of its run folder
     state: str
     objective: float | None  # the lowest `validation_score` of its evaluations
-    step: int | None  # of the last evaluation
-    values: Mapping[str, Any]  # dotted key -> value
+    step: int | None  # of its last evaluation
+    values: Mapping[str, Any]  # by dotted key
 
 
 def trial_config(config: RunConfig, name: str, values: Mapping[str, Any]) -> RunConfig:
-    """Return the config with these entries and another name. Raises ConfigError if they are incompatible."""
-    tables = config.to_dict() | {"name": name}
-    for key, value in values.items():
-        table, _, entry = key.partition(".")
-        tables[table][entry] = value
-    return RunConfig.from_dict(tables, name)
+    """Return the config with a trial's name and values. Raises ConfigError if the values are incompatible."""
+    tables = config.to_dict()
+    tables["name"] = name
+    for dotted_key, value in values.items():
+        apply_override(tables, dotted_key, value)
+
+    return RunConfig.from_dict(tables, source=name)
 
 
-def best_score(result: RunResult) -> float:
-    """Return the lowest score among the evaluations of a run."""
-    return min(map(validation_score, read_verified(result.folder / "results.json")["evaluations"]))
+def best_score(run_folder: Path) -> float:
+    """Return the lowest `validation_score` among the evaluations of a run."""
+    return min(validation_score(metrics) for metrics in read_evaluations(run_folder))
+
+
+def rank_trials(trials: Iterable[Trial]) -> list[Trial]:
+    """Return the trials by rising objective, with those that have none at the end. Ties keep their order."""
+    return sorted(trials, key=lambda trial: math.inf if trial.objective is None else trial.objective)
 
 
 def best_trial(trials: Iterable[Trial]) -> Trial | None:
-    """Return the completed trial with the lowest objective; the first one if several are equal."""
-    whole = [trial for trial in trials if trial.state == COMPLETE and trial.objective is not None]
-    return min(whole, key=lambda trial: trial.objective or 0.0, default=None)
+    """Return the completed trial with the lowest objective, if there is one."""
+    for trial in rank_trials(trials):
+        if trial.state == COMPLETE and trial.objective is not None:
+            return trial
+    return None

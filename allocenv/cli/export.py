@@ -1,4 +1,4 @@
-"""`allocenv export weights`."""
+"""The command `allocenv export weights`."""
 
 from pathlib import Path
 from typing import Annotated
@@ -19,6 +19,7 @@ def export_weights(
     ] = None,
 ) -> None:
     """Export a run's weights as safetensors, with a model card: config, versions, seed, results."""
-    from allocenv.agents.export import export_run
+    from allocenv.agents.export import export_run  # imports torch
 
-    typer.echo(f"Written: {export_run(run, which, name, out, only or [])}")
+    weights_file = export_run(run, which, name, out, only or [])
+    typer.echo(f"Written: {weights_file}")

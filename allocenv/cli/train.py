@@ -1,4 +1,4 @@
-"""`allocenv train`."""
+"""The command `allocenv train`."""
 
 from pathlib import Path
 from typing import Annotated
@@ -8,7 +8,7 @@ import typer
 import allocenv
 from allocenv.cli.options import Address, Overrides, Where
 
-INTERRUPTED = 130  # exit status, as shells report Ctrl-C
+EXIT_INTERRUPTED = 130  # as shells report Ctrl-C
 
 
 def train_command(
@@ -18,7 +18,7 @@ def train_command(
             help="A problem such as vm, for its recommended config; a config such as vm/demo; or a TOML file."
         ),
     ],
-    set_: Overrides = None,
+    overrides: Overrides = None,
     seed: Annotated[int | None, typer.Option(help="Override the config's seed; with --seeds, the first one.")] = None,
     seeds: Annotated[
         int | None, typer.Option(min=1, max=1000, help="Train this many consecutive seeds, one after the other.")
@@ -34,7 +34,7 @@ def train_command(
     resume: Annotated[
         bool, typer.Option(help="Resume the run of the same name; --no-resume deletes it and starts over.")
     ] = True,
-    progress: bool = True,
+    progress: Annotated[bool, typer.Option(help="Show a progress bar and the validation results.")] = True,
     engine: Where = "local",
     address: Address = None,
     env_runners: Annotated[
@@ -51,20 +51,20 @@ def train_command(
     `--engine ray` trains two_stage, ppo and maskable_ppo with RLlib's PPO on a cluster. It writes the same files, and a
     run can switch engines. A run resumed on a cluster keeps its weights and optimiser state but starts fresh episodes.
     """
-    from allocenv.agents.config import RunConfig
+    from allocenv.agents.config import RunConfig  # deferred, so that `--help` stays fast
 
-    all_seeds = [seed]
+    run_seeds = [seed]
     if seeds is not None:
-        first = RunConfig.load(config, set_ or [], seed).seed
-        all_seeds = list(range(first, first + seeds))
+        first_seed = RunConfig.load(config, overrides or [], seed).seed
+        run_seeds = list(range(first_seed, first_seed + seeds))
 
-    for run_seed in all_seeds:
+    for run_seed in run_seeds:
         try:
             run = allocenv.train(
                 config,
                 seed=run_seed,
                 init=init,
-                overrides=set_,
+                overrides=overrides,
                 out=out,
                 resume=resume,
                 progress=progress,
@@ -75,8 +75,9 @@ def train_command(
             )
         except KeyboardInterrupt as interrupt:
             typer.echo(str(interrupt))
-            raise typer.Exit(INTERRUPTED) from None
+            raise typer.Exit(EXIT_INTERRUPTED) from None
         typer.echo(f"Finished: {run}")
 
     problem = RunConfig.load(run / "config.toml").problem
-    typer.echo(f"Compare it with the baselines: allocenv evaluate {problem} --agent {run.parent if seeds else run}")
+    agent_folder = run.parent if seeds else run  # a folder of runs stands for all its seeds
+    typer.echo(f"Compare it with the baselines: allocenv evaluate {problem} --agent {agent_folder}")

@@ -1,20 +1,20 @@
-"""`allocenv tune`."""
+"""The command `allocenv tune`."""
 
-from functools import partial
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from allocenv.cli.options import Address, Overrides, Where
+from allocenv.cli.train import EXIT_INTERRUPTED
 
 
 def tune_command(
     config: Annotated[Path, typer.Argument(help="Config with a [search] table, such as vm/two_stage.")],
     trials: Annotated[int, typer.Option(min=1, help="Total number of configs to try, including earlier trials.")] = 20,
-    set_: Overrides = None,
+    overrides: Overrides = None,
     out: Annotated[Path, typer.Option(help="Parent folder of the run folders.")] = Path("runs"),
-    progress: bool = True,
+    progress: Annotated[bool, typer.Option(help="Show a progress bar and the validation results.")] = True,
     engine: Where = "local",
     address: Address = None,
 ) -> None:
@@ -24,18 +24,20 @@ def tune_command(
     to search in parallel. On a cluster, Ray Tune runs one trial per free CPU, with Optuna's suggestions and ASHA; all
     nodes must then share the folder --out. Run the same command again to resume a search that was stopped or killed.
     """
+    # Deferred, so that `--help` stays fast.
     from allocenv.agents.config import RunConfig
-    from allocenv.agents.engines.options import validate_engine
-    from allocenv.agents.engines.tuning import tune_on_cluster
+    from allocenv.agents.engines.options import EngineOptions
     from allocenv.agents.tuning.runner import run_tuning
 
-    settings = RunConfig.load(config, set_ or [])
-    folder = settings.folder(out).with_name(f"{settings.name}-tune")
-    on_cluster = partial(tune_on_cluster, address=address) if validate_engine(engine, address) == "ray" else None
+    run_config = RunConfig.load(config, overrides or [])
+    engine_options = EngineOptions(engine, address)
+    folder = run_config.folder(out).with_name(f"{run_config.name}-tune")
+
     try:
-        best = run_tuning(settings, str(config), folder, trials, progress, on_cluster)
+        best_trial = run_tuning(run_config, str(config), folder, trials, engine_options, progress)
     except KeyboardInterrupt:
-        typer.echo(f"Stopped: {folder}. The same command goes on.")
-        raise typer.Exit(130) from None
-    if best is None:
+        typer.echo(f"Stopped: {folder}. The same command resumes it.")
+        raise typer.Exit(EXIT_INTERRUPTED) from None
+
+    if best_trial is None:
         raise typer.Exit(1)

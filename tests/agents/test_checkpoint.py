@@ -13,10 +13,10 @@ from allocenv.agents.training.checkpoint import (
     CheckpointError,
     Checkpoints,
     Header,
-    check_header,
-    check_shapes,
     read_checkpoint,
     read_header,
+    validate_header,
+    validate_shapes,
     write_checkpoint,
 )
 from allocenv.core import Sizes
@@ -93,6 +93,12 @@ def test_a_flipped_bit_anywhere_is_found(written, file):
             read_checkpoint(written)
 
 
+def test_a_state_file_without_its_state_is_one_line(written):
+    (written / "state.json").write_text('{"format": 2}')
+    with pytest.raises(CheckpointError, match=r"^[^\n]*state.json: state: found None, expected a value.$"):
+        read_checkpoint(written)
+
+
 def test_another_format_is_refused(written):
     state = json.loads((written / "state.json").read_text())
     (written / "state.json").write_text(json.dumps(state | {"format": 99}))
@@ -110,14 +116,14 @@ def test_another_format_is_refused(written):
 )
 def test_a_checkpoint_of_something_else_is_refused(written, change, message):
     with pytest.raises(CheckpointError, match=message):
-        check_header(written, read_header(written), HEADER._replace(**change))
+        validate_header(written, read_header(written), HEADER._replace(**change))
 
 
 def test_weights_of_another_shape_are_refused(written):
     with pytest.raises(CheckpointError, match=r"shape of weight b: found \(2,\), expected \(3,\)"):
-        check_shapes(written, {"b": torch.zeros(2)}, {"b": torch.zeros(3)})
+        validate_shapes(written, {"b": torch.zeros(2)}, {"b": torch.zeros(3)})
     with pytest.raises(CheckpointError, match=r"shape of weight c: found None, expected \(1,\)"):
-        check_shapes(written, {}, {"c": torch.zeros(1)})
+        validate_shapes(written, {}, {"c": torch.zeros(1)})
 
 
 def save(checkpoints, step, best=False):
@@ -142,7 +148,7 @@ def test_the_newest_whole_checkpoint_is_found_behind_damaged_and_removed_ones(tm
         save(checkpoints, step, best=step == 20)
     shutil.rmtree(tmp_path / "step-0000000040")
     (tmp_path / "step-0000000030/state.json").write_text("{")
-    folder, tree, damages = checkpoints.newest_whole()
+    folder, tree, damages = checkpoints.load_newest()
     assert (folder.name, tree) == ("step-0000000020", {"weights": {}})
     assert ["step-0000000030" in str(damage) for damage in damages] == [True]
     save(checkpoints, 25)  # the run goes on from there: what lies behind is of no use any more
@@ -152,11 +158,11 @@ def test_the_newest_whole_checkpoint_is_found_behind_damaged_and_removed_ones(tm
 
 def test_no_checkpoint_is_not_the_same_as_no_whole_one(tmp_path):
     checkpoints = Checkpoints(tmp_path)
-    assert checkpoints.newest_whole() == (None, None, [])
+    assert checkpoints.load_newest() == (None, None, [])
     save(checkpoints, 1)
     (tmp_path / "step-0000000001/arrays.safetensors").unlink()
     with pytest.raises(CheckpointError, match=r"arrays.safetensors: the file: found None"):
-        checkpoints.newest_whole()
+        checkpoints.load_newest()
 
 
 def test_no_best_without_a_judgement(tmp_path):

@@ -14,7 +14,6 @@ from allocenv.wrappers.sb3 import AllocVecEnv
 KILLED = """
 import os, pathlib, signal, sys, warnings
 warnings.simplefilter("error")
-from allocenv.agents import checkpoint
 from allocenv.agents.config import RunConfig
 from allocenv.agents.training.loop import train
 from allocenv.agents.two_stage.imitation import Imitator

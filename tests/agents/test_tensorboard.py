@@ -114,7 +114,7 @@ def test_events_behind_the_checkpoint_are_dropped_on_resume(tiny, tmp_path, monk
 def test_opponents_are_lines_over_the_whole_run_however_often_they_are_drawn(tmp_path):
     curves = TensorBoardWriter(tmp_path, "vm")
     for last_step in (40, 100, 60):
-        curves.draw_lines(tmp_path, {"greedy": {"objective": 0.5, "moves": 3.0}}, last_step)
+        curves.draw_baselines(tmp_path, {"greedy": {"objective": 0.5, "moves": 3.0}}, last_step)
     curves.close()
     assert points(read(tmp_path / "greedy"), "eval/vm/objective") == [(0, 0.5), (100, 0.5)]
     assert points(read(tmp_path / "greedy"), "eval_metrics/vm/moves") == [(0, 3.0), (100, 3.0)]

@@ -24,8 +24,8 @@ def board(tmp_path):
             curves.record("eval", {"objective": 0.5 - rate * step})
             curves.record("rollout", {"return": step})
             curves.flush(step)
-        curves.draw_lines(tmp_path / name, {"greedy": {"objective": 0.4}}, 30)
-        curves.hparams({"agent": "two_stage", "train": {"learning_rate": rate}}, ["eval/vm/objective"])
+        curves.draw_baselines(tmp_path / name, {"greedy": {"objective": 0.4}}, 30)
+        curves.record_hparams({"agent": "two_stage", "train": {"learning_rate": rate}}, ["eval/vm/objective"])
         curves.flush(30)
         curves.close()
     with socket.socket() as free:

@@ -113,7 +113,7 @@ def test_a_damaged_last_checkpoint_costs_what_came_after_the_one_before(tiny, tm
         file.seek(-3, os.SEEK_END)
         file.write(b"?")
     result = train(tiny(total_steps=112), tmp_path / "run")
-    assert "Passed over a damaged checkpoint" in capsys.readouterr().err
+    assert "Skipped a damaged checkpoint" in capsys.readouterr().err
     assert json.loads((result.folder / "run.json").read_text())["sessions"][-1]["resumed_from"] == "step-0000000032"
     first, second = (TrainedAgent.from_run(run.folder, "last").weights for run in (whole, result))
     assert all(torch.equal(first[name], second[name]) for name in first)
@@ -122,7 +122,7 @@ def test_a_damaged_last_checkpoint_costs_what_came_after_the_one_before(tiny, tm
 def test_a_run_whose_checkpoints_are_gone_does_not_begin_anew_by_itself(tiny, judge, tmp_path):
     train(tiny(total_steps=32), tmp_path, progress=False, evaluate=judge)
     shutil.rmtree(tmp_path / "checkpoints")
-    with pytest.raises(CheckpointError, match=r"had reached step 32 \(to begin at 0 all the same: --no-resume\)"):
+    with pytest.raises(CheckpointError, match=r"had reached step 32 \(to restart from step 0: --no-resume\)"):
         train(tiny(total_steps=32), tmp_path, progress=False, evaluate=judge)
     assert (tmp_path / "results.json").is_file()
     assert train(tiny(total_steps=32), tmp_path, progress=False, resume=False).finished
@@ -130,7 +130,7 @@ def test_a_run_whose_checkpoints_are_gone_does_not_begin_anew_by_itself(tiny, ju
 
 def test_two_trainings_do_not_share_a_folder(tiny, tmp_path):
     def evaluate(policy):
-        with pytest.raises(InputError, match="another training at work in it"):
+        with pytest.raises(InputError, match="another training running in it"):
             train(tiny(total_steps=16), tmp_path, progress=False)
         return {"objective": 0.5}
 
@@ -159,7 +159,7 @@ def test_a_solver_that_fails_costs_its_lines_and_not_the_training(tiny, judge, t
         raise KeyError("no such machine")
 
     assert train(tiny(total_steps=16), tmp_path, True, evaluate=judge, baselines=lines).finished
-    assert "No reference lines: KeyError: 'no such machine'" in capsys.readouterr().err
+    assert "No baselines: KeyError: 'no such machine'" in capsys.readouterr().err
 
 
 def test_ctrl_c_ends_the_unit_writes_a_checkpoint_and_says_how_to_go_on(tiny, tmp_path, monkeypatch, capsys):

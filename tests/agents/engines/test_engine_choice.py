@@ -14,7 +14,7 @@ COMMANDS = [("evaluate", "vm"), ("evaluate", "storage-episodes")]
 def without_ray(monkeypatch):
     """As if Ray were not installed."""
     found = importlib.util.find_spec
-    for module in ("importlib.util", "allocenv.agents.engines"):
+    for module in ("importlib.util", "allocenv.agents.engines.options"):
         monkeypatch.setattr(f"{module}.find_spec", lambda name, *more: None if name == "ray" else found(name, *more))
 
 

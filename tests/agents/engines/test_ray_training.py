@@ -50,7 +50,7 @@ class Strikes:
     def __call__(self, collect, algorithm):
         unit = len(self.sizes)
         if unit == 0:
-            self.begun = {name: weight.clone() for name, weight in algorithm.state()[0].items()}
+            self.begun = {name: weight.clone() for name, weight in algorithm.policy_state()[0].items()}
         kill = {self.of_runner: self.kill_runner, self.of_raylet: self.kill_raylet}.get(unit)
         if kill is not None:
             # As a lambda it travels as it is: runners cannot import the tests.
@@ -74,7 +74,7 @@ class Strikes:
 def test_a_run_begun_here_outlives_a_runner_and_a_raylet_on_a_cluster_and_ends_here(
     cluster, tiny, tmp_path, monkeypatch, cli
 ):
-    from allocenv.agents.engines.rllib import RolloutPPO
+    from allocenv.agents.engines.rllib.algorithm import RolloutPPO
 
     config, run = tiny("two_stage"), tmp_path / "run"
     train(longer(config, UNIT), run, progress=False)
@@ -82,11 +82,15 @@ def test_a_run_begun_here_outlives_a_runner_and_a_raylet_on_a_cluster_and_ends_h
     strikes, collect = Strikes(cluster, of_runner=2, of_raylet=5), RolloutPPO._collect
     monkeypatch.setattr(RolloutPPO, "_collect", lambda algorithm: strikes(collect, algorithm))
     units = []
-    with ray_builder(config, "ray", cluster.address, runners=2) as build:
+    with ray_builder(config, cluster.address, n_runners=2) as build:
         result = train(
-            longer(config, 9 * UNIT), run, progress=False, build=build, evaluate=objective(config),
+            longer(config, 9 * UNIT),
+            run,
+            progress=False,
+            build=build,
+            evaluate=objective(config),
             report=lambda step, best: units.append(step),
-        )  # fmt: skip
+        )
     assert all(torch.equal(strikes.begun[f"network.{name}"], weight) for name, weight in begun_here.items())
     assert strikes.struck == ["runner", "raylet"]
     assert strikes.sizes == [UNIT] * 8

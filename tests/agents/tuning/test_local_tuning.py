@@ -11,7 +11,7 @@ import pytest
 from allocenv.agents.config import ConfigError, RunConfig, SearchRange
 from allocenv.agents.tuning.local import tune_locally
 from allocenv.agents.tuning.report import read_trials, write_trials
-from allocenv.agents.tuning.runner import expect_same_search
+from allocenv.agents.tuning.runner import validate_same_search
 from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, best_trial
 
 SEARCH = {"train.learning_rate": SearchRange(1e-4, 1e-2, log=True), "agent_params.n_epochs": SearchRange(1, 3)}
@@ -20,7 +20,7 @@ KILLED = """
 import os, signal, sys
 from pathlib import Path
 from allocenv.agents.config import RunConfig
-from allocenv.agents.tuning.runner import tune_locally
+from allocenv.agents.tuning.local import tune_locally
 
 judged = []
 def evaluate(policy):
@@ -104,30 +104,31 @@ def test_values_that_do_not_go_together_fail_and_the_search_goes_on(tiny, folder
         raise ConfigError("trial", "agent_params", 8, "another")
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("allocenv.agents.tuning.runner.train", build_fails)
+        patch.setattr("allocenv.agents.tuning.local.train", build_fails)
         trials = tune_locally(config, folder, 2, judged_by(1.0), progress=False)
     assert [t.state for t in trials] == [FAILED] * 2
     assert best_trial(trials) is None
 
 
 def test_a_folder_with_another_search_is_refused(config, folder):
-    expect_same_search(folder, config, "local")
-    expect_same_search(folder, config, "local")
+    validate_same_search(folder, config, "local")
+    validate_same_search(folder, config, "local")
     for other, engine in ((replace(config, seed=4), "local"), (config, "ray"), (replace(config, search={}), "local")):
-        with pytest.raises(ConfigError, match="expected the search there"):
-            expect_same_search(folder, other, engine)
+        with pytest.raises(ConfigError, match="expected the search that was started there"):
+            validate_same_search(folder, other, engine)
 
 
 def test_a_trial_that_another_process_works_at_is_left_alone(config, folder):
-    from allocenv.agents.tuning.local import _hold
+    from allocenv.agents.tuning.local import _trial_lock
 
     tune_locally(config, folder, 1, judged_by(1.0), progress=False)
     storage = optuna.storages.JournalStorage(optuna.storages.journal.JournalFileBackend(str(folder / "journal.log")))
     optuna.load_study(study_name="study", storage=storage).ask()  # as another process would
-    held = _hold(folder / "trial-0001")
+    lock = _trial_lock(folder, 1)
+    lock.acquire()
     trials = tune_locally(config, folder, 2, judged_by(1.0), progress=False)
     assert [t.state for t in trials] == [COMPLETE, "running"]
-    held.close()
+    lock.release()
     assert [t.state for t in tune_locally(config, folder, 2, judged_by(1.0), progress=False)] == [COMPLETE] * 2
 
 

@@ -94,7 +94,6 @@ def test_a_run_resumes_exactly_and_serves_each_of_its_problems(config, tmp_path,
         TrainedAgent.from_run(whole.folder).build(make_problem("task", action="entity"))
     export_run(whole.folder, "best", "both", tmp_path)
     monkeypatch.setattr(catalog, "PRETRAINED_FOLDER", tmp_path)
-    monkeypatch.setattr(solvers, "PRETRAINED_FOLDER", tmp_path)
     task = make_problem("task", action="team")
     policies = (
         TrainedAgent.from_run(whole.folder).build(task).policy(),

@@ -1,0 +1,188 @@
+"""The RLlib algorithm that coordinates the runners and the learners."""
+
+import logging
+import math
+import os
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import NamedTuple
+
+import ray
+from ray.rllib.algorithms.ppo import PPO, PPOConfig
+from ray.rllib.core import DEFAULT_MODULE_ID
+from ray.rllib.core.rl_module.rl_module import RLModuleSpec
+from ray.rllib.policy.sample_batch import MultiAgentBatch, SampleBatch, concat_samples
+from ray.rllib.utils.metrics import LEARNER_RESULTS, NUM_ENV_STEPS_SAMPLED_LIFETIME
+
+from allocenv.agents.base import Weights
+from allocenv.agents.config import RunConfig
+from allocenv.agents.engines.rllib.learner import LEARNING_RATE, METRIC_NAMES, OptimizerState, PPOLearner
+from allocenv.agents.engines.rllib.module import PolicyModule
+from allocenv.agents.engines.rllib.runner import RolloutRunner
+from allocenv.agents.sb3.base import EpisodeInfo
+
+RUNNER_TIMEOUT_SECONDS = 300.0  # without any runner, before a training gives up
+PROBE_SECONDS = 1.0  # between checks whether a lost runner is back
+
+_STDERR = 2  # the file descriptor
+
+
+class IterationResult(NamedTuple):
+    """The result of one rollout and its update."""
+
+    metrics: dict[str, float]  # the losses and the KL divergence, under SB3's names
+    episodes: list[EpisodeInfo]  # that ended in the rollout
+
+
+class RolloutPPO(PPO):  # type: ignore[misc]
+    """PPO on exactly the requested number of steps: those that are lost with a runner are collected again."""
+
+    def iterate(self, weights: Weights, learning_rate: float) -> IterationResult:
+        """Collect a rollout with these weights, and update on it.
+
+        Raises:
+            RuntimeError: no runner has answered for `RUNNER_TIMEOUT_SECONDS`.
+            RayError: a learner was lost.
+        """
+        # `train` calls `training_step` without arguments, so its inputs and outputs are attributes.
+        self._weights_ref = ray.put({name: tensor.cpu() for name, tensor in weights.items()})
+        self._learning_rate = learning_rate
+        self._episodes: list[EpisodeInfo] = []
+
+        learner_results = self.train()[LEARNER_RESULTS][DEFAULT_MODULE_ID]
+
+        metrics = {name: float(learner_results[name]) for name in METRIC_NAMES}
+        return IterationResult(metrics, self._episodes)
+
+    def policy_state(self) -> tuple[Weights, OptimizerState]:
+        """Return the policy's weights and optimiser state, which are the same in all learners."""
+        replies = self.learner_group.foreach_learner(lambda learner: learner.policy_state())
+        weights, optimizer_state = replies.result_or_errors[0].get()
+        return weights, optimizer_state
+
+    def load_policy_state(self, weights: Weights, optimizer_state: OptimizerState) -> None:
+        """Load the weights and the optimiser state into all learners."""
+        replies = self.learner_group.foreach_learner(
+            lambda learner: learner.load_policy_state(weights, optimizer_state)
+        )
+        for reply in replies:
+            reply.get()  # raises the learner's error, if it had one
+
+    def cpu_seconds(self) -> float:
+        """Return the CPU time of all runners together."""
+        return math.fsum(self.env_runner_group.foreach_env_runner("cpu_seconds", local_env_runner=False))
+
+    def training_step(self) -> None:
+        batch = self._collect()
+
+        results = self.learner_group.update(
+            batch=MultiAgentBatch({DEFAULT_MODULE_ID: batch}, len(batch)),
+            timesteps={LEARNING_RATE: self._learning_rate, NUM_ENV_STEPS_SAMPLED_LIFETIME: 0},
+            num_epochs=self.config.num_epochs,
+            minibatch_size=self.config.minibatch_size,
+            shuffle_batch_per_epoch=True,
+        )
+        self.metrics.aggregate(results, key=LEARNER_RESULTS)
+
+    def _collect(self) -> SampleBatch:
+        """Collect one rollout per runner. If runners are lost, the others collect the missing rollouts."""
+        n_rollouts = self.config.num_env_runners
+        rollouts: list[SampleBatch] = []
+        last_reply_time = time.monotonic()
+
+        while len(rollouts) < n_rollouts:
+            replies = self.env_runner_group.foreach_env_runner(
+                "sample", kwargs={"weights": self._weights_ref}, local_env_runner=False
+            )
+
+            n_missing = n_rollouts - len(rollouts)
+            for columns, episodes in replies[:n_missing]:
+                rollouts.append(SampleBatch(columns))
+                self._episodes.extend(episodes)
+
+            if replies:
+                last_reply_time = time.monotonic()
+            else:
+                self._wait_for_runners(last_reply_time)
+
+        return concat_samples(rollouts).shuffle()
+
+    def _wait_for_runners(self, last_reply_time: float) -> None:
+        if time.monotonic() - last_reply_time > RUNNER_TIMEOUT_SECONDS:
+            raise RuntimeError(
+                f"Expected a runner on the cluster to answer, got none within {RUNNER_TIMEOUT_SECONDS:g} s."
+            )
+
+        time.sleep(PROBE_SECONDS)
+        self.restore_env_runners(self.env_runner_group)
+
+
+def build_algorithm(run_config: RunConfig, step: int, n_runners: int, n_learners: int) -> RolloutPPO:
+    """Start the runners and learners on the cluster. See `algorithm_config` for the arguments."""
+    logging.getLogger("ray.rllib").setLevel(logging.ERROR)
+
+    # Ray's C++ core warns that a runner's config must outlive it, which RLlib ensures.
+    with _silence_stderr():
+        algorithm: RolloutPPO = algorithm_config(run_config, step, n_runners, n_learners).build_algo()
+    return algorithm
+
+
+def algorithm_config(run_config: RunConfig, step: int, n_runners: int, n_learners: int) -> PPOConfig:
+    """Return RLlib's config for a run.
+
+    Args:
+        run_config: of the run.
+        step: the steps of PPO that the run has already done.
+        n_runners: the processes that share the environments.
+        n_learners: the processes that share the update. With 0, it runs in this process.
+    """
+    n_envs = run_config.train.n_envs
+    params = run_config.agent_params
+    n_shares = max(n_learners, 1)
+
+    config = (
+        PPOConfig(algo_class=RolloutPPO)
+        .environment(env_config={"run": run_config, "step": step})
+        .rl_module(rl_module_spec=RLModuleSpec(module_class=PolicyModule, model_config={"run": run_config}))
+        .env_runners(
+            env_runner_cls=RolloutRunner,
+            num_env_runners=n_runners,
+            num_envs_per_env_runner=n_envs // n_runners,
+            rollout_fragment_length=params.n_steps,
+            create_local_env_runner=False,
+        )
+        .learners(
+            num_learners=n_learners,
+            num_gpus_per_learner=1 if run_config.train.device.startswith("cuda") else 0,
+            learner_config_dict={"params": params},
+            add_default_connectors_to_learner_pipeline=False,
+        )
+        .training(
+            learner_class=PPOLearner,
+            train_batch_size_per_learner=params.n_steps * n_envs // n_shares,
+            minibatch_size=params.batch_size // n_shares,
+            num_epochs=params.n_epochs,
+            grad_clip=params.max_grad_norm,
+            grad_clip_by="global_norm",
+        )
+        .fault_tolerance(restart_failed_env_runners=True, env_runner_health_probe_timeout_s=PROBE_SECONDS)
+        .reporting(min_time_s_per_iteration=0)
+        .debugging(log_level="ERROR", seed=run_config.seed)
+    )
+    config._dont_auto_sync_env_runner_states = True  # the runners have no state
+    return config
+
+
+@contextmanager
+def _silence_stderr() -> Iterator[None]:
+    """Discard what is written to stderr in the block, even by native code."""
+    original_stderr = os.dup(_STDERR)
+    null_device = os.open(os.devnull, os.O_WRONLY)
+    os.dup2(null_device, _STDERR)
+    try:
+        yield
+    finally:
+        os.dup2(original_stderr, _STDERR)
+        os.close(original_stderr)
+        os.close(null_device)

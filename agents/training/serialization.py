@@ -1,0 +1,80 @@
+"""Conversion of a training state into JSON and named arrays, so that a checkpoint needs no pickle.
+
+A state is a tree of dictionaries, lists and tuples with numbers, strings, arrays and tensors as its leaves. What JSON
+cannot express is written as an object with a single key that starts with `$`.
+"""
+
+from collections.abc import Mapping
+from typing import Any, Protocol
+
+import numpy as np
+import torch
+
+from allocenv.core import Array
+
+_TENSOR = "$tensor"  # its value is the name of an array
+_ARRAY = "$array"  # likewise
+_TUPLE = "$tuple"  # its value is a list
+_ITEMS = "$items"  # its value is the [key, value] pairs of a dictionary whose keys JSON would not preserve
+
+
+class ArrayFile(Protocol):
+    """An open safetensors file."""
+
+    def get_tensor(self, name: str, /) -> Array:
+        """Read one array."""
+
+
+def encode(value: object, arrays: dict[str, Array], path: str = "") -> Any:
+    """Return a state as plain JSON values, and move its arrays out.
+
+    Args:
+        value: the state, or a part of it.
+        arrays: receives a copy of each array and tensor, under its path.
+        path: the place of `value` in the whole state, such as `/weights/net.0.bias`.
+
+    Raises:
+        TypeError: the state holds an object of another type.
+    """
+    if isinstance(value, torch.Tensor):
+        arrays[path] = np.array(value.detach().cpu().numpy(), order="C")
+        return {_TENSOR: path}
+
+    if isinstance(value, np.ndarray):
+        arrays[path] = np.array(value, order="C")
+        return {_ARRAY: path}
+
+    if isinstance(value, Mapping):
+        entries = {key: encode(entry, arrays, f"{path}/{key}") for key, entry in value.items()}
+        has_plain_keys = all(isinstance(key, str) and not key.startswith("$") for key in entries)
+        if has_plain_keys:
+            return entries
+        return {_ITEMS: [[key, entry] for key, entry in entries.items()]}
+
+    if isinstance(value, list | tuple):
+        items = [encode(item, arrays, f"{path}/{index}") for index, item in enumerate(value)]
+        return {_TUPLE: items} if isinstance(value, tuple) else items
+
+    if isinstance(value, np.generic):
+        return value.item()
+    if value is None or isinstance(value, bool | int | float | str):
+        return value
+    raise TypeError(f"Expected {path.strip('/')} to be numbers, text or arrays, got {type(value).__name__}.")
+
+
+def decode(value: object, arrays: ArrayFile) -> Any:
+    """Return the state that `encode` turned into these JSON values and arrays."""
+    if isinstance(value, list):
+        return [decode(item, arrays) for item in value]
+    if not isinstance(value, dict):
+        return value
+
+    if _TENSOR in value:
+        return torch.from_numpy(arrays.get_tensor(value[_TENSOR]))
+    if _ARRAY in value:
+        return arrays.get_tensor(value[_ARRAY])
+    if _TUPLE in value:
+        return tuple(decode(item, arrays) for item in value[_TUPLE])
+
+    pairs = value.get(_ITEMS, value.items())
+    return {key: decode(entry, arrays) for key, entry in pairs}
