@@ -1,4 +1,4 @@
-"""Export of a run as pretrained weights: a safetensors file and its model card. See `pretrained/catalog.py`."""
+"""Export of a run as pretrained weights: a safetensors file and its model card. See `model_cards.py`."""
 
 import json
 from collections.abc import Sequence
@@ -9,7 +9,7 @@ from safetensors.torch import save
 
 from allocenv.agents.base import Trainable, Weights
 from allocenv.agents.config import RunConfig
-from allocenv.agents.pretrained.catalog import ModelCard, Requirements
+from allocenv.agents.model_cards import ModelCard, Requirements
 from allocenv.agents.runs import MANIFEST_FILE
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training.run_dir import read_evaluations

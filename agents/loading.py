@@ -1,7 +1,6 @@
 """Loading any kind of agent: the implementation of `allocenv.load`."""
 
 import os
-from pathlib import Path
 from typing import Any
 
 from stable_baselines3.common.base_class import BaseAlgorithm
@@ -10,12 +9,10 @@ from torch import nn
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.callables import FunctionAgent, ModuleAgent, PredictorAgent
-from allocenv.agents.pretrained.catalog import model_cards, weights_file
-from allocenv.agents.runs import CHECKPOINTS_FOLDER, find_runs, is_run
 from allocenv.agents.sb3.model import SB3Model
+from allocenv.agents.sources import AgentFiles, find_agent_files, source_hint
 from allocenv.agents.trained import TrainedAgent
 from allocenv.utils.imports import import_object, is_import_path
-from allocenv.utils.spelling import did_you_mean
 
 
 def load(source: object) -> Agent:
@@ -29,41 +26,24 @@ def load(source: object) -> Agent:
 
 def _load_by_name(name: str) -> Agent:
     """Return the agent at a path, the pretrained agent of this name, or the object `module:name`."""
-    path = Path(name).expanduser()
-    if is_run(path):
-        return TrainedAgent.from_run(path)
-
-    parent = path.absolute().parent
-    if parent.name == CHECKPOINTS_FOLDER and is_run(parent.parent):
-        return TrainedAgent.from_run(parent.parent, which=path.name)
-
-    if path.is_file() and path.suffix == ".safetensors":
-        return TrainedAgent.from_weights(path)
-    if path.is_file() and path.suffix == ".zip":
-        return SB3Model.from_zip(path)
-
-    if name in model_cards():
-        return TrainedAgent.from_weights(weights_file(name))
+    files = find_agent_files(name)
+    if files is not None:
+        return _load_files(files)
     if is_import_path(name):
         return _wrap_object(import_object(name), name)
 
     raise ValueError(
         f"{name}: expected a run folder, a checkpoint in it, a .safetensors or SB3 .zip file, a pretrained agent or "
-        f"module:name{_hint(path)}."
+        f"module:name{source_hint(name)}."
     )
 
 
-def _hint(path: Path) -> str:
-    """Return what the user may have meant by a path that holds no agent, as the end of a sentence."""
-    runs = find_runs(path)
-    if runs:
-        return f"; name one of the runs in it, such as {runs[0]}"
-
-    if Path(f"{path}.zip").is_file():  # it can run code, so it is opened only if it is named in full
-        return f" (did you mean `{path}.zip`?)"
-    if path.exists():
-        return ""
-    return f"; there is no such file{did_you_mean(str(path), model_cards())}"
+def _load_files(files: AgentFiles) -> Agent:
+    if files.kind == "run":
+        return TrainedAgent.from_run(files.path, files.checkpoint)
+    if files.kind == "safetensors":
+        return TrainedAgent.from_weights(files.path)
+    return SB3Model.from_zip(files.path)
 
 
 def _wrap_object(source: Any, name: str) -> Agent:

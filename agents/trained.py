@@ -6,28 +6,25 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from safetensors import SafetensorError
-from safetensors.torch import load_file
 from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.acting import Agent, AgentState, Observations
 from allocenv.agents.base import Trainable, Weights, build_agent
 from allocenv.agents.config import RunConfig, format_assignments
 from allocenv.agents.config.renamed import upgrade_keys
-from allocenv.agents.pretrained.catalog import PRETRAINED_FOLDER, ModelCard, requirements_for
+from allocenv.agents.model_cards import PRETRAINED_FOLDER, ModelCard, requirements_for
 from allocenv.agents.runs import CONFIG_FILE
 from allocenv.agents.shapes import describe_problem_shapes, describe_shapes, feature_counts, shape_mismatch
 from allocenv.agents.training.checkpoint import read_checkpoint
 from allocenv.agents.training.random_state import preserve_rng_state
 from allocenv.agents.training.run_dir import find_checkpoint
-from allocenv.agents.weights import match_weights
+from allocenv.agents.weights import match_weights, read_exported
 from allocenv.core import Array, Instance, Problem, Sizes
 from allocenv.core.rollout import Policy
 from allocenv.evaluation.leakage import trained_on
 from allocenv.problems.registry import PROBLEMS, are_related, built_in
-from allocenv.utils.checksums import read_verified
 from allocenv.utils.errors import InputError
-from allocenv.utils.hashing import checksum, fingerprint
+from allocenv.utils.hashing import fingerprint
 from allocenv.wrappers.single import AllocEnv
 from allocenv.wrappers.spaces import two_step_space
 
@@ -77,19 +74,12 @@ class TrainedAgent(Agent):
         Raises:
             InputError: a file is missing or damaged.
         """
+        weights, card = read_exported(file)
+
         card_file = file.with_suffix(".json")
-        card = read_verified(card_file)
         tables = card.get("config")
         if not isinstance(tables, dict):
             raise InputError(str(card_file), "config", tables, "a card of `allocenv export weights`")
-
-        try:
-            weights = load_file(file)
-        except SafetensorError as error:
-            raise InputError(str(file), "content", str(error), "a complete safetensors file") from None
-
-        if "weights_checksum" in card and card["weights_checksum"] != checksum(file):
-            raise InputError(str(file), "checksum", checksum(file), f"that in {card_file.name}: the file is damaged")
 
         config = RunConfig.from_dict(upgrade_keys(tables), source=str(card_file))
         is_pretrained = file.parent.samefile(PRETRAINED_FOLDER)

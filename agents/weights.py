@@ -1,6 +1,35 @@
-"""Matching stored weights to a network. A safetensors file holds a tensor that several layers share only once."""
+"""Reading stored weights and matching them to a network. A file holds a tensor that layers share only once."""
+
+from pathlib import Path
+
+from safetensors import SafetensorError
+from safetensors.torch import load_file
 
 from allocenv.agents.base import Weights
+from allocenv.agents.model_cards import ModelCard
+from allocenv.utils.checksums import read_verified
+from allocenv.utils.errors import InputError
+from allocenv.utils.hashing import checksum
+
+
+def read_exported(file: Path) -> tuple[Weights, ModelCard]:
+    """Return the weights in a .safetensors file, and the card beside it.
+
+    Raises:
+        InputError: a file is missing or damaged.
+    """
+    card_file = file.with_suffix(".json")
+    card = read_verified(card_file)
+
+    try:
+        weights = load_file(file)
+    except SafetensorError as error:
+        raise InputError(str(file), "content", str(error), "a complete safetensors file") from None
+
+    actual_checksum = checksum(file)
+    if "weights_checksum" in card and card["weights_checksum"] != actual_checksum:
+        raise InputError(str(file), "checksum", actual_checksum, f"that in {card_file.name}: the file is damaged")
+    return weights, card
 
 
 def canonical_names(weights: Weights) -> dict[str, str]:

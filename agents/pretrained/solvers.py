@@ -5,7 +5,7 @@ from typing import Any
 
 from safetensors.numpy import load_file
 
-from allocenv.agents.pretrained.catalog import Requirements, model_cards, requirements_for, weights_file
+from allocenv.agents.model_cards import Requirements, model_cards, requirements_for, weights_file
 from allocenv.agents.two_stage import FrozenNetwork, GuidedSolver, TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.inference import TRUNK
 from allocenv.core import Instance, Problem

@@ -6,11 +6,12 @@ from stable_baselines3.common.logger import Logger
 
 from allocenv.agents.base import Trainable, Weights, build_agent
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig
-from allocenv.agents.loading import load
 from allocenv.agents.registry import agent_class
 from allocenv.agents.sb3.model import SB3Model
-from allocenv.agents.trained import TrainedAgent
-from allocenv.agents.weights import match_weights
+from allocenv.agents.sources import find_agent_files, source_hint
+from allocenv.agents.training.checkpoint import read_checkpoint
+from allocenv.agents.training.run_dir import find_checkpoint
+from allocenv.agents.weights import match_weights, read_exported
 from allocenv.core import Problem
 
 
@@ -51,9 +52,15 @@ def _reject_unused_settings(config: RunConfig) -> None:
 
 
 def _read_weights(source: str) -> Weights:
-    agent = load(source)
-    if isinstance(agent, TrainedAgent):
-        return agent.weights
-    if isinstance(agent, SB3Model):
-        return agent.network.state_dict()
-    raise ValueError(f"init: expected a run, a checkpoint, pretrained weights or an SB3 model, got {source!r}.")
+    """Return the weights that the config's `init` names."""
+    files = find_agent_files(source)
+    if files is None:
+        expected = "a run, a checkpoint, pretrained weights or an SB3 model"
+        raise ValueError(f"init: expected {expected}, got {source!r}{source_hint(source)}.")
+
+    if files.kind == "run":
+        return read_checkpoint(find_checkpoint(files.path, files.checkpoint), part="weights")
+    if files.kind == "safetensors":
+        weights, _ = read_exported(files.path)
+        return weights
+    return SB3Model.from_zip(files.path).network.state_dict()

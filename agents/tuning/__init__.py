@@ -1,1 +1,1 @@
-"""Hyperparameter search: what `allocenv tune` runs."""
+"""The parts of a hyperparameter search. `agents/tune.py` puts them together."""

@@ -13,7 +13,7 @@ from stable_baselines3.common.vec_env import VecNormalize
 import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.export import export_run
-from allocenv.agents.pretrained.catalog import model_cards
+from allocenv.agents.model_cards import model_cards
 
 SMALL = {
     "vm": {"n_pms": 4, "max_moves": 3},

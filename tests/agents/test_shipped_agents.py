@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from allocenv.agents.pretrained.catalog import model_cards
+from allocenv.agents.model_cards import model_cards
 from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core.replay import replay
 from allocenv.core.rollout import PolicySolver

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.agents.pretrained.catalog import model_cards
+from allocenv.agents.model_cards import model_cards
 from allocenv.core.result_files import read_results
 from allocenv.core.results import Results
 from allocenv.evaluation.summary import MethodSummary, summarize, values_by_instance

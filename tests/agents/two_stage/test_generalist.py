@@ -7,10 +7,11 @@ from safetensors.numpy import load_file
 from stable_baselines3.common.logger import Logger
 
 import allocenv
+from allocenv.agents import model_cards
 from allocenv.agents.base import build_agent
 from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.export import export_run
-from allocenv.agents.pretrained import catalog, solvers
+from allocenv.agents.pretrained import solvers
 from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training.loop import train
@@ -93,7 +94,7 @@ def test_a_run_resumes_exactly_and_serves_each_of_its_problems(config, tmp_path,
     with pytest.raises(ValueError, match=r"expects slots .* but the environment has slots"):
         TrainedAgent.from_run(whole.folder).build(make_problem("task", action="entity"))
     export_run(whole.folder, "best", "both", tmp_path)
-    monkeypatch.setattr(catalog, "PRETRAINED_FOLDER", tmp_path)
+    monkeypatch.setattr(model_cards, "PRETRAINED_FOLDER", tmp_path)
     task = make_problem("task", action="team")
     policies = (
         TrainedAgent.from_run(whole.folder).build(task).policy(),
@@ -122,7 +123,7 @@ def test_the_shipped_generalist_improves_each_problem(name, params):
 
 
 def test_an_adapter_has_less_than_a_tenth_of_the_weights_of_the_trunk():
-    weights = load_file(catalog.PRETRAINED_FOLDER / "generalist.safetensors")
+    weights = load_file(model_cards.PRETRAINED_FOLDER / "generalist.safetensors")
     trunk, *adapters = (
         sum(weight.size for name, weight in weights.items() if name.startswith(part))
         for part in ("trunk/", "vm/", "storage/", "task/", "budget/")

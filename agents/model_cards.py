@@ -1,4 +1,4 @@
-"""The pretrained agents in this folder.
+"""The pretrained agents in the folder `pretrained`.
 
 Each is a file `NAME.safetensors` with a model card `NAME.json`, which documents its training and its results.
 `allocenv export weights` writes both.
@@ -8,7 +8,7 @@ import json
 from pathlib import Path
 from typing import Any, TypeAlias, TypedDict
 
-PRETRAINED_FOLDER = Path(__file__).parent
+PRETRAINED_FOLDER = Path(__file__).parent / "pretrained"
 
 ModelCard: TypeAlias = dict[str, Any]
 
