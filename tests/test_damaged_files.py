@@ -23,7 +23,8 @@ from allocenv.core.result_files import read_results, write_results
 from allocenv.core.results import Results, Row
 from allocenv.evaluation.cache import ResultCache, run_resumable
 from allocenv.evaluation.pool import local_pool
-from allocenv.problems.storage.export import PlacementPolicy, harmonia_levels, load_policy, save_policy
+from allocenv.problems.storage.export.policy import PlacementPolicy, load_policy, save_policy
+from allocenv.problems.storage.solvers.binned_features import harmonia_bin_counts
 from allocenv.problems.task.plan.current import read_current_plan
 from allocenv.problems.vm.plan.check import read_plan
 from allocenv.problems.vm.plan.steps import write_plan
@@ -147,7 +148,7 @@ def allocator_state(name: str, folder: Path) -> Written:
 
 def storage_policy(folder: Path) -> Written:
     file = folder / "policy.json"
-    save_policy(PlacementPolicy(np.ones((1, len(harmonia_levels(2))), np.int32), np.ones(1, np.int32)), file)
+    save_policy(PlacementPolicy(np.ones((1, len(harmonia_bin_counts(2))), np.int32), np.ones(1, np.int32)), file)
     return [file], lambda: repr(load_policy(file))
 
 

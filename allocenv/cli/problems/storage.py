@@ -1,6 +1,6 @@
 """Command-line definitions of `allocenv evaluate|plan|export storage` and `allocenv data ...`.
 
-The implementations are in `solvers/`, `plan.py`, `export.py`, `fitting.py`, `generator.py` and `readers/`.
+The implementations are in `evaluation.py`, `plan/`, `export/`, `fitting.py`, `generator.py` and `readers/`.
 """
 
 from pathlib import Path
@@ -149,18 +149,20 @@ def evaluate_command(
     from allocenv.problems.storage.readers import TraceOptions
     from allocenv.problems.storage.system import System, parse_shares
 
-    chosen = choose_policies(policies, part)
+    methods = choose_policies(policies, part)
     system = System.from_names(
         devices, parse_shares(fast), accounting=moves, loop=loop, budget_mb_s=budget_mb_s, endurance=endurance
     )
-    read = TraceOptions(trace, format, limit, skip_bad, sort, columns).read()
+
+    trace_file = TraceOptions(trace, format, limit, skip_bad, sort, columns).read()
     source = {
-        "format": read.format,
-        "left_out": read.n_skipped,
-        "first_bad": read.first_error,
-        "others": read.n_non_requests,
+        "format": trace_file.format,
+        "left_out": trace_file.n_skipped,
+        "first_bad": trace_file.first_error,
+        "others": trace_file.n_non_requests,
     }
-    comparison = compare_policies(read.trace, system, chosen, part, size_curve, source)
+
+    comparison = compare_policies(trace_file.trace, system, methods, part, with_sizes=size_curve, source=source)
     run_comparison(comparison, seed, seeds, processes or 1, out)
 
 
@@ -221,11 +223,15 @@ def export_command(
     force: Annotated[bool, typer.Option("--force", help="Export the policy even if simpler rules are faster.")] = False,
 ) -> None:
     """Train a placement policy on a trace and export it as a C header if it beats simpler rules."""
-    from allocenv.problems.storage.export import run_export
+    from allocenv.problems.storage.export.exporter import ExportOptions, run_export
     from allocenv.problems.storage.readers import TraceOptions
 
     source = None if trace is None else TraceOptions(trace, format, columns=columns)
-    run_export(source, devices, fast, out, weights, name, seed, force)
+    run_export(
+        ExportOptions(
+            source=source, weights=weights, devices=devices, fast=fast, out=out, name=name, seed=seed, force=force
+        )
+    )
 
 
 def generate_command(

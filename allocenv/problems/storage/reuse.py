@@ -1,94 +1,131 @@
-"""TODO."""
+"""Online estimates of how often a page will be used again before it would be evicted from the fastest device.
+
+Accesses are sorted into classes by the page's number of earlier accesses, the time since the last one, and the type and
+size of the request. For each class, the uses that follow are counted. A page is assumed to be evicted at the age of the
+device's least recently used page (Che et al., "Hierarchical Web caching systems", IEEE JSAC 2002).
+"""
 
 import math
-from typing import TYPE_CHECKING, Annotated, NamedTuple
+from typing import Annotated, NamedTuple
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.devices import READ, WRITE
-from allocenv.problems.storage.state import NEVER
+from allocenv.problems.storage.state import NEVER, State
+from allocenv.problems.storage.system import Rules
+from allocenv.problems.storage.trace import Requests
 
-if TYPE_CHECKING:
-    pass
+N_COUNT_BINS = 8
+N_AGE_BINS = 6
+N_SIZE_BINS = 4
+N_CLASSES = 2 * N_COUNT_BINS * N_AGE_BINS * N_SIZE_BINS  # for reads and for writes
 
-
-COUNTS, AGES, SIZES = 8, 6, 4
-KINDS = 2 * COUNTS * AGES * SIZES
-PRIOR, PRIOR_USES = 20.0, 3.0  # each kind starts with so many accesses, and so many uses after each: try what is new
-REMEMBERED = 20_000.0  # accesses of a kind; beyond them older ones count less
+# Each class starts with an optimistic prior, so that new kinds of access get tried.
+PRIOR_ACCESSES = 20.0
+PRIOR_USES_PER_ACCESS = 3.0
+MAX_ACCESSES = 20_000.0  # a class with more has its counts halved, so that older accesses count less
+EMPTY_DEVICE_AGE = 1e9  # requests; nothing is evicted from an empty device
 
 
 class ReuseCounts(NamedTuple):
-    """Counts of the uses that follow an access, for B systems."""
+    """Counts of the uses that follow an access, for B systems with M pages and C classes of accesses."""
 
-    latest: Annotated[LongArray, "B"]  # the last request recorded
-    kind: Annotated[IntArray, "B M"]  # kind of the last access to the page
-    leaving: Annotated[IntArray, "B M"]  # the last request for which the page was to leave the fastest device
-    total: Annotated[Array, "B KINDS"]  # accesses
-    soon: Annotated[Array, "B KINDS"]  # of these, those followed by another one before the page would have left
-    uses: Annotated[Array, "B KINDS"]  # all uses that followed before the page would have left
-    late: Annotated[Array, "B KINDS"]  # uses that followed later, within twice the time
-
-
-def allocate_reuse_counts(n: int, pages: int) -> ReuseCounts:
-    """Allocate the counts of `n` systems."""
-    reuse = allocate_arrays(ReuseCounts, B=n, M=pages, KINDS=KINDS)
-    reuse.leaving[:] = -1
-    return reuse
+    last_recorded: Annotated[LongArray, "B"]  # the last request that was counted
+    access_class: Annotated[IntArray, "B M"]  # of the last access to the page
+    evicted_for: Annotated[IntArray, "B M"]  # the last request for which the page was chosen to make room
+    accesses: Annotated[Array, "B C"]
+    reused: Annotated[Array, "B C"]  # the accesses that were followed by another before the eviction age
+    uses: Annotated[Array, "B C"]  # all uses that followed before the eviction age
+    late_uses: Annotated[Array, "B C"]  # the uses that followed later, but within twice that age
 
 
-def reset_reuse_counts(r: ReuseCounts, b: int) -> None:
-    """Reset row b to the prior."""
-    r.latest[b] = r.leaving[b] = NEVER
-    r.total[b], r.uses[b] = PRIOR, PRIOR * PRIOR_USES
-    r.soon[b] = r.late[b] = 0
+def allocate_reuse_counts(n_rows: int, n_pages: int) -> ReuseCounts:
+    """Return the counts of `n_rows` systems. Each row needs `reset_reuse_counts` before its first use."""
+    counts = allocate_arrays(ReuseCounts, B=n_rows, M=n_pages, C=N_CLASSES)
+    counts.evicted_for[:] = NEVER
+    return counts
 
 
-@inlined
-def leaving_age(rules, s, b):
-    """Return the number of requests after which a page without access leaves the fastest device."""
-    last = s.alloc.last_held[b, 0]
-    if last == NO_ITEM:
-        return 1e9
-    return (s.next_request[b] - s.last_access[b, last]) * rules.capacity[0] / s.alloc.used[b, 0, 0]
+def reset_reuse_counts(counts: ReuseCounts, row: int) -> None:
+    """Reset a row to the prior."""
+    counts.last_recorded[row] = NEVER
+    counts.evicted_for[row] = NEVER
+    counts.accesses[row] = PRIOR_ACCESSES
+    counts.reused[row] = 0
+    counts.uses[row] = PRIOR_ACCESSES * PRIOR_USES_PER_ACCESS
+    counts.late_uses[row] = 0
 
 
 @inlined
-def _kind(accesses, gap, age, op, n):
-    """Return the kind of an access to a page with earlier `accesses`, the last one `gap` requests ago."""
-    count = min(int(math.log2(1.0 + accesses)), COUNTS - 1)
-    old = 0 if accesses == 0 else 1 + (16 * gap > age) + (4 * gap > age) + (gap > age) + (gap > 4 * age)
-    size = (n > 2) + (n > 8) + (n > 15)
-    return ((op * COUNTS + count) * AGES + old) * SIZES + size
+def eviction_age(rules: Rules, state: State, row: int) -> float:
+    """Return after how many requests without an access a page is evicted from the fastest device, once that is full."""
+    lru_page = state.alloc.last_held[row, 0]
+    if lru_page == NO_ITEM:
+        return EMPTY_DEVICE_AGE
+
+    lru_age = state.next_request[row] - state.last_access[row, lru_page]
+    age_when_full: float = lru_age * rules.capacity[0] / state.alloc.used[row, 0, 0]
+    return age_when_full
 
 
 @kernel
-def record_accesses(x, rules, s, r, b):
-    """Count the accesses of the next request as uses that followed earlier ones; once for each request."""
-    t, age = s.next_request[b], leaving_age(rules, s, b)
-    if r.latest[b] == t:
+def record_accesses(requests: Requests, rules: Rules, state: State, counts: ReuseCounts, row: int) -> None:
+    """Count the accesses of the next request as uses that followed earlier ones. A second call does nothing."""
+    request = state.next_request[row]
+    if counts.last_recorded[row] == request:
         return
-    r.latest[b] = t
-    first, n, op = x.first_page[t], x.n_pages[t], WRITE if x.is_write[t] else READ
-    accesses, last_access, kind = s.accesses, s.last_access, r.kind
-    total, soon, uses, late = r.total, r.soon, r.uses, r.late
-    new = 0
-    for page in range(first, first + n):
-        before, last = accesses[b, page], last_access[b, page]
-        gap = t - last
-        if page == first or before != accesses[b, page - 1] or last != last_access[b, page - 1]:
-            new = _kind(before, gap, age, op, n)
-        if last != NEVER and gap <= 2 * age:
-            old, further = kind[b, page], 1.0 + uses[b, new] / total[b, new]
-            if gap <= age:
-                soon[b, old] += 1.0
-                uses[b, old] += further
+    counts.last_recorded[row] = request
+
+    first_page = requests.first_page[request]
+    n_pages = requests.n_pages[request]
+    op = WRITE if requests.is_write[request] else READ
+    max_age = eviction_age(rules, state, row)
+
+    page_accesses = state.accesses
+    last_access = state.last_access
+    access_class = counts.access_class
+    accesses = counts.accesses
+    reused = counts.reused
+    uses = counts.uses
+    late_uses = counts.late_uses
+
+    new_class = 0
+    for page in range(first_page, first_page + n_pages):
+        n_earlier = page_accesses[row, page]
+        previous = last_access[row, page]
+        age = request - previous
+
+        # Most pages have the history of their neighbour, and so its class.
+        if page == first_page or n_earlier != page_accesses[row, page - 1] or previous != last_access[row, page - 1]:
+            new_class = _classify(n_earlier, age, max_age, op, n_pages)
+
+        # The previous access is credited with this use, and with those that are expected to follow it.
+        if previous != NEVER and age <= 2 * max_age:
+            old_class = access_class[row, page]
+            credit = 1.0 + uses[row, new_class] / accesses[row, new_class]
+            if age <= max_age:
+                reused[row, old_class] += 1.0
+                uses[row, old_class] += credit
             else:
-                late[b, old] += further
-        kind[b, page] = new
-        total[b, new] += 1.0
-        if total[b, new] > REMEMBERED:
-            for array in (total, soon, uses, late):
-                array[b, new] *= 0.5
+                late_uses[row, old_class] += credit
+
+        access_class[row, page] = new_class
+        accesses[row, new_class] += 1.0
+        if accesses[row, new_class] > MAX_ACCESSES:
+            for counter in (accesses, reused, uses, late_uses):
+                counter[row, new_class] *= 0.5
+
+
+@inlined
+def _classify(n_earlier: int, age: int, max_age: float, op: int, n_pages: int) -> int:
+    """Return the class of an access to a page with `n_earlier` accesses, the last of them `age` requests ago."""
+    count_bin = min(int(math.log2(1.0 + n_earlier)), N_COUNT_BINS - 1)
+    size_bin = (n_pages > 2) + (n_pages > 8) + (n_pages > 15)
+
+    age_bin = 0
+    if n_earlier > 0:
+        age_bin = 1 + (16 * age > max_age) + (4 * age > max_age) + (age > max_age) + (age > 4 * max_age)
+
+    return ((op * N_COUNT_BINS + count_bin) * N_AGE_BINS + age_bin) * N_SIZE_BINS + size_bin

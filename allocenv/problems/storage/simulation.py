@@ -1,16 +1,10 @@
-"""Simulation of a trace under a policy, and the simple policies: selective LRU, CDE and HPS.
+"""Simulation of a whole trace under a policy, and its metrics.
 
-A policy here is a `Replayer`: it serves the next n requests in compiled code, because a Python call per
-request would be a thousand times slower than the simulation.
-
-Selective LRU is what caches offer: n-hit resembles Open CAS's `nhit`, the sequential cut-off that of bcache, and
-random admission is the simplest of all (discussed by Einziger et al., TinyLFU). A request is either admitted to the
-fastest device as a whole or served where its pages are. Tuning simulates each setting: first the best of random
-admission, n-hit, sequential cut-offs and none of them, then the best combination with it.
+A policy here is a `Replayer`: it serves the next n requests in compiled code, because a Python call per request would
+be a thousand times slower than the simulation.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from time import process_time
 from typing import NamedTuple, Protocol
 
@@ -18,129 +12,161 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.jit.random import make_rng
-from allocenv.problems.storage.state import State, empty_state, reset_state, reset_totals
-from allocenv.problems.storage.system import Rules, System
+from allocenv.problems.storage.state import empty_state, reset_state, reset_totals
+from allocenv.problems.storage.system import DAY_US, System
 from allocenv.problems.storage.trace import Trace
 
-CHUNK = 50_000  # requests between two progress updates
+CHUNK_REQUESTS = 50_000  # between two progress updates
+MIN_RELIABLE_REQUESTS = 1000  # a shorter trace is no basis for choosing a policy
+MIN_ELAPSED_US = 1e-9  # avoids division by zero
 
 
 class Replayer(Protocol):
-    """Policy with its learned state, bound to one simulation at a time.
+    """A policy with its learned state, bound to one simulation at a time.
 
     A policy that moves single pages sets the attribute `tiers_only = True`: a cache admits or bypasses whole requests.
     """
 
-    def __call__(self, run: "Simulation", n: int) -> None:
-        """Serve the next n requests and write the latency of each into `run.latency`."""
+    def __call__(self, simulation: "Simulation", n_requests: int, /) -> None:
+        """Serve the next requests, and write their latencies into `simulation.next_latencies(n_requests)`."""
 
 
 class Summary(NamedTuple):
-    """Metrics of the requests served since the last `measure_from_here`. Times are in microseconds."""
+    """The metrics of the requests served since the last `measure_from_here`."""
 
     requests: int
-    mean: float
+    mean: float  # latency, in microseconds
     normalised: float  # mean / the mean on a fastest device of unlimited capacity
-    p50: float
+    p50: float  # latency, in microseconds
     p99: float
-    load: tuple[float, ...]  # busy share of each device
-    on_fastest: float  # share of the requests' pages that were on the fastest device
+    load: tuple[float, ...]  # the share of the time for which each device was busy
+    on_fastest: float  # the share of the requests' pages that were on the fastest device
     promoted: int  # pages
     demoted: int
-    written_gb: tuple[float, ...]  # 10**9 bytes to each device
-    dwpd: tuple[float, ...]  # drive writes per day at the measured rate
-    seconds: float  # simulated
-    cpu: float  # CPU time of simulation and decisions, seconds
+    written_gb: tuple[float, ...]  # to each device, in 10**9 bytes
+    dwpd: tuple[float, ...]  # drive writes per day of each device, at the measured rate
+    seconds: float  # simulated time
+    cpu: float  # CPU seconds for the simulation and the decisions
 
 
-@dataclass
 class Simulation:
-    """Simulation of one trace. `seed` seeds all its random numbers."""
+    """One system that serves one trace, starting with all pages on the slowest device.
 
-    trace: Trace
-    system: System
-    seed: int = 0
-    rules: Rules = field(init=False)
-    state: State = field(init=False)
-    random: Array = field(init=False)  # [1] uint64 random generator for kernels
-    latency: Array = field(init=False)  # [T] of each request served, microseconds
+    Args:
+        trace: the requests.
+        system: the devices and the rules of the simulation.
+        seed: of the devices' service times and of `rng`.
 
-    def __post_init__(self) -> None:
-        self.rules = self.system.rules(self.trace)
-        self.state = empty_state(1, self.trace.n_pages, len(self.system.devices))
+    Attributes:
+        state: has a single row.
+        rng: for the random decisions of policies.
+        latency: of each request served so far, in microseconds, [T].
+    """
+
+    def __init__(self, trace: Trace, system: System, seed: int = 0) -> None:
+        self.trace = trace
+        self.system = system
+        self.rules = system.rules(trace)
+        self.rng = make_rng(seed)
+        self.latency: Array = np.zeros(len(trace))
+
+        self.state = empty_state(1, trace.n_pages, len(system.devices))
         reset_state(self.rules, self.state, 0, 0)
-        self.state.noise[0] = make_rng(self.seed)
-        self.random = make_rng(self.seed)
-        self.latency = np.zeros(len(self.trace))
+        self.state.noise[0] = make_rng(seed)
         self.measure_from_here()
 
     @property
-    def at(self) -> int:
-        """Return the number of the next request."""
+    def next_request(self) -> int:
+        """The index of the next request."""
         return int(self.state.next_request[0])
 
-    def next_latencies(self, n: int) -> Array:
-        """Return the view [n] that receives the latencies of the next n requests."""
-        return self.latency[self.at : self.at + n]
+    def next_latencies(self, n_requests: int) -> Array:
+        """Return the part of `latency` that belongs to the next requests, as a view."""
+        return self.latency[self.next_request : self.next_request + n_requests]
 
     def measure_from_here(self) -> None:
-        """Restart the metrics at the next request; pages, clocks and the policy's learned state stay."""
+        """Restart the metrics at the next request. Pages, clocks and the policy's learned state stay as they are."""
         reset_totals(self.state, 0)
-        self._from, self._began = self.at, float(self.state.finish_time[0])
-        self._written: LongArray = self.state.written[0].copy()
-        self._cpu = 0.0
+        self._first_measured = self.next_request
+        self._start_us = float(self.state.finish_time[0])
+        self._written_before: LongArray = self.state.written[0].copy()
+        self._cpu_seconds = 0.0
 
-    def run(self, policy: Replayer, n: int | None = None, progress: Callable[[int], None] | None = None) -> None:
-        """Serve the next n requests, or all that are left. Raises ValueError for a tiers-only policy on a cache."""
+    def run(
+        self, policy: Replayer, n_requests: int | None = None, progress: Callable[[int], None] | None = None
+    ) -> None:
+        """Serve the next requests.
+
+        Args:
+            policy: makes the decisions.
+            n_requests: by default all that are left.
+            progress: called after each chunk of requests, with its size.
+
+        Raises:
+            ValueError: the policy needs tiers, but the system is a cache.
+        """
         if self.system.kind == "cache" and getattr(policy, "tiers_only", False):
             raise ValueError(f"Expected a system of tiers for {type(policy).__name__}, got a cache.")
-        end = len(self.trace) if n is None else min(self.at + n, len(self.trace))
-        while self.at < end:
-            count, began = min(CHUNK, end - self.at), process_time()
-            policy(self, count)
-            self._cpu += process_time() - began
+
+        end = len(self.trace)
+        if n_requests is not None:
+            end = min(self.next_request + n_requests, end)
+
+        while self.next_request < end:
+            chunk_size = min(CHUNK_REQUESTS, end - self.next_request)
+            start_time = process_time()
+            policy(self, chunk_size)
+            self._cpu_seconds += process_time() - start_time
+
             if progress is not None:
-                progress(count)
+                progress(chunk_size)
+
+    def validate_not_started(self) -> None:
+        """Raise ValueError if a request has been served. For policies that must see the whole trace."""
+        if self.next_request > 0:
+            raise ValueError(f"Expected a simulation at its first request, got one at {self.next_request}.")
 
     def summary(self) -> Summary:
         """Return the metrics since `measure_from_here`. Raises ValueError if no request was served."""
-        s, n = self.state, int(self.state.served[0])
-        if n == 0:
+        state = self.state
+        n_served = int(state.served[0])
+        if n_served == 0:
             raise ValueError("Expected at least one request served, got 0.")
-        latency = self.latency[self._from : self.at]
-        p50, p99 = np.percentile(latency, [50, 99])
-        elapsed = max(float(s.finish_time[0]) - self._began, 1e-9)
-        written = (s.written[0] - self._written) * self.trace.page_bytes / 1e9
-        per_day = written / np.array([d.gigabytes for d in self.system.devices]) / (elapsed / 86_400e6)
+
+        total_latency = float(state.latency[0])
+        p50, p99 = np.percentile(self.latency[self._first_measured : self.next_request], [50, 99])
+        elapsed_us = max(float(state.finish_time[0]) - self._start_us, MIN_ELAPSED_US)
+
+        written_gb = (state.written[0] - self._written_before) * self.trace.page_bytes / 1e9
+        capacity_gb = np.array([device.gigabytes for device in self.system.devices])
+        drive_writes_per_day = written_gb / capacity_gb / (elapsed_us / DAY_US)
+
         return Summary(
-            requests=n,
-            mean=float(s.latency[0]) / n,
-            normalised=float(s.latency[0]) / float(s.fast_only_latency[0]),
+            requests=n_served,
+            mean=total_latency / n_served,
+            normalised=total_latency / float(state.fast_only_latency[0]),
             p50=float(p50),
             p99=float(p99),
-            load=tuple((s.busy[0] / elapsed).tolist()),
-            on_fastest=float(s.fast_pages[0]) / float(s.pages_served[0]),
-            promoted=int(s.promoted[0]),
-            demoted=int(s.demoted[0]),
-            written_gb=tuple(written.tolist()),
-            dwpd=tuple(per_day.tolist()),
-            seconds=elapsed / 1e6,
-            cpu=self._cpu,
+            load=tuple((state.busy[0] / elapsed_us).tolist()),
+            on_fastest=float(state.fast_pages[0]) / float(state.pages_served[0]),
+            promoted=int(state.promoted[0]),
+            demoted=int(state.demoted[0]),
+            written_gb=tuple(written_gb.tolist()),
+            dwpd=tuple(drive_writes_per_day.tolist()),
+            seconds=elapsed_us / 1e6,
+            cpu=self._cpu_seconds,
         )
 
 
 def measure(trace: Trace, system: System, policy: Replayer, begin: int, seed: int = 0) -> Summary:
-    """Return the metrics of the requests from `begin` on, after the policy has served those before."""
-    run = Simulation(trace, system, seed)
-    run.run(policy, begin)
-    run.measure_from_here()
-    run.run(policy)
-    return run.summary()
+    """Return the metrics of the requests from `begin` on, after the policy has served the earlier ones."""
+    simulation = Simulation(trace, system, seed)
+    simulation.run(policy, begin)
+    simulation.measure_from_here()
+    simulation.run(policy)
+    return simulation.summary()
 
 
 def measure_second_half(trace: Trace, system: System, policy: Replayer, seed: int = 0) -> Summary:
-    """Return the metrics of the second half of the trace; the policy may learn on the first."""
+    """Return the metrics of the second half of the trace. The policy may learn on the first."""
     return measure(trace, system, policy, len(trace) // 2, seed)
-
-
-MIN_RELIABLE_REQUESTS = 1000  # requests; less is no basis for a choice

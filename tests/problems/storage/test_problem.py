@@ -9,7 +9,7 @@ from allocenv.core.replay import replay
 from allocenv.heuristics import random_legal
 from allocenv.problems.storage.instance_sets import FixedWindows, Window, second_half_windows
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.solvers.registry import RULES, play
+from allocenv.problems.storage.solvers.episode_rules import RULES, play
 from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 
 SEQUENCE = [0, 1, 2, 0, 1, 0]  # pages, one a request

@@ -1,74 +1,89 @@
-"""TODO."""
+"""The fitness function by which the agent `evolution` trains the weights of the policy `admission`."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
 from allocenv.core import Array
 from allocenv.problems.storage.admission import FEATURES
 from allocenv.problems.storage.devices import idle_latency_us
+from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulation import measure
 from allocenv.problems.storage.solvers.learned_admission import AdmissionPolicy, LearnedAdmission
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import Trace
 
-if TYPE_CHECKING:
-    from allocenv.problems.storage.problem import Storage
+MAX_WINDOWS = 10_000
 
 
 @dataclass(frozen=True)
 class AdmissionFitness:
-    """Training task of the agent `evolution`: windows of the problem's traces, on systems of several kinds."""
+    """The time that a policy saves on windows of the problem's traces, on randomly chosen systems.
 
-    problem: "Storage"
-    missions: int = 8  # windows per generation
+    Args:
+        problem: must be in mode `admission`.
+        missions: the number of windows in each generation.
+        devices: the combinations of devices to choose from.
+        shares: the capacities of the fastest device to choose from, as shares of the window's pages.
+        decay: the penalty on the squared distance from the initial weights, which are good on any trace.
+    """
+
+    problem: Storage
+    missions: int = 8
     devices: tuple[str, ...] = ("H&M", "H&L_SSD")
-    shares: tuple[float, ...] = (0.02, 0.05, 0.1)  # of the window's pages
-    decay: float = 0.02  # penalty on the squared distance from the initial weights, a rule that is good on any trace
+    shares: tuple[float, ...] = (0.02, 0.05, 0.1)
+    decay: float = 0.02
 
     def __post_init__(self) -> None:
         if self.problem.mode != "admission":
             raise ValueError(f"expected mode `admission`, got {self.problem.mode!r}")
-        if not 1 <= self.missions <= 10_000:
-            raise ValueError(f"expected missions from 1 to 10000, got {self.missions}")
+        if not 1 <= self.missions <= MAX_WINDOWS:
+            raise ValueError(f"expected missions from 1 to {MAX_WINDOWS}, got {self.missions}")
+
         for devices in self.devices:
             for share in self.shares:
-                System.from_names(devices, (share,))
+                System.from_names(devices, (share,))  # raises now, instead of during training
 
     def start(self) -> Array:
-        """Return the initial weights [F]: admit what is expected to gain half as much again as it costs."""
+        """Return the initial weights [F]. They admit a request whose expected gain is 1.5 times its cost."""
         weights = np.zeros(len(FEATURES))
-        weights[0], weights[-1] = 1.0, -0.2
+        weights[0] = 1.0  # (gain - cost) / (gain + cost)
+        weights[-1] = -0.2  # the constant
         return weights
 
-    def returns(self, numbers: Array, rng: np.random.Generator) -> Array:
-        """Return the time saved by the weight vectors, as a share of that without moves: [P, missions]."""
-        found = np.zeros((len(numbers), self.missions))
+    def returns(self, population: Array, rng: np.random.Generator) -> Array:
+        """Return the share of the latency that each weight vector [P, F] saves, minus its penalty, [P, missions]."""
+        savings = np.zeros((len(population), self.missions))
         for i in range(self.missions):
-            window, devices, share = (
-                self.problem.sample_instance(rng),
-                rng.choice(self.devices),
-                rng.choice(self.shares),
-            )
-            system = replace(self.problem.system, devices=System.from_names(devices).devices, shares=(float(share),))
+            window = self.problem.sample_instance(rng)
+            system = self._sample_system(rng)
+
+            # `head` drops the pages outside the window, so that capacities are shares of the window's pages.
             trace = window.trace.part(window.begin - window.warm, window.end).head(window.warm + len(window))
-            found[:, i] = [saved(weights, trace, window.warm, system) for weights in numbers]
-        penalty: Array = self.decay * ((numbers - self.start()) ** 2).sum(axis=1, keepdims=True)
-        return found - penalty
+            savings[:, i] = [_saved_share(weights, trace, window.warm, system) for weights in population]
 
-    def unflatten(self, numbers: Array) -> dict[str, Array]:
-        return {"weights": numbers}
+        penalty: Array = self.decay * ((population - self.start()) ** 2).sum(axis=1, keepdims=True)
+        return savings - penalty
 
-    def flatten(self, parts: Mapping[str, Any]) -> Array:
-        return np.asarray(parts["weights"], np.float64)
+    def unflatten(self, weights: Array) -> dict[str, Array]:
+        return {"weights": weights}
 
-    def policy(self, numbers: Array) -> "AdmissionPolicy":
-        return AdmissionPolicy(numbers)
+    def flatten(self, named_weights: Mapping[str, Array]) -> Array:
+        return np.asarray(named_weights["weights"], np.float64)
+
+    def policy(self, weights: Array) -> AdmissionPolicy:
+        return AdmissionPolicy(weights)
+
+    def _sample_system(self, rng: np.random.Generator) -> System:
+        devices = System.from_names(rng.choice(self.devices)).devices
+        share = float(rng.choice(self.shares))
+        return replace(self.problem.system, devices=devices, shares=(share,))
 
 
-def saved(weights: Array, trace: Trace, begin: int, system: System) -> float:
-    """Return the time saved from request `begin` on, as a share of that without moves."""
-    in_place = idle_latency_us(trace.part(begin, len(trace)).requests, system.rules(trace).timing, -1)
-    return 1.0 - measure(trace, system, LearnedAdmission(weights), begin).mean / float(in_place.mean())
+def _saved_share(weights: Array, trace: Trace, begin: int, system: System) -> float:
+    """Return the latency saved from request `begin` on, as a share of the latency on the slowest device."""
+    measured_requests = trace.part(begin, len(trace)).requests
+    slowest = len(system.devices) - 1
+    baseline_us = float(idle_latency_us(measured_requests, system.rules(trace).timing, slowest).mean())
+    return 1.0 - measure(trace, system, LearnedAdmission(weights), begin).mean / baseline_us

@@ -5,7 +5,7 @@ Each page has an access count that decays exponentially. The rule learns nothing
 Source: Einziger et al., "TinyLFU: A Highly Efficient Cache Admission Policy", ACM Transactions on Storage, 2017.
 """
 
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import NamedTuple
 
 import numpy as np
 
@@ -13,18 +13,16 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.batch import Batch
 from allocenv.core.resource_state import NO_ITEM, touch_last
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.admission import LONGEST, can_admit
+from allocenv.problems.storage.admission import MAX_RUN_PAGES, can_admit
 from allocenv.problems.storage.instance_sets import Window
 from allocenv.problems.storage.model import STAY, serve_on_tiers
+from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.state import NEVER, State
 from allocenv.problems.storage.system import Rules
 from allocenv.problems.storage.trace import Requests, Trace
 
-if TYPE_CHECKING:
-    from allocenv.problems.storage.problem import Storage
-
-NEIGHBOUR_AGE = 0.25  # a neighbour leaves with the victim if it has at least this share of the victim's age
+NEIGHBOUR_AGE = 0.25  # a neighbour is evicted with the victim if it has at least this share of the victim's age
 
 
 class Settings(NamedTuple):
@@ -54,7 +52,7 @@ class Counts(NamedTuple):
 
 
 class FrequencyReplayer:
-    """The rule on a whole trace, as a `Replayer`. Old neighbours leave with each victim, by one I/O."""
+    """The rule on a whole trace, as a `Replayer`. Old neighbours are evicted with each victim, by one I/O."""
 
     tiers_only = True
 
@@ -63,25 +61,26 @@ class FrequencyReplayer:
         self._counts = Counts.zeros(trace.n_pages)
         self._evicted_for = np.full(trace.n_pages, NEVER, np.int64)
 
-    def __call__(self, run: Simulation, n: int) -> None:
-        latencies = run.next_latencies(n)
-        _replay(run.trace.requests, run.rules, run.state, self.settings, self._counts, self._evicted_for, latencies)
+    def __call__(self, simulation: Simulation, n_requests: int) -> None:
+        requests = simulation.trace.requests
+        latencies = simulation.next_latencies(n_requests)
+        _replay(requests, simulation.rules, simulation.state, self.settings, self._counts, self._evicted_for, latencies)
 
 
 class FrequencyPolicy:
-    """The rule in mode `admission`, for a batch of one window. The environment chooses the pages that leave."""
+    """The rule in mode `admission`, for a batch of one window. The environment chooses the victims."""
 
     def __init__(self, window: Window, settings: Settings = WINDOW_SETTINGS) -> None:
         self.settings = settings
         self._counts = Counts.zeros(window.trace.n_pages, window.begin - window.warm)
 
-    def __call__(self, batch: Batch) -> IntArray:
+    def __call__(self, batch: Batch[Storage]) -> IntArray:
         """Return the action: [1, 2]."""
-        problem = cast("Storage", batch.problem)
-        stage = problem.prepared_traces[batch.state.progress.trace_index[0]]
+        problem = batch.problem
+        trace = problem.prepared_traces[batch.state.progress.trace_index[0]]
         is_running = problem.steps_left(batch.state, 0) > 0
 
-        admitted = is_running and _admits(stage.requests, stage.rules, batch.state.model, self.settings, self._counts)
+        admitted = is_running and _admits(trace.requests, trace.rules, batch.state.model, self.settings, self._counts)
         return np.array([(0, 0) if admitted else problem.noop_action], np.int32)
 
 
@@ -95,7 +94,8 @@ def _count_requests(requests: Requests, counts: Counts, end: int, half_life: flo
     """Bring the counts up to date with the requests before `end`; `half_life` is in page accesses."""
     for request in range(counts.next_request[0], end):
         counts.clock[0] += requests.n_pages[request] / half_life
-        for page in range(requests.first_page[request], requests.first_page[request] + requests.n_pages[request]):
+        first_page = requests.first_page[request]
+        for page in range(first_page, first_page + requests.n_pages[request]):
             counts.value[page] = _count_of(counts, page) + 1.0
             counts.updated[page] = counts.clock[0]
     counts.next_request[0] = end
@@ -111,7 +111,8 @@ def _admits(requests: Requests, rules: Rules, state: State, settings: Settings, 
 
     n_missing = 0
     total = 0.0
-    for page in range(requests.first_page[request], requests.first_page[request] + requests.n_pages[request]):
+    first_page = requests.first_page[request]
+    for page in range(first_page, first_page + requests.n_pages[request]):
         if state.alloc.bin_of[0, page] != 0:
             n_missing += 1
             total += _count_of(counts, page)
@@ -123,32 +124,33 @@ def _admits(requests: Requests, rules: Rules, state: State, settings: Settings, 
 
 
 @inlined
-def _may_leave(requests: Requests, state: State, evicted_for: LongArray, page: int, min_age: float) -> bool:
+def _may_evict(requests: Requests, state: State, evicted_for: LongArray, page: int, min_age: float) -> bool:
     """Return whether a page is on the fastest device, old enough, not chosen yet, and not in the next request."""
     request = state.next_request[0]
+    first_page = requests.first_page[request]
     return bool(
         state.alloc.bin_of[0, page] == 0
         and request - state.last_access[0, page] >= min_age
         and evicted_for[page] != request
-        and not requests.first_page[request] <= page < requests.first_page[request] + requests.n_pages[request]
+        and not first_page <= page < first_page + requests.n_pages[request]
     )
 
 
 @kernel
 def _run_around(requests: Requests, state: State, evicted_for: LongArray, victim: int) -> tuple[int, int]:
-    """Return the range of adjacent pages that leave with the victim."""
+    """Return the range of adjacent pages that are evicted with the victim."""
     address = requests.address
     min_age = NEIGHBOUR_AGE * (state.next_request[0] - state.last_access[0, victim])
     begin = victim
     end = victim + 1
 
-    while end - begin < LONGEST and end < address.size and address[end] == address[end - 1] + 1:
-        if not _may_leave(requests, state, evicted_for, end, min_age):
+    while end - begin < MAX_RUN_PAGES and end < address.size and address[end] == address[end - 1] + 1:
+        if not _may_evict(requests, state, evicted_for, end, min_age):
             break
         end += 1
 
-    while end - begin < LONGEST and begin > 0 and address[begin - 1] == address[begin] - 1:
-        if not _may_leave(requests, state, evicted_for, begin - 1, min_age):
+    while end - begin < MAX_RUN_PAGES and begin > 0 and address[begin - 1] == address[begin] - 1:
+        if not _may_evict(requests, state, evicted_for, begin - 1, min_age):
             break
         begin -= 1
 
@@ -163,24 +165,25 @@ def _choose_victims(requests: Requests, rules: Rules, state: State, evicted_for:
         evicted_for: [M]  the last request for which each page was chosen.
     """
     request = state.next_request[0]
-    free = rules.capacity[0] - state.alloc.used[0, 0, 0]
-    for page in range(requests.first_page[request], requests.first_page[request] + requests.n_pages[request]):
-        free -= state.alloc.bin_of[0, page] != 0
+    n_free = rules.capacity[0] - state.alloc.used[0, 0, 0]
+    first_page = requests.first_page[request]
+    for page in range(first_page, first_page + requests.n_pages[request]):
+        n_free -= state.alloc.bin_of[0, page] != 0
 
     victim = state.alloc.last_held[0, 0]
-    while free < 0 and victim != NO_ITEM:
+    while n_free < 0 and victim != NO_ITEM:
         next_victim = state.alloc.prev_held[0, victim]
-        if _may_leave(requests, state, evicted_for, victim, 0.0):
+        if _may_evict(requests, state, evicted_for, victim, 0.0):
             begin, end = _run_around(requests, state, evicted_for, victim)
             while begin <= next_victim < end:
                 next_victim = state.alloc.prev_held[0, next_victim]
             for page in range(end - 1, begin - 1, -1):
                 touch_last(state.alloc, 0, page)
                 evicted_for[page] = request
-            free += end - begin
+            n_free += end - begin
         victim = next_victim
 
-    return int(max(free, 0))
+    return int(max(n_free, 0))
 
 
 @kernel
@@ -193,7 +196,7 @@ def _replay(
     evicted_for: LongArray,
     latencies: Array,
 ) -> None:
-    """Serve the next n requests, and write their latencies [n]."""
+    """Serve the next requests, and write their latencies."""
     for i in range(latencies.size):
         target = STAY
         spare = 0

@@ -8,14 +8,10 @@ import pytest
 from allocenv.core.resource_state import check
 from allocenv.jit.random import make_rng
 from allocenv.problems.storage.simulation import Simulation
-from allocenv.problems.storage.solvers.learner import (
-    empty_learner,
-    empty_memory,
-    harmonia_levels,
-    learn_q,
-    take_over,
-)
-from allocenv.problems.storage.solvers.sibyl_harmonia import MIGRATION, PLACEMENT, Harmonia
+from allocenv.problems.storage.solvers.binned_features import harmonia_bin_counts
+from allocenv.problems.storage.solvers.harmonia import MIGRATION, PLACEMENT, Harmonia
+from allocenv.problems.storage.solvers.q_learning import dqn_step, new_q_network, update_acting_weights
+from allocenv.problems.storage.solvers.replay_buffer import empty_buffer
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import Trace
 
@@ -33,24 +29,24 @@ def test_the_placement_agent_decides_on_writes_and_first_touches_only():
     trace, system = trace_of([0, 0, 0, 1], [False, False, True, True]), System.from_names("H&M")
     harmonia = Harmonia(trace, system)
     Simulation(trace, system).run(harmonia)
-    memory = harmonia.state.placement.memory
-    assert memory.written[0] == 3
+    buffer = harmonia.state.placement.buffer
+    assert buffer.n_added[0] == 3
     # write, size, interval, count: the third request comes 1 after the second, its page has 2 accesses
-    assert memory.bins[:3, :4].tolist() == [[0, 0, 63, 0], [1, 0, 1, 2], [1, 0, 63, 0]]
+    assert buffer.obs[:3, :4].tolist() == [[0, 0, 63, 0], [1, 0, 1, 2], [1, 0, 63, 0]]
 
 
-def always(learner, device):
+def always(q_net, device):
     """Let an agent want the same device for everything."""
-    learner.training[:] = 0.0
-    learner.training[device - 2] = 1.0  # the last weights are the biases of the two devices
-    take_over(learner)
+    q_net.network.training_weights[:] = 0.0
+    q_net.network.training_weights[device - 2] = 1.0  # the last weights are the biases of the two devices
+    update_acting_weights(q_net)
 
 
 def frozen(trace, system, place, migrate):
     """Both agents want one device each."""
     harmonia = Harmonia(trace, system, 0, replace(PLACEMENT, epsilon=0.0), replace(MIGRATION, epsilon=0.0))
-    always(harmonia.state.placement.learner, place)
-    always(harmonia.state.migration.learner, migrate)
+    always(harmonia.state.placement.q_net, place)
+    always(harmonia.state.migration.q_net, migrate)
     return harmonia
 
 
@@ -63,7 +59,7 @@ def test_a_batch_holds_the_coldest_of_the_fastest_and_the_most_accessed_of_the_s
     run.run(harmonia)
     batch = harmonia.state.migration
     # cold: 5 of 4..9; hot: 0, 1 (queued again by their reads) and 2, 3, of equal counts those queued last
-    assert batch.page[: batch.size[0]].tolist() == [4, 5, 6, 7, 8, 1, 0, 3, 2]
+    assert batch.candidates[: batch.n_candidates[0]].tolist() == [4, 5, 6, 7, 8, 1, 0, 3, 2]
     assert np.flatnonzero(run.state.alloc.bin_of[0] == 0).tolist() == [9]
     check(run.state.alloc, 0)
 
@@ -76,7 +72,7 @@ def test_hot_candidates_come_in_order_of_accesses():
     Simulation(trace, system).run(harmonia)
     batch = harmonia.state.migration
     # the fastest device is empty, so no cold ones; of equal ones the latest
-    assert batch.page[: batch.size[0]].tolist() == [3, 1, 43, 42, 41, 40, 39, 38, 37, 36]
+    assert batch.candidates[: batch.n_candidates[0]].tolist() == [3, 1, 43, 42, 41, 40, 39, 38, 37, 36]
 
 
 def test_a_batch_earns_the_latencies_that_follow_it_less_a_penalty():
@@ -84,24 +80,24 @@ def test_a_batch_earns_the_latencies_that_follow_it_less_a_penalty():
     trace, system = trace_of([0] * 101, False), System.from_names("H&M", shares=(1.0,))
     harmonia = frozen(trace, system, place=1, migrate=0)
     Simulation(trace, system).run(harmonia)
-    memory = harmonia.state.migration.memory
+    buffer = harmonia.state.migration.buffer
     # 50 reads at 10 us and the charge of 47; the page was accessed 1 request ago and never moved (50 requests + 1)
     earned = 10 * 50 / (50 * 10 + 47) - 1 / (1 + 51)
-    assert memory.written[0] == 1
-    assert memory.action[0] == 0
-    assert memory.reward[0] == pytest.approx((1 - MIGRATION.gamma) * earned)
+    assert buffer.n_added[0] == 1
+    assert buffer.action[0] == 0
+    assert buffer.reward[0] == pytest.approx((1 - MIGRATION.gamma) * earned)
     # 50 accesses: 50 = 6 * 2**3 and a rest, bin 4 * 3 + 6
-    assert memory.bins[0].tolist() == [0, 0, 1, 18, 7, 1, 63]
+    assert buffer.obs[0].tolist() == [0, 0, 1, 18, 7, 1, 63]
 
 
 def test_q_learning_reaches_the_reward_of_each_action():
-    learner = empty_learner(harmonia_levels(2), (10,), 2, np.random.default_rng(0))
-    memory = empty_memory(100, 7)
-    memory.action[:] = np.arange(100) % 2
-    memory.reward[:] = np.where(memory.action == 0, 0.2, 0.6)
-    memory.written[0] = 100
+    q_net = new_q_network(harmonia_bin_counts(2), (10,), 2, np.random.default_rng(0))
+    buffer = empty_buffer(100, 7)
+    buffer.action[:] = np.arange(100) % 2
+    buffer.reward[:] = np.where(buffer.action == 0, 0.2, 0.6)
+    buffer.n_added[0] = 100
     random = make_rng(0)
-    losses = [learn_q(learner, memory, 0.0, 1e-2, 32, random) for _ in range(500)]
+    losses = [dqn_step(q_net, buffer, 0.0, 1e-2, 32, random) for _ in range(500)]
     assert losses[-1] < 1e-5 < losses[0]
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from allocenv.problems.storage.model import serve
 from allocenv.problems.storage.simulation import Simulation
-from allocenv.problems.storage.solvers.sibyl_harmonia import PUBLISHED, Sibyl
+from allocenv.problems.storage.solvers.sibyl import PUBLISHED, Sibyl
 from allocenv.problems.storage.state import empty_state, reset_state
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import Trace
@@ -34,20 +34,20 @@ def test_it_does_what_its_slow_twin_does(accounting):
     system = System.from_names("H&M&L_SSD", shares=(0.1, 0.3), accounting=accounting)
     sibyl = Sibyl(trace, system, 3, replace(PUBLISHED, epsilon=0.0))
     Simulation(trace, system).run(sibyl)
-    rules, state, memory = system.rules(trace), empty_state(1, trace.n_pages, 3), sibyl.state.memory
-    learner = sibyl.state.learner
-    twin = SlowSibyl(learner.sizes, learner.acting, learner.levels)
+    rules, state, buffer = system.rules(trace), empty_state(1, trace.n_pages, 3), sibyl.state.buffer
+    q_net = sibyl.state.q_net
+    twin = SlowSibyl(q_net.network.sizes, q_net.network.acting_weights, q_net.n_bins)
     reset_state(rules, state, 0, 0)
     for t in range(len(trace)):
         bins = twin.see(trace.requests, t, rules.capacity, state.alloc.bin_of[0])
-        assert memory.bins[t].tolist() == bins
+        assert buffer.obs[t].tolist() == bins
         if t > 0:
-            assert memory.next_bins[t - 1].tolist() == bins
+            assert buffer.next_obs[t - 1].tolist() == bins
         values = twin.values(bins)
-        assert values[memory.action[t]] == pytest.approx(values.max(), abs=1e-9)
-        latency = serve(trace.requests, rules, state, 0, memory.action[t])
+        assert values[buffer.action[t]] == pytest.approx(values.max(), abs=1e-9)
+        latency = serve(trace.requests, rules, state, 0, buffer.action[t])
         earned = reward(latency, state.last_evictions[0] > 0, state.last_eviction_us[0], 10.0, 0.9)
-        assert memory.reward[t] == pytest.approx(earned)
+        assert buffer.reward[t] == pytest.approx(earned)
 
 
 def share_promoted(trace, system, seed):

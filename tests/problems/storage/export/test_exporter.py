@@ -9,20 +9,20 @@ import typer
 
 from allocenv.cli.problems.storage import export_command
 from allocenv.evaluation.runner import compare
-from allocenv.problems.storage.c_header import header_of
 from allocenv.problems.storage.evaluation import choose_policies, compare_policies
-from allocenv.problems.storage.export import (
-    Exported,
+from allocenv.problems.storage.export.c_header import render_header
+from allocenv.problems.storage.export.policy import (
+    ExportedReplayer,
     PlacementPolicy,
-    choices,
+    choose_devices,
     load_policy,
-    policy_of,
+    quantise,
     save_policy,
-    train_placement,
 )
+from allocenv.problems.storage.export.training import train_placement
 from allocenv.problems.storage.readers.write import write_trace
 from allocenv.problems.storage.simulation import Simulation
-from allocenv.problems.storage.solvers.learner import harmonia_levels, long_bin, size_bin
+from allocenv.problems.storage.solvers.binned_features import count_bin, harmonia_bin_counts, size_bin
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import Trace
 from allocenv.utils.errors import InputError
@@ -39,12 +39,12 @@ def random_scores(devices=2, seed=0, scale=1.0):
 
 
 def random_policy(devices=2, seed=0, scale=1.0):
-    return policy_of(random_scores(devices, seed, scale))
+    return quantise(random_scores(devices, seed, scale))
 
 
 def random_states(devices, n, seed=0):
     """Random bins [n, F]."""
-    levels = harmonia_levels(devices)
+    levels = harmonia_bin_counts(devices)
     return np.random.default_rng(seed).integers(0, levels, (n, len(levels))).astype(np.uint8)
 
 
@@ -59,16 +59,18 @@ def toy_trace(n=3000):
 @pytest.mark.parametrize("devices", [2, 4, 8])
 def test_whole_numbers_choose_as_the_scores_do(devices, scale):
     scores, states = random_scores(devices, scale=scale), random_states(devices, 100_000)
-    exact = states / (harmonia_levels(devices) - 1) @ scores[:, :-1].T + scores[:, -1]
-    found = choices(policy_of(scores), states)
+    exact = states / (harmonia_bin_counts(devices) - 1) @ scores[:, :-1].T + scores[:, -1]
+    found = choose_devices(quantise(scores), states)
     assert (found == np.pad(exact, ((0, 0), (1, 0))).argmax(1)).mean() >= 0.9999
     assert len(np.unique(found)) > 1
 
 
 def test_scores_fit_32_bits():
     for row in ([1.0] * 8, [1.0] * 7 + [1e9], [1e9] * 7 + [1.0], [0.0] * 8):
-        policy = policy_of(np.array([row]))
-        most = np.abs(policy.weights.astype(np.int64)) @ (harmonia_levels(2) - 1) + np.abs(policy.bias.astype(np.int64))
+        policy = quantise(np.array([row]))
+        most = np.abs(policy.weights.astype(np.int64)) @ (harmonia_bin_counts(2) - 1) + np.abs(
+            policy.bias.astype(np.int64)
+        )
         assert most.max() < 2**31
 
 
@@ -76,8 +78,8 @@ def test_scores_fit_32_bits():
 @pytest.mark.parametrize("devices", [2, 3, 8])
 def test_c_and_numpy_are_equal_in_every_state(devices, tmp_path):
     policy, states = random_policy(devices), random_states(devices, 1_000_000, seed=1)
-    expected = choices(policy, states)
-    np.testing.assert_array_equal(chosen_in_c(header_of(policy), states, tmp_path), expected)
+    expected = choose_devices(policy, states)
+    np.testing.assert_array_equal(chosen_in_c(render_header(policy), states, tmp_path), expected)
 
 
 def test_the_simulator_sends_writes_where_the_policy_says_and_reads_only_up():
@@ -85,13 +87,13 @@ def test_the_simulator_sends_writes_where_the_policy_says_and_reads_only_up():
     weights = np.zeros((2, 7), np.int32)
     weights[0, 0], weights[1, 0] = 4, -4
     run = Simulation(toy_trace(), system := System.from_names("H&M&L_SSD", shares=(0.5, 1.0)))
-    run.run(Exported(PlacementPolicy(weights, np.array([1, 2], np.int32)), system))
+    run.run(ExportedReplayer(PlacementPolicy(weights, np.array([1, 2], np.int32)), system))
     first, write = run.trace.requests.first_page, run.trace.requests.is_write
     written = np.isin(np.arange(run.trace.n_pages), first[write])
     np.testing.assert_array_equal(run.state.alloc.bin_of[0], np.where(written, 1, 2))
 
 
-def test_an_exported_policy_is_judged_by_its_file_name(tmp_path):
+def test_an_exported_policy_is_evaluated_by_its_file_name(tmp_path):
     trace, system = toy_trace(), System.from_names("H&M")
     save_policy(train_placement(trace, system), tmp_path / "place.json")
     policies = choose_policies(f"{tmp_path / 'place.json'},slow_only")
@@ -104,8 +106,8 @@ def test_an_exported_policy_is_judged_by_its_file_name(tmp_path):
 
 def test_equal_scores_go_to_the_faster_device():
     states, nothing = random_states(3, 100), np.zeros((2, 7), np.int32)
-    assert not choices(PlacementPolicy(nothing, np.zeros(2, np.int32)), states).any()
-    assert (choices(PlacementPolicy(nothing, np.ones(2, np.int32)), states) == 1).all()
+    assert not choose_devices(PlacementPolicy(nothing, np.zeros(2, np.int32)), states).any()
+    assert (choose_devices(PlacementPolicy(nothing, np.ones(2, np.int32)), states) == 1).all()
 
 
 def object_symbols(header, folder):
@@ -123,8 +125,8 @@ def object_symbols(header, folder):
     )
     compiler = find_compiler()
     subprocess.run([compiler, *FLAGS, "-c", "-o", str(folder / "use.o"), str(source)], check=True)
-    told = subprocess.run(["nm", "-u", str(folder / "use.o")], capture_output=True, text=True, check=True)
-    return told.stdout.split()
+    output = subprocess.run(["nm", "-u", str(folder / "use.o")], capture_output=True, text=True, check=True)
+    return output.stdout.split()
 
 
 @needs_compiler
@@ -136,18 +138,18 @@ def test_a_kernel_needs_only_its_own_types(tmp_path):
         f"typedef {c} {name}{bits}_t;" for name, cs in kinds.items() for c, bits in zip(cs, (16, 32, 64), strict=True)
     ]
     (tmp_path / "linux" / "types.h").write_text("\n".join([*lines, "typedef unsigned char uint8_t;", ""]))
-    (tmp_path / "use.c").write_text(header_of(random_policy()))
+    (tmp_path / "use.c").write_text(render_header(random_policy()))
     command = [find_compiler(), *FLAGS, "-Wno-unused-function", "-nostdinc", "-D__KERNEL__", "-I", str(tmp_path)]
     subprocess.run([*command, "-c", "-o", str(tmp_path / "use.o"), str(tmp_path / "use.c")], check=True)
 
 
 @needs_compiler
 def test_the_header_needs_no_library(tmp_path):
-    assert object_symbols(header_of(random_policy()), tmp_path) in ([], ["U", "_GLOBAL_OFFSET_TABLE_"])
+    assert object_symbols(render_header(random_policy()), tmp_path) in ([], ["U", "_GLOBAL_OFFSET_TABLE_"])
 
 
 def test_the_header_holds_no_floating_point():
-    header = header_of(random_policy(), "tiny", "a */ trace \\ with ??/ tricks")
+    header = render_header(random_policy(), "tiny", "a */ trace \\ with ??/ tricks")
     code = header[header.index("#ifndef") :]
     assert "float" not in code
     assert "double" not in code
@@ -189,10 +191,10 @@ int main(void) {
 
 @needs_compiler
 def test_bins_and_metadata_in_c_are_those_of_the_simulator(tmp_path):
-    told = run_c(header_of(random_policy(4)), BINS_PROGRAM, tmp_path).split()
-    pairs = [[int(a), int(b)] for a, b in zip(told[::2], told[1::2], strict=True)]
+    output = run_c(render_header(random_policy(4)), BINS_PROGRAM, tmp_path).split()
+    pairs = [[int(a), int(b)] for a, b in zip(output[::2], output[1::2], strict=True)]
     some = [*range(200), *range(200, 200_000, 97), *range(114_600, 114_800)]
-    assert [pairs[v] for v in some] == [[long_bin(v), size_bin(v + 1)] for v in some]
+    assert [pairs[v] for v in some] == [[count_bin(v), size_bin(v + 1)] for v in some]
     shares = [min(8 * v // capacity, 7) for capacity in range(1, 40) for v in range(capacity + 1)]
     assert [first for first, _ in pairs[200_000:-4]] == shares
     # last access 3 requests ago, move 8; the move is forgotten after 2**20, the access is not: 2,000,000 - 7
@@ -221,12 +223,20 @@ ONE = "[[1, 2, 3, 4, 5, 6, 7]]"
 @pytest.mark.parametrize(
     "content",
     [
-        "", "hello", "[]", "[" * 100_000, '{"weights": [[1]], "bias": [1]}', f'{{"weights": {ONE}}}',
-        f'{{"weights": {ONE}, "bias": [1, 2]}}', f'{{"weights": {ONE}, "bias": [0.5]}}',
-        f'{{"weights": {ONE}, "bias": ["1"]}}', f'{{"weights": {ONE}, "bias": [{2**40}]}}',
-        f'{{"weights": {ONE}, "bias": [{2**80}]}}', '{"weights": [[1], [1, 2]], "bias": [1]}',
+        "",
+        "hello",
+        "[]",
+        "[" * 100_000,
+        '{"weights": [[1]], "bias": [1]}',
+        f'{{"weights": {ONE}}}',
+        f'{{"weights": {ONE}, "bias": [1, 2]}}',
+        f'{{"weights": {ONE}, "bias": [0.5]}}',
+        f'{{"weights": {ONE}, "bias": ["1"]}}',
+        f'{{"weights": {ONE}, "bias": [{2**40}]}}',
+        f'{{"weights": {ONE}, "bias": [{2**80}]}}',
+        '{"weights": [[1], [1, 2]], "bias": [1]}',
     ],
-)  # fmt: skip
+)
 def test_files_that_are_no_policy_are_clear_errors(tmp_path, content):
     (tmp_path / "a.json").write_text(content)
     with pytest.raises(InputError, match=r"a policy that|numbers up to"):
@@ -235,7 +245,7 @@ def test_files_that_are_no_policy_are_clear_errors(tmp_path, content):
 
 def test_a_name_that_is_no_c_identifier_is_an_error():
     with pytest.raises(ValueError, match="up to 31 letters"):
-        header_of(random_policy(), "my policy")
+        render_header(random_policy(), "my policy")
 
 
 @pytest.fixture
@@ -258,9 +268,9 @@ def export(tmp_path, monkeypatch, capsys):
 
 def test_the_command_writes_the_header_and_reads_its_weights_again(export):
     save_policy(random_policy(), "weights.json")
-    told = export("--weights", "weights.json", "--out", "o", "--name", "tier")
+    output = export("--weights", "weights.json", "--out", "o", "--name", "tier")
     assert (Path("o") / "tier.h").read_text().startswith("/* tier.h")
-    assert f"{(Path('o') / 'tier.h').stat().st_size:,} bytes" in told
+    assert f"{(Path('o') / 'tier.h').stat().st_size:,} bytes" in output
     assert sorted(path.name for path in Path("o").iterdir()) == ["tier.h"]
 
 
@@ -272,17 +282,17 @@ def toy():
 
 
 def test_the_command_trains_on_a_trace_and_tells_the_latency_first(export, toy):
-    told = export("--trace", toy, "--devices", "H,M", "--out", "o")
+    output = export("--trace", toy, "--devices", "H,M", "--out", "o")
     assert sorted(path.name for path in Path("o").iterdir()) == ["placement.h", "placement.json"]
     header = (Path("o") / "placement.h").read_text()
     assert "the first half of toy, 6000 requests; H&M, moves charged; H 0.6172 MiB; seed 0" in header
-    assert told.index("Mean latency") < told.index("Written")
+    assert output.index("Mean latency") < output.index("Written")
 
 
 def test_a_policy_that_loses_is_written_only_when_told_to(export, toy):
     always = np.zeros((1, 8))
     always[0, -1] = -1.0  # every request to the fastest device, which has room for a tenth of the pages
-    save_policy(policy_of(always), "always.json")
+    save_policy(quantise(always), "always.json")
     wanted = ("--weights", "always.json", "--trace", toy, "--out", "o")
     with pytest.raises(ValueError, match="Nothing is written: a simpler rule"):
         export(*wanted)
@@ -291,7 +301,7 @@ def test_a_policy_that_loses_is_written_only_when_told_to(export, toy):
     assert [path.name for path in Path("o").iterdir()] == ["placement.h"]
 
 
-def test_a_policy_is_trained_and_judged_for_the_capacity_that_is_asked_for(export, toy):
+def test_a_policy_is_trained_and_evaluated_for_the_capacity_that_is_asked_for(export, toy):
     assert "Capacities: H 0.07812 MiB" in export("--trace", toy, "--fast", "80KiB", "--out", "o", "--force")
     assert "H 0.07812 MiB" in (Path("o") / "placement.h").read_text()
 
@@ -306,7 +316,7 @@ def test_where_nothing_comes_again_no_policy_is_written(export):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "told"),
+    ("arguments", "output"),
     [
         ([], "either --trace"),
         (["--weights", "none.json"], "No such file"),
@@ -314,7 +324,7 @@ def test_where_nothing_comes_again_no_policy_is_written(export):
         (["--trace", "nothing"], "Expected a trace file or one of"),
     ],
 )
-def test_wrong_wishes_write_nothing(export, arguments, told):
-    with pytest.raises(ValueError, match=told):
+def test_wrong_options_write_nothing(export, arguments, output):
+    with pytest.raises(ValueError, match=output):
         export(*arguments)
     assert not list(Path().iterdir())

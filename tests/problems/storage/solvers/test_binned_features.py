@@ -4,13 +4,13 @@ import numpy as np
 import pytest
 
 from allocenv.problems.storage.model import serve
-from allocenv.problems.storage.solvers.learner import (
-    harmonia_levels,
-    long_bin,
+from allocenv.problems.storage.solvers.binned_features import (
+    count_bin,
+    harmonia_bin_counts,
+    interval_bin,
     observe_for_harmonia,
     observe_for_sibyl,
-    sibyl_levels,
-    since_bin,
+    sibyl_bin_counts,
     size_bin,
 )
 from allocenv.problems.storage.state import NEVER, empty_state, reset_state
@@ -24,14 +24,14 @@ def test_a_size_has_a_bin_per_power_of_two(pages, found):
 
 
 def test_long_bins_are_exact_below_eight_and_then_four_per_power_of_two():
-    assert [long_bin(v) for v in range(8)] == list(range(8))
-    assert [long_bin(v) for v in (8, 9, 10, 12, 14, 15, 16, 20)] == [8, 8, 9, 10, 11, 11, 12, 13]
-    assert [long_bin(v) for v in (98_304, 114_687, 114_688, 10**9)] == [62, 62, 63, 63]
+    assert [count_bin(v) for v in range(8)] == list(range(8))
+    assert [count_bin(v) for v in (8, 9, 10, 12, 14, 15, 16, 20)] == [8, 8, 9, 10, 11, 11, 12, 13]
+    assert [count_bin(v) for v in (98_304, 114_687, 114_688, 10**9)] == [62, 62, 63, 63]
 
 
 def test_never_is_the_last_bin_of_an_interval():
-    assert since_bin(7, NEVER) == 63
-    assert since_bin(7, 4) == 3
+    assert interval_bin(7, NEVER) == 63
+    assert interval_bin(7, 4) == 3
 
 
 @pytest.fixture
@@ -66,6 +66,6 @@ def test_harmonia_sees_a_page(served):
 
 
 def test_there_is_a_feature_more_for_each_further_device():
-    assert sibyl_levels(2).tolist() == [8, 2, 64, 64, 8, 2]
-    assert sibyl_levels(3).tolist() == [8, 2, 64, 64, 8, 8, 3]
-    assert len(harmonia_levels(4)) == 7
+    assert sibyl_bin_counts(2).tolist() == [8, 2, 64, 64, 8, 2]
+    assert sibyl_bin_counts(3).tolist() == [8, 2, 64, 64, 8, 8, 3]
+    assert len(harmonia_bin_counts(4)) == 7

@@ -6,7 +6,8 @@ import pytest
 from allocenv.core.resource_state import check
 from allocenv.problems.storage.devices import Device
 from allocenv.problems.storage.simulation import Simulation
-from allocenv.problems.storage.solvers.heuristics import CDE, HPS, choose_swaps
+from allocenv.problems.storage.solvers.cde import CDE
+from allocenv.problems.storage.solvers.hps import HPS, choose_swaps
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 
@@ -63,7 +64,7 @@ def test_counts_are_halved_after_each_epoch():
     policy, requests = HPS(4, 0), [(0, 1, 0)] * 6 + [(1, 1, 0)] * 6 + [(0, 1, 0), (1, 1, 0)]
     run = Simulation(trace_of(requests), System((FAST, SLOW), (0.5,)))
     held = []
-    while run.at < len(requests):
+    while run.next_request < len(requests):
         run.run(policy, 1)
         held.append([page for page in (0, 1) if run.state.alloc.bin_of[0, page] == 0])
     assert held == [[]] * 4 + [[0]] * 8 + [[1]] * 2
@@ -75,9 +76,9 @@ def test_cold_eviction_sends_up_what_is_random_or_hot_and_down_what_is_not():
     requests = [(0, 1, 1), (1, 2, 1), (3, 2, 1), (1, 2, 1), (3, 2, 1), (8, 2, 0)]
     run = Simulation(trace_of(requests), System((FAST, SLOW), (1.0,)))
     homes = []
-    while run.at < len(requests):
+    while run.next_request < len(requests):
         run.run(policy, 1)
-        homes.append(int(run.state.alloc.bin_of[0, run.trace.requests.first_page[run.at - 1]]))
+        homes.append(int(run.state.alloc.bin_of[0, run.trace.requests.first_page[run.next_request - 1]]))
     # random by size; sequential; sequential; not after the last; sequential, but hot; a read, served in place
     assert homes == [0, 1, 1, 0, 0, 1]
 

@@ -6,19 +6,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from allocenv.jit.random import make_rng
-from allocenv.problems.storage.admission import place_us
+from allocenv.problems.storage.admission import MAX_RUN_PAGES
 from allocenv.problems.storage.model import serve
-from allocenv.problems.storage.solvers.foresight import (
-    LONGEST,
+from allocenv.problems.storage.solvers.foresight.history import empty_history
+from allocenv.problems.storage.solvers.foresight.predictor import new_predictor
+from allocenv.problems.storage.solvers.foresight.prices import initial_prices, place_moves_us, update_price
+from allocenv.problems.storage.solvers.foresight.value_rule import (
+    Decision,
+    admits_by_value,
+    begin_decision,
     cheapest_run,
-    foresee,
-    look_at_price,
-    new_price,
-    none_protected,
-    protect_request,
-    remember_price,
+    probe_price,
 )
-from allocenv.problems.storage.solvers.foresight_values import empty_history, new_predictor
 from allocenv.problems.storage.state import empty_state, reset_state
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import Trace
@@ -39,15 +38,15 @@ def holding(pages, held, values, accounting="charged"):
     for _ in range(sum(held)):
         serve(trace.requests, rules, s, 0, 0)
     p = new_predictor(trace.n_pages, sum(held), 1.0, 2.0, np.random.default_rng(0))
-    p.value[:], p.valued_at[:] = values, 0
+    p.value_us[:], p.predicted_at[:] = values, 0
     return trace, rules, s, p, empty_history(trace.n_pages, sum(held))
 
 
 def slow_run(pages, held, values, seed, moves=True):
-    """The pages that leave with page number `seed`, as `foresight.py` describes them."""
+    """The pages that leave with page number `seed`, as `value_rule.py` describes them."""
     one, further = (ONE, FURTHER) if moves else (0.0, 0.0)
     run, total = [seed], one + values[seed]
-    while len(run) < LONGEST:
+    while len(run) < MAX_RUN_PAGES:
         beside = [k for k in (run[0] - 1, run[-1] + 1) if 0 <= k < len(pages) and held[k]]
         beside = [k for k in beside if min(abs(pages[k] - pages[other]) for other in run) == 1]
         if not beside:
@@ -73,9 +72,9 @@ def test_the_run_that_leaves_is_the_cheapest_of_its_slow_twin(accounting, data):
     trace, rules, s, p, history = holding(pages.tolist(), held, values, accounting)
     asked = data.draw(st.integers(0, n - 1))  # the request's own page never leaves
     caution = 1.0 if accounting == "charged" else 0.0
-    protected, random = none_protected(n), make_rng(data.draw(st.integers(0, 99)))
-    protect_request(protected, asked, 1)
-    front, back, lost = cheapest_run(trace.requests, rules, s, 0, caution, 0, p, history, 0, protected, random)
+    decision, random = Decision.zeros(n), make_rng(data.draw(st.integers(0, 99)))
+    begin_decision(decision, asked, 1)
+    front, back, lost = cheapest_run(trace.requests, rules, s, 0, caution, 0, p, history, 0, decision, random)
     may = [k and i != asked for i, k in enumerate(held)]
     runs = [slow_run(pages, may, values, k, accounting == "charged") for k in range(n) if may[k]]
     if front == back:
@@ -91,10 +90,12 @@ def test_the_run_that_leaves_is_the_cheapest_of_its_slow_twin(accounting, data):
 def comes(value):
     """Whether a page that will save so much replaces one of four neighbours worth nothing; and who else leaves."""
     trace, rules, s, p, history = holding([0, 1, 2, 3, 9], [True] * 4 + [False], [0.0] * 4 + [value])
-    protected, room = none_protected(trace.n_pages), np.zeros(1, np.int64)
-    found = foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, make_rng(0))
+    decision = Decision.zeros(trace.n_pages)
+    found = admits_by_value(
+        trace.requests, rules, s, 0, 1.0, 0, p, history, 0, initial_prices(rules), decision, make_rng(0)
+    )
     if found:
-        serve(trace.requests, rules, s, 0, 0, room[0])
+        serve(trace.requests, rules, s, 0, 0, decision.n_spare[0])
     return found, s.alloc.bin_of[0].tolist()
 
 
@@ -113,31 +114,33 @@ def test_runs_that_leave_for_one_request_are_different_ones():
     for _ in range(4):
         serve(trace.requests, rules, s, 0, 0)
     p = new_predictor(trace.n_pages, 4, 1.0, 2.0, np.random.default_rng(0))
-    p.value[:], p.valued_at[:] = [9.0, 1.0, 0.0, 9.0, 99.0, 99.0], 0
-    history, protected, room = empty_history(trace.n_pages, 4), none_protected(trace.n_pages), np.zeros(1, np.int64)
-    assert foresee(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, new_price(rules), protected, room, make_rng(0))
-    assert room[0] == 0
-    serve(trace.requests, rules, s, 0, 0, room[0])
+    p.value_us[:], p.predicted_at[:] = [9.0, 1.0, 0.0, 9.0, 99.0, 99.0], 0
+    history, decision = empty_history(trace.n_pages, 4), Decision.zeros(trace.n_pages)
+    assert admits_by_value(
+        trace.requests, rules, s, 0, 1.0, 0, p, history, 0, initial_prices(rules), decision, make_rng(0)
+    )
+    assert decision.n_spare[0] == 0
+    serve(trace.requests, rules, s, 0, 0, decision.n_spare[0])
     assert s.alloc.bin_of[0].tolist() == [0, 1, 1, 0, 0, 0]
 
 
 def test_a_price_is_what_places_cost_lately():
     _, rules, *_ = holding([0, 1], [True, False], [0.0, 0.0])
-    price = new_price(rules)
+    price = initial_prices(rules)
     assert price.tolist() == [[ONE, 0.0]]
     for _ in range(500):
-        remember_price(rules, price, 0, 4, 12.0)
+        update_price(rules, price, 0, 4, 12.0)
     np.testing.assert_allclose(price, [[(ONE + 3 * FURTHER) / 4, 3.0]], rtol=1e-3)
-    assert place_us(rules, price, 0, 1) == price[0, 0]
-    assert place_us(rules, price, 0, 8) == pytest.approx((ONE + 7 * FURTHER) / 8)  # many at once cost no more
+    assert place_moves_us(rules, price, 0, 1) == price[0, 0]
+    assert place_moves_us(rules, price, 0, 8) == pytest.approx((ONE + 7 * FURTHER) / 8)  # many at once cost no more
 
 
 def test_who_finds_a_free_place_looks_now_and_then_at_what_places_cost():
     """Else a price that was once too high would never be corrected: nobody would come, and nobody leave."""
     trace, rules, s, p, history = holding([0, 1, 2, 3, 9], [True] * 4 + [False], [2.0] * 5)
-    price, protected, random = new_price(rules), none_protected(5), make_rng(0)
-    protect_request(protected, 4, 1)
+    price, decision, random = initial_prices(rules), Decision.zeros(5), make_rng(0)
+    begin_decision(decision, 4, 1)
     price[0] = 1000.0
     for _ in range(5_000):
-        look_at_price(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, protected, price, random)
+        probe_price(trace.requests, rules, s, 0, 1.0, 0, p, history, 0, price, decision, random)
     np.testing.assert_allclose(price, [[(ONE + 3 * FURTHER) / 4, 2.0]], rtol=1e-2)

@@ -9,7 +9,7 @@ from allocenv.problems.storage.solvers.heuristics import (
     PROBABILITIES,
     AdmissionRule,
     SelectiveLru,
-    tuned_selective,
+    tune_admission_rule,
 )
 from allocenv.problems.storage.solvers.registry import POLICIES
 from allocenv.problems.storage.system import System
@@ -34,7 +34,7 @@ def skewed():
 
 
 def test_the_tuned_setting_is_no_worse_than_any_of_the_grid(skewed):
-    best = measure(skewed, SYSTEM, SelectiveLru(tuned_selective(skewed, SYSTEM, 600)), 600).mean
+    best = measure(skewed, SYSTEM, SelectiveLru(tune_admission_rule(skewed, SYSTEM, 600)), 600).mean
     grid = [AdmissionRule(probability=p) for p in PROBABILITIES] + [AdmissionRule(hits=k) for k in HITS]
     assert best <= min(measure(skewed, SYSTEM, SelectiveLru(rule), 600).mean for rule in grid)
 
@@ -42,7 +42,7 @@ def test_the_tuned_setting_is_no_worse_than_any_of_the_grid(skewed):
 def test_where_moves_are_free_everything_may_be_admitted():
     """Pages that are read twice at once and then never again: who waits for the second read has lost."""
     twice = trace_of(np.repeat(np.arange(400), 2))
-    assert tuned_selective(twice, System.from_names("H&M", accounting="free")) == AdmissionRule()
+    assert tune_admission_rule(twice, System.from_names("H&M", accounting="free")) == AdmissionRule()
 
 
 def test_hindsight_is_no_worse_than_tuning_before(skewed):

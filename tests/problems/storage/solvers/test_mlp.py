@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 import torch
 
-from allocenv.problems.storage.solvers.learner import adam, backward, exponential, forward, glorot
+from allocenv.problems.storage.solvers.mlp import adam_step, backward, fast_exp, forward, glorot_weights, new_network
 
 
 def as_torch(sizes, weights):
@@ -33,10 +33,11 @@ def torch_outputs(layers, inputs):
 def test_outputs_and_gradients_are_those_of_autograd(sizes):
     rng = np.random.default_rng(len(sizes))
     sizes = np.array(sizes, np.int64)
-    weights = glorot(sizes, rng)
+    weights = glorot_weights(sizes, rng)
     weights += 0.1 * rng.standard_normal(weights.size)
     inputs = rng.standard_normal(sizes[0])
-    z, h, delta = np.zeros(sizes.sum()), np.zeros(sizes.sum()), np.zeros(sizes.sum())
+    network = new_network(sizes, rng)._replace(training_weights=weights)
+    z, h, delta = network.preactivations, network.activations, network.deltas
     z[: sizes[0]] = h[: sizes[0]] = inputs
     layers = as_torch(sizes, weights)
     expected = torch_outputs(layers, inputs)
@@ -47,10 +48,9 @@ def test_outputs_and_gradients_are_those_of_autograd(sizes):
     (expected[1:hi] * torch.tensor(slopes[: hi - 1])).sum().backward()
     begin = sizes.sum() - sizes[-1]
     delta[begin + 1 : begin + hi] = slopes[: hi - 1]
-    gradient = np.zeros_like(weights)
-    backward(sizes, weights, z, h, delta, gradient, 1, hi)
+    backward(network, 1, hi)
     found = np.concatenate([part.grad.numpy().ravel() for layer in layers for part in layer])
-    assert np.allclose(gradient, found, atol=1e-9)
+    assert np.allclose(network.gradient, found, atol=1e-9)
 
 
 def test_adam_is_that_of_torch():
@@ -58,17 +58,18 @@ def test_adam_is_that_of_torch():
     weights = rng.standard_normal(5)
     twin = torch.tensor(weights, requires_grad=True)
     optimizer = torch.optim.Adam([twin], lr=0.01)
-    weights, mean, square, steps = weights.copy(), np.zeros(5), np.zeros(5), np.zeros(1, np.int64)
+    network = new_network(np.array([4, 1]), rng)._replace(training_weights=weights.copy())
     for _ in range(20):
         gradient = rng.standard_normal(5)
         twin.grad = torch.tensor(gradient)
         optimizer.step()
-        adam(weights, gradient, mean, square, steps, 0.01)
-        assert not gradient.any()
-    assert np.allclose(weights, twin.detach().numpy(), atol=1e-7)
+        network.gradient[:] = gradient
+        adam_step(network, 0.01)
+        assert not network.gradient.any()
+    assert np.allclose(network.training_weights, twin.detach().numpy(), atol=1e-7)
 
 
 def test_the_exponential_has_eleven_digits():
     x = np.linspace(-600, 600, 10_001)
-    assert np.allclose([exponential(v) for v in x], np.exp(x), rtol=2e-11, atol=0)
-    assert np.isfinite([exponential(-1e9), exponential(1e9)]).all()
+    assert np.allclose([fast_exp(v) for v in x], np.exp(x), rtol=2e-11, atol=0)
+    assert np.isfinite([fast_exp(-1e9), fast_exp(1e9)]).all()

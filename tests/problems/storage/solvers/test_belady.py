@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from allocenv.core.resource_state import check
 from allocenv.problems.storage.devices import Device
 from allocenv.problems.storage.simulation import Simulation
-from allocenv.problems.storage.solvers.eviction import Clairvoyant, cost_aware, future_of, worth_of
+from allocenv.problems.storage.solvers.belady import Belady, count_later_uses, future_of, tuned_belady
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.reference.storage_best_placement import least_latency
@@ -24,7 +24,7 @@ def trace_of(requests):
 
 def belady(trace):
     """Belady's rule with bypass."""
-    return Clairvoyant(future_of(trace))
+    return Belady(future_of(trace))
 
 
 def system(share, accounting="charged"):
@@ -40,15 +40,15 @@ def replayed(trace, system, policy):
 
 def test_the_future_names_the_next_access_of_every_page():
     future = future_of(trace_of([(0, 2, 0), (1, 1, 0), (0, 2, 0)]))  # accesses 0 1 | 1 | 0 1
-    assert future.begins.tolist() == [0, 2, 3, 5]
+    assert future.first_access.tolist() == [0, 2, 3, 5]
     assert future.next_access.tolist() == [3, 2, 4, 5, 5]
     assert future.request.tolist() == [0, 0, 1, 2, 2, 3]
 
 
 def test_only_uses_that_come_soon_enough_count():
     future = future_of(trace_of([(p, 1, 0) for p in (0, 0, 1, 1, 0, 0)]))
-    assert worth_of(future, 9, 1).uses.tolist() == [3, 2, 1, 0, 1, 0]
-    assert worth_of(future, 2, 1).uses.tolist() == [1, 0, 1, 0, 1, 0]  # the second gap of page 0 is 3
+    assert count_later_uses(future, 9).tolist() == [3, 2, 1, 0, 1, 0]
+    assert count_later_uses(future, 2).tolist() == [1, 0, 1, 0, 1, 0]  # the second gap of page 0 is 3
 
 
 def test_the_page_used_sooner_takes_the_place_of_the_one_used_later():
@@ -61,7 +61,7 @@ def test_the_page_used_sooner_takes_the_place_of_the_one_used_later():
 
 def test_a_page_that_is_used_too_seldom_stays_below():
     trace = trace_of([(p, 1, 0) for p in (0, 0, 0, 1, 1, 0)])
-    run = replayed(trace, system(0.5), Clairvoyant(future_of(trace), wanted=2))
+    run = replayed(trace, system(0.5), Belady(future_of(trace), min_uses=2))
     assert run.latency.tolist() == [120, 10, 10, 100, 100, 10]
 
 
@@ -90,16 +90,16 @@ def test_pages_written_go_straight_to_their_devices():
     requests=st.lists(st.tuples(st.integers(0, 3), st.booleans()), min_size=1, max_size=9),
     capacity=st.integers(1, 3),
     charged=st.booleans(),
-    wanted=st.integers(1, 2),
+    min_uses=st.integers(1, 2),
 )
-def test_no_oracle_is_better_than_the_best_of_all_choices(requests, capacity, charged, wanted):
+def test_no_oracle_is_better_than_the_best_of_all_choices(requests, capacity, charged, min_uses):
     trace = trace_of([(page, 1, write) for page, write in requests])
     capacity = min(capacity, trace.n_pages)
     rules = system(capacity / trace.n_pages, "charged" if charged else "free")
-    run = replayed(trace, rules, Clairvoyant(future_of(trace), wanted=wanted))
+    run = replayed(trace, rules, Belady(future_of(trace), min_uses=min_uses))
     best = least_latency(tuple(requests), int(run.rules.capacity[0]), (10, 20), (100, 300), charged)
     assert run.state.latency[0] >= best
-    if not charged and wanted == 1 and not any(write for _, write in requests):
+    if not charged and min_uses == 1 and not any(write for _, write in requests):
         assert run.state.latency[0] == best
 
 
@@ -124,7 +124,7 @@ def test_the_best_of_the_grid_is_no_worse_than_belady():
     rng = np.random.default_rng(5)
     trace = trace_of([(int(p), 1, 0) for p in rng.zipf(1.3, 400) % 40])
     rules = system(0.1)
-    tuned = replayed(trace, rules, cost_aware(trace, rules, 0))
+    tuned = replayed(trace, rules, tuned_belady(trace, rules, 0))
     assert tuned.state.latency[0] <= replayed(trace, rules, belady(trace)).state.latency[0]
 
 

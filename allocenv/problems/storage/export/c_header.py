@@ -1,16 +1,18 @@
-"""C header of a placement policy, without dependencies."""
+"""A placement policy as a C header without dependencies."""
 
 import re
 from string import Template
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from allocenv.problems.storage.export import PlacementPolicy
+from allocenv.problems.storage.export.policy import PlacementPolicy
+
+C_IDENTIFIER = re.compile(r"[A-Za-z][A-Za-z0-9_]{0,30}")
+# Whatever could end a comment: unprintable characters, comment marks, backslashes and trigraphs.
+UNSAFE_IN_COMMENT = re.compile(r"[^ -~]|[*/]{2}|\\|\?\?")
 
 HEADER = Template("""\
 /* $name.h: where to place the blocks of a request. Made by allocenv; do not edit.
  *
- * C99, whole numbers only: no heap, no floating point, no library, so that it also fits into a driver. Trained on
+ * C99, integers only: no heap, no floating point and no library, so that it also fits into a driver. Trained on
  * $origin
  * With other devices or capacities it may be slower than no policy: train it again for them.
  *
@@ -19,12 +21,12 @@ HEADER = Template("""\
  *
  *     now++;                                              // counts requests
  *     device = ${name}_place(&tier, free_pages, now, page, pages_of_request, is_write);
- *     if (is_write || device < ${name}_device(page))      // else they stay: what is read only moves up
+ *     if (is_write || device < ${name}_device(page))      // reads only move pages to a faster device
  *         page = ${name}_moved(page, device, now);        // for each page of the request
  *     page = ${name}_touched(page, now);                  // for each page of the request, always
  *
  * `page` of ${name}_place is the request's first one. Devices are numbered from 0, the fastest.
- * Where one is full, its least recently used pages move to the next slower one.
+ * When one is full, its least recently used pages move to the next slower one.
  */
 #ifndef ${NAME}_H
 #define ${NAME}_H
@@ -39,10 +41,10 @@ HEADER = Template("""\
 #define ${NAME}_FEATURES $features
 
 /* The device for binned features: type, size, access interval, accesses, free share, device, move interval.
- * Each score is what a device promises more than device 0. */
+ * Each score is relative to that of device 0. */
 static inline int ${name}_decide($parameters)
 {
-    int32_t score, most = 0;
+    int32_t score, best_score = 0;
     int best = 0;
 $scores
     return best;
@@ -53,7 +55,7 @@ static inline int ${name}_choose(const uint8_t bins[${NAME}_FEATURES])
     return ${name}_decide($all_bins);
 }
 
-/* What is kept of a page: bits 0-2 device, 3 moved ever, 4-20 accesses, 21-41 and 42-63 the low bits of the
+/* The metadata of a page: bits 0-2 device, 3 was ever moved, 4-20 accesses, 21-41 and 42-63 the low bits of the
  * requests of its last move and last access. Stamps wrap: a page idle for over four million requests can look
  * recent, unless ${name}_refreshed is called for every page at least once in a million requests. */
 typedef struct {
@@ -129,7 +131,7 @@ static inline ${name}_page ${name}_refreshed(${name}_page page, uint32_t now)
     return ${name}_packed(${name}_device(page), moved, ${name}_count(page), (uint32_t)(page.bits >> 21), access);
 }
 
-/* From how many free pages on the fastest device has one eighth free, two eighths, and so on. */
+/* The numbers of free pages from which one eighth of the fastest device is free, two eighths, and so on. */
 typedef struct {
     uint32_t at_least[7];
 } ${name}_tier;
@@ -143,20 +145,20 @@ static inline ${name}_tier ${name}_tier_of(uint32_t capacity)
     return tier;
 }
 
-/* The whole number below the base-2 logarithm of 1 or more. */
+/* The base-2 logarithm, rounded down, of a value of at least 1. */
 static inline uint32_t ${name}_log2(uint32_t value)
 {
 #if defined(__GNUC__)
     return 31u ^ (uint32_t)__builtin_clz(value);
 #else
-    uint32_t found = 0;
+    uint32_t exponent = 0;
     while (value >>= 1)
-        found++;
-    return found;
+        exponent++;
+    return exponent;
 #endif
 }
 
-/* A bin per power of two: 0 for one page, 1 from 2, .. 7 from 128. */
+/* One bin per power of two: 0 for one page, 1 from 2, up to 7 from 128. */
 static inline uint32_t ${name}_size_bin(uint32_t pages)
 {
     uint32_t bin = ${name}_log2(pages | 1);
@@ -170,7 +172,7 @@ static inline uint32_t ${name}_count_bin(uint32_t value)
     return 4 * octave + (value >> octave);
 }
 
-/* The same of an interval, at most 63. */
+/* The same for an interval, at most 63. */
 static inline uint32_t ${name}_long_bin(uint32_t value)
 {
     uint32_t bin = ${name}_count_bin(value);
@@ -184,7 +186,7 @@ static inline uint32_t ${name}_free_bin(const ${name}_tier *fastest, uint32_t fr
     return bin + (free_pages >= fastest->at_least[bin]);
 }
 
-/* The device for a request, seen before ${name}_touched. */
+/* The device for a request. Call it before ${name}_touched. */
 static inline int ${name}_place(const ${name}_tier *fastest, uint32_t free_pages, uint32_t now, ${name}_page page,
                                 uint32_t pages, int is_write)
 {
@@ -199,36 +201,45 @@ static inline int ${name}_place(const ${name}_tier *fastest, uint32_t free_pages
 """)
 
 
-def header_of(policy: "PlacementPolicy", name: str = "placement", origin: str = "an unnamed trace") -> str:
-    """Return the header of a policy.
+def render_header(policy: PlacementPolicy, name: str = "placement", origin: str = "an unnamed trace") -> str:
+    """Return the text of the header.
 
     Args:
+        policy: its weights become constants in the code.
         name: a C identifier that prefixes every name in the header.
-        origin: description of the training data, for the header's comment.
+        origin: a description of the training data, for the header's first comment.
 
     Raises:
         ValueError: the name is not a C identifier.
     """
-    check_name(name)
-    features = range(policy.weights.shape[1])
-    scores = []
-    for device, (bias, weights) in enumerate(zip(policy.bias.tolist(), policy.weights.tolist(), strict=True), 1):
-        terms = "".join(f"\n            + (int32_t)b{f} * {weight}" for f, weight in enumerate(weights))
-        scores.append(f"    score = {bias}{terms};")
-        scores.append(f"    best = score > most ? {device} : best;\n    most = score > most ? score : most;")
+    validate_name(name)
+    n_features = policy.weights.shape[1]
+
     return HEADER.substitute(
         name=name,
         NAME=name.upper(),
-        origin=re.sub(r"[^ -~]|[*/]{2}|\\|\?\?", "?", origin),  # remove anything that could end the comment
-        devices=len(policy.bias) + 1,
-        features=len(features),
-        parameters=", ".join(f"uint32_t b{f}" for f in features),
-        all_bins=", ".join(f"bins[{f}]" for f in features),
-        scores="\n".join(scores),
+        origin=UNSAFE_IN_COMMENT.sub("?", origin),
+        devices=policy.n_devices,
+        features=n_features,
+        parameters=", ".join(f"uint32_t b{i}" for i in range(n_features)),
+        all_bins=", ".join(f"bins[{i}]" for i in range(n_features)),
+        scores=_scoring_statements(policy),
     )
 
 
-def check_name(name: str) -> None:
+def validate_name(name: str) -> None:
     """Raise ValueError for a name that is not a C identifier."""
-    if not re.fullmatch(r"[A-Za-z][A-Za-z0-9_]{0,30}", name):
+    if not C_IDENTIFIER.fullmatch(name):
         raise ValueError(f"Expected a name of up to 31 letters, digits and _, that begins with a letter, got {name!r}.")
+
+
+def _scoring_statements(policy: PlacementPolicy) -> str:
+    """Return C statements that score each slower device and keep the best one, without branches."""
+    lines = []
+    for device in range(1, policy.n_devices):
+        weights = policy.weights[device - 1].tolist()
+        terms = "".join(f"\n            + (int32_t)b{i} * {weight}" for i, weight in enumerate(weights))
+        lines.append(f"    score = {policy.bias[device - 1]}{terms};")
+        lines.append(f"    best = score > best_score ? {device} : best;")
+        lines.append("    best_score = score > best_score ? score : best_score;")
+    return "\n".join(lines)

@@ -9,7 +9,7 @@ from allocenv.core.resource_state import check
 from allocenv.problems.storage.devices import Device
 from allocenv.problems.storage.readers import find_trace
 from allocenv.problems.storage.simulation import Simulation
-from allocenv.problems.storage.solvers.eviction import MAIN, SMALL, S3Fifo, access, empty_queues
+from allocenv.problems.storage.solvers.s3_fifo import MAIN, SMALL, S3Fifo, access, empty_queues
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.reference.cache_reference import S3Fifo as SlowS3Fifo
@@ -32,7 +32,7 @@ def test_it_holds_and_drops_what_the_slow_twin_does(accesses, capacity):
     queues, slow = empty_queues(14, capacity, 1), SlowS3Fifo(capacity)
     for page in accesses:
         assert int(access(queues, page)) == slow.access(page)
-        assert set(np.flatnonzero((queues.on == SMALL) | (queues.on == MAIN))) == slow.held
+        assert set(np.flatnonzero((queues.queue_of == SMALL) | (queues.queue_of == MAIN))) == slow.held
 
 
 def test_reads_of_single_pages_are_fast_where_it_hits():

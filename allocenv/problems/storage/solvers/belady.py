@@ -1,0 +1,247 @@
+"""Belady's rule with a price on moves: an oracle that knows the whole trace.
+
+Belady (IBM Systems Journal 1966) keeps the pages that are used next, and bypasses those that are used again later than
+all pages held. This minimises misses. If moves have a cost, a page should be admitted only if it is used often enough
+to pay for it: at least `min_uses` more times, with at most `max_distance` page accesses from each use to the next.
+"""
+
+from itertools import product
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.jit import inlined, kernel
+from allocenv.problems.storage.endurance import may_write, next_target
+from allocenv.problems.storage.model import STAY, serve_by_page
+from allocenv.problems.storage.simulation import Simulation, measure
+from allocenv.problems.storage.solvers.page_heap import NOT_IN_HEAP, PageHeap, empty_heap, increase_key, push, remove
+from allocenv.problems.storage.state import State
+from allocenv.problems.storage.system import Rules, System
+from allocenv.problems.storage.trace import Requests, Trace
+
+# The settings that tuning tries.
+MAX_DISTANCES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0)  # in capacities of the fastest device
+MIN_USES = (1, 2, 3, 4, 6, 10, 16)
+
+ANY_DISTANCE = 2**62
+MAX_COUNTED_USES = 127  # fits an int8
+
+
+class Future(NamedTuple):
+    """What follows each of the P page accesses of a trace with T requests."""
+
+    first_access: LongArray  # [T + 1]  the first page access of each request
+    next_access: IntArray  # [P]  the next access to the same page, or P if there is none
+    request: IntArray  # [P + 1]  the request of each page access; T after the end
+    max_request_pages: int
+
+
+class BeladyState(NamedTuple):
+    """The oracle during a simulation. L is the length of the longest request."""
+
+    heap: PageHeap  # the pages on the fastest device; the top one is used again last
+    later_uses: Array  # [P]  from `count_later_uses`
+    min_uses: int
+    targets: IntArray  # [L]  the device for each page of the current request
+    victims: IntArray  # [L]  the pages that make room for it
+
+
+def future_of(trace: Trace) -> Future:
+    """Return the future of a trace. All oracles on that trace can share it."""
+    accesses = trace.page_accesses
+    n_pages = trace.requests.n_pages
+
+    next_access = np.empty(len(accesses), np.int32)
+    _find_next_accesses(accesses, np.full(trace.n_pages, len(accesses), np.int32), next_access)
+
+    return Future(
+        first_access=np.concatenate([[0], np.cumsum(n_pages, dtype=np.int64)]),
+        next_access=next_access,
+        request=np.repeat(np.arange(len(trace) + 1, dtype=np.int32), np.append(n_pages, 1)),
+        max_request_pages=int(n_pages.max()),
+    )
+
+
+def count_later_uses(future: Future, max_distance: int) -> Array:
+    """Return how many uses follow each page access, each within `max_distance` accesses of the one before, [P]."""
+    later_uses = np.empty(len(future.next_access), np.int8)
+    _count_later_uses(future.next_access, max_distance, later_uses)
+    return later_uses
+
+
+class Belady:
+    """A `Replayer` of a whole trace. With the default arguments it is Belady's rule with bypass.
+
+    Args:
+        future: of the simulated trace.
+        max_distance: a use counts if at most this many page accesses lie between it and the one before.
+        min_uses: the number of later uses from which a page is admitted.
+    """
+
+    tiers_only = True
+
+    def __init__(self, future: Future, max_distance: int = ANY_DISTANCE, min_uses: int = 1) -> None:
+        self.future = future
+        self.max_distance = max_distance
+        self.min_uses = min_uses
+        self._later_uses = count_later_uses(future, max_distance)
+        self._oracle: BeladyState | None = None
+
+    def __call__(self, simulation: Simulation, n_requests: int) -> None:
+        """Serve the next requests. Raises ValueError for another trace, or if another policy served earlier ones."""
+        if self._oracle is None:
+            self._oracle = self._start(simulation)
+
+        latencies = simulation.next_latencies(n_requests)
+        _replay(simulation.trace.requests, simulation.rules, simulation.state, 0, self.future, self._oracle, latencies)
+
+    def _start(self, simulation: Simulation) -> BeladyState:
+        n_known = len(self.future.first_access) - 1
+        if len(simulation.trace) != n_known:
+            raise ValueError(f"Expected {n_known} requests, got {len(simulation.trace)}.")
+        simulation.validate_not_started()
+
+        return BeladyState(
+            heap=empty_heap(simulation.trace.n_pages, int(simulation.rules.capacity[0])),
+            later_uses=self._later_uses,
+            min_uses=self.min_uses,
+            targets=np.zeros(self.future.max_request_pages, np.int32),
+            victims=np.zeros(self.future.max_request_pages, np.int32),
+        )
+
+
+def tuned_belady(trace: Trace, system: System, begin: int | None = None) -> Belady:
+    """Return the oracle whose settings give the lowest latency.
+
+    Args:
+        trace: simulated from its first request on, once for each setting.
+        system: the devices and their accounting.
+        begin: the first request that counts; by default the middle of the trace.
+    """
+    future = future_of(trace)
+    capacity = int(system.rules(trace).capacity[0])
+    first_measured = len(trace) // 2 if begin is None else begin
+
+    def mean_latency(settings: tuple[int, int]) -> float:
+        return measure(trace, system, Belady(future, *settings), first_measured).mean
+
+    distances = [int(multiple * capacity) for multiple in MAX_DISTANCES]
+    return Belady(future, *min(product(distances, MIN_USES), key=mean_latency))
+
+
+@kernel
+def _find_next_accesses(accesses: IntArray, upcoming: IntArray, out: IntArray) -> None:
+    """Fill `out` [P] backwards. `upcoming` [M] tracks the earliest access to each page that has been passed."""
+    for i in range(len(accesses) - 1, -1, -1):
+        out[i] = upcoming[accesses[i]]
+        upcoming[accesses[i]] = i
+
+
+@kernel
+def _count_later_uses(next_access: IntArray, max_distance: int, out: Array) -> None:
+    for i in range(len(next_access) - 1, -1, -1):
+        following = next_access[i]
+        if following < len(next_access) and following - i <= max_distance:
+            out[i] = min(out[following] + 1, MAX_COUNTED_USES)
+        else:
+            out[i] = 0
+
+
+@kernel
+def _replay(
+    requests: Requests, rules: Rules, state: State, row: int, future: Future, oracle: BeladyState, latencies: Array
+) -> None:
+    for i in range(latencies.size):
+        request = state.next_request[row]
+        first_page = requests.first_page[request]
+        n_pages = requests.n_pages[request]
+        first_access = future.first_access[request]
+
+        _update_keys(future, oracle.heap, first_page, n_pages, first_access)
+        n_victims = _choose_targets(rules, state, row, future, oracle, first_page, n_pages, first_access)
+        latencies[i] = serve_by_page(requests, rules, state, row, oracle.targets, oracle.victims, n_victims)
+        _synchronise_heap(state, row, oracle, first_page, n_pages, n_victims)
+
+
+@inlined
+def _update_keys(future: Future, heap: PageHeap, first_page: int, n_pages: int, first_access: int) -> None:
+    """Set the keys of a request's pages: `key // M` is the next request that uses the page; the rest breaks ties."""
+    total_pages = len(heap.key)
+    for k in range(n_pages):
+        page = first_page + k
+        next_use = future.request[future.next_access[first_access + k]]
+        increase_key(heap, page, next_use * np.int64(total_pages) + (total_pages - 1 - page))
+
+
+@kernel
+def _choose_targets(
+    rules: Rules,
+    state: State,
+    row: int,
+    future: Future,
+    oracle: BeladyState,
+    first_page: int,
+    n_pages: int,
+    first_access: int,
+) -> int:
+    """Write the `targets` of a request's pages and the `victims` that make room for them; return how many of those.
+
+    A page replaces the held page with the latest next use if its own next use is earlier.
+    """
+    heap = oracle.heap
+    targets = oracle.targets
+    for k in range(n_pages):
+        targets[k] = STAY
+    if not may_write(rules.max_write_rate, state.clock, state.written, row, 0, n_pages):
+        return 0
+
+    total_pages = len(heap.key)
+    never_used_key = np.int64(len(future.first_access) - 1) * total_pages
+    slower_device = next_target(rules.capacity, rules.max_write_rate, state.clock, state.written, row, 1, n_pages)
+
+    n_victims = 0
+    for k in range(n_pages):
+        page = first_page + k
+        if heap.position[page] != NOT_IN_HEAP:
+            continue
+        if heap.key[page] >= never_used_key or oracle.later_uses[first_access + k] < oracle.min_uses:
+            continue
+
+        if heap.size[0] == rules.capacity[0]:
+            victim = heap.pages[0]
+            if heap.key[page] // total_pages >= heap.key[victim] // total_pages:
+                continue
+            remove(heap, victim)
+
+            if not first_page <= victim < first_page + n_pages:
+                oracle.victims[n_victims] = victim
+                n_victims += 1
+            elif targets[victim - first_page] == 0:  # this request was about to admit it
+                targets[victim - first_page] = STAY
+            else:  # it moves down as part of this request
+                targets[victim - first_page] = slower_device
+
+        targets[k] = 0
+        push(heap, page)
+
+    return n_victims
+
+
+@kernel
+def _synchronise_heap(
+    state: State, row: int, oracle: BeladyState, first_page: int, n_pages: int, n_victims: int
+) -> None:
+    """Make the heap match the fastest device after a request, because endurance may have prevented a move."""
+    heap = oracle.heap
+    for k in range(n_victims):
+        if state.alloc.bin_of[row, oracle.victims[k]] == 0:
+            push(heap, oracle.victims[k])
+
+    for page in range(first_page, first_page + n_pages):
+        on_fastest = state.alloc.bin_of[row, page] == 0
+        in_heap = heap.position[page] != NOT_IN_HEAP
+        if on_fastest and not in_heap:
+            push(heap, page)
+        elif in_heap and not on_fastest:
+            remove(heap, page)

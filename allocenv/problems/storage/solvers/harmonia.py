@@ -1,0 +1,343 @@
+"""Harmonia: one agent that places pages and one that migrates them in the background, both learning online.
+
+As published: both agents observe the same seven binned features. Each has a Q-network with one hidden layer of ten
+swish units, which learns as in Sibyl. The placement agent chooses the device of writes and of pages that are touched
+for the first time; other reads stay in place. Its reward is 1 / latency. The agents do not communicate: they observe
+the same system and are rewarded by the same latencies.
+
+Where the paper gives no details, the choices are those of `sibyl.py`, and each round of training has 8 batches.
+
+Source: arXiv 2503.20507, version 4.
+"""
+
+from typing import Annotated, NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.core.arrays import allocate_arrays
+from allocenv.core.resource_state import NO_ITEM
+from allocenv.jit import inlined, kernel
+from allocenv.jit.random import KernelRng, make_rng, next_bits
+from allocenv.problems.storage.devices import READ
+from allocenv.problems.storage.model import STAY, may_migrate, migrate, serve
+from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.solvers.binned_features import harmonia_bin_counts, observe_for_harmonia, size_bin
+from allocenv.problems.storage.solvers.q_learning import (
+    Hyperparameters,
+    QNetwork,
+    dqn_step,
+    forward_acting,
+    greedy_action,
+    new_q_network,
+    serve_and_train,
+    update_acting_weights,
+)
+from allocenv.problems.storage.solvers.replay_buffer import (
+    MIN_TRANSITIONS,
+    ReplayBuffer,
+    add_transition,
+    empty_buffer,
+    set_next_obs,
+)
+from allocenv.problems.storage.solvers.sampling import uniform
+from allocenv.problems.storage.state import NEVER, State
+from allocenv.problems.storage.system import Rules, System
+from allocenv.problems.storage.trace import Requests, Trace
+
+PLACEMENT = Hyperparameters(hidden_sizes=(10,), gamma=0.9, learning_rate=1e-3)
+MIGRATION = Hyperparameters(hidden_sizes=(10,), gamma=0.1, learning_rate=1e-2, batch_size=256)
+
+MIGRATION_PERIOD = 50  # the paper's n: the requests after a batch of migrations that determine its reward
+MAX_CANDIDATES = 10  # the paper's x: the pages in a batch
+COLD_CANDIDATES = 5  # so many of them are least recently used pages
+QUEUE_LENGTH = 64  # the recently accessed pages on slower devices, from which the other candidates come
+MOVE_PENALTY = 1.0  # in units of the best reward; divided by the page's access interval plus its move interval
+SIZE_BITS = 3  # `last_request` holds the size bin in its lowest bits, and the write flag above them
+
+
+class PlacementAgent(NamedTuple):
+    """The state of the placement agent."""
+
+    q_net: QNetwork
+    buffer: ReplayBuffer
+    epsilon: float
+    gamma: float
+    obs: Array  # [F] uint8  of the current request
+
+
+class MigrationAgent(NamedTuple):
+    """The state of the migration agent, with the batch of up to X candidates that awaits its reward."""
+
+    q_net: QNetwork
+    buffer: ReplayBuffer
+    epsilon: float
+    gamma: float
+
+    n_candidates: Annotated[LongArray, "1"]
+    candidates: Annotated[LongArray, "X"]  # pages
+    obs: Annotated[Array, "X F", np.uint8]
+    action: Annotated[LongArray, "X"]
+    penalty: Annotated[Array, "X"]
+    n_requests: Annotated[LongArray, "1"]  # since the batch
+    total_latency: Annotated[Array, "1"]  # of those requests, plus what the batch itself was charged
+
+    queue: Annotated[IntArray, "Q"]  # a ring buffer of pages that were accessed on slower devices
+    n_queued: Annotated[LongArray, "1"]  # including the pages that have been overwritten
+    last_request: Annotated[Array, "M", np.uint8]  # the size and type of the last request to each page
+    next_obs: Annotated[Array, "F", np.uint8]  # a buffer
+
+
+class HarmoniaState(NamedTuple):
+    """The complete state of both agents."""
+
+    placement: PlacementAgent
+    migration: MigrationAgent
+    n_served: LongArray  # [1]  requests
+    rng: KernelRng
+
+
+class Harmonia:
+    """A `Replayer` that learns online, starting from random weights.
+
+    Args:
+        trace: gives the number of pages.
+        system: gives the number of devices.
+        seed: determines the initial weights, the exploration and the batches.
+        placement: the settings of the placement agent. Its `train_period` holds for both agents.
+        migration: the settings of the migration agent.
+    """
+
+    tiers_only = True
+
+    def __init__(
+        self,
+        trace: Trace,
+        system: System,
+        seed: int = 0,
+        placement: Hyperparameters = PLACEMENT,
+        migration: Hyperparameters = MIGRATION,
+    ) -> None:
+        self.placement_params = placement
+        self.migration_params = migration
+
+        n_devices = len(system.devices)
+        weights_rng = np.random.default_rng(seed)
+        self.state = HarmoniaState(
+            placement=_new_placement_agent(placement, n_devices, weights_rng),
+            migration=_new_migration_agent(migration, n_devices, trace.n_pages, weights_rng),
+            n_served=np.zeros(1, np.int64),
+            rng=make_rng(seed),
+        )
+
+    def __call__(self, simulation: Simulation, n_requests: int) -> None:
+        """Serve the next requests, and train after every period."""
+
+        def serve_chunk(latencies: Array) -> None:
+            _replay(simulation.trace.requests, simulation.rules, simulation.state, 0, self.state, latencies)
+
+        n_served = int(self.state.n_served[0])
+        period = self.placement_params.train_period
+        serve_and_train(simulation.next_latencies(n_requests), n_served, period, serve_chunk, self._train)
+
+    def _train(self) -> None:
+        self._train_agent(self.state.placement, self.placement_params)
+        self._train_agent(self.state.migration, self.migration_params)
+
+    def _train_agent(self, agent: PlacementAgent | MigrationAgent, params: Hyperparameters) -> None:
+        if params.gradient_steps == 0 or agent.buffer.n_added[0] < MIN_TRANSITIONS:
+            return
+
+        for _ in range(params.gradient_steps):
+            dqn_step(agent.q_net, agent.buffer, params.gamma, params.learning_rate, params.batch_size, self.state.rng)
+        update_acting_weights(agent.q_net)
+
+
+def _new_placement_agent(params: Hyperparameters, n_devices: int, rng: np.random.Generator) -> PlacementAgent:
+    n_bins = harmonia_bin_counts(n_devices)
+    return PlacementAgent(
+        q_net=new_q_network(n_bins, params.hidden_sizes, n_devices, rng),
+        buffer=empty_buffer(params.buffer_size, len(n_bins)),
+        epsilon=params.epsilon,
+        gamma=params.gamma,
+        obs=np.zeros(len(n_bins), np.uint8),
+    )
+
+
+def _new_migration_agent(
+    params: Hyperparameters, n_devices: int, n_pages: int, rng: np.random.Generator
+) -> MigrationAgent:
+    n_bins = harmonia_bin_counts(n_devices)
+    agent = allocate_arrays(MigrationAgent, X=MAX_CANDIDATES, F=len(n_bins), Q=QUEUE_LENGTH, M=n_pages)
+    agent.queue[:] = NO_ITEM
+
+    return agent._replace(
+        q_net=new_q_network(n_bins, params.hidden_sizes, n_devices, rng),
+        buffer=empty_buffer(params.buffer_size, len(n_bins)),
+        epsilon=params.epsilon,
+        gamma=params.gamma,
+    )
+
+
+@kernel
+def _replay(requests: Requests, rules: Rules, state: State, row: int, agents: HarmoniaState, latencies: Array) -> None:
+    """Serve the next requests, with a batch of migrations after every MIGRATION_PERIOD of them."""
+    placement = agents.placement
+    migration = agents.migration
+    rng = agents.rng
+
+    for i in range(latencies.size):
+        request = state.next_request[row]
+        first_page = requests.first_page[request]
+        is_write = requests.is_write[request]
+        request_size_bin = size_bin(requests.n_pages[request])
+
+        target = STAY
+        needs_placement = is_write or state.last_access[row, first_page] == NEVER
+        if needs_placement:
+            observe_for_harmonia(rules, state, row, first_page, is_write, request_size_bin, placement.obs)
+            set_next_obs(placement.buffer, placement.obs)
+            target = _epsilon_greedy(placement.q_net, placement.obs, placement.epsilon, rules.capacity.size, rng)
+
+        _record_request(requests, state, row, migration, request_size_bin)
+        latencies[i] = serve(requests, rules, state, row, target)
+
+        if needs_placement:
+            reward = (1.0 - placement.gamma) * rules.timing.first_page_us[READ, 0] / latencies[i]
+            add_transition(placement.buffer, placement.obs, target, reward)
+
+        migration.n_requests[0] += 1
+        migration.total_latency[0] += latencies[i]
+        agents.n_served[0] += 1
+        if agents.n_served[0] % MIGRATION_PERIOD == 0:
+            _migrate_batch(requests, rules, state, row, migration, rng)
+
+
+@inlined
+def _epsilon_greedy(q_net: QNetwork, obs: Array, epsilon: float, n_devices: int, rng: KernelRng) -> int:
+    if uniform(rng) < epsilon:
+        return next_bits(rng) % n_devices
+
+    forward_acting(q_net, obs)
+    return greedy_action(q_net.network)
+
+
+@inlined
+def _record_request(requests: Requests, state: State, row: int, agent: MigrationAgent, request_size_bin: int) -> None:
+    """Note the next request's size and type for its pages, and queue those that are not on the fastest device."""
+    request = state.next_request[row]
+    first_page = requests.first_page[request]
+    size_and_type = request_size_bin | (requests.is_write[request] << SIZE_BITS)
+
+    for page in range(first_page, first_page + requests.n_pages[request]):
+        agent.last_request[page] = size_and_type
+        if state.alloc.bin_of[row, page] != 0:
+            agent.queue[agent.n_queued[0] % QUEUE_LENGTH] = page
+            agent.n_queued[0] += 1
+
+
+@kernel
+def _migrate_batch(
+    requests: Requests, rules: Rules, state: State, row: int, agent: MigrationAgent, rng: KernelRng
+) -> None:
+    """Reward the previous batch, then choose and migrate the next one."""
+    _reward_batch(rules, state, row, agent)
+
+    agent.n_candidates[0] = 0
+    _add_cold_candidates(rules, state, row, agent)
+    _add_hot_candidates(state, row, agent)
+
+    request = state.next_request[row]
+    start_time = state.finish_time[row]
+    for i in range(agent.n_candidates[0]):
+        page = agent.candidates[i]
+        _observe_candidate(rules, state, row, agent, page, agent.obs[i])
+        device = _epsilon_greedy(agent.q_net, agent.obs[i], agent.epsilon, rules.capacity.size, rng)
+        agent.action[i] = device
+        agent.penalty[i] = 0.0
+
+        if may_migrate(rules, state, row, page, device):
+            access_interval = _interval(request, state.last_access[row, page])
+            move_interval = _interval(request, state.last_move[row, page])
+            agent.penalty[i] = MOVE_PENALTY / (access_interval + move_interval)
+            migrate(requests, rules, state, row, page, device)
+
+    agent.n_requests[0] = 0
+    agent.total_latency[0] = state.finish_time[row] - start_time
+
+
+@inlined
+def _interval(request: int, earlier_request: int) -> float:
+    if earlier_request == NEVER:
+        return request + 1.0
+    return max(request - earlier_request, 1.0)
+
+
+@inlined
+def _observe_candidate(rules: Rules, state: State, row: int, agent: MigrationAgent, page: int, out: Array) -> None:
+    is_write = agent.last_request[page] >> SIZE_BITS
+    request_size_bin = agent.last_request[page] & ((1 << SIZE_BITS) - 1)
+    observe_for_harmonia(rules, state, row, page, is_write, request_size_bin, out)
+
+
+@inlined
+def _reward_batch(rules: Rules, state: State, row: int, agent: MigrationAgent) -> None:
+    """Store a transition for each candidate of the last batch, rewarded by the latency of the requests since."""
+    if agent.n_requests[0] == 0:
+        return
+
+    speed = rules.timing.first_page_us[READ, 0] * agent.n_requests[0] / agent.total_latency[0]  # 1 at best
+    for i in range(agent.n_candidates[0]):
+        reward = (1.0 - agent.gamma) * (speed - agent.penalty[i])
+        add_transition(agent.buffer, agent.obs[i], agent.action[i], reward)
+        _observe_candidate(rules, state, row, agent, agent.candidates[i], agent.next_obs)
+        set_next_obs(agent.buffer, agent.next_obs)
+
+
+@inlined
+def _add_cold_candidates(rules: Rules, state: State, row: int, agent: MigrationAgent) -> None:
+    """Add the least recently used pages of every device but the last."""
+    n_upper_devices = rules.capacity.size - 1
+    pages_per_device = max(COLD_CANDIDATES // n_upper_devices, 1)
+
+    for device in range(n_upper_devices):
+        page = state.alloc.last_held[row, device]
+        for _ in range(pages_per_device):
+            if page != NO_ITEM:
+                agent.candidates[agent.n_candidates[0]] = page
+                agent.n_candidates[0] += 1
+                page = state.alloc.prev_held[row, page]
+
+
+@inlined
+def _add_hot_candidates(state: State, row: int, agent: MigrationAgent) -> None:
+    """Add the queued pages that are still on slower devices, most often accessed first. Ties go to the latest."""
+    candidates = agent.candidates
+    n_cold = agent.n_candidates[0]
+
+    for age in range(1, QUEUE_LENGTH + 1):
+        page = agent.queue[(agent.n_queued[0] - age) % QUEUE_LENGTH]
+        if page == NO_ITEM or state.alloc.bin_of[row, page] == 0 or _is_candidate(agent, page):
+            continue
+
+        # In a full batch, the page has to displace the last candidate.
+        n_accesses = state.accesses[row, page]
+        if agent.n_candidates[0] < MAX_CANDIDATES:
+            agent.n_candidates[0] += 1
+        elif n_accesses <= state.accesses[row, candidates[MAX_CANDIDATES - 1]]:
+            continue
+
+        # Insertion sort.
+        position = agent.n_candidates[0] - 1
+        while position > n_cold and n_accesses > state.accesses[row, candidates[position - 1]]:
+            candidates[position] = candidates[position - 1]
+            position -= 1
+        candidates[position] = page
+
+
+@inlined
+def _is_candidate(agent: MigrationAgent, page: int) -> bool:
+    is_candidate = False
+    for i in range(agent.n_candidates[0]):
+        is_candidate |= agent.candidates[i] == page
+    return is_candidate
