@@ -27,11 +27,11 @@ class SlowSibyl:
         self.count, self.last = {}, {}
 
     def see(self, requests, t, capacity, device_of):
-        page, n = int(requests.first[t]), int(requests.pages[t])
+        page, n = int(requests.first_page[t]), int(requests.n_pages[t])
         free = [c - int((device_of == d).sum()) for d, c in enumerate(capacity[:-1])]
         bins = [
             min(int(np.log2(n)), 7),
-            int(requests.write[t]),
+            int(requests.is_write[t]),
             octave_bin(t - self.last[page]) if page in self.last else 63,
             octave_bin(self.count.get(page, 0)),
             *[min(8 * f // c, 7) for f, c in zip(free, capacity, strict=False)],

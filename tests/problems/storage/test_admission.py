@@ -100,7 +100,7 @@ def test_the_features_are_those_of_the_slow_twin(trace, devices, accounting, see
         else:
             twin.serve(STAY)
             run.run(FixedTarget(STAY), 1)
-        assert resource_state._linked(run.state.alloc, 0, 0) == twin.devices[0].pages
+        assert resource_state._linked_items(run.state.alloc, 0, 0) == twin.devices[0].pages
 
 
 @given(traces())

@@ -31,7 +31,7 @@ def test_it_moves_the_pages_that_its_slow_twin_moves(devices, max_pages, seed):
 
     run = Simulation(trace, system)
     replayer = FrequencyReplayer(trace, rule)
-    columns = (getattr(trace.requests, name).tolist() for name in ("time", "first", "pages", "write"))
+    columns = (getattr(trace.requests, name).tolist() for name in ("time", "first_page", "n_pages", "is_write"))
     requests = list(zip(*columns, strict=True))
     addresses = trace.requests.address.tolist()
     twin = SlowStorage(system.devices, system.shares, requests, addresses, "charged", False, None, None)
@@ -42,7 +42,7 @@ def test_it_moves_the_pages_that_its_slow_twin_moves(devices, max_pages, seed):
             twin.serve(0, choose_victims(twin))
         else:
             twin.serve(STAY)
-        assert resource_state._linked(run.state.alloc, 0, 0) == twin.devices[0].pages
+        assert resource_state._linked_items(run.state.alloc, 0, 0) == twin.devices[0].pages
 
 
 def test_the_environment_and_the_simulator_agree_where_no_page_has_neighbours():
