@@ -1,55 +1,99 @@
-"""No figure of a README without the results it was written from: tables are compared with what is stored here.
+"""The READMEs' tables are those of the stored results, and today's code still gives these results.
 
-`make readme` writes both anew; a table changed by hand, or results without their table, fail.
+`python -m tests.benchmarks.tables` writes the tables; with `--rerun`, it computes the results again first.
 """
 
 import json
 import re
-import runpy
-from pathlib import Path
 
 import numpy as np
 import pytest
 
+from allocenv.cli.app import app
 from allocenv.core.result_files import read_results
 from allocenv.evaluation.tables import markdown_table
+from tests.benchmarks.headline import ROOT, STORED, headline
+from tests.benchmarks.tables import replace_table, stored_arguments, table_names
 
-ROOT = Path(__file__).parents[1]
-STORED = Path(__file__).parent / "data" / "readme"
-ELSEWHERE = {"tiny_grpo": ROOT / "notebooks" / "tiny_grpo"}  # beside what wrote them
-FRONT = (ROOT / "README.md").read_text()
-README = "\n".join(page.read_text() for page in sorted((ROOT / "allocenv" / "problems").glob("*/README.md")))
-MARKS = re.findall(r"<!-- (\S+):start -->", README)
+TINY_GRPO_RESULTS = ROOT / "notebooks" / "tiny_grpo" / "results.json"  # stored beside the script that writes them
+FRONT_PAGE = (ROOT / "README.md").read_text()
+PROBLEM_PAGES = "\n".join(page.read_text() for page in sorted(ROOT.glob("allocenv/problems/*/README.md")))
+
+#: For each table, options that reduce its command to one instance, one seed and a few cheap methods.
+SAMPLE_OPTIONS = {
+    "vm-instances": "--limit 1 --against greedy,nearest_chunk,random",
+    "storage-instances": "--limit 1 --against in_place,lru,frequency",
+    "task-instances": "--limit 1 --against linear_cma,tuned_patience,greedy",
+    "task-instances-teams": "--limit 1 --against linear_cma,tuned_patience,greedy",
+    "budget-instances": "--limit 1 --against even,signal_index",
+    "best_of_n-instances": "--limit 1 --against uniform,posterior_index",
+    "experts-instances": "--limit 1 --against greedy,eplb",
+    "storage": "--seeds 1 --policies slow_only,lru,frequency",
+    "budget": "--seeds 1 --rules uniform,knapsack_rl",
+}
+TABLES_OF_REAL_DATA = ("vm-instances", "storage", "budget")
 
 
-def between(mark):
-    return README.partition(f"<!-- {mark}:start -->\n")[2].partition(f"<!-- {mark}:end -->")[0]
+def table_on_page(name):
+    """Return the text between the marks of a table."""
+    return PROBLEM_PAGES.partition(f"<!-- {name}:start -->\n")[2].partition(f"<!-- {name}:end -->")[0]
 
 
-def told(value, text):
-    """Whether the text is the value, to its own digits."""
+def rounds_to(value, text):
+    """Return whether the text is the value, rounded to the text's number of digits."""
     digits = len(text.partition(".")[2])
     return text == f"{value:.{digits}f}"
 
 
+def objectives(results):
+    return {(row.method, row.instance, row.seed, row.limit): row.objective for row in results.rows}
+
+
 def test_every_table_has_its_results():
-    assert {path.name for path in STORED.iterdir() if path.is_dir()} | set(ELSEWHERE) == set(MARKS)
-    assert "vm-instances" in MARKS
+    marked_names = re.findall(r"<!-- (\S+):start -->", PROBLEM_PAGES)
+    assert {*table_names(), "tiny_grpo"} == set(marked_names)
+    assert "vm-instances" in marked_names
 
 
-@pytest.mark.parametrize("mark", [mark for mark in MARKS if mark not in ELSEWHERE])
-def test_a_table_is_what_its_results_give(mark):
-    assert between(mark) == markdown_table(read_results(STORED / mark))
+@pytest.mark.parametrize("name", table_names())
+def test_a_table_is_what_its_results_give(name):
+    assert table_on_page(name) == markdown_table(read_results(STORED / name))
+
+
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(name, marks=pytest.mark.data) if name in TABLES_OF_REAL_DATA else name for name in table_names()],
+)
+def test_a_sample_of_a_table_can_be_recomputed(name, monkeypatch, tmp_path):
+    monkeypatch.setattr("allocenv.agents.evaluation.runner.draw_plan", lambda *arguments: {})  # saves time
+    # Of a repeated option, the last value applies.
+    app([*stored_arguments(name), *SAMPLE_OPTIONS[name].split(), "--out", str(tmp_path)], standalone_mode=False)
+
+    recomputed = objectives(read_results(tmp_path))
+    stored = objectives(read_results(STORED / name))
+    assert len(recomputed) >= 2
+    assert recomputed == pytest.approx({key: stored[key] for key in recomputed}, rel=1e-9)
+
+
+def test_a_table_replaces_only_the_text_between_its_marks(tmp_path):
+    page = tmp_path / "README.md"
+    page.write_text("before\n<!-- vm:start -->\nold\n<!-- vm:end -->\nafter\n")
+
+    replace_table(page, "vm", "new\n")
+    assert page.read_text() == "before\n<!-- vm:start -->\nnew\n<!-- vm:end -->\nafter\n"
+
+    with pytest.raises(ValueError, match="expected the marks <!-- task:start -->"):
+        replace_table(page, "task", "new\n")
 
 
 def test_the_front_page_is_short_and_its_table_is_what_the_results_give():
-    assert len(FRONT.split()) <= 700
-    assert runpy.run_path(ROOT / "tests" / "benchmarks" / "headline.py")["headline"]() in FRONT
+    assert len(FRONT_PAGE.split()) <= 700
+    assert headline() in FRONT_PAGE
 
 
 @pytest.mark.slow
 def test_the_example_of_the_front_page_beats_greedy():
-    (example,) = re.findall(r"```python\n(.*?)```", FRONT, re.S)
+    (example,) = re.findall(r"```python\n(.*?)```", FRONT_PAGE, re.S)
     variables = {}
     exec(example, variables)
 
@@ -59,10 +103,12 @@ def test_the_example_of_the_front_page_beats_greedy():
 
 
 def test_the_tiny_models_leads_are_those_of_the_stored_runs():
-    stored = json.loads((ELSEWHERE["tiny_grpo"] / "results.json").read_text())
-    assert f"`{stored['command']}`" in between("tiny_grpo")
-    lines = [line.split("|")[1:-1] for line in between("tiny_grpo").splitlines() if line[:1] == "|"][2:]
-    runs = [both[name] for both in stored["after_steps"].values() for name in ("posterior", "uniform")]
-    for line, run in zip(lines, runs, strict=True):
-        assert told(np.mean(run["pool"]), line[3].split()[0])
-        assert told(np.mean(run["fewer"]), line[5].split()[0])
+    stored = json.loads(TINY_GRPO_RESULTS.read_text())
+    table = table_on_page("tiny_grpo")
+    assert f"`{stored['command']}`" in table
+
+    rows = [line.split("|")[1:-1] for line in table.splitlines() if line.startswith("|")][2:]
+    runs = [by_allocator[name] for by_allocator in stored["after_steps"].values() for name in ("posterior", "uniform")]
+    for cells, run in zip(rows, runs, strict=True):
+        assert rounds_to(np.mean(run["pool"]), cells[3].split()[0])
+        assert rounds_to(np.mean(run["fewer"]), cells[5].split()[0])
