@@ -16,7 +16,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.core.results import Results
 from allocenv.evaluation.statistics import margin_of_error, performance_profile
-from allocenv.evaluation.summary import PERCENT, MethodSummary, best_known, gap_unit, gaps
+from allocenv.evaluation.summary import PERCENT, MethodSummary, best_known, gap_scale, gap_unit, gaps
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -149,7 +149,7 @@ def _instance_gaps(results: Results, method: str) -> Array:
 def _time_and_gap_by_limit(results: Results, method: str) -> tuple[list[float], list[float]]:
     """Return a method's mean wall time and its mean gap, in the unit of the axes, for each of its time limits."""
     best_by_instance = dict(zip(results.labels, best_known(results), strict=True))
-    scale = abs(float(np.nanmean(best_known(results)))) or 1.0
+    scale = gap_scale(results.final()) or 1.0
     factor = gap_unit(results).factor
     method_rows = [row for row in results.rows if row.method == method]
 
