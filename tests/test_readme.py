@@ -19,9 +19,10 @@ TINY_GRPO_RESULTS = ROOT / "notebooks" / "tiny_grpo" / "results.json"  # stored 
 FRONT_PAGE = (ROOT / "README.md").read_text()
 PROBLEM_PAGES = "\n".join(page.read_text() for page in sorted(ROOT.glob("allocenv/problems/*/README.md")))
 
-#: For each table, options that reduce its command to one instance, one seed and a few cheap methods.
+#: For each table, options that reduce its command to one instance, one seed and a few cheap methods. `random` is
+#: not among them: its draws depend on the sizes of the arrays, which depend on the other instances.
 SAMPLE_OPTIONS = {
-    "vm-instances": "--limit 1 --against greedy,nearest_chunk,random",
+    "vm-instances": "--limit 1 --against greedy,nearest_chunk,vector_packing",
     "storage-instances": "--limit 1 --against in_place,lru,frequency",
     "task-instances": "--limit 1 --against linear_cma,tuned_patience,greedy",
     "task-instances-teams": "--limit 1 --against linear_cma,tuned_patience,greedy",

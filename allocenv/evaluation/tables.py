@@ -139,8 +139,8 @@ def _document_rows(results: Results, reference: str | None) -> list[list[Cell]]:
         if results.columns:
             rows.append([name, *metric_cells(summary, results)])
         else:
-            numbers = [cell for cell in general_cells(summary, results, reference) if cell.brief]
-            rows.append([name, Cell("kind", summary.kind), *numbers])
+            brief_cells = [cell for cell in general_cells(summary, results, reference) if cell.brief]
+            rows.append([name, Cell("kind", summary.kind), *brief_cells])
     return rows
 
 

@@ -16,7 +16,7 @@ def text(contents):
     return content.decode()
 
 
-def test_json_loses_its_blanks():
+def test_json_loses_its_whitespace():
     assert common.compact_json({"a.json": b'{"b": [1, 2.50],\n "a": "x y"}'}) == [b'{"b":[1,2.5],"a":"x y"}']
 
 
@@ -27,8 +27,8 @@ def test_a_vscsi_trace_begins_at_0():
 
 
 def test_in_disksim_traces_1_is_a_read():
-    found = text(storage.disksim_trace({"x": b"10 0 303567 7 0\n20 1 55590 6 1\n"}))
-    assert found == "ts_ns,device,op,offset_sector,size_sectors\n10,0,W,303567,7\n20,1,R,55590,6\n"
+    table = text(storage.disksim_trace({"x": b"10 0 303567 7 0\n20 1 55590 6 1\n"}))
+    assert table == "ts_ns,device,op,offset_sector,size_sectors\n10,0,W,303567,7\n20,1,R,55590,6\n"
 
 
 def test_traces_of_arc_keep_two_of_four_numbers():
@@ -84,8 +84,8 @@ def test_tables_are_read_from_python_text_in_comments_too():
 
 def test_a_run_becomes_counts_of_8_for_two_of_three_prompts():
     shares = {"4": [0.125], "0": [1.0, 0.5], "2": [0.0, 0.0, 0.0]}
-    found = text(budget.grpo_run({"x": json.dumps(shares).encode()}))
-    assert found == "problem_id,n_visits,k0,k1,k2\n0,2,8,4,\n4,1,1,,\n"
+    table = text(budget.grpo_run({"x": json.dumps(shares).encode()}))
+    assert table == "problem_id,n_visits,k0,k1,k2\n0,2,8,4,\n4,1,1,,\n"
 
 
 def test_equal_answers_share_a_number():

@@ -72,7 +72,7 @@ class Clock:
         self.waited.append(seconds)
 
 
-def test_what_comes_is_packed_and_right(host, tmp_path):
+def test_a_download_is_compressed_and_intact(host, tmp_path):
     come = []
     download(dataset("ab"), tmp_path, host.base, lambda n, wait: come.append(n))
     assert gzip.decompress((tmp_path / "small/b.txt.gz").read_bytes()) == CONTENT["b.txt"]
@@ -80,7 +80,7 @@ def test_what_comes_is_packed_and_right(host, tmp_path):
     assert sum(come) == len(CONTENT["a.txt"] + CONTENT["b.txt"])
 
 
-def test_a_folder_serves_as_well(tmp_path):
+def test_a_local_folder_can_be_the_mirror(tmp_path):
     path = tmp_path / "mirror" / PLACE[1:] / "a.txt"
     path.parent.mkdir(parents=True)
     path.write_bytes(CONTENT["a.txt"])
@@ -91,7 +91,7 @@ def test_a_folder_serves_as_well(tmp_path):
         download(dataset("b"), tmp_path, mirror)
 
 
-def test_a_wrong_check_sum_names_both_and_keeps_the_old_file(host, tmp_path):
+def test_a_wrong_checksum_is_reported_and_keeps_the_old_file(host, tmp_path):
     old = tmp_path / "small/a.txt.gz"
     old.parent.mkdir()
     old.write_bytes(b"old")
@@ -101,7 +101,7 @@ def test_a_wrong_check_sum_names_both_and_keeps_the_old_file(host, tmp_path):
     assert [path.read_bytes() for path in old.parent.iterdir()] == [b"old"]
 
 
-def test_a_broken_connection_is_tried_again_then_named(host, tmp_path):
+def test_a_broken_connection_is_retried_then_reported(host, tmp_path):
     broken = (200, {"Content-Length": 5000}, CONTENT["a.txt"][:100])
     host.answers[f"{PLACE}/a.txt"] = [broken, (200, {}, CONTENT["a.txt"])]
     download(dataset(), tmp_path, host.base)
@@ -112,7 +112,7 @@ def test_a_broken_connection_is_tried_again_then_named(host, tmp_path):
     assert not (tmp_path / "small/b.txt.gz").exists()
 
 
-def test_a_file_that_is_not_there_is_asked_for_once(host, tmp_path):
+def test_a_missing_file_is_not_retried(host, tmp_path):
     del host.answers[f"{PLACE}/a.txt"]
     with pytest.raises(DownloadError, match=r"a\.txt: 404"):
         download(dataset(), tmp_path, host.base)
@@ -173,7 +173,7 @@ def get(host, monkeypatch, tmp_path, capsys):
     return run
 
 
-def test_the_command_goes_on_where_it_stopped_and_mends_what_is_broken(get, host, tmp_path):
+def test_the_command_resumes_and_replaces_damaged_files(get, host, tmp_path):
     good, host.answers[f"{PLACE}/a.txt"] = host.answers[f"{PLACE}/a.txt"], [(404, {}, b"")]
     done, out = get()
     assert not done

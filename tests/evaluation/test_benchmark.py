@@ -1,4 +1,4 @@
-"""A benchmark: all methods on the same instances, judged by the environment."""
+"""A benchmark: all methods on the same instances, with plans replayed by the environment."""
 
 import time
 from dataclasses import replace
@@ -31,7 +31,7 @@ def returning(actions, objective=0.0, bound=-np.inf):
     return lambda problem, instance, rng: Solution(np.array(actions, np.int32).reshape(-1, 2), objective, bound)
 
 
-def test_the_environment_says_what_a_plan_reaches():
+def test_the_objective_comes_from_the_replay():
     # All three items are placed, which costs -3, whatever the solver claims.
     row = evaluate_method(Toy(), "three", ROOMS[1][1], "x", returning([[0, 0], [1, 0], [2, 1]], -99.0, -3.5), None)
     assert (row.start, row.objective, row.decisions, row.legal, row.bound) == (0, -3, 3, True, -3.5)
@@ -43,7 +43,7 @@ def test_a_plan_that_the_environment_refuses_is_marked_illegal():
     assert row.objective == -1
 
 
-def test_a_row_holds_the_contenders_own_time():
+def test_a_row_holds_the_methods_own_time():
     def slow(problem, instance, rng):
         time.sleep(0.05)
         return Solution(np.zeros((0, 2), np.int32), 0.0)
@@ -53,20 +53,20 @@ def test_a_row_holds_the_contenders_own_time():
     assert row.cpu < row.wall
 
 
-def test_everybody_meets_every_instance_in_order():
-    heard = []
-    rows = run_benchmark(Toy(), ROOMS, {"a": returning([]), "b": returning([[0, 0]])}, listener=heard.append)
+def test_every_method_runs_on_every_instance_in_order():
+    reported_rows = []
+    rows = run_benchmark(Toy(), ROOMS, {"a": returning([]), "b": returning([[0, 0]])}, listener=reported_rows.append)
     assert [(row.instance, row.method) for row in rows] == [
         ("one", "a"),
         ("one", "b"),
         ("three", "a"),
         ("three", "b"),
     ]
-    assert heard == rows
+    assert reported_rows == rows
     assert methods_of(rows) == ["a", "b"]
 
 
-def test_a_contenders_randomness_depends_on_seed_and_instance_alone():
+def test_randomness_depends_only_on_seed_and_instance():
     drawn = {}
 
     def drawing(name):
@@ -93,7 +93,7 @@ def test_a_policy_acts_to_the_end_of_the_episode():
     assert [row.decisions for row in rows if row.method == "first_fit"] == [1, 3]
 
 
-def test_a_solver_is_held_to_its_seconds():
+def test_a_solver_gets_its_time_limit():
     given = []
 
     def solver(problem, instance, options):
@@ -108,16 +108,16 @@ def test_a_solver_is_held_to_its_seconds():
 def test_a_policy_as_a_solver_is_no_worse_than_its_start(objective, expected):
     start = Solution(np.zeros((0, 2), np.int32), objective, found_by="start")
     policy = PolicySolver(lambda *_: first_fit)
-    found = policy(Toy(), ROOMS[1][1], SolverOptions(1.0, np.random.default_rng(0), start))
-    assert found.objective == -3
-    assert (found is start) == (expected == "start")
+    solution = policy(Toy(), ROOMS[1][1], SolverOptions(1.0, np.random.default_rng(0), start))
+    assert solution.objective == -3
+    assert (solution is start) == (expected == "start")
 
 
 def test_the_machine_is_named():
     assert " x " in machine()
 
 
-def test_processes_find_what_one_finds():
+def test_results_do_not_depend_on_the_number_of_processes():
     methods = {"first_fit": from_policy(lambda rng: first_fit), "random": from_policy(random_legal)}
     alone, together = (run_benchmark(Toy(), ROOMS, methods, seed=3, seeds=2, processes=n) for n in (1, 2))
     timeless = [[replace(row, wall=0, cpu=0, peak_mb=0) for row in rows] for rows in (alone, together)]
@@ -135,7 +135,7 @@ def test_a_solver_that_looks_at_the_clock_gets_the_same_work_every_time():
     assert [row.decisions for row in run_benchmark(Toy(), ROOMS, {"x": searching})] == [19, 19]
 
 
-def test_a_row_holds_the_memory_that_a_contender_needed():
+def test_a_row_holds_the_peak_memory():
     def greedy_for_memory(problem, instance, rng):
         np.ones(40_000_000)
         return Solution(np.zeros((0, 2), np.int32), 0.0)
@@ -144,30 +144,30 @@ def test_a_row_holds_the_memory_that_a_contender_needed():
     assert np.isnan(row.peak_mb) or 250 < row.peak_mb < 700  # 320 MB; NaN where the system does not say
 
 
-def test_a_row_holds_the_problems_own_figures():
+def test_a_row_holds_the_problems_metrics():
     (row,) = run_benchmark(Toy(), ROOMS[1:], {"first_fit": from_policy(lambda rng: first_fit)})
     assert row.metrics["placed"] == 3
 
 
-def test_a_contest_that_was_stopped_goes_on_where_it_was(tmp_path):
-    met = []
+def test_a_stopped_benchmark_resumes(tmp_path):
+    draws = []
 
     def stopping(problem, instance, rng):
-        met.append(float(rng.random()))
-        if len(met) == 3:
+        draws.append(float(rng.random()))
+        if len(draws) == 3:
             raise KeyboardInterrupt
         return Solution(np.zeros((0, 2), np.int32), 0.0)
 
-    def held(folder):
-        kept = ResultCache(tmp_path / folder, "key", lambda line: None)
+    def run_with_cache(folder):
+        cache = ResultCache(tmp_path / folder, "key", lambda line: None)
         rounds = [{"x": Method(stopping)}]
         with local_pool(benchmark := Benchmark(Toy(), ROOMS, rounds)) as pool:
-            return [replace(row, wall=0, cpu=0, peak_mb=0) for row in benchmark.run(pool, 0, 2, cache=kept)]
+            return [replace(row, wall=0, cpu=0, peak_mb=0) for row in benchmark.run(pool, 0, 2, cache=cache)]
 
     with pytest.raises(KeyboardInterrupt):
-        held("stopped")
-    met += [0.0]  # never three again
-    rows = held("stopped")
-    assert len(met) == 3 + 1 + 2  # two meetings were kept, two are held now
-    assert rows == held("whole")
+        run_with_cache("stopped")
+    draws += [0.0]  # never three again
+    rows = run_with_cache("stopped")
+    assert len(draws) == 3 + 1 + 2  # two tasks were cached, and two run now
+    assert rows == run_with_cache("whole")
     assert [row.bound for row in rows] == [-np.inf] * 4

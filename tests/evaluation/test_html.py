@@ -1,4 +1,4 @@
-"""The report: one page that loads alone, sorts, reads well to everybody, and holds what was found."""
+"""The HTML report is self-contained, sortable and accessible, and contains the results."""
 
 import numpy as np
 import pytest
@@ -76,7 +76,7 @@ def test_it_is_small_and_needs_no_network(report):
     assert "src=" not in outside
 
 
-def test_what_was_found_stands_in_it(report):
+def test_it_contains_the_results(report):
     text = report.read_text()
     for word in ("annealing", "READS THE FUTURE", "reads the future", "random &lt;b&gt;", "allocenv evaluate storage"):
         assert word in text
@@ -86,11 +86,11 @@ def test_what_was_found_stands_in_it(report):
     assert text.count("<img alt=") == 4
 
 
-def test_the_summary_names_the_best_contender_whatever_the_reference(tmp_path):
+def test_the_summary_names_the_best_method_whatever_the_reference(tmp_path):
     assert "annealing (search)" in render_report([SavedEvaluation(made_up("vm", 0), tmp_path)], reference="greedy")
 
 
-def test_it_loads_without_a_word_on_the_console_its_tables_sort_and_its_charts_are_whole(report):
+def test_it_loads_without_errors_and_its_tables_sort_and_its_charts_fit(report):
     seen = browse(
         report,
         """
@@ -134,7 +134,7 @@ def test_it_loads_without_a_word_on_the_console_its_tables_sort_and_its_charts_a
 
 
 @pytest.mark.parametrize("dark", [False, True])
-def test_readers_of_any_eyesight_find_no_serious_fault(report, dark):
+def test_it_has_no_serious_accessibility_violation(report, dark):
     axe = pytest.importorskip("axe_core_python", reason="needs axe-core-python (extra dev)")
     from pathlib import Path
 
@@ -153,7 +153,7 @@ def test_readers_of_any_eyesight_find_no_serious_fault(report, dark):
     assert [fault for fault in seen.told["faults"] if fault[0] in ("serious", "critical")] == []
 
 
-def test_what_goes_wrong_in_a_page_is_seen(tmp_path):
+def test_the_browser_helper_reports_script_errors(tmp_path):
     file = tmp_path / "bad.html"
     file.write_text("<html><body><script>nowhere();</script></body></html>")
     assert "nowhere is not defined" in browse(file, "tell({});").errors[0]

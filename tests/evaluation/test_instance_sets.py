@@ -1,7 +1,7 @@
 """Named instance sets hold what their version has always held.
 
 A failure means that results under the same name can no longer be compared: raise VERSION in the problem's
-`instance_sets.py` and write the new content with `python tests/evaluate/test_instance_sets.py`.
+`instance_sets.py` and write the new content with `python tests/evaluation/test_instance_sets.py`.
 """
 
 import dataclasses

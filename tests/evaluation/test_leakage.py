@@ -1,4 +1,4 @@
-"""A wrong method cannot look good: who knows the future, or was trained on what it is judged on, is caught."""
+"""Methods that read the future, or were trained on the evaluation instances, are caught."""
 
 from dataclasses import dataclass
 
@@ -27,8 +27,8 @@ class Weather(Toy):
     def sample_instance(self, rng):
         return rng.integers(1, 3, 3)
 
-    def reset_row(self, state, b, instance):
-        super().reset_row(state, b, instance[:2])
+    def reset_row(self, state, row, instance):
+        super().reset_row(state, row, instance[:2])
 
     def for_instances(self, instances):
         return self
@@ -45,17 +45,17 @@ def peeking(problem, instance, rng):
     return Solution(np.array([[0, instance[2] - 1]], np.int32), 0.0)
 
 
-def test_who_acts_by_what_nobody_can_know_is_caught():
+def test_a_method_that_uses_hidden_data_is_caught():
     assert reads_the_future(Weather(), [FINE], peeking)
     assert leakage_warnings(Weather(), [FINE, STORM], {"peek": peeking}) == {"peek": READS_THE_FUTURE}
 
 
-def test_who_acts_by_what_is_to_be_seen_is_not():
+def test_a_method_that_uses_only_observations_passes():
     methods = {"first_fit": from_policy(lambda rng: first_fit), "random": from_policy(random_legal)}
     assert leakage_warnings(Weather(), [FINE, STORM], methods) == {}
 
 
-def test_who_draws_from_elsewhere_is_told_from_who_reads_the_future():
+def test_an_irreproducible_method_gets_its_own_warning():
     elsewhere = np.random.default_rng(0)
 
     def drawing(problem, instance, rng):
@@ -64,19 +64,19 @@ def test_who_draws_from_elsewhere_is_told_from_who_reads_the_future():
     assert leakage_warnings(Weather(), [FINE], {"x": drawing}) == {"x": NOT_REPRODUCIBLE}
 
 
-def test_oracles_may():
+def test_oracles_are_exempt():
     assert leakage_warnings(Weather(), [FINE], {"oracle_peek": peeking}) == {}
 
 
-def test_who_acts_otherwise_after_the_future_has_shown_itself_is_not_caught():
+def test_a_method_may_react_to_what_it_has_observed():
     # Item 0 goes where it always goes; then bins look otherwise, and so does what is done next.
     class Telling(Weather):
         def step(self, state, actions, out, lo, hi):
             super().step(state, actions, out, lo, hi)
             state.room[0, 1] = self.__dict__["weather"]
 
-        def reset_row(self, state, b, instance):
-            super().reset_row(state, b, instance)
+        def reset_row(self, state, row, instance):
+            super().reset_row(state, row, instance)
             self.__dict__["weather"] = instance[2]
 
         def for_instances(self, instances):
@@ -88,7 +88,7 @@ def test_who_acts_otherwise_after_the_future_has_shown_itself_is_not_caught():
     assert not reads_the_future(Telling(), [FINE], waiting)
 
 
-def test_where_nothing_is_hidden_nobody_can_read_it():
+def test_a_problem_without_hidden_data_has_no_leakage():
     assert not reads_the_future(Toy(), [FINE[:2]], peeking_blindly)
 
 
@@ -104,7 +104,7 @@ def test_a_plan_that_the_environment_refuses_is_found_by_its_replay():
     assert row.objective == 0
 
 
-def test_a_training_on_the_judged_instances_is_caught():
+def test_training_on_the_evaluation_instances_is_caught():
     @dataclass(frozen=True)
     class Few(Toy):
         first: int = 0
@@ -112,13 +112,13 @@ def test_a_training_on_the_judged_instances_is_caught():
         def sample_instance(self, rng):
             return np.array([1, 1 + int(rng.integers(3)) + 10 * self.first])
 
-    judged = [np.array([1, 2]), np.array([1, 3])]
-    assert trained_on(Toy(), Few(), judged, seed=0)
-    assert not trained_on(Toy(), Few(first=1), judged, seed=0)
+    evaluated = [np.array([1, 2]), np.array([1, 3])]
+    assert trained_on(Toy(), Few(), evaluated, seed=0)
+    assert not trained_on(Toy(), Few(first=1), evaluated, seed=0)
 
 
 @pytest.mark.parametrize("name", PROBLEMS)
-def test_training_draws_nothing_of_the_set_to_judge_by(name):
+def test_training_samples_no_instance_of_the_default_set(name):
     problem = PROBLEMS.find(name)()
     assert not trained_on(problem, problem, [instance for _, instance in problem.instance_set("default")], seed=0)
 
@@ -133,12 +133,12 @@ def test_training_draws_nothing_of_the_set_to_judge_by(name):
         pytest.param("vm", "validation", marks=pytest.mark.data),
     ],
 )
-def test_the_sets_to_judge_and_to_tune_by_share_nothing(name, other):
+def test_evaluation_and_tuning_sets_are_disjoint(name, other):
     problem = PROBLEMS.find(name)()
-    judged, tuned_by = (
-        {fingerprint(instance) for _, instance in problem.instance_set(each)} for each in ("default", other)
+    evaluated, tuning = (
+        {fingerprint(instance) for _, instance in problem.instance_set(set_name)} for set_name in ("default", other)
     )
-    assert not judged & tuned_by
+    assert not evaluated & tuning
 
 
 @pytest.mark.parametrize(
@@ -155,13 +155,13 @@ def test_rules_that_know_only_the_present_pass_in_every_problem_with_a_future(na
 
 
 @pytest.mark.parametrize("name", ["storage", "task", "budget", "best_of_n"])
-def test_another_future_looks_the_same_at_first_and_is_another(name):
+def test_a_resampled_future_differs_but_starts_the_same(name):
     problem = PROBLEMS.find(name)()
     instance = next(instance for _, instance in problem.instance_set("default"))
     other = problem.resample_future(instance, np.random.default_rng(0))
     assert fingerprint(other) != fingerprint(instance)
-    seen = [one_observation(problem, each) for each in (instance, other)]
-    assert all(np.array_equal(a, b) for a, b in zip(*seen, strict=True))
+    obs = [one_observation(problem, variant) for variant in (instance, other)]
+    assert all(np.array_equal(a, b) for a, b in zip(*obs, strict=True))
 
 
 def one_observation(problem, instance):

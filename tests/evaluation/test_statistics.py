@@ -27,25 +27,25 @@ def test_without_spread_the_interval_is_the_mean(values):
 
 
 def test_values_hardly_apart_have_an_interval():
-    found = mean_interval([0.0, 1e-200])
-    assert 0 <= found.low <= found.high <= 1e-200
+    interval = mean_interval([0.0, 1e-200])
+    assert 0 <= interval.low <= interval.high <= 1e-200
 
 
 def test_of_many_even_values_it_is_the_normal_interval():
     # 200 coins, half heads: standard error sqrt(0.25 / 200) = 0.0354, so 0.5 -+ 1.96 * 0.0354
     values = np.tile([0.0, 1.0], 100)
     half = norm.ppf(0.975) * np.sqrt(0.25 / 200)
-    found = mean_interval(values)
-    assert found.mean == 0.5
-    assert found.low == pytest.approx(0.5 - half, abs=0.006)
-    assert found.high == pytest.approx(0.5 + half, abs=0.006)
+    interval = mean_interval(values)
+    assert interval.mean == 0.5
+    assert interval.low == pytest.approx(0.5 - half, abs=0.006)
+    assert interval.high == pytest.approx(0.5 + half, abs=0.006)
 
 
 def test_it_leans_towards_the_long_tail():
     # 29 zeros and a one: the bootstrap mean is a count of a binomial(30, 1/30) / 30, at most a few thirtieths up.
-    found = mean_interval([0.0] * 29 + [1.0])
-    assert 0 <= found.low <= found.mean <= found.high
-    assert found.high - found.mean > found.mean - found.low
+    interval = mean_interval([0.0] * 29 + [1.0])
+    assert 0 <= interval.low <= interval.mean <= interval.high
+    assert interval.high - interval.mean > interval.mean - interval.low
 
 
 def test_it_holds_the_true_mean_about_as_often_as_it_says():
@@ -67,14 +67,14 @@ def test_it_reads_as_mean_and_brackets():
 
 def test_the_interquartile_mean_leaves_out_the_outer_quarters():
     assert iqm_interval([0.0, 1.0, 3.0, 100.0]).mean == 2.0
-    found = iqm_interval(np.array([[0.0, 1.0], [3.0, 100.0]]))  # two instances with two seeds each
-    assert found.mean == 2.0
-    assert found.low <= 2.0 <= found.high
+    interval = iqm_interval(np.array([[0.0, 1.0], [3.0, 100.0]]))  # two instances with two seeds each
+    assert interval.mean == 2.0
+    assert interval.low <= 2.0 <= interval.high
 
 
 def test_the_probability_of_improvement_counts_equal_ones_half():
-    found = probability_of_improvement([1.0, 2.0, 3.0, 4.0], [2.0, 2.0, 2.0, 2.0])
-    assert found.mean == pytest.approx((1 + 0.5 + 0 + 0) / 4)
+    interval = probability_of_improvement([1.0, 2.0, 3.0, 4.0], [2.0, 2.0, 2.0, 2.0])
+    assert interval.mean == pytest.approx((1 + 0.5 + 0 + 0) / 4)
     assert probability_of_improvement([1.0, 1.0], [2.0, 2.0]) == Interval(1.0, 1.0, 1.0)
 
 
@@ -92,8 +92,8 @@ def test_intervals_are_those_of_scipy(values, seed):
         theirs = bootstrap(
             (values,), statistic, n_resamples=N_RESAMPLES, method=method, rng=np.random.default_rng(seed)
         ).confidence_interval
-        found = ours(values, seed)
-        assert (found.low, found.high) == pytest.approx((theirs.low, theirs.high), rel=1e-9, abs=1e-9)
+        interval = ours(values, seed)
+        assert (interval.low, interval.high) == pytest.approx((theirs.low, theirs.high), rel=1e-9, abs=1e-9)
 
 
 def test_the_margin_of_a_few_seeds_is_students():

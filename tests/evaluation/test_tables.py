@@ -1,4 +1,4 @@
-"""The comparison table: ranks, gaps, paired differences, and what does not count."""
+"""The comparison table: ranks, gaps, paired differences, and invalid methods."""
 
 import numpy as np
 import pytest
@@ -15,8 +15,8 @@ def row(method, instance, objective, **other):
 
 
 def results(*rows, kinds=None, warnings=None):
-    told = {"command": "allocenv evaluate vm", "machine": "2 x something"}
-    return Results("vm", "default", "fragment rate", rows, kinds or {}, warnings or {}, provenance=told)
+    provenance = {"command": "allocenv evaluate vm", "machine": "2 x something"}
+    return Results("vm", "default", "fragment rate", rows, kinds or {}, warnings or {}, provenance=provenance)
 
 
 # Best known: 0.2 on i, 0.3 on j, a mean of 0.25.
@@ -28,11 +28,11 @@ ROWS = results(
 )
 
 
-def test_contenders_are_listed_best_first():
+def test_methods_are_listed_best_first():
     assert [summary.method for summary in summarize(ROWS)] == ["exact", "greedy"]
 
 
-def test_a_line_sums_a_contender_up():
+def test_a_summary_covers_all_instances():
     exact, greedy = summarize(ROWS)
     assert greedy.objective.mean == pytest.approx(0.35)
     assert greedy.gap == pytest.approx(0.1 / 0.25)  # 0.35 over a mean best of 0.25
@@ -43,7 +43,7 @@ def test_a_line_sums_a_contender_up():
     assert exact.wall == pytest.approx(0.5)
 
 
-def test_who_plans_illegally_is_compared_with_nobody():
+def test_a_method_with_an_illegal_plan_is_not_ranked():
     case = results(row("cheat", "i", 0.1, legal=False), row("honest", "i", 0.2), row("slow", "i", 0.3))
     honest, slow, cheat = summarize(case)
     assert (honest.method, honest.gap, honest.share_best) == ("honest", 0, 1)
@@ -91,20 +91,20 @@ def test_the_terminal_shows_the_same_cells():
 
 def test_differences_are_paired_by_instance():
     # To b, a lies 0.1 lower on every instance, however different the instances are.
-    found = {
+    summaries = {
         summary.method: summary
         for summary in summarize(
             results(row("a", "i", 0.1), row("b", "i", 0.2), row("a", "j", 5.1), row("b", "j", 5.2)), "b"
         )
     }
-    assert found["a"].difference.mean == pytest.approx(-0.1)
-    assert found["a"].difference.high == pytest.approx(-0.1)
-    assert found["a"].improvement.mean == 1.0
-    assert found["b"].difference.mean == 0
-    assert found["b"].improvement.mean == 0.5
+    assert summaries["a"].difference.mean == pytest.approx(-0.1)
+    assert summaries["a"].difference.high == pytest.approx(-0.1)
+    assert summaries["a"].improvement.mean == 1.0
+    assert summaries["b"].difference.mean == 0
+    assert summaries["b"].improvement.mean == 0.5
 
 
-def test_nobody_is_compared_with_an_oracle_or_a_cheat_unless_that_is_asked_for():
+def test_the_default_reference_is_valid_and_no_oracle():
     case = results(
         row("oracle_x", "i", 0.1),
         row("cheat", "i", 0.2),
@@ -119,7 +119,7 @@ def test_nobody_is_compared_with_an_oracle_or_a_cheat_unless_that_is_asked_for()
         choose_reference(case, "who")
 
 
-def test_a_cheat_is_not_the_best_known_and_is_named_one():
+def test_a_method_with_a_warning_is_marked_and_not_the_best_known():
     case = results(row("cheat", "i", 0.1), row("honest", "i", 0.2), warnings={"cheat": "READS THE FUTURE"})
     honest, _ = summarize(case)
     assert (honest.gap, honest.share_best) == (0, 1)
@@ -138,7 +138,7 @@ def test_seeds_are_averaged_within_their_instance():
         row("b", "i", 0.2),
         row("b", "i", 0.2, seed=1),
     )
-    found = {summary.method: summary for summary in summarize(case, "b")}
-    assert found["a"].objective.mean == pytest.approx(0.2)
-    assert found["a"].difference.mean == pytest.approx(0.0)
-    assert found["a"].share_best == 0.5  # of the two runs; 0.3 is above the best known, 0.1
+    summaries = {summary.method: summary for summary in summarize(case, "b")}
+    assert summaries["a"].objective.mean == pytest.approx(0.2)
+    assert summaries["a"].difference.mean == pytest.approx(0.0)
+    assert summaries["a"].share_best == 0.5  # of the two runs; 0.3 is above the best known, 0.1

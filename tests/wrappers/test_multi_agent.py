@@ -32,7 +32,7 @@ def test_it_passes_pettingzoos_tests():
 
 
 def test_the_loop_in_its_help_runs():
-    code = getdoc(MultiAgentEnv).partition("at random:\n")[2].partition("\n\nWithin a step")[0]
+    code = getdoc(MultiAgentEnv).partition("at random:\n")[2].partition("\n\nAn agent observes")[0]
     variables = {}
     exec(dedent(code), variables)
     assert variables["truncations"] == {"migration": True, "placement": True}
@@ -43,9 +43,9 @@ def test_an_agent_sees_and_does_only_what_its_slots_allow():
     assert env.agents == ["migration", "placement"]
     assert env.action_space("migration").nvec.tolist() == [4, 2]
     assert env.action_space("placement").n == 2
-    seen, *_ = env.step({"migration": np.array([3, 0]), "placement": 1})
-    assert seen["migration"]["slots"].shape[0] == 3
-    assert seen["placement"]["slots"].shape[0] == 1
+    obs, *_ = env.step({"migration": np.array([3, 0]), "placement": 1})
+    assert obs["migration"]["slots"].shape[0] == 3
+    assert obs["placement"]["slots"].shape[0] == 1
 
 
 def test_a_step_is_the_agents_actions_one_after_the_other():
@@ -68,7 +68,7 @@ def test_an_agent_may_pass():
     assert given["placement"] == pytest.approx(expected)
 
 
-def test_an_illegal_action_is_laid_at_its_agents_door():
+def test_an_illegal_action_is_reported_for_its_agent():
     env = begin(candidates=2)
     env.batch.state.obs.legal[0, 1] = False
     *_, infos = env.step({"migration": np.array([0, 0]), "placement": 1})

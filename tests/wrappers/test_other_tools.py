@@ -68,7 +68,7 @@ def assert_same(one, other):
 @every
 @pytest.mark.parametrize("form", [make, make_vec])
 @pytest.mark.parametrize("copied", [copy.deepcopy, lambda env: pickle.loads(pickle.dumps(env))])
-def test_a_copy_goes_on_as_the_original_and_apart_from_it(name, form, copied):
+def test_a_copy_continues_like_the_original_but_independently(name, form, copied):
     env = form(name)
     env.reset(seed=1)
     list(play(env, 7))
@@ -80,7 +80,7 @@ def test_a_copy_goes_on_as_the_original_and_apart_from_it(name, form, copied):
 
 
 @every
-def test_both_checkers_have_nothing_to_say(name):
+def test_it_passes_both_environment_checkers(name):
     """Without a warning: pytest makes errors of them. Gymnasium's draws in every declared mode."""
     check_env(make(name).unwrapped)
     env_checker.check_env(make(name), warn=False)
@@ -109,7 +109,7 @@ def test_gymnasiums_own_vector_environment_makes_arrays_of_every_info(name):
 
 @every
 @pytest.mark.parametrize("mode", [AutoresetMode.NEXT_STEP, AutoresetMode.SAME_STEP])
-def test_the_native_vector_environment_goes_as_gymnasiums_own(name, mode):
+def test_the_native_vector_environment_matches_gymnasiums(name, mode):
     ours = make_vec(name, autoreset_mode=mode)
     theirs = SyncVectorEnv([lambda: make(name)] * 3, autoreset_mode=mode)
     assert_same(ours.reset(seed=[3, 4, 5])[0], theirs.reset(seed=[3, 4, 5])[0])
@@ -122,8 +122,8 @@ def test_worker_processes_find_the_ids():
     name = f"allocenv:{TWO_STEP[0]}"
     envs = gymnasium.make_vec(name, num_envs=2, vectorization_mode="async", **small(TWO_STEP[0]))
     try:
-        seen, _ = envs.reset(seed=0)
-        assert envs.observation_space.contains(seen)
+        obs, _ = envs.reset(seed=0)
+        assert envs.observation_space.contains(obs)
         *_, infos = envs.step(envs.action_space.sample())
         assert infos["action_mask"].shape == (2, envs.single_action_space.n)
     finally:
@@ -132,8 +132,8 @@ def test_worker_processes_find_the_ids():
 
 @every
 def test_every_form_of_seed_repeats(name):
-    def row(seen, b):
-        return {key: x[b] for key, x in seen.items()} if isinstance(seen, dict) else seen[b]
+    def row(obs, b):
+        return {key: x[b] for key, x in obs.items()} if isinstance(obs, dict) else obs[b]
 
     env, envs = make(name), make_vec(name)
     alone, _ = env.reset(seed=5)
@@ -167,10 +167,10 @@ def test_maskable_ppo_takes_no_illegal_action(name):
     envs = make_vec_env(name, n_envs=20, seed=0, env_kwargs=small(name))
     model = MaskablePPO("MultiInputPolicy", envs, n_steps=4, batch_size=80, n_epochs=1, seed=0)
     model.learn(80)
-    seen = envs.reset()
+    obs = envs.reset()
     for _ in range(500 if name == MASKED[0] else 50):
-        actions, _ = model.predict(seen, action_masks=get_action_masks(envs))
-        seen, _, _, infos = envs.step(actions)
+        actions, _ = model.predict(obs, action_masks=get_action_masks(envs))
+        obs, _, _, infos = envs.step(actions)
         assert not any(info["illegal"] for info in infos)
 
 

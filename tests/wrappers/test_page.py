@@ -55,7 +55,7 @@ def test_it_explains_every_argument_with_its_default(name):
     assert arguments == {field.name: repr(field.default) for field in dataclasses.fields(PROBLEMS[name])}
 
 
-def test_sections_are_told_apart():
+def test_a_docstring_is_split_into_sections():
     text = "What it is.\n\nAction: a pair\n    of two.\n\nArgs:\n    a: one\n        more.\n\nSource: somebody."
     before, told = split_sections(text)
     assert before == "What it is."

@@ -26,8 +26,8 @@ def problem():
 
 def legal_pairs(batch):
     """The first legal pair of each row that does not stop."""
-    seen = batch.observe()
-    slots = np.where(seen.slot_mask[:, :-1].any(1), seen.slot_mask.argmax(1), seen.slot_mask.shape[1] - 1)
+    obs = batch.observe()
+    slots = np.where(obs.slot_mask[:, :-1].any(1), obs.slot_mask.argmax(1), obs.slot_mask.shape[1] - 1)
     return np.stack([slots, batch.placement_mask(slots).argmax(1)], axis=1)
 
 
@@ -42,16 +42,16 @@ def test_rows_step_as_those_of_a_batch_with_the_same_seed(problem):
     assert same(env.reset(), as_dict(batch.observe()))
     for _ in range(2 * TINY["max_moves"]):
         actions = legal_pairs(batch)
-        seen, rewards, dones, _ = env.step(actions)
+        obs, rewards, dones, _ = env.step(actions)
         outcome = batch.step(actions)
         ended = outcome.terminated | outcome.truncated
         assert np.array_equal(rewards, outcome.rewards)
         assert np.array_equal(dones, ended)
         batch.restart(np.flatnonzero(ended))
-        assert same(seen, as_dict(batch.observe()))
+        assert same(obs, as_dict(batch.observe()))
 
 
-def test_a_finished_row_tells_how_it_ended_and_begins_again(problem):
+def test_a_finished_row_reports_its_episode_and_restarts(problem):
     env = AllocVecEnv(problem, N)
     env.seed(1)
     env.reset()
@@ -61,7 +61,7 @@ def test_a_finished_row_tells_how_it_ended_and_begins_again(problem):
         twin.load_state_dict(env.batch.state_dict())
         actions = legal_pairs(env.batch)
         outcome = twin.step(actions)
-        seen, rewards, dones, infos = env.step(actions)
+        obs, rewards, dones, infos = env.step(actions)
         total += rewards
         if dones.any():
             break
@@ -72,7 +72,7 @@ def test_a_finished_row_tells_how_it_ended_and_begins_again(problem):
         assert infos[b][f"metrics/{name}"] == infos[b]["episode"][name] == value
     assert infos[b]["episode"]["r"] == pytest.approx(total[b])
     assert infos[b]["episode"]["l"] == TINY["max_moves"]
-    assert not np.array_equal(seen["context"][b], infos[b]["terminal_observation"]["context"])
+    assert not np.array_equal(obs["context"][b], infos[b]["terminal_observation"]["context"])
 
 
 def test_rewards_are_the_callers_own(problem):
@@ -93,50 +93,50 @@ def test_an_illegal_action_is_reported_and_does_not_raise(problem):
 
 
 @pytest.mark.parametrize("two_step", [False, True])
-def test_going_on_from_a_saved_state_repeats_what_followed(problem, two_step):
+def test_resuming_from_a_saved_state_repeats_the_episodes(problem, two_step):
     def steps(env, count):
         rng = np.random.default_rng(0)
-        seen = env.observe()
+        obs = env.observe()
         for _ in range(count):
             masks = np.stack(env.env_method("action_masks")) if two_step else None
             actions = (
                 np.array([rng.choice(np.flatnonzero(mask)) for mask in masks]) if two_step else legal_pairs(env.batch)
             )
-            seen, rewards, _, infos = env.step(actions)
-        return seen, rewards, [info.get("episode", {}).get("r") for info in infos]
+            obs, rewards, _, infos = env.step(actions)
+        return obs, rewards, [info.get("episode", {}).get("r") for info in infos]
 
     env = make_sb3(problem, N, two_step=two_step)
     env.seed(2)
     env.reset()
     steps(env, 3)  # for a two_step one: between the two halves of a pair
     saved = env.state_dict()
-    seen, rewards, returns = steps(env, 9)
+    obs, rewards, returns = steps(env, 9)
     other = make_sb3(problem, N, two_step=two_step)
     other.reset()
     other.load_state_dict(saved)
     seen_again, rewards_again, returns_again = steps(other, 9)
-    assert same(seen, seen_again)
+    assert same(obs, seen_again)
     assert np.array_equal(rewards, rewards_again)
     assert returns == returns_again
 
 
 @pytest.mark.parametrize("two_step", [False, True])
 @pytest.mark.parametrize("copied", [copy.deepcopy, lambda env: pickle.loads(pickle.dumps(env))])
-def test_a_copy_goes_on_as_the_original_and_apart_from_it(problem, two_step, copied):
+def test_a_copy_continues_like_the_original_but_independently(problem, two_step, copied):
     env = make_sb3(problem, N, two_step=two_step, threads=2)
     env.reset()
     actions = [np.array([env.action_space.sample() for _ in range(N)]) for _ in range(100)]
     env.step(actions[0])
     twin = copied(env)
     expected = [env.step(action)[:3] for action in actions]
-    for action, (seen, rewards, dones) in zip(actions, expected, strict=True):
+    for action, (obs, rewards, dones) in zip(actions, expected, strict=True):
         seen_again, rewards_again, dones_again, _ = twin.step(action)
-        assert same(seen, seen_again)
+        assert same(obs, seen_again)
         assert np.array_equal(rewards, rewards_again)
         assert np.array_equal(dones, dones_again)
 
 
-def test_sequential_masks_are_exact_at_both_stages(problem):
+def test_two_step_masks_are_exact_at_both_stages(problem):
     env = make_sb3(problem, N, two_step=True)
     env.reset()
     assert is_masking_supported(env)

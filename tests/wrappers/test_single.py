@@ -32,7 +32,7 @@ def test_a_problem_of_one_slot_acts_by_plain_numbers():
 
 @pytest.mark.parametrize("single", [False, True])
 @pytest.mark.filterwarnings("ignore:.*spec:UserWarning")  # the toy has no id to be made anew from
-def test_gymnasiums_checker_has_nothing_to_say(single):
+def test_it_passes_gymnasiums_checker(single):
     check_env(AllocEnv(Toy(single=single)))
 
 
@@ -46,7 +46,7 @@ def test_a_seeded_reset_begins_as_row_zero_of_a_batch():
     assert env.batch.state.room[0].tolist() == batch.state.room[0].tolist()
 
 
-def test_two_environments_that_nobody_seeded_differ():
+def test_two_unseeded_environments_differ():
     starts = []
     for _ in range(2):
         env = AllocEnv(Toy())
@@ -66,8 +66,8 @@ def test_an_unseeded_environment_can_be_replayed_by_its_seed():
 
 def test_an_instance_can_be_given():
     env = begin()
-    seen, _ = env.reset(options={"instance": np.array([2, 1])})
-    assert seen["bins"][:, 0].tolist() == [1.0, 0.5]
+    obs, _ = env.reset(options={"instance": np.array([2, 1])})
+    assert obs["bins"][:, 0].tolist() == [1.0, 0.5]
 
 
 def test_an_unknown_reset_option_is_refused():
@@ -75,7 +75,7 @@ def test_an_unknown_reset_option_is_refused():
         begin().reset(options={"instances": []})
 
 
-def test_an_illegal_action_is_penalised_and_told():
+def test_an_illegal_action_is_penalised_and_reported():
     env = begin()
     env.step([0, 0])
     _, reward, terminated, _, info = env.step([0, 0])  # item 0 is placed already

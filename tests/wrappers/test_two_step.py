@@ -21,18 +21,18 @@ def begin(n=1):
 
 def test_first_the_slot_then_its_placement():
     two_step = begin(2)
-    seen = two_step.observe()
-    assert seen["stage"].tolist() == [[0], [0]]
-    assert seen["chosen"].tolist() == [[-1], [-1]]
-    assert seen["action_mask"].tolist() == [[1, 1, 1]] * 2
-    assert not seen["placements"].any()
+    obs = two_step.observe()
+    assert obs["stage"].tolist() == [[0], [0]]
+    assert obs["chosen"].tolist() == [[-1], [-1]]
+    assert obs["action_mask"].tolist() == [[1, 1, 1]] * 2
+    assert not obs["placements"].any()
     outcome = two_step.step(np.array([2, 0]))
     assert outcome.rewards.tolist() == [0.0, 0.0]
-    seen = two_step.observe()
-    assert seen["stage"].tolist() == [[1], [1]]
-    assert seen["chosen"].tolist() == [[2], [0]]
-    assert seen["action_mask"].tolist() == [[1, 1, 0]] * 2  # two placements; the third choice never exists
-    assert seen["placements"][0, :, 0].tolist() == [0.5, 1.0]
+    obs = two_step.observe()
+    assert obs["stage"].tolist() == [[1], [1]]
+    assert obs["chosen"].tolist() == [[2], [0]]
+    assert obs["action_mask"].tolist() == [[1, 1, 0]] * 2  # two placements; the third choice never exists
+    assert obs["placements"][0, :, 0].tolist() == [0.5, 1.0]
     outcome = two_step.step(np.array([1, 0]))
     assert outcome.rewards.tolist() == [3.0, 1.0]
     assert two_step.observe()["chosen"].tolist() == [[-1], [-1]]
@@ -94,7 +94,7 @@ def test_a_reset_forgets_the_half_made_pair():
     assert two_step.stage == 0
 
 
-def test_it_goes_on_where_it_was_saved_even_within_a_pair():
+def test_it_resumes_between_the_two_steps():
     two_step = begin(2)
     two_step.step(np.array([2, 1]))
     saved = two_step.state_dict()
@@ -111,7 +111,7 @@ def test_choices_of_a_wrong_shape_are_refused():
 
 
 @pytest.mark.filterwarnings("ignore:.*spec:UserWarning")  # the toy has no id to be made anew from
-def test_gymnasiums_checker_has_nothing_to_say():
+def test_it_passes_gymnasiums_checker():
     check_env(TwoStepEnv(Toy()))
 
 
@@ -122,8 +122,8 @@ def test_the_environment_masks_every_choice():
     ended = False
     while not ended:
         assert env.action_masks().tolist() == info["action_mask"].astype(bool).tolist()
-        seen, _, terminated, truncated, info = env.step(env.action_space.sample(mask=info["action_mask"]))
+        obs, _, terminated, truncated, info = env.step(env.action_space.sample(mask=info["action_mask"]))
         assert not info["illegal"]
-        assert env.observation_space.contains(seen)
+        assert env.observation_space.contains(obs)
         ended = terminated or truncated
     assert info["metrics/placed"] == 3.0

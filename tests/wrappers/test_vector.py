@@ -28,8 +28,8 @@ def all_rows(*pairs):
 
 def test_spaces_have_the_rows_in_front():
     envs = begin()
-    seen, _ = envs.reset()
-    assert envs.observation_space.contains(seen)
+    obs, _ = envs.reset()
+    assert envs.observation_space.contains(obs)
     assert envs.single_action_space == gymnasium.spaces.MultiDiscrete([3, 2])
     assert envs.action_space.shape == (2, 2)
 
@@ -55,21 +55,21 @@ def test_in_next_step_mode_an_ended_row_restarts_in_place_of_its_next_step():
     assert terminated.tolist() == [True, False]
     assert infos["metrics/placed"].tolist() == [3.0, 0.0]
     assert infos["_metrics/placed"].tolist() == [True, False]
-    seen, rewards, terminated, _, infos = envs.step(all_rows([2, 1], [1, 1]))
+    obs, rewards, terminated, _, infos = envs.step(all_rows([2, 1], [1, 1]))
     assert rewards.tolist() == [0.0, 2.0]
     assert not terminated.any()
     assert infos["illegal"].tolist() == [False, False]
-    assert (seen["slot_bin"][0] == -1).all()
-    assert seen["context"][0, 0] == 1.0  # none of its steps was used up
+    assert (obs["slot_bin"][0] == -1).all()
+    assert obs["context"][0, 0] == 1.0  # none of its steps was used up
     assert "metrics/placed" not in infos
 
 
 def test_in_same_step_mode_the_last_observation_and_info_are_kept_aside():
     envs = begin(n=2, mode=AutoresetMode.SAME_STEP)
     for pair in PLACE:
-        seen, _, terminated, _, infos = envs.step(all_rows(pair, [2, 0]))
+        obs, _, terminated, _, infos = envs.step(all_rows(pair, [2, 0]))
     assert terminated.tolist() == [True, False]
-    assert (seen["slot_bin"][0] == -1).all()
+    assert (obs["slot_bin"][0] == -1).all()
     last = infos["final_obs"][0]
     assert last["slot_bin"].tolist() == [0, 1, 1]
     assert envs.single_observation_space.contains(last)
@@ -82,20 +82,20 @@ def test_in_same_step_mode_the_last_observation_and_info_are_kept_aside():
 def test_in_disabled_mode_ended_rows_wait_for_a_reset_mask():
     envs = begin(n=2, mode=AutoresetMode.DISABLED)
     for pair in PLACE:
-        seen, _, terminated, _, _ = envs.step(all_rows(pair, [2, 0]))
-    assert seen["slot_bin"][0].tolist() == [0, 1, 1]
+        obs, _, terminated, _, _ = envs.step(all_rows(pair, [2, 0]))
+    assert obs["slot_bin"][0].tolist() == [0, 1, 1]
     with pytest.raises(ResetNeeded, match=r"ended rows \[0\]"):
         envs.step(all_rows([0, 0], [0, 0]))
-    other = seen["slot_bin"][1].tolist()
-    seen, _ = envs.reset(options={"reset_mask": terminated, "instances": [np.array([2, 2])]})
-    assert seen["bins"][0, :, 0].tolist() == [1.0, 1.0]
-    assert seen["slot_bin"][1].tolist() == other
+    other = obs["slot_bin"][1].tolist()
+    obs, _ = envs.reset(options={"reset_mask": terminated, "instances": [np.array([2, 2])]})
+    assert obs["bins"][0, :, 0].tolist() == [1.0, 1.0]
+    assert obs["slot_bin"][1].tolist() == other
     envs.step(all_rows([0, 0], [1, 1]))
 
 
 @pytest.mark.parametrize("mode", [AutoresetMode.NEXT_STEP, AutoresetMode.SAME_STEP])
 @pytest.mark.parametrize("single", [False, True])
-def test_it_goes_as_gymnasiums_own_vector_environment(mode, single):
+def test_it_matches_gymnasiums_vector_environment(mode, single):
     """Same observations, rewards, ends and, at ends, infos as SyncVectorEnv over single environments."""
     ours = AllocVectorEnv(Toy(single=single), 3, mode)
     theirs = SyncVectorEnv([lambda: AllocEnv(Toy(single=single))] * 3, autoreset_mode=mode)
@@ -127,7 +127,7 @@ def assert_same(one, other):
         assert one[key].dtype == other[key].dtype
 
 
-def test_nothing_that_was_handed_out_changes_later():
+def test_returned_arrays_do_not_change_later():
     envs = begin()
     given = envs.step(all_rows([0, 0], [0, 0]))
     kept = [array.copy() for array in (*given[0].values(), *given[1:4], given[4]["illegal"])]
@@ -147,7 +147,7 @@ def test_gymnasiums_vector_wrappers_take_it():
     assert "metrics/placed" not in infos[1]
 
 
-def test_a_problem_of_one_slot_tells_the_mask_of_its_actions():
+def test_a_problem_of_one_slot_reports_its_action_mask():
     envs = begin(single=True)
     *_, infos = envs.step(np.array([0, 1]))
     assert infos["action_mask"].tolist() == [[0, 1], [1, 1]]
