@@ -9,7 +9,7 @@ import pytest
 from allocenv import Allocator, make_problem
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
-from allocenv.problems.budget.allocation import allocate
+from allocenv.problems.budget.knapsack import allocate
 from allocenv.problems.budget.values import VALUES, beta
 
 GROUP, ROWS, STEPS = 8, 64, 50

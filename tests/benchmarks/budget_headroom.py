@@ -20,10 +20,10 @@ from allocenv.core.resource_state import UNPLACED
 from allocenv.core.rollout import rollout
 from allocenv.jit import inlined, kernel
 from allocenv.problems.budget.instance_sets import Instance
-from allocenv.problems.budget.learner import draw_learner, draw_traits
 from allocenv.problems.budget.model import legal
 from allocenv.problems.budget.observation import posterior
 from allocenv.problems.budget.problem import Budget
+from allocenv.problems.budget.simulator import draw_learner, draw_traits
 from allocenv.problems.budget.solvers.registry import even, oracle_signal, signal_index
 
 STAGES = {"first pass": 0, "second pass": 8, "7th pass": 48, "51st pass": 400}  # updates before the episode

@@ -22,7 +22,6 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from allocenv.core import Array, LongArray
-from allocenv.problems.budget.allocation import allocate, allocate_tokens
 from allocenv.problems.budget.estimators import DiscountedBeta, Estimator, ItemResponse
 from allocenv.problems.budget.inputs import (
     Found,
@@ -41,6 +40,7 @@ from allocenv.problems.budget.inputs import (
     shown,
     write_state,
 )
+from allocenv.problems.budget.knapsack import allocate, allocate_tokens
 from allocenv.problems.budget.rewards import OpenGroups, differ, sums_of_counts, sums_of_rewards
 from allocenv.problems.budget.values import VALUES, VARIANCE, Belief, Value, mean, worth
 

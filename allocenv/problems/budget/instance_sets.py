@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from allocenv.core.instance_sets import bare_name
-from allocenv.problems.budget.learner import REAL_RUN, Learner, draw_learner, draw_traits
+from allocenv.problems.budget.simulator import REAL_RUN, Learner, draw_learner, draw_traits
 
 LEARNERS = 16
 JUDGE_SEED, VALIDATION_SEED = 500_000, 500_001  # of the generator; training uses 0

@@ -21,7 +21,7 @@ from allocenv.core.resource_state import UNPLACED, ResourceState, clear, empty_r
 from allocenv.jit import inlined, kernel
 from allocenv.problems.budget.estimators import LEAST_GROUPS, PASSES, START, fitted_beta
 from allocenv.problems.budget.instance_sets import Instance
-from allocenv.problems.budget.learner import (
+from allocenv.problems.budget.simulator import (
     LearnerState,
     SimulatorParams,
     begin,

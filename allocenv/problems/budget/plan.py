@@ -19,8 +19,8 @@ from scipy.special import betainc
 
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.core.charts import COLOURS, GREY, panels
-from allocenv.problems.budget.allocation import allocate
 from allocenv.problems.budget.allocator import Allocator
+from allocenv.problems.budget.knapsack import allocate
 from allocenv.problems.budget.readers import History, read_history
 from allocenv.problems.budget.solvers.rules import spread_evenly
 from allocenv.problems.budget.values import VALUES, Belief, mean, worth

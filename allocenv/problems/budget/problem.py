@@ -20,8 +20,8 @@ from allocenv.core import (
 )
 from allocenv.problems.budget import model, observation, render
 from allocenv.problems.budget.instance_sets import Instance, draw_instance, instance_set
-from allocenv.problems.budget.learner import REAL_RUN
 from allocenv.problems.budget.model import Form, State
+from allocenv.problems.budget.simulator import REAL_RUN
 
 LIMITS = {
     "prompts": (2, 100_000),

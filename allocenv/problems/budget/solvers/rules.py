@@ -16,8 +16,8 @@ from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.core.comparison import MethodSpec
-from allocenv.problems.budget.allocation import allocate, take_largest
 from allocenv.problems.budget.estimators import DiscountedBeta, Estimator, ItemResponse, groups_with_rollouts
+from allocenv.problems.budget.knapsack import allocate, take_largest
 from allocenv.problems.budget.values import VALUES, Belief, Value, known, worth_table
 
 UP = 128  # most rollouts of a prompt, as published

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from allocenv.problems.budget.learner import REAL_RUN
 from allocenv.problems.budget.readers import ABSENT, read_real_run, tuning_half
-from tests.support.learner_fit import figures, fitted_beta, judge, judge_full
+from allocenv.problems.budget.simulator import REAL_RUN
+from tests.support.simulator_fit import figures, fitted_beta, judge, judge_full
 
 
 def test_figures_are_those_of_a_hand_made_pool():

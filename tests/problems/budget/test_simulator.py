@@ -6,7 +6,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from allocenv.problems.budget.estimators import DiscountedBeta
-from allocenv.problems.budget.learner import (
+from allocenv.problems.budget.model import empty_beliefs, observe_batch
+from allocenv.problems.budget.simulator import (
     DIRECT_EXTRA,
     REAL_RUN,
     REFERENCE_EFFECTIVE,
@@ -20,9 +21,8 @@ from allocenv.problems.budget.learner import (
     roll,
     update,
 )
-from allocenv.problems.budget.model import empty_beliefs, observe_batch
-from tests.reference.learner_reference import SlowLearner
-from tests.support.learner_fit import learn_evenly
+from tests.reference.simulator_reference import SlowLearner
+from tests.support.simulator_fit import learn_evenly
 
 PROMPTS, BATCH = 11, 4
 

@@ -1,8 +1,8 @@
 """Fit of the learner simulator to half of a real run's prompts and visits, and its comparison with all others.
 
-    PYTHONPATH=. python -m tests.support.learner_fit
+    PYTHONPATH=. python -m tests.support.simulator_fit
 
-prints the constants of `allocenv/problems/budget/learner.py`. They are fitted by the method of simulated
+prints the constants of `allocenv/problems/budget/simulator.py`. They are fitted by the method of simulated
 moments: figures of made-up learners under equal groups of 8, each weighed by its sampling error. Three choices of form
 were made with all visits in view: that sharpening acts on positive logits only, that slips exist, and about how long
 the early pace lasts (where the search begins).
@@ -14,7 +14,8 @@ import numpy as np
 from scipy.optimize import minimize
 
 from allocenv.jit import kernel
-from allocenv.problems.budget.learner import (
+from allocenv.problems.budget.readers import ABSENT, GROUP, read_real_run, tuning_half
+from allocenv.problems.budget.simulator import (
     REAL_RUN,
     Traits,
     count_tokens,
@@ -25,7 +26,6 @@ from allocenv.problems.budget.learner import (
     roll,
     update,
 )
-from allocenv.problems.budget.readers import ABSENT, GROUP, read_real_run, tuning_half
 
 PROMPTS, BATCH = 1209, 128  # of the real run
 FIRST_HALF, WHOLE = 23, 46  # visits

@@ -5,7 +5,7 @@ import re
 import numpy as np
 import pytest
 
-from allocenv.problems.budget.allocation import take_largest
+from allocenv.problems.budget.knapsack import take_largest
 from allocenv.problems.budget.solvers.rules import (
     RULES,
     largest_remainder,

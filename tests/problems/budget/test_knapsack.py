@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.problems.budget.allocation import allocate, take_largest
+from allocenv.problems.budget.knapsack import allocate, take_largest
 from allocenv.problems.budget.values import GRADIENT, VALUES, Belief, beta, known, next_gains, worth, worth_table
 from tests.reference import budget_reference as slow
 

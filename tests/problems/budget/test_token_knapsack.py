@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.problems.budget.allocation import allocate, allocate_tokens
+from allocenv.problems.budget.knapsack import allocate, allocate_tokens
 from allocenv.problems.budget.values import VALUES, beta, known, worth_table
 from tests.reference import budget_reference as slow
 

@@ -41,7 +41,7 @@ class SimulatorParams(NamedTuple):
     slip_steps: float  # after which that has fallen to 1/e
 
 
-# Fitted by tests/support/learner_fit.py
+# Fitted by tests/support/simulator_fit.py
 REAL_RUN = SimulatorParams(
     first_wins=0.321,
     first_losses=0.569,

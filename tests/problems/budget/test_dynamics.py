@@ -7,9 +7,9 @@ from allocenv import Allocator
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import rollout
 from allocenv.problems.budget.instance_sets import Instance
-from allocenv.problems.budget.learner import REAL_RUN, Traits, draw_learner
 from allocenv.problems.budget.model import GAINED, HARD, HARD_MET, LARGEST, ROLLOUTS
 from allocenv.problems.budget.problem import Budget
+from allocenv.problems.budget.simulator import REAL_RUN, Traits, draw_learner
 from allocenv.problems.budget.solvers.allocator_policy import allocator_policy
 from allocenv.problems.budget.solvers.registry import even, oracle_signal, signal_index
 

@@ -9,7 +9,7 @@ from allocenv.problems.budget.plan import PlanOptions, run_plan
 from allocenv.problems.budget.readers import read_history
 from allocenv.utils.errors import InputError
 
-CASES = Path(__file__).parents[2] / "data" / "cases" / "budget"
+CASES = Path(__file__).parents[3] / "data" / "cases" / "budget"
 
 
 def planned_prompts(case, total, folder):
