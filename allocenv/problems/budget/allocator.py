@@ -1,74 +1,88 @@
-"""Allocator of rollouts for the next batch of any GRPO-like trainer.
+"""The rollout allocator for GRPO-like trainers.
 
     allocator = Allocator()
     for prompt_ids in batches:
         counts = allocator.allocate(prompt_ids, total=8 * len(prompt_ids))  # [M], sums to total
-        rows = allocator.expand(counts)                                     # [total], row of the batch
-        ... generate one rollout for each of rows, reward it ...
+        rows = allocator.expand(counts)                                     # [total], the batch row of each rollout
+        ... generate and reward one rollout for each of the rows ...
         allocator.observe_rewards([prompt_ids[row] for row in rows], rewards)
 
-Rewards may be binary or graded, and may be reported all at once or one by one. The allocator learns the success
-rate of every prompt from all its observed outcomes. Under this belief its allocation is optimal for the chosen value,
-which is a proxy for what training gains. `trainers` connect it to TRL and verl.
+Rewards may be binary or graded, and may be reported all at once or one by one. The allocator learns each prompt's
+success rate from its outcomes. Under this belief, its allocation is optimal for the chosen value, which is a proxy for
+what training gains. The package `trainers` connects it to TRL and verl, and PLANNING.md is the manual.
+
+Users install the allocator without most of allocenv's dependencies. So neither this module nor any that it imports may
+import msgspec, SciPy, rich or torch.
 """
 
 import json
 import os
 import warnings
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from functools import partial
+from typing import Any, TypeAlias
 
 import numpy as np
 from numpy.typing import ArrayLike
 
 from allocenv.core import Array, LongArray
+from allocenv.problems.budget.allocator_stats import expected_stats, observed_stats
 from allocenv.problems.budget.estimators import DiscountedBeta, Estimator, ItemResponse
-from allocenv.problems.budget.inputs import (
-    Found,
-    NumbersOfPrompts,
-    PromptId,
-    PromptIds,
-    Saved,
-    check_tokens,
-    checked_rewards,
-    from_plain,
-    grouped,
-    is_whole,
-    listed,
-    plain,
+from allocenv.problems.budget.knapsack import allocate
+from allocenv.problems.budget.open_groups import OpenGroups
+from allocenv.problems.budget.prompt_ids import Lookup, PromptId, PromptIndex, as_list, group_by_prompt, short_repr
+from allocenv.problems.budget.rewards import power_sums_of_counts, power_sums_of_rewards
+from allocenv.problems.budget.serialization import (
+    SavedState,
+    add_prefix,
+    from_builtin_types,
     read_state,
-    shown,
+    select_prefix,
+    to_builtin_types,
     write_state,
 )
-from allocenv.problems.budget.knapsack import allocate, allocate_tokens
-from allocenv.problems.budget.rewards import OpenGroups, differ, sums_of_counts, sums_of_rewards
-from allocenv.problems.budget.values import VALUES, VARIANCE, Belief, Value, mean, worth
+from allocenv.problems.budget.token_costs import TokenCosts
+from allocenv.problems.budget.token_knapsack import allocate_tokens
+from allocenv.problems.budget.validation import (
+    validate_amounts,
+    validate_costs,
+    validate_outcomes,
+    validate_rewards,
+    validate_rollout_budget,
+    validate_token_budget,
+)
+from allocenv.problems.budget.values import VALUES, VARIANCE, Belief, Value
 
-GRPO = "grpo"  # the published value of a GRPO group
-FORGET = 0.9  # flat optimum on a real run of 1,209 prompts and 46 epochs
-TOKEN_PRIOR = 1.0  # weight of the pool's mean length, in rollouts: lengths differ more between prompts than within
-HARD, EASY = 0.1, 0.9
-MANY = 8  # groups that all have one correct rollout or less, before a warning
-ALL_SOLVED = 64  # consecutive groups without a wrong answer, before a warning
-FORMAT = "2"
-OPEN = "open."
-MakeEstimator = Callable[[int], Estimator]
+EstimatorFactory: TypeAlias = Callable[[int], Estimator]  # takes the number of prompts
+
+NAMED_VALUES = {"grpo": VALUES["infogain"], **VALUES}
+DEFAULT_FORGET = 0.9  # a flat optimum on a real run of 1,209 prompts and 46 epochs
+
+MIN_GROUPS_FOR_SHARE_WARNING = 8  # fewer groups may all have at most one correct rollout by chance
+SOLVED_STREAK_FOR_WARNING = 64  # consecutive groups without a wrong answer
+
+# The saved state
+STATE_FORMAT = "2"
+ESTIMATOR_PREFIX = "estimator."
+OPEN_GROUPS_PREFIX = "open."
+CUSTOM_ESTIMATOR = "own"  # in place of the name of a built-in estimator
+MALFORMED_STATE_ERRORS = (KeyError, TypeError, AttributeError, IndexError)
 
 
 class Allocator:
-    """Allocator that shares a batch's rollouts among its prompts and learns from their outcomes.
+    """Divides the rollouts of each batch among its prompts, and learns from their outcomes.
 
-    Prompt ids are strings, integers or tuples of them. The allocator is deterministic.
+    Prompt ids are strings, integers or tuples of these. The allocator is deterministic.
 
     Args:
-        n_low: minimum rollouts of a prompt. 0 allows prompts to be left out.
-        n_up: maximum rollouts of a prompt.
-        value: value to maximise: `grpo` (the same as `infogain`), another name of `values.VALUES`, or a `Value`.
-        estimator: `beta` (a discounted Beta for each prompt), `rasch` (one common ability, slower), or a function
-            that makes an `Estimator` for a number of prompts.
-        forget: factor on the counts of a prompt at each visit, for `beta` and for tokens. Default 0.9; lower it if
-            the learner changes fast.
-        n_prompts: size of the data set, if known; more prompts may follow. Helps the prior in the first pass.
+        n_low: the minimum rollouts per prompt. 0 allows prompts to be skipped.
+        n_up: the maximum rollouts per prompt.
+        value: what to maximise: `grpo` (the same as `infogain`), another name in `values.VALUES`, or a `Value`.
+        estimator: `beta` (a discounted Beta distribution per prompt), `rasch` (one common ability; slower), or a
+            function that returns an `Estimator` for a number of prompts.
+        forget: the factor on a prompt's counts at each visit, for `beta` and for tokens. The default is 0.9; lower it
+            if the model changes fast.
+        n_prompts: the size of the data set, if known. It improves the prior in the first epoch. More prompts may follow.
 
     Raises:
         ValueError: an argument is invalid.
@@ -78,61 +92,84 @@ class Allocator:
         self,
         n_low: int = 2,
         n_up: int = 128,
-        value: str | Value = GRPO,
-        estimator: str | MakeEstimator = "beta",
+        value: str | Value = "grpo",
+        estimator: str | EstimatorFactory = "beta",
         forget: float | None = None,
         n_prompts: int = 0,
     ) -> None:
-        for name, x in (("n_low", n_low), ("n_up", n_up), ("n_prompts", n_prompts)):
-            if type(x) is not int or x < 0:
-                raise ValueError(f"Expected {name}: a whole number of at least 0, got {x!r}.")
+        for name, count in (("n_low", n_low), ("n_up", n_up), ("n_prompts", n_prompts)):
+            if type(count) is not int or count < 0:
+                raise ValueError(f"Expected {name}: a whole number of at least 0, got {count!r}.")
         if n_low > n_up or n_up == 0:
             raise ValueError(f"Expected n_low <= n_up and n_up >= 1, got {n_low} and {n_up}.")
         if forget is not None and not 0 < forget <= 1:
             raise ValueError(f"Expected 0 < forget <= 1, got {forget}.")
-        self.n_low, self.n_up, self.n_prompts = n_low, n_up, n_prompts
-        self.value = _value(value)
+        if forget is not None and estimator == "rasch":
+            raise ValueError("Expected forget with the estimator `beta` only: `rasch` does not discount.")
+
+        self.n_low = n_low
+        self.n_up = n_up
+        self.n_prompts = n_prompts
+        self.value = _resolve_value(value)
         if self.value.shape == VARIANCE and n_low < 2:
             raise ValueError(f"Expected n_low >= 2 for the value `variance`, got {n_low}.")
-        self._forget = FORGET if forget is None else float(forget)
-        self._kind, self._make = _estimator(estimator, self._forget, forget is not None)
-        self._ids = PromptIds()
-        self._room = max(n_prompts, 1)
-        self._estimator = self._make(self._room)
-        self._tokens = np.zeros((2, self._room))  # discounted rollouts and their tokens
-        self._open = OpenGroups(self._room)
-        self._solved = 0  # consecutive groups
-        self._last: tuple[Belief, LongArray] | None = None
-        self._expected: dict[str, float] = {}
-        self._observed: dict[str, float] = {}
+
+        self._forget = DEFAULT_FORGET if forget is None else float(forget)
+        self._make_estimator = _resolve_estimator(estimator, self._forget)
+        self._estimator_name = estimator if isinstance(estimator, str) else CUSTOM_ESTIMATOR
+
+        self._prompts = PromptIndex()
+        self._capacity = max(n_prompts, 1)  # the number of prompts that the arrays have room for
+        self._estimator = self._make_estimator(self._capacity)
+        self._token_costs = TokenCosts(np.zeros((2, self._capacity)))
+        self._open_groups = OpenGroups(self._capacity)
+        self._solved_streak = 0
+
+        # The expected statistics of an allocation are computed only when they are requested.
+        self._unsummarised_allocation: tuple[Belief, LongArray] | None = None
+        self._expected_stats: dict[str, float] = {}
+        self._observed_stats: dict[str, float] = {}
+
+    # The training loop
 
     def allocate(self, prompt_ids: Sequence[Any], total: float, costs: ArrayLike | str | None = None) -> LongArray:
-        """Return the rollouts [M] of distinct prompts [M] that maximise the expected value exactly.
+        """Return the number of rollouts of each prompt, [M], that maximises the expected value.
 
         Args:
-            prompt_ids: known or new ones.
-            total: rollouts to allocate; the result sums to it. With `costs`: the token budget.
-            costs: tokens of one rollout of each prompt [M], or `observed`: as reported to `observe` so far.
+            prompt_ids: M distinct prompts, known or new.
+            total: the number of rollouts, to which the result sums. With `costs`, it is a budget of tokens.
+            costs: the tokens per rollout of each prompt, [M], or `observed` to estimate them from what was reported to
+                `observe`.
 
         Raises:
-            ValueError: duplicate or invalid ids; a total that the bounds do not allow; costs that are not above 0.
+            ValueError: an id is invalid or occurs twice, the bounds do not allow this total, or a cost is not positive.
         """
-        found = self._ids.find(prompt_ids)
-        prices = None if costs is None else self._prices(found.numbers, costs)
-        if prices is None:
-            self._check_total(total, len(found.numbers))
+        prompts, new_ids = self._prompts.look_up(prompt_ids)
+        if costs is None:
+            validate_rollout_budget(total, len(prompts), self.n_low, self.n_up)
         else:
-            check_tokens(total, self.n_low * float(prices.sum()))
-        self._admit(found.new)
-        self._learn(found.numbers)
-        belief = self._estimator.posterior(found.numbers)
-        if prices is None:
+            costs = self._resolve_costs(prompts, costs)
+            validate_token_budget(total, min_tokens=self.n_low * float(costs.sum()))
+
+        self._add_prompts(new_ids)
+        self._close_groups(prompts)
+
+        belief = self._estimator.posterior(prompts)
+        if costs is None:
             counts = allocate(self.value, belief, int(total), self.n_low, self.n_up)
         else:
-            counts = allocate_tokens(self.value, belief, prices, float(total), self.n_low, self.n_up).counts
-        self._open.due[found.numbers] = counts
-        self._last = belief, counts
+            counts = allocate_tokens(self.value, belief, costs, float(total), self.n_low, self.n_up).counts
+
+        self._open_groups.outstanding[prompts] = counts
+        self._unsummarised_allocation = (belief, counts)
         return counts.copy()
+
+    def expand(self, counts: ArrayLike) -> LongArray:
+        """Return the batch row of each rollout, [total]: row 0 `counts[0]` times, then row 1, and so on."""
+        repeats = np.asarray(counts) if np.size(counts) else np.zeros(0, np.int64)
+        if repeats.ndim != 1 or repeats.dtype.kind not in "iu" or (repeats < 0).any():
+            raise ValueError(f"Expected counts: a list of whole numbers of at least 0, got {short_repr(counts)}.")
+        return np.repeat(np.arange(len(repeats)), repeats)
 
     def observe(
         self,
@@ -142,33 +179,35 @@ class Allocator:
         tokens: ArrayLike | None = None,
         allow_new: bool = False,
     ) -> None:
-        """Learn from counts of correct rollouts, [M] each. On an error nothing is learned.
+        """Learn from the number of correct rollouts of each prompt. After an error, nothing has been learned.
 
-        Outcomes may be reported in parts, down to single rollouts: a group counts once all its allocated rollouts are
-        reported, or when its prompt is allocated again.
+        Outcomes may be reported in parts, down to single rollouts. A group counts once all of its allocated rollouts
+        have been reported, or when its prompt is allocated again.
 
         Args:
-            prompt_ids: distinct prompts; each must have been allocated, unless `allow_new`.
-            n_correct: correct rollouts of each, or the sum of their credit between 0 and 1. For partial credit,
-                `observe_rewards` is better: only single rewards show how much they differ.
-            n_rollouts: rollouts of each; 0 is ignored.
-            tokens: total of all rollouts of each, if costs matter.
+            prompt_ids: M distinct prompts. Each must have been allocated before, unless `allow_new` is set.
+            n_correct: the correct rollouts of each prompt, or the sum of their credits between 0 and 1, [M]. For partial
+                credit, `observe_rewards` is better, because only single rewards show how much they differ.
+            n_rollouts: the rollouts of each prompt, [M]. Prompts with none are ignored.
+            tokens: the total length of each prompt's rollouts, [M], for `costs="observed"`.
             allow_new: accept prompts that were never allocated, such as those of an old log.
 
         Raises:
-            ValueError: unknown ids, NaN counts, or more correct ones than rollouts.
+            ValueError: an id is unknown, a number is negative or NaN, or `n_correct` exceeds `n_rollouts`.
         """
-        found = self._ids.find(prompt_ids)
-        named = NumbersOfPrompts(prompt_ids, len(found.numbers))
-        self._require_known(found.new, allow_new)
-        correct, rollouts = named.numbers_above("n_correct", n_correct), named.whole("n_rollouts", n_rollouts)
-        named.check(correct > rollouts, lambda i: f"n_correct <= n_rollouts, got {correct[i]:g} of {rollouts[i]}")
-        if len(correct) >= MANY and correct.max() <= 1 < rollouts.min() and (correct % 1).any():
-            warnings.warn(
-                "Expected n_correct: how many of the rollouts were correct, got what looks like shares of them.",
-                stacklevel=2,
-            )
-        self._take_in(found, named, sums_of_counts(correct, rollouts), rollouts, tokens)
+        ids = as_list(prompt_ids)
+        lookup = self._look_up_reported(ids, allow_new)
+        n_correct, n_rollouts = validate_outcomes(n_correct, n_rollouts, ids)
+        if tokens is not None:
+            tokens = validate_amounts("tokens", tokens, ids)
+
+        if _look_like_shares(n_correct, n_rollouts):
+            message = "Expected n_correct: how many of the rollouts were correct, got what looks like shares of them."
+            warnings.warn(message, stacklevel=2)
+
+        self._record(ids, lookup, power_sums_of_counts(n_correct, n_rollouts), n_rollouts)
+        if tokens is not None:
+            self._token_costs.observe(lookup.indices, n_rollouts, tokens, self._forget)
 
     def observe_rewards(
         self,
@@ -177,326 +216,319 @@ class Allocator:
         rollout_ids: Sequence[Any] | None = None,
         allow_new: bool = False,
     ) -> None:
-        """Learn from the reward of each rollout, in any order and on any scale. On an error nothing is learned.
+        """Learn from the reward of each rollout, in any order and on any scale. After an error, nothing has been learned.
 
-        As in GRPO, only the differences between the rewards of one prompt matter. Groups of equal rewards give no
+        As in GRPO, only the differences between the rewards of one prompt matter, and a group of equal rewards gives no
         gradient. If a format reward is added to correctness, report correctness alone.
 
         Args:
-            prompt_ids: the prompt of each rollout [T].
-            rewards: of each rollout [T]; NaN: a rollout without a reward, which is ignored.
-            rollout_ids: the rollout of each row [T], if one rollout has several rows, such as the turns of a
-                conversation. It counts once, with the reward of its last row.
+            prompt_ids: the prompt of each of T rows.
+            rewards: the reward of each row, [T]. NaN marks a rollout without a reward, which is ignored.
+            rollout_ids: the rollout of each row, [T], if a rollout has several rows, such as the turns of a
+                conversation. It then counts once, with the reward of its last row.
             allow_new: accept prompts that were never allocated.
 
         Raises:
-            ValueError: as `observe`, or lengths that differ.
+            ValueError: an id is unknown, a reward is infinite, or the lengths differ.
         """
-        ids, group = grouped(prompt_ids)
-        given = checked_rewards(rewards, len(group))
+        ids, groups = group_by_prompt(prompt_ids)
+        rewards = validate_rewards(rewards, len(groups))
         if rollout_ids is not None:
-            rollouts = listed(rollout_ids)
-            if len(rollouts) != len(group):
-                raise ValueError(f"Expected rollout_ids: one for each of {len(group)} rewards, got {len(rollouts)}.")
-            last = np.array(
-                list(dict(zip(zip(group.tolist(), rollouts, strict=True), range(len(group)), strict=True)).values()),
-                np.int64,
-            )
-            given, group = given[last], group[last]
-        found = self._ids.find(ids)
-        self._require_known(found.new, allow_new)
-        reported = np.bincount(group, minlength=len(ids))
-        self._take_in(found, NumbersOfPrompts(ids, len(ids)), sums_of_rewards(given, group, len(ids)), reported, None)
+            last_rows = _last_row_of_each_rollout(groups, as_list(rollout_ids))
+            rewards = rewards[last_rows]
+            groups = groups[last_rows]
 
-    def expand(self, counts: ArrayLike) -> LongArray:
-        """Return the batch row of each rollout, [total]: row 0 counts[0] times, then row 1 ..."""
-        given = np.asarray(counts if np.size(counts) else np.zeros(0, np.int64))
-        if given.ndim != 1 or given.dtype.kind not in "iu" or (given < 0).any():
-            raise ValueError(f"Expected counts: a list of whole numbers of at least 0, got {shown(counts)}.")
-        return np.repeat(np.arange(len(given)), given)
+        lookup = self._look_up_reported(ids, allow_new)
+        n_rollouts = np.bincount(groups, minlength=len(ids))
+        self._record(ids, lookup, power_sums_of_rewards(rewards, groups, len(ids)), n_rollouts)
+
+    # What has been learned
 
     def posterior(self, prompt_ids: Sequence[Any]) -> Belief:
-        """Return the belief about the success rates of M known prompts. Raises ValueError for unknown ones."""
-        return self._estimator.posterior(self._known(prompt_ids))
+        """Return the belief about the success rates of M prompts. Raises ValueError for unknown prompts."""
+        return self._estimator.posterior(self._known_indices(prompt_ids))
 
     def expected_rates(self, prompt_ids: Sequence[Any]) -> Array:
-        """Return the expected success rates [M]. Raises ValueError for unknown prompts."""
-        return self._estimator.mean(self._known(prompt_ids))
+        """Return the expected success rates, [M]. Raises ValueError for unknown prompts."""
+        return self._estimator.mean(self._known_indices(prompt_ids))
 
     def expected_tokens(self, prompt_ids: Sequence[Any]) -> Array:
-        """Return the expected tokens of one rollout [M]. Raises ValueError for unknown prompts or without reports."""
-        return self._prices(self._known(prompt_ids), "observed")
+        """Return the expected tokens per rollout, [M]. Raises ValueError for unknown prompts or if none were observed."""
+        return self._token_costs.estimate(self._known_indices(prompt_ids))
 
     def stats(self) -> dict[str, float]:
         """Return metrics to log: the expected results of the last allocation, and the last observed outcomes.
 
-        `effective_prompts`: expected share of prompts whose group has both outcomes. `effective_rollouts`:
-        expected share of rollouts in such groups. `value`: expected value per prompt. `hard_*`, `easy_*`: share
-        of prompts and of rollouts with an expected rate below 0.1, above 0.9. `observed_*`: the same of the observed
-        outcomes; the rate is the mean reward.
+        A group is "effective" if it has both outcomes, and so gives a gradient.
+
+        - `effective_prompts`, `effective_rollouts`: the expected shares of prompts and of rollouts in effective groups.
+        - `value`: the expected value per prompt.
+        - `hard_*`, `easy_*`: the shares of prompts and of rollouts with an expected rate below 0.1, and above 0.9.
+        - `observed_*`: the same for the observed outcomes. `observed_rate` is the mean reward.
         """
-        return {"prompts_known": float(len(self._ids)), **self._promised(), **self._observed}
+        return {"prompts_known": float(len(self._prompts)), **self._current_expected_stats(), **self._observed_stats}
+
+    # Saving and loading
 
     def state_dict(self) -> dict[str, Any]:
-        """Return all that was learned, from which another allocator continues bit for bit.
+        """Return everything that was learned, from which another allocator continues bit for bit.
 
-        It holds only strings, numbers and lists, which JSON and `torch.save` with the default `torch.load` restore.
+        It holds only strings, numbers and lists, so it survives JSON and `torch.load` with its default settings.
         """
-        return plain(self.arrays())
-
-    def arrays(self) -> Saved:
-        """Return the state as arrays and strings, for a custom file; `load_arrays` restores it."""
-        settings = {
-            "n_low": self.n_low, "n_up": self.n_up, "value": list(self.value), "estimator": self._kind,
-            "forget": self._forget, "n_prompts": self.n_prompts,
-        }  # fmt: skip
-        state: Saved = {
-            "format": FORMAT,
-            "settings": json.dumps(settings),
-            "ids": self._ids.to_json(),
-            "stats": json.dumps([self._promised(), self._observed]),
-            "tokens": self._tokens.copy(),
-        }
-        state |= {f"estimator.{name}": array for name, array in self._estimator.state_dict().items()}
-        state |= {f"{OPEN}{name}": array for name, array in self._open.state_dict().items()}
-        return state
+        return to_builtin_types(self.arrays())
 
     def load_state_dict(self, state: Mapping[str, Any]) -> None:
-        """Restore a state; bounds and value stay those of this allocator. On an error nothing changes.
+        """Restore a state. The bounds and the value remain those of this allocator. After an error, nothing has changed.
 
         Raises:
-            ValueError: not the state of an allocator, or one with another estimator or forget factor.
+            ValueError: this is not the state of an allocator with the same estimator and forget factor.
         """
         try:
-            arrays = from_plain(state)
-        except (KeyError, TypeError, AttributeError, IndexError) as error:
-            raise _not_ours(error) from None
-        self.load_arrays(arrays)
+            self._restore(from_builtin_types(state))
+        except MALFORMED_STATE_ERRORS as error:
+            raise _malformed_state(error) from None
 
-    def load_arrays(self, state: Saved) -> None:
-        """Restore the state of `arrays()`; see `load_state_dict`."""
+    def arrays(self) -> SavedState:
+        """Return the state as arrays and strings, for a file format of your own. `load_arrays` restores it."""
+        settings = {
+            "n_low": self.n_low,
+            "n_up": self.n_up,
+            "value": list(self.value),
+            "estimator": self._estimator_name,
+            "forget": self._forget,
+            "n_prompts": self.n_prompts,
+        }
+        return {
+            "format": STATE_FORMAT,
+            "settings": json.dumps(settings),
+            "ids": self._prompts.to_json(),
+            "stats": json.dumps([self._current_expected_stats(), self._observed_stats]),
+            "tokens": self._token_costs.sums.copy(),
+            **add_prefix(ESTIMATOR_PREFIX, self._estimator.state_dict()),
+            **add_prefix(OPEN_GROUPS_PREFIX, self._open_groups.state_dict()),
+        }
+
+    def load_arrays(self, state: SavedState) -> None:
+        """Restore a state that `arrays` returned, like `load_state_dict`."""
         try:
-            self._load(state)
-        except (KeyError, TypeError, AttributeError, IndexError) as error:
-            raise _not_ours(error) from None
+            self._restore(state)
+        except MALFORMED_STATE_ERRORS as error:
+            raise _malformed_state(error) from None
 
     def save(self, path: str | os.PathLike[str]) -> None:
-        """Write the state into one file, atomically: JSON if the name ends with .json, else NPZ."""
+        """Write the state to one file atomically, as JSON if its name ends with .json and otherwise as NPZ."""
         write_state(path, self.arrays())
 
     @classmethod
-    def load(cls, path: str | os.PathLike[str], estimator: MakeEstimator | None = None) -> "Allocator":
-        """Return the saved allocator with its settings; a custom estimator must be passed again.
+    def load(cls, path: str | os.PathLike[str], estimator: EstimatorFactory | None = None) -> "Allocator":
+        """Return the saved allocator with its settings. A custom estimator must be passed again.
 
         Raises:
             InputError: the file cannot be read or has another format.
             ValueError: the state does not fit the estimator.
         """
         state = read_state(path)
+        source = os.fspath(path)
+
         try:
-            settings = json.loads(str(state["settings"]))
-            value = Value(*settings.pop("value"))
-            kind, forget = settings.pop("estimator"), settings.pop("forget")
-            if estimator is None and kind == "own":
-                raise ValueError("Expected the estimator that this state was saved with.")
-            made = cls(value=value, estimator=kind if estimator is None else estimator, **settings)
-            made._forget = forget
-            made._kind, made._make = (kind, estimator) if estimator is not None else _estimator(kind, forget, False)
+            allocator = cls._from_settings(json.loads(str(state["settings"])), estimator)
         except (KeyError, TypeError) as error:
-            raise ValueError(f"{os.fspath(path)}: expected a state written by Allocator.save: {error}.") from None
+            raise ValueError(f"{source}: expected a state written by Allocator.save: {error}.") from None
 
         try:
-            made.load_arrays(state)
+            allocator.load_arrays(state)
         except ValueError as error:
-            raise ValueError(f"{os.fspath(path)}: {error}") from None
-        return made
+            raise ValueError(f"{source}: {error}") from None
+        return allocator
 
-    def _load(self, state: Mapping[str, Any]) -> None:
-        if state["format"] != FORMAT:
-            raise ValueError(f"Expected a state of format {FORMAT}, got {shown(state['format'])}.")
-        settings = json.loads(state["settings"])
-        for name, mine in (("estimator", self._kind), ("forget", self._forget)):
-            if settings[name] != mine:
-                raise ValueError(f"Expected a state with {name} {mine!r}, got {settings[name]!r}.")
-        ids = PromptIds.from_json(state["ids"])
-        promised, observed = json.loads(state["stats"])
-        tokens = np.array(state["tokens"], np.float64)
-        if tokens.ndim != 2 or len(tokens) != 2 or tokens.shape[1] < max(len(ids), 1):
-            raise ValueError(f"Expected tokens of {len(ids)} prompts, got shape {tokens.shape}.")
-        prefix = "estimator."
-        saved = {name.removeprefix(prefix): array for name, array in state.items() if name.startswith(prefix)}
-        estimator = self._make(tokens.shape[1])
-        estimator.load_state_dict(saved)
-        groups = OpenGroups(tokens.shape[1])
-        groups.load_state_dict({name.removeprefix(OPEN): x for name, x in state.items() if name.startswith(OPEN)})
-        self._room = tokens.shape[1]
-        self._ids = ids
-        self._tokens = tokens
-        self._estimator, self._open, self.n_prompts = estimator, groups, settings["n_prompts"]
-        self._estimator.n_prompts = self._size()
-        self._last, self._expected, self._observed = None, promised, observed
+    @classmethod
+    def _from_settings(cls, settings: Mapping[str, Any], estimator: EstimatorFactory | None) -> "Allocator":
+        """Return an allocator with saved settings that has learned nothing yet."""
+        estimator_name = settings["estimator"]
+        if estimator is None and estimator_name == CUSTOM_ESTIMATOR:
+            raise ValueError("Expected the estimator that this state was saved with.")
 
-    def _known(self, prompt_ids: Sequence[Any]) -> LongArray:
-        found = self._ids.find(prompt_ids)
-        if found.new:
-            raise ValueError(f"Expected known prompt ids, got {shown(found.new[0])}.")
-        return found.numbers
+        allocator = cls(
+            n_low=settings["n_low"],
+            n_up=settings["n_up"],
+            value=Value(*settings["value"]),
+            estimator=estimator_name if estimator is None else estimator,
+            forget=None if estimator_name == "rasch" else settings["forget"],
+            n_prompts=settings["n_prompts"],
+        )
+        allocator._estimator_name = estimator_name  # a factory may stand in for a built-in estimator
+        return allocator
 
-    def _size(self) -> int:
-        return max(self.n_prompts, len(self._ids), 1)
+    def _restore(self, state: SavedState) -> None:
+        if state["format"] != STATE_FORMAT:
+            raise ValueError(f"Expected a state of format {STATE_FORMAT}, got {short_repr(state['format'])}.")
 
-    def _admit(self, new: Sequence[PromptId]) -> None:
-        """Add new prompts; per-prompt arrays in the estimator's state grow along their first axis."""
-        if not new:
+        settings = json.loads(str(state["settings"]))
+        for name, expected in (("estimator", self._estimator_name), ("forget", self._forget)):
+            if settings[name] != expected:
+                raise ValueError(f"Expected a state with {name} {expected!r}, got {settings[name]!r}.")
+
+        # Everything is decoded before anything is replaced, so that an error leaves the allocator as it was.
+        n_prompts = settings["n_prompts"]
+        prompts = PromptIndex.from_json(str(state["ids"]))
+        last_expected, last_observed = json.loads(str(state["stats"]))
+
+        token_sums = np.array(state["tokens"], np.float64)
+        if token_sums.ndim != 2 or len(token_sums) != 2 or token_sums.shape[1] < max(len(prompts), 1):
+            raise ValueError(f"Expected tokens of {len(prompts)} prompts, got shape {token_sums.shape}.")
+        capacity = token_sums.shape[1]
+
+        estimator = self._make_estimator(capacity)
+        estimator.load_state_dict(select_prefix(ESTIMATOR_PREFIX, state))
+        open_groups = OpenGroups(capacity)
+        open_groups.load_state_dict(select_prefix(OPEN_GROUPS_PREFIX, state))
+
+        self.n_prompts = n_prompts
+        self._prompts = prompts
+        self._capacity = capacity
+        self._estimator = estimator
+        self._estimator.n_prompts = self._data_set_size()
+        self._token_costs = TokenCosts(token_sums)
+        self._open_groups = open_groups
+        self._unsummarised_allocation = None
+        self._expected_stats = last_expected
+        self._observed_stats = last_observed
+
+    # Prompts
+
+    def _known_indices(self, prompt_ids: Sequence[Any]) -> LongArray:
+        indices, new_ids = self._prompts.look_up(prompt_ids)
+        if new_ids:
+            raise ValueError(f"Expected known prompt ids, got {short_repr(new_ids[0])}.")
+        return indices
+
+    def _look_up_reported(self, prompt_ids: Sequence[Any], allow_new: bool) -> Lookup:
+        lookup = self._prompts.look_up(prompt_ids)
+        if lookup.new_ids and not allow_new:
+            unknown = short_repr(lookup.new_ids[0])
+            if len(lookup.new_ids) > 1:
+                unknown += f" and {len(lookup.new_ids) - 1} more"
+            raise ValueError(f"Expected prompt ids that were allocated before (or allow_new=True), got {unknown}.")
+        return lookup
+
+    def _add_prompts(self, new_ids: Sequence[PromptId]) -> None:
+        if not new_ids:
             return
-        self._ids.add(new)
-        if len(self._ids) > self._room:
-            before, self._room = self._room, max(2 * self._room, len(self._ids))
-            self._estimator = _grown(self._estimator, self._make(self._room), before)
-            self._tokens = np.hstack([self._tokens, np.zeros((2, self._room - before))])
-            self._open.grow(self._room)
-        self._estimator.n_prompts = self._size()
+        self._prompts.add(new_ids)
 
-    def _check_total(self, total: float, m: int) -> None:
-        least, most = self.n_low * m, self.n_up * m
-        if not is_whole(total) or not least <= total <= most:
-            raise ValueError(
-                f"Expected a whole total from {least} to {most} rollouts "
-                f"({m} prompts with {self.n_low} to {self.n_up} each), got {shown(total)}."
-            )
+        if len(self._prompts) > self._capacity:
+            self._capacity = max(2 * self._capacity, len(self._prompts))
+            self._estimator = _copy_into_larger(self._estimator, self._make_estimator(self._capacity))
+            self._token_costs.grow(self._capacity)
+            self._open_groups.grow(self._capacity)
+        self._estimator.n_prompts = self._data_set_size()
 
-    def _prices(self, numbers: LongArray, costs: ArrayLike | str) -> Array:
+    def _data_set_size(self) -> int:
+        return max(self.n_prompts, len(self._prompts), 1)
+
+    def _resolve_costs(self, prompts: LongArray, costs: ArrayLike | str) -> Array:
         if not isinstance(costs, str):
-            given = np.asarray(costs, np.float64)
-            if given.shape != numbers.shape or not ((given > 0) & (given < np.inf)).all():
-                raise ValueError(f"Expected costs: {len(numbers)} finite numbers above 0, got {shown(costs)}.")
-            return given
+            return validate_costs(costs, len(prompts))
         if costs != "observed":
             raise ValueError(f"Expected costs: numbers or 'observed', got {costs!r}.")
-        told, spent = self._tokens.sum(axis=1)
-        if told == 0 or spent == 0:
-            raise ValueError("Expected tokens in observe before costs='observed', got none so far.")
-        here = np.where(numbers < self._room, numbers, 0)
-        own = np.where(numbers < self._room, self._tokens[:, here], 0.0)
-        prices: Array = (own[1] + TOKEN_PRIOR * spent / told) / (own[0] + TOKEN_PRIOR)
-        return prices
+        return self._token_costs.estimate(prompts)
 
-    def _learn_lengths(self, numbers: LongArray, rollouts: LongArray, tokens: Array) -> None:
-        there = rollouts > 0
-        new = np.stack([rollouts[there], tokens[there]])
-        self._tokens[:, numbers[there]] = self._forget * self._tokens[:, numbers[there]] + new
+    # Learning
 
-    def _require_known(self, new: Sequence[PromptId], allow_new: bool) -> None:
-        if new and not allow_new:
-            more = f" and {len(new) - 1} more" if len(new) > 1 else ""
-            raise ValueError(
-                f"Expected prompt ids that were allocated before (or allow_new=True), got {shown(new[0])}{more}."
-            )
+    def _record(self, prompt_ids: Sequence[Any], lookup: Lookup, power_sums: Array, n_rollouts: LongArray) -> None:
+        """Add validated rewards to the open groups of M prompts, and learn from the groups that are now complete."""
+        prompts = lookup.indices
+        self._add_prompts(lookup.new_ids)
 
-    def _take_in(
-        self, found: Found, named: "NumbersOfPrompts", sums: Array, rollouts: LongArray, tokens: ArrayLike | None
-    ) -> None:
-        """Add the outcomes of some prompts to their groups, and learn from complete groups."""
-        lengths = None if tokens is None else named.numbers_above("tokens", tokens)
-        self._admit(found.new)
-        due = self._open.due[found.numbers]
-        if ((rollouts > due) & (due > 0)).any():
-            i = int(np.argmax((rollouts > due) & (due > 0)))
+        outstanding = self._open_groups.outstanding[prompts]
+        has_too_many = (n_rollouts > outstanding) & (outstanding > 0)
+        if has_too_many.any():
+            i = int(np.argmax(has_too_many))
             warnings.warn(
-                f"Expected outcomes of {due[i]} rollouts of prompt {shown(named.id(i))}, got {rollouts[i]}. Where one "
-                "rollout has several rows, such as turns, name it in rollout_ids, so that it counts once.",
+                f"Expected outcomes of {outstanding[i]} rollouts of prompt {short_repr(prompt_ids[i])}, got "
+                f"{n_rollouts[i]}. If a rollout has several rows, such as turns, pass rollout_ids so that it counts once.",
                 stacklevel=3,
             )
-        complete = self._open.report(found.numbers, sums, rollouts)
-        self._learn(found.numbers[complete])
-        if lengths is not None:
-            self._learn_lengths(found.numbers, rollouts, lengths)
-        self._observed = _seen(sums)
 
-    def _learn(self, numbers: LongArray) -> None:
-        """Close the groups of these prompts and learn from them."""
-        some = numbers[self._open.sums[0, numbers] > 0]
-        if not len(some):
+        is_complete = self._open_groups.report(prompts, power_sums, n_rollouts)
+        self._close_groups(prompts[is_complete])
+        self._observed_stats = observed_stats(power_sums)
+
+    def _close_groups(self, prompts: LongArray) -> None:
+        """Close the open groups of these prompts, and pass their outcomes to the estimator."""
+        prompts = prompts[self._open_groups.has_rewards(prompts)]
+        if len(prompts) == 0:
             return
-        correct, rollouts = self._open.close(some)
-        self._estimator.observe(some, correct, rollouts)
-        before = self._solved
-        self._solved = before + len(some) if (correct == rollouts).all() else 0
-        if before < ALL_SOLVED <= self._solved:
+
+        n_correct, n_rollouts = self._open_groups.close(prompts)
+        self._estimator.observe(prompts, n_correct, n_rollouts)
+
+        previous_streak = self._solved_streak
+        all_solved = (n_correct == n_rollouts).all()
+        self._solved_streak = previous_streak + len(prompts) if all_solved else 0
+        if previous_streak < SOLVED_STREAK_FOR_WARNING <= self._solved_streak:
             warnings.warn(
-                f"Each of the last {self._solved} groups seems solved: its rewards are all equal and high. Such groups "
-                "give no gradient, and prompts cannot be told apart. If a reward for form is added to one for "
+                f"Each of the last {self._solved_streak} groups seems solved: its rewards are all equal and high. Such "
+                "groups give no gradient, and their prompts cannot be told apart. If a format reward is added to "
                 "correctness, report correctness alone.",
                 stacklevel=4,
             )
 
-    def _promised(self) -> dict[str, float]:
-        if self._last is not None:
-            self._expected = _promise(self.value, *self._last)
-            self._last = None
-        return self._expected
+    def _current_expected_stats(self) -> dict[str, float]:
+        if self._unsummarised_allocation is not None:
+            belief, counts = self._unsummarised_allocation
+            self._expected_stats = expected_stats(self.value, belief, counts)
+            self._unsummarised_allocation = None
+        return self._expected_stats
 
 
-def _value(value: str | Value) -> Value:
+def _resolve_value(value: str | Value) -> Value:
     if isinstance(value, Value):
-        return Value(*value)
-    if value != GRPO and value not in VALUES:
-        raise ValueError(f"Expected a value among {', '.join([GRPO, *VALUES])}, got {value!r}.")
-    return VALUES["infogain" if value == GRPO else value]
+        return value
+    if value not in NAMED_VALUES:
+        raise ValueError(f"Expected a value among {', '.join(NAMED_VALUES)}, got {value!r}.")
+    return NAMED_VALUES[value]
 
 
-def _estimator(wanted: str | MakeEstimator, forget: float, named: bool) -> tuple[str, MakeEstimator]:
-    if wanted == "beta":
-        return "beta", lambda n: DiscountedBeta(n, forget)
-    if wanted == "rasch":
-        if named:
-            raise ValueError("Expected forget with the estimator `beta` only: `rasch` does not discount.")
-        return "rasch", ItemResponse
-    if callable(wanted):
-        return "own", wanted
-    raise ValueError(f"Expected an estimator: beta, rasch, or what makes one for n prompts; got {wanted!r}.")
+def _resolve_estimator(estimator: str | EstimatorFactory, forget: float) -> EstimatorFactory:
+    if estimator == "beta":
+        return partial(DiscountedBeta, forget=forget)
+    if estimator == "rasch":
+        return ItemResponse
+    if callable(estimator):
+        return estimator
+    raise ValueError(f"Expected an estimator: beta, rasch, or a function of the number of prompts; got {estimator!r}.")
 
 
-def _grown(old: Estimator, new: Estimator, before: int) -> Estimator:
-    """Return the new estimator with the old one's state of its first prompts."""
-    state = new.state_dict()
-    for name, array in old.state_dict().items():
+def _copy_into_larger(estimator: Estimator, larger: Estimator) -> Estimator:
+    """Give a new estimator with room for more prompts what `estimator` has learned, and return it."""
+    state = larger.state_dict()
+    for name, array in estimator.state_dict().items():
         if state[name].shape == array.shape:
             state[name] = array
-        else:
-            state[name][:before] = array
-    new.load_state_dict(state)
-    return new
+        else:  # one entry per prompt
+            state[name][: len(array)] = array
+
+    larger.load_state_dict(state)
+    return larger
 
 
-def _not_ours(error: Exception) -> ValueError:
+def _look_like_shares(n_correct: Array, n_rollouts: LongArray) -> bool:
+    """Return whether a trainer seems to report the share of correct rollouts in place of their number."""
+    if len(n_correct) < MIN_GROUPS_FOR_SHARE_WARNING:
+        return False
+    return bool(n_correct.max() <= 1 and n_rollouts.min() > 1 and (n_correct % 1).any())
+
+
+def _last_row_of_each_rollout(groups: LongArray, rollout_ids: Sequence[Any]) -> LongArray:
+    """Return the indices of those of T rows that end a rollout. Rollout ids need only be unique within a group."""
+    if len(rollout_ids) != len(groups):
+        raise ValueError(f"Expected rollout_ids: one for each of {len(groups)} rewards, got {len(rollout_ids)}.")
+
+    rollouts = zip(groups.tolist(), rollout_ids, strict=True)
+    last_row = {rollout: row for row, rollout in enumerate(rollouts)}
+    return np.array(list(last_row.values()), np.int64)
+
+
+def _malformed_state(error: Exception) -> ValueError:
     return ValueError(f"Expected a state of Allocator.state_dict: {type(error).__name__} {error}.")
-
-
-def _promise(of: Value, belief: Belief, counts: LongArray) -> dict[str, float]:
-    m, total = max(len(counts), 1), max(int(counts.sum()), 1)
-    both, rates = worth(VALUES["gradient"], belief, counts), mean(belief)
-    found = {
-        "prompts": float(len(counts)),
-        "rollouts": float(counts.sum()),
-        "effective_prompts": float(both.sum() / m),
-        "effective_rollouts": float((counts * both).sum() / total),
-        "value": float(worth(of, belief, counts).sum() / m),
-        "max_rollouts": float(counts.max(initial=0)),
-        "mean_rate": float(rates.sum() / m),
-    }
-    for name, among in (("hard", rates < HARD), ("easy", rates > EASY)):
-        found[f"{name}_prompts"] = float(among.sum() / m)
-        found[f"{name}_rollouts"] = float(counts[among].sum() / total)
-    return found
-
-
-def _seen(sums: Array) -> dict[str, float]:
-    n, total, squares = sums[:3]
-    mixed = differ(n, total, squares)
-    everything = max(float(n.sum()), 1.0)
-    return {
-        "observed_rate": float(total.sum() / everything),
-        "observed_effective_prompts": float(mixed.sum() / max(int((n > 0).sum()), 1)),
-        "observed_effective_rollouts": float(n[mixed].sum() / everything),
-    }

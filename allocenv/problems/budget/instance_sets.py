@@ -1,42 +1,45 @@
-"""Instances: simulated learners at some point of their training, random or from a named, fixed set."""
+"""Instances of the rollout budget environment: simulated learners at some point of their training."""
 
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
+from allocenv.core import Array
 from allocenv.core.instance_sets import bare_name
-from allocenv.problems.budget.simulator import REAL_RUN, Learner, draw_learner, draw_traits
+from allocenv.problems.budget.simulator import Learner, sample_learner, sample_traits
 
-LEARNERS = 16
-JUDGE_SEED, VALIDATION_SEED = 500_000, 500_001  # of the generator; training uses 0
 VERSION = 1  # raised whenever the content of a set changes
-# Name -> description; for `allocenv list budget`.
+LEARNERS_PER_SET = 16
+SEEDS = {"default": 500_000, "validation": 500_001}  # far from the small seeds of training
+
+#: The description of each set, for `allocenv list budget`.
 INSTANCE_SETS = {
-    "default": f"{LEARNERS} made-up learners of all kinds, somewhere in their training; needs no data",
-    "validation": "the same of other seeds: to choose and tune by",
+    "default": f"{LEARNERS_PER_SET} simulated learners of all kinds, partway through training; needs no data",
+    "validation": "the same with other seeds, for tuning and model selection",
 }
 
 
 class Instance(NamedTuple):
-    """Learner, and the number of its updates with equal groups before the episode."""
+    """A learner and the point of its training at which an episode starts."""
 
     learner: Learner
-    warm: int  # updates
-    saved: dict[str, Any] | None = None  # arrays of a row in the middle of an episode
+    warm_up_updates: int  # with equal groups, before the episode
+    snapshot: dict[str, Array] | None = None  # a row of the state in mid-episode, which replaces the warm-up
 
 
-def draw_instance(rng: np.random.Generator, prompts: int, most_warm: int) -> Instance:
-    """Draw a learner with random traits after 1 to `most_warm` updates."""
-    learner = draw_learner(rng, prompts, draw_traits(rng), REAL_RUN)
-    return Instance(learner, int(rng.integers(1, most_warm + 1)))
+def sample_instance(rng: np.random.Generator, n_prompts: int, max_warm_up: int) -> Instance:
+    """Return a learner with random traits, which starts after 1 to `max_warm_up` updates."""
+    learner = sample_learner(rng, n_prompts, sample_traits(rng))
+    return Instance(learner, warm_up_updates=int(rng.integers(1, max_warm_up + 1)))
 
 
-def instance_set(name: str, prompts: int, most_warm: int) -> Iterator[tuple[str, Instance]]:
-    """Yield pairs (label, instance). Raises ValueError for an unknown name or version."""
+def instance_set(name: str, n_prompts: int, max_warm_up: int) -> Iterator[tuple[str, Instance]]:
+    """Yield the label and the instance of each member of a set. Raises ValueError for an unknown name or version."""
     name = bare_name(name, VERSION)
     if name not in INSTANCE_SETS:
         raise ValueError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
-    seed = VALIDATION_SEED if name == "validation" else JUDGE_SEED
-    for i in range(LEARNERS):
-        yield f"learner-{i}", draw_instance(np.random.default_rng([seed, i]), prompts, most_warm)
+
+    for index in range(LEARNERS_PER_SET):
+        rng = np.random.default_rng([SEEDS[name], index])
+        yield f"learner-{index}", sample_instance(rng, n_prompts, max_warm_up)

@@ -1,35 +1,29 @@
-"""Exact allocation of rollouts at equal costs, a multiple-choice knapsack, and allocation within a token budget.
+"""Exact allocation of a number of rollouts to prompts: a multiple-choice knapsack with equal costs.
 
-Maximise sum_i V_i(n_i) subject to sum_i n_i = total and low_i <= n_i <= up_i.
+    maximise sum_i V_i(n_i)   subject to   sum_i n_i = total,   low_i <= n_i <= up_i
 
-Why greedy is exact. D(N) = V(N+1) - V(N) falls with N (for the gradient D(N+1) - D(N) = -g [p^N (1-p)^2 +
-(1-p)^N p^2] < 0, likewise for the other shapes), and a mean of falling curves falls: so V_i is concave, known
-or expected. Let n be the greedy allocation, which takes the largest gain again and again, and m any other one of
-the same total. Then some i has n_i > m_i and some j has n_j < m_j. Greedy took prompt i's last rollout although
-j's rollout n_j + 1 was available: D_i(n_i - 1) >= D_j(n_j), and by concavity D_i(m_i) >= D_i(n_i - 1) >=
-D_j(n_j) >= D_j(m_j - 1). So moving one rollout from j to i in m loses nothing and brings m nearer to n; repeated,
-m becomes n.
+Why greedy is exact. The gain D(N) = V(N+1) - V(N) falls with N: for the gradient, D(N+1) - D(N) =
+-g [p^N (1-p)^2 + (1-p)^N p^2] < 0, and likewise for the other shapes. A mean of falling curves falls too, so V_i is
+concave whether the rate is known or not. Let n be the greedy allocation, which always takes the largest gain, and m
+any other one with the same total. Then some i has n_i > m_i and some j has n_j < m_j. Greedy took the last rollout of
+i although rollout n_j + 1 of j was available, so by concavity
 
-The one exception: a gradient needs two rollouts, V(0) = V(1) = 0. With low_i = 0 the chord from 0 to 2 has
-slope p (1-p) g = D(2). If the first two rollouts are one item, the slopes fall again and the same proof holds,
-except where one rollout is left and the largest gain is such a pair. Let s be the pair's slope per rollout, the
-marginal value of a rollout. Every allocation then loses against total + s what each prompt loses against its best
-at price s. One rollout too many or too few of an odd size must be lost somewhere, and only a few places can be
-the cheapest:
+    D_i(m_i) >= D_i(n_i - 1) >= D_j(n_j) >= D_j(m_j - 1).
+
+Moving one rollout from j to i in m therefore loses nothing and brings m closer to n. Repeating this turns m into n.
+
+The one exception is that a gradient needs two rollouts: V(0) = V(1) = 0. With low_i = 0, the chord from 0 to 2 has
+the slope p (1-p) g = D(2). If the first two rollouts are one item, a "pair", the slopes fall again and the same proof
+holds, unless a single rollout is left and the best item is a pair. Let s be that pair's slope, the marginal value of a
+rollout. Against the bound at the price s, an allocation loses the sum of what each prompt loses against its own best
+count at that price. The odd rollout must cause a loss somewhere, and only these options can be the cheapest:
 
     another prompt takes it      loses s - (its gain)
     it is wasted                 loses s
     a prompt gives one back      loses (its last gain) - s, and the pair is taken
-    a pair is given back         loses 2 (its slope - s), and a closed prompt of slope r takes three: 3 (s - r)
+    a pair is given back         loses 2 (its slope - s), and a skipped prompt of slope r takes three: 3 (s - r)
 
-By tokens: maximise sum_i V_i(n_i) subject to sum_i c_i n_i <= tokens and low_i <= n_i <= up_i. Greedy by gain per token
-solves the linear relaxation exactly up to the first item that does not fit (the values are concave); adding the share
-of that item that would fit gives an upper bound. Items that do not fit are skipped and cheaper ones fill the rest, so
-that the loss is at most one item: 1e-5 of the value for 256 prompts.
-
-The bound is Dantzig's (1957) for the knapsack problem.
-
-Source: derived; the problem is that of Knapsack RL (2509.25849), which solves it by dynamic programming.
+The problem is that of Knapsack RL (arXiv 2509.25849), which solves it by dynamic programming.
 """
 
 from typing import NamedTuple
@@ -37,357 +31,301 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import ArrayLike
 
-from allocenv.core import Array, BoolArray, LongArray
-from allocenv.jit import inlined, kernel
+from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.jit import kernel
+from allocenv.problems.budget.gain_heap import heapify, sift_down
 from allocenv.problems.budget.values import (
     GRADIENT,
     VARIANCE,
     Belief,
-    Curves,
+    GainCurves,
     Value,
-    advance,
-    curves,
-    gain,
+    advance_curve,
+    gain_curves,
+    next_gain,
     next_gains,
-    worth,
 )
 
-MANY = 128  # prompts from which on sampling saves time
-STRIDE = 8  # every so-many-th prompt is in the sample
-MARGIN = 1.2  # factor on the sampled price
+MIN_PROMPTS_FOR_SAMPLING = 128  # with fewer prompts, estimating a price first saves no time
+SAMPLE_STRIDE = 8  # one in this many prompts is in the sample
+PRICE_MARGIN = 1.2  # factor on the sampled price, so that it is seldom too low
+CONCAVITY_TOLERANCE = 1e-12
+
+NO_PROMPT = -1
+OVER_BUDGET = -1  # in place of the number of rollouts left
 
 
-class Bounds(NamedTuple):
-    """Minimum and maximum number of rollouts of each prompt."""
+class Knapsack(NamedTuple):
+    """The items that each of M prompts offers. An item is one rollout, or a pair of the first two."""
 
-    low: LongArray  # [M]
-    up: LongArray  # [M]
-
-
-def bounds(m: int, low: ArrayLike, up: ArrayLike) -> Bounds:
-    """Return the bounds of m prompts, given as one number for all or one each.
-
-    Raises:
-        ValueError: a bound is not an integer of at least 0, or low exceeds up.
-    """
-    lows, ups = (_whole(m, name, x) for name, x in (("low", low), ("up", up)))
-    if (lows > ups).any():
-        i = int(np.argmax(lows > ups))
-        raise ValueError(f"Expected low <= up, got {lows[i]} > {ups[i]} for prompt {i}.")
-    return Bounds(lows, ups)
+    low: LongArray  # [M]  the minimum number of rollouts
+    up: LongArray  # [M]  the maximum
+    curve_start: LongArray  # [M]  the count at which the gain curve starts: `low`, or 1 if one rollout has no value
+    paired: BoolArray  # [M]  the first two rollouts are one item
+    worthless: BoolArray  # [M]  the prompt needs a pair, but `up` does not allow one
 
 
-def allocate(of: Value, belief: Belief, total: int, low: ArrayLike = 2, up: ArrayLike = 128) -> LongArray:
-    """Return the rollouts [M] that maximise the expected value and sum to `total`. O(M + total log M).
-
-    Ties go to the prompt with fewer rollouts, then to the first one.
-
-    Args:
-        of: the value, such as VALUES["infogain"].
-        belief: about the M success rates.
-        total: rollouts to allocate.
-        low: minimum rollouts of a prompt, for all or [M]. 0 allows prompts to be left out.
-        up: maximum rollouts of a prompt, for all or [M].
+def make_knapsack(value: Value, n_prompts: int, low: ArrayLike, up: ArrayLike) -> Knapsack:
+    """Return the knapsack for these bounds, each of which is one integer for all prompts or one for each.
 
     Raises:
-        ValueError: bad bounds, a total below the sum of `low` or above the sum of `up`, or low < 2 for
-        `variance`.
+        ValueError: a bound is not an integer of at least 0, `low` exceeds `up`, or `low` is below 2 for `variance`.
     """
-    limits = bounds(len(belief.wins), low, up)
-    require_concave(of, limits.low)
-    require_total(total, int(limits.low.sum()), int(limits.up.sum()), len(limits.low))
-    paired = pairs(of, limits)
-    levels = limits.low.copy()
-    left = _fill_up(of, belief, levels, limits.up, paired, int(total) - int(levels.sum()))
-    if left:
-        _place_odd(of, belief, levels, limits, paired)
-    return levels
+    low = _broadcast_bound("low", low, n_prompts)
+    up = _broadcast_bound("up", up, n_prompts)
 
-
-def take_largest(gains: Array, room: int) -> LongArray:
-    """Return how many of the `room` largest gains [M, L] are in each row; gains must fall along each row.
-
-    This is the exact allocation for concave values given as a table. Ties go to the lower level, then to the lower row.
-    O(M L log(M L)).
-
-    Raises:
-        ValueError: `room` is below 0 or above M L, or gains rise along a row.
-    """
-    m, levels = gains.shape
-    if not 0 <= room <= m * levels:
-        raise ValueError(f"Expected room from 0 to {m * levels}, got {room}.")
-    if (np.diff(gains, axis=1) > 1e-12).any():
-        raise ValueError("Expected gains that fall along each row.")
-    falling = np.minimum.accumulate(gains, axis=1)
-    order = np.argsort(-falling.T, axis=None, kind="stable")[:room]
-    return np.bincount(order % m, minlength=m).astype(np.int64) if m else np.zeros(0, np.int64)
-
-
-def require_concave(of: Value, low: LongArray) -> None:
-    """Raise ValueError if the value is not defined for the minimum rollouts."""
-    if of.shape == VARIANCE and (low < 2).any():
+    if (low > up).any():
+        prompt = int(np.argmax(low > up))
+        raise ValueError(f"Expected low <= up, got {low[prompt]} > {up[prompt]} for prompt {prompt}.")
+    if value.shape == VARIANCE and (low < 2).any():
         raise ValueError(f"Expected low >= 2 for the value `variance`, got {low.min()}.")
 
+    needs_pair = (low == 0) & (value.shape == GRADIENT)
+    paired = needs_pair & (up >= 2)
+    return Knapsack(low, up, curve_start=np.where(needs_pair, 1, low), paired=paired, worthless=needs_pair & ~paired)
 
-def require_total(total: int, least: int, most: int, m: int) -> None:
-    """Raise ValueError if no allocation has this total."""
-    if not least <= total <= most or total != int(total):
+
+def allocate(value: Value, belief: Belief, total: int, low: ArrayLike = 2, up: ArrayLike = 128) -> LongArray:
+    """Return the rollouts of each prompt, [M], that maximise the expected value and sum to `total`.
+
+    Ties go to the prompt with fewer rollouts, then to the first one. The time is O(M + total log M).
+
+    Args:
+        value: what to maximise, such as `VALUES["infogain"]`.
+        belief: about the M success rates.
+        total: the number of rollouts to allocate.
+        low: the minimum rollouts per prompt, one integer or [M]. 0 allows prompts to be skipped.
+        up: the maximum rollouts per prompt, one integer or [M].
+
+    Raises:
+        ValueError: the bounds are invalid (see `make_knapsack`) or do not allow this total.
+    """
+    n_prompts = len(belief.wins)
+    knapsack = make_knapsack(value, n_prompts, low, up)
+
+    min_total = int(knapsack.low.sum())
+    max_total = int(knapsack.up.sum())
+    if not min_total <= total <= max_total or total != int(total):
         raise ValueError(
-            f"Expected a whole total from {least} to {most} for {m} prompts and their bounds, got {total}."
+            f"Expected a whole total from {min_total} to {max_total} for {n_prompts} prompts and their bounds, "
+            f"got {total}."
         )
 
-
-def pairs(of: Value, limits: Bounds) -> BoolArray:
-    """Return the mask of prompts [M] whose first two rollouts are one item."""
-    two: BoolArray = (limits.low == 0) & (limits.up >= 2) & (of.shape == GRADIENT)
-    return two
-
-
-def _whole(m: int, name: str, x: ArrayLike) -> LongArray:
-    if type(x) is int and x >= 0:
-        return np.full(m, x, np.int64)
-    given = np.asarray(x)
-    if given.shape not in ((), (m,)) or given.dtype.kind not in "iu":
-        raise ValueError(f"Expected {name}: one whole number or one for each of {m} prompts, got {x!r}.")
-    if (given < 0).any():
-        raise ValueError(f"Expected {name} >= 0, got {given.min()}.")
-    return np.array(np.broadcast_to(given, (m,)), np.int64)
+    counts, curves, n_left = _head_start(value, belief, knapsack, int(total) - min_total)
+    n_left, _ = _fill_greedily(curves, counts, knapsack, n_left)
+    if n_left > 0:
+        _place_odd_rollout(value, belief, knapsack, counts)
+    return counts
 
 
-def _fill_up(of: Value, belief: Belief, levels: LongArray, up: LongArray, paired: BoolArray, room: int) -> int:
-    """Allocate `room` rollouts in place. Return 1 if one is left and the best item is a pair, else 0.
+def take_largest(gains: Array, n_rollouts: int) -> LongArray:
+    """Return how many of the `n_rollouts` largest entries of `gains`, [M, L], lie in each row.
 
-    With many prompts, most rollouts are allocated without a heap: at a price that leaves some rollouts over, everything
-    that gains more belongs to the greedy allocation. A sample of the prompts gives such a price. If it is too low, the
-    heap does all the work.
+    This is the exact allocation for concave values that are given as a table. Ties go to the lower column, then to the
+    lower row. The time is O(M L log(M L)).
+
+    Raises:
+        ValueError: `n_rollouts` is not between 0 and M L, or the gains rise along a row.
     """
-    at = np.where((levels == 0) & (of.shape == GRADIENT), 1, levels)
-    worthless = (at > levels) & ~paired
-    if len(levels) >= MANY:
-        made, taken = curves(of, belief, at), levels.copy()
-        price = _sampled_price(of, belief, at, up, room)
-        left = take_above(made, taken, up, paired, worthless, price, room)
-        if left >= 0:
-            levels[:] = taken
-            return _top_up(made, levels, up, paired, worthless, left)[0]
-    return _top_up(curves(of, belief, at), levels, up, paired, worthless, room)[0]
+    if not 0 <= n_rollouts <= gains.size:
+        raise ValueError(f"Expected n_rollouts from 0 to {gains.size}, got {n_rollouts}.")
+    if (np.diff(gains, axis=1) > CONCAVITY_TOLERANCE).any():
+        raise ValueError("Expected gains that fall along each row.")
+
+    n_prompts = len(gains)
+    if n_prompts == 0:
+        return np.zeros(0, np.int64)
+
+    falling = np.minimum.accumulate(gains, axis=1)  # removes rises that are rounding noise
+    taken = np.argsort(-falling.T, axis=None, kind="stable")[:n_rollouts]
+    return np.bincount(taken % n_prompts, minlength=n_prompts).astype(np.int64)
 
 
-def _sampled_price(of: Value, belief: Belief, at: LongArray, up: LongArray, room: int) -> float:
-    """Return a little more than the gain of the last rollout, estimated from a sample of prompts without pairs."""
-    weight, wins, losses = (np.ascontiguousarray(x[::STRIDE]) for x in belief[:3])
-    levels, top = at[::STRIDE].copy(), up[::STRIDE].copy()
-    share = min(room * len(levels) // len(at), int((top - levels).clip(0).sum()))
-    made = curves(of, Belief(weight, wins, losses, belief.spread), levels)
-    alone = np.zeros(len(levels), bool)
-    return MARGIN * _top_up(made, levels, top, alone, alone, share)[1]
+def _broadcast_bound(name: str, bound: ArrayLike, n_prompts: int) -> LongArray:
+    if type(bound) is int and bound >= 0:  # the usual case, without NumPy's overhead
+        return np.full(n_prompts, bound, np.int64)
+
+    array = np.asarray(bound)
+    if array.shape not in ((), (n_prompts,)) or array.dtype.kind not in "iu":
+        raise ValueError(f"Expected {name}: one whole number or one for each of {n_prompts} prompts, got {bound!r}.")
+    if (array < 0).any():
+        raise ValueError(f"Expected {name} >= 0, got {array.min()}.")
+    return np.array(np.broadcast_to(array, (n_prompts,)), np.int64)
 
 
-def _top_up(
-    made: Curves, levels: LongArray, up: LongArray, paired: BoolArray, worthless: BoolArray, room: int
-) -> tuple[int, float]:
-    """Return what `_fill_up` does, using only the heap, and the gain on top of the heap at the end."""
-    key = np.zeros(len(up))
-    left: int = fill_by_heap(made, levels, up, paired, worthless, room, key, np.empty(len(up), np.int32))
-    return left, float(key[0]) if len(key) else 0.0
+# A head start without the heap
 
 
-@inlined
-def goes_first(levels, i, j):
-    """Return whether prompt i goes before j if their gains are equal."""
-    return levels[i] < levels[j] or (levels[i] == levels[j] and i < j)
+def _head_start(value: Value, belief: Belief, knapsack: Knapsack, n_left: int) -> tuple[LongArray, GainCurves, int]:
+    """Allocate most of `n_left` rollouts beyond the minimum. Return the counts, their curves and the rollouts left.
 
-
-@inlined
-def sink(key, row, levels, x, size):
-    """Sift down entry x of the heap of gains `key` and prompts `row`.
-
-    The largest gain is on top; ties go to the prompt with fewer rollouts, then to the first.
+    At any price that leaves some rollouts over, every item that gains more is part of the greedy allocation. A sample
+    of the prompts gives such a price. If it turns out too low, nothing is allocated and the heap does all the work.
     """
-    k, i = key[x], row[x]
-    while True:
-        child = 2 * x + 1
-        if child >= size:
-            break
-        right = child + 1
-        if right < size:
-            if key[right] == key[child]:
-                child += int(goes_first(levels, row[right], row[child]))
-            else:
-                child += int(key[right] > key[child])  # without a branch, which could not be predicted
-        if k > key[child] or (k == key[child] and goes_first(levels, i, row[child])):
-            break
-        key[x], row[x] = key[child], row[child]
-        x = child
-    key[x], row[x] = k, i
+    if len(knapsack.low) >= MIN_PROMPTS_FOR_SAMPLING:
+        counts = knapsack.low.copy()
+        curves = gain_curves(value, belief, knapsack.curve_start)
+        price = _estimate_price(value, belief, knapsack, n_left)
+
+        n_over = _take_above_price(curves, counts, knapsack.up, knapsack.paired, knapsack.worthless, price, n_left)
+        if n_over != OVER_BUDGET:
+            return counts, curves, n_over
+
+    return knapsack.low.copy(), gain_curves(value, belief, knapsack.curve_start), n_left
+
+
+def _estimate_price(value: Value, belief: Belief, knapsack: Knapsack, n_left: int) -> float:
+    """Return a little more than the gain from the last rollout, estimated on a sample of the prompts, without pairs."""
+    sample = slice(None, None, SAMPLE_STRIDE)
+    sample_belief = Belief(
+        weight=np.ascontiguousarray(belief.weight[sample]),
+        wins=np.ascontiguousarray(belief.wins[sample]),
+        losses=np.ascontiguousarray(belief.losses[sample]),
+        spread=belief.spread,
+    )
+
+    counts = knapsack.curve_start[sample].copy()
+    up = knapsack.up[sample].copy()
+    no_prompts = np.zeros(len(counts), np.bool_)
+    sample_knapsack = Knapsack(low=counts, up=up, curve_start=counts, paired=no_prompts, worthless=no_prompts)
+
+    fair_share = n_left * len(counts) // len(knapsack.low)
+    capacity = int((up - counts).clip(0).sum())
+    curves = gain_curves(value, sample_belief, counts)
+    _, marginal_gain = _fill_greedily(curves, counts, sample_knapsack, min(fair_share, capacity))
+    return PRICE_MARGIN * marginal_gain
 
 
 @kernel
-def take_above(c, levels, up, paired, worthless, price, room):
-    """Allocate every rollout that gains more than `price`. Return the rollouts left, or -1 if there were too few."""
-    for i in range(levels.size):
-        while levels[i] < up[i] and not worthless[i]:
-            two = paired[i] and levels[i] == 0
-            if gain(c, i) * (0.5 if two else 1.0) <= price:
+def _take_above_price(
+    curves: GainCurves,
+    counts: LongArray,
+    up: LongArray,
+    paired: BoolArray,
+    worthless: BoolArray,
+    price: float,
+    n_left: int,
+) -> int:
+    """Add every item that gains more than `price` per rollout to `counts`. Return the rollouts left, or OVER_BUDGET."""
+    for prompt in range(counts.size):
+        while counts[prompt] < up[prompt] and not worthless[prompt]:
+            is_pair = paired[prompt] and counts[prompt] == 0
+            if next_gain(curves, prompt) * (0.5 if is_pair else 1.0) <= price:
                 break
-            room -= 2 if two else 1
-            if room < 0:
-                return -1
-            n = 1 if two else levels[i]
-            advance(c, i, n)
-            levels[i] = n + 1
-    return room
+
+            n_left -= 2 if is_pair else 1
+            if n_left < 0:
+                return OVER_BUDGET
+
+            curve_count = 1 if is_pair else counts[prompt]
+            advance_curve(curves, prompt, curve_count)
+            counts[prompt] = curve_count + 1
+    return n_left
+
+
+# Greedy allocation
+
+
+def _fill_greedily(curves: GainCurves, counts: LongArray, knapsack: Knapsack, n_left: int) -> tuple[int, float]:
+    """Add `n_left` rollouts to `counts`, the largest gain first.
+
+    Returns:
+        The rollouts left, which is 1 if the best item is a pair that no longer fits and otherwise 0; and the gain per
+        rollout of the best item that was not taken.
+    """
+    heap_gains = np.zeros(len(counts))
+    heap_prompts = np.empty(len(counts), np.int32)
+    n_left = _fill_from_heap(
+        curves, counts, knapsack.up, knapsack.paired, knapsack.worthless, n_left, heap_gains, heap_prompts
+    )
+
+    marginal_gain = float(heap_gains[0]) if len(counts) else 0.0
+    return n_left, marginal_gain
 
 
 @kernel
-def fill_by_heap(c, levels, up, paired, worthless, room, key, row):
-    """Allocate `room` rollouts, largest gain first. Return 1 if one is left and the best item is a pair, else 0."""
+def _fill_from_heap(
+    curves: GainCurves,
+    counts: LongArray,
+    up: LongArray,
+    paired: BoolArray,
+    worthless: BoolArray,
+    n_left: int,
+    heap_gains: Array,
+    heap_prompts: IntArray,
+) -> int:
+    """The kernel of `_fill_greedily`. It takes plain arrays because calls with a NamedTuple are slower."""
     size = 0
-    for i in range(levels.size):
-        if levels[i] < up[i]:
-            row[size] = i
-            key[size] = 0.0 if worthless[i] else gain(c, i)
-            if paired[i] and levels[i] == 0:
-                key[size] *= 0.5
+    for prompt in range(counts.size):
+        if counts[prompt] < up[prompt]:
+            heap_prompts[size] = prompt
+            heap_gains[size] = 0.0 if worthless[prompt] else next_gain(curves, prompt)
+            if paired[prompt] and counts[prompt] == 0:
+                heap_gains[size] *= 0.5
             size += 1
-    for x in range(size // 2 - 1, -1, -1):
-        sink(key, row, levels, x, size)
-    while room > 0 and size > 0:
-        i = row[0]
-        if paired[i] and levels[i] == 0:
-            if room == 1:
+    heapify(heap_gains, heap_prompts, counts, size)
+
+    while n_left > 0 and size > 0:
+        best = heap_prompts[0]
+        if paired[best] and counts[best] == 0:
+            if n_left == 1:
                 return 1
-            levels[i] = 2
-            room -= 2
-            advance(c, i, 1)
+            advance_curve(curves, best, 1)
+            counts[best] = 2
+            n_left -= 2
         else:
-            advance(c, i, levels[i])
-            levels[i] += 1
-            room -= 1
-        if levels[i] < up[i]:
-            key[0] = gain(c, i)
-        else:
+            advance_curve(curves, best, counts[best])
+            counts[best] += 1
+            n_left -= 1
+
+        if counts[best] < up[best]:
+            heap_gains[0] = next_gain(curves, best)
+        else:  # the prompt leaves the heap
             size -= 1
-            key[0], row[0] = key[size], row[size]
-        sink(key, row, levels, 0, size)
+            heap_gains[0] = heap_gains[size]
+            heap_prompts[0] = heap_prompts[size]
+        sift_down(heap_gains, heap_prompts, counts, 0, size)
     return 0
 
 
-def _place_odd(of: Value, belief: Belief, levels: LongArray, limits: Bounds, paired: BoolArray) -> None:
-    """Allocate the last rollout if the best item is a pair; the module's docstring lists the options."""
-    forward = next_gains(of, belief, levels)  # 0 where there is nothing yet: wasted
-    back = next_gains(of, belief, np.maximum(levels - 1, 0))
-    slope = next_gains(of, belief, np.full_like(levels, 2))
-    closed = paired & (levels == 0)
-    top = _best(slope, closed)
-    s = slope[top]
-    taker = _best(forward, levels < limits.up)
-    giver = _best(-back, (levels > limits.low) & ~(paired & (levels <= 2)))
-    opened = _best(-slope, paired & (levels == 2))
-    triple = _best(slope, closed & (limits.up >= 3))
-    give = back[giver] - s if giver >= 0 else np.inf
-    swap = 2 * (slope[opened] - s) + 3 * (s - slope[triple]) if opened >= 0 and triple >= 0 else np.inf
-    if s - forward[taker] <= min(give, swap):
-        levels[taker] += 1
-    elif give <= swap:
-        levels[giver] -= 1
-        levels[top] = 2
+def _place_odd_rollout(value: Value, belief: Belief, knapsack: Knapsack, counts: LongArray) -> None:
+    """Add the last rollout to `counts` when the best item is a pair. The module's docstring derives the options."""
+    next_gain_of = next_gains(value, belief, counts)  # 0 for a skipped prompt, where the rollout would be wasted
+    last_gain_of = next_gains(value, belief, np.maximum(counts - 1, 0))
+    pair_slope = next_gains(value, belief, np.full_like(counts, 2))
+
+    skipped = knapsack.paired & (counts == 0)
+    best_pair = _argmax_among(pair_slope, skipped)
+    price = pair_slope[best_pair]
+
+    # Another prompt takes the rollout.
+    taker = _argmax_among(next_gain_of, counts < knapsack.up)
+    taking_loss = price - next_gain_of[taker]
+
+    # A prompt gives a rollout back, so that the pair fits.
+    can_give = (counts > knapsack.low) & ~(knapsack.paired & (counts <= 2))
+    giver = _argmax_among(-last_gain_of, can_give)
+    giving_loss = np.inf if giver == NO_PROMPT else last_gain_of[giver] - price
+
+    # A pair is given back, and a skipped prompt takes three.
+    worst_pair = _argmax_among(-pair_slope, knapsack.paired & (counts == 2))
+    best_triple = _argmax_among(pair_slope, skipped & (knapsack.up >= 3))
+    swapping_loss = np.inf
+    if worst_pair != NO_PROMPT and best_triple != NO_PROMPT:
+        swapping_loss = 2 * (pair_slope[worst_pair] - price) + 3 * (price - pair_slope[best_triple])
+
+    if taking_loss <= min(giving_loss, swapping_loss):
+        counts[taker] += 1
+    elif giving_loss <= swapping_loss:
+        counts[giver] -= 1
+        counts[best_pair] = 2
     else:
-        levels[opened], levels[triple] = 0, 3
+        counts[worst_pair] = 0
+        counts[best_triple] = 3
 
 
-def _best(score: Array, among: BoolArray) -> int:
-    """Return the index of the first of the largest scores among some, or -1 if there are none."""
-    return int(np.argmax(np.where(among, score, -np.inf))) if among.any() else -1
-
-
-class TokenAllocation(NamedTuple):
-    """Allocation of rollouts, with its value and an upper bound on any allocation's."""
-
-    counts: LongArray  # [M]
-    value: float
-    bound: float
-    tokens: float  # used
-
-
-def allocate_tokens(
-    of: Value, belief: Belief, costs: ArrayLike, tokens: float, low: ArrayLike = 2, up: ArrayLike = 128
-) -> TokenAllocation:
-    """Return rollouts of nearly the largest expected value within `tokens`, with an upper bound. O(M + n log M).
-
-    Args:
-        of: the value, such as VALUES["infogain"].
-        belief: about the M success rates.
-        costs: tokens of one rollout, above 0, [M].
-        tokens: the budget.
-        low: minimum rollouts of a prompt, for all or [M].
-        up: maximum rollouts of a prompt, for all or [M].
-
-    Raises:
-        ValueError: bad bounds or costs, or fewer tokens than `low` takes.
-    """
-    limits = bounds(len(belief.wins), low, up)
-    require_concave(of, limits.low)
-    price = _prices(costs, limits, tokens)
-    levels = limits.low.copy()
-    at = np.where((levels == 0) & (of.shape == GRADIENT), 1, levels)
-    paired = pairs(of, limits)
-    worthless = (at > levels) & ~paired
-    room = np.array([float(tokens) - float(levels @ price), 0.0])
-    heap = (np.empty(len(levels)), np.empty(len(levels), np.int32))
-    _fill(curves(of, belief, at), levels, limits.up, price, paired, worthless, room, *heap)
-    value = float(worth(of, belief, levels).sum())
-    return TokenAllocation(
-        levels, value, max(value, float(room[1] + worth(of, belief, limits.low).sum())), float(levels @ price)
-    )
-
-
-def _prices(costs: ArrayLike, limits: Bounds, tokens: float) -> Array:
-    price = np.asarray(costs, np.float64)
-    if price.shape != limits.low.shape:
-        raise ValueError(f"Expected one cost for each of {len(limits.low)} prompts, got shape {price.shape}.")
-    if not ((price > 0) & (price < np.inf)).all():
-        raise ValueError(f"Expected finite costs above 0, got {price[~((price > 0) & (price < np.inf))][0]}.")
-    least = float(limits.low @ price)
-    if not least <= tokens < np.inf:
-        raise ValueError(f"Expected at least {least:g} tokens for the fewest rollouts, got {tokens}.")
-    return price
-
-
-@kernel
-def _fill(c, levels, up, price, paired, worthless, room, key, row):
-    """Spend room[0] by gain per token; set room[1] to the upper bound on the value added."""
-    size = 0
-    for i in range(levels.size):
-        if levels[i] < up[i] and not worthless[i]:
-            row[size] = i
-            key[size] = gain(c, i) / (2.0 * price[i] if paired[i] else price[i])
-            size += 1
-    for x in range(size // 2 - 1, -1, -1):
-        sink(key, row, levels, x, size)
-    added, full = 0.0, False
-    while size > 0:
-        i = row[0]
-        two = paired[i] and levels[i] == 0
-        need = 2.0 * price[i] if two else price[i]
-        if need > room[0]:
-            if not full:
-                room[1] = added + key[0] * room[0]
-                full = True
-            size -= 1
-            key[0], row[0] = key[size], row[size]
-            sink(key, row, levels, 0, size)
-            continue
-        room[0] -= need
-        added += key[0] * need
-        n = 1 if two else levels[i]
-        advance(c, i, n)
-        levels[i] = n + 1
-        if levels[i] < up[i]:
-            key[0] = gain(c, i) / price[i]
-        else:
-            size -= 1
-            key[0], row[0] = key[size], row[size]
-        sink(key, row, levels, 0, size)
-    if not full:
-        room[1] = added
+def _argmax_among(scores: Array, eligible: BoolArray) -> int:
+    """Return the first eligible prompt with the highest score, or NO_PROMPT."""
+    if not eligible.any():
+        return NO_PROMPT
+    return int(np.argmax(np.where(eligible, scores, -np.inf)))

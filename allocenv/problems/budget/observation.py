@@ -1,182 +1,229 @@
-"""Observation of sequential allocation: meaning, scale and order of the features.
+"""The observation of the rollout budget environment: the meaning, scale and order of its features.
 
-Hidden values are left out: rates, and the traits and ability of the learner. A posterior is the Beta of the beliefs,
-updated with the current batch's outcomes so far.
+The true success rates and the learner's traits and ability are hidden. The "posterior" of a prompt is the Beta
+distribution of its success rate, given the outcomes of earlier updates and those of the current batch so far.
 """
 
 import numpy as np
 
-from allocenv.core.resource_state import UNPLACED
+from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation
 from allocenv.jit import inlined, kernel
-from allocenv.problems.budget.model import ALL_RIGHT, ALL_WRONG, BOTH, legal, over
+from allocenv.problems.budget.beliefs import ALL_CORRECT, ALL_WRONG, BOTH_OUTCOMES, NEVER_VISITED, posterior
+from allocenv.problems.budget.model import Rules, State, is_legal, is_over, next_level, rollouts_left
 
 SLOT_FEATURES = (
-    "is stop",
+    "is the stop slot",
     "posterior mean",
-    "posterior deviation, x 2",
+    "posterior standard deviation x 2",
     "evidence: log(1 + discounted rollouts) / 5",
     "visits / 20, at most 2",
     "updates since the last visit / 40, at most 2",
-    "last group: all wrong",
-    "last group: both outcomes",
-    "last group: all right",
-    "rollouts so far / equal group / 4",
-    "correct so far / rollouts so far",
-    "both outcomes so far",
+    "the last group was all wrong",
+    "the last group had both outcomes",
+    "the last group was all correct",
+    "rollouts so far / mean group size / 4",
+    "share of correct rollouts so far",
+    "has both outcomes so far",
 )
-BIN_FEATURES = ("room / pool", "prompts held / batch")
-CONTEXT = (
-    "room / budget",
-    "updates left / updates",
-    "share of the batch with rollouts",
-    "share of the batch with both outcomes",
+BIN_FEATURES = (
+    "share of the pool's rollouts that are left",
+    "share of the batch's prompts that use the pool",
+)
+CONTEXT_FEATURES = (
+    "share of the batch's rollouts that are left",
+    "share of the episode's updates that are left",
+    "share of the prompts with rollouts",
+    "share of the prompts with both outcomes",
     "mean of the prior",
     "log(first parameter of the prior) / 3",
-    "log(second) / 3",
-    "signal of the last update, x 2",
-    "effective share of the rollouts of the last update",
+    "log(second parameter of the prior) / 3",
+    "signal of the last update x 2",
+    "share of effective rollouts in the last update",
 )
 PLACEMENT_FEATURES = (
-    "is stop",
-    "more rollouts / equal group / 4",
-    "chance of both outcomes at the level, less that they are there",
-    "the same for each more rollout, x 8",
-    "the same weighed by the published value p (1-p)^2, x 50",
-    "room left afterwards / pool",
+    "is the stop action",
+    "added rollouts / mean group size / 4",
+    "increase in the probability of both outcomes",
+    "that increase per added rollout x 8",
+    "that increase per added rollout, weighted by p (1-p)^2 as in Knapsack RL, x 50",
+    "share of the pool's rollouts that are left afterwards",
 )
+FEATURE_NAMES = FeatureNames(SLOT_FEATURES, BIN_FEATURES, CONTEXT_FEATURES, PLACEMENT_FEATURES)
 
-
-@inlined
-def posterior(e, b, j):
-    """Return both parameters of the posterior Beta of prompt j of the batch."""
-    i, n, k = e.learner.prompt[b, j], e.learner.rollouts[b, j], e.learner.correct[b, j]
-    return e.beliefs.prior[b, 0] + e.beliefs.correct[b, i] + k, e.beliefs.prior[b, 1] + e.beliefs.wrong[b, i] + n - k
+MAX_HISTORY_FEATURE = 2.0  # the cap on the scaled visits, and on the scaled time since the last one
 
 
 @kernel
-def chance_of_both(x, y, rollouts, correct, more):
-    """Return the increase in the probability of both outcomes from `more` rollouts, if the rate is Beta(x, y) now."""
-    if 0 < correct < rollouts:
-        return 0.0
-    none_right = none_wrong = 1.0
-    for n in range(more):
-        none_right *= (y + n) / (x + y + n)
-        none_wrong *= (x + n) / (x + y + n)
-    if rollouts == 0:
-        return 1.0 - none_right - none_wrong
-    return 1.0 - (none_right if correct == 0 else none_wrong)
+def observe(rules: Rules, state: State, out: Observation, lo: int, hi: int) -> None:
+    """Write the observation of each row."""
+    alloc = state.alloc
+    batch_size = state.learner.prompt.shape[1]
+    stop_slot = batch_size
 
+    for row in range(lo, hi):
+        for slot in range(batch_size):
+            _write_prompt_features(rules, state, row, slot, out.slots)
+            out.slot_bin[row, slot] = alloc.bin_of[row, slot]
+            out.slot_mask[row, slot] = _can_raise(state, row, slot)
 
-@kernel
-def weighed_chance(x, y, rollouts, correct, more):
-    """Return the same weighted by p (1-p)^2, in expectation: the weight tilts the Beta to (x + 1, y + 2)."""
-    mass = x * y * (y + 1.0) / ((x + y) * (x + y + 1.0) * (x + y + 2.0))
-    return mass * chance_of_both(x + 1.0, y + 2.0, rollouts, correct, more)
+        out.slots[row, stop_slot, 0] = 1.0
+        out.slot_mask[row, stop_slot] = not is_over(state, row)
+
+        for pool in range(alloc.n_bins[row]):
+            capacity = max(alloc.capacity[row, 0, pool], 1)
+            out.bins[row, pool, 0] = 1.0 - alloc.used[row, 0, pool] / capacity
+            out.bins[row, pool, 1] = alloc.n_held[row, pool] / batch_size
+
+        _write_context(rules, state, row, out.context)
 
 
 @inlined
-def may_raise(e, b, j):
-    """Return whether prompt j may be raised to any level; a lower one always fits where a higher one does."""
-    n_levels = e.alloc.demand.shape[2]
-    level = 0 if e.alloc.bin_of[b, j] == UNPLACED else e.alloc.variant_of[b, j] + 1
+def _can_raise(state: State, row: int, slot: int) -> bool:
+    """Return whether the prompt has a legal action. If any higher level fits, the next one does too."""
+    n_levels = state.alloc.demand.shape[2]
+    level = next_level(state.alloc, row, slot)
     if level >= n_levels:
         return False
-    found = False
-    for pool in range(e.alloc.n_bins[b]):
-        found |= legal(e, b, j, pool * n_levels + level)
-    return found
 
-
-@kernel
-def observe(form, e, out, lo, hi):
-    """Write the observation of rows lo..hi."""
-    batch = e.learner.prompt.shape[1]
-    for b in range(lo, hi):
-        for j in range(batch):
-            _describe_prompt(form, e, b, j, out.slots)
-            out.slot_bin[b, j] = e.alloc.bin_of[b, j]
-            out.slot_mask[b, j] = may_raise(e, b, j)
-        out.slots[b, batch, 0] = 1.0
-        out.slot_mask[b, batch] = not over(e, b)
-        for pool in range(e.alloc.n_bins[b]):
-            capacity = max(e.alloc.capacity[b, 0, pool], 1)
-            out.bins[b, pool, 0] = 1.0 - e.alloc.used[b, 0, pool] / capacity
-            out.bins[b, pool, 1] = e.alloc.n_held[b, pool] / batch
-        _describe_batch(form, e, b, out.context)
+    can_raise = False
+    for pool in range(state.alloc.n_bins[row]):
+        can_raise |= is_legal(state, row, slot, pool * n_levels + level)
+    return can_raise
 
 
 @inlined
-def _describe_prompt(form, e, b, j, out):
-    i = e.learner.prompt[b, j]
-    x, y = posterior(e, b, j)
-    n, k = e.learner.rollouts[b, j], e.learner.correct[b, j]
-    mean = x / (x + y)
-    out[b, j, 1] = mean
-    out[b, j, 2] = 2.0 * np.sqrt(mean * (1.0 - mean) / (x + y + 1.0))
-    out[b, j, 3] = np.log1p(e.beliefs.correct[b, i] + e.beliefs.wrong[b, i] + n) / 5.0
-    out[b, j, 4] = min(e.beliefs.visits[b, i] / 20.0, 2.0)
-    since = e.learner.steps[b] - e.beliefs.met[b, i] if e.beliefs.met[b, i] >= 0 else 80
-    out[b, j, 5] = min(since / 40.0, 2.0)
-    out[b, j, 6] = e.beliefs.last[b, i] == ALL_WRONG
-    out[b, j, 7] = e.beliefs.last[b, i] == BOTH
-    out[b, j, 8] = e.beliefs.last[b, i] == ALL_RIGHT
-    out[b, j, 9] = n / (4.0 * form.group)
-    out[b, j, 10] = k / max(n, 1)
-    out[b, j, 11] = 0 < k < n
+def _write_prompt_features(rules: Rules, state: State, row: int, slot: int, out: FloatArray) -> None:
+    beliefs = state.beliefs
+    learner = state.learner
+    prompt = learner.prompt[row, slot]
+    n_rollouts = learner.rollouts[row, slot]
+    n_correct = learner.correct[row, slot]
+
+    # The posterior
+    alpha, beta = posterior(beliefs, learner, row, slot)
+    mean = alpha / (alpha + beta)
+    out[row, slot, 1] = mean
+    out[row, slot, 2] = 2.0 * np.sqrt(mean * (1.0 - mean) / (alpha + beta + 1.0))
+    out[row, slot, 3] = np.log1p(beliefs.correct[row, prompt] + beliefs.wrong[row, prompt] + n_rollouts) / 5.0
+
+    # Earlier visits
+    out[row, slot, 4] = min(beliefs.visits[row, prompt] / 20.0, MAX_HISTORY_FEATURE)
+    last_visit = beliefs.last_visit[row, prompt]
+    if last_visit == NEVER_VISITED:
+        out[row, slot, 5] = MAX_HISTORY_FEATURE
+    else:
+        out[row, slot, 5] = min((learner.n_updates[row] - last_visit) / 40.0, MAX_HISTORY_FEATURE)
+
+    last_outcome = beliefs.last_outcome[row, prompt]
+    out[row, slot, 6] = last_outcome == ALL_WRONG
+    out[row, slot, 7] = last_outcome == BOTH_OUTCOMES
+    out[row, slot, 8] = last_outcome == ALL_CORRECT
+
+    # The current group
+    out[row, slot, 9] = n_rollouts / (4.0 * rules.group_size)
+    out[row, slot, 10] = n_correct / max(n_rollouts, 1)
+    out[row, slot, 11] = 0 < n_correct < n_rollouts
 
 
 @inlined
-def _describe_batch(form, e, b, out):
-    batch, room, budget, met, both = e.learner.prompt.shape[1], 0, 0, 0, 0
-    for pool in range(e.alloc.n_bins[b]):
-        budget += e.alloc.capacity[b, 0, pool]
-        room += e.alloc.capacity[b, 0, pool] - e.alloc.used[b, 0, pool]
-    for j in range(batch):
-        met += e.learner.rollouts[b, j] > 0
-        both += 0 < e.learner.correct[b, j] < e.learner.rollouts[b, j]
-    x, y = e.beliefs.prior[b, 0], e.beliefs.prior[b, 1]
-    out[b, 0] = room / max(budget, 1)
-    out[b, 1] = e.updates_left[b] / form.updates
-    out[b, 2] = met / batch
-    out[b, 3] = both / batch
-    out[b, 4] = x / (x + y)
-    out[b, 5] = np.log(x) / 3.0
-    out[b, 6] = np.log(y) / 3.0
-    out[b, 7] = 2.0 * e.learner.signal[b]
-    out[b, 8] = e.learner.effective[b]
+def _write_context(rules: Rules, state: State, row: int, out: FloatArray) -> None:
+    learner = state.learner
+    batch_size = learner.prompt.shape[1]
+
+    budget = 0
+    n_left = 0
+    for pool in range(state.alloc.n_bins[row]):
+        budget += state.alloc.capacity[row, 0, pool]
+        n_left += rollouts_left(state.alloc, row, pool)
+    out[row, 0] = n_left / max(budget, 1)
+    out[row, 1] = state.updates_left[row] / rules.n_updates
+
+    n_groups = 0
+    n_effective = 0
+    for slot in range(batch_size):
+        n_groups += learner.rollouts[row, slot] > 0
+        n_effective += 0 < learner.correct[row, slot] < learner.rollouts[row, slot]
+    out[row, 2] = n_groups / batch_size
+    out[row, 3] = n_effective / batch_size
+
+    prior_alpha = state.beliefs.prior[row, 0]
+    prior_beta = state.beliefs.prior[row, 1]
+    out[row, 4] = prior_alpha / (prior_alpha + prior_beta)
+    out[row, 5] = np.log(prior_alpha) / 3.0
+    out[row, 6] = np.log(prior_beta) / 3.0
+
+    out[row, 7] = 2.0 * learner.signal[row]
+    out[row, 8] = learner.effective[row]
 
 
 @kernel
-def placement_mask(e, slots, out, lo, hi):
-    """Write the legal placements of the chosen slot of each row."""
-    for b in range(lo, hi):
+def placement_mask(state: State, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
+    """Write the legal placements of each row's chosen slot."""
+    for row in range(lo, hi):
         for placement in range(out.shape[1]):
-            out[b, placement] = legal(e, b, slots[b], placement)
+            out[row, placement] = is_legal(state, row, slots[row], placement)
 
 
 @kernel
-def placement_features(form, e, slots, out, lo, hi):
-    """Write the features of each placement for the chosen slot of each row."""
-    batch, n_levels = e.learner.prompt.shape[1], e.alloc.demand.shape[2]
-    for b in range(lo, hi):
-        out[b] = 0.0
-        j = slots[b]
-        if j == batch:
-            out[b, :, 0] = 1.0
-        if j < 0 or j >= batch:
-            continue
-        x, y = posterior(e, b, j)
-        n, k = e.learner.rollouts[b, j], e.learner.correct[b, j]
-        for pool in range(e.alloc.n_bins[b]):
-            capacity = max(e.alloc.capacity[b, 0, pool], 1)
-            for level in range(n_levels):
-                more = e.alloc.demand[b, 0, level, 0] - n
-                place = pool * n_levels + level
-                room = e.alloc.capacity[b, 0, pool] - e.alloc.used[b, 0, pool] - more
-                out[b, place, 1] = more / (4.0 * form.group)
-                if more > 0:
-                    chance = chance_of_both(x, y, n, k, more)
-                    out[b, place, 2] = chance
-                    out[b, place, 3] = 8.0 * chance / more
-                    out[b, place, 4] = 50.0 * weighed_chance(x, y, n, k, more) / more
-                out[b, place, 5] = max(room / capacity, -1.0)
+def placement_features(rules: Rules, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
+    """Write the features of each placement of each row's chosen slot."""
+    stop_slot = state.learner.prompt.shape[1]
+
+    for row in range(lo, hi):
+        out[row] = 0.0
+        slot = slots[row]
+        if slot == stop_slot:
+            out[row, :, 0] = 1.0
+        elif 0 <= slot < stop_slot:
+            _write_level_features(rules, state, row, slot, out)
+
+
+@inlined
+def _write_level_features(rules: Rules, state: State, row: int, slot: int, out: FloatArray) -> None:
+    """Write what it would cost and gain to raise a prompt to each level, in each pool."""
+    alloc = state.alloc
+    n_levels = alloc.demand.shape[2]
+    alpha, beta = posterior(state.beliefs, state.learner, row, slot)
+    n_rollouts = state.learner.rollouts[row, slot]
+    n_correct = state.learner.correct[row, slot]
+
+    for pool in range(alloc.n_bins[row]):
+        capacity = max(alloc.capacity[row, 0, pool], 1)
+
+        for level in range(n_levels):
+            placement = pool * n_levels + level
+            n_added = alloc.demand[row, 0, level, 0] - n_rollouts
+            n_left = rollouts_left(alloc, row, pool) - n_added
+            out[row, placement, 1] = n_added / (4.0 * rules.group_size)
+            out[row, placement, 5] = max(n_left / capacity, -1.0)
+
+            if n_added > 0:
+                gain = _effective_gain(alpha, beta, n_rollouts, n_correct, n_added)
+                weighted_gain = _weighted_effective_gain(alpha, beta, n_rollouts, n_correct, n_added)
+                out[row, placement, 2] = gain
+                out[row, placement, 3] = 8.0 * gain / n_added
+                out[row, placement, 4] = 50.0 * weighted_gain / n_added
+
+
+@kernel
+def _effective_gain(alpha: float, beta: float, n_rollouts: int, n_correct: int, n_added: int) -> float:
+    """Return how much `n_added` rollouts raise a group's probability of both outcomes, if p ~ Beta(alpha, beta)."""
+    if 0 < n_correct < n_rollouts:
+        return 0.0
+
+    all_wrong = 1.0
+    all_correct = 1.0
+    for i in range(n_added):
+        all_wrong *= (beta + i) / (alpha + beta + i)
+        all_correct *= (alpha + i) / (alpha + beta + i)
+
+    if n_rollouts == 0:
+        return 1.0 - all_wrong - all_correct
+    return 1.0 - (all_wrong if n_correct == 0 else all_correct)
+
+
+@kernel
+def _weighted_effective_gain(alpha: float, beta: float, n_rollouts: int, n_correct: int, n_added: int) -> float:
+    """Return `_effective_gain` weighted by p (1-p)^2. The weight tilts the belief to Beta(alpha + 1, beta + 2)."""
+    mean_weight = alpha * beta * (beta + 1.0) / ((alpha + beta) * (alpha + beta + 1.0) * (alpha + beta + 2.0))
+    return mean_weight * _effective_gain(alpha + 1.0, beta + 2.0, n_rollouts, n_correct, n_added)

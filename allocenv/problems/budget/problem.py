@@ -1,11 +1,13 @@
-"""TwoStepBatch allocation of rollouts as a Problem: parameters, and glue for the other modules of this folder."""
+"""The rollout budget environment as a `Problem`: its parameters, and the glue between the modules of this package."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Any
+from itertools import pairwise
+from typing import TYPE_CHECKING
 
 import numpy as np
+from typing_extensions import Self
 
 from allocenv.core import (
     BoolArray,
@@ -18,12 +20,15 @@ from allocenv.core import (
     Sizes,
     resource_state,
 )
-from allocenv.problems.budget import model, observation, render
-from allocenv.problems.budget.instance_sets import Instance, draw_instance, instance_set
-from allocenv.problems.budget.model import Form, State
-from allocenv.problems.budget.simulator import REAL_RUN
+from allocenv.problems.budget import instance_sets, model, observation, render
+from allocenv.problems.budget.instance_sets import Instance
+from allocenv.problems.budget.model import Rules, State
+from allocenv.problems.budget.simulator import FITTED_PARAMS, MAX_SEED, seed_row
 
-LIMITS = {
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+PARAMETER_RANGES = {
     "prompts": (2, 100_000),
     "batch": (1, 10_000),
     "group": (1, 1000),
@@ -31,42 +36,42 @@ LIMITS = {
     "pools": (1, 1000),
     "warm": (1, 100_000),
 }
-MOST_LEVEL = 1000
+MAX_LEVEL = 1000
 
 
 @dataclass(frozen=True)
 class Budget(Problem[State, Instance]):
-    """TwoStepBatch allocation of rollouts to the prompts of a training step, with outcomes seen in between.
+    """Allocation of rollouts to the prompts of a training step, one prompt at a time, with outcomes seen in between.
 
-    The learner is simulated (`learner.py`), fitted to a real GRPO run.
+    The learner is simulated, and fitted to a real GRPO run.
 
-    Action: (prompt of the batch, pool * levels + level): raise the prompt to that many rollouts. The last slot stops
-        (placement 0): the remaining rollouts are spread evenly and the learner is updated.
+    Action: (prompt of the batch, pool * levels + level) raises the prompt to that level's number of rollouts. The last
+        slot, with placement 0, stops: the remaining rollouts are spread evenly and the learner is updated.
 
     Observation: slots are the prompts of the batch, and bins are the pools of rollouts. The "posterior" is a Beta
         distribution of a prompt's success rate, given its rollouts so far. The true rates are hidden.
 
-    Rewards: gain in the mean success rate from the update, in percentage points.
+    Rewards: the gain in the mean success rate from each update, in percentage points.
 
-    Start: a learner at some point of its training. How directly it learns and how noisy its steps are is drawn for
-        each episode and hidden.
+    Start: a learner at some point of its training. How directly it learns and how noisy its steps are is sampled for
+        each episode, and hidden.
 
-    End: after `updates` updates (terminated: the number is part of the problem, and observed).
+    End: terminated after `updates` updates. That number is part of the problem, and the agent observes it.
 
     Args:
-        prompts: P, size of the pool that the learner trains on.
-        batch: M, prompts per update.
-        group: average rollouts per prompt: the budget of an update is M x group.
-        updates: number per episode.
-        levels: rollouts that a prompt can be raised to, ascending.
-        pools: equal shares of the budget, such as workers; a prompt stays in one.
-        forget: factor on the discounted counts at each visit.
-        warm: an episode begins after 1 to `warm` updates with equal groups.
-        instances: those that episodes start from; random if empty.
+        prompts: the size of the data set that the learner trains on, P.
+        batch: the number of prompts per update, M.
+        group: the mean number of rollouts per prompt, so that each update has a budget of `batch * group`.
+        updates: the number of updates per episode.
+        levels: the numbers of rollouts to which a prompt can be raised, in ascending order.
+        pools: the number of equal shares of the budget, such as one per worker. A prompt stays in one pool.
+        forget: the factor on a prompt's observed counts at each visit.
+        warm: an episode starts after 1 to `warm` updates with equal groups.
+        instances: those that episodes start from. If there are none, each episode has a random learner.
 
-    The objective is 1 - mean success rate of the pool.
+    The objective is 1 - the mean success rate over all prompts.
 
-    Source: Knapsack RL (arXiv 2509.25849) for the problem; `learner.py` for the learner.
+    Source: Knapsack RL (arXiv 2509.25849) for the problem; see `simulator.py` for the learner.
     """
 
     may_stop = True
@@ -85,20 +90,22 @@ class Budget(Problem[State, Instance]):
     instances: tuple[Instance, ...] = ()
 
     def __post_init__(self) -> None:
-        for name, (low, high) in LIMITS.items():
-            if not low <= getattr(self, name) <= high:
-                raise ValueError(f"Expected {name} from {low} to {high}, got {getattr(self, name)}.")
+        for name, (minimum, maximum) in PARAMETER_RANGES.items():
+            value = getattr(self, name)
+            if not minimum <= value <= maximum:
+                raise ValueError(f"Expected {name} from {minimum} to {maximum}, got {value}.")
+
         if self.batch > self.prompts:
             raise ValueError(f"Expected a batch of at most {self.prompts} prompts, got {self.batch}.")
-        rising = all(a < b for a, b in zip((0, *self.levels), (*self.levels, MOST_LEVEL + 1), strict=True))
-        if not self.levels or not rising:
-            raise ValueError(f"Expected levels that rise, from 1 to {MOST_LEVEL}, got {self.levels}.")
+        if not self.levels or self._min_level_gap() <= 0 or self.levels[-1] > MAX_LEVEL:
+            raise ValueError(f"Expected ascending levels from 1 to {MAX_LEVEL}, got {self.levels}.")
         if not 0 < self.forget <= 1:
             raise ValueError(f"Expected 0 < forget <= 1, got {self.forget}.")
 
     @property
-    def form(self) -> Form:
-        return Form(self.group, self.updates, float(self.forget))
+    def rules(self) -> Rules:
+        """The parameters that kernels need."""
+        return Rules(self.group, self.updates, float(self.forget))
 
     @cached_property
     def sizes(self) -> Sizes:
@@ -108,90 +115,102 @@ class Budget(Problem[State, Instance]):
             variants=len(self.levels),
             slot_features=len(observation.SLOT_FEATURES),
             bin_features=len(observation.BIN_FEATURES),
-            context=len(observation.CONTEXT),
+            context=len(observation.CONTEXT_FEATURES),
             placement_features=len(observation.PLACEMENT_FEATURES),
         )
 
-    @property
-    def feature_names(self) -> FeatureNames:
-        return FeatureNames(
-            observation.SLOT_FEATURES, observation.BIN_FEATURES, observation.CONTEXT, observation.PLACEMENT_FEATURES
+    @cached_property
+    def max_steps(self) -> int:
+        """The maximum length of an episode. Every action but a stop spends rollouts and raises a prompt by a level."""
+        max_raises = min(self.batch * self.group // self._min_level_gap(), self.batch * len(self.levels))
+        return self.updates * (max_raises + 1)
+
+    def _min_level_gap(self) -> int:
+        """Return the fewest rollouts that raising a prompt can cost."""
+        return min(higher - lower for lower, higher in pairwise((0, *self.levels)))
+
+    # Instances
+
+    def sample_instance(self, rng: np.random.Generator) -> Instance:
+        if self.instances:
+            return self.instances[int(rng.integers(len(self.instances)))]
+        return instance_sets.sample_instance(rng, self.prompts, self.warm)
+
+    def instance_set(self, name: str) -> Iterator[tuple[str, Instance]]:
+        return instance_sets.instance_set(name, self.prompts, self.warm)
+
+    def for_instances(self, instances: Sequence[Instance]) -> Self:
+        return replace(self, instances=tuple(instances))
+
+    def snapshot(self, instance: Instance, state: State, row: int) -> Instance:
+        return instance._replace(snapshot=model.copy_row(state, row))
+
+    def resample_future(self, instance: Instance, rng: np.random.Generator) -> Instance:
+        """Return the same learner with the same history, but with other outcomes and noise from now on."""
+        state = self.allocate_state(1)
+        self.reset_row(state, 0, instance)
+        seed_row(state.learner, 0, int(rng.integers(1, MAX_SEED)))
+        return self.snapshot(instance, state, 0)
+
+    # Dynamics
+
+    def allocate_state(self, n_rows: int) -> State:
+        return model.allocate_state(
+            self.rules, n_rows, n_prompts=self.prompts, batch_size=self.batch, n_pools=self.pools, levels=self.levels
         )
+
+    def reset_row(self, state: State, row: int, instance: Instance) -> None:
+        model.reset_row(FITTED_PARAMS, self.rules, state, row, instance, self.max_steps)
+
+    def step(self, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
+        model.step(FITTED_PARAMS, self.rules, state, actions, out, lo, hi)
+
+    def steps_left(self, state: State, row: int) -> int:
+        return int(state.steps_left[row])
 
     @property
     def noop_action(self) -> tuple[int, int]:
         return self.batch, 0
 
-    @cached_property
-    def max_steps(self) -> int:
-        """Maximum length of an episode: every action but a stop raises a prompt by a level and spends rollouts."""
-        least = min(b - a for a, b in zip((0, *self.levels[:-1]), self.levels, strict=True))
-        return self.updates * (min(self.batch * self.group // least, self.batch * len(self.levels)) + 1)
+    def check(self, state: State, row: int) -> None:
+        model.check(FITTED_PARAMS, state, row)
+        resource_state.check(state.alloc, row)
 
-    def steps_left(self, state: State, b: int) -> int:
-        return int(state.steps_left[b])
+    # What agents see
 
-    def snapshot(self, instance: Instance, state: State, b: int) -> Instance:
-        return instance._replace(saved=model.saved_row(state, b))
-
-    def resample_future(self, instance: Instance, rng: np.random.Generator) -> Instance:
-        """Return the same learner with the same history, but different outcomes and noise from now on."""
-        state = self.allocate_state(1)
-        self.reset_row(state, 0, instance)
-        state.learner.random[0, 0] = rng.integers(1, 2**62) | 1
-        return self.snapshot(instance, state, 0)
-
-    def for_instances(self, instances: Sequence[Instance]) -> "Budget":
-        return replace(self, instances=tuple(instances))
-
-    def instance_set(self, name: str) -> Iterator[tuple[str, Instance]]:
-        return instance_set(name, self.prompts, self.warm)
-
-    def allocate_state(self, n: int) -> State:
-        return model.empty_state(n, self.prompts, self.batch, self.pools, self.levels, self.form)
-
-    def sample_instance(self, rng: np.random.Generator) -> Instance:
-        if self.instances:
-            return self.instances[int(rng.integers(len(self.instances)))]
-        return draw_instance(rng, self.prompts, self.warm)
-
-    def reset_row(self, state: State, b: int, instance: Instance) -> None:
-        model.fill(REAL_RUN, self.form, state, b, instance, self.max_steps)
-
-    def step(self, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-        model.step(REAL_RUN, self.form, state, actions, out, lo, hi)
+    @property
+    def feature_names(self) -> FeatureNames:
+        return observation.FEATURE_NAMES
 
     def observe(self, state: State, out: Observation, lo: int, hi: int) -> None:
-        observation.observe(self.form, state, out, lo, hi)
+        observation.observe(self.rules, state, out, lo, hi)
 
     def placement_mask(self, state: State, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
         observation.placement_mask(state, slots, out, lo, hi)
 
     def placement_features(self, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        observation.placement_features(self.form, state, slots, out, lo, hi)
+        observation.placement_features(self.rules, state, slots, out, lo, hi)
 
-    def cost(self, state: State, b: int) -> float:
-        return 1.0 - float(state.learner.mean_rate[b])
+    # Results
 
-    def metrics(self, state: State, b: int) -> dict[str, float]:
-        t = state.totals[b].tolist()
+    def cost(self, state: State, row: int) -> float:
+        return 1.0 - float(state.learner.mean_rate[row])
+
+    def metrics(self, state: State, row: int) -> dict[str, float]:
+        totals = state.totals[row].tolist()
         return {
-            "objective": self.cost(state, b),
-            "gain": 100.0 * float(state.learner.mean_rate[b] - state.begun[b]),
-            "prompts_effective": t[model.EFFECTIVE] / max(t[model.GROUPS], 1),
-            "rollouts_effective": t[model.USED] / max(t[model.ROLLOUTS], 1),
-            "hard_solved": t[model.HARD_SOLVED] / max(t[model.HARD_MET], 1),
-            "tokens": t[model.TOKENS],
-            "most": t[model.LARGEST],
-            "illegal": t[model.ILLEGAL],
+            "objective": self.cost(state, row),
+            "gain": model.PERCENTAGE_POINTS * float(state.learner.mean_rate[row] - state.initial_rate[row]),
+            "prompts_effective": totals[model.EFFECTIVE_GROUPS] / max(totals[model.GROUPS], 1),
+            "rollouts_effective": totals[model.EFFECTIVE_ROLLOUTS] / max(totals[model.ROLLOUTS], 1),
+            "hard_solved": totals[model.HARD_SOLVED] / max(totals[model.HARD_PROMPTS], 1),
+            "tokens": totals[model.TOKENS],
+            "most": totals[model.LARGEST_GROUP],
+            "illegal": totals[model.ILLEGAL_ACTIONS],
         }
 
-    def check(self, state: State, b: int) -> None:
-        model.check(REAL_RUN, state, b)
-        resource_state.check(state.alloc, b)
+    def render_text(self, state: State, row: int) -> str:
+        return render.render_text(render.view_batch(state, row))
 
-    def render_text(self, state: State, b: int) -> str:
-        return render.render_text(render.view_of_row(state, b))
-
-    def render_figure(self, state: State, b: int) -> Any:
-        return render.render_figure(render.view_of_row(state, b))
+    def render_figure(self, state: State, row: int) -> "Figure":
+        return render.render_figure(render.view_batch(state, row))

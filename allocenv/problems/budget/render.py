@@ -1,70 +1,91 @@
-"""Rendering of prompts or tasks with their rollouts and outcomes so far, as text and as a matplotlib figure."""
+"""Text and figures that show the rollouts of each prompt so far. Best-of-n sampling uses them for its tasks."""
 
 from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
 from allocenv.core import Array, IntArray
-from allocenv.problems.budget.model import State
+from allocenv.problems.budget.model import PERCENTAGE_POINTS, State
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-WIDE = 32  # maximum rollouts shown per prompt in text
-SHOWN = 40  # maximum prompts in text
-ORANGE, BLUE = "#f58025", "#3787c0"
+MAX_PROMPTS_IN_TEXT = 40
+MAX_ROLLOUTS_IN_TEXT = 32  # per prompt
+
+CORRECT_COLOUR = "#3787c0"
+WRONG_COLOUR = "#f58025"
+MIN_AXIS_HEIGHT = 8  # rollouts
 
 
-class View(NamedTuple):
-    """Data of one row to render."""
+class BatchView(NamedTuple):
+    """What is rendered of M prompts."""
 
     title: str
-    prompt: IntArray  # [M]
-    believed: Array  # [M]  mean of the beliefs before the batch
+    prompts: IntArray  # [M]  their numbers
+    estimated_rates: Array  # [M]
     rollouts: IntArray  # [M]
     correct: IntArray  # [M]
-    what: str = "prompt"  # one of the M
-    good: str = "correct"  # what `correct` counts
-    rest: str = "wrong"
+    prompt_label: str = "prompt"
+    correct_label: str = "correct"
 
 
-def view_of_row(e: State, b: int) -> View:
-    """Return the current batch of row b."""
-    s, prompt = e.learner, e.learner.prompt[b].copy()
-    wins = e.beliefs.prior[b, 0] + e.beliefs.correct[b, prompt]
-    losses = e.beliefs.prior[b, 1] + e.beliefs.wrong[b, prompt]
-    room = int((e.alloc.capacity[b] - e.alloc.used[b]).sum())
+def view_batch(state: State, row: int) -> BatchView:
+    """Return the current batch of a row, with the success rates as estimated before its first rollout."""
+    learner = state.learner
+    beliefs = state.beliefs
+    prompts = learner.prompt[row].copy()
+    alpha = beliefs.prior[row, 0] + beliefs.correct[row, prompts]
+    beta = beliefs.prior[row, 1] + beliefs.wrong[row, prompts]
+
+    rollouts_left = int((state.alloc.capacity[row] - state.alloc.used[row]).sum())
+    gain = PERCENTAGE_POINTS * (learner.mean_rate[row] - state.initial_rate[row])
     title = (
-        f"update {int(s.steps[b])}, {int(e.updates_left[b])} left; {room} rollouts left; "
-        f"mean success rate {s.mean_rate[b]:.3f} ({100 * (s.mean_rate[b] - e.begun[b]):+.2f} points)"
+        f"update {learner.n_updates[row]}, {state.updates_left[row]} left; {rollouts_left} rollouts left; "
+        f"mean success rate {learner.mean_rate[row]:.3f} ({gain:+.2f} points)"
     )
-    return View(title, prompt, wins / (wins + losses), s.rollouts[b].copy(), s.correct[b].copy())
+
+    return BatchView(
+        title=title,
+        prompts=prompts,
+        estimated_rates=alpha / (alpha + beta),
+        rollouts=learner.rollouts[row].copy(),
+        correct=learner.correct[row].copy(),
+    )
 
 
-def render_text(view: View) -> str:
-    """Return a line for each of the first prompts: + is a correct rollout, - a wrong one."""
+def render_text(view: BatchView) -> str:
+    """Return a line for each of the first prompts, with + for a correct rollout and - for a wrong one."""
+    n_prompts = len(view.prompts)
     lines = [view.title]
-    for i, p, n, k in zip(view.prompt, view.believed, view.rollouts, view.correct, strict=True):
-        if len(lines) > SHOWN:
-            lines.append(f"... and {len(view.prompt) - SHOWN} more")
-            break
-        lines.append(f"{view.what} {i:5}  believed {p:.2f}  {('+' * k + '-' * (n - k))[:WIDE]}")
+
+    for i in range(min(n_prompts, MAX_PROMPTS_IN_TEXT)):
+        outcomes = "+" * view.correct[i] + "-" * (view.rollouts[i] - view.correct[i])
+        label = f"{view.prompt_label} {view.prompts[i]:5}"
+        lines.append(f"{label}  estimated rate {view.estimated_rates[i]:.2f}  {outcomes[:MAX_ROLLOUTS_IN_TEXT]}")
+
+    if n_prompts > MAX_PROMPTS_IN_TEXT:
+        lines.append(f"... and {n_prompts - MAX_PROMPTS_IN_TEXT} more")
     return "\n".join(lines)
 
 
-def render_figure(view: View) -> "Figure":
-    """Plot the rollouts of each prompt, sorted by believed success rate."""
+def render_figure(view: BatchView) -> "Figure":
+    """Return a bar chart of each prompt's rollouts, sorted by the estimated success rate."""
     from matplotlib.figure import Figure
+
+    order = np.argsort(view.estimated_rates, kind="stable")
+    positions = np.arange(len(order))
+    correct = view.correct[order]
+    rollouts = view.rollouts[order]
 
     figure = Figure(figsize=(8, 3.6), dpi=110, layout="constrained")
     axes = figure.subplots()
-    order = np.argsort(view.believed, kind="stable")
-    x, k, n = np.arange(len(order)), view.correct[order], view.rollouts[order]
-    axes.bar(x, k, color=BLUE, label=view.good)
-    axes.bar(x, n - k, bottom=k, color=ORANGE, label=view.rest)
-    axes.set_ylim(0, max(8, n.max() + 1))
-    axes.set_xlabel(f"{view.what}s at hand, by what is believed of them")
-    axes.set_ylabel("so far")
+    axes.bar(positions, correct, color=CORRECT_COLOUR, label=view.correct_label)
+    axes.bar(positions, rollouts - correct, bottom=correct, color=WRONG_COLOUR, label="wrong")
+
+    axes.set_ylim(0, max(MIN_AXIS_HEIGHT, rollouts.max() + 1))
+    axes.set_xlabel(f"{view.prompt_label}s, sorted by estimated success rate")
+    axes.set_ylabel("samples so far")
     axes.legend(loc="upper right", fontsize=8)
     axes.set_title(view.title, fontsize=10)
     return figure

@@ -1,21 +1,22 @@
-"""Simulator of a learner, fitted to a real run: how one update changes the success rate of every prompt.
+"""A simulated learner, fitted to a real GRPO run: how one update changes the success rate of every prompt.
 
     p_i = sigmoid(s (a_i theta + d_i - b_i))
 
-theta is the ability common to all prompts, a_i the slope of prompt i, b_i its difficulty, d_i what was learned
-from the prompt itself, s the sharpening. For a batch with n_i rollouts of which k_i are correct:
+theta is the ability, which is common to all prompts. Prompt i has the slope a_i and the difficulty b_i, and d_i is what
+was learned directly from it. s is the sharpening. An update with n_i rollouts per prompt, k_i of them correct, does:
 
-    s_i = sqrt(k_i/n_i (1 - k_i/n_i))          the size of a GRPO group's mean gradient, for a Bernoulli logit
-    S = sum n_i s_i / sum n                    signal
-    E = sum of n_i of groups with both outcomes / sum n; its share of the noise power is E / sum n
-    theta += (1 - rho) eta S / D               D = 1 (plain SGD) or sqrt(S^2 + kappa E / sum n) (Adam-like)
+    s_i = sqrt(k_i/n_i (1 - k_i/n_i))       the size of a GRPO group's mean gradient, for a Bernoulli logit
+    S = sum n_i s_i / sum n                 the signal
+    E = share of the rollouts in groups with both outcomes; the noise power is proportional to E / sum n
+    D = 1 for plain SGD, otherwise sqrt(S^2 + kappa E / sum n), like Adam
+
+    theta += (1 - rho) eta S / D
     d_i   += rho eta n_i s_i P / (sum n) / D
 
-eta is such that equal groups give the fitted pace, and about the run's gain, whatever D and rho are.
+eta is chosen so that equal groups learn at the fitted step size, and gain about as much as the run, whatever D and rho
+are. The run had only equal groups, so how learning depends on the group sizes is an assumption and not data.
 
-The run had equal groups only, so how learning depends on the counts is an assumption, not data.
-
-Source: fitted to the run of One-Shot RLVR (arXiv 2504.20571); GRPO: Shao et al., arXiv 2402.03300.
+Sources: the run is that of One-Shot RLVR (arXiv 2504.20571); GRPO is by Shao et al. (arXiv 2402.03300).
 """
 
 from typing import Annotated, NamedTuple
@@ -24,294 +25,363 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.jit import inlined, kernel
+from allocenv.jit import inlined, kernel, merged
+from allocenv.jit.random import KernelRng, next_bits
 
 
 class SimulatorParams(NamedTuple):
-    """Constants that all learners share. Logits unless said otherwise; a step is one update with a batch of prompts."""
+    """The constants that all learners share."""
 
-    first_wins: float  # success rates before training are Beta(first_wins, first_losses)
-    first_losses: float
-    slope_spread: float  # standard deviation of the slopes, which are Gamma of mean 1
-    pace: float  # per step, mean over prompts, of a learner under equal groups
-    early: float  # how much faster the first step is, as a share
-    early_steps: float  # after which that has fallen to 1/e
-    sharpening: float  # relative growth of positive logits per logit of progress
-    slips: float  # share of correct rollouts lost to format and length at the start
-    slip_steps: float  # after which that has fallen to 1/e
+    initial_alpha: float  # the success rates before training follow Beta(initial_alpha, initial_beta)
+    initial_beta: float
+    slope_std: float  # the slopes follow a Gamma distribution with mean 1 and this standard deviation
+    step_size: float  # logits gained per update with equal groups, on average over the prompts
+    early_boost: float  # the first step is larger by this share
+    early_boost_updates: float  # the number of updates after which the boost has fallen to 1/e
+    sharpening: float  # the relative growth of positive logits per logit of progress
+    slip_rate: float  # the share of correct rollouts that are initially lost to format and length
+    slip_updates: float  # the number of updates after which that share has fallen to 1/e
 
 
-# Fitted by tests/support/simulator_fit.py
-REAL_RUN = SimulatorParams(
-    first_wins=0.321,
-    first_losses=0.569,
-    slope_spread=0.716,
-    pace=0.001793,
-    early=1.027,
-    early_steps=151.7,
+# Printed by tests/support/simulator_fit.py
+FITTED_PARAMS = SimulatorParams(
+    initial_alpha=0.321,
+    initial_beta=0.569,
+    slope_std=0.716,
+    step_size=0.001793,
+    early_boost=1.027,
+    early_boost_updates=151.7,
     sharpening=0.3043,
-    slips=0.0405,
-    slip_steps=30.7,
+    slip_rate=0.0405,
+    slip_updates=30.7,
 )
 
-# Mean standard deviation of the groups, and share of effective rollouts, of a learner with equal groups of 8.
-# The pace is scaled by them, so that every kind of learner gains about as much as the real one. Measured by the
-# same file.
+# S and E with equal groups of 8, from the same script. Steps are scaled by them, so that every kind of learner gains
+# about as much as the real one.
 REFERENCE_SIGNAL = 0.212
 REFERENCE_EFFECTIVE = 0.511
-# Relative extra gain of direct learning over common learning of the same mean in logits, since direct learning acts
-# where the rate moves most. Chosen so that equal groups gain the same at any directness (430 updates).
-DIRECT_EXTRA = 0.6
+
+# Direct learning acts where the rate moves most, so it gains more than common learning of the same mean in logits. This
+# relative advantage is divided out. It was chosen so that equal groups gain the same in 430 updates at any directness.
+DIRECT_LEARNING_ADVANTAGE = 0.6
+
+PLAIN_SGD_SHARE = 0.25  # of the random learners
+MAX_LOG10_NOISE = 4.0
+PLAIN_SGD = -1.0  # in place of kappa
+MAX_INITIAL_LOGIT = 14.0
+
+# The lengths of answers, as measured on samples for MATH
+PROMPT_LENGTH_STD = 0.36  # of the logarithm, between prompts
+ROLLOUT_LENGTH_STD = 0.13  # relative, between the rollouts of a prompt
+WRONG_ANSWER_LENGTH = 1.3  # relative to a correct answer
+MIN_LENGTH_FACTOR = 0.1
+
+MAX_SEED = 2**62
+RANDOM_RANGE = float(2**63)  # `next_bits` returns integers below this
+BELOW_ONE = 1.0 - 1e-15  # keeps a rate of 1 times RANDOM_RANGE within int64
 
 
 class Traits(NamedTuple):
-    """Hidden traits of one learner."""
+    """How one learner learns. Agents cannot observe this."""
 
-    directness: float  # rho: share of the learning that stays with the prompt it came from
-    noise: float  # kappa: how far the noise of the gradient, not its size, sets the length of a step
-    plain: bool  # plain SGD: the step is as long as the gradient; `noise` is then ignored
-
-
-def draw_traits(rng: np.random.Generator) -> Traits:
-    """Draw any directness; one learner in four is plain SGD, the others range from no noise to noise alone."""
-    return Traits(float(rng.random()), float(10 ** rng.uniform(0.0, 4.0)), bool(rng.random() < 0.25))
-
-
-FARTHEST = 14.0  # maximum difficulty, logits
-LENGTH_SPREAD = 0.36  # of log tokens between prompts (MATH samples, as are the next two)
-ROLLOUT_SPREAD = 0.13  # within a prompt
-WRONG_LENGTH = 1.3  # tokens of a wrong answer, relative to a correct one
-SCALE = float(2**63)
-
-
-class LearnerState(NamedTuple):
-    """B learners, each with a pool of P prompts and a current batch of M. Only kernels of this file write to it."""
-
-    slope: Annotated[Array, "B P"]  # a_i
-    ease: Annotated[Array, "B P"]  # -b_i, logits
-    learned: Annotated[Array, "B P"]  # d_i, logits
-    length: Annotated[Array, "B P"]  # mean tokens of a correct rollout; their mean over prompts is 1
-    ability: Annotated[Array, "B"]  # theta, logits
-    progress: Annotated[Array, "B"]  # all that was learned, mean over prompts, logits
-    mean_rate: Annotated[Array, "B"]  # mean success rate of the pool
-    steps: Annotated[LongArray, "B"]  # updates so far
-    order: Annotated[IntArray, "B P"]  # the prompts in the order of this pass
-    place: Annotated[LongArray, "B"]  # where in `order` the next batch begins
-    prompt: Annotated[IntArray, "B M"]  # the current batch
-    rate: Annotated[Array, "B M"]  # its success rates
-    rollouts: Annotated[IntArray, "B M"]
-    correct: Annotated[IntArray, "B M"]
-    tokens: Annotated[Array, "B M"]  # of all rollouts of the prompt
-    signal: Annotated[Array, "B"]  # S of the last update
-    effective: Annotated[Array, "B"]  # E of the last update
-    directness: Annotated[Array, "B"]  # rho
-    noise: Annotated[Array, "B"]  # kappa; below 0: plain SGD
-    random: Annotated[Array, "B 1", np.uint64]
+    directness: float  # rho: the share of the learning that stays with the prompt it came from
+    noise: float  # kappa: how much the gradient's noise, instead of its size, sets the length of a step
+    plain_sgd: bool  # the step is proportional to the gradient, and `noise` is ignored
 
 
 class Learner(NamedTuple):
-    """One learner before its first step."""
+    """One learner with a pool of P prompts, before its first update."""
 
     slope: Array  # [P]
     ease: Array  # [P]
     length: Array  # [P]
-    kind: Traits
-    seed: int  # of everything that happens afterwards
+    traits: Traits
+    seed: int  # of everything that happens during training
 
 
-def draw_learner(rng: np.random.Generator, prompts: int, kind: Traits, params: SimulatorParams = REAL_RUN) -> Learner:
-    """Draw a learner whose prompts follow the distribution fitted to the real run."""
-    rates = rng.beta(params.first_wins, params.first_losses, prompts)
-    least = 1.0 / (1.0 + np.exp(FARTHEST))
-    rates = np.clip(rates, least, 1.0 - least)
-    shape = params.slope_spread**-2
-    return Learner(
-        slope=rng.gamma(shape, 1.0 / shape, prompts),
-        ease=np.log(rates) - np.log1p(-rates),
-        length=rng.lognormal(-0.5 * LENGTH_SPREAD**2, LENGTH_SPREAD, prompts),
-        kind=kind,
-        seed=int(rng.integers(1, 2**62)),
+class LearnerState(NamedTuple):
+    """B learners, each with a pool of P prompts and a current batch of M. Only this module writes to it."""
+
+    slope: Annotated[Array, "B P"]  # a_i
+    ease: Annotated[Array, "B P"]  # -b_i, in logits
+    learned: Annotated[Array, "B P"]  # d_i, in logits
+    length: Annotated[Array, "B P"]  # the mean tokens of a correct rollout, in units of their mean over all prompts
+
+    ability: Annotated[Array, "B"]  # theta, in logits
+    progress: Annotated[Array, "B"]  # common and direct learning together, in logits, on average over the prompts
+    mean_rate: Annotated[Array, "B"]  # the mean success rate of the pool
+    n_updates: Annotated[LongArray, "B"]
+
+    order: Annotated[IntArray, "B P"]  # the prompts in the order of the current pass
+    cursor: Annotated[LongArray, "B"]  # where in `order` the next batch begins
+
+    prompt: Annotated[IntArray, "B M"]  # the prompt in each slot of the current batch
+    rate: Annotated[Array, "B M"]  # its true success rate
+    rollouts: Annotated[IntArray, "B M"]  # its rollouts so far
+    correct: Annotated[IntArray, "B M"]  # how many of them were correct
+    tokens: Annotated[Array, "B M"]  # their total length
+
+    signal: Annotated[Array, "B"]  # S of the last update
+    effective: Annotated[Array, "B"]  # E of the last update
+    directness: Annotated[Array, "B"]  # rho
+    noise: Annotated[Array, "B"]  # kappa, or PLAIN_SGD
+    rng: Annotated[Array, "B 1", np.uint64]  # each row is a KernelRng
+
+
+# New learners
+
+
+def sample_traits(rng: np.random.Generator) -> Traits:
+    """Return random traits. The noise ranges from hardly affecting the steps to determining them."""
+    return Traits(
+        directness=float(rng.random()),
+        noise=float(10 ** rng.uniform(0.0, MAX_LOG10_NOISE)),
+        plain_sgd=bool(rng.random() < PLAIN_SGD_SHARE),
     )
 
 
-def empty_learners(n: int, prompts: int, batch: int) -> LearnerState:
-    """Return arrays for `n` learners.
+def sample_learner(
+    rng: np.random.Generator, n_prompts: int, traits: Traits, params: SimulatorParams = FITTED_PARAMS
+) -> Learner:
+    """Return a learner with random prompts."""
+    min_rate = 1.0 / (1.0 + np.exp(MAX_INITIAL_LOGIT))
+    rates = rng.beta(params.initial_alpha, params.initial_beta, n_prompts)
+    rates = np.clip(rates, min_rate, 1.0 - min_rate)
+
+    gamma_shape = params.slope_std**-2
+    return Learner(
+        slope=rng.gamma(gamma_shape, 1.0 / gamma_shape, n_prompts),
+        ease=np.log(rates) - np.log1p(-rates),
+        length=rng.lognormal(-0.5 * PROMPT_LENGTH_STD**2, PROMPT_LENGTH_STD, n_prompts),
+        traits=traits,
+        seed=int(rng.integers(1, MAX_SEED)),
+    )
+
+
+def allocate_learners(n_rows: int, n_prompts: int, batch_size: int) -> LearnerState:
+    """Return a state with room for `n_rows` learners. Raises ValueError if the batch is empty or exceeds the pool."""
+    if not 1 <= batch_size <= n_prompts:
+        raise ValueError(f"Expected a batch of 1 to {n_prompts} prompts, got {batch_size}.")
+
+    state = allocate_arrays(LearnerState, B=n_rows, P=n_prompts, M=batch_size)
+    state.rng[:] = 1
+    return state
+
+
+def load_learner(state: LearnerState, row: int, learner: Learner) -> None:
+    """Write an untrained learner into a row. Call `start_training` next.
 
     Raises:
-        ValueError: the batch is empty or larger than the pool.
+        ValueError: the learner has another number of prompts than the state.
     """
-    if not 1 <= batch <= prompts:
-        raise ValueError(f"Expected a batch of 1 to {prompts} prompts, got {batch}.")
-    learners = allocate_arrays(LearnerState, B=n, P=prompts, M=batch)
-    learners.random[:] = 1
-    return learners
+    n_prompts = state.ease.shape[1]
+    if len(learner.ease) != n_prompts:
+        raise ValueError(f"Expected a learner with {n_prompts} prompts, got {len(learner.ease)}.")
+
+    state.slope[row] = learner.slope
+    state.ease[row] = learner.ease
+    state.length[row] = learner.length
+    state.directness[row] = learner.traits.directness
+    state.noise[row] = PLAIN_SGD if learner.traits.plain_sgd else learner.traits.noise
+    seed_row(state, row, learner.seed)
+
+    for array in (state.learned, state.ability, state.progress, state.n_updates, state.signal, state.effective):
+        array[row] = 0
+
+    state.order[row] = np.arange(n_prompts)
+    state.cursor[row] = n_prompts  # so the first batch starts a new pass
 
 
-def reset(params: SimulatorParams, s: LearnerState, b: int, learner: Learner) -> None:
-    """Put an untrained learner with its first batch into row b. Raises ValueError as `put_learner`."""
-    put_learner(s, b, learner)
-    begin(params, s, b)
-
-
-def put_learner(s: LearnerState, b: int, learner: Learner) -> None:
-    """Write an untrained learner into row b; `begin` comes next.
-
-    Raises:
-        ValueError: the number of prompts differs from that of the arrays.
-    """
-    if len(learner.ease) != s.ease.shape[1]:
-        raise ValueError(f"Expected a learner with {s.ease.shape[1]} prompts, got {len(learner.ease)}.")
-    s.slope[b], s.ease[b], s.length[b] = learner.slope, learner.ease, learner.length
-    s.learned[b], s.ability[b], s.progress[b], s.steps[b] = 0.0, 0.0, 0.0, 0
-    s.signal[b] = s.effective[b] = 0.0
-    s.order[b], s.place[b] = np.arange(s.order.shape[1]), s.order.shape[1]
-    s.directness[b] = learner.kind.directness
-    s.noise[b] = -1.0 if learner.kind.plain else learner.kind.noise
-    s.random[b, 0] = learner.seed | 1
+def seed_row(state: LearnerState, row: int, seed: int) -> None:
+    """Seed the generator of one learner, with an integer below MAX_SEED."""
+    state.rng[row, 0] = seed | 1  # xorshift would stay at 0 forever
 
 
 @kernel
-def begin(params, s, b):
-    """Compute the pool's mean success rate and load the first batch."""
-    s.mean_rate[b] = mean_rate(params, s, b)
-    next_batch(params, s, b)
+def start_training(params: SimulatorParams, state: LearnerState, row: int) -> None:
+    """Compute the mean success rate of a learner that was just loaded, and load its first batch."""
+    state.mean_rate[row] = pool_mean_rate(params, state, row)
+    load_next_batch(params, state, row)
+
+
+# Success rates
+
+
+@kernel
+def pool_mean_rate(params: SimulatorParams, state: LearnerState, row: int) -> float:
+    """Return the mean success rate over all prompts."""
+    ability, sharpening, max_rate = _common_terms(params, state, row)
+    n_prompts = state.ease.shape[1]
+
+    total = 0.0
+    for prompt in range(n_prompts):
+        total += _success_rate(state, row, prompt, ability, sharpening, max_rate)
+    return float(total / n_prompts)
 
 
 @inlined
-def bits(s, b):
-    """Return 63 random bits (xorshift64*, Vigna 2016)."""
-    x = s.random[b, 0]
-    x ^= x >> np.uint64(12)
-    x ^= x << np.uint64(25)
-    x ^= x >> np.uint64(27)
-    s.random[b, 0] = x
-    return np.int64((x * np.uint64(2685821657736338717)) >> np.uint64(1))
-
-
-@inlined
-def common(params, s, b):
+def _common_terms(params: SimulatorParams, state: LearnerState, row: int) -> tuple[float, float, float]:
     """Return the ability, the relative growth of positive logits, and the highest rate that slips allow."""
-    return s.ability[b], params.sharpening * s.progress[b], 1.0 - params.slips * np.exp(-s.steps[b] / params.slip_steps)
+    sharpening = params.sharpening * state.progress[row]
+    max_rate = 1.0 - params.slip_rate * np.exp(-state.n_updates[row] / params.slip_updates)
+    return state.ability[row], sharpening, max_rate
 
 
 @inlined
-def rate_of(s, b, i, ability, sharp, top):
-    """Return the success rate of prompt i."""
-    logit = s.slope[b, i] * ability + s.learned[b, i] + s.ease[b, i]
-    return top / (1.0 + np.exp(-logit * (1.0 + sharp if logit > 0.0 else 1.0)))
+def _success_rate(
+    state: LearnerState, row: int, prompt: int, ability: float, sharpening: float, max_rate: float
+) -> float:
+    logit = state.slope[row, prompt] * ability + state.learned[row, prompt] + state.ease[row, prompt]
+    sharpness = 1.0 + sharpening if logit > 0.0 else 1.0
+    return float(max_rate / (1.0 + np.exp(-logit * sharpness)))
+
+
+# Batches and their rollouts
 
 
 @kernel
-def mean_rate(params, s, b):
-    """Return the mean success rate of the pool."""
-    ability, sharp, top = common(params, s, b)
-    total, n = 0.0, s.ease.shape[1]
-    for i in range(n):
-        total += rate_of(s, b, i, ability, sharp, top)
-    return total / n
+def load_next_batch(params: SimulatorParams, state: LearnerState, row: int) -> None:
+    """Load the next M prompts. Each pass has a new order, and drops an incomplete last batch, as trainers do."""
+    ability, sharpening, max_rate = _common_terms(params, state, row)
+    n_prompts = state.order.shape[1]
+    batch_size = state.prompt.shape[1]
 
+    if state.cursor[row] + batch_size > n_prompts:
+        _start_pass(state, row)
 
-@kernel
-def next_batch(params, s, b):
-    """Load the next batch of M prompts; each pass goes over the whole pool in a new order."""
-    ability, sharp, top = common(params, s, b)
-    n, m = s.order.shape[1], s.prompt.shape[1]
-    if s.place[b] + m > n:
-        _shuffle(s, b)
-    for j in range(m):
-        i = s.order[b, s.place[b] + j]
-        s.prompt[b, j] = i
-        s.rate[b, j] = rate_of(s, b, i, ability, sharp, top)
-        s.rollouts[b, j] = s.correct[b, j] = 0
-        s.tokens[b, j] = 0.0
-    s.place[b] += m
+    for slot in range(batch_size):
+        prompt = state.order[row, state.cursor[row] + slot]
+        state.prompt[row, slot] = prompt
+        state.rate[row, slot] = _success_rate(state, row, prompt, ability, sharpening, max_rate)
+        state.rollouts[row, slot] = 0
+        state.correct[row, slot] = 0
+        state.tokens[row, slot] = 0.0
+    state.cursor[row] += batch_size
 
 
 @inlined
-def _shuffle(s, b):
-    """Begin a new pass. An incomplete last batch of the old one is dropped, as in trainers."""
-    for x in range(s.order.shape[1] - 1, 0, -1):
-        y = bits(s, b) % (x + 1)
-        s.order[b, x], s.order[b, y] = s.order[b, y], s.order[b, x]
-    s.place[b] = 0
+def _start_pass(state: LearnerState, row: int) -> None:
+    """Shuffle the prompts (Fisher-Yates) and go back to the first."""
+    rng = state.rng[row]
+    for i in range(state.order.shape[1] - 1, 0, -1):
+        j = next_bits(rng) % (i + 1)
+        state.order[row, i], state.order[row, j] = state.order[row, j], state.order[row, i]
+    state.cursor[row] = 0
 
 
 @inlined
-def roll(s, b, j, n):
-    """Draw n more rollouts of prompt j of the batch; return how many are correct."""
-    limit = np.int64(s.rate[b, j] * SCALE * (1.0 - 1e-15))
-    x = s.random[b, 0]
-    correct = 0
-    for _ in range(n):
-        x ^= x >> np.uint64(12)
-        x ^= x << np.uint64(25)
-        x ^= x >> np.uint64(27)
-        drawn = np.int64((x * np.uint64(2685821657736338717)) >> np.uint64(1))
-        correct += 1 if drawn < limit else 0
-    s.random[b, 0] = x
-    s.rollouts[b, j] += n
-    s.correct[b, j] += correct
-    return correct
+def sample_rollouts(state: LearnerState, row: int, slot: int, n_rollouts: int) -> int:
+    """Add `n_rollouts` rollouts to the prompt in a slot of the batch. Return how many of them are correct."""
+    rng = state.rng[row]
+    threshold = np.int64(state.rate[row, slot] * RANDOM_RANGE * BELOW_ONE)
+
+    n_correct = 0
+    for _ in range(n_rollouts):
+        n_correct += 1 if next_bits(rng) < threshold else 0
+
+    state.rollouts[row, slot] += n_rollouts
+    state.correct[row, slot] += n_correct
+    return n_correct
 
 
 @kernel
-def count_tokens(s, b):
-    """Draw the tokens of the batch, after all its rollouts.
+def sample_tokens(state: LearnerState, row: int) -> None:
+    """Sample the total length of each group, once the batch has all its rollouts.
 
-    Lengths are log-normal within a prompt; the sum over a group is drawn as one normal of their mean and
-    variance.
+    A prompt's lengths are log-normal. Their sum is sampled as one normal variable with the same mean and variance.
     """
-    for j in range(s.prompt.shape[1]):
-        n = s.rollouts[b, j]
-        if n > 0:
-            one = ((bits(s, b) >> 10) + 1) * (1.0 / (1 << 53))
-            two = (bits(s, b) >> 10) * (1.0 / (1 << 53))
-            normal = np.sqrt(-2.0 * np.log(one)) * np.cos(2.0 * np.pi * two)
-            mean = s.length[b, s.prompt[b, j]] * (s.correct[b, j] + WRONG_LENGTH * (n - s.correct[b, j]))
-            s.tokens[b, j] = mean * max(1.0 + ROLLOUT_SPREAD * normal / np.sqrt(n), 0.1)
+    for slot in range(state.prompt.shape[1]):
+        n_rollouts = state.rollouts[row, slot]
+        if n_rollouts == 0:
+            continue
+
+        n_correct = state.correct[row, slot]
+        n_wrong = n_rollouts - n_correct
+        mean_tokens = state.length[row, state.prompt[row, slot]] * (n_correct + WRONG_ANSWER_LENGTH * n_wrong)
+
+        factor = 1.0 + ROLLOUT_LENGTH_STD * _standard_normal(state.rng[row]) / np.sqrt(n_rollouts)
+        state.tokens[row, slot] = mean_tokens * max(factor, MIN_LENGTH_FACTOR)
+
+
+@inlined
+def _standard_normal(rng: KernelRng) -> float:
+    """Return a normal variable by the Box-Muller transform, from two uniform ones of 53 bits."""
+    resolution = 1.0 / (1 << 53)
+    first_uniform = ((next_bits(rng) >> 10) + 1) * resolution  # above 0, for the logarithm
+    second_uniform = (next_bits(rng) >> 10) * resolution
+    return float(np.sqrt(-2.0 * np.log(first_uniform)) * np.cos(2.0 * np.pi * second_uniform))
+
+
+# Learning
 
 
 @kernel
-def update(params, s, b):
-    """Learn from the batch; return the gain in the pool's mean success rate."""
-    m, total, signal, effective = s.prompt.shape[1], 0.0, 0.0, 0.0
-    for j in range(m):
-        n = s.rollouts[b, j]
-        total += n
-        if 0 < s.correct[b, j] < n:
-            signal += n * group_size(s, b, j)
-            effective += n
-    before = s.mean_rate[b]
-    if total > 0.0:
-        signal /= total
-        effective /= total
-    s.signal[b], s.effective[b] = signal, effective
-    if signal > 0.0:
-        push = params.pace * (1.0 + params.early * np.exp(-s.steps[b] / params.early_steps))
-        push *= stride(signal, effective, total, s.noise[b]) / (1.0 + DIRECT_EXTRA * s.directness[b])
-        s.progress[b] += push
-        s.ability[b] += (1.0 - s.directness[b]) * push
-        own = s.directness[b] * push * s.ease.shape[1] / (signal * total)
-        for j in range(m):
-            if 0 < s.correct[b, j] < s.rollouts[b, j]:
-                s.learned[b, s.prompt[b, j]] += own * s.rollouts[b, j] * group_size(s, b, j)
-    s.steps[b] += 1
-    s.mean_rate[b] = mean_rate(params, s, b)
-    return s.mean_rate[b] - before
+def update_learner(params: SimulatorParams, state: LearnerState, row: int) -> float:
+    """Learn from the current batch. Return the gain in the pool's mean success rate."""
+    n_rollouts = _measure_batch(state, row)
+    if state.signal[row] > 0.0:
+        _take_step(params, state, row, n_rollouts)
+    state.n_updates[row] += 1
+
+    previous_rate = state.mean_rate[row]
+    state.mean_rate[row] = pool_mean_rate(params, state, row)
+    return float(state.mean_rate[row] - previous_rate)
+
+
+@merged
+def _measure_batch(state: LearnerState, row: int) -> float:
+    """Set the signal S and the effective share E of the current batch. Return its number of rollouts."""
+    n_rollouts = 0.0
+    signal = 0.0
+    effective = 0.0
+    for slot in range(state.prompt.shape[1]):
+        group_size = state.rollouts[row, slot]
+        n_rollouts += group_size
+        if 0 < state.correct[row, slot] < group_size:
+            signal += group_size * _reward_std(state, row, slot)
+            effective += group_size
+
+    if n_rollouts > 0.0:
+        signal /= n_rollouts
+        effective /= n_rollouts
+    state.signal[row] = signal
+    state.effective[row] = effective
+    return n_rollouts
+
+
+@merged
+def _take_step(params: SimulatorParams, state: LearnerState, row: int, n_rollouts: float) -> None:
+    """Raise the ability, and the logits of the prompts whose groups have both outcomes."""
+    signal = state.signal[row]
+    directness = state.directness[row]
+    relative_step = _relative_step(signal, state.effective[row], n_rollouts, state.noise[row])
+
+    step = params.step_size * (1.0 + params.early_boost * np.exp(-state.n_updates[row] / params.early_boost_updates))
+    step *= relative_step / (1.0 + DIRECT_LEARNING_ADVANTAGE * directness)
+    state.progress[row] += step
+    state.ability[row] += (1.0 - directness) * step
+
+    n_prompts = state.ease.shape[1]
+    direct_step = directness * step * n_prompts / (signal * n_rollouts)
+    for slot in range(state.prompt.shape[1]):
+        group_size = state.rollouts[row, slot]
+        if 0 < state.correct[row, slot] < group_size:
+            state.learned[row, state.prompt[row, slot]] += direct_step * group_size * _reward_std(state, row, slot)
 
 
 @inlined
-def group_size(s, b, j):
-    """Return the standard deviation of a group's rewards."""
-    k = s.correct[b, j] / s.rollouts[b, j]
-    return np.sqrt(k * (1.0 - k))
+def _reward_std(state: LearnerState, row: int, slot: int) -> float:
+    """Return s_i, the standard deviation of a group's rewards."""
+    mean_reward = state.correct[row, slot] / state.rollouts[row, slot]
+    return float(np.sqrt(mean_reward * (1.0 - mean_reward)))
 
 
 @inlined
-def stride(signal, effective, total, noise):
-    """Return the length of a step relative to the reference: S / D."""
-    if noise < 0.0:
+def _relative_step(signal: float, effective: float, n_rollouts: float, noise: float) -> float:
+    """Return S / D, relative to its value for the reference batch."""
+    if noise == PLAIN_SGD:
         return signal / REFERENCE_SIGNAL
-    length = np.sqrt(signal * signal + noise * effective / total)
-    reference = np.sqrt(REFERENCE_SIGNAL * REFERENCE_SIGNAL + noise * REFERENCE_EFFECTIVE / total)
-    return signal * reference / (length * REFERENCE_SIGNAL)
+
+    norm = np.sqrt(signal * signal + noise * effective / n_rollouts)
+    reference_norm = np.sqrt(REFERENCE_SIGNAL * REFERENCE_SIGNAL + noise * REFERENCE_EFFECTIVE / n_rollouts)
+    return float(signal * reference_norm / (norm * REFERENCE_SIGNAL))

@@ -1,10 +1,18 @@
-"""The solvers, expert and instance sets of rollout budgets."""
+"""The solvers, expert and instance sets of the rollout budget environment, and the tables of `allocenv list budget`."""
 
 from allocenv.core.spec import ProblemSpec
-from allocenv.problems.budget.catalogue import CATALOGUE
 from allocenv.problems.budget.instance_sets import INSTANCE_SETS, VERSION
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.solvers.registry import expert, solvers_for
+from allocenv.problems.budget.solvers.rules.registry import RULES
+
+VALUE_DESCRIPTIONS = {
+    "grpo, infogain": "p (1-p)^2 times the probability that a group has both outcomes, as published (2509.25849)",
+    "real_run": "p (1-p) times that probability, which is closest to the gains of the real run",
+    "gradient": "the probability that a group has both outcomes",
+    "hit": "the probability that some rollout is correct (HORA, 2605.07114); for test time",
+    "variance": "the reduction in the variance of the gradient (VIP, 2602.01601)",
+}
 
 SPEC = ProblemSpec(
     Budget,
@@ -12,5 +20,8 @@ SPEC = ProblemSpec(
     expert=expert,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
-    catalogue=CATALOGUE,
+    catalogue={
+        "Rules of `allocenv evaluate budget`": {name: rule.description for name, rule in RULES.items()},
+        "Values of `Allocator` and `allocenv plan budget`": VALUE_DESCRIPTIONS,
+    },
 )

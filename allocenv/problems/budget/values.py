@@ -1,19 +1,22 @@
-"""Value of N rollouts of a prompt with a known or uncertain success rate, and the gain of one more.
+"""The value of N rollouts of a prompt whose success rate p is known or uncertain, and the gain from one more.
 
-A value is V(N, p) = g(p) h(N, p) with g = p^a (1-p)^b and one of three shapes h. The gain of one more rollout
-is
+A value is V(N, p) = g(p) h(N, p), with the weight g = p^a (1-p)^b and one of three shapes h. The gain is
+D(N) = V(N + 1) - V(N):
 
-    gradient   D(N) = g [p^N (1-p) + (1-p)^N p]   h = 1 - p^N - (1-p)^N: both outcomes are seen; h(0) = h(1) = 0
+    gradient   D(N) = g [p^N (1-p) + (1-p)^N p]   h = 1 - p^N - (1-p)^N: both outcomes occur; h(0) = h(1) = 0
     hit        D(N) = g (1-p)^N p                 h = 1 - (1-p)^N: some rollout is correct
-    variance   D(N) = g / (N (N-1)), N >= 2       h = 1 - 1/(N-1): variance of a leave-one-out baseline, removed
+    variance   D(N) = g / (N (N-1)), N >= 2       h = 1 - 1/(N-1): the variance removed from a leave-one-out baseline
 
-If p is uncertain, p ~ Beta(x, y), the factor g tilts the belief: E[g f(p)] = E[g] E'[f(p)] with p ~
-Beta(x+a, y+b) under E'. Its terms follow a recurrence without any gamma function: E'[p^(N+1) (1-p)] = E'[p^N
-(1-p)] (x'+N)/(x'+y'+N+1). A known rate follows the same recurrence without the N. So all cases share one curve: two
-terms, each multiplied by a ratio.
+If p ~ Beta(x, y), the weight tilts the belief: E[g f(p)] = E[g] E'[f(p)], where p ~ Beta(x', y') = Beta(x + a, y + b)
+under E'. The terms of the gain then follow a recurrence that needs no gamma function:
 
-Sources: Knapsack RL (2509.25849; gradient, a=1, b=2); HORA (2605.07114; hit); VIP (2602.01601; variance,
-a=b=1).
+    E'[p^(N+1) (1-p)] = E'[p^N (1-p)] (x' + N) / (x' + y' + N + 1)
+
+A known rate follows the same recurrence without the N. So all cases share one gain curve: two terms, each of which is
+multiplied by a ratio for every further rollout.
+
+Sources: Knapsack RL (arXiv 2509.25849; gradient, a = 1, b = 2), HORA (2605.07114; hit) and VIP (2602.01601; variance,
+a = b = 1).
 """
 
 from collections.abc import Mapping
@@ -26,184 +29,230 @@ from numpy.typing import ArrayLike
 from allocenv.core import Array, LongArray
 from allocenv.jit import inlined, kernel
 
-GRADIENT, HIT, VARIANCE = range(3)
-FIRST = (1, 0, 2)  # by shape: levels up to this one are worth nothing
+# The shapes of a value
+GRADIENT = 0
+HIT = 1
+VARIANCE = 2
+
+#: For each shape, the largest number of rollouts whose value is still zero.
+ZERO_VALUE_UP_TO = {GRADIENT: 1, HIT: 0, VARIANCE: 2}
 
 
 class Value(NamedTuple):
-    """Function of the success rate that an allocation maximises."""
+    """The function V(N, p) that an allocation maximises."""
 
     shape: int  # GRADIENT, HIT or VARIANCE
-    success: float  # a, the exponent of p, at least 0
-    failure: float  # b, the exponent of 1 - p, at least 0
+    success: float  # a, the exponent of p; at least 0
+    failure: float  # b, the exponent of 1 - p; at least 0
 
 
 VALUES: Mapping[str, Value] = {
-    "infogain": Value(GRADIENT, 1, 2),  # as published (Knapsack RL)
-    "real_run": Value(GRADIENT, 1, 1),  # nearest to the gains of the real run (exponents 1.03 and 1.26)
-    "gradient": Value(GRADIENT, 0, 0),  # any gradient, however useful
+    "infogain": Value(GRADIENT, 1, 2),  # as published in Knapsack RL
+    "real_run": Value(GRADIENT, 1, 1),  # closest to the gains of the real run, whose exponents are 1.03 and 1.26
+    "gradient": Value(GRADIENT, 0, 0),  # any gradient counts, useful or not
     "hit": Value(HIT, 0, 0),
     "variance": Value(VARIANCE, 1, 1),
 }
 
 
 class Belief(NamedTuple):
-    """Belief about the success rates of M prompts: mixtures of K Betas, or of K known rates."""
+    """A belief about the success rates of M prompts. Each is a mixture of K Beta distributions or of K known rates."""
 
-    weight: Array  # [M, K]  of each part, sums to 1
-    wins: Array  # [M, K]  first parameter of a Beta, or the rate p
-    losses: Array  # [M, K]  second parameter, or 1 - p
-    spread: float  # 1: Beta; 0: known rates
-
-
-class Curves(NamedTuple):
-    """Gain of the next rollout of each prompt: the sum of `win + loss` over its parts."""
-
-    win: Array  # [M, K]  E[g p^N (1-p)] by weight
-    loss: Array  # [M, K]  E[g (1-p)^N p] by weight
-    a: Array  # [M, K]  the tilted Beta
-    b: Array  # [M, K]
-    spread: float
+    weight: Array  # [M, K]  of each component; a row sums to 1
+    wins: Array  # [M, K]  the first parameter of a Beta distribution, or the rate p
+    losses: Array  # [M, K]  the second parameter, or 1 - p
+    spread: float  # what one observed rollout adds to a parameter: 1 for Beta distributions, 0 for known rates
 
 
-def known(rates: ArrayLike) -> Belief:
-    """Return the belief for known rates [M].
+class GainCurves(NamedTuple):
+    """The gain from the next rollout of each of M prompts: the sum of both terms over the K components."""
 
-    Raises:
-        ValueError: a rate outside 0..1, or NaN.
-    """
-    p = np.asarray(rates, np.float64).reshape(-1, 1)
-    if not ((p >= 0) & (p <= 1)).all():
-        raise ValueError(f"Expected rates from 0 to 1, got {p[~((p >= 0) & (p <= 1))][0]}.")
-    return Belief(np.ones_like(p), p, 1.0 - p, 0.0)
+    success_term: Array  # [M, K]  weight * E[g p^N (1-p)]
+    failure_term: Array  # [M, K]  weight * E[g (1-p)^N p]
+    alpha: Array  # [M, K]  x', the first parameter of the tilted Beta distribution
+    beta: Array  # [M, K]  y'
+    spread: float  # as in `Belief`
 
 
-def beta(wins: ArrayLike, losses: ArrayLike) -> Belief:
-    """Return the belief for rates that are Beta(wins, losses), [M] each.
+# Beliefs
+
+
+def known_rates(rates: ArrayLike) -> Belief:
+    """Return the belief that the success rates are exactly these, [M].
 
     Raises:
-        ValueError: a parameter that is not above 0, or shapes that differ.
+        ValueError: a rate is NaN or not between 0 and 1.
     """
-    a, b = (np.asarray(x, np.float64).reshape(-1, 1) for x in (wins, losses))
-    if a.shape != b.shape:
-        raise ValueError(f"Expected as many losses as wins, got {len(b)} and {len(a)}.")
-    if not ((a > 0) & (b > 0) & (a + b < np.inf)).all():
+    column = np.asarray(rates, np.float64).reshape(-1, 1)
+
+    is_valid = (column >= 0) & (column <= 1)
+    if not is_valid.all():
+        raise ValueError(f"Expected rates from 0 to 1, got {column[~is_valid][0]}.")
+    return Belief(weight=np.ones_like(column), wins=column, losses=1.0 - column, spread=0.0)
+
+
+def beta_belief(wins: ArrayLike, losses: ArrayLike) -> Belief:
+    """Return the belief that the success rates follow Beta(wins, losses), both [M].
+
+    Raises:
+        ValueError: a parameter is not positive and finite, or the lengths differ.
+    """
+    alpha = np.asarray(wins, np.float64).reshape(-1, 1)
+    beta = np.asarray(losses, np.float64).reshape(-1, 1)
+
+    if alpha.shape != beta.shape:
+        raise ValueError(f"Expected as many losses as wins, got {len(beta)} and {len(alpha)}.")
+    if not ((alpha > 0) & (beta > 0) & (alpha + beta < np.inf)).all():
         raise ValueError("Expected finite Beta parameters above 0.")
-    return Belief(np.ones_like(a), a, b, 1.0)
+    return Belief(weight=np.ones_like(alpha), wins=alpha, losses=beta, spread=1.0)
 
 
-def mean(belief: Belief) -> Array:
-    """Return the expected rates [M]."""
+def mean_rates(belief: Belief) -> Array:
+    """Return the expected success rates, [M]."""
     rates: Array = (belief.weight * belief.wins / (belief.wins + belief.losses)).sum(axis=1)
     return rates
 
 
-def curves(of: Value, belief: Belief, levels: LongArray) -> Curves:
-    """Return the curves of M prompts that have `levels` rollouts each."""
-    win, loss, a, b = (np.empty(belief.wins.shape) for _ in range(4))
-    made = Curves(win, loss, a, b, 1.0 if of.shape == VARIANCE else belief.spread)
-    start_curves(of.shape, float(of.success), float(of.failure), belief, levels, made)
-    return made
+# Values and gains
 
 
-def next_gains(of: Value, belief: Belief, levels: LongArray) -> Array:
-    """Return the gain [M] of one rollout more than `levels`."""
-    made = curves(of, belief, levels)
-    return np.where(levels < FIRST[of.shape], 0.0, (made.win + made.loss).sum(axis=1))
+def expected_value(value: Value, belief: Belief, counts: LongArray) -> Array:
+    """Return the expected value, [M], of giving each prompt `counts` rollouts, [M]."""
+    start = ZERO_VALUE_UP_TO[value.shape]
+    curves = gain_curves(value, belief, np.full_like(counts, start))
+
+    values = np.empty(len(counts))
+    _sum_gains(curves, start, counts, values)
+    return values
 
 
-def worth(of: Value, belief: Belief, counts: LongArray) -> Array:
-    """Return the value [M] of `counts` rollouts."""
-    first = FIRST[of.shape]
-    made, out = curves(of, belief, np.full_like(counts, first)), np.empty(len(counts))
-    _sum(made, first, counts, out)
-    return out
+def effective_probability(belief: Belief, counts: LongArray) -> Array:
+    """Return the probability, [M], that a group of `counts` rollouts is effective, which means it has both outcomes."""
+    return expected_value(VALUES["gradient"], belief, counts)
 
 
-def worth_table(of: Value, belief: Belief, n_up: int) -> Array:
-    """Return the value [M, n_up + 1] of 0..n_up rollouts."""
-    m, first = len(belief.wins), FIRST[of.shape]
-    made = curves(of, belief, np.full(m, first, np.int64))
-    table = np.zeros((m, max(n_up, first) + 1))
-    _tabulate(made, first, table)
-    return table[:, : n_up + 1]
+def value_table(value: Value, belief: Belief, max_count: int) -> Array:
+    """Return the expected value of 0 to `max_count` rollouts of each prompt, [M, max_count + 1]."""
+    n_prompts = len(belief.wins)
+    start = ZERO_VALUE_UP_TO[value.shape]
+    curves = gain_curves(value, belief, np.full(n_prompts, start, np.int64))
+
+    table = np.zeros((n_prompts, max(max_count, start) + 1))
+    _accumulate_gains(curves, start, table)
+    return table[:, : max_count + 1]
+
+
+def next_gains(value: Value, belief: Belief, counts: LongArray) -> Array:
+    """Return the gain, [M], from one more rollout of each prompt that has `counts` rollouts."""
+    curves = gain_curves(value, belief, counts)
+    gains = (curves.success_term + curves.failure_term).sum(axis=1)
+    return np.where(counts < ZERO_VALUE_UP_TO[value.shape], 0.0, gains)
+
+
+def gain_curves(value: Value, belief: Belief, counts: LongArray) -> GainCurves:
+    """Return the gain curves of prompts that have `counts` rollouts, [M]."""
+    shape = belief.wins.shape
+    curves = GainCurves(
+        success_term=np.empty(shape),
+        failure_term=np.empty(shape),
+        alpha=np.empty(shape),
+        beta=np.empty(shape),
+        spread=1.0 if value.shape == VARIANCE else belief.spread,
+    )
+    _start_curves(value.shape, float(value.success), float(value.failure), belief, counts, curves)
+    return curves
 
 
 @inlined
-def expected_power(a, b, spread, success, failure):
-    """Return E[p^success (1-p)^failure]: whole powers one by one, a remainder by gamma functions."""
+def next_gain(curves: GainCurves, prompt: int) -> float:
+    """Return the gain from the prompt's next rollout."""
+    gain = 0.0
+    for k in range(curves.success_term.shape[1]):
+        gain += curves.success_term[prompt, k] + curves.failure_term[prompt, k]
+    return gain
+
+
+@inlined
+def advance_curve(curves: GainCurves, prompt: int, count: int) -> None:
+    """Move the prompt's gain curve from `count` to `count + 1` rollouts."""
+    for k in range(curves.success_term.shape[1]):
+        alpha = curves.alpha[prompt, k]
+        beta = curves.beta[prompt, k]
+        scale = 1.0 / (alpha + beta + curves.spread * (count + 1.0))
+
+        curves.success_term[prompt, k] *= (alpha + curves.spread * count) * scale
+        curves.failure_term[prompt, k] *= (beta + curves.spread * count) * scale
+
+
+@inlined
+def _expected_weight(alpha: float, beta: float, spread: float, success: float, failure: float) -> float:
+    """Return E[p^success (1-p)^failure] under one component of a belief."""
+    # Integer powers are multiplied in one by one, which is faster and more accurate than gamma functions.
     product = 1.0
     while success >= 1.0:
-        product *= a / (a + b)
-        a += spread
+        product *= alpha / (alpha + beta)
+        alpha += spread
         success -= 1.0
     while failure >= 1.0:
-        product *= b / (a + b)
-        b += spread
+        product *= beta / (alpha + beta)
+        beta += spread
         failure -= 1.0
+
     if success + failure == 0.0:
         return product
     if spread == 0.0:
-        return product * a**success * b**failure
-    up = lgamma(a + success) + lgamma(b + failure) - lgamma(a + b + success + failure)
-    return product * exp(up - lgamma(a) - lgamma(b) + lgamma(a + b))
+        return float(product * alpha**success * beta**failure)
 
-
-@inlined
-def gain(c, i):
-    """Return the gain of the next rollout of prompt i."""
-    total = 0.0
-    for k in range(c.win.shape[1]):
-        total += c.win[i, k] + c.loss[i, k]
-    return total
-
-
-@inlined
-def advance(c, i, n):
-    """Step the curve of prompt i from n to n + 1 rollouts."""
-    for k in range(c.win.shape[1]):
-        a, b = c.a[i, k], c.b[i, k]
-        scale = 1.0 / (a + b + c.spread * (n + 1.0))
-        c.win[i, k] *= (a + c.spread * n) * scale
-        c.loss[i, k] *= (b + c.spread * n) * scale
+    log_tilted = lgamma(alpha + success) + lgamma(beta + failure) - lgamma(alpha + beta + success + failure)
+    return product * exp(log_tilted - lgamma(alpha) - lgamma(beta) + lgamma(alpha + beta))
 
 
 @kernel
-def start_curves(shape, success, failure, belief, levels, c):
-    """Write the curves of prompts that have `levels` rollouts each into `c`."""
-    for i in range(levels.size):
-        level = levels[i]
+def _start_curves(
+    shape: int, success: float, failure: float, belief: Belief, counts: LongArray, out: GainCurves
+) -> None:
+    """Write the gain curves of prompts that have `counts` rollouts, for the value with these three fields."""
+    for prompt in range(counts.size):
+        count = counts[prompt]
+
         for k in range(belief.wins.shape[1]):
-            a, b = belief.wins[i, k], belief.losses[i, k]
-            power = belief.weight[i, k] * expected_power(a, b, belief.spread, success, failure)
+            alpha = belief.wins[prompt, k]
+            beta = belief.losses[prompt, k]
+            weight = belief.weight[prompt, k] * _expected_weight(alpha, beta, belief.spread, success, failure)
+
             if shape == VARIANCE:
-                # D(N+1) / D(N) = (N-1) / (N+1): the recurrence of a = -1, b = 1
-                c.a[i, k], c.b[i, k] = -1.0, 1.0
-                c.win[i, k] = power / max(level * (level - 1), 1)
-                c.loss[i, k] = 0.0
-                continue
-            a += belief.spread * success
-            b += belief.spread * failure
-            c.a[i, k], c.b[i, k] = a, b
-            c.win[i, k] = power * b / (a + b) if shape == GRADIENT else 0.0
-            c.loss[i, k] = power * a / (a + b)
+                # D(N + 1) / D(N) = (N - 1) / (N + 1), which is the recurrence with alpha = -1 and beta = 1.
+                out.alpha[prompt, k] = -1.0
+                out.beta[prompt, k] = 1.0
+                out.success_term[prompt, k] = weight / max(count * (count - 1), 1)
+                out.failure_term[prompt, k] = 0.0
+            else:
+                alpha += belief.spread * success
+                beta += belief.spread * failure
+                out.alpha[prompt, k] = alpha
+                out.beta[prompt, k] = beta
+                out.success_term[prompt, k] = weight * beta / (alpha + beta) if shape == GRADIENT else 0.0
+                out.failure_term[prompt, k] = weight * alpha / (alpha + beta)
+
         if shape != VARIANCE:
-            for n in range(level):
-                advance(c, i, n)
+            for n_rollouts in range(count):
+                advance_curve(out, prompt, n_rollouts)
 
 
 @kernel
-def _sum(c, first, counts, out):
-    for i in range(counts.size):
-        out[i] = 0.0
-        for n in range(first, counts[i]):
-            out[i] += gain(c, i)
-            advance(c, i, n)
+def _sum_gains(curves: GainCurves, start: int, counts: LongArray, out: Array) -> None:
+    """Write the sum of each prompt's gains from `start` rollouts, where its curve is now, up to `counts`."""
+    for prompt in range(counts.size):
+        out[prompt] = 0.0
+        for count in range(start, counts[prompt]):
+            out[prompt] += next_gain(curves, prompt)
+            advance_curve(curves, prompt, count)
 
 
 @kernel
-def _tabulate(c, first, table):
-    for i in range(table.shape[0]):
-        for n in range(first, table.shape[1] - 1):
-            table[i, n + 1] = table[i, n] + gain(c, i)
-            advance(c, i, n)
+def _accumulate_gains(curves: GainCurves, start: int, table: Array) -> None:
+    """Write the running sums of each prompt's gains into the columns of `table` that follow `start`."""
+    for prompt in range(table.shape[0]):
+        for count in range(start, table.shape[1] - 1):
+            table[prompt, count + 1] = table[prompt, count] + next_gain(curves, prompt)
+            advance_curve(curves, prompt, count)

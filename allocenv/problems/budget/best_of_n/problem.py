@@ -1,23 +1,24 @@
 """Best-of-n sampling as a Problem: state, legal actions and their effects. Start reading here.
 
-In terms of the core: sample = item, task = bin. Vectorised with NumPy over all rows; nothing to compile.
+Samples are the items and tasks are the bins. NumPy steps all rows at once, so nothing has to be compiled.
 """
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Annotated, Any, NamedTuple
+from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import numpy as np
+from typing_extensions import Self
 
 from allocenv.core import Array, BoolArray, FeatureNames, FloatArray, IntArray, LongArray, Observation, Sizes
 from allocenv.core.arrays import allocate_arrays
-from allocenv.core.batch import Batch
 from allocenv.core.problem import ILLEGAL_REWARD, Outcome, Problem
-from allocenv.core.rollout import Policy, PolicySolver, rollout
-from allocenv.core.solver import ORACLE, SolverSpec
 from allocenv.problems.budget import render
-from allocenv.problems.budget.best_of_n.instance_sets import SAMPLES, Tasks, first_pass, instance_set, made_up
+from allocenv.problems.budget.best_of_n.instance_sets import SAMPLES, Tasks, first_pass, instance_set, synthetic_tasks
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
 
 # Observation: names and order of the features. True pass rates are hidden.
 SLOT_FEATURES = ("samples left / budget",)
@@ -29,20 +30,21 @@ BIN_FEATURES = (
     "samples used / 100",
     "samples used / average budget / 4, at most 4",
 )
-CONTEXT = ("share of the tasks solved", "price of a sample, x 10")
+CONTEXT_FEATURES = ("share of the tasks solved", "price of a sample, x 10")
 PLACEMENT_FEATURES = ("expected reward",)
-FEATURES = (SLOT_FEATURES, BIN_FEATURES, CONTEXT, PLACEMENT_FEATURES)
+
+MAX_TASKS = 10_000
 
 
 class State(NamedTuple):
     """B sets of T tasks."""
 
-    passing: Annotated[LongArray, "B T"]  # of SAMPLES samples; hidden
+    passing: Annotated[LongArray, "B T"]  # how many of the SAMPLES samples pass; hidden
     needed: Annotated[LongArray, "B T"]  # samples until the first that passes; SAMPLES + 1 if none does; hidden
-    used: Annotated[LongArray, "B T"]
+    used: Annotated[LongArray, "B T"]  # samples taken so far
     stopped: Annotated[BoolArray, "B"]
     steps_left: Annotated[LongArray, "B"]
-    illegal: Annotated[LongArray, "B"]  # actions
+    illegal: Annotated[LongArray, "B"]  # the number of illegal actions
 
 
 @dataclass(frozen=True)
@@ -85,9 +87,10 @@ class BestOfN(Problem[State, Tasks]):
     instances: tuple[Tasks, ...] = ()
 
     def __post_init__(self) -> None:
-        for name, high in (("tasks", 10_000), ("average", SAMPLES)):
-            if not 1 <= getattr(self, name) <= high:
-                raise ValueError(f"Expected {name} from 1 to {high}, got {getattr(self, name)}.")
+        if not 1 <= self.tasks <= MAX_TASKS:
+            raise ValueError(f"Expected tasks from 1 to {MAX_TASKS}, got {self.tasks}.")
+        if not 1 <= self.average <= SAMPLES:
+            raise ValueError(f"Expected average from 1 to {SAMPLES}, got {self.average}.")
         if not 0 <= self.price < 1:
             raise ValueError(f"Expected 0 <= price < 1, got {self.price}.")
         if len(self.prior) != 2 or min(self.prior) <= 0:
@@ -95,11 +98,19 @@ class BestOfN(Problem[State, Tasks]):
 
     @cached_property
     def sizes(self) -> Sizes:
-        return Sizes(1, self.tasks + 1, 1, *(len(names) for names in FEATURES))
+        return Sizes(
+            slots=1,
+            bins=self.tasks + 1,
+            variants=1,
+            slot_features=len(SLOT_FEATURES),
+            bin_features=len(BIN_FEATURES),
+            context=len(CONTEXT_FEATURES),
+            placement_features=len(PLACEMENT_FEATURES),
+        )
 
     @property
     def feature_names(self) -> FeatureNames:
-        return FeatureNames(*FEATURES)
+        return FeatureNames(SLOT_FEATURES, BIN_FEATURES, CONTEXT_FEATURES, PLACEMENT_FEATURES)
 
     @property
     def noop_action(self) -> tuple[int, int]:
@@ -110,29 +121,33 @@ class BestOfN(Problem[State, Tasks]):
         """Maximum length of an episode, which is the budget: every action but the last takes a sample."""
         return self.tasks * self.average
 
-    def steps_left(self, state: State, b: int) -> int:
-        return int(state.steps_left[b])
+    def steps_left(self, state: State, row: int) -> int:
+        return int(state.steps_left[row])
 
-    def allocate_state(self, n: int) -> State:
-        return allocate_arrays(State, B=n, T=self.tasks)
+    def allocate_state(self, n_rows: int) -> State:
+        return allocate_arrays(State, B=n_rows, T=self.tasks)
 
     def sample_instance(self, rng: np.random.Generator) -> Tasks:
         if self.instances:
             return self.instances[int(rng.integers(len(self.instances)))]
-        return made_up(rng, self.tasks, self.prior)
+        return synthetic_tasks(rng, self.tasks, self.prior)
 
-    def reset_row(self, state: State, b: int, instance: Tasks) -> None:
-        state.passing[b], state.needed[b], state.used[b] = instance
-        state.stopped[b] = state.illegal[b] = 0
-        state.steps_left[b] = self.max_steps - instance.used.sum()
+    def reset_row(self, state: State, row: int, instance: Tasks) -> None:
+        state.passing[row] = instance.passing
+        state.needed[row] = instance.needed
+        state.used[row] = instance.used
 
-    def snapshot(self, instance: Tasks, state: State, b: int) -> Tasks:
-        return instance._replace(used=state.used[b].copy())
+        state.stopped[row] = False
+        state.illegal[row] = 0
+        state.steps_left[row] = self.max_steps - instance.used.sum()
+
+    def snapshot(self, instance: Tasks, state: State, row: int) -> Tasks:
+        return instance._replace(used=state.used[row].copy())
 
     def resample_future(self, instance: Tasks, rng: np.random.Generator) -> Tasks:
         """Return the same tasks with the same samples so far and the remaining ones in another order."""
-        later = instance.used + first_pass(rng, instance.passing, SAMPLES - instance.used)
-        return instance._replace(needed=np.where(instance.used < instance.needed, later, instance.needed))
+        needed = instance.used + first_pass(rng, instance.passing, SAMPLES - instance.used)
+        return instance._replace(needed=np.where(instance.used < instance.needed, needed, instance.needed))
 
     def open_tasks(self, state: State) -> BoolArray:
         """Return the mask of tasks [B, T] that may get a sample."""
@@ -141,152 +156,107 @@ class BestOfN(Problem[State, Tasks]):
         unsolved &= running[:, None]
         return unsolved
 
-    def legal(self, state: State) -> BoolArray:
+    def legal_placements(self, state: State) -> BoolArray:
         """Return the mask of legal placements [B, T + 1]: open tasks, and stopping while there are any."""
         tasks = self.open_tasks(state)
         return np.concatenate([tasks, tasks.any(axis=1, keepdims=True)], axis=1)
 
     def step(self, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-        s, (slot, task), every = rows(state, lo, hi), actions[lo:hi].T, np.arange(hi - lo)
-        there = (slot == 0) & (task >= 0) & (task <= self.tasks)
-        legal = there & self.legal(s)[every, np.where(there, task, 0)]
-        sampled = legal & (task < self.tasks)
-        b, t = every[sampled], task[sampled]
-        s.used[b, t] += 1
-        rewards = np.where(legal, 0.0, ILLEGAL_REWARD)
-        rewards[b] = (s.used[b, t] == s.needed[b, t]) - self.price
-        s.stopped[legal & ~sampled] = True
-        s.illegal[~legal] += 1
-        ended = s.stopped | ~self.open_tasks(s).any(axis=1)
-        s.steps_left[:] -= 1
-        out.rewards[lo:hi], out.illegal[lo:hi], out.terminated[lo:hi] = rewards, ~legal, ended
-        out.truncated[lo:hi] = ~ended & (s.steps_left <= 0)
+        state = _view_rows(state, lo, hi)
+        rows = np.arange(hi - lo)
+        slots, tasks = actions[lo:hi].T
+
+        in_range = (slots == 0) & (tasks >= 0) & (tasks <= self.tasks)
+        is_legal = in_range & self.legal_placements(state)[rows, np.where(in_range, tasks, 0)]
+        takes_sample = is_legal & (tasks < self.tasks)
+
+        sampled = (rows[takes_sample], tasks[takes_sample])
+        state.used[sampled] += 1
+        state.stopped[is_legal & ~takes_sample] = True
+        state.illegal[~is_legal] += 1
+
+        rewards = np.where(is_legal, 0.0, ILLEGAL_REWARD)
+        rewards[takes_sample] = (state.used[sampled] == state.needed[sampled]) - self.price
+        terminated = state.stopped | ~self.open_tasks(state).any(axis=1)
+        state.steps_left[:] -= 1
+
+        out.rewards[lo:hi] = rewards
+        out.illegal[lo:hi] = ~is_legal
+        out.terminated[lo:hi] = terminated
+        out.truncated[lo:hi] = ~terminated & (state.steps_left <= 0)
 
     def observe(self, state: State, out: Observation, lo: int, hi: int) -> None:
-        s, out = rows(state, lo, hi), Observation._make(array[lo:hi] for array in out)
-        solved, rate = s.used >= s.needed, self.pass_rates(s)
-        rate = np.where(solved, 0.0, rate)
-        tasks = out.bins[:, :-1]
-        out.bins[:, -1, 0] = 1.0
-        tasks[..., 1] = solved
-        tasks[..., 2] = rate
-        tasks[..., 3] = 2.0 * np.sqrt(rate * (1.0 - rate) / (sum(self.prior) + s.used + 1.0))
-        tasks[..., 4] = s.used / 100.0
-        tasks[..., 5] = np.minimum(s.used / (4.0 * self.average), 4.0)
-        out.slots[:, 0, 0] = 1.0 - s.used.sum(axis=1) / self.max_steps
-        out.context[:, 0] = solved.mean(axis=1)
-        out.context[:, 1] = 10.0 * self.price
-        out.slot_mask[:, 0] = self.open_tasks(s).any(axis=1)
+        state = _view_rows(state, lo, hi)
+        solved = state.used >= state.needed
+        rates = np.where(solved, 0.0, self.pass_rates(state))
+
+        out.bins[lo:hi, -1, 0] = 1.0
+        task_features = out.bins[lo:hi, :-1]
+        task_features[..., 1] = solved
+        task_features[..., 2] = rates
+        task_features[..., 3] = 2.0 * np.sqrt(rates * (1.0 - rates) / (sum(self.prior) + state.used + 1.0))
+        task_features[..., 4] = state.used / 100.0
+        task_features[..., 5] = np.minimum(state.used / (4.0 * self.average), 4.0)
+
+        out.slots[lo:hi, 0, 0] = 1.0 - state.used.sum(axis=1) / self.max_steps
+        out.slot_mask[lo:hi, 0] = self.open_tasks(state).any(axis=1)
+        out.context[lo:hi, 0] = solved.mean(axis=1)
+        out.context[lo:hi, 1] = 10.0 * self.price
 
     def placement_mask(self, state: State, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
-        out[lo:hi] = self.legal(rows(state, lo, hi)) & (slots[lo:hi, None] == 0)
+        out[lo:hi] = self.legal_placements(_view_rows(state, lo, hi)) & (slots[lo:hi, None] == 0)
 
     def placement_features(self, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        s = rows(state, lo, hi)
-        out[lo:hi, :-1, 0] = np.where(self.open_tasks(s), self.pass_rates(s) - self.price, 0.0)
+        state = _view_rows(state, lo, hi)
+        out[lo:hi, :-1, 0] = np.where(self.open_tasks(state), self.pass_rates(state) - self.price, 0.0)
 
     def pass_rates(self, state: State) -> Array:
-        """Return the expected pass rates [B, T] of unsolved tasks after so many failures."""
-        wins, losses = self.prior
-        return wins / (wins + losses + state.used)
+        """Return the expected pass rates [B, T] of unsolved tasks, given their failed samples."""
+        alpha, beta = self.prior
+        return alpha / (alpha + beta + state.used)
 
-    def cost(self, state: State, b: int) -> float:
-        unsolved = float((state.used[b] < state.needed[b]).sum())
-        return (unsolved + self.price * float(state.used[b].sum())) / self.tasks
+    def cost(self, state: State, row: int) -> float:
+        unsolved = float((state.used[row] < state.needed[row]).sum())
+        return (unsolved + self.price * float(state.used[row].sum())) / self.tasks
 
-    def metrics(self, state: State, b: int) -> dict[str, float]:
+    def metrics(self, state: State, row: int) -> dict[str, float]:
         return {
-            "objective": self.cost(state, b),
-            "solved": float((state.used[b] >= state.needed[b]).mean()),
-            "samples": float(state.used[b].mean()),
-            "illegal": float(state.illegal[b]),
+            "objective": self.cost(state, row),
+            "solved": float((state.used[row] >= state.needed[row]).mean()),
+            "samples": float(state.used[row].mean()),
+            "illegal": float(state.illegal[row]),
         }
 
-    def check(self, state: State, b: int) -> None:
-        if (state.used[b] > np.minimum(state.needed[b], SAMPLES)).any() or state.used[b].sum() > self.max_steps:
-            raise ValueError(f"Row {b} is inconsistent: expected no sample after the first that passes or the last.")
+    def check(self, state: State, row: int) -> None:
+        if (state.used[row] > np.minimum(state.needed[row], SAMPLES)).any() or state.used[row].sum() > self.max_steps:
+            raise ValueError(f"Row {row} is inconsistent: expected no sample after the first that passes or the last.")
 
-    def for_instances(self, instances: Sequence[Tasks]) -> "BestOfN":
+    def for_instances(self, instances: Sequence[Tasks]) -> Self:
         return replace(self, tasks=len(instances[0].used), instances=tuple(instances))
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Tasks]]:
         return instance_set(name, self.tasks, self.prior)
 
-    def render_text(self, state: State, b: int) -> str:
-        return render.render_text(self._view(state, b))
+    def render_text(self, state: State, row: int) -> str:
+        return render.render_text(self._view(state, row))
 
-    def render_figure(self, state: State, b: int) -> Any:
-        return render.render_figure(self._view(state, b))
+    def render_figure(self, state: State, row: int) -> "Figure":
+        return render.render_figure(self._view(state, row))
 
-    def _view(self, state: State, b: int) -> render.View:
-        used, solved = state.used[b], state.used[b] >= state.needed[b]
-        title = f"{solved.sum()} of {self.tasks} tasks solved; {self.max_steps - used.sum()} samples left"
-        tasks, rates = np.arange(self.tasks, dtype=np.int32), self.pass_rates(rows(state, b, b + 1))[0]
-        return render.View(title, tasks, rates, used, solved.astype(np.int32), "task", "passed")
+    def _view(self, state: State, row: int) -> render.BatchView:
+        used = state.used[row]
+        solved = used >= state.needed[row]
+        return render.BatchView(
+            title=f"{solved.sum()} of {self.tasks} tasks solved; {self.max_steps - used.sum()} samples left",
+            prompts=np.arange(self.tasks, dtype=np.int32),
+            estimated_rates=self.pass_rates(_view_rows(state, row, row + 1))[0],
+            rollouts=used,
+            correct=solved.astype(np.int32),
+            prompt_label="task",
+            correct_label="passed",
+        )
 
 
-def rows(state: State, lo: int, hi: int) -> State:
-    """Return views of the rows lo..hi."""
+def _view_rows(state: State, lo: int, hi: int) -> State:
+    """Return a state whose arrays are views of these rows."""
     return State._make(array[lo:hi] for array in state)
-
-
-def uniform(batch: Batch) -> IntArray:
-    """Give every task equally many samples, as usual for best of n; solved tasks leave the rest of theirs unused."""
-    used, average = batch.state.used, batch.problem.average  # type: ignore[attr-defined]
-    return _largest(batch, np.where(used < average, 2.0 - used / average, 0.0))
-
-
-def posterior_index(batch: Batch) -> IntArray:
-    """Choose the task with the largest expected pass rate; in effect tasks take turns.
-
-    This is optimal without further knowledge of the tasks: the rate of an unsolved task falls with each failure and
-    depends on nothing else, so taking the largest next gain first is optimal (Gittins index of a bandit that only
-    deteriorates).
-    """
-    return _largest(batch, batch.problem.pass_rates(batch.state))  # type: ignore[attr-defined]
-
-
-def oracle_index(batch: Batch) -> IntArray:
-    """Choose the task with the largest share of passing samples among those left."""
-    return _largest(batch, batch.state.passing / np.maximum(SAMPLES - batch.state.used, 1))
-
-
-def oracle_exact(batch: Batch) -> IntArray:
-    """Choose the task that needs the fewest samples: no order solves more."""
-    missing = np.maximum(batch.state.needed - batch.state.used, 1)
-    left = batch.problem.max_steps - batch.state.used.sum(axis=1, keepdims=True)
-    return _largest(batch, np.where((batch.state.needed <= SAMPLES) & (missing <= left), 1.0 / missing, 0.0))
-
-
-def _largest(batch: Batch, score: Array) -> IntArray:
-    """Return the open task with the largest score [B, T], or stop where no score exceeds the price of a sample."""
-    problem = batch.problem
-    score = np.where(problem.open_tasks(batch.state), score, 0.0)  # type: ignore[attr-defined]
-    task = np.where(score.max(axis=1) > problem.price, score.argmax(axis=1), problem.tasks)  # type: ignore[attr-defined]
-    return np.stack([np.zeros_like(task), task], axis=1).astype(np.int32)
-
-
-RULES: dict[str, Policy] = {
-    "uniform": uniform,
-    "posterior_index": posterior_index,
-    "oracle_index": oracle_index,
-    "oracle_exact": oracle_exact,
-}
-
-
-def _entry(name: str, rule: Policy) -> SolverSpec:
-    return SolverSpec(PolicySolver(lambda *_: rule, name), "none" if name.startswith(ORACLE) else "quick")
-
-
-SOLVERS = {name: _entry(name, rule) for name, rule in RULES.items()}
-
-
-def solvers_for(problem: Problem) -> dict[str, SolverSpec]:
-    """Return the solvers that suit the problem, by name."""
-    return SOLVERS
-
-
-def expert(problem: Problem, instance: Tasks, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
-    """Return at most `steps` actions [n, 2] of `posterior_index`, and their rewards [n]."""
-    (episode,) = rollout(problem, [instance], posterior_index, steps)
-    return episode.actions, episode.rewards

@@ -2,7 +2,8 @@
 
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.budget.best_of_n.instance_sets import INSTANCE_SETS, VERSION
-from allocenv.problems.budget.best_of_n.problem import BestOfN, expert, solvers_for
+from allocenv.problems.budget.best_of_n.problem import BestOfN
+from allocenv.problems.budget.best_of_n.solvers import expert, solvers_for
 
 SPEC = ProblemSpec(
     BestOfN,

@@ -1,1 +1,1 @@
-"""Solvers of budget allocation: index rules in `registry.py`, published allocation rules in `rules/`."""
+"""Policies for the simulated environment (`registry.py`), and allocation rules for the replay of a run (`rules`)."""

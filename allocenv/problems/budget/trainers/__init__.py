@@ -1,1 +1,1 @@
-"""Adapters of the allocator for trainers, one file each. None imports a trainer or torch before it is used."""
+"""Adapters that connect the allocator to trainers. None imports its trainer or torch before it is used."""

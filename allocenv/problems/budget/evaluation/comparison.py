@@ -1,0 +1,126 @@
+"""The comparison of allocation rules on a replayed run: its table and its pictures."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from functools import partial
+
+from allocenv.core import Array
+from allocenv.core.comparison import Comparison, Picture, Progress, Run, leaders
+from allocenv.core.results import Column, Results, Row
+from allocenv.problems.budget.evaluation.curves import Curves, plot_by_rate, plot_over_time
+from allocenv.problems.budget.evaluation.replay import DEFAULT_SETTINGS, ReplaySettings, ReplayStep, replay
+from allocenv.problems.budget.solvers.rules.registry import RULES
+from allocenv.utils.hashing import fingerprint
+
+# These two are always compared, because the other rules are scored by the share of the gap between them that they close.
+BASELINE_RULE = "uniform"
+ORACLE_RULE = "oracle_exact"
+ALWAYS_PLOTTED = (BASELINE_RULE, ORACLE_RULE, "knapsack_rl")
+
+COLUMNS = (
+    Column("gap closed %", "gap", digits=1, scale=100),
+    Column("value per prompt", "value", digits=5),
+    Column("effective prompts", "prompts", digits=3),
+    Column("effective rollouts", "rollouts", digits=3, brief=False),
+    Column("hard solved", "hard_solved", digits=1),
+    Column("largest group", "most", digits=0, interval=False, brief=False),
+    Column("used %", "spent", digits=1, scale=100, interval=False),
+)
+NOTE = (
+    "Gap: between uniform and the oracle, in published value. Hard: p < 0.1, solved at least once in a pass. "
+    "Used: share of the rollouts; above 100 % the gap is that of the value for 100 %."
+)
+
+
+def compare_rules(
+    rates: Array,
+    rules: Iterable[str] = tuple(RULES),
+    settings: ReplaySettings = DEFAULT_SETTINGS,
+    data_name: str = "synthetic run",
+) -> Comparison:
+    """Return a comparison of rules, which `allocenv.evaluation` can run.
+
+    Args:
+        rates: the true success rates of P prompts at V visits, [P, V].
+        rules: keys of `RULES`. The baseline and the oracle are always added.
+        settings: how the run is replayed.
+        data_name: what the results call the run.
+
+    Raises:
+        ValueError: there are no prompts, or no visits after the warm-up.
+    """
+    if rates.ndim != 2 or len(rates) == 0 or rates.shape[1] <= settings.warm_up:
+        raise ValueError(
+            f"Expected rates [P, V] with V > {settings.warm_up} visits of every prompt (--warm-up), got {rates.shape}."
+        )
+
+    n_prompts, n_visits = rates.shape
+    passes = f"{n_visits - settings.warm_up} passes after {settings.warm_up} of equal groups"
+    results = Results(
+        problem="budget",
+        instances=f"{data_name}: {n_prompts} prompts, {passes}, {settings.group} rollouts per prompt",
+        objective="published value of a prompt's group for equally many rollouts, negative, lower is better",
+        rows=(),
+        kinds={name: RULES[name].kind(name) for name in (BASELINE_RULE, ORACLE_RULE, *rules)},
+        fingerprints={data_name: fingerprint(rates)},
+        details={"prompts": n_prompts, "visits": n_visits, "setting": settings._asdict()},
+        columns=COLUMNS,
+        note=NOTE,
+    )
+
+    return Comparison(
+        results,
+        run=partial(_run_rule, rates, settings),
+        draw=partial(_draw_pictures, settings),
+        complete=_add_gap_closed,
+    )
+
+
+def _run_rule(rates: Array, settings: ReplaySettings, rule_name: str, seed: int, progress: Progress) -> Run:
+    n_prompts, n_visits = rates.shape
+    curves = Curves.zeros(n_visits)
+
+    def on_step(step: ReplayStep) -> None:
+        progress(step.visit / n_visits)
+        curves.add(step)
+
+    metrics = replay(rates, rule_name, seed, settings, on_step)
+    return Run(
+        objective=-metrics.comparable_value,
+        decisions=(n_visits - settings.warm_up) * n_prompts,
+        metrics={
+            "value": metrics.value,
+            "rollouts": metrics.effective_rollouts,
+            "prompts": metrics.effective_prompts,
+            "hard_solved": metrics.hard_solved,
+            "trained": metrics.effective_trained,
+            "spent": metrics.budget_used,
+            "most": metrics.largest_group,
+        },
+        curves=curves.to_lists(),
+    )
+
+
+def _add_gap_closed(rows: Sequence[Row]) -> list[Row]:
+    """Return the rows with the share of the gap between the baseline and the oracle that each closes, at its seed."""
+    objectives = {(row.method, row.seed): row.objective for row in rows}
+
+    completed_rows = []
+    for row in rows:
+        baseline = objectives[BASELINE_RULE, row.seed]
+        oracle = objectives[ORACLE_RULE, row.seed]
+        gap_closed = (baseline - row.objective) / (baseline - oracle)
+        completed_rows.append(replace(row, metrics={**row.metrics, "gap": gap_closed}))
+    return completed_rows
+
+
+def _draw_pictures(settings: ReplaySettings, results: Results) -> dict[str, Picture]:
+    stored_curves = {row.method: row.curves for row in results.rows if row.curves}
+    curves = {rule: Curves.from_lists(stored_curves[rule]) for rule in leaders(results, ALWAYS_PLOTTED)}
+
+    by_rate = plot_by_rate(curves, BASELINE_RULE, results.instances)
+    over_time = plot_over_time(curves, BASELINE_RULE, results.instances, settings.warm_up)
+    return {
+        "rollouts_by_rate.png": Picture("Where the rollouts went by success rate", by_rate),
+        "rollouts_over_time.png": Picture("What the rollouts were worth over time", over_time),
+    }

@@ -1,0 +1,162 @@
+"""Matching the columns of a rollout log to the fields of a history.
+
+A "field" is one of our names, such as `reward`. A "column" is a name in the file, such as `score`.
+"""
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.spelling import closest_name
+
+OUTCOME_FIELDS = ("correct", "pass_rate", "rollouts", "reward")
+FIELDS = ("prompt_id", *OUTCOME_FIELDS, "step", "tokens")
+VALID_OUTCOME_SETS = ({"correct", "rollouts"}, {"pass_rate", "rollouts"}, {"reward"}, {"correct"})
+
+# The logs of trainers
+PROMPT_TEXT_COLUMNS = ("prompt", "input")  # of TRL and of verl
+VERL_REWARD_COLUMN = "score"
+VERL_ACCURACY_COLUMN = "acc"  # correctness alone, without any penalties
+TRL_COLUMNS = ("step", "prompt", "completion", "advantage")  # its other columns are the reward functions
+
+#: What other tools call the fields. These names are only suggested in error messages, never used silently.
+SYNONYMS = {
+    "prompt_id": ("id", "problem_id", "question_id", "uid"),
+    "correct": ("n_correct", "num_correct", "passed", "successes"),
+    "pass_rate": ("accuracy", "success_rate", "solve_rate", "pass@1", "rate"),
+    "rollouts": ("n", "total", "samples", "num_samples", "n_rollouts", "attempts"),
+    "reward": ("rewards", "acc"),
+}
+MIN_SPELLING_SIMILARITY = 0.8
+SUGGESTS_CORRECTNESS = re.compile("accura|(?<![a-z])acc(?![a-z])|correct|success|solved|passed", re.IGNORECASE)
+
+
+class Header(NamedTuple):
+    """The columns of consecutive lines, and how they are read. In JSON, the columns may change from line to line."""
+
+    columns: list[str]
+    column_of: dict[str, str]  # field -> column
+
+
+def parse_columns_option(text: str | None) -> dict[str, str]:
+    """Return the column of each field that `--columns` names, as in `prompt_id=uid,reward=accuracy`.
+
+    Raises:
+        ValueError: the text has another form, or names an unknown field.
+    """
+    if not text:
+        return {}
+
+    column_of = {}
+    for assignment in text.split(","):
+        field, _, column = assignment.strip().partition("=")
+        if field not in FIELDS or not column:
+            raise ValueError(
+                "--columns: expected FIELD=COLUMN, such as prompt_id=uid,reward=accuracy, with FIELD one of "
+                f"{', '.join(FIELDS)}; got {one_line(assignment.strip(), 60)!r}."
+            )
+        column_of[field] = column
+    return column_of
+
+
+def match_columns(source: str, line: int, columns: list[str], overrides: Mapping[str, str]) -> Header:
+    """Decide which column each field is read from.
+
+    Args:
+        source: the file, for error messages.
+        line: the first line with these columns, for error messages.
+        columns: the names in the file.
+        overrides: field -> column, from `--columns`.
+
+    Raises:
+        InputError: the columns do not give a prompt id and one of the VALID_OUTCOME_SETS.
+    """
+    location = f"line {line}, columns"
+    for column in overrides.values():
+        if column not in columns:
+            raise InputError(source, location, ", ".join(columns), f"{column}, which --columns names")
+
+    # If the user names any outcome, no column counts as an outcome just because of its name.
+    ignored = OUTCOME_FIELDS if _outcomes(overrides) else ()
+    column_of = {field: field for field in FIELDS if field in columns and field not in ignored}
+    column_of.update(overrides)
+
+    for column in PROMPT_TEXT_COLUMNS:
+        if column in columns:
+            column_of.setdefault("prompt_id", column)
+
+    # verl's logs
+    if VERL_REWARD_COLUMN in columns and not _outcomes(column_of):
+        column_of["reward"] = VERL_REWARD_COLUMN
+    if VERL_ACCURACY_COLUMN in columns and "reward" in column_of and "reward" not in overrides:
+        column_of["reward"] = VERL_ACCURACY_COLUMN
+
+    # TRL's logs
+    if set(TRL_COLUMNS) <= set(columns) and not _outcomes(column_of):
+        reward_functions = [column for column in columns if column not in (*TRL_COLUMNS, *column_of.values())]
+        if len(reward_functions) > 1:
+            expected = f"one reward: choose it with --columns, such as reward={reward_functions[0]}"
+            raise InputError(source, location, ", ".join(reward_functions), expected)
+        if reward_functions:
+            column_of["reward"] = reward_functions[0]
+
+    if "prompt_id" not in column_of or _outcomes(column_of) not in VALID_OUTCOME_SETS:
+        expected = "beside prompt_id: correct and rollouts, pass_rate and rollouts, or the reward of each rollout"
+        raise InputError(source, location, ", ".join(columns) or "nothing", expected + _suggestion(columns, column_of))
+    return Header(columns, column_of)
+
+
+def reward_column_notes(source: str, headers: Sequence[Header]) -> list[str]:
+    """Return a note for the user if the log has several columns that could measure success.
+
+    Raises:
+        InputError: only some lines have the column `acc`, so it would be mixed with other rewards.
+    """
+    reward_columns = {header.column_of["reward"] for header in headers if "reward" in header.column_of}
+
+    if VERL_ACCURACY_COLUMN in reward_columns:
+        other_columns = reward_columns - {VERL_ACCURACY_COLUMN}
+        if other_columns:
+            expected = f"it on all lines, or --columns reward={min(other_columns)}"
+            raise InputError(source, f"field {VERL_ACCURACY_COLUMN}", "it on some lines only", expected)
+        return [f"Success is read from the column {VERL_ACCURACY_COLUMN}; --columns reward=NAME chooses another."]
+
+    unused_columns: set[str] = set()
+    for header in headers:
+        unused_columns |= set(header.columns) - set(header.column_of.values())
+
+    candidates = sorted(column for column in unused_columns if SUGGESTS_CORRECTNESS.search(column))
+    if not reward_columns or not candidates:
+        return []
+
+    warning = (
+        f"Warning: success is read from the column {min(reward_columns)}. If that includes terms for length or format, "
+        f"use correctness alone: --columns reward={' or '.join(candidates)}."
+    )
+    return [warning]
+
+
+def _outcomes(column_of: Mapping[str, str]) -> set[str]:
+    return column_of.keys() & set(OUTCOME_FIELDS)
+
+
+def _suggestion(columns: Sequence[str], column_of: Mapping[str, str]) -> str:
+    """Return a hint at the `--columns` that would supply the missing fields, or an empty string."""
+    guesses = {}
+    for column in columns:
+        field = None if column in FIELDS else _guess_field(column)
+        if field and field not in column_of:
+            guesses[field] = column
+
+    if not guesses:
+        return ""
+    option = ",".join(f"{field}={column}" for field, column in guesses.items())
+    return f" (do you mean --columns {option}?)"
+
+
+def _guess_field(column: str) -> str | None:
+    for field, synonyms in SYNONYMS.items():
+        if column.lower() in synonyms:
+            return field
+    return closest_name(column, FIELDS, MIN_SPELLING_SIMILARITY)

@@ -1,0 +1,75 @@
+"""The file formats of rollout logs: CSV, JSON lines, a JSON list and Parquet, each optionally compressed."""
+
+import json
+from collections.abc import Iterator, Mapping
+from typing import TypeAlias
+
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import decode_text, read_content
+from allocenv.utils.tables import read_records
+
+SUFFIXES = (".parquet", ".jsonl", ".json", ".csv", ".gz")  # of the files that are read from a folder
+PARQUET_MAGIC = b"PAR1"
+
+Lines: TypeAlias = Iterator[tuple[int, Mapping[str, object]]]  # the number of each line, and its cells by column
+
+
+def read_lines(source: str) -> Lines:
+    """Return the lines of a file. Its first bytes determine the format, not its name.
+
+    Raises:
+        InputError: the file cannot be read or is malformed.
+    """
+    data = read_content(source)
+    if data.startswith(PARQUET_MAGIC):
+        return _parquet_rows(source, data)
+
+    text = decode_text(source, data)
+    first_character = text.lstrip()[:1]
+    if first_character == "{":
+        return _json_lines(source, text)
+    if first_character == "[":
+        return _json_list(source, text)
+    return read_records(source, text)
+
+
+def _parquet_rows(source: str, data: bytes) -> Lines:
+    try:
+        from pyarrow import ArrowException, BufferReader
+        from pyarrow.parquet import read_table
+    except ImportError:
+        raise InputError(source, "format", "Parquet", "pyarrow for it (pip install pyarrow), or CSV or JSON") from None
+
+    try:
+        rows = read_table(BufferReader(data)).to_pylist()
+    except (ArrowException, OSError) as error:
+        raise InputError(source, "content", str(error), "a Parquet file") from None
+    return enumerate(rows, 1)
+
+
+def _json_lines(source: str, text: str) -> Lines:
+    for line, line_text in enumerate(text.split("\n"), 1):
+        if line_text.strip():
+            yield line, _validate_object(source, line, _parse_json(source, line, line_text))
+
+
+def _json_list(source: str, text: str) -> Lines:
+    """Yield the entries of a JSON list, numbered as if each had a line of its own."""
+    entries = _parse_json(source, 1, text)
+    assert isinstance(entries, list)  # the text starts with a bracket
+
+    for line, entry in enumerate(entries, 1):
+        yield line, _validate_object(source, line, entry)
+
+
+def _parse_json(source: str, line: int, text: str) -> object:
+    try:
+        return json.loads(text)
+    except (ValueError, RecursionError) as error:
+        raise InputError(source, f"line {line}", str(error), "a JSON object") from None
+
+
+def _validate_object(source: str, line: int, entry: object) -> Mapping[str, object]:
+    if not isinstance(entry, dict):
+        raise InputError(source, f"line {line}", entry, "a JSON object")
+    return entry

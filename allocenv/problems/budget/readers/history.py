@@ -1,0 +1,223 @@
+"""The reader of rollout histories: which prompts were sampled when, and how many of their rollouts were correct.
+
+A history has one of these sets of columns. A "visit" is the group of rollouts that a prompt got in one step.
+
+    prompt_id,correct,rollouts      one line per visit
+    prompt_id,pass_rate,rollouts    one line per visit, with the share of correct rollouts, from 0 to 1
+    prompt_id,reward                one line per rollout, graded on any scale, or true and false
+    prompt_id,correct               one line per rollout, true and false, or 1 and 0
+
+Two more columns are optional. `tokens` is the length of the visit or rollout. `step` is a number: a prompt's rollouts in
+one step are one visit, and visits are sorted by step, whatever the order of the lines. Without `step`, the lines must be
+in chronological order, and all single rollouts of a prompt are one visit. Rollouts with an empty or NaN reward are left
+out. Other columns are ignored, and `--columns` maps other names to these.
+
+Trainers log a folder with a file per step, which is read as it is: the Parquet files of TRL's `log_completions` (step,
+prompt, completion, advantage and a column per reward function), or the JSON lines of verl's `rollout_data_dir` (input,
+output, gts, score, step). If a log has `acc` as well as a reward, `acc` is used, because the reward may include
+penalties for length or format. `questions.py` tells apart questions that have the same text.
+"""
+
+import os
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, LongArray
+from allocenv.problems.budget.prompt_ids import group_by_prompt
+from allocenv.problems.budget.readers.columns import (
+    PROMPT_TEXT_COLUMNS,
+    Header,
+    match_columns,
+    parse_columns_option,
+    reward_column_notes,
+)
+from allocenv.problems.budget.readers.formats import SUFFIXES, read_lines
+from allocenv.problems.budget.readers.questions import Question, merged_group_notes, name_questions
+from allocenv.problems.budget.readers.record import Record
+from allocenv.problems.budget.rewards import equivalent_correct
+from allocenv.utils.errors import InputError
+
+
+class History(NamedTuple):
+    """G visits of P prompts, in chronological order."""
+
+    ids: list[str]  # [P]  in the order of their first visit
+    prompt: LongArray  # [G]  an index into `ids`
+    correct: Array  # [G]  fractional if the rewards are graded
+    rollouts: LongArray  # [G]
+    tokens: LongArray  # [G]  of all the visit's rollouts together, or 0 if unknown
+    step: Array  # [G]  ascending; all 0 if the log has no steps
+    distinct_rewards: tuple[float, ...]  # ascending; empty if the log has counts or pass rates
+    n_unscored: int  # rollouts without a reward, which were left out
+    has_steps: bool
+    notes: tuple[str, ...] = ()  # for the user, on how the columns were interpreted
+
+
+def read_history(path: str | os.PathLike[str], columns: str | None = None) -> History:
+    """Read a history from a file, or from all files of a folder.
+
+    Args:
+        path: CSV, JSON lines, a JSON list or Parquet, or a folder of these. Files may be compressed with gzip.
+        columns: the columns that have other names in the file, such as `prompt_id=uid,reward=accuracy`.
+
+    Raises:
+        InputError: a file cannot be read, lacks a column, has an invalid number, or has shares in place of counts.
+        ValueError: `columns` is invalid.
+    """
+    reader = _HistoryReader(os.fspath(path), parse_columns_option(columns))
+    for file in _log_files(reader.source):
+        reader.read_file(file)
+    return reader.finish()
+
+
+def _log_files(source: str) -> list[str]:
+    if not Path(source).is_dir():
+        return [source]
+    return [os.fspath(file) for file in sorted(Path(source).iterdir()) if file.suffix in SUFFIXES]
+
+
+class _VisitKey(NamedTuple):
+    """Lines with the same key belong to one visit."""
+
+    question: int
+    step: float
+    serial: int  # keeps whole groups apart if the log has no steps; otherwise 0
+
+
+class _HistoryReader:
+    """Adds up the lines of one or more files by visit.
+
+    Args:
+        source: the file or folder, for error messages.
+        overrides: field -> column, from `--columns`.
+    """
+
+    def __init__(self, source: str, overrides: Mapping[str, str]) -> None:
+        self.source = source
+        self.overrides = overrides
+
+        self.headers: list[Header] = []
+        self.question_index: dict[Question, int] = {}
+        self.has_steps: bool | None = None  # the first line decides
+
+        self.power_sums: dict[_VisitKey, Array] = {}  # of the visit's rewards, [4]; see `rewards.py`
+        self.tokens: dict[_VisitKey, float] = {}  # NaN if any line of the visit has none
+        self.distinct_rewards: set[float] = set()
+        self.n_unscored = 0
+
+        # For recognising shares in the column `correct`
+        self.max_correct: float | None = None
+        self.fractional_count_error: InputError | None = None
+
+    def read_file(self, file: str) -> None:
+        for record in self._records(file):
+            self._add(record)
+
+    def finish(self) -> History:
+        if not self.power_sums:
+            raise InputError(self.source, "file", "no visits", "at least one line with a prompt")
+
+        question_names, notes = name_questions(list(self.question_index))
+        notes += self._column_notes()
+
+        visits = list(self.power_sums)
+        if self.has_steps:
+            # The order of lines within a step means nothing, so prompts are sorted by name, with q2 before q10.
+            sort_keys = [(len(name), name) for name in question_names]
+            visits.sort(key=lambda visit: (visit.step, sort_keys[visit.question]))
+
+        power_sums = np.array([self.power_sums[visit] for visit in visits]).T
+        self._reject_shares(power_sums)
+        conversion = equivalent_correct(power_sums, recent_scales=np.zeros((0, 2)), solved=np.zeros(len(visits)))
+
+        ids, prompts = group_by_prompt([question_names[visit.question] for visit in visits])
+        return History(
+            ids=ids,
+            prompt=prompts,
+            correct=conversion.n_correct,
+            rollouts=power_sums[0].astype(np.int64),
+            tokens=np.nan_to_num([self.tokens[visit] for visit in visits]).astype(np.int64),
+            step=np.array([visit.step for visit in visits]),
+            distinct_rewards=tuple(sorted(self.distinct_rewards)),
+            n_unscored=self.n_unscored,
+            has_steps=bool(self.has_steps),
+            notes=tuple(notes),
+        )
+
+    def _records(self, file: str) -> Iterator[Record]:
+        columns = None
+        for line, cells in read_lines(file):
+            if cells.keys() != columns:
+                columns = cells.keys()
+                self.headers.append(match_columns(file, line, list(columns), self.overrides))
+            yield Record(file, line, cells, self.headers[-1])
+
+    def _add(self, record: Record) -> None:
+        question = self.question_index.setdefault(record.question(), len(self.question_index))
+        step = self._read_step(record)
+
+        if "rollouts" in record.fields:
+            power_sums = self._read_group(record)
+            visit = _VisitKey(question, step, serial=0 if self.has_steps else len(self.power_sums) + 1)
+        else:
+            reward = record.reward()
+            if reward is None:
+                self.n_unscored += 1
+                return
+            self.distinct_rewards.add(reward)
+            power_sums = np.array([1, reward, reward**2, reward**3])
+            visit = _VisitKey(question, step, serial=0)
+
+        tokens = record.count("tokens") if record.has_value("tokens") else np.nan
+        self.power_sums[visit] = self.power_sums.get(visit, 0.0) + power_sums
+        self.tokens[visit] = self.tokens.get(visit, 0.0) + tokens
+
+    def _read_step(self, record: Record) -> float:
+        has_step = record.has_value("step")
+        if self.has_steps is None:
+            self.has_steps = has_step
+
+        if has_step != self.has_steps:
+            value = record.fields["step"] if has_step else None
+            raise record.error("step", value, "a step on every line, or on none")
+        return record.step() if has_step else 0.0
+
+    def _read_group(self, record: Record) -> Array:
+        """Return the power sums, [4], of a line that describes a whole group."""
+        n_rollouts = record.count("rollouts")
+        n_correct = record.n_correct(n_rollouts)
+
+        if "correct" in record.fields:
+            self.max_correct = max(self.max_correct or 0.0, n_correct)
+            if n_correct % 1 and n_rollouts > 1 and self.fractional_count_error is None:
+                expected = "how many were correct; a share of the rollouts belongs in a column pass_rate"
+                self.fractional_count_error = record.error("correct", n_correct, expected)
+
+        return np.array([n_rollouts, n_correct, n_correct, n_correct], np.float64)
+
+    def _column_notes(self) -> list[str]:
+        notes = []
+        if "reward" not in self.overrides:
+            notes += reward_column_notes(self.source, self.headers)
+
+        ids_are_texts = self.headers[0].column_of["prompt_id"] in PROMPT_TEXT_COLUMNS
+        if ids_are_texts and self.has_steps and self.distinct_rewards:
+            notes += merged_group_notes([int(sums[0]) for sums in self.power_sums.values()])
+        return notes
+
+    def _reject_shares(self, power_sums: Array) -> None:
+        """Raise InputError if the counts of correct rollouts, or the rewards of single ones, look like group means."""
+        if self.max_correct is not None:
+            # Summed partial credit is fractional too, but it would exceed 1 somewhere.
+            if self.fractional_count_error is not None and self.max_correct <= 1:
+                raise self.fractional_count_error
+            return
+
+        group_sizes = power_sums[0]
+        reward_sums = power_sums[1]
+        if (group_sizes == 1).all() and len(np.unique(reward_sums)) > 2:
+            expected = "one for each rollout; means of several belong in a column pass_rate, beside rollouts"
+            raise InputError(self.source, "field reward", "a single graded one for each prompt and step", expected)

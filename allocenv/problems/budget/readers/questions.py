@@ -1,0 +1,62 @@
+"""The identity of the questions in a rollout log.
+
+Trainers log the text of a prompt, not its id. Different questions can share a text, for example with different images.
+"""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, TypeAlias
+
+#: The columns that belong to the question and not to one of its rollouts.
+DETAIL_COLUMNS = ("gts", "ground_truth", "data_source", "image_id", "image_path", "image_url")
+
+Details: TypeAlias = tuple[tuple[str, str], ...]  # pairs of a column and its value
+
+
+class Question(NamedTuple):
+    """Everything on a line of a log that identifies its question."""
+
+    name: str  # the prompt's id or text
+    details: Details
+
+
+def question_details(cells: Mapping[str, object]) -> Details:
+    """Return those DETAIL_COLUMNS of a line that are not empty."""
+    return tuple((column, repr(cells[column])) for column in DETAIL_COLUMNS if cells.get(column) not in (None, ""))
+
+
+def name_questions(questions: Sequence[Question]) -> tuple[list[str], list[str]]:
+    """Return a distinct id for each question, and a note for the user if some ids had to include details."""
+    name_counts = Counter(question.name for question in questions)
+    ids = []
+    used_columns: set[str] = set()
+
+    for name, details in questions:
+        if name_counts[name] > 1 and details:
+            suffix = ", ".join(f"{column}={value}" for column, value in details)
+            ids.append(f"{name} [{suffix}]")
+            used_columns.update(column for column, _ in details)
+        else:
+            ids.append(name)
+
+    if not used_columns:
+        return ids, []
+
+    n_ambiguous = sum(count for count in name_counts.values() if count > 1)
+    columns = " and ".join(sorted(used_columns))
+    return ids, [f"{n_ambiguous:,} prompts share their text or id, and are told apart by {columns}."]
+
+
+def merged_group_notes(group_sizes: Sequence[int]) -> list[str]:
+    """Return a warning if the rollouts per text and step look like equal groups, some of which were merged."""
+    usual_size = min(group_sizes)
+    n_larger = sum(size > usual_size for size in group_sizes)
+    if usual_size < 2 or n_larger == 0 or any(size % usual_size for size in group_sizes):
+        return []
+
+    warning = (
+        f"Warning: {n_larger:,} of {len(group_sizes):,} visits have a multiple of the {usual_size} rollouts of the "
+        "others. If different questions share a text, they count as one prompt: log an id, and pass --columns "
+        "prompt_id=NAME."
+    )
+    return [warning]

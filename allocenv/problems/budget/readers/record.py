@@ -1,0 +1,110 @@
+"""One line of a rollout log, and the validation of its fields."""
+
+from collections.abc import Mapping
+
+from allocenv.problems.budget.readers.columns import Header
+from allocenv.problems.budget.readers.questions import Question, question_details
+from allocenv.utils.errors import InputError
+
+MAX_MAGNITUDE = 10**12  # of any number
+MAX_NUMBER_LENGTH = 30  # characters
+PASS_RATE_TOLERANCE = 0.005  # pass rates have at least two decimals
+BOOLEANS = {"true": 1.0, "false": 0.0}
+EMPTY_CELLS = ("", None)
+
+
+class Record:
+    """A line of a log. Each method reads one field, and raises InputError if its value is invalid.
+
+    Args:
+        source: the file.
+        line: the number of the line.
+        cells: the line's values by column.
+        header: the column of each field.
+    """
+
+    def __init__(self, source: str, line: int, cells: Mapping[str, object], header: Header) -> None:
+        self.source = source
+        self.line = line
+        self.fields = {field: cells[column] for field, column in header.column_of.items()}
+        self.details = question_details(cells)
+
+    def has_value(self, field: str) -> bool:
+        """Return whether the line has this field, and its cell is not empty."""
+        return self.fields.get(field) not in EMPTY_CELLS
+
+    def error(self, field: str, value: object, expected: str) -> InputError:
+        """Return an error about a field of this line."""
+        return InputError(self.source, f"line {self.line}, field {field}", value, expected)
+
+    def question(self) -> Question:
+        """Return the line's question. Its name may be the whole text of the prompt."""
+        name = self.fields["prompt_id"]
+        if type(name) is int:
+            name = str(name)
+        if not isinstance(name, str) or not name:
+            raise self.error("prompt_id", name, "text")
+
+        # JSON may hold half of a surrogate pair, which could not be written to any file.
+        return Question(name.encode(errors="replace").decode(), self.details)
+
+    def step(self) -> float:
+        """Return the training step."""
+        return self._number("step", -MAX_MAGNITUDE, MAX_MAGNITUDE)
+
+    def count(self, field: str) -> int:
+        """Return a field that is a non-negative integer."""
+        number = self._number(field, 0, MAX_MAGNITUDE)
+        if not number.is_integer():
+            raise self.error(field, self.fields[field], f"a whole number from 0 to {MAX_MAGNITUDE}")
+        return int(number)
+
+    def n_correct(self, n_rollouts: int) -> float:
+        """Return how many rollouts were correct, on a line that describes a whole group."""
+        field = "correct" if "correct" in self.fields else "pass_rate"
+        if n_rollouts == 0 and not self.has_value(field):
+            return 0.0
+
+        if field == "pass_rate":
+            n_correct = n_rollouts * self._number(field, 0, 1)
+            nearest = round(n_correct)
+            return nearest if abs(n_correct - nearest) <= PASS_RATE_TOLERANCE * n_rollouts else n_correct
+
+        text = str(self.fields[field]).lower()
+        if n_rollouts == 1 and text in BOOLEANS:
+            return BOOLEANS[text]
+        return self._number(field, 0, n_rollouts, hint=" (the rollouts of this line)")
+
+    def reward(self) -> float | None:
+        """Return the reward on a line that describes one rollout, or None if it has none."""
+        field = "reward" if "reward" in self.fields else "correct"
+        text = str(self.fields[field]).lower()
+        if not self.has_value(field) or text == "nan":
+            return None
+        if text in BOOLEANS:
+            return BOOLEANS[text]
+
+        reward = self._number(field, -MAX_MAGNITUDE, MAX_MAGNITUDE)
+        if field == "correct" and reward not in (0, 1):
+            expected = "true or false for one rollout, or a column rollouts with the size of the group"
+            raise self.error(field, self.fields[field], expected)
+        return reward
+
+    def _number(self, field: str, minimum: int, maximum: int, hint: str = "") -> float:
+        value = self.fields[field]
+        number = _parse_number(value)
+        if number is None or not minimum <= number <= maximum:
+            raise self.error(field, value, f"a number from {minimum} to {maximum}{hint}")
+        return float(number)
+
+
+def _parse_number(value: object) -> float | None:
+    if isinstance(value, (int, float)) and not isinstance(value, bool):
+        return value
+    if not isinstance(value, str) or len(value) > MAX_NUMBER_LENGTH:
+        return None
+
+    try:
+        return float(value)
+    except ValueError:
+        return None

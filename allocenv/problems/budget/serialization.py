@@ -1,0 +1,125 @@
+"""The saved state of an allocator: named arrays and strings, in an NPZ or JSON file, without pickle."""
+
+import json
+import os
+import zipfile
+import zlib
+from collections.abc import Mapping
+from io import BytesIO
+from pathlib import Path
+from typing import Any, TypeAlias
+
+import numpy as np
+
+from allocenv.core import Array
+from allocenv.utils.checksums import read_verified, with_checksum
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import write_atomically
+
+SavedState: TypeAlias = dict[str, Array | str]
+
+STATE_FILE = "allocator.npz"  # in checkpoints and plans
+TEXT_PREFIX = "text:"  # of the NPZ entries that hold a string as UTF-8 bytes
+NUMERIC_DTYPE_KINDS = "iufb"
+
+# What decoding a damaged or foreign file can raise
+DECODING_ERRORS = (
+    ValueError,
+    KeyError,
+    TypeError,
+    AttributeError,
+    EOFError,
+    RuntimeError,
+    zipfile.BadZipFile,
+    zlib.error,
+)
+
+
+def write_state(path: str | os.PathLike[str], state: SavedState) -> None:
+    """Write a state atomically, as JSON if the file name ends with .json and otherwise as NPZ."""
+    if os.fspath(path).endswith(".json"):
+        document = with_checksum(to_builtin_types(state))
+        write_atomically(path, json.dumps(document, ensure_ascii=False) + "\n")
+    else:
+        write_atomically(path, _encode_npz(state))
+
+
+def read_state(path: str | os.PathLike[str]) -> SavedState:
+    """Read a state that `write_state` wrote, bit for bit.
+
+    Raises:
+        InputError: the file cannot be read, is damaged or has another format.
+    """
+    source = os.fspath(path)
+    try:
+        if source.endswith(".json"):
+            return from_builtin_types(read_verified(source))
+        return _decode_npz(Path(source).read_bytes())
+    except InputError:
+        raise
+    except OSError as error:
+        raise InputError(source, "file", error.strerror or str(error), "a file that can be read") from None
+    except DECODING_ERRORS as error:
+        raise InputError(source, "content", str(error), "a state written by Allocator.save") from None
+
+
+def to_builtin_types(state: SavedState) -> dict[str, Any]:
+    """Return a state in which each array is replaced by a dictionary of strings, numbers and lists."""
+    return {name: value if isinstance(value, str) else _array_to_dict(value) for name, value in state.items()}
+
+
+def from_builtin_types(state: Mapping[str, Any]) -> SavedState:
+    """Return the state that `to_builtin_types` converted, bit for bit."""
+    return {name: value if isinstance(value, str) else _array_from_dict(value) for name, value in state.items()}
+
+
+def add_prefix(prefix: str, arrays: Mapping[str, Array]) -> SavedState:
+    """Return the arrays of one component under the names that they have in the whole state."""
+    return {prefix + name: array for name, array in arrays.items()}
+
+
+def select_prefix(prefix: str, state: SavedState) -> dict[str, Array]:
+    """Return the arrays of one component from the whole state; the inverse of `add_prefix`."""
+    return {name.removeprefix(prefix): np.asarray(state[name]) for name in state if name.startswith(prefix)}
+
+
+def _array_to_dict(array: Array) -> dict[str, Any]:
+    return {"type": array.dtype.str, "shape": list(array.shape), "data": array.ravel().tolist()}
+
+
+def _array_from_dict(fields: Mapping[str, Any]) -> Array:
+    dtype = np.dtype(str(fields["type"]))
+    if dtype.kind not in NUMERIC_DTYPE_KINDS:
+        raise ValueError(f"array of {dtype}")
+
+    array: Array = np.array(fields["data"], dtype).reshape(fields["shape"])
+    return array
+
+
+def _encode_npz(state: SavedState) -> bytes:
+    entries: dict[str, Any] = {}  # arrays; typed loosely because `savez` has keyword arguments of its own
+    for name, value in state.items():
+        if isinstance(value, str):
+            entries[TEXT_PREFIX + name] = np.frombuffer(value.encode(), np.uint8)
+        else:
+            entries[name] = value
+
+    buffer = BytesIO()
+    np.savez(buffer, **entries)
+    return buffer.getvalue()
+
+
+def _decode_npz(data: bytes) -> SavedState:
+    # NumPy reads only as much as an array's header says, so it may never reach the checksum at the end.
+    damaged_entry = zipfile.ZipFile(BytesIO(data)).testzip()
+    if damaged_entry:
+        raise ValueError(f"{damaged_entry} is damaged")
+
+    state: SavedState = {}
+    with np.load(BytesIO(data), allow_pickle=False) as entries:
+        for name in entries.files:
+            if name.startswith(TEXT_PREFIX):
+                state[name.removeprefix(TEXT_PREFIX)] = entries[name].tobytes().decode()
+            else:
+                state[name] = entries[name]
+    return state
