@@ -1,12 +1,13 @@
-"""A real, tiny GRPO training in which groups are unequal: how much does an allocator of rollouts help?
+"""Real GRPO training of a tiny model with unequal groups, to measure how much a rollout allocator helps.
 
     python notebooks/tiny_grpo/run.py --allocator posterior --seed 0 --steps 480 --out out/tiny_grpo
 
-One thread, CPU. The supervised start is trained once per folder. Groups without a gradient are left out, and the
-optimiser steps once per `--mini-batch` of the other rollouts, so a step that brings more signal is learned from longer,
-whatever the allocator. A run that was stopped goes on exactly where it was; more `--steps` lengthen it. Writes
-ALLOCATOR-SEED.csv: share of solved answers on the trained pool and on unseen questions, by rollouts spent;
-`compare.py` reads them.
+It runs on one CPU thread. All runs in a folder start from the same supervised model, which is trained once. Groups
+without a gradient are dropped, and the optimiser steps once per `--mini-batch` of the remaining rollouts. So a batch
+with more signal is learned from for longer, whatever the allocator.
+
+A stopped run resumes exactly where it was, and more `--steps` extend it. It writes ALLOCATOR-SEED.csv, with the pass
+rates on the training pool and on unseen questions by rollouts spent. `compare.py` reads these files.
 """
 
 import argparse
@@ -14,241 +15,375 @@ import csv
 import io
 import os
 import time
+from collections import defaultdict
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
-from arithmetic import Questions, Split, solved, split, until_end
+from arithmetic import Datasets, Questions, answer_mask, is_correct, make_datasets
 from model import Transformer
+from torch import Tensor
+from torch.optim import Optimizer
 
 from allocenv import Allocator
+from allocenv.problems.budget.advantages import group_advantages
+from allocenv.problems.budget.solvers.rules.knapsack_rl import KnapsackRL
 from allocenv.utils.io import write_atomically
-from allocenv.problems.budget.rewards import grouped_rewards
-from allocenv.problems.budget.solvers.rules import make_rule
 
-POOL, UNSEEN, OTHERS = 2048, 2000, 60_000
-PROMPTS, GROUP = 128, 8  # of a step
-START_BATCH, START_RATE = 256, 3.2e-3
-RATE, CLIP_LOW, CLIP_HIGH = 3e-4, 0.2, 0.28
-MINI_BATCH = 256  # rollouts with a gradient, about, of a step of the optimiser
-FORGET = 0.85  # the learner changes within few visits; chosen on seeds 100 to 102
-EVAL_EVERY, EVAL_SAMPLES = 16, 4
-EVAL_STREAM = 10**6  # seeds of evaluations, beside those of steps
-NAMES = ("uniform", "posterior", "rasch", "published")
+ALLOCATORS = ("uniform", "posterior", "rasch", "published")
+FORGET = 0.85  # the model changes within a few visits; chosen on seeds 100 to 102
+
+# Numbers of questions
+N_POOL = 2048
+N_UNSEEN = 2000
+N_SUPERVISED = 60_000
+
+# The supervised start
+SUPERVISED_STEPS = 600
+SUPERVISED_BATCH_SIZE = 256
+SUPERVISED_LEARNING_RATE = 3.2e-3
+SUPERVISED_LOG_EVERY = 100
+
+# GRPO
+BATCH_SIZE = 128  # prompts per step
+GROUP_SIZE = 8  # on average
+MINI_BATCH_SIZE = 256  # rollouts with a gradient per optimiser step, approximately
+LEARNING_RATE = 3e-4
+CLIP_LOW = 0.2
+CLIP_HIGH = 0.28  # wider than below, as in DAPO
+MAX_GRAD_NORM = 1.0
+ADVANTAGE_EPSILON = 1e-6
+
+# Evaluation
+EVAL_EVERY = 16  # steps
+EVAL_SAMPLES = 4  # per question
+
+# A generator's seed is `stride * seed + step`, plus an offset for evaluations.
+TRAIN_SEED_STRIDE = 1_000_003
+EVAL_SEED_STRIDE = 1000
+EVAL_SEED_OFFSET = 10**6
 
 
-class Used(NamedTuple):
-    """The rollouts with a gradient, T of them."""
+class Rollouts(NamedTuple):
+    """T rollouts that have a gradient."""
 
-    rows: torch.Tensor  # [T]  of the questions of the step
-    answers: torch.Tensor  # [T, ANSWER]
-    before: torch.Tensor  # [T, ANSWER]  log probabilities when they were drawn
-    advantages: torch.Tensor  # [T]
+    rows: Tensor  # [T]  the index of each rollout's prompt in the batch
+    completions: Tensor  # [T, ANSWER_LENGTH]
+    old_log_probs: Tensor  # [T, ANSWER_LENGTH]  at the time of sampling
+    advantages: Tensor  # [T]
 
 
-class Published:
-    """Knapsack RL as published, with the calls of `Allocator`."""
+@dataclass
+class Progress:
+    """How far a run has come."""
+
+    step: int = 0
+    rollouts: float = 0.0
+    seconds: float = 0.0  # of training, without evaluations
+    evaluations: list[dict[str, float]] = field(default_factory=list)  # the rows of the CSV file
+
+
+class PublishedAllocator:
+    """Knapsack RL as published, with the methods of `Allocator` that this script uses."""
 
     def __init__(self) -> None:
-        self.rule = make_rule("knapsack_rl", POOL)
+        self.rule = KnapsackRL(N_POOL)
 
     def allocate(self, prompts: np.ndarray, total: int) -> np.ndarray:
-        return self.rule.allocate(np.asarray(prompts), total, np.random.default_rng(0))
+        return self.rule.allocate(prompts, total, np.random.default_rng(0))
 
-    def observe(self, prompts, n_correct, n_rollouts) -> None:
-        self.rule.observe(np.asarray(prompts), n_correct, n_rollouts)
+    def observe(self, prompts: np.ndarray, n_correct: np.ndarray, n_rollouts: np.ndarray) -> None:
+        self.rule.observe(prompts, n_correct, n_rollouts)
 
-    def state_dict(self):
+    def state_dict(self) -> dict[str, Any]:
         return {name: array.tolist() for name, array in self.rule.estimator.state_dict().items()}
 
-    def load_state_dict(self, state) -> None:
+    def load_state_dict(self, state: dict[str, Any]) -> None:
         self.rule.estimator.load_state_dict(state)
 
 
-def make_allocator(name: str):
-    """None stands for equal groups."""
-    if name == "uniform":
-        return None
+OptionalAllocator = Allocator | PublishedAllocator | None  # None gives equal groups
+
+
+def make_allocator(name: str) -> OptionalAllocator:
+    """Return a new allocator for one of the names in ALLOCATORS."""
+    if name == "posterior":
+        return Allocator(estimator="beta", forget=FORGET, n_prompts=N_POOL)
+    if name == "rasch":
+        return Allocator(estimator="rasch", n_prompts=N_POOL)
     if name == "published":
-        return Published()
-    forget = FORGET if name == "posterior" else None
-    return Allocator(estimator="beta" if name == "posterior" else "rasch", forget=forget, n_prompts=POOL)
+        return PublishedAllocator()
+    return None
 
 
-def supervised_start(path: Path, questions: Questions, steps: int) -> dict[str, torch.Tensor]:
-    """The weights from which every run of a folder starts; trained where they are not there yet."""
+def supervised_start(path: Path, questions: Questions, n_steps: int) -> dict[str, Tensor]:
+    """Return the weights in `path`. If the file does not exist, train them on the questions' answers first."""
     if path.exists():
         return torch.load(path, weights_only=True)
+
     torch.manual_seed(0)
-    model, rng, began = Transformer(), np.random.default_rng(0), time.perf_counter()
-    optimizer = torch.optim.AdamW(model.parameters(), START_RATE)
-    schedule = torch.optim.lr_scheduler.OneCycleLR(optimizer, START_RATE, total_steps=max(steps, 2))
-    for step in range(steps):
-        rows = torch.from_numpy(rng.integers(0, len(questions.prompts), START_BATCH))
-        answers = questions.answers[rows]
-        mask = until_end(answers)
-        every = torch.arange(START_BATCH)
-        loss = -(model.log_probabilities(questions.prompts[rows], every, answers) * mask).sum() / mask.sum()
+    rng = np.random.default_rng(0)
+    model = Transformer()
+    optimizer = torch.optim.AdamW(model.parameters(), SUPERVISED_LEARNING_RATE)
+    schedule = torch.optim.lr_scheduler.OneCycleLR(optimizer, SUPERVISED_LEARNING_RATE, total_steps=max(n_steps, 2))
+    start_time = time.perf_counter()
+
+    for step in range(1, n_steps + 1):
+        batch = torch.from_numpy(rng.integers(0, len(questions.prompts), SUPERVISED_BATCH_SIZE))
+        answers = questions.answers[batch]
+        mask = answer_mask(answers)
+        log_probs = model.log_probabilities(questions.prompts[batch], torch.arange(len(batch)), answers)
+        loss = -(log_probs * mask).sum() / mask.sum()
+
         optimizer.zero_grad()
         loss.backward()
         optimizer.step()
         schedule.step()
-        if step % 100 == 99:
-            seconds = time.perf_counter() - began
-            print(f"supervised start {step + 1}/{steps}: loss {loss:.3f}, {seconds:.0f} s", flush=True)
-    save(path, model.state_dict())
+
+        if step % SUPERVISED_LOG_EVERY == 0:
+            seconds = time.perf_counter() - start_time
+            print(f"supervised start {step}/{n_steps}: loss {loss:.3f}, {seconds:.0f} s", flush=True)
+
+    save_atomically(path, model.state_dict())
     return model.state_dict()
 
 
-def save(path: Path, state) -> None:
-    """Write a file of torch's, whole or not at all."""
-    packed = io.BytesIO()
-    torch.save(state, packed)
-    write_atomically(path, packed.getvalue())
+# GRPO
+
+
+def batch_of_step(n_prompts: int, batch_size: int, seed: int, step: int) -> np.ndarray:
+    """Return the prompts of a step. Each epoch has its own random order, and drops an incomplete last batch."""
+    batch_size = min(batch_size, n_prompts)
+    epoch, batch = divmod(step, n_prompts // batch_size)
+    order = np.random.default_rng([seed, epoch]).permutation(n_prompts)
+    return order[batch * batch_size : (batch + 1) * batch_size]
 
 
 def grpo_step(
-    model, optimizer, allocator, pool: Questions, seed: int, step: int, batch: int, mini: int
+    model: Transformer,
+    optimizer: Optimizer,
+    allocator: OptionalAllocator,
+    pool: Questions,
+    prompt_ids: np.ndarray,
+    generator: torch.Generator,
+    mini_batch_size: int,
 ) -> dict[str, float]:
-    """Sample unequal groups, learn from those with both outcomes, tell the allocator."""
-    size = len(pool.prompts)
-    batch = min(batch, size)
-    epoch, part = divmod(step, size // batch)
-    order = np.random.default_rng([seed, epoch]).permutation(size)
-    prompts = order[part * batch : (part + 1) * batch]
-    counts = np.full(batch, GROUP) if allocator is None else allocator.allocate(prompts, GROUP * batch)
-    rows = np.repeat(np.arange(batch), counts)
-    generator = torch.Generator().manual_seed(1_000_003 * seed + step)
-    questions = pool.prompts[prompts]
-    given, before = model.sample(questions, torch.from_numpy(rows), generator)
-    rewards = solved(given, pool.answers[prompts[rows]]).double().numpy()
-    correct = np.bincount(rows, rewards, batch)
+    """Sample a group for each prompt, report the outcomes to the allocator, and learn. Return the step's metrics."""
+    n_prompts = len(prompt_ids)
+    if allocator is None:
+        counts = np.full(n_prompts, GROUP_SIZE)
+    else:
+        counts = allocator.allocate(prompt_ids, GROUP_SIZE * n_prompts)
+
+    prompts = pool.prompts[prompt_ids]
+    rows = np.repeat(np.arange(n_prompts), counts)
+    completions, log_probs = model.sample(prompts, torch.from_numpy(rows), generator)
+
+    rewards = is_correct(completions, pool.answers[prompt_ids[rows]]).double().numpy()
+    n_correct = np.bincount(rows, weights=rewards, minlength=n_prompts)
     if allocator is not None:
-        allocator.observe(prompts, correct, counts)
-    mixed = (correct > 0) & (correct < counts)
-    advantages = grouped_rewards(rewards, rows, epsilon=1e-6).advantages
-    used = torch.from_numpy(np.flatnonzero(advantages != 0))
-    told = Used(torch.from_numpy(rows)[used], given[used], before[used], torch.from_numpy(advantages)[used].float())
-    learn(model, optimizer, questions, told, generator, mini)
+        allocator.observe(prompt_ids, n_correct, counts)
+
+    advantages = torch.from_numpy(group_advantages(rewards, rows, epsilon=ADVANTAGE_EPSILON).advantages)
+    has_gradient = advantages != 0
+    rollouts = Rollouts(
+        rows=torch.from_numpy(rows)[has_gradient],
+        completions=completions[has_gradient],
+        old_log_probs=log_probs[has_gradient],
+        advantages=advantages[has_gradient].float(),
+    )
+    learn(model, optimizer, prompts, rollouts, generator, mini_batch_size)
+
+    is_effective = (n_correct > 0) & (n_correct < counts)
     return {
-        "effective_prompts": float(mixed.mean()),
-        "effective_rollouts": float(counts[mixed].sum() / counts.sum()),
+        "effective_prompts": float(is_effective.mean()),
+        "effective_rollouts": float(counts[is_effective].sum() / counts.sum()),
         "max_rollouts": float(counts.max()),
         "rollouts": float(counts.sum()),
     }
 
 
-def learn(model, optimizer, questions: torch.Tensor, used: Used, generator, mini: int) -> None:
-    """One pass in mini-batches, clipped further above than below (DAPO), mean over characters."""
-    if not len(used.rows):
+def learn(
+    model: Transformer,
+    optimizer: Optimizer,
+    prompts: Tensor,
+    rollouts: Rollouts,
+    generator: torch.Generator,
+    mini_batch_size: int,
+) -> None:
+    """Make one pass over the rollouts in mini-batches, with the clipped objective averaged over tokens."""
+    n_rollouts = len(rollouts.rows)
+    if n_rollouts == 0:
         return
-    mask = until_end(used.answers)
-    parts = max(round(len(used.rows) / mini), 1)
-    for part in torch.randperm(len(used.rows), generator=generator).chunk(parts):
-        now = model.log_probabilities(questions, used.rows[part], used.answers[part])
-        ratio, gain = (now - used.before[part]).exp(), used.advantages[part, None]
-        kept = torch.minimum(ratio * gain, ratio.clamp(1 - CLIP_LOW, 1 + CLIP_HIGH) * gain) * mask[part]
+
+    n_mini_batches = max(round(n_rollouts / mini_batch_size), 1)
+    for indices in torch.randperm(n_rollouts, generator=generator).chunk(n_mini_batches):
+        completions = rollouts.completions[indices]
+        advantages = rollouts.advantages[indices, None]
+        mask = answer_mask(completions)
+
+        log_probs = model.log_probabilities(prompts, rollouts.rows[indices], completions)
+        ratio = (log_probs - rollouts.old_log_probs[indices]).exp()
+        objective = torch.minimum(ratio * advantages, ratio.clamp(1 - CLIP_LOW, 1 + CLIP_HIGH) * advantages)
+        loss = -(objective * mask).sum() / mask.sum()
+
         optimizer.zero_grad()
-        (-kept.sum() / mask[part].sum()).backward()
-        torch.nn.utils.clip_grad_norm_(model.parameters(), 1.0)
+        loss.backward()
+        torch.nn.utils.clip_grad_norm_(model.parameters(), MAX_GRAD_NORM)
         optimizer.step()
 
 
-def share_solved(model, questions: Questions, seed: int) -> tuple[float, np.ndarray]:
-    """Share of right answers among EVAL_SAMPLES of each question, and that of each question."""
+# Evaluation
+
+
+def pass_rates(model: Transformer, questions: Questions, seed: int) -> np.ndarray:
+    """Return the share of correct completions among EVAL_SAMPLES of each question."""
     rows = torch.arange(len(questions.prompts)).repeat_interleave(EVAL_SAMPLES)
-    given, _ = model.sample(questions.prompts, rows, torch.Generator().manual_seed(EVAL_STREAM + seed))
-    right = solved(given, questions.answers[rows]).double().view(-1, EVAL_SAMPLES).mean(dim=1).numpy()
-    return float(right.mean()), right
+    completions, _ = model.sample(questions.prompts, rows, torch.Generator().manual_seed(seed))
+
+    rewards = is_correct(completions, questions.answers[rows]).double()
+    return rewards.view(-1, EVAL_SAMPLES).mean(dim=1).numpy()
 
 
-def evaluated(model, data: Split, seed: int, step: int) -> dict[str, float]:
-    """Pass rates on the pool and on unseen questions."""
-    pool, each = share_solved(model, data.pool, 1000 * seed + step)
-    unseen, _ = share_solved(model, data.unseen, 1000 * seed + step)
-    never, always = float((each == 0).mean()), float((each == 1).mean())
-    return {"pool": pool, "unseen": unseen, "pool_at_0": never, "pool_at_1": always}
+def evaluate(model: Transformer, datasets: Datasets, seed: int, step: int) -> dict[str, float]:
+    """Return the pass rates on the pool and on unseen questions, and the shares of the pool never and always solved."""
+    eval_seed = EVAL_SEED_OFFSET + EVAL_SEED_STRIDE * seed + step
+    pool_rates = pass_rates(model, datasets.pool, eval_seed)
+    unseen_rates = pass_rates(model, datasets.unseen, eval_seed)
+
+    return {
+        "pool": float(pool_rates.mean()),
+        "unseen": float(unseen_rates.mean()),
+        "pool_at_0": float((pool_rates == 0).mean()),
+        "pool_at_1": float((pool_rates == 1).mean()),
+    }
 
 
-def run(
-    name: str, seed: int, steps: int, out: Path, start_steps: int, batch: int, every: int, mini: int = MINI_BATCH
-) -> Path:
-    """Train, or go on; returns the CSV."""
-    data = split(POOL, UNSEEN, OTHERS)
-    model, allocator = Transformer(), make_allocator(name)
-    model.load_state_dict(supervised_start(out / "start.pt", data.others, start_steps))
-    optimizer = torch.optim.Adam(model.parameters(), RATE)
-    checkpoint, table = out / f"{name}-{seed}.pt", out / f"{name}-{seed}.csv"
-    begin, spent, seconds, lines = 0, 0.0, 0.0, []
-    if checkpoint.exists():
-        state = torch.load(checkpoint, weights_only=True)
-        model.load_state_dict(state["model"])
-        optimizer.load_state_dict(state["optimizer"])
-        begin, spent, seconds, lines = state["step"], state["spent"], state["seconds"], state["lines"]
-        if allocator is not None:
-            allocator.load_state_dict(state["allocator"])
-    else:
-        lines.append({"step": 0, "rollouts": 0.0, **evaluated(model, data, seed, 0), "seconds": 0.0})
-        print(_told(name, seed, lines[-1]), flush=True)
-    sums: dict[str, float] = {}
-    began = time.perf_counter()
-    for step in range(begin, steps):
-        figures = grpo_step(model, optimizer, allocator, data.pool, seed, step, batch, mini)
-        spent += figures.pop("rollouts")
-        sums = {key: sums.get(key, 0.0) + x for key, x in figures.items()}
-        if (step + 1) % every == 0:
-            seconds, began = seconds + time.perf_counter() - began, time.perf_counter()
-            means = {key: x / every for key, x in sums.items()}
-            scores = evaluated(model, data, seed, step + 1)
-            lines.append({"step": step + 1, "rollouts": spent, **scores, **means, "seconds": seconds})
-            sums, began = {}, time.perf_counter()
-            save(
-                checkpoint,
-                {
-                    "model": model.state_dict(),
-                    "optimizer": optimizer.state_dict(),
-                    "step": step + 1,
-                    "spent": spent,
-                    "seconds": seconds,
-                    "lines": lines,
-                    "allocator": None if allocator is None else allocator.state_dict(),
-                },
-            )
-            print(_told(name, seed, lines[-1]), flush=True)
-        if (step + 1) % every == 0 or step + 1 == steps:
-            write_table(table, lines)
-    return table
+# Files
 
 
-def write_table(path: Path, lines: list[dict[str, float]]) -> None:
-    """The evaluations as CSV."""
+def save_atomically(path: Path, state: dict[str, Any]) -> None:
+    """Call `torch.save` so that an interruption never leaves a partial file."""
+    buffer = io.BytesIO()
+    torch.save(state, buffer)
+    write_atomically(path, buffer.getvalue())
+
+
+def save_checkpoint(
+    path: Path, model: Transformer, optimizer: Optimizer, allocator: OptionalAllocator, progress: Progress
+) -> None:
+    checkpoint = {
+        "model": model.state_dict(),
+        "optimizer": optimizer.state_dict(),
+        "allocator": None if allocator is None else allocator.state_dict(),
+        "progress": asdict(progress),
+    }
+    save_atomically(path, checkpoint)
+
+
+def load_checkpoint(path: Path, model: Transformer, optimizer: Optimizer, allocator: OptionalAllocator) -> Progress:
+    checkpoint = torch.load(path, weights_only=True)
+    model.load_state_dict(checkpoint["model"])
+    optimizer.load_state_dict(checkpoint["optimizer"])
+    if allocator is not None:
+        allocator.load_state_dict(checkpoint["allocator"])
+    return Progress(**checkpoint["progress"])
+
+
+def write_csv(path: Path, evaluations: list[dict[str, float]]) -> None:
     text = io.StringIO()
-    writer = csv.DictWriter(text, list(lines[-1]), lineterminator="\n")
+    columns = list(evaluations[-1])  # the first evaluation has no training metrics
+    writer = csv.DictWriter(text, columns, lineterminator="\n")
     writer.writeheader()
-    writer.writerows(lines)
+    writer.writerows(evaluations)
     write_atomically(path, text.getvalue())
 
 
-def _told(name: str, seed: int, line: dict[str, float]) -> str:
-    figures = ", ".join(f"{key} {x:.3f}" for key, x in line.items() if key not in ("step", "rollouts"))
-    return f"{name} {seed}, step {line['step']}: {figures}"
+# The training loop
+
+
+def train(
+    allocator_name: str,
+    seed: int,
+    n_steps: int,
+    out: Path,
+    supervised_steps: int = SUPERVISED_STEPS,
+    batch_size: int = BATCH_SIZE,
+    eval_every: int = EVAL_EVERY,
+    mini_batch_size: int = MINI_BATCH_SIZE,
+) -> Path:
+    """Train up to `n_steps` steps, resuming from a checkpoint in `out` if there is one. Return the CSV file's path."""
+    checkpoint_path = out / f"{allocator_name}-{seed}.pt"
+    csv_path = out / f"{allocator_name}-{seed}.csv"
+
+    datasets = make_datasets(N_POOL, N_UNSEEN, N_SUPERVISED)
+    model = Transformer()
+    model.load_state_dict(supervised_start(out / "start.pt", datasets.supervised, supervised_steps))
+    optimizer = torch.optim.Adam(model.parameters(), LEARNING_RATE)
+    allocator = make_allocator(allocator_name)
+
+    def record_evaluation(progress: Progress, training_metrics: dict[str, float]) -> None:
+        metrics = {**evaluate(model, datasets, seed, progress.step), **training_metrics, "seconds": progress.seconds}
+        progress.evaluations.append({"step": progress.step, "rollouts": progress.rollouts, **metrics})
+
+        summary = ", ".join(f"{name} {value:.3f}" for name, value in metrics.items())
+        print(f"{allocator_name} {seed}, step {progress.step}: {summary}", flush=True)
+
+    if checkpoint_path.exists():
+        progress = load_checkpoint(checkpoint_path, model, optimizer, allocator)
+    else:
+        progress = Progress()
+        record_evaluation(progress, {})
+
+    metric_sums: dict[str, float] = defaultdict(float)  # since the last evaluation
+    while progress.step < n_steps:
+        start_time = time.perf_counter()
+        prompt_ids = batch_of_step(N_POOL, batch_size, seed, progress.step)
+        generator = torch.Generator().manual_seed(TRAIN_SEED_STRIDE * seed + progress.step)
+        step_metrics = grpo_step(model, optimizer, allocator, datasets.pool, prompt_ids, generator, mini_batch_size)
+
+        progress.step += 1
+        progress.rollouts += step_metrics.pop("rollouts")
+        progress.seconds += time.perf_counter() - start_time
+        for name, value in step_metrics.items():
+            metric_sums[name] += value
+
+        if progress.step % eval_every == 0:
+            record_evaluation(progress, {name: total / eval_every for name, total in metric_sums.items()})
+            metric_sums.clear()
+            save_checkpoint(checkpoint_path, model, optimizer, allocator, progress)
+        if progress.step % eval_every == 0 or progress.step == n_steps:
+            write_csv(csv_path, progress.evaluations)
+
+    return csv_path
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--allocator", choices=NAMES, default="posterior")
+    parser.add_argument("--allocator", choices=ALLOCATORS, default="posterior")
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--steps", type=int, default=480)
     parser.add_argument("--out", type=Path, default=Path("out/tiny_grpo"))
-    parser.add_argument("--start-steps", type=int, default=600, help="of the supervised start")
-    parser.add_argument("--prompts", type=int, default=PROMPTS, help="of a step")
-    parser.add_argument("--mini-batch", type=int, default=MINI_BATCH, help="rollouts of a step of the optimiser, about")
+    parser.add_argument("--start-steps", type=int, default=SUPERVISED_STEPS, help="steps of the supervised start")
+    parser.add_argument("--prompts", type=int, default=BATCH_SIZE, help="prompts per step")
+    parser.add_argument("--mini-batch", type=int, default=MINI_BATCH_SIZE, help="rollouts per optimiser step, roughly")
     parser.add_argument("--every", type=int, default=EVAL_EVERY, help="steps between evaluations and checkpoints")
-    g = parser.parse_args()
+    args = parser.parse_args()
+
     torch.set_num_threads(int(os.environ.get("OMP_NUM_THREADS", "1")))
-    table = run(g.allocator, g.seed, g.steps, g.out, g.start_steps, g.prompts, g.every, g.mini_batch)
-    print(f"Written: {table}")
+    csv_path = train(
+        args.allocator,
+        args.seed,
+        args.steps,
+        args.out,
+        supervised_steps=args.start_steps,
+        batch_size=args.prompts,
+        eval_every=args.every,
+        mini_batch_size=args.mini_batch,
+    )
+    print(f"Written: {csv_path}")
 
 
 if __name__ == "__main__":

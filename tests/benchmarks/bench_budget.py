@@ -10,7 +10,7 @@ from allocenv import Allocator, make_problem
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
 from allocenv.problems.budget.knapsack import allocate
-from allocenv.problems.budget.values import VALUES, beta
+from allocenv.problems.budget.values import VALUES, beta_belief
 
 GROUP, ROWS, STEPS = 8, 64, 50
 
@@ -18,7 +18,7 @@ GROUP, ROWS, STEPS = 8, 64, 50
 @pytest.mark.parametrize("prompts", [256, 512, 8192])
 def test_exact_allocation(benchmark, prompts):
     rng = np.random.default_rng(prompts)
-    belief = beta(rng.gamma(0.7, 2.0, prompts) + 0.05, rng.gamma(0.9, 3.0, prompts) + 0.05)
+    belief = beta_belief(rng.gamma(0.7, 2.0, prompts) + 0.05, rng.gamma(0.9, 3.0, prompts) + 0.05)
     benchmark(allocate, VALUES["infogain"], belief, GROUP * prompts)
 
 
@@ -51,7 +51,7 @@ def test_reset(benchmark, batch):
 def test_steps_of_all_rows(benchmark, batch, observed):
     """The same legal actions in each round."""
     policy, actions = random_legal(np.random.default_rng(0)), []
-    begun = batch.state_dict()
+    initial_state = batch.state_dict()
     for _ in range(STEPS):
         actions.append(policy(batch))
         batch.step(actions[-1])
@@ -62,4 +62,4 @@ def test_steps_of_all_rows(benchmark, batch, observed):
             if observed:
                 batch.observe()
 
-    benchmark.pedantic(play, setup=lambda: batch.load_state_dict(begun), rounds=20)
+    benchmark.pedantic(play, setup=lambda: batch.load_state_dict(initial_state), rounds=20)

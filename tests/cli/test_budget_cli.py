@@ -80,16 +80,16 @@ def test_rollouts_beyond_what_helps_are_explained_with_a_total_that_suffices(cli
 
 
 @pytest.mark.parametrize(
-    ("rewards", "told"),
+    ("rewards", "message"),
     [((0, 1), None), ((-1, 1), "Rewards are -1 or 1: 1 counts as correct."), ((-1, 0.5, 2), "graded, from -1 to 2")],
 )
-def test_a_plan_says_how_rewards_became_rates(cli, tmp_path, rewards, told):
+def test_a_plan_says_how_rewards_became_rates(cli, tmp_path, rewards, message):
     lines = [f"p{i},{reward}" for i in range(4) for reward in rewards * 2]
     (tmp_path / "rewards.csv").write_text("\n".join(["prompt_id,reward", *lines]))
     out, _, plan = planned(cli, tmp_path, "rewards.csv", "--total", 16)
-    assert ("Rewards are" in out) == (told is not None)
-    assert (told or "") in out
-    assert (told or "") in plan["rewards"]
+    assert ("Rewards are" in out) == (message is not None)
+    assert (message or "") in out
+    assert (message or "") in plan["rewards"]
 
 
 def test_a_trainer_can_go_on_from_the_plan(cli, tmp_path, history):
@@ -117,25 +117,36 @@ def test_json_lines_give_the_same_plan(cli, tmp_path, history):
 
 def test_an_evaluation_writes_what_it_shows(cli, tmp_path, run):
     status, out, err = cli(
-        "evaluate", "budget", "--run", run, "--part", "all", "--seeds", 2, "--rules", "posterior,knapsack_rl",
-        "--out", "figures",
-    )  # fmt: skip
-    assert (status, err) == (0, "")
-    told = " ".join(out.split())
-    assert (
-        "run.csv, all: 40 prompts, 4 passes after 2 of equal groups, 8 rollouts a prompt: 1 instance, 2 seeds" in told
+        "evaluate",
+        "budget",
+        "--run",
+        run,
+        "--part",
+        "all",
+        "--seeds",
+        2,
+        "--rules",
+        "posterior,knapsack_rl",
+        "--out",
+        "figures",
     )
-    found = read_results(tmp_path / "figures")
-    assert {*found.pictures, "rows.csv"} <= {path.name for path in (tmp_path / "figures").iterdir()}
-    assert set(found.methods) == {"uniform", "oracle_exact", "posterior", "knapsack_rl"}
-    curves = {row.method: row.curves for row in found.rows if row.seed == 0}
+    assert (status, err) == (0, "")
+    message = " ".join(out.split())
+    assert (
+        "run.csv, all: 40 prompts, 4 passes after 2 of equal groups, 8 rollouts per prompt: 1 instance, 2 seeds"
+        in message
+    )
+    results = read_results(tmp_path / "figures")
+    assert {*results.pictures, "rows.csv"} <= {path.name for path in (tmp_path / "figures").iterdir()}
+    assert set(results.methods) == {"uniform", "oracle_exact", "posterior", "knapsack_rl"}
+    curves = {row.method: row.curves for row in results.rows if row.seed == 0}
     assert sum(curves["posterior"]["rollouts_by_rate"]) == 40 * 4 * 8
     assert curves["posterior"]["rollouts_by_visit"] == [0, 0, 320, 320, 320, 320]
     assert curves["uniform"]["rollouts_by_rate"] == [8 * n for n in curves["posterior"]["prompts_by_rate"]]
     with open(tmp_path / "figures" / "rows.csv", newline="") as file:
         rows = list(csv.DictReader(file))
     assert len(rows) == 4 * 2
-    assert [float(row["metric_value"]) for row in rows] == [-row.objective for row in found.rows]
+    assert [float(row["metric_value"]) for row in rows] == [-row.objective for row in results.rows]
     status, out, err = cli("compare", "figures", "--html", "page.html")
     assert (status, err) == (0, "")
     assert "Where the rollouts went by success rate" in (tmp_path / "page.html").read_text()
@@ -192,4 +203,4 @@ def test_a_gain_over_equal_groups_that_are_worth_nothing_is_told_as_a_difference
     (tmp_path / "two.csv").write_text("prompt_id,correct,rollouts\na,4,8\nb,4,8\n")
     status, out, _ = cli("plan", "budget", "--history", tmp_path / "two.csv", "--total", 2, "--low", 0)
     assert status == 0
-    assert "Gain over equal groups: +0.02578 value a prompt" in out
+    assert "Gain over equal groups: +0.02578 value per prompt" in out

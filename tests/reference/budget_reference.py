@@ -1,53 +1,54 @@
-"""Slow, obvious twins of the reasoning budget: values by numerical integration, allocations by trying all levels."""
+"""Slow references for rollout allocation: values by numerical integration, and optima by dynamic programming."""
 
 import numpy as np
-from scipy.integrate import quad
-from scipy.stats import beta as beta_law
-
-
-def power(p, success, failure):
-    return p**success * (1 - p) ** failure
+from scipy import integrate, stats
 
 
 def plain_value(shape, success, failure, n, p):
-    """V(n, p) as the papers write it."""
-    g = power(p, success, failure)
+    """Return V(n, p) as the papers write it."""
+    weight = p**success * (1 - p) ** failure
     if shape == "gradient":
-        return g * (1 - p**n - (1 - p) ** n) if n >= 1 else 0.0
+        return weight * (1 - p**n - (1 - p) ** n) if n >= 1 else 0.0
     if shape == "hit":
-        return g * (1 - (1 - p) ** n)
-    return g * (1 - 1 / (n - 1)) if n >= 2 else 0.0
+        return weight * (1 - (1 - p) ** n)
+    return weight * (1 - 1 / (n - 1)) if n >= 2 else 0.0
 
 
-def expected_value(shape, success, failure, n, a, b):
-    """E[V(n, p)] for p ~ Beta(a, b), integrated over quantiles-friendly halves."""
-    law = beta_law(a, b)
+def expected_value(shape, success, failure, n, alpha, beta):
+    """Return E[V(n, p)] for p ~ Beta(alpha, beta)."""
+    distribution = stats.beta(alpha, beta)
 
-    def f(p):
-        return plain_value(shape, success, failure, n, p) * law.pdf(p)
+    def integrand(p):
+        return plain_value(shape, success, failure, n, p) * distribution.pdf(p)
 
-    return quad(f, 0, 0.5, limit=200)[0] + quad(f, 0.5, 1, limit=200)[0]
+    # The density may have a pole at each end, so each half is integrated on its own.
+    lower_half, _ = integrate.quad(integrand, 0, 0.5, limit=200)
+    upper_half, _ = integrate.quad(integrand, 0.5, 1, limit=200)
+    return lower_half + upper_half
 
 
 def best_total(table, low, up, total):
-    """The largest sum of table[i, n_i] with low <= n <= up and sum n = total, by dynamic programming."""
-    best = np.full(total + 1, -np.inf)
+    """Return the largest sum of table[i, n_i] subject to low_i <= n_i <= up_i and sum n_i = total."""
+    best = np.full(total + 1, -np.inf)  # by the rollouts spent on the prompts so far
     best[0] = 0.0
-    for values, lo, hi in zip(table, low, up, strict=True):
-        after = np.full(total + 1, -np.inf)
-        for n in range(lo, min(hi, total) + 1):
-            after[n:] = np.maximum(after[n:], best[: total + 1 - n] + values[n])
-        best = after
+
+    for values, min_count, max_count in zip(table, low, up, strict=True):
+        extended = np.full(total + 1, -np.inf)
+        for count in range(min_count, min(max_count, total) + 1):
+            extended[count:] = np.maximum(extended[count:], best[: total + 1 - count] + values[count])
+        best = extended
     return best[total]
 
 
 def best_at_costs(table, costs, low, up, tokens):
-    """The largest sum of table[i, n_i] with sum costs[i] n_i <= tokens."""
-    best = np.zeros(tokens + 1)
-    for values, cost, lo, hi in zip(table, costs, low, up, strict=True):
-        after = np.full(tokens + 1, -np.inf)
-        for n in range(lo, hi + 1):
-            if n * cost <= tokens:
-                after[n * cost :] = np.maximum(after[n * cost :], best[: tokens + 1 - n * cost] + values[n])
-        best = after
+    """Return the largest sum of table[i, n_i] subject to low_i <= n_i <= up_i and sum costs[i] n_i <= tokens."""
+    best = np.zeros(tokens + 1)  # by the tokens available to the prompts so far
+
+    for values, cost, min_count, max_count in zip(table, costs, low, up, strict=True):
+        extended = np.full(tokens + 1, -np.inf)
+        for count in range(min_count, max_count + 1):
+            spent = count * cost
+            if spent <= tokens:
+                extended[spent:] = np.maximum(extended[spent:], best[: tokens + 1 - spent] + values[count])
+        best = extended
     return best.max()

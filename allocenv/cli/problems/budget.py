@@ -1,4 +1,7 @@
-"""Options and help of `allocenv plan budget` (see `plan.py`) and `allocenv evaluate budget` (`evaluation.py`)."""
+"""Options and help of `allocenv plan budget` and `allocenv evaluate budget`.
+
+The commands import their implementations only when they run, so that `--help` is fast.
+"""
 
 from pathlib import Path
 from typing import Annotated
@@ -8,6 +11,7 @@ import typer
 from allocenv.cli import options
 from allocenv.cli.evaluate import evaluate_episodes
 from allocenv.utils.io import validate_folder
+from allocenv.utils.spelling import parse_names
 
 #: The parameters of `evaluate budget` that apply only to the replay of a run.
 REPLAY_OPTIONS = ("rules", "part", "group", "batch", "warm_up", "run")
@@ -48,10 +52,12 @@ def plan_command(
     ] = Path("out/budget-plan"),
 ) -> None:
     """Allocate the next rollouts to prompts based on their history, and report the gain over equal groups."""
-    from allocenv.problems.budget.plan import PlanOptions, run_plan
+    from allocenv.problems.budget.plan.command import run_plan
+    from allocenv.problems.budget.plan.planner import PlanOptions
 
     validate_folder(out)
-    run_plan(history, PlanOptions(total, rule, value, low, up, costs, forget), out, columns)
+    plan_options = PlanOptions(total=total, rule=rule, value=value, low=low, up=up, costs=costs, forget=forget)
+    run_plan(history, plan_options, out, columns)
 
 
 def evaluate_command(
@@ -60,7 +66,8 @@ def evaluate_command(
     part: Annotated[
         str | None,
         typer.Option(
-            help="held-out, tuning (prompts used to tune the rules) or all; default: held-out, or all of --run."
+            help="Prompts to replay: held-out, tuning (those used to tune the rules) or all. Default: held-out, or all "
+            "with --run."
         ),
     ] = None,
     group: Annotated[int, typer.Option(min=2, max=128, help="Average rollouts per prompt.")] = 8,
@@ -68,7 +75,7 @@ def evaluate_command(
     warm_up: Annotated[int, typer.Option(min=0, help="Passes with equal groups before the measurement.")] = 2,
     run: Annotated[
         Path | None,
-        typer.Option(help="Your own run to replay: a history as for `plan budget`, or like the published one."),
+        typer.Option(help="Your own run to replay: a history as for `plan budget`, or in the published run's format."),
     ] = None,
     instances: options.Instances = None,
     against: options.Against = "all",
@@ -118,13 +125,17 @@ def evaluate_command(
         return
 
     from allocenv.evaluation.runner import run_comparison
-    from allocenv.problems.budget.evaluation import Setting, compare_rules, rates_of
-    from allocenv.problems.budget.readers import REAL_RUN
-    from allocenv.problems.budget.solvers.rules import RULES
-    from allocenv.utils.spelling import parse_names
+    from allocenv.problems.budget.evaluation.comparison import compare_rules
+    from allocenv.problems.budget.evaluation.replay import ReplaySettings
+    from allocenv.problems.budget.readers.real_run import REAL_RUN_FILE
+    from allocenv.problems.budget.readers.success_rates import read_success_rates
+    from allocenv.problems.budget.solvers.rules.registry import RULES
 
-    names = parse_names(rules, RULES, "--rules")
-    part = part or ("held-out" if run is None else "all")
-    data = f"{Path(run or REAL_RUN).name}, {part}"
-    comparison = compare_rules(rates_of(run, part), names, Setting(group, batch, warm_up), data)
-    run_comparison(comparison, seed, seeds, processes or 1, out)
+    rule_names = parse_names(rules, RULES, "--rules")
+    if not part:
+        part = "held-out" if run is None else "all"
+    rates = read_success_rates(run, part)
+
+    settings = ReplaySettings(group=group, batch=batch, warm_up=warm_up)
+    data_name = f"{Path(run or REAL_RUN_FILE).name}, {part}"
+    run_comparison(compare_rules(rates, rule_names, settings, data_name), seed, seeds, processes or 1, out)

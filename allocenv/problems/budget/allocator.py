@@ -82,7 +82,7 @@ class Allocator:
             function that returns an `Estimator` for a number of prompts.
         forget: the factor on a prompt's counts at each visit, for `beta` and for tokens. The default is 0.9; lower it
             if the model changes fast.
-        n_prompts: the size of the data set, if known. It improves the prior in the first epoch. More prompts may follow.
+        n_prompts: the size of the data set, if known, for a better prior in the first epoch. More prompts may follow.
 
     Raises:
         ValueError: an argument is invalid.
@@ -179,15 +179,15 @@ class Allocator:
         tokens: ArrayLike | None = None,
         allow_new: bool = False,
     ) -> None:
-        """Learn from the number of correct rollouts of each prompt. After an error, nothing has been learned.
+        """Learn from the number of correct rollouts of each prompt. An error changes nothing.
 
         Outcomes may be reported in parts, down to single rollouts. A group counts once all of its allocated rollouts
         have been reported, or when its prompt is allocated again.
 
         Args:
             prompt_ids: M distinct prompts. Each must have been allocated before, unless `allow_new` is set.
-            n_correct: the correct rollouts of each prompt, or the sum of their credits between 0 and 1, [M]. For partial
-                credit, `observe_rewards` is better, because only single rewards show how much they differ.
+            n_correct: the correct rollouts of each prompt, or the sum of their credits between 0 and 1, [M]. For
+                partial credit, `observe_rewards` is better, because only single rewards show how much they differ.
             n_rollouts: the rollouts of each prompt, [M]. Prompts with none are ignored.
             tokens: the total length of each prompt's rollouts, [M], for `costs="observed"`.
             allow_new: accept prompts that were never allocated, such as those of an old log.
@@ -216,7 +216,7 @@ class Allocator:
         rollout_ids: Sequence[Any] | None = None,
         allow_new: bool = False,
     ) -> None:
-        """Learn from the reward of each rollout, in any order and on any scale. After an error, nothing has been learned.
+        """Learn from the reward of each rollout, in any order and on any scale. An error changes nothing.
 
         As in GRPO, only the differences between the rewards of one prompt matter, and a group of equal rewards gives no
         gradient. If a format reward is added to correctness, report correctness alone.
@@ -253,7 +253,7 @@ class Allocator:
         return self._estimator.mean(self._known_indices(prompt_ids))
 
     def expected_tokens(self, prompt_ids: Sequence[Any]) -> Array:
-        """Return the expected tokens per rollout, [M]. Raises ValueError for unknown prompts or if none were observed."""
+        """Return the expected tokens per rollout, [M]. Raises ValueError for unknown prompts or without any data."""
         return self._token_costs.estimate(self._known_indices(prompt_ids))
 
     def stats(self) -> dict[str, float]:
@@ -278,7 +278,7 @@ class Allocator:
         return to_builtin_types(self.arrays())
 
     def load_state_dict(self, state: Mapping[str, Any]) -> None:
-        """Restore a state. The bounds and the value remain those of this allocator. After an error, nothing has changed.
+        """Restore a state. The bounds and the value remain those of this allocator. An error changes nothing.
 
         Raises:
             ValueError: this is not the state of an allocator with the same estimator and forget factor.
@@ -446,7 +446,8 @@ class Allocator:
             i = int(np.argmax(has_too_many))
             warnings.warn(
                 f"Expected outcomes of {outstanding[i]} rollouts of prompt {short_repr(prompt_ids[i])}, got "
-                f"{n_rollouts[i]}. If a rollout has several rows, such as turns, pass rollout_ids so that it counts once.",
+                f"{n_rollouts[i]}. If a rollout has several rows, such as turns, pass rollout_ids so that it "
+                "counts once.",
                 stacklevel=3,
             )
 

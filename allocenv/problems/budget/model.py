@@ -1,8 +1,8 @@
 """The model of the rollout budget environment: its state, its legal actions and their effects. Start reading here.
 
 Each update of the learner has a batch of M prompts and a budget of rollouts, divided into one or more pools. An action
-raises one prompt to a level, which is a number of rollouts. The missing rollouts are sampled at once, and the agent sees
-their outcomes before its next action. A prompt stays in the pool of its first rollouts.
+raises one prompt to a level, which is a number of rollouts. The missing rollouts are sampled at once, and the agent
+sees their outcomes before its next action. A prompt stays in the pool of its first rollouts.
 
 The stop action spreads the remaining budget evenly over the batch, updates the learner and loads the next batch. So an
 agent that always stops at once trains with equal groups.

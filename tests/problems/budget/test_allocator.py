@@ -9,10 +9,9 @@ from hypothesis import strategies as st
 
 import allocenv
 from allocenv.problems.budget.allocator import Allocator
-from allocenv.problems.budget.estimators import DiscountedBeta
-from allocenv.problems.budget.inputs import PromptIds
+from allocenv.problems.budget.estimators import DiscountedBeta, LastRewards
 from allocenv.problems.budget.knapsack import allocate
-from allocenv.problems.budget.solvers.rules import LastRewards
+from allocenv.problems.budget.prompt_ids import PromptIndex
 from allocenv.problems.budget.values import VALUES, Value
 from allocenv.utils.errors import InputError
 
@@ -21,10 +20,10 @@ IDS = ["a", "b", 7, ("set", 7)]
 
 def trained(estimator="beta", steps=6, **arguments):
     """An allocator that has seen some steps of 12 of 30 prompts, and its generator."""
-    made, rng = Allocator(estimator=estimator, **arguments), np.random.default_rng(0)
+    allocator, rng = Allocator(estimator=estimator, **arguments), np.random.default_rng(0)
     for _ in range(steps):
-        step(made, rng)
-    return made, rng
+        step(allocator, rng)
+    return allocator, rng
 
 
 def step(allocator, rng):
@@ -234,16 +233,16 @@ def test_tokens_make_long_prompts_dear():
 def test_the_figures_are_those_of_the_allocation_and_of_what_came_out():
     allocator = Allocator(value="gradient")
     counts = allocator.allocate(["x", "y"], 16)
-    found = allocator.stats()
+    stats = allocator.stats()
     # Beta(.5, .5) and N = 8: E[p^8] = E[(1-p)^8] = .5 * 1.5 * ... * 7.5 / 8! = .196380615
-    assert found["effective_prompts"] == pytest.approx(1 - 2 * 0.196380615)
-    assert found["value"] == pytest.approx(1 - 2 * 0.196380615)
-    assert found["effective_rollouts"] == found["effective_prompts"]
-    assert found["max_rollouts"] == 8
+    assert stats["effective_prompts"] == pytest.approx(1 - 2 * 0.196380615)
+    assert stats["value"] == pytest.approx(1 - 2 * 0.196380615)
+    assert stats["effective_rollouts"] == stats["effective_prompts"]
+    assert stats["max_rollouts"] == 8
     allocator.observe(["x", "y"], [0, 3], counts)
-    found = allocator.stats()
-    assert (found["observed_effective_prompts"], found["observed_effective_rollouts"]) == (0.5, 0.5)
-    assert found["observed_rate"] == 3 / 16
+    stats = allocator.stats()
+    assert (stats["observed_effective_prompts"], stats["observed_effective_rollouts"]) == (0.5, 0.5)
+    assert stats["observed_rate"] == 3 / 16
 
 
 @settings(max_examples=25)
@@ -251,8 +250,8 @@ def test_the_figures_are_those_of_the_allocation_and_of_what_came_out():
     st.lists(st.one_of(st.text(max_size=5), st.integers(), st.tuples(st.text(max_size=3), st.integers())), unique=True)
 )
 def test_ids_survive_their_file(ids):
-    known = PromptIds(ids)
-    assert PromptIds.from_json(known.to_json()).find(ids).numbers.tolist() == list(range(len(ids)))
+    index = PromptIndex(ids)
+    assert PromptIndex.from_json(index.to_json()).look_up(ids).indices.tolist() == list(range(len(ids)))
 
 
 def test_shares_in_place_of_counts_are_remarked():

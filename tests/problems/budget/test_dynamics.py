@@ -1,4 +1,4 @@
-"""TwoStepBatch allocation by hand: what an action draws, what stop spends, what is legal, who earns more."""
+"""The environment by hand: the effects of raising and stopping, the legal actions, and the ranking of the policies."""
 
 import numpy as np
 import pytest
@@ -7,16 +7,16 @@ from allocenv import Allocator
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import rollout
 from allocenv.problems.budget.instance_sets import Instance
-from allocenv.problems.budget.model import GAINED, HARD, HARD_MET, LARGEST, ROLLOUTS
+from allocenv.problems.budget.model import HARD_BELOW, HARD_PROMPTS, LARGEST_GROUP, RATE_GAIN, ROLLOUTS
 from allocenv.problems.budget.problem import Budget
-from allocenv.problems.budget.simulator import REAL_RUN, Traits, draw_learner
+from allocenv.problems.budget.simulator import FITTED_PARAMS, Traits, sample_learner
 from allocenv.problems.budget.solvers.allocator_policy import allocator_policy
-from allocenv.problems.budget.solvers.registry import even, oracle_signal, signal_index
+from allocenv.problems.budget.solvers.index_policies import even, oracle_signal, signal_index
 
 
 def instance(prompts=12, seed=0, kind=None, warm=9):
     kind = Traits(0.3, 0.0, True) if kind is None else kind
-    return Instance(draw_learner(np.random.default_rng(seed), prompts, kind, REAL_RUN), warm)
+    return Instance(sample_learner(np.random.default_rng(seed), prompts, kind, FITTED_PARAMS), warm)
 
 
 def start(**params):
@@ -33,9 +33,9 @@ def test_raising_a_prompt_draws_the_difference_and_shows_the_outcomes():
     batch.step(np.array([[1, 2]]))  # level 8: four more
     assert batch.state.learner.rollouts[0].tolist() == [0, 8, 0, 0]
     assert batch.state.alloc.used[0, 0, 0] == 8
-    seen = batch.observe()
-    assert seen.slots[0, 1, 9] == pytest.approx(8 / 32)
-    assert seen.slot_bin[0].tolist() == [-1, 0, -1, -1, -1]
+    obs = batch.observe()
+    assert obs.slots[0, 1, 9] == pytest.approx(8 / 32)
+    assert obs.slot_bin[0].tolist() == [-1, 0, -1, -1, -1]
 
 
 def test_stop_spreads_what_is_left_and_counts_the_update():
@@ -45,7 +45,7 @@ def test_stop_spreads_what_is_left_and_counts_the_update():
     batch.step(np.array([problem.noop_action]))
     totals = batch.state.totals
     assert totals[0, ROLLOUTS] == 32
-    assert totals[0, LARGEST] == 9
+    assert totals[0, LARGEST_GROUP] == 9
     assert batch.state.learner.rollouts[0].tolist() == [0] * 4  # the next batch is at hand
     assert batch.state.updates_left[0] == 1
     outcome = batch.step(np.array([problem.noop_action]))
@@ -114,8 +114,8 @@ def test_signal_goes_where_rewards_differ_most():
     """4 prompts of evidence 20, rates .5, .3, .1, 0: the first is raised to 32, which is the budget."""
     _, batch = start(updates=1)
     beliefs, learner = batch.state.beliefs, batch.state.learner
-    at = learner.prompt[0]
-    beliefs.correct[0, at], beliefs.wrong[0, at] = [10.0, 6.0, 2.0, 0.0], [10.0, 14.0, 18.0, 20.0]
+    prompts = learner.prompt[0]
+    beliefs.correct[0, prompts], beliefs.wrong[0, prompts] = [10.0, 6.0, 2.0, 0.0], [10.0, 14.0, 18.0, 20.0]
     learner.rate[0] = [0.5, 0.3, 0.1, 0.0]
     taken = []
     while not taken or taken[-1][0] < 4:
@@ -135,7 +135,7 @@ def test_signal_earns_more_than_equal_groups_and_less_than_with_known_rates():
         while (batch.state.updates_left > 0).any():
             assert not batch.step(policy(batch)).illegal.any()
         assert batch.state.totals[:, ROLLOUTS].tolist() == [20 * 128] * 8
-        gained[policy] = batch.state.totals[:, GAINED].mean()
+        gained[policy] = batch.state.totals[:, RATE_GAIN].mean()
     assert gained[oracle_signal] > gained[signal_index] > 1.2 * gained[even]
 
 
@@ -147,17 +147,17 @@ def test_a_plan_that_was_cut_off_is_still_one():
 
 def test_hard_prompts_are_counted():
     _, batch = start()
-    hard = int((batch.state.learner.rate[0] < HARD).sum())
+    hard = int((batch.state.learner.rate[0] < HARD_BELOW).sum())
     batch.step(np.array([batch.problem.noop_action]))
-    assert batch.state.totals[0, HARD_MET] == hard
+    assert batch.state.totals[0, HARD_PROMPTS] == hard
 
 
 @pytest.mark.parametrize(
     ("params", "message"),
     [
         ({"batch": 200}, "Expected a batch of at most 128 prompts, got 200"),
-        ({"levels": (4, 2)}, r"Expected levels that rise, from 1 to 1000, got \(4, 2\)"),
-        ({"levels": ()}, "Expected levels that rise"),
+        ({"levels": (4, 2)}, r"Expected ascending levels from 1 to 1000, got \(4, 2\)"),
+        ({"levels": ()}, "Expected ascending levels"),
         ({"forget": 0.0}, "Expected 0 < forget <= 1, got 0.0"),
         ({"updates": 0}, "Expected updates from 1 to 100000, got 0"),
     ],

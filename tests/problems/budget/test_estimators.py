@@ -3,15 +3,14 @@
 import numpy as np
 import pytest
 
-from allocenv.problems.budget.estimators import DiscountedBeta, ItemResponse
-from allocenv.problems.budget.solvers.rules import LastRewards
-from allocenv.problems.budget.values import mean
+from allocenv.problems.budget.estimators import DiscountedBeta, ItemResponse, LastRewards
+from allocenv.problems.budget.values import mean_rates
 
 KINDS = [LastRewards, DiscountedBeta, ItemResponse]
-every = pytest.mark.parametrize("kind", KINDS)
+all_estimators = pytest.mark.parametrize("kind", KINDS)
 
 
-def taught(kind, rates, visits, seed=0, group=8):
+def trained(kind, rates, visits, seed=0, group=8):
     """An estimator that saw `visits` groups of each prompt."""
     rng, estimator = np.random.default_rng(seed), kind(len(rates))
     for _ in range(visits):
@@ -20,25 +19,25 @@ def taught(kind, rates, visits, seed=0, group=8):
     return estimator
 
 
-@every
+@all_estimators
 def test_what_was_seen_often_is_known_roughly(kind):
     rates = np.linspace(0.05, 0.95, 40)
-    estimator = taught(kind, rates, 12)
+    estimator = trained(kind, rates, 12)
     error = np.abs(estimator.mean(np.arange(40)) - rates).mean()
     assert error < (0.12 if kind is LastRewards else 0.06)
 
 
-@every
+@all_estimators
 def test_the_posterior_has_the_mean_it_says(kind):
-    estimator = taught(kind, np.linspace(0.05, 0.95, 9), 3)
+    estimator = trained(kind, np.linspace(0.05, 0.95, 9), 3)
     some = [7, 2, 5]
-    np.testing.assert_allclose(mean(estimator.posterior(some)), estimator.mean(some), atol=1e-9)
+    np.testing.assert_allclose(mean_rates(estimator.posterior(some)), estimator.mean(some), atol=1e-9)
     np.testing.assert_allclose(estimator.posterior(some).weight.sum(axis=1), 1)
 
 
-@every
+@all_estimators
 def test_a_saved_state_goes_on_bit_by_bit(kind):
-    one, rng = taught(kind, np.linspace(0, 1, 20), 4), np.random.default_rng(9)
+    one, rng = trained(kind, np.linspace(0, 1, 20), 4), np.random.default_rng(9)
     other = kind(20)
     other.load_state_dict(one.state_dict())
     for _ in range(3):
@@ -50,9 +49,9 @@ def test_a_saved_state_goes_on_bit_by_bit(kind):
         np.testing.assert_array_equal(array, other.state_dict()[name])
 
 
-@every
+@all_estimators
 def test_a_saved_state_is_a_copy_and_of_one_size(kind):
-    estimator = taught(kind, np.full(4, 0.5), 1)
+    estimator = trained(kind, np.full(4, 0.5), 1)
     saved = estimator.state_dict()
     before = {name: array.copy() for name, array in saved.items()}
     estimator.observe([0], [1], [2])
@@ -62,9 +61,9 @@ def test_a_saved_state_is_a_copy_and_of_one_size(kind):
         kind(5).load_state_dict(saved)
 
 
-@every
+@all_estimators
 def test_groups_of_no_rollouts_say_nothing(kind):
-    estimator = taught(kind, np.full(4, 0.5), 2)
+    estimator = trained(kind, np.full(4, 0.5), 2)
     before = estimator.state_dict()
     estimator.observe([1, 2], [0, 0], [0, 0])
     for name, array in estimator.state_dict().items():
@@ -74,9 +73,9 @@ def test_groups_of_no_rollouts_say_nothing(kind):
 def test_the_window_is_the_latest_visit_or_the_latest_sixteen_rewards():
     window = LastRewards(1)
     window.observe([0], [4], [4])
-    assert window.valid([0]).tolist() == [False]
+    assert window.is_reliable([0]).tolist() == [False]
     window.observe([0], [0], [8])
-    assert window.valid([0]).tolist() == [True]
+    assert window.is_reliable([0]).tolist() == [True]
     assert window.mean([0])[0] == pytest.approx(4 / 12)
     window.observe([0], [6], [6])  # latest 16: 6 of 6, 0 of 8, and 2 of the oldest 4, all correct
     assert window.mean([0])[0] == pytest.approx(8 / 16)
@@ -97,7 +96,7 @@ def test_old_counts_shrink_at_each_visit():
 @pytest.mark.parametrize("group", [2, 8, 40])
 def test_the_prior_is_that_of_the_pool_whatever_the_size_of_groups(group):
     rates = np.random.default_rng(1).beta(0.6, 1.4, 3000)
-    a, b = taught(DiscountedBeta, rates, 2, group=group).prior()
+    a, b = trained(DiscountedBeta, rates, 2, group=group).prior()
     assert (a, b) == pytest.approx((0.6, 1.4), rel=0.15)
 
 
@@ -126,7 +125,7 @@ def test_prompts_not_met_are_believed_to_be_like_the_others():
 
 
 def test_a_prompt_not_visited_for_long_is_known_less_well():
-    estimator = ItemResponse(100, wander=0.05)
+    estimator = ItemResponse(100, ease_drift=0.05)
     estimator.observe([0], [4], [8])
     ease_then = estimator.posterior([0]).weight[0]
     for _ in range(20):
@@ -154,8 +153,8 @@ def test_a_solved_prompt_can_become_hard_again():
     [
         (lambda: DiscountedBeta(3, forget=0), "0 < forget"),
         (lambda: DiscountedBeta(3, forget=1.1), "got 1.1"),
-        (lambda: ItemResponse(3, wander=-1), "wander >= 0"),
-        (lambda: ItemResponse(3, ability_wander=np.nan), "ability_wander >= 0"),
+        (lambda: ItemResponse(3, ease_drift=-1), "ease_drift >= 0"),
+        (lambda: ItemResponse(3, ability_drift=np.nan), "ability_drift >= 0"),
     ],
 )
 def test_bad_parameters_are_refused(make, message):

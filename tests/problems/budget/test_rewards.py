@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from allocenv import Allocator
-from allocenv.problems.budget.rewards import correct_rollouts, sums_of_rewards
+from allocenv.problems.budget.rewards import equivalent_correct, power_sums_of_rewards
 
 NAN = float("nan")
 
@@ -32,8 +32,8 @@ def test_rewards_of_two_values_give_the_number_at_the_upper_one(groups, values):
     counts = [(min(k, n), n) for k, n in groups] + [(1, 2)]  # one group with both values tells which is which
     rewards = np.concatenate([[high] * k + [low] * (n - k) for k, n in counts])
     group = np.repeat(np.arange(len(counts)), [n for _, n in counts])
-    correct, *_ = correct_rollouts(
-        sums_of_rewards(rewards, group, len(counts)), np.zeros((0, 2)), np.zeros(len(counts))
+    correct, *_ = equivalent_correct(
+        power_sums_of_rewards(rewards, group, len(counts)), np.zeros((0, 2)), np.zeros(len(counts))
     )
     assert correct.tolist() == [k for k, _ in counts]
 
@@ -41,16 +41,18 @@ def test_rewards_of_two_values_give_the_number_at_the_upper_one(groups, values):
 def test_rewards_of_0_and_1_need_no_arithmetic():
     rng = np.random.default_rng(0)
     rewards, group = (rng.random(400) < 0.3).astype(float), np.repeat(np.arange(50), 8)
-    fast = correct_rollouts(sums_of_rewards(rewards, group, 50), np.tile([1.0, 0.5], (3, 1)), np.zeros(50))
-    slow = correct_rollouts(sums_of_rewards(rewards, group, 50), np.tile([1.0, 0.5 + 1e-9], (3, 1)), np.zeros(50))
+    fast = equivalent_correct(power_sums_of_rewards(rewards, group, 50), np.tile([1.0, 0.5], (3, 1)), np.zeros(50))
+    slow = equivalent_correct(
+        power_sums_of_rewards(rewards, group, 50), np.tile([1.0, 0.5 + 1e-9], (3, 1)), np.zeros(50)
+    )
     for one, other in zip(fast, slow, strict=True):
         np.testing.assert_allclose(one[:50], other[:50], atol=1e-8)
 
 
 def test_equal_rewards_teach_nothing_and_small_differences_little():
     groups = [[0.45] * 8, [0.05] * 8, [0.05, 0.45] * 4, [0.24, 0.26] * 4]
-    sums = sums_of_rewards(np.concatenate(groups), np.repeat(np.arange(4), 8), 4)
-    correct, *_ = correct_rollouts(sums, np.zeros((0, 2)), np.zeros(4))
+    sums = power_sums_of_rewards(np.concatenate(groups), np.repeat(np.arange(4), 8), 4)
+    correct, *_ = equivalent_correct(sums, np.zeros((0, 2)), np.zeros(4))
     assert correct[:3].tolist() == [8, 0, 4]  # all on one side; half and half
     assert min(correct[3], 8 - correct[3]) < 1
 

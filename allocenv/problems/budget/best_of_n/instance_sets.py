@@ -20,7 +20,7 @@ VERSION = 1  # raised whenever the content of a set changes
 
 #: The description of each set, for `allocenv list best_of_n`.
 INSTANCE_SETS = {
-    "default": f"{INSTANCES_PER_SET} draws of HumanEval's 164 tasks, with 100 samples of CodeGen-16B each; needs no data",
+    "default": f"{INSTANCES_PER_SET} draws of HumanEval's 164 tasks, with 100 CodeGen-16B samples each; needs no data",
     "validation": "synthetic tasks with pass rates from the prior, for tuning and model selection",
 }
 

@@ -23,8 +23,8 @@ def uniform(batch: Batch[BestOfN]) -> IntArray:
 def posterior_index(batch: Batch[BestOfN]) -> IntArray:
     """Choose the task with the highest expected pass rate. In effect, the unsolved tasks take turns.
 
-    This is optimal without further knowledge of the tasks. The expected rate of an unsolved task falls with each failure
-    and depends on nothing else, so it is the Gittins index of a bandit that only deteriorates.
+    This is optimal without further knowledge of the tasks. The expected rate of an unsolved task falls with each
+    failure and depends on nothing else, so it is the Gittins index of a bandit that only deteriorates.
     """
     return _sample_best_task(batch, batch.problem.pass_rates(batch.state))
 

@@ -12,7 +12,7 @@ from allocenv.problems.budget.evaluation.replay import DEFAULT_SETTINGS, ReplayS
 from allocenv.problems.budget.solvers.rules.registry import RULES
 from allocenv.utils.hashing import fingerprint
 
-# These two are always compared, because the other rules are scored by the share of the gap between them that they close.
+# These two are always run, because each rule is scored by the share of the gap between them that it closes.
 BASELINE_RULE = "uniform"
 ORACLE_RULE = "oracle_exact"
 ALWAYS_PLOTTED = (BASELINE_RULE, ORACLE_RULE, "knapsack_rl")

@@ -184,7 +184,8 @@ class _Replay:
         return self._metrics()
 
     def _current_rates(self, prompts: LongArray) -> Array:
-        return self.rates[prompts, self.visit]
+        rates: Array = self.rates[prompts, self.visit]
+        return rates
 
     def _run_batch(self, prompts: LongArray, outcomes: _Outcomes, rng: np.random.Generator) -> None:
         """Let the rule allocate one batch, and then any prompts with which it replaces the groups that it drops."""

@@ -122,7 +122,7 @@ def make_plan(history: History, options: PlanOptions) -> Plan:
     With `options.costs`, the budget is the number of tokens that `options.total` rollouts in equal groups would take.
 
     Raises:
-        ValueError: an option is invalid, the bounds do not allow the total, or costs need tokens that the history lacks.
+        ValueError: an option is invalid, the bounds do not allow the total, or `costs` has no tokens to use.
     """
     ids = history.ids
     n_prompts = len(ids)

@@ -35,15 +35,22 @@ def summary_title(log_name: str, history: History, options: PlanOptions) -> str:
         budget = f"the tokens of {budget} in equal groups"
 
     return (
-        f"{log_name}: {len(history.ids):,} prompts, {len(history.prompt):,} visits, {history.rollouts.sum():,} rollouts; "
-        f"{budget}, {options.low} to {options.up} per prompt; {options.rule}"
+        f"{log_name}: {len(history.ids):,} prompts, {len(history.prompt):,} visits, "
+        f"{history.rollouts.sum():,} rollouts; {budget}, {options.low} to {options.up} per prompt; {options.rule}"
     )
 
 
 def summary_table(plan: Plan, title: str) -> Table:
     """Return the expected results of equal groups and of the plan."""
     table = Table("", title=title)
-    for header in ("value per prompt", "effective prompts", "effective rollouts", "rollouts", "largest group", "tokens"):
+    for header in (
+        "value per prompt",
+        "effective prompts",
+        "effective rollouts",
+        "rollouts",
+        "largest group",
+        "tokens",
+    ):
         table.add_column(header, justify="right")
 
     largest_equal_group = ceil(plan.uniform_forecast.rollouts / len(plan.ids))
@@ -144,13 +151,16 @@ def _describe_surplus(plan: Plan, options: PlanOptions) -> str:
     if n_surplus <= MAX_SURPLUS_SHARE * total or is_settled.all():
         return ""
 
+    n_settled = int(plan.rollouts[is_settled].sum())
     reason = (
-        f"{plan.rollouts[is_settled].sum():,} of {total:,} rollouts go to prompts that are probably hopeless or solved: "
+        f"{n_settled:,} of {total:,} rollouts go to prompts that are probably hopeless or solved: "
         f"groups of the others already have both outcomes with {plan.effective[~is_settled].mean():.1%} probability."
     )
     if options.costs:
         return reason
-    return f"{reason} --total {sufficient_total(plan, KEPT_VALUE_SHARE)} would keep {KEPT_VALUE_SHARE:.0%} of the value."
+    return (
+        f"{reason} --total {sufficient_total(plan, KEPT_VALUE_SHARE)} would keep {KEPT_VALUE_SHARE:.0%} of the value."
+    )
 
 
 def _describe_gain(plan: Plan) -> str:

@@ -7,10 +7,10 @@ A history has one of these sets of columns. A "visit" is the group of rollouts t
     prompt_id,reward                one line per rollout, graded on any scale, or true and false
     prompt_id,correct               one line per rollout, true and false, or 1 and 0
 
-Two more columns are optional. `tokens` is the length of the visit or rollout. `step` is a number: a prompt's rollouts in
-one step are one visit, and visits are sorted by step, whatever the order of the lines. Without `step`, the lines must be
-in chronological order, and all single rollouts of a prompt are one visit. Rollouts with an empty or NaN reward are left
-out. Other columns are ignored, and `--columns` maps other names to these.
+Two more columns are optional. `tokens` is the length of the visit or rollout. `step` is a number: a prompt's rollouts
+in one step are one visit, and visits are sorted by step, whatever the order of the lines. Without `step`, the lines
+must be in chronological order, and all single rollouts of a prompt are one visit. Rollouts with an empty or NaN reward
+are left out. Other columns are ignored, and `--columns` maps other names to these.
 
 Trainers log a folder with a file per step, which is read as it is: the Parquet files of TRL's `log_completions` (step,
 prompt, completion, advantage and a column per reward function), or the JSON lines of verl's `rollout_data_dir` (input,

@@ -11,7 +11,9 @@ from allocenv.utils.errors import InputError
 from allocenv.utils.io import read_text
 
 PARTS = ("held-out", "tuning", "all")
-MIN_VISIT_COVERAGE = 0.998  # the share of prompts that must have a visit for it to be used; 46 visits of the real run do
+MIN_VISIT_COVERAGE = (
+    0.998  # the share of prompts that must have a visit for it to be used; 46 visits of the real run do
+)
 
 # Between visits, a rate drifts far less than 8 rollouts scatter: of the mean squared difference of 0.0259, 0.0258 is
 # binomial noise. So a mean over 10 to 20 visits is right, and this Gaussian kernel has the weight of 17.

@@ -9,10 +9,10 @@
     trainer = Trainer(model=model, args=args, train_dataset=dataset, reward_funcs=[accuracy, format])
     trainer.train()
 
-`num_generations` becomes the mean group size. A column `prompt_id` identifies the prompts; without it, their row numbers
-do. A reward function that compares the completions of a prompt must group them by its argument `prompt_id`, because a
-chunk of `num_generations` completions now holds different prompts. The advantages in TRL's completion tables remain
-those of equal groups.
+`num_generations` becomes the mean group size. A column `prompt_id` identifies the prompts; without it, their row
+numbers do. A reward function that compares the completions of a prompt must group them by its argument `prompt_id`,
+because a chunk of `num_generations` completions now holds different prompts. The advantages in TRL's completion tables
+remain those of equal groups.
 
 Each checkpoint contains the state of the allocator, `allocator.npz`, which `Allocator.load` reads too. So a resumed run
 continues as if it had not been interrupted. If a checkpoint falls within a generated batch, TRL itself generates that
@@ -21,9 +21,9 @@ batch again.
 Each process has its own allocator. They all observe the rewards of all processes, so they stay equal. The data loader
 requests the next batch before the current one is rewarded, so the allocator is one batch behind.
 
-These are rejected before the first step: streaming data sets, duplicate prompt ids, vLLM in server mode (which generates
-`num_generations` completions for every `num_generations`-th prompt), and any `multi_objective_aggregation` but the
-default.
+These are rejected before the first step: streaming data sets, duplicate prompt ids, vLLM in server mode (which
+generates `num_generations` completions for every `num_generations`-th prompt), and any `multi_objective_aggregation`
+but the default.
 
 Tested with TRL 1.20.0; see its `trainer/grpo_trainer.py`, and `RepeatSampler` in `trainer/utils.py`.
 """
@@ -127,7 +127,7 @@ class UnequalRepeatSampler:
         return n_chunks * self.batch_size * self.mini_repeat_count * self.repeat_count
 
 
-class UnequalGroups(_Trainer):
+class UnequalGroups(_Trainer):  # type: ignore[misc]
     """A mix-in that gives TRL's GRPOTrainer unequal groups. Its attributes may be set before training.
 
     Attributes:
@@ -300,6 +300,6 @@ class UnequalGroups(_Trainer):
 
 
 def weighted_rewards(rewards_per_function: Array, weights: Array) -> Array:
-    """Return the weighted sum, [T], of the rewards from F functions, [T, F]. NaN counts as 0, unless a whole row is NaN."""
+    """Return the weighted sum of each row of rewards, [T, F]. NaN counts as 0, unless a whole row is NaN."""
     total = np.nansum(rewards_per_function * weights, axis=1)
     return np.where(np.isnan(rewards_per_function).all(axis=1), np.nan, total)

@@ -23,8 +23,8 @@ On a Ray cluster that is already running, add
 identified by `data_source` and `extra_info.index`, which verl's own data scripts write. Each checkpoint contains the
 state of the allocator, `global_step_N/allocator.npz`, which `Allocator.load` reads too.
 
-These are rejected before the first step: duplicate prompt ids, and `algorithm.filter_groups`, which would hide groups of
-equal rewards from the allocator.
+These are rejected before the first step: duplicate prompt ids, and `algorithm.filter_groups`, which would hide groups
+of equal rewards from the allocator.
 
 Tested with the functions of verl 0.9.1, for both generation and rewards; see its `trainer/ppo/v1/trainer_base.py` and
 `agent_loop_tq.py`.
@@ -48,7 +48,7 @@ else:
     _Trainer = object
 
 
-class UnequalGroups(_Trainer):
+class UnequalGroups(_Trainer):  # type: ignore[misc]
     """A mix-in that gives verl's trainers unequal groups. Set its attributes in your subclass.
 
     Attributes:

@@ -7,7 +7,8 @@ import pytest
 
 from allocenv.core.batch import Batch
 from allocenv.problems.budget.best_of_n.instance_sets import SAMPLES, Tasks, first_pass, read_humaneval
-from allocenv.problems.budget.best_of_n.problem import RULES, BestOfN
+from allocenv.problems.budget.best_of_n.problem import BestOfN
+from allocenv.problems.budget.best_of_n.solvers import POLICIES
 
 
 def tasks(*needed):
@@ -15,12 +16,12 @@ def tasks(*needed):
     return Tasks(np.full(len(needed), 10), np.array(needed), np.zeros(len(needed), np.int64))
 
 
-def played(problem, instance, rule):
+def run_episode(problem, instance, rule):
     """Return the share of solved tasks, the samples used and the sum of the rewards."""
     batch, total, ended = Batch(problem, 1), 0.0, False
     batch.load([instance])
     while not ended:
-        outcome = batch.step(RULES[rule](batch))
+        outcome = batch.step(POLICIES[rule](batch))
         total += float(outcome.rewards[0])
         assert not outcome.illegal[0]
         ended = bool(outcome.terminated[0] or outcome.truncated[0])
@@ -47,15 +48,19 @@ def test_stopping_ends_the_episode_and_keeps_what_was_solved():
 
 def test_rules_spend_the_budget_as_they_say():
     problem = BestOfN(tasks=3, average=3)
-    assert played(problem, tasks(1, 4, 9), "uniform") == (pytest.approx(1 / 3), 7, 1.0)  # saves two of the first task
-    assert played(problem, tasks(1, 4, 9), "posterior_index") == (pytest.approx(2 / 3), 9, 2.0)
-    assert played(problem, tasks(4, 6, 5), "oracle_exact") == (pytest.approx(2 / 3), 9, 2.0)
+    assert run_episode(problem, tasks(1, 4, 9), "uniform") == (
+        pytest.approx(1 / 3),
+        7,
+        1.0,
+    )  # saves two of the first task
+    assert run_episode(problem, tasks(1, 4, 9), "posterior_index") == (pytest.approx(2 / 3), 9, 2.0)
+    assert run_episode(problem, tasks(4, 6, 5), "oracle_exact") == (pytest.approx(2 / 3), 9, 2.0)
 
 
 def test_the_index_buys_no_sample_that_is_worth_less_than_its_price():
     """Expected pass rates of Beta(1, 1): 1/2, 1/3, 1/4 ..."""
     problem = BestOfN(tasks=2, average=50, price=0.26, prior=(1.0, 1.0))
-    assert played(problem, tasks(99, 99), "posterior_index")[1] == 4
+    assert run_episode(problem, tasks(99, 99), "posterior_index")[1] == 4
 
 
 @pytest.mark.parametrize("price", [0.0, 0.2])
@@ -64,16 +69,16 @@ def test_no_choice_of_tasks_earns_more_than_the_exact_oracle(price):
     for _ in range(20):
         needed = rng.integers(1, 9, 4)
         problem = BestOfN(tasks=4, average=3, price=price)
-        chosen = [np.array(each, int) for n in range(5) for each in itertools.combinations(needed, n)]
-        best = max(len(each) - price * each.sum() for each in chosen if each.sum() <= 12)
-        assert played(problem, tasks(*needed), "oracle_exact")[2] == pytest.approx(best, abs=1e-5)
+        chosen = [np.array(subset, int) for n in range(5) for subset in itertools.combinations(needed, n)]
+        best = max(len(subset) - price * subset.sum() for subset in chosen if subset.sum() <= 12)
+        assert run_episode(problem, tasks(*needed), "oracle_exact")[2] == pytest.approx(best, abs=1e-5)
 
 
 def test_the_first_passing_sample_comes_as_early_as_it_should():
     """Of 10 samples, 4 of which pass, the first stands at 11 / 5 on average; where none passes there is none."""
     rng = np.random.default_rng(0)
-    found = first_pass(rng, np.full(20_000, 4), np.full(20_000, 10))
-    assert found.mean() == pytest.approx(11 / 5, abs=0.03)
+    positions = first_pass(rng, np.full(20_000, 4), np.full(20_000, 10))
+    assert positions.mean() == pytest.approx(11 / 5, abs=0.03)
     assert first_pass(rng, np.array([0]), np.array([SAMPLES])).tolist() == [SAMPLES + 1]
 
 

@@ -1,12 +1,14 @@
-"""The replay of a real run: the same draws for all rules, figures that add up, and the promises on held-out prompts."""
+"""The replay of a real run: the same draws for all rules, results that add up, and the promises on held-out prompts."""
 
 import numpy as np
 import pytest
 
 from allocenv.evaluation.runner import compare
-from allocenv.problems.budget.evaluation import Setting, compare_rules, replay
-from allocenv.problems.budget.readers import read_real_run, true_rates, tuning_half
-from allocenv.problems.budget.solvers.rules import RULES
+from allocenv.problems.budget.evaluation.comparison import compare_rules
+from allocenv.problems.budget.evaluation.replay import ReplaySettings, replay
+from allocenv.problems.budget.readers.real_run import read_real_run, tuning_half
+from allocenv.problems.budget.readers.success_rates import smooth_rates
+from allocenv.problems.budget.solvers.rules.registry import RULES
 
 
 @pytest.fixture(scope="module")
@@ -16,31 +18,31 @@ def rates():
     return 1 / (1 + np.exp(-start[:, None] - np.linspace(0, 1.2, 12)))
 
 
-def replayed(rates, rules, seeds=1, **how):
-    """Rule -> figure -> one value per seed."""
-    rows = compare(compare_rules(rates, rules, Setting(**how)), seeds=seeds).rows
+def replayed(rates, rules, seeds=1, **settings):
+    """Rule -> metric -> one value per seed."""
+    rows = compare(compare_rules(rates, rules, ReplaySettings(**settings)), seeds=seeds).rows
     return {
-        name: {figure: np.array([row.metrics[figure] for row in rows if row.method == name]) for figure in first}
+        name: {metric: np.array([row.metrics[metric] for row in rows if row.method == name]) for metric in first}
         for name, first in {row.method: row.metrics for row in rows}.items()
     }
 
 
 def test_every_rule_is_measured(rates):
-    figures = replayed(rates, RULES, batch=25)
-    assert set(figures) == set(RULES)
-    uniform, best = figures["uniform"], figures["oracle_exact"]
+    results = replayed(rates, RULES, batch=25)
+    assert set(results) == set(RULES)
+    uniform, best = results["uniform"], results["oracle_exact"]
     assert (uniform["gap"] == 0).all()
     assert (best["gap"] == 1).all()
     assert uniform["prompts"] == pytest.approx(uniform["rollouts"])
-    for name, found in figures.items():
+    for name, metrics in results.items():
         if name != "dapo":
-            assert ((found["spent"] > 0.5) & (found["spent"] <= 1)).all()
-            assert (found["value"] <= best["value"] * 1.1).all()
+            assert ((metrics["spent"] > 0.5) & (metrics["spent"] <= 1)).all()
+            assert (metrics["value"] <= best["value"] * 1.1).all()
 
 
 def test_dapo_fills_its_batch_and_pays_for_it(rates):
-    figures = replayed(rates, ["dapo"], seeds=2, batch=25)
-    dapo, uniform = figures["dapo"], figures["uniform"]
+    results = replayed(rates, ["dapo"], seeds=2, batch=25)
+    dapo, uniform = results["dapo"], results["uniform"]
     assert dapo["trained"].tolist() == [1, 1]
     assert dapo["prompts"] == pytest.approx([1, 1], abs=0.05)
     assert dapo["spent"] == pytest.approx(1 / uniform["prompts"], rel=0.1)
@@ -48,16 +50,16 @@ def test_dapo_fills_its_batch_and_pays_for_it(rates):
     assert (abs(dapo["gap"]) < 0.5).all()  # for as many rollouts it is worth what equal groups are
 
 
-def test_uniform_figures_are_the_formula(rates):
+def test_uniform_metrics_are_the_formula(rates):
     p = rates[:, 2:]
     both = 1 - p**8 - (1 - p) ** 8
-    found = replay(rates, "uniform")
-    assert found.prompts == pytest.approx(both.mean())
-    assert found.value == pytest.approx((p * (1 - p) ** 2 * both).mean())
-    assert found.hard_solved == pytest.approx(((1 - (1 - p) ** 8) * (p < 0.1)).sum() / 10)
+    metrics = replay(rates, "uniform")
+    assert metrics.effective_prompts == pytest.approx(both.mean())
+    assert metrics.value == pytest.approx((p * (1 - p) ** 2 * both).mean())
+    assert metrics.hard_solved == pytest.approx(((1 - (1 - p) ** 8) * (p < 0.1)).sum() / 10)
 
 
-def test_the_same_seed_gives_the_same_figures_whatever_else_is_measured(rates):
+def test_the_same_seed_gives_the_same_metrics_whatever_else_is_measured(rates):
     one = replayed(rates, ["rasch"])["rasch"]
     assert one == replayed(rates, ["gvm", "posterior", "rasch"])["rasch"]
 
@@ -71,12 +73,12 @@ def test_nothing_to_replay_is_refused(rates):
 @pytest.mark.data
 def test_posteriors_close_the_gap_on_prompts_that_tuned_nothing():
     run = read_real_run()
-    held_out = true_rates(run.correct)[~tuning_half(run)][:, :46]
-    figures = replayed(held_out, ["knapsack_rl", "posterior", "rasch"])
-    uniform = figures["uniform"]
-    assert figures["knapsack_rl"]["gap"].mean() < 0.6
-    assert figures["rasch"]["gap"].mean() >= 0.8
+    held_out = smooth_rates(run.correct)[~tuning_half(run)][:, :46]
+    results = replayed(held_out, ["knapsack_rl", "posterior", "rasch"])
+    uniform = results["uniform"]
+    assert results["knapsack_rl"]["gap"].mean() < 0.6
+    assert results["rasch"]["gap"].mean() >= 0.8
     for name in ("posterior", "rasch"):
-        assert figures[name]["rollouts"].mean() >= 0.75
-        assert figures[name]["prompts"].mean() >= uniform["prompts"].mean()
-        assert figures[name]["hard_solved"].mean() > uniform["hard_solved"].mean()
+        assert results[name]["rollouts"].mean() >= 0.75
+        assert results[name]["prompts"].mean() >= uniform["prompts"].mean()
+        assert results[name]["hard_solved"].mean() > uniform["hard_solved"].mean()

@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from allocenv.problems.budget.plan import PlanOptions, run_plan
-from allocenv.problems.budget.readers import read_history
+from allocenv.problems.budget.plan.command import run_plan
+from allocenv.problems.budget.plan.planner import PlanOptions
+from allocenv.problems.budget.readers.history import read_history
 from allocenv.utils.errors import InputError
 
 CASES = Path(__file__).parents[3] / "data" / "cases" / "budget"
@@ -42,7 +43,7 @@ def test_length_penalties_are_not_taken_for_success(tmp_path, capsys):
 
     assert max(prompt["expected_rate"] for prompt in prompts if prompt["prompt_id"].startswith("long")) < 0.02
     assert "read from the column acc" in capsys.readouterr().out
-    assert len(read_history(CASES / "overlong_penalty.jsonl", "reward=score").rewards) > 2
+    assert len(read_history(CASES / "overlong_penalty.jsonl", "reward=score").distinct_rewards) > 2
 
 
 @pytest.mark.parametrize("column", ["is_correct", "accuracy_reward", "Success"])

@@ -6,8 +6,9 @@ import json
 import numpy as np
 import pytest
 
-from allocenv.problems.budget.evaluation import rates_of
-from allocenv.problems.budget.readers import ABSENT, read_history, read_real_run, true_rates
+from allocenv.problems.budget.readers.history import read_history
+from allocenv.problems.budget.readers.real_run import NO_VISIT, read_real_run
+from allocenv.problems.budget.readers.success_rates import read_success_rates, smooth_rates
 from allocenv.utils.errors import InputError
 
 CSV = "prompt_id,correct,rollouts,tokens\na,3,8,5210\nb,0,8,\na,8,8,100\n"
@@ -87,10 +88,12 @@ def test_summed_partial_credit_is_no_whole_number(tmp_path):
         "prompt_id,correct\na,True\na,False\na,false\nb,1\nb,1\nb,1\n",
         "prompt_id,reward,step\na,1,7\na,0,7\na,0,7\nb,1,7\nb,1,7\nb,1,7\n",
         '[{"prompt_id": "a", "pass_rate": 0.3333, "rollouts": 3}, {"prompt_id": "b", "pass_rate": 1, "rollouts": 3}]',
-        "\n".join(f'{{"prompt_id": "{p}", "correct": {c}, "rollouts": 1}}' for p, c in
-                  (("a", "true"), ("a", "false"), ("a", "false"), *[("b", "true")] * 3)),
+        "\n".join(
+            f'{{"prompt_id": "{p}", "correct": {c}, "rollouts": 1}}'
+            for p, c in (("a", "true"), ("a", "false"), ("a", "false"), *[("b", "true")] * 3)
+        ),
     ],
-)  # fmt: skip
+)
 def test_counts_rates_and_single_rollouts_say_the_same(tmp_path, text):
     history = read(tmp_path, text)
     correct = np.bincount(history.prompt, history.correct)
@@ -104,11 +107,11 @@ def test_counts_rates_and_single_rollouts_say_the_same(tmp_path, text):
     [
         ("prompt_id,correct,rollouts\na,1,8\nb,0.25,8\n", "line 3, field correct: found 0.25, expected how many were"),
         ("prompt_id,reward\na,0.25\nb,0.5\nc,0.125\n", "means of several belong in a column pass_rate"),
-        ("prompt_id,pass_rate,rollouts\na,25,8\n", "found '25', expected a number from 0 to the whole, 1"),
+        ("prompt_id,pass_rate,rollouts\na,25,8\n", "found '25', expected a number from 0 to 1"),
         ("prompt_id,pass_rate,rollouts\na,25%,8\n", "found '25%'"),
         (
             "prompt_id,correct\na,3\n",
-            "expected true or false for one rollout; or beside it a column rollouts",
+            "expected true or false for one rollout, or a column rollouts",
         ),
         ("prompt_id,accuracy,n\na,0.5,8\n", "do you mean --columns pass_rate=accuracy,rollouts=n"),
         ("prompt_id,pass_rate\na,0.5\n", "columns: found 'prompt_id, pass_rate', expected beside prompt_id"),
@@ -132,7 +135,7 @@ def test_a_share_is_never_taken_for_a_count_nor_a_count_for_a_share(tmp_path, te
         ("prompt_id,correct,correct,rollouts\na,1,1,2\n", "line 1, column: found 'correct'"),
         (
             "prompt_id,correct,rollouts\na,9,8\n",
-            "line 2, field correct: found '9', expected a number from 0 to rollouts of the line, 8",
+            "line 2, field correct: found '9', expected a number from 0 to 8 (the rollouts of this line)",
         ),
         ("prompt_id,correct,rollouts\na,1,8\nb,-1,8\n", "line 3, field correct: found '-1'"),
         ("prompt_id,correct,rollouts\na,nan,8\n", "field correct: found 'nan'"),
@@ -173,10 +176,10 @@ def test_other_columns_and_rollouts_without_a_reward_are_left_out(tmp_path, text
     (tmp_path / "log").write_text(text)
     history = read_history(tmp_path / "log", "prompt_id=uid,reward=is_right" if "uid" in text else None)
     assert history.ids == ["a"]
-    assert (history.correct.tolist(), history.rollouts.tolist(), history.unscored) == ([1], [2], 2)
+    assert (history.correct.tolist(), history.rollouts.tolist(), history.n_unscored) == ([1], [2], 2)
     with pytest.raises(InputError, match="nowhere, which --columns names"):
         read_history(tmp_path / "log", "reward=nowhere")
-    with pytest.raises(ValueError, match="--columns: expected OURS=THEIRS"):
+    with pytest.raises(ValueError, match="--columns: expected FIELD=COLUMN"):
         read_history(tmp_path / "log", "uid")
 
 
@@ -214,7 +217,7 @@ def test_a_run_is_read_and_what_is_odd_in_it_named(tmp_path):
     path.write_text("problem_id,prompt_chars,n_visits,k0,k1\n7,10,2,8,0\n9,10,1,3,\n")
     run = read_real_run(path)
     assert run.problem_id.tolist() == [7, 9]
-    assert run.correct.tolist() == [[8, 0], [3, ABSENT]]
+    assert run.correct.tolist() == [[8, 0], [3, NO_VISIT]]
     path.write_text("problem_id,k0\n7,9\n")
     with pytest.raises(InputError, match="line 2, column k0: found '9'"):
         read_real_run(path)
@@ -231,19 +234,19 @@ def test_a_history_replays_like_the_same_run_in_the_published_format(tmp_path):
     (tmp_path / "run.csv").write_text("\n".join(["problem_id,k0,k1,k2,k3,k4", *rows]))
     visits = [f"q{i},{step},{k[i, step]},8" for step in (3, 0, 4, 2, 1) for i in range(4)]
     (tmp_path / "visits.csv").write_text("\n".join(["prompt_id,step,correct,rollouts", *visits]))
-    one, other = (rates_of(tmp_path / name, "all") for name in ("run.csv", "visits.csv"))
+    one, other = (read_success_rates(tmp_path / name, "all") for name in ("run.csv", "visits.csv"))
     assert one.shape == (4, 5)
     assert one.tolist() == other.tolist()
     (tmp_path / "graded.csv").write_text("prompt_id,reward\na,0.1\na,0.5\na,2\n")
     with pytest.raises(InputError, match="found 'graded ones', expected rollouts that are right or wrong"):
-        rates_of(tmp_path / "graded.csv", "all")
+        read_success_rates(tmp_path / "graded.csv", "all")
 
 
 def test_true_rates_are_smooth_strictly_inside_and_each_prompt_by_itself():
-    correct = np.array([[0] * 20, [8] * 20, [0] * 10 + [8] * 10, [4] * 5 + [ABSENT] * 15], np.int32)
-    rates = true_rates(correct)
+    correct = np.array([[0] * 20, [8] * 20, [0] * 10 + [8] * 10, [4] * 5 + [NO_VISIT] * 15], np.int32)
+    rates = smooth_rates(correct)
     assert ((rates > 0) & (rates < 1)).all()
     assert rates[0].max() < 0.01
     assert (np.diff(rates[2]) > 0).all()
     assert rates[3, :10] == pytest.approx(0.5, abs=0.01)
-    np.testing.assert_allclose(true_rates(correct[2:3])[0], rates[2], rtol=1e-12)
+    np.testing.assert_allclose(smooth_rates(correct[2:3])[0], rates[2], rtol=1e-12)

@@ -6,47 +6,43 @@ import numpy as np
 import pytest
 
 from allocenv.problems.budget.knapsack import take_largest
-from allocenv.problems.budget.solvers.rules import (
-    RULES,
-    largest_remainder,
-    make_rule,
-    play,
-    published_gains,
-    spread_evenly,
-)
+from allocenv.problems.budget.solvers.rules.apportion import largest_remainder, spread_evenly
+from allocenv.problems.budget.solvers.rules.base import run_step
+from allocenv.problems.budget.solvers.rules.knapsack_rl import published_gains
+from allocenv.problems.budget.solvers.rules.registry import RULES, make_rule
 from tests.reference.budget_reference import best_total
 
-every = pytest.mark.parametrize("name", RULES)
+all_rules = pytest.mark.parametrize("name", RULES)
 P = np.random.default_rng(0).beta(0.4, 0.7, 30)
 
 
-def played(name, steps=4, total=8 * 30, seed=0):
+def last_step(name, steps=4, total=8 * 30, seed=0):
     """The outcome of the last of some steps over all prompts."""
     rng, rule = np.random.default_rng(seed), make_rule(name, 30, lambda prompts: P[prompts])
     for _ in range(steps):
         prompts = rng.permutation(30)
-        last = play(rule, prompts, total, lambda n, p=P[prompts]: rng.binomial(n, p), np.random.default_rng(1))
+        last = run_step(rule, prompts, total, lambda n, p=P[prompts]: rng.binomial(n, p), np.random.default_rng(1))
     return last
 
 
-@every
+@all_rules
 @pytest.mark.parametrize("total", [60, 200, 240, 251])
 def test_a_rule_spends_the_total_or_says_that_it_is_done(name, total):
-    outcome = played(name, total=total)
+    outcome = last_step(name, total=total)
     assert outcome.rollouts.sum() <= total
     assert (outcome.rollouts >= 0).all()
     if not name.startswith("reinforce_ada"):
         assert outcome.rollouts.sum() == total
 
 
-@every
+@all_rules
 def test_the_same_seed_gives_the_same_allocation(name):
-    one, other = played(name), played(name)
+    one, other = last_step(name), last_step(name)
     for a, b in zip(one, other, strict=True):
         np.testing.assert_array_equal(a, b)
 
 
-@every
+@all_rules
 def test_a_rule_says_what_it_does_and_whence_it_comes(name):
     assert re.fullmatch(r".+ \(.*\d{4}\.\d{5}\)", RULES[name].description)
 
@@ -94,7 +90,7 @@ def test_greedy_finds_what_the_published_programme_finds(seed):
     assert table[np.arange(9), further].sum() == pytest.approx(best, abs=1e-12)
 
 
-def taught_knapsack(correct, rollouts):
+def trained_knapsack(correct, rollouts):
     rule = make_rule("knapsack_rl", len(correct))
     rule.observe(np.arange(len(correct)), np.array(correct), np.array(rollouts))
     return rule
@@ -111,14 +107,14 @@ def test_the_published_rule_starts_cold():
 
 
 def test_the_published_fallback_favours_hopeless_prompts():
-    rule = taught_knapsack([0, 8, 4, 0], [8, 8, 8, 8])
+    rule = trained_knapsack([0, 8, 4, 0], [8, 8, 8, 8])
     counts = rule.allocate(np.arange(4), 32, np.random.default_rng(0))
     assert counts[1] == 2
     assert counts[2] == 5
     assert counts[0] + counts[3] == 25
-    none_open = taught_knapsack([0, 8, 8], [8, 8, 8])
+    none_open = trained_knapsack([0, 8, 8], [8, 8, 8])
     assert none_open.allocate(np.arange(3), 24, np.random.default_rng(0)).tolist() == [20, 2, 2]
-    all_solved = taught_knapsack([8, 8], [8, 8])
+    all_solved = trained_knapsack([8, 8], [8, 8])
     assert all_solved.allocate(np.arange(2), 16, np.random.default_rng(0)).tolist() == [8, 8]
 
 
@@ -135,7 +131,7 @@ def test_a_prompt_leaves_reinforce_ada_when_its_quota_is_met():
     rates = np.array([1.0, 0.0, 1.0, 1.0])
     for name, spent in (("reinforce_ada_positive", [4, 20, 4, 4]), ("reinforce_ada_balance", [8, 8, 8, 8])):
         rule = make_rule(name, 4)
-        outcome = play(rule, np.arange(4), 32, lambda n: (n * rates).astype(np.int64), rng)
+        outcome = run_step(rule, np.arange(4), 32, lambda n: (n * rates).astype(np.int64), rng)
         assert outcome.rollouts.tolist() == spent
 
 
@@ -144,7 +140,7 @@ def test_pilot_commit_skips_commits_and_defers_at_its_authors_group_size():
 
     def spent(total):
         rule, rng = make_rule("pilot_commit", 4), np.random.default_rng(0)
-        return play(rule, np.arange(4), total, lambda n: (n * rates).astype(np.int64), rng).rollouts
+        return run_step(rule, np.arange(4), total, lambda n: (n * rates).astype(np.int64), rng).rollouts
 
     assert spent(256).tolist() == [16, 64, 64, 16]
     few = spent(80)  # 20 a prompt
@@ -153,7 +149,7 @@ def test_pilot_commit_skips_commits_and_defers_at_its_authors_group_size():
 
 
 def test_knapsack_rl_stays_within_its_published_cap():
-    rule = taught_knapsack([0, 8, 4, 8], [8, 8, 8, 8])
+    rule = trained_knapsack([0, 8, 4, 8], [8, 8, 8, 8])
     counts = rule.allocate(np.arange(4), 4 * 100, np.random.default_rng(0))
     assert counts.sum() == 400
     assert counts[0] == counts.max() == 128
@@ -173,7 +169,7 @@ def test_a_rule_that_wants_too_much_is_stopped():
             return np.full(len(prompts), total)
 
     with pytest.raises(ValueError, match="at most 8 rollouts, got 16"):
-        play(Greedy(), np.arange(2), 8, lambda n: n, np.random.default_rng(0))
+        run_step(Greedy(), np.arange(2), 8, lambda n: n, np.random.default_rng(0))
 
 
 def test_shares_are_rounded_to_the_total():

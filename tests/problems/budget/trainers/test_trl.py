@@ -8,8 +8,8 @@ import pytest
 import torch
 
 from allocenv import Allocator
-from allocenv.problems.budget.rewards import grouped_rewards
-from allocenv.problems.budget.trainers.trl import UnequalGroups, UnequalRepeatSampler, weighted
+from allocenv.problems.budget.advantages import group_advantages
+from allocenv.problems.budget.trainers.trl import UnequalGroups, UnequalRepeatSampler, weighted_rewards
 
 NAN = float("nan")
 WORDS = "0123"
@@ -32,24 +32,24 @@ def equal_groups(rewards, n, scale):
 def test_advantages_of_equal_groups_are_trls(scale):
     rewards = torch.tensor(np.random.default_rng(0).random(24), dtype=torch.float64)
     rewards[[3, 8, 9, 10]] = NAN  # one group has a single reward left
-    found = grouped_rewards(rewards.numpy(), np.repeat(np.arange(6), 4), scale)
+    result = group_advantages(rewards.numpy(), np.repeat(np.arange(6), 4), scale)
     expected, zero = equal_groups(rewards, 4, scale)
-    np.testing.assert_allclose(found.advantages, expected.numpy(), atol=1e-12)
+    np.testing.assert_allclose(result.advantages, expected.numpy(), atol=1e-12)
     assert not zero.any()
 
 
 def test_the_batch_scale_divides_by_the_deviation_of_all():
-    found = grouped_rewards(np.array([0.0, 1.0, 1.0, NAN]), ["a", "a", "b", "b"], "batch")
+    result = group_advantages(np.array([0.0, 1.0, 1.0, NAN]), ["a", "a", "b", "b"], "batch")
     # mean of a: .5; deviation of 0, 1, 1: .57735
-    assert found.advantages.tolist() == pytest.approx([-0.5 / 0.57745, 0.5 / 0.57745, 0, 0], rel=1e-4)
-    assert grouped_rewards(np.array([1.0, 1.0, 0.0]), ["a", "a", "b"], "none").is_std_zero.tolist() == [True] * 3
+    assert result.advantages.tolist() == pytest.approx([-0.5 / 0.57745, 0.5 / 0.57745, 0, 0], rel=1e-4)
+    assert group_advantages(np.array([1.0, 1.0, 0.0]), ["a", "a", "b"], "none").is_std_zero.tolist() == [True] * 3
     with pytest.raises(ValueError, match="scale_rewards"):
-        grouped_rewards(np.ones(1), ["a"], "some")
+        group_advantages(np.ones(1), ["a"], "some")
 
 
 def test_weighted_rewards_leave_out_what_no_function_scored():
-    found = weighted(np.array([[1.0, NAN], [NAN, NAN], [0.5, 2.0]]), np.array([1.0, 0.5]))
-    assert found.tolist() == pytest.approx([1.0, NAN, 1.5], nan_ok=True)
+    result = weighted_rewards(np.array([[1.0, NAN], [NAN, NAN], [0.5, 2.0]]), np.array([1.0, 0.5]))
+    assert result.tolist() == pytest.approx([1.0, NAN, 1.5], nan_ok=True)
 
 
 def test_the_order_is_the_same_in_all_processes_and_new_in_each_epoch():
@@ -80,7 +80,8 @@ def test_each_of_two_processes_gets_its_part_and_observes_all():
         reward_weights, scale_rewards = torch.ones(1), "group"
 
         def _generate_and_score_completions(self, inputs):
-            self._scored = ["x"] * 3 + ["y"] * 5, rewards
+            self._batch_prompt_ids = ["x"] * 3 + ["y"] * 5
+            self._batch_rewards = np.array(rewards.tolist())
             self._metrics = {"train": {"frac_reward_zero_std": [0.0], "largest_group": []}}
             return {"advantages": torch.zeros(4)}
 
@@ -116,9 +117,16 @@ def tiny_model():
     tokenizer.pre_tokenizer = pre_tokenizers.WhitespaceSplit()
     torch.manual_seed(0)
     config = transformers.LlamaConfig(
-        vocab_size=len(words), hidden_size=16, intermediate_size=32, num_hidden_layers=1, num_attention_heads=2,
-        max_position_embeddings=64, pad_token_id=0, eos_token_id=1, bos_token_id=1,
-    )  # fmt: skip
+        vocab_size=len(words),
+        hidden_size=16,
+        intermediate_size=32,
+        num_hidden_layers=1,
+        num_attention_heads=2,
+        max_position_embeddings=64,
+        pad_token_id=0,
+        eos_token_id=1,
+        bos_token_id=1,
+    )
     fast = transformers.PreTrainedTokenizerFast(tokenizer_object=tokenizer, pad_token="<pad>", eos_token="<eos>")
     return transformers.LlamaForCausalLM(config), fast
 
@@ -152,11 +160,22 @@ def trainer_of(trl, folder, rewards=right, rows=None, data=None, steps=20, **opt
             return output
 
     model, tokenizer = tiny_model()
-    args = trl.GRPOConfig(**{
-        "output_dir": str(folder), "per_device_train_batch_size": 16, "num_generations": 4, "max_steps": steps,
-        "max_completion_length": 2, "report_to": [], "use_cpu": True, "bf16": False, "save_steps": 7,
-        "learning_rate": 1e-3, "disable_tqdm": True, **options,
-    })  # fmt: skip
+    args = trl.GRPOConfig(
+        **{
+            "output_dir": str(folder),
+            "per_device_train_batch_size": 16,
+            "num_generations": 4,
+            "max_steps": steps,
+            "max_completion_length": 2,
+            "report_to": [],
+            "use_cpu": True,
+            "bf16": False,
+            "save_steps": 7,
+            "learning_rate": 1e-3,
+            "disable_tqdm": True,
+            **options,
+        }
+    )
     rows = [{"prompt": f"{i} {i}", "name": i} for i in range(8)] if rows is None else rows
     data = datasets.Dataset.from_list(rows) if data is None else data
     trainer = Trainer(model=model, args=args, train_dataset=data, reward_funcs=rewards, processing_class=tokenizer)

@@ -62,11 +62,21 @@ def trainer_of(verl, tmp_path):
         path = tmp_path / "train.jsonl"
         path.write_text("".join(json.dumps(row) + "\n" for row in rows))
         with hydra.initialize_config_module("verl.trainer.config", version_base=None):
-            config = hydra.compose("ppo_trainer", [
-                f"data.train_files={path}", f"data.val_files={path}", "data.train_batch_size=8", "data.seed=1",
-                "data.dataloader_num_workers=0", "data.filter_overlong_prompts=False", "algorithm.adv_estimator=grpo",
-                "actor_rollout_ref.rollout.n=8", f"trainer.default_local_dir={tmp_path}/checkpoints", *options,
-            ])  # fmt: skip
+            config = hydra.compose(
+                "ppo_trainer",
+                [
+                    f"data.train_files={path}",
+                    f"data.val_files={path}",
+                    "data.train_batch_size=8",
+                    "data.seed=1",
+                    "data.dataloader_num_workers=0",
+                    "data.filter_overlong_prompts=False",
+                    "algorithm.adv_estimator=grpo",
+                    "actor_rollout_ref.rollout.n=8",
+                    f"trainer.default_local_dir={tmp_path}/checkpoints",
+                    *options,
+                ],
+            )
         trainer = Trainer(config)
         trainer.allocator, trainer.correctness = Allocator(), correctness
         trainer.tokenizer, trainer.processor = tokenizer, None
@@ -99,12 +109,17 @@ def answer(verl, config, batch):
             info = {"acc": hit, "score": hit + 1.0}  # one for form
             turns = [
                 AgentLoopOutput(
-                    prompt_ids=[0] * 3, response_ids=[0] * (turn + 2), response_mask=[1] * (turn + 2), num_turns=3,
-                    response_logprobs=[0.0] * (turn + 2), metrics=AgentLoopMetrics(),
-                    reward_score=hit + 1.0 if turn == 2 else None, extra_fields={"reward_extra_info": info},
+                    prompt_ids=[0] * 3,
+                    response_ids=[0] * (turn + 2),
+                    response_mask=[1] * (turn + 2),
+                    num_turns=3,
+                    response_logprobs=[0.0] * (turn + 2),
+                    metrics=AgentLoopMetrics(),
+                    reward_score=hit + 1.0 if turn == 2 else None,
+                    extra_fields={"reward_extra_info": info},
                 )
                 for turn in range(3)
-            ]  # fmt: skip
+            ]
             await self._agent_loop_postprocess(turns, trajectory["validate"], **kwargs)
 
     async def run():
@@ -131,10 +146,10 @@ def play_step(trainer):
     trainer._compute_advantage(batch, metrics)
     data = transfer_queue.kv_batch_get(keys=batch.keys, partition_id="train", select_fields=["index", "advantages"])
     real = [not tag.get("is_padding", False) for tag in batch.tags]
-    found = [(i, float(a[0])) for i, a, own in zip(data["index"], data["advantages"], real, strict=True) if own]
+    advantages = [(i, float(a[0])) for i, a, own in zip(data["index"], data["advantages"], real, strict=True) if own]
     transfer_queue.kv_clear(keys=batch.keys, partition_id="train")
     trainer.global_steps += 1
-    return found, metrics
+    return advantages, metrics
 
 
 @pytest.mark.parametrize("correctness", [None, "acc"])
@@ -142,10 +157,10 @@ def test_counts_arrive_and_rewards_come_back(trainer_of, correctness):
     trainer = trainer_of(correctness=correctness)
     sizes = []
     for _ in range(8):
-        found, metrics = play_step(trainer)
-        sizes.append(np.bincount([index for index, _ in found], minlength=8) // 3)  # three turns a rollout
+        advantages, metrics = play_step(trainer)
+        sizes.append(np.bincount([index for index, _ in advantages], minlength=8) // 3)  # three turns a rollout
         for index in range(8):
-            assert abs(sum(advantage for i, advantage in found if i == index)) < 1e-3
+            assert abs(sum(advantage for i, advantage in advantages if i == index)) < 1e-3
     assert (np.sum(sizes, axis=1) == 64).all()
     assert sizes[0].tolist() == [8] * 8
     assert metrics["allocator/rollouts"] == 64

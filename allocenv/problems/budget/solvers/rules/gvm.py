@@ -16,8 +16,8 @@ class Gvm(Rule):
     """Rollouts in proportion to G / sqrt(p + alpha / p^(beta - 1)). Prompts that were never solved get the minimum.
 
     The published rule draws 8 samples per prompt before each stage, to estimate the success rate p and the gradient
-    norm G. It is adapted here: p is the mean of the latest 16 rewards, G is the same for all prompts, and the minimum of
-    two rollouts keeps the estimates up to date.
+    norm G. It is adapted here: p is the mean of the latest 16 rewards, G is the same for all prompts, and the minimum
+    of two rollouts keeps the estimates up to date.
     """
 
     estimator: LastRewards

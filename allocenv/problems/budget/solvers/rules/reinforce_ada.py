@@ -14,7 +14,7 @@ class ReinforceAda(Rule):
     """Rounds of equal chunks, which a prompt leaves once its quota is met. The rule has no memory of earlier steps.
 
     The published rule has at most 4 rounds of 8 rollouts, whatever that costs. To stay within the step's total, it is
-    adapted to at most 8 rounds of half the mean group size. If all quotas are met, the remaining rollouts are not spent.
+    adapted to at most 8 rounds of half the mean group size. If all quotas are met, the rest of the total is not spent.
 
     Args:
         balanced: whether the quota is two correct and two wrong rollouts, or only two correct ones.
