@@ -10,6 +10,7 @@ from allocenv.core import LongArray
 
 PromptId: TypeAlias = str | int | tuple["PromptId", ...]
 
+SIMPLE_ID_TYPES = (str, int)  # ids of exactly these types need no normalising
 MAX_REPR_LENGTH = 60  # characters of a value in an error message
 
 
@@ -50,7 +51,7 @@ class PromptIndex:
         indices = []
 
         for prompt_id in ids:
-            if type(prompt_id) not in (str, int):
+            if type(prompt_id) not in SIMPLE_ID_TYPES:
                 prompt_id = _normalise(prompt_id)
             index = known.get(prompt_id)
             if index is None:
