@@ -4,13 +4,14 @@ import numpy as np
 import pytest
 
 from allocenv.core.batch import Batch
-from allocenv.problems.task.instance_sets import PRESET_RANGES, Generated
-from allocenv.problems.task.mission import PRESET_RULES
 from allocenv.problems.task.problem import Task
-from allocenv.problems.task.solvers.learnt import LinearPolicy, shipped
+from allocenv.problems.task.rules import PRESET_RULES
+from allocenv.problems.task.solvers.heuristics import RULES, TeamPolicy
+from allocenv.problems.task.solvers.linear.policy import LinearPolicy
 from allocenv.problems.task.solvers.routes import routing_of
-from allocenv.problems.task.solvers.routing.search import anneal
-from allocenv.problems.task.solvers.teams import RULES, TeamPolicy
+from allocenv.problems.task.solvers.routing.annealing import anneal
+from allocenv.problems.task.sources import PRESET_RANGES, Generated
+from allocenv.problems.task.teams.weights import pretrained_weights
 
 ROWS = [1, 256]
 
@@ -56,7 +57,7 @@ def test_observe_after_a_step(benchmark, n):
 
 
 def test_episode_of_the_learnt_policy(benchmark):
-    batch, policy = Batch(Task(action="entity"), 64), LinearPolicy(shipped("rbf"))
+    batch, policy = Batch(Task(action="entity"), 64), LinearPolicy(pretrained_weights("rbf"))
     benchmark.pedantic(lambda: played(batch, policy), rounds=5, warmup_rounds=1)
 
 
@@ -64,4 +65,4 @@ def test_episode_of_the_learnt_policy(benchmark):
 def test_tries_of_the_routing_search(benchmark, preset):
     mission = Generated(preset, PRESET_RANGES[preset]).sample_instance(np.random.default_rng(0))
     problem = routing_of(mission, PRESET_RULES[preset].speed)
-    benchmark.pedantic(lambda: anneal(problem, 60.0, 0, tries=2000), rounds=5)
+    benchmark.pedantic(lambda: anneal(problem, 60.0, 0, max_iterations=2000), rounds=5)

@@ -3,10 +3,10 @@
 from math import dist
 
 
-def run(problem, routes):
+def run(problem, routes, speed):
     """Start times by task and the makespan (None where a task never starts)."""
     places = [tuple(xy) for xy in problem.start_xy]
-    free_at = [0.0] * problem.n_robots
+    free_at = [0.0] * problem.n_entities
     to_do = [list(route) for route in routes]
     waiting = {}  # task -> robots there, in the order of arrival
     start = {task: 0.0 for task in range(problem.n_tasks) if not any(problem.need[task])}
@@ -14,8 +14,8 @@ def run(problem, routes):
     is_waiting = set()
     while True:
         arrivals = [
-            (free_at[r] + dist(places[r], problem.task_xy[to_do[r][0]]) / problem.velocity, r)
-            for r in range(problem.n_robots)
+            (free_at[r] + dist(places[r], problem.task_xy[to_do[r][0]]) / speed, r)
+            for r in range(problem.n_entities)
             if to_do[r] and r not in is_waiting
         ]
         if not arrivals:
@@ -36,9 +36,5 @@ def run(problem, routes):
                 free_at[q] = now + problem.duration[task]
     if len(start) < problem.n_tasks or is_waiting:
         return start, None
-    home = [
-        free_at[r] + dist(places[r], problem.start_xy[r]) / problem.velocity
-        for r in range(problem.n_robots)
-        if routes[r]
-    ]
+    home = [free_at[r] + dist(places[r], problem.start_xy[r]) / speed for r in range(problem.n_entities) if routes[r]]
     return start, max(home + ends)

@@ -27,8 +27,29 @@ NAMES = ("[/b] x", "[prod] web-1", "O'Neil; & Sons", "Zoë 北京", "a,b", "$x_1
 def drawn_mission(rng, most_people=40, most_tasks=100):
     """A mission as JSON: each feature is there in some missions, for some of its people and tasks."""
     m, n = int(rng.integers(1, most_people + 1)), int(rng.integers(1, most_tasks + 1))
-    has = dict(zip(("matrix", "places", "lonlat", "levels", "windows", "shifts", "after", "named", "costs", "values",
-                    "horizon", "home", "listed", "fractions", "late"), rng.random(15) < 0.5, strict=True))  # fmt: skip
+    has = dict(
+        zip(
+            (
+                "matrix",
+                "places",
+                "lonlat",
+                "levels",
+                "windows",
+                "shifts",
+                "after",
+                "named",
+                "costs",
+                "values",
+                "horizon",
+                "home",
+                "listed",
+                "fractions",
+                "late",
+            ),
+            rng.random(15) < 0.5,
+            strict=True,
+        )
+    )
     skills = [f"skill {k}" for k in range(int(rng.integers(1, 5)))]
     scale = 0.5 if has["fractions"] else 1
     people = [_person(rng, i, skills, has, scale) for i in range(m)]
@@ -272,7 +293,8 @@ def most_value(mission):
 def examine(seed, number, folder, seconds=SECONDS):
     """Plan a mission as the command does; returns its faults, tasks left out that fit, seconds, how many are served."""
     from allocenv.problems.task.plan.document import plan_json
-    from allocenv.problems.task.plan.planner import PlanOptions, plan_mission
+    from allocenv.problems.task.plan.options import PlanOptions
+    from allocenv.problems.task.plan.planner import plan_mission
 
     mission = drawn_mission(np.random.default_rng([seed, number]))
     path = Path(folder) / "mission.json"
@@ -301,8 +323,10 @@ def main(n, seed):
                 print(f"mission {number}: {fault}", file=sys.stderr, flush=True)
             if number % 100 == 99:
                 print(number + 1, bad, missing, round(slowest, 2), file=sys.stderr, flush=True)
-    print(f"{n} missions, {served} tasks served, {bad} plans with faults, {missing} with a task left out that fits, "
-          f"at most {slowest:.2f} s over the limit")  # fmt: skip
+    print(
+        f"{n} missions, {served} tasks served, {bad} plans with faults, {missing} with a task left out that fits, "
+        f"at most {slowest:.2f} s over the limit"
+    )
     return 1 if bad else 0
 
 

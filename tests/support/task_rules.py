@@ -3,7 +3,7 @@
 import numpy as np
 
 from allocenv.core.rollout import rollout
-from allocenv.problems.task.solvers.teams import TeamPolicy
+from allocenv.problems.task.solvers.heuristics import TeamPolicy
 
 
 def costs(problem, missions, policy):

@@ -1,4 +1,4 @@
-"""Options and help of `allocenv plan task` and `allocenv data generate task`; see `plan/`."""
+"""Options and help of `allocenv plan task` and `allocenv data generate task`; see `problems/task/plan/`."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -6,32 +6,34 @@ from typing import Annotated
 
 import typer
 
-from allocenv.problems.task.readers import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, Field, read_time
+from allocenv.problems.task.readers.fields import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, Field
+from allocenv.problems.task.readers.values import parse_time
 
 Seed = Annotated[int, typer.Option(min=0, help="Random seed.")]
 
 
-def _fields(title: str, fields: Mapping[str, Field]) -> str:
-    return "\n".join((f"{title}:", *(f"  {name}: {spec.what}" for name, spec in fields.items())))
+def _describe_fields(title: str, fields: Mapping[str, Field]) -> str:
+    """Return a paragraph of the help. Typer does not rewrap one that follows a line with a backspace."""
+    lines = [f"  {name}: {field.description}" for name, field in fields.items()]
+    return "\n".join(["\b", f"{title}:", *lines])
 
 
-# Typer prints a paragraph after \b verbatim.
-FIELDS = "\n\n".join(
-    f"\b\n{_fields(title, fields)}"
-    for title, fields in (("Mission", MISSION_FIELDS), ("Entity", ENTITY_FIELDS), ("Task", TASK_FIELDS))
-)
 PLAN_HELP = f"""Assign and schedule the tasks of a mission, and explain which tasks cannot be served.
 
 Objectives, in this order: serve as much value as possible; end early, valuable tasks first, with short routes and cheap
 teams (or, with --objective travel, travel least). Times and lengths can be in any unit, but the same one everywhere,
 such as minutes and kilometres. `allocenv data generate task` writes an example to edit. Fields of a JSON file:
 
-{FIELDS}
+{_describe_fields("Mission", MISSION_FIELDS)}
+
+{_describe_fields("Entity", ENTITY_FIELDS)}
+
+{_describe_fields("Task", TASK_FIELDS)}
 
 CSV tables, also as Excel saves them, have the same fields as columns, with abilities as `ability_NAME`, needs as
 `need_NAME` and minimum levels as `level_NAME`. Lists are separated by semicolons.
 
-Other fields could be constraints and are refused, except for names, addresses, notes and those of --carry.
+Other fields could be constraints and are rejected, except for names, addresses, notes and those of --carry.
 
 Times may be clock times, such as 08:30 or the window 08:00-12:00; numbers are then minutes. A night is 22:00-30:00.
 """
@@ -48,13 +50,13 @@ def plan_command(
     ] = None,
     return_home: Annotated[
         bool | None,
-        typer.Option("--return-home/--stay-out", help="Whether all must be back at their start in time."),
+        typer.Option("--return-home/--stay-out", help="Whether entities must return to their start in time."),
     ] = None,
     objective: Annotated[
         str | None, typer.Option(help="finish (early) or travel (least); overrides the file's objective.")
     ] = None,
     carry: Annotated[
-        str, typer.Option(help="Comma-separated fields that are no constraints; those of tasks go into plan.csv.")
+        str, typer.Option(help="Comma-separated fields that are not constraints; those of tasks go into plan.csv.")
     ] = "",
     time: Annotated[
         str,
@@ -68,7 +70,7 @@ def plan_command(
     ] = None,
     now: Annotated[str | None, typer.Option(help="With --current: the time, such as 720 or 12:00.")] = None,
     absent: Annotated[
-        list[str] | None, typer.Option(help="With --current: who takes no more tasks from now on. Repeatable.")
+        list[str] | None, typer.Option(help="With --current: an entity that takes no more tasks. Repeatable.")
     ] = None,
     out: Annotated[Path, typer.Option(help="Folder for plan.json, plan.csv and plan.png.")] = Path("out/task-plan"),
     seed: Seed = 0,
@@ -86,15 +88,28 @@ def plan_command(
     """Assign and schedule the tasks of a mission."""
     from allocenv.core.clock import parse_seconds
     from allocenv.problems.task.plan.current import Now
-    from allocenv.problems.task.plan.planner import PlanOptions, run_plan
+    from allocenv.problems.task.plan.options import PlanOptions
+    from allocenv.problems.task.plan.planner import run_plan
 
-    if (current is None) != (now is None) or (absent and current is None):
-        raise ValueError("--current, --now: expected both, to plan the rest of a day anew, or none.")
-    here = Now(current, read_time("options", "--now", now), absent or ()) if current and now else None
-    end = None if horizon is None else read_time("options", "--horizon", horizon)
-    carried = tuple(name.strip() for name in carry.split(",") if name.strip())
+    situation = None
+    if current is not None and now is not None:
+        situation = Now(current, parse_time("options", "--now", now), absent or ())
+    elif current is not None or now is not None or absent:
+        raise ValueError("--current, --now: expected both, to replan the rest of a day, or neither.")
+
     options = PlanOptions(
-        tasks, end, speed, parse_seconds(time), seed, table, preset, slots, return_home, here, objective, carried
+        tasks=tasks,
+        horizon=None if horizon is None else parse_time("options", "--horizon", horizon),
+        speed=speed,
+        seconds=parse_seconds(time),
+        seed=seed,
+        table=table,
+        preset=preset,
+        slots=slots,
+        return_home=return_home,
+        now=situation,
+        objective=objective,
+        carry=tuple(name.strip() for name in carry.split(",") if name.strip()),
     )
     run_plan(input, out, options)
 
@@ -109,6 +124,6 @@ def generate_command(
     seed: Seed = 0,
 ) -> None:
     """Write an example mission to edit: technicians with shifts, appointments, skill levels and precedences."""
-    from allocenv.problems.task.plan.planner import run_generate
+    from allocenv.problems.task.plan.example import run_generate
 
     run_generate(out, entities, tasks, seed)

@@ -1,510 +1,445 @@
-"""Dynamics of multi-entity task allocation: state, legal actions and transitions. Start reading here.
+"""The dynamics of multi-entity task allocation: legal actions and transitions. Start reading here.
 
-Entities with abilities form teams for open tasks. A task is done once a team whose abilities add up to its need
-has travelled there and worked (arXiv 2407.00496; DCMRTA, ICRA 2024). In the core's ResourceState an entity is an
-item, a task slot is a bin and an ability is a resource. The inequality is reversed: `capacity` is the need of the
-slot's task, `used` is the sum of its team's abilities, and a team is complete when `used >= capacity`.
+Entities with abilities form teams for open tasks. A task is done once a team whose abilities add up to its need has
+travelled there and worked (arXiv 2407.00496; DCMRTA, ICRA 2024). In the core's `ResourceState`, an entity is an item, a
+task slot is a bin and an ability is a resource. The inequality is reversed: `capacity` is the need of the slot's task,
+`used` is the sum of its team's abilities, and a team is complete when `used >= capacity`.
 
-Committing an entity takes no time; waiting advances time to the next event. A slot is EMPTY, OPEN (its team is
-forming) or CLOSED (its team is complete: it travels and works, and cannot be recalled). A complete team closes at
-once, so a team that does not cover its task never travels or earns. Value minus cost is earned when the task is done.
+Committing an entity takes no time; waiting advances time to the next event. A complete team closes its slot at once, so
+a team that does not cover its task never travels or earns. Value minus cost is earned when the task is done.
+
+In this package, `slot` means a task slot. An action is (entity, placement): the placement is a slot or, one past the
+last slot, waiting. The entity one past the last stands for "no entity". The arrays are described in `state.py`.
 """
-
-from typing import Annotated, Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.arrays import allocate_arrays
-from allocenv.core.resource_state import (
-    NO_ITEM,
-    UNPLACED,
-    ResourceState,
-    clear,
-    empty_resource_state,
-    place,
-    remove,
-)
+from allocenv.core import IntArray, Outcome
+from allocenv.core.problem import ILLEGAL_REWARD
+from allocenv.core.resource_state import NO_ITEM, UNPLACED, place, remove
 from allocenv.jit import inlined, kernel, merged
-from allocenv.problems.task.cover import Workspace, cover_cost
-from allocenv.problems.task.mission import CHEBYSHEV, MANHATTAN, NO_OWNER, NONE, Mission, Rules, travel_times
+from allocenv.problems.task.indices import as_index
+from allocenv.problems.task.mission import NO_OWNER
+from allocenv.problems.task.rules import CHEBYSHEV, MANHATTAN, NO_TRAVEL, Rules
+from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, NO_TASK, OPEN, STALE, State
 
-EMPTY, OPEN, CLOSED = 0, 1, 2  # phases of a slot
-ILLEGAL_REWARD = -1.0  # equals the loss of a task of mean value
-NEVER = np.inf
-STALE = -1.0  # marks a cover cost to recompute on demand
-_EPSILON = 1e-9
-
-
-class Shape(NamedTuple):
-    """Sizes of a state's arrays."""
-
-    entities: int  # M
-    slots: int  # T
-    tasks: int  # Q
-    abilities: int  # K
-
-
-class State(NamedTuple):
-    """State of B running missions. Only kernels of this folder write to it. Times are float64."""
-
-    alloc: ResourceState  # items: entities; bins: slots; resources: abilities; one shape per entity
-    # entities
-    cost: Annotated[Array, "B M"]
-    rate: Annotated[Array, "B M"]
-    xy: Annotated[Array, "B M 2"]  # where the entity is, or was when it left
-    home: Annotated[Array, "B M 2"]
-    arrives: Annotated[Array, "B M"]  # arrival time at its task; 0 without a task or while its team is forming
-    left: Annotated[Array, "B M"]  # when it was last released from a task
-    blocked: Annotated[IntArray, "B M"]  # number of open tasks that it owns; it cannot serve while there are any
-    # task list
-    q_value: Annotated[Array, "B Q"]
-    q_need: Annotated[IntArray, "B Q K"]
-    q_xy: Annotated[Array, "B Q 2"]
-    q_work: Annotated[Array, "B Q"]
-    q_arrival: Annotated[Array, "B Q"]
-    q_rate: Annotated[Array, "B Q"]
-    q_owner: Annotated[LongArray, "B Q"]
-    done_at: Annotated[Array, "B Q"]  # when the task was done; NEVER until then
-    # slots
-    phase: Annotated[LongArray, "B T"]  # EMPTY, OPEN or CLOSED
-    task: Annotated[LongArray, "B T"]  # index in the task list, or -1
-    slot_xy: Annotated[Array, "B T 2"]
-    slot_rate: Annotated[Array, "B T"]
-    slot_need: Annotated[Array, "B T K"]  # before rounding up
-    worth: Annotated[Array, "B T"]  # value if the task were done now
-    fading: Annotated[Array, "B T"]  # when the value starts to decay
-    opened: Annotated[Array, "B T"]
-    ready: Annotated[Array, "B T"]  # when a closed team will be done
-    team_cost: Annotated[Array, "B T"]  # of the entities committed
-    full_cover: Annotated[Array, "B T"]  # least cost of covering with the whole fleet, or STALE
-    free_cover: Annotated[Array, "B T"]  # the same without entities in closed teams, or STALE
-    # per row
-    n_entities: Annotated[LongArray, "B"]  # as in `alloc`, but int64 like indices, so that kernels compile once
-    n_slots: Annotated[LongArray, "B"]
-    n_tasks: Annotated[LongArray, "B"]
-    n_abilities: Annotated[LongArray, "B"]
-    next_task: Annotated[LongArray, "B"]  # first task that has not been opened
-    n_done: Annotated[LongArray, "B"]
-    now: Annotated[Array, "B"]
-    elapsed: Annotated[Array, "B"]  # duration of the last action
-    net: Annotated[Array, "B"]  # value minus cost earned
-    collected: Annotated[Array, "B"]  # value earned
-    scale: Annotated[Array, "B"]  # value (or time) of a reward of 1: the mean value (or mean work and travel) of a task
-    makespan: Annotated[Array, "B"]  # when the last entity is home; NEVER until then
-    over: Annotated[BoolArray, "B"]
-    steps_left: Annotated[IntArray, "B"]
-    n_illegal: Annotated[IntArray, "B"]
-
-
-def empty_state(n: int, shape: Shape) -> State:
-    """Return blank arrays for `n` missions."""
-    m, t, q, k = shape.entities, shape.slots, shape.tasks, shape.abilities
-    state = allocate_arrays(State, B=n, M=m, T=t, Q=q, K=k)
-    state.task[:] = -1
-    return state._replace(alloc=empty_resource_state(n, m, t, k, m, 1))
-
-
-def fill(state: State, rules: Rules, b: int, mission: Mission, max_steps: int) -> None:
-    """Start an episode of the mission in row b: no entity is committed, time is 0, the first tasks are open.
-
-    This is NumPy code: passing sixty arrays to a kernel takes longer, and the kernel would have to be compiled.
-    """
-    s, alloc = state, state.alloc
-    m, q, k = mission.n_entities, mission.n_tasks, mission.n_abilities
-    clear.py_func(alloc, b)  # type: ignore[attr-defined]
-    alloc.n_items[b], alloc.n_bins[b] = m, mission.slots
-    alloc.capacity[b] = alloc.demand[b] = alloc.n_variants[b] = 0
-    alloc.demand[b, :m, 0, :k] = mission.ability
-    alloc.n_variants[b, :m] = 1
-    alloc.shape_of[b, :m] = np.arange(m)
-    s.cost[b, :m], s.rate[b, :m] = mission.cost, mission.rate
-    s.home[b, :m] = s.xy[b, :m] = mission.xy
-    s.arrives[b] = s.left[b] = s.blocked[b] = 0
-    s.q_value[b, :q], s.q_work[b, :q], s.q_arrival[b, :q] = mission.value, mission.work, mission.arrival
-    s.q_rate[b, :q], s.q_owner[b, :q], s.q_xy[b, :q] = mission.task_rate, mission.owner, mission.task_xy
-    s.q_need[b] = 0
-    s.q_need[b, :q, :k] = mission.need
-    s.done_at[b, :q] = NEVER
-    s.phase[b], s.task[b] = EMPTY, -1
-    s.worth[b] = s.team_cost[b] = 0.0
-    s.full_cover[b] = s.free_cover[b] = STALE
-    s.n_entities[b], s.n_slots[b], s.n_tasks[b], s.n_abilities[b] = m, mission.slots, q, k
-    s.n_done[b] = s.n_illegal[b] = 0
-    s.now[b] = s.elapsed[b] = s.net[b] = s.collected[b] = 0.0
-    s.over[b], s.makespan[b], s.steps_left[b] = False, NEVER, max_steps
-    s.scale[b] = _scale(rules, mission)
-    _open_first(rules, s, b, mission)
-
-
-def _scale(rules: Rules, mission: Mission) -> float:
-    """Return a task's mean value; if the makespan counts, its mean work and travel from the first entity's home."""
-    sizes = mission.value
-    if rules.makespan:
-        sizes = mission.work + travel_times(rules, mission.task_xy - mission.xy[0])
-    total = float(sizes.cumsum()[-1])  # sequential sum: the same on every machine
-    return total / mission.n_tasks if total > 0.0 else 1.0
-
-
-def _open_first(rules: Rules, s: State, b: int, mission: Mission) -> None:
-    """Put the tasks available at the start into the slots, as `advance` does with later arrivals."""
-    n = min(mission.slots, int((mission.arrival <= _EPSILON).sum()))
-    need = mission.need[:n]
-    s.phase[b, :n], s.task[b, :n] = OPEN, np.arange(n)
-    s.slot_xy[b, :n], s.slot_rate[b, :n], s.worth[b, :n] = mission.task_xy[:n], mission.task_rate[:n], mission.value[:n]
-    s.fading[b, :n], s.opened[b, :n] = rules.grace, 0.0
-    s.slot_need[b, :n, : need.shape[1]] = need
-    s.alloc.capacity[b, : need.shape[1], :n] = need.T
-    s.next_task[b] = n
-    for owner in mission.owner[:n][mission.owner[:n] != NO_OWNER]:
-        s.blocked[b, owner] += 1
+# Travel, cost and value
 
 
 @inlined
-def length(metric, dx, dy):
-    """Return the distance under the metric."""
-    if metric == NONE:
+def distance(metric: int, dx: float, dy: float) -> float:
+    """Return the length of the vector (dx, dy) under the metric."""
+    if metric == NO_TRAVEL:
         return 0.0
     if metric == MANHATTAN:
         return abs(dx) + abs(dy)
     if metric == CHEBYSHEV:
         return max(abs(dx), abs(dy))
-    return np.sqrt(dx * dx + dy * dy)
+    return float(np.sqrt(dx * dx + dy * dy))
 
 
 @inlined
-def travel(rules, s, b, i, t):
-    """Return the travel time of entity i to the task in slot t."""
-    return length(rules.metric, s.slot_xy[b, t, 0] - s.xy[b, i, 0], s.slot_xy[b, t, 1] - s.xy[b, i, 1]) / rules.speed
+def travel_time(rules: Rules, state: State, row: int, entity: int, slot: int) -> float:
+    """Return how long the entity takes to reach the slot's task."""
+    dx = state.slot_xy[row, slot, 0] - state.xy[row, entity, 0]
+    dy = state.slot_xy[row, slot, 1] - state.xy[row, entity, 1]
+    return distance(rules.metric, dx, dy) / rules.speed
 
 
 @inlined
-def cost_of(s, b, i, t):
-    """Return the cost of entity i for serving the task in slot t."""
-    rate = s.rate[b, i] + s.slot_rate[b, t]
+def service_cost(state: State, row: int, entity: int, slot: int) -> float:
+    """Return what the entity costs in the slot's team."""
+    fixed_cost: float = state.cost[row, entity]
+    rate = state.rate[row, entity] + state.slot_rate[row, slot]
     if rate == 0.0:
-        return s.cost[b, i]
-    dx, dy = s.slot_xy[b, t, 0] - s.xy[b, i, 0], s.slot_xy[b, t, 1] - s.xy[b, i, 1]
-    return s.cost[b, i] + 0.5 * rate * np.sqrt(dx * dx + dy * dy)
+        return fixed_cost
+
+    dx = state.slot_xy[row, slot, 0] - state.xy[row, entity, 0]
+    dy = state.slot_xy[row, slot, 1] - state.xy[row, entity, 1]
+    conveying_cost: float = 0.5 * rate * np.sqrt(dx * dx + dy * dy)
+    return fixed_cost + conveying_cost
 
 
 @merged
-def value_at(rules, s, b, t, when):
-    """Return the value of the task in slot t if it is done at time `when`."""
-    fades = max(0.0, when - s.fading[b, t]) - max(0.0, s.now[b] - s.fading[b, t])
-    return s.worth[b, t] * rules.decay**fades if fades > 0.0 else s.worth[b, t]
+def decay_time(state: State, row: int, slot: int, start: float, end: float) -> float:
+    """Return how much of the time from `start` to `end` lies after the grace period of the slot's task."""
+    decay_start: float = state.decay_start[row, slot]
+    return max(0.0, end - decay_start) - max(0.0, start - decay_start)
 
 
 @merged
-def is_free(s, b, i):
-    """Return whether the entity exists, is not committed and owns no open task."""
-    return i >= 0 and i < s.n_entities[b] and s.alloc.bin_of[b, i] == UNPLACED and s.blocked[b, i] == 0
+def value_at(rules: Rules, state: State, row: int, slot: int, time: float) -> float:
+    """Return what the slot's task pays if it is done at a future time."""
+    value: float = state.slot_value[row, slot]
+    duration = decay_time(state, row, slot, state.now[row], time)
+    if duration > 0.0:
+        value *= rules.decay**duration
+    return value
+
+
+# Legal actions
 
 
 @merged
-def contributes(s, b, i, t):
-    """Return whether the entity has an ability that the open task in slot t still lacks."""
-    if s.phase[b, t] != OPEN:
+def is_free(state: State, row: int, entity: int) -> bool:
+    """Return whether the entity exists, is in no team and owns no open task."""
+    if entity < 0 or entity >= state.n_entities[row]:
         return False
-    for r in range(s.n_abilities[b]):
-        if s.alloc.demand[b, i, 0, r] > 0 and s.alloc.used[b, r, t] < s.alloc.capacity[b, r, t]:
+    return bool(state.alloc.bin_of[row, entity] == UNPLACED and state.blocked[row, entity] == 0)
+
+
+@merged
+def contributes(state: State, row: int, entity: int, slot: int) -> bool:
+    """Return whether the slot is open and the entity has an ability that its team still lacks."""
+    if state.phase[row, slot] != OPEN:
+        return False
+
+    alloc = state.alloc
+    for k in range(state.n_abilities[row]):
+        if alloc.demand[row, entity, 0, k] > 0 and alloc.used[row, k, slot] < alloc.capacity[row, k, slot]:
             return True
     return False
 
 
 @inlined
-def is_covered(s, b, t):
-    """Return whether the entities committed to slot t cover the need of its task."""
-    for r in range(s.n_abilities[b]):  # noqa: SIM110  kernels know no generators
-        if s.alloc.used[b, r, t] < s.alloc.capacity[b, r, t]:
+def is_covered(state: State, row: int, slot: int) -> bool:
+    """Return whether the entities committed to the slot cover the need of its task."""
+    for k in range(state.n_abilities[row]):
+        if state.alloc.used[row, k, slot] < state.alloc.capacity[row, k, slot]:
             return False
     return True
 
 
 @kernel
-def is_legal(rules, s, b, slot, placement):
-    """Return whether the action is legal: commit a free entity, disband a forming team, or wait."""
-    m, t = s.cost.shape[1], s.phase.shape[1]
-    if slot == m:
-        if placement == t:
-            return True
-        if rules.single or placement < 0 or placement > t:
-            return False
-        return s.phase[b, placement] == OPEN and s.alloc.n_held[b, placement] > 0
-    if not is_free(s, b, slot) or placement < 0 or placement >= t:
+def is_legal(rules: Rules, state: State, row: int, entity: int, placement: int) -> bool:
+    """Return whether the action is legal: it waits, disbands a forming team, or commits a free entity."""
+    no_entity = state.cost.shape[1]
+    wait = state.phase.shape[1]
+
+    if entity == no_entity and placement == wait:
+        return True
+    if placement < 0 or placement >= wait:
         return False
-    return contributes(s, b, slot, placement)
+
+    if entity == no_entity:
+        is_forming = state.phase[row, placement] == OPEN and state.alloc.n_held[row, placement] > 0
+        return is_forming and not rules.single
+    return is_free(state, row, entity) and contributes(state, row, entity, placement)
+
+
+# The life of a task
 
 
 @merged
-def commit(rules, s, b, i, t):
-    """Add the entity to the team forming for slot t; close the team once it is complete."""
-    s.team_cost[b, t] += cost_of(s, b, i, t)
-    place(s.alloc, b, i, t, 0)
-    s.arrives[b, i] = s.now[b] + travel(rules, s, b, i, t) if rules.single else 0.0
-    if is_covered(s, b, t):
-        close(rules, s, b, t)
+def open_task(rules: Rules, state: State, row: int, slot: int) -> None:
+    """Put the next task of the list into the slot, at its full value and need."""
+    task = state.next_task[row]
+    state.next_task[row] += 1
+
+    state.phase[row, slot] = OPEN
+    state.slot_task[row, slot] = task
+    state.slot_xy[row, slot, 0] = state.task_xy[row, task, 0]
+    state.slot_xy[row, slot, 1] = state.task_xy[row, task, 1]
+    state.slot_rate[row, slot] = state.task_rate[row, task]
+    state.slot_value[row, slot] = state.task_value[row, task]
+    state.decay_start[row, slot] = state.now[row] + rules.grace
+    state.opened_at[row, slot] = state.now[row]
+    for k in range(state.n_abilities[row]):
+        state.slot_need[row, slot, k] = state.task_need[row, task, k]
+        state.alloc.capacity[row, k, slot] = state.task_need[row, task, k]
+    state.fleet_cover[row, slot] = STALE
+    state.free_cover[row, slot] = STALE
+
+    owner = state.task_owner[row, task]
+    if owner != NO_OWNER:
+        state.blocked[row, owner] += 1
+        invalidate_free_covers(state, row)
+
+
+@merged
+def commit(rules: Rules, state: State, row: int, entity: int, slot: int) -> None:
+    """Add the entity to the slot's team, and close the slot if that completes the team."""
+    state.team_cost[row, slot] += service_cost(state, row, entity, slot)
+    place(state.alloc, row, entity, slot, 0)
+
+    if rules.single:
+        state.arrival_time[row, entity] = state.now[row] + travel_time(rules, state, row, entity, slot)
+    else:
+        state.arrival_time[row, entity] = 0.0
+
+    if is_covered(state, row, slot):
+        close(rules, state, row, slot)
 
 
 @kernel
-def close(rules, s, b, t):
-    """Close the complete team of slot t: members that have not left yet leave now, and the task's end is fixed."""
-    last = s.now[b]
-    i = np.int64(s.alloc.first_held[b, t])
-    while i != NO_ITEM:
+def close(rules: Rules, state: State, row: int, slot: int) -> None:
+    """Close a slot whose team is complete. Members that have not left yet leave now, which fixes the finish time."""
+    last_arrival = state.now[row]
+    member = as_index(state.alloc.first_held[row, slot])
+    while member != NO_ITEM:
         if not rules.single:
-            s.arrives[b, i] = s.now[b] + travel(rules, s, b, i, t)
-        last = max(last, s.arrives[b, i])
-        i = np.int64(s.alloc.next_held[b, i])
-    s.phase[b, t] = CLOSED
-    s.ready[b, t] = last + s.q_work[b, s.task[b, t]]
-    for other in range(s.n_slots[b]):
-        s.free_cover[b, other] = STALE
+            state.arrival_time[row, member] = state.now[row] + travel_time(rules, state, row, member, slot)
+        last_arrival = max(last_arrival, state.arrival_time[row, member])
+        member = as_index(state.alloc.next_held[row, member])
+
+    state.phase[row, slot] = CLOSED
+    state.finish_time[row, slot] = last_arrival + state.task_work[row, state.slot_task[row, slot]]
+    invalidate_free_covers(state, row)
 
 
 @merged
-def release(rules, s, b, i, t):
-    """Release the entity; where entities travel, it is now at the position of slot t."""
-    remove(s.alloc, b, i)
-    s.left[b, i] = s.now[b]
-    s.arrives[b, i] = 0.0
-    if rules.metric != NONE:
-        s.xy[b, i, 0], s.xy[b, i, 1] = s.slot_xy[b, t, 0], s.slot_xy[b, t, 1]
-        for other in range(s.n_slots[b]):
-            if s.rate[b, i] + s.slot_rate[b, other] > 0.0:
-                s.full_cover[b, other] = STALE  # its cost depends on its position
+def complete(rules: Rules, state: State, row: int, slot: int) -> None:
+    """Finish the slot's task: release its team and empty the slot. The caller books the earnings."""
+    while state.alloc.first_held[row, slot] != NO_ITEM:
+        release(rules, state, row, as_index(state.alloc.first_held[row, slot]), slot)
+
+    task = state.slot_task[row, slot]
+    owner = state.task_owner[row, task]
+    if owner != NO_OWNER:
+        state.blocked[row, owner] -= 1
+    state.done_at[row, task] = state.now[row]
+    state.n_done[row] += 1
+
+    state.phase[row, slot] = EMPTY
+    state.slot_task[row, slot] = NO_TASK
+    state.slot_value[row, slot] = 0.0
+    state.team_cost[row, slot] = 0.0
+    for k in range(state.n_abilities[row]):
+        state.alloc.capacity[row, k, slot] = 0
+    invalidate_free_covers(state, row)
 
 
 @merged
-def complete(rules, s, b, t):
-    """Finish the task in slot t: free its team at the task and empty the slot. The caller adds the reward."""
-    while s.alloc.first_held[b, t] != NO_ITEM:
-        release(rules, s, b, np.int64(s.alloc.first_held[b, t]), t)
-    task = s.task[b, t]
-    if s.q_owner[b, task] >= 0:
-        s.blocked[b, s.q_owner[b, task]] -= 1
-    s.done_at[b, task] = s.now[b]
-    s.n_done[b] += 1
-    s.phase[b, t] = EMPTY
-    s.task[b, t] = -1
-    s.worth[b, t] = s.team_cost[b, t] = 0.0
-    for r in range(s.n_abilities[b]):
-        s.alloc.capacity[b, r, t] = 0
-    for other in range(s.n_slots[b]):
-        s.free_cover[b, other] = STALE
+def release(rules: Rules, state: State, row: int, entity: int, slot: int) -> None:
+    """Take the entity out of the slot's team. If entities travel, it is now at the position of the task."""
+    remove(state.alloc, row, entity)
+    state.released_at[row, entity] = state.now[row]
+    state.arrival_time[row, entity] = 0.0
+
+    if rules.metric != NO_TRAVEL:
+        state.xy[row, entity, 0] = state.slot_xy[row, slot, 0]
+        state.xy[row, entity, 1] = state.slot_xy[row, slot, 1]
+        for other in range(state.n_slots[row]):
+            if state.rate[row, entity] + state.slot_rate[row, other] > 0.0:  # its cost depends on its position
+                state.fleet_cover[row, other] = STALE
 
 
 @merged
-def open_task(rules, s, b, t):
-    """Put the next task of the list into slot t, at its full value and need."""
-    task = s.next_task[b]
-    s.next_task[b] += 1
-    s.phase[b, t] = OPEN
-    s.task[b, t] = task
-    s.slot_xy[b, t, 0], s.slot_xy[b, t, 1] = s.q_xy[b, task, 0], s.q_xy[b, task, 1]
-    s.slot_rate[b, t] = s.q_rate[b, task]
-    s.worth[b, t] = s.q_value[b, task]
-    s.fading[b, t] = s.now[b] + rules.grace
-    s.opened[b, t] = s.now[b]
-    for r in range(s.n_abilities[b]):
-        s.slot_need[b, t, r] = s.alloc.capacity[b, r, t] = s.q_need[b, task, r]
-    s.full_cover[b, t] = s.free_cover[b, t] = STALE
-    if s.q_owner[b, task] >= 0:
-        s.blocked[b, s.q_owner[b, task]] += 1
-        for other in range(s.n_slots[b]):
-            s.free_cover[b, other] = STALE
+def invalidate_free_covers(state: State, row: int) -> None:
+    """Discard the cached cover costs that depend on which entities are free."""
+    for slot in range(state.n_slots[row]):
+        state.free_cover[row, slot] = STALE
 
 
-@merged
-def after(now, every):
-    """Return the first multiple of `every` after now."""
-    return (np.floor(now / every + _EPSILON) + 1.0) * every
+# Time
 
 
 @kernel
-def next_event(rules, s, b):
-    """Return when the next event happens: a team finishes, a wait or period ends, a task arrives, the episode ends."""
-    when = rules.horizon
-    now = s.now[b]
+def next_event(rules: Rules, state: State, row: int) -> float:
+    """Return the time of the next event: a team finishes, a wait or period ends, a task opens, or the episode ends."""
+    now: float = state.now[row]
+    time = rules.horizon
     if rules.period > 0.0:
-        when = min(when, after(now, rules.period))
-    has_room = False
-    for t in range(s.n_slots[b]):
-        if s.phase[b, t] == CLOSED:
-            when = min(when, s.ready[b, t])
-        elif s.phase[b, t] == EMPTY:
-            has_room = True
+        time = min(time, _next_multiple(now, rules.period))
+
+    has_empty_slot = False
+    for slot in range(state.n_slots[row]):
+        if state.phase[row, slot] == CLOSED:
+            time = min(time, state.finish_time[row, slot])
+        elif state.phase[row, slot] == EMPTY:
+            has_empty_slot = True
         elif rules.single:
-            i = np.int64(s.alloc.first_held[b, t])
-            while i != NO_ITEM:
-                when = min(when, s.arrives[b, i] + rules.wait_limit)
-                i = np.int64(s.alloc.next_held[b, i])
-    if has_room and s.next_task[b] < s.n_tasks[b]:
-        comes = max(now, s.q_arrival[b, s.next_task[b]])
+            member = as_index(state.alloc.first_held[row, slot])
+            while member != NO_ITEM:
+                time = min(time, state.arrival_time[row, member] + rules.wait_limit)
+                member = as_index(state.alloc.next_held[row, member])
+
+    if has_empty_slot and state.next_task[row] < state.n_tasks[row]:
+        opening = max(now, state.task_arrival[row, state.next_task[row]])
         if rules.refill_every > 0.0:
-            comes = after(comes - 2.0 * _EPSILON if comes > now else now, rules.refill_every)
-        when = min(when, comes)
-    return max(when, now)
+            # A task that arrives exactly at a future refill still opens then.
+            just_before = opening - 2.0 * EPSILON if opening > now else now
+            opening = _next_multiple(just_before, rules.refill_every)
+        time = min(time, opening)
 
-
-@kernel
-def advance(rules, s, b):
-    """Advance time to the next event and carry out everything that happens then."""
-    before = s.now[b]
-    s.now[b] = next_event(rules, s, b)
-    s.elapsed[b] = s.now[b] - before
-    now = s.now[b] + _EPSILON
-    for t in range(s.n_slots[b]):
-        if s.phase[b, t] == EMPTY:
-            continue
-        fades = max(0.0, s.now[b] - s.fading[b, t]) - max(0.0, before - s.fading[b, t])
-        if fades > 0.0 and rules.decay < 1.0:
-            factor = rules.decay**fades
-            s.worth[b, t] *= factor
-            if rules.decay_needs and s.phase[b, t] == OPEN:
-                for r in range(s.n_abilities[b]):  # abilities are integers: they must reach the need rounded up
-                    s.slot_need[b, t, r] *= factor
-                    s.alloc.capacity[b, r, t] = np.int32(np.ceil(s.slot_need[b, t, r] - _EPSILON))
-                s.full_cover[b, t] = s.free_cover[b, t] = STALE
-        if s.phase[b, t] == CLOSED and s.ready[b, t] <= now:
-            if not rules.makespan:
-                s.net[b] += s.worth[b, t] - s.team_cost[b, t]
-            s.collected[b] += s.worth[b, t]
-            complete(rules, s, b, t)
-        elif s.phase[b, t] == OPEN:
-            i: Any = np.int64(s.alloc.first_held[b, t]) if rules.single else np.int64(NO_ITEM)
-            while i != NO_ITEM:
-                following = np.int64(s.alloc.next_held[b, i])
-                if s.arrives[b, i] + rules.wait_limit <= now:  # it has reached its wait limit
-                    s.team_cost[b, t] -= cost_of(s, b, i, t)
-                    release(rules, s, b, i, t)
-                i = following
-            if is_covered(s, b, t):
-                close(rules, s, b, t)
-    if rules.refill_every == 0.0 or s.now[b] - np.floor(now / rules.refill_every) * rules.refill_every <= _EPSILON:
-        for t in range(s.n_slots[b]):
-            if s.next_task[b] >= s.n_tasks[b] or s.q_arrival[b, s.next_task[b]] > now:
-                break
-            if s.phase[b, t] == EMPTY:
-                open_task(rules, s, b, t)
-    s.over[b] = s.n_done[b] == s.n_tasks[b] or s.now[b] >= rules.horizon - _EPSILON
-    if s.n_done[b] == s.n_tasks[b]:
-        s.makespan[b] = 0.0
-        for i in range(s.n_entities[b]):
-            home = length(rules.metric, s.home[b, i, 0] - s.xy[b, i, 0], s.home[b, i, 1] - s.xy[b, i, 1]) / rules.speed
-            s.makespan[b] = max(s.makespan[b], s.left[b, i] + home)
+    return max(time, now)
 
 
 @merged
-def objective(rules, net, makespan, n_done, n_tasks):
+def _next_multiple(time: float, interval: float) -> float:
+    """Return the first multiple of the interval after this time."""
+    n_passed: float = np.floor(time / interval + EPSILON)
+    return (n_passed + 1.0) * interval
+
+
+@kernel
+def advance(rules: Rules, state: State, row: int) -> None:
+    """Advance time to the next event, and carry out everything that happens then."""
+    previous_time = state.now[row]
+    now = next_event(rules, state, row)
+    state.now[row] = now
+    state.elapsed[row] = now - previous_time
+
+    for slot in range(state.n_slots[row]):
+        if state.phase[row, slot] == EMPTY:
+            continue
+        _decay(rules, state, row, slot, previous_time)
+
+        if state.phase[row, slot] == OPEN:
+            if rules.single:
+                _release_at_wait_limit(rules, state, row, slot)
+            if is_covered(state, row, slot):  # the need may have shrunk
+                close(rules, state, row, slot)
+        elif state.finish_time[row, slot] <= now + EPSILON:
+            if not rules.makespan:
+                state.net[row] += state.slot_value[row, slot] - state.team_cost[row, slot]
+            state.collected[row] += state.slot_value[row, slot]
+            complete(rules, state, row, slot)
+
+    _refill_slots(rules, state, row)
+
+    all_done = state.n_done[row] == state.n_tasks[row]
+    state.over[row] = all_done or now >= rules.horizon - EPSILON
+    if all_done:
+        state.makespan[row] = _last_return(rules, state, row)
+
+
+@merged
+def _decay(rules: Rules, state: State, row: int, slot: int, since: float) -> None:
+    """Reduce the slot's value, and its need if the rules say so, for the time that has passed."""
+    duration = decay_time(state, row, slot, since, state.now[row])
+    if duration <= 0.0 or rules.decay >= 1.0:
+        return
+
+    factor = rules.decay**duration
+    state.slot_value[row, slot] *= factor
+
+    if rules.decay_needs and state.phase[row, slot] == OPEN:
+        for k in range(state.n_abilities[row]):
+            set_need(state, row, slot, k, state.slot_need[row, slot, k] * factor)
+
+
+@merged
+def set_need(state: State, row: int, slot: int, k: int, need: float) -> None:
+    """Change the slot's need of ability k. Abilities are integers, so a team has to reach the need rounded up."""
+    state.slot_need[row, slot, k] = need
+    state.alloc.capacity[row, k, slot] = np.int32(np.ceil(need - EPSILON))
+    state.fleet_cover[row, slot] = STALE
+    state.free_cover[row, slot] = STALE
+
+
+@merged
+def _release_at_wait_limit(rules: Rules, state: State, row: int, slot: int) -> None:
+    """Release the members that have waited at the slot's task for as long as the rules allow."""
+    member = as_index(state.alloc.first_held[row, slot])
+    while member != NO_ITEM:
+        next_member = as_index(state.alloc.next_held[row, member])
+        if state.arrival_time[row, member] + rules.wait_limit <= state.now[row] + EPSILON:
+            state.team_cost[row, slot] -= service_cost(state, row, member, slot)
+            release(rules, state, row, member, slot)
+        member = next_member
+
+
+@merged
+def _refill_slots(rules: Rules, state: State, row: int) -> None:
+    """Open the tasks that have arrived in the empty slots, if a refill is due."""
+    now = state.now[row]
+    if rules.refill_every > 0.0:
+        last_refill = np.floor((now + EPSILON) / rules.refill_every) * rules.refill_every
+        if now - last_refill > EPSILON:
+            return
+
+    for slot in range(state.n_slots[row]):
+        task = state.next_task[row]
+        if task >= state.n_tasks[row] or state.task_arrival[row, task] > now + EPSILON:
+            break
+        if state.phase[row, slot] == EMPTY:
+            open_task(rules, state, row, slot)
+
+
+@merged
+def _last_return(rules: Rules, state: State, row: int) -> float:
+    """Return when the last entity is home, if each went there as soon as it was released."""
+    last_return = 0.0
+    for entity in range(state.n_entities[row]):
+        dx = state.home[row, entity, 0] - state.xy[row, entity, 0]
+        dy = state.home[row, entity, 1] - state.xy[row, entity, 1]
+        travel = distance(rules.metric, dx, dy) / rules.speed
+        last_return = max(last_return, state.released_at[row, entity] + travel)
+    return last_return
+
+
+# Steps and rewards
+
+
+@merged
+def objective(rules: Rules, net: float, makespan: float, n_done: int, n_tasks: int) -> float:
     """Return the objective to minimise: cost minus value, or the makespan.
 
     The makespan of an unfinished mission is the horizon times (1 + the share of unfinished tasks).
     """
     if not rules.makespan:
         return -net
-    return makespan if n_done == n_tasks else rules.horizon * (2.0 - n_done / n_tasks)
+    if n_done == n_tasks:
+        return makespan
+    return rules.horizon * (2.0 - n_done / n_tasks)
+
+
+@kernel
+def step(rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
+    """Carry out one action in each row; see `Problem.step`."""
+    for row in range(lo, hi):
+        if apply_action(rules, state, row, as_index(actions[row, 0]), as_index(actions[row, 1]), out):
+            net_before = state.net[row]
+            advance(rules, state, row)
+            write_reward(rules, state, row, net_before, out)
 
 
 @merged
-def step_row(rules, s, b, slot, placement, out):
-    """Carry out one action in row b, except waiting; return whether the caller has to advance time."""
-    s.steps_left[b] -= 1
-    s.elapsed[b] = 0.0
-    out.rewards[b] = 0.0
-    out.terminated[b] = s.over[b]
-    out.truncated[b] = s.steps_left[b] <= 0
-    out.illegal[b] = not is_legal(rules, s, b, slot, placement)
-    if out.illegal[b]:
-        s.n_illegal[b] += 1
-        out.rewards[b] = ILLEGAL_REWARD
-        return False
-    if slot < s.cost.shape[1]:
-        commit(rules, s, b, slot, placement)
-        return False
-    if placement < s.phase.shape[1]:  # disband a forming team: its members stay where they are
-        while s.alloc.first_held[b, placement] != NO_ITEM:
-            remove(s.alloc, b, np.int64(s.alloc.first_held[b, placement]))
-        s.team_cost[b, placement] = 0.0
-        return False
-    return not s.over[b]
+def apply_action(rules: Rules, state: State, row: int, entity: int, placement: int, out: Outcome) -> bool:
+    """Carry out an action that takes no time. Return True if it waits instead: the caller then has to advance time."""
+    state.steps_left[row] -= 1
+    state.elapsed[row] = 0.0
+    out.rewards[row] = 0.0
+    out.terminated[row] = state.over[row]
+    out.truncated[row] = state.steps_left[row] <= 0
+    out.illegal[row] = not is_legal(rules, state, row, entity, placement)
+
+    no_entity = state.cost.shape[1]
+    wait = state.phase.shape[1]
+    if out.illegal[row]:
+        state.n_illegal[row] += 1
+        out.rewards[row] = ILLEGAL_REWARD  # as much as the loss of a task of mean value
+    elif entity != no_entity:
+        commit(rules, state, row, entity, placement)
+    elif placement != wait:
+        _disband(state, row, placement)
+    else:
+        return not state.over[row]
+    return False
 
 
 @merged
-def settle(rules, s, b, net_before, out):
-    """Write the reward for the elapsed time, and whether the episode is over."""
-    reward = s.net[b] - net_before
+def _disband(state: State, row: int, slot: int) -> None:
+    """Dissolve a forming team. Its members stay where they are."""
+    while state.alloc.first_held[row, slot] != NO_ITEM:
+        remove(state.alloc, row, as_index(state.alloc.first_held[row, slot]))
+    state.team_cost[row, slot] = 0.0
+
+
+@merged
+def write_reward(rules: Rules, state: State, row: int, net_before: float, out: Outcome) -> None:
+    """Write the reward for the time that has just passed, and whether the episode is over."""
     if rules.makespan:
-        reward = -s.elapsed[b]
-        if s.over[b]:
-            reward -= objective(rules, s.net[b], s.makespan[b], s.n_done[b], s.n_tasks[b]) - s.now[b]
+        reward = -state.elapsed[row]
+        if state.over[row]:  # the journey home, or the penalty for unfinished tasks
+            final = objective(rules, state.net[row], state.makespan[row], state.n_done[row], state.n_tasks[row])
+            reward -= final - state.now[row]
+    else:
+        reward = state.net[row] - net_before
+
     if rules.gamma < 1.0:
-        reward *= rules.gamma ** s.now[b]
-    out.rewards[b] = reward / s.scale[b]
-    out.terminated[b] = s.over[b]
+        reward *= rules.gamma ** state.now[row]
 
-
-@kernel
-def step(rules, s, actions, out, lo, hi):
-    """Carry out one action [B, 2] in each row."""
-    for b in range(lo, hi):
-        if step_row(rules, s, b, np.int64(actions[b, 0]), np.int64(actions[b, 1]), out):
-            net = s.net[b]
-            advance(rules, s, b)
-            settle(rules, s, b, net, out)
-
-
-@kernel
-def cover(s, w, b, t, only_free):
-    """Return the least cost of covering the need of slot t with fractions of entities; inf if it is infeasible.
-
-    With `only_free`, leave out entities that are in closed teams or own an open task; else use the whole fleet.
-    The state caches the cost until it may have changed.
-    """
-    kept = s.free_cover if only_free else s.full_cover
-    if kept[b, t] != STALE:
-        return kept[b, t]
-    m: Any = np.int64(0)
-    k: Any = np.int64(0)
-    for i in range(s.n_entities[b]):
-        if s.q_owner[b, s.task[b, t]] == i:
-            continue
-        held = np.int64(s.alloc.bin_of[b, i])
-        if only_free and (s.blocked[b, i] > 0 or (held != UNPLACED and s.phase[b, held] == CLOSED)):
-            continue
-        w.cost[b, m] = cost_of(s, b, i, t)
-        k = 0
-        for r in range(s.n_abilities[b]):
-            if s.alloc.capacity[b, r, t] > 0:
-                w.ability[b, m, k] = s.alloc.demand[b, i, 0, r] / s.alloc.capacity[b, r, t]
-                k += 1
-        m += 1
-    kept[b, t] = cover_cost(w, b, m, k) if m > 0 else NEVER
-    return kept[b, t]
-
-
-def check(rules: Rules, state: State, work: Workspace, b: int) -> None:
-    """Raise ValueError if row b breaks an invariant: closed teams cover their need, open ones do not yet."""
-    for t in range(int(state.alloc.n_bins[b])):
-        phase, held = state.phase[b, t], int(state.alloc.n_held[b, t])
-        covered = bool((state.alloc.used[b, :, t] >= state.alloc.capacity[b, :, t]).all())
-        expect(phase != EMPTY or held == 0, b, f"the empty slot {t} holds nobody")
-        expect(phase != OPEN or not covered, b, f"a complete team of slot {t} has left")
-        expect(phase != CLOSED or covered, b, f"the team of slot {t} covers its task")
-        members = np.flatnonzero(state.alloc.bin_of[b, : state.alloc.n_items[b]] == t)
-        if phase == OPEN:
-            cost = sum(cost_of(state, b, int(i), t) for i in members)
-            expect(abs(cost - state.team_cost[b, t]) < 1e-6, b, f"`team_cost` of slot {t} is the sum of its team's")
-            stale = np.full_like(state.full_cover, STALE)
-            fresh = state._replace(full_cover=stale, free_cover=stale.copy())
-            for only_free, kept in enumerate((state.full_cover, state.free_cover)):
-                same = kept[b, t] == STALE or bool(np.isclose(kept[b, t], cover(fresh, work, b, t, bool(only_free))))
-                expect(same, b, f"the cover costs of slot {t} equal a fresh computation")
-    done = int(np.isfinite(state.done_at[b, : state.n_tasks[b]]).sum())
-    expect(done == state.n_done[b], b, "`n_done` counts the tasks done")
-
-
-def expect(holds: object, b: int, what: str) -> None:
-    """Raise ValueError unless the condition holds."""
-    if not holds:
-        raise ValueError(f"Row {b} is inconsistent: expected that {what}.")
+    out.rewards[row] = reward / state.scale[row]
+    out.terminated[row] = state.over[row]

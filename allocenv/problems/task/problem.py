@@ -1,45 +1,63 @@
-"""Task allocation as a `Problem`: its parameters, and the methods that connect the other modules of this folder."""
+"""Task allocation as a `Problem`: its parameters, and the methods that connect the other modules of this package."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import (
-    Array,
-    BoolArray,
-    FeatureNames,
-    FloatArray,
-    IntArray,
-    Observation,
-    Outcome,
-    Problem,
-    Sizes,
-    resource_state,
-)
+from allocenv.core import Array, BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
 from allocenv.core.arrays import named_arrays
-from allocenv.problems.task import model, observation, paper, proposals, raw_observation, render
-from allocenv.problems.task.cover import Workspace, workspace
-from allocenv.problems.task.instance_sets import Given, Source, find_source, instance_set, ranges_of
-from allocenv.problems.task.mission import EVENTS, Mission, Rules, rules_of, shuffled
-from allocenv.problems.task.paper import Paper
-from allocenv.problems.task.solvers.learnt import shipped
-from allocenv.problems.task.solvers.learnt.features import Scratch, empty_scratch
-from allocenv.problems.task.solvers.search import task_bounds
+from allocenv.core.resource_state import UNPLACED
+from allocenv.jit import interpreted
+from allocenv.problems.task import invariants, model, proposals, render
+from allocenv.problems.task.bounds import task_bounds
+from allocenv.problems.task.instance_sets import instance_set
+from allocenv.problems.task.mission import Mission, shuffle_future_tasks
+from allocenv.problems.task.observation import entities as entity_observation
+from allocenv.problems.task.observation import placements
+from allocenv.problems.task.observation import raw as raw_observation
+from allocenv.problems.task.observation import teams as team_observation
+from allocenv.problems.task.paper import adapter as paper_adapter
+from allocenv.problems.task.paper.dynamics import PaperState, empty_paper_state
+from allocenv.problems.task.paper.published import Constants, published_constants
+from allocenv.problems.task.proposals import Proposals, empty_proposals
+from allocenv.problems.task.rules import EVENTS, Rules, preset_rules
+from allocenv.problems.task.sources import Given, Ranges, Source, make_source, preset_ranges
+from allocenv.problems.task.state import (
+    NO_SLOT,
+    NO_TASK,
+    OPEN,
+    Shape,
+    State,
+    count_impossible_tasks,
+    empty_state,
+    start_episode,
+)
+from allocenv.problems.task.teams.features import N_FEATURES
+from allocenv.problems.task.teams.scratch import Scratch, empty_scratch
+from allocenv.problems.task.teams.simplex import Workspace, empty_workspace
+from allocenv.problems.task.teams.weights import pretrained_weights
 
-MAX_STEPS = 1_000_000
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+MAX_STEP_LIMIT = 1_000_000
+PARAMETER_RANGES = {"horizon": (1e-6, 1e9), "decay": (1e-6, 1.0), "grace": (0.0, 1e9), "gamma_per_time": (1e-6, 1.0)}
+FIXED_IN_PAPER_MODE = ("horizon", "decay", "grace", "commit", "n_entities", "n_slots", "n_tasks", "n_abilities")
+
+_objective = interpreted(model.objective)  # for a few numbers, plain Python is faster than calling a kernel
 
 
 class Episode(NamedTuple):
-    """State of B missions: our model, and the published environments (empty arrays in mode `fixed`)."""
+    """The state of B missions. The last three fields have empty arrays unless their mode is in use."""
 
-    model: model.State
-    work: Workspace  # scratch arrays for cover costs; holds no state between calls
-    paper: Paper
-    teams: Scratch  # this and the next have empty arrays unless actions are teams
-    proposals: proposals.Proposals
+    model: State
+    lp: Workspace  # for computing cover costs; it holds no state between calls
+    paper: PaperState  # with `mode="paper"`
+    teams: Scratch  # with `action="team"`
+    proposals: Proposals  # with `action="team"`
 
 
 @dataclass(frozen=True)
@@ -56,8 +74,8 @@ class Task(Problem[Episode, Mission]):
         and values in units of the mission's mean task value. The "cover cost" of a task is a lower bound on the cost
         of any team from the whole fleet. `action="entity"` has other features: see `problem.feature_names`.
 
-    Rewards: minus the regret, in units of the mission's mean task value: what a team earns less than the cheapest
-        cover of its task could, and at the end all that the tasks left could have earned.
+    Rewards: minus the regret, in units of the mission's mean task value: how much less a team earns than the
+        cheapest cover of its task would, and at the end everything that the unserved tasks could have earned.
 
         With `action="entity"` it is value minus cost when a task is done. In the routing presets entities leave one by
         one, and the reward is minus the time until the last one is home, in units of a task's mean work and travel.
@@ -85,10 +103,10 @@ class Task(Problem[Episode, Mission]):
             is far harder to learn. None: `team`, except for the routing presets, mode `paper`, commit `single` and
             `gamma_per_time` below 1, which support only `entity`.
         observation: `derived`: ratios and cover costs, whose number fits any mission. `raw`: costs, abilities, needs
-            and positions in natural units, as the agent `preassign` needs them (see `raw_observation.py`); it implies
+            and positions in natural units, as the agent `preassign` needs them (see `observation/raw.py`); it implies
             `action="entity"`, and needs teams that leave together.
-        teacher_score: with team actions, also observe how the policy `linear_cma` scores each team. An agent can then copy
-            that policy without learning anything, so its runs are labelled `teacher_score`.
+        teacher_score: with team actions, also observe how the policy `linear_cma` scores each team. An agent can then
+            copy that policy without learning anything, so its runs are labelled `teacher_score`.
         gamma_per_time: rewards earned at time t are multiplied by `gamma_per_time ** t` (semi-Markov discounting).
         step_limit: maximum number of actions in an episode.
 
@@ -99,6 +117,7 @@ class Task(Problem[Episode, Mission]):
 
     may_stop = True
     has_snapshot = True
+    sampling_params = ("source", "n_entities", "n_slots", "n_tasks", "n_abilities", "arrivals")
 
     preset: str = "rbf"
     mode: str = "fixed"
@@ -120,121 +139,66 @@ class Task(Problem[Episode, Mission]):
     observation: str = "derived"
 
     def __post_init__(self) -> None:
-        if not 1 <= self.step_limit <= MAX_STEPS:
-            raise ValueError(f"Expected step_limit from 1 to {MAX_STEPS}, got {self.step_limit}.")
-        if self.commit not in (None, "team", "single"):
-            raise ValueError(f"Expected commit to be 'team' or 'single', got {self.commit!r}.")
-        for name, low, high in (("horizon", 1e-6, 1e9), ("decay", 1e-6, 1.0), ("grace", 0.0, 1e9)):
-            value = getattr(self, name)
-            if value is not None and not low <= value <= high:
-                raise ValueError(f"Expected {name} from {low:g} to {high:g}, got {value}.")
-        if self.period is not None and not (self.period == 0 or 1e-6 <= self.period <= 1e9):
-            raise ValueError(f"Expected period to be 0 or from 1e-06 to 1e+09, got {self.period}.")
-        if not 1e-6 <= self.gamma_per_time <= 1:
-            raise ValueError(f"Expected gamma_per_time from 1e-06 to 1, got {self.gamma_per_time}.")
-        rules, _ = self.rules, self._ranges
-        if self.action not in (None, "entity", "team"):
-            raise ValueError(f"Expected action to be 'entity' or 'team', got {self.action!r}.")
-        if self.observation not in ("derived", "raw"):
-            raise ValueError(f"Expected observation to be 'derived' or 'raw', got {self.observation!r}.")
-        if self.observation == "raw" and rules.single:
-            raise ValueError("Expected observation 'raw' only where teams leave together, got commit 'single'.")
-        against_teams = {
-            "preset": rules.makespan, "commit": rules.single, "mode": self.mode == "paper",
-            "gamma_per_time": rules.gamma < 1, "observation": self.observation == "raw",
-        }  # fmt: skip
-        if self.action is None:
-            object.__setattr__(self, "action", "entity" if any(against_teams.values()) else "team")
-        for name, holds in against_teams.items():
-            if holds and self.sends_teams:
-                raise ValueError(f"Expected action 'entity' with {name}={getattr(self, name)!r}, got action 'team'.")
-        if self.teacher_score and not self.sends_teams:
-            raise ValueError("Expected action 'team' with teacher_score=true, got action 'entity'.")
+        self._validate_values()
+        self._resolve_action()
         if self.mode == "paper":
-            changed = [n for n in ("horizon", "decay", "grace", "commit") if getattr(self, n) is not None]
-            changed += [n for n in ("n_entities", "n_slots", "n_tasks", "n_abilities") if getattr(self, n) is not None]
-            if changed or self.arrivals:
-                names = ", ".join(changed or ["arrivals"])
-                raise ValueError(f"Expected mode 'paper' without {names}: it is as published.")
-            if self.source not in ("generated", "published") and isinstance(self.source, str):
-                raise ValueError(f"Expected in mode 'paper' the source 'published', got {self.source!r}.")
-        elif rules.single and rules.metric == 0 and rules.makespan:
-            raise ValueError("Expected a metric where the makespan counts.")
+            self._validate_paper_mode()
 
     @classmethod
     def on(cls, mission: Mission, **params: Any) -> "Task":
-        """Return the problem with this single mission."""
+        """Return a problem whose episodes all run on this mission."""
         return cls(source=Given((mission,)), **params)
+
+    # What follows from the parameters
 
     @cached_property
     def rules(self) -> Rules:
-        """Rules of the preset, with the given parameters replaced."""
-        given = {name: getattr(self, name) for name in ("horizon", "decay", "grace", "period")}
-        changed: dict[str, Any] = {name: float(value) for name, value in given.items() if value is not None}
-        rules = rules_of(self.preset, self.mode)._replace(**changed, gamma=float(self.gamma_per_time))
-        return rules if self.commit is None else rules._replace(single=self.commit == "single")
+        """The rules of the preset, overridden by the parameters."""
+        overrides: dict[str, Any] = {"gamma": float(self.gamma_per_time)}
+        for name in ("horizon", "decay", "grace", "period"):
+            if getattr(self, name) is not None:
+                overrides[name] = float(getattr(self, name))
+        if self.commit is not None:
+            overrides["single"] = self.commit == "single"
 
-    @property
-    def minimises(self) -> str:
-        return "makespan" if self.rules.makespan else "minus the net value earned"
+        return preset_rules(self.preset, self.mode)._replace(**overrides)
 
-    @property
-    def plain(self) -> "Task":
-        """The preset with the same actions and no other parameters."""
-        return Task(self.preset, action=self.action)
+    @cached_property
+    def missions(self) -> Source:
+        """The source of the episodes' missions."""
+        if isinstance(self.source, str):
+            return make_source(self.source, self.preset, self.mode, self._size_ranges(), self.arrivals)
+        return self.source
+
+    @cached_property
+    def shape(self) -> Shape:
+        """The largest sizes of the missions."""
+        return self.missions.shape
+
+    @cached_property
+    def sizes(self) -> Sizes:
+        wait_slot, wait_placement = self.noop_action
+        names = self.feature_names
+        return Sizes(
+            slots=wait_slot + 1,
+            bins=wait_placement + 1,
+            variants=1,
+            slot_features=len(names.slots),
+            bin_features=len(names.bins),
+            context=len(names.context),
+            placement_features=len(names.placements),
+        )
 
     @property
     def sends_teams(self) -> bool:
         """Whether an action sends a whole team."""
         return self.action == "team"
 
-    def expect_entity_actions(self) -> None:
-        """Raise ValueError if actions are whole teams: for policies that form their own teams."""
-        if self.sends_teams:
-            raise ValueError("Expected action='entity' for a policy that forms its own teams, got action='team'.")
-
-    @cached_property
-    def _team_weights(self) -> Array:
-        return shipped(self.preset)[None]
-
-    @cached_property
-    def _ranges(self) -> Any:
-        names = ("entities", "slots", "tasks", "abilities")
-        return ranges_of(self.preset, {name: getattr(self, f"n_{name}") for name in names})
-
-    @cached_property
-    def missions(self) -> Source:
-        """Mission source for episodes."""
-        if not isinstance(self.source, str):
-            return self.source
-        return find_source(self.preset, self.mode, self.source, self._ranges, self.arrivals)
-
-    @cached_property
-    def published(self) -> paper.Constants | None:
-        """Constants of the published step function in paper mode; None for `almighty`, which a single step decides."""
-        return None if self.rules.stepping == EVENTS else paper.constants(self.preset)
-
-    @cached_property
-    def shape(self) -> model.Shape:
-        return self.missions.shape
-
-    @cached_property
-    def sizes(self) -> Sizes:
-        return Sizes(self.noop_action[0] + 1, self.shape.slots + 1, 1, *map(len, self.feature_names))
-
-    @property
-    def feature_names(self) -> FeatureNames:
-        if self.observation == "raw":
-            return raw_observation.feature_names(self.shape.abilities)
-
-        form: Any = proposals if self.sends_teams else observation
-        slots = form.SLOT_FEATURES + (proposals.TEACHER_FEATURES if self.teacher_score else ())
-        return FeatureNames(slots, form.BIN_FEATURES, form.CONTEXT, form.PLACEMENT_FEATURES)
-
     @property
     def noop_action(self) -> tuple[int, int]:
-        """Action that waits."""
-        return self.shape.slots if self.sends_teams else self.shape.entities, self.shape.slots
+        """The action that waits."""
+        wait_slot = self.shape.slots if self.sends_teams else self.shape.entities
+        return wait_slot, self.shape.slots
 
     @property
     def slots_persist(self) -> bool:
@@ -244,122 +208,230 @@ class Task(Problem[Episode, Mission]):
     def max_steps(self) -> int:
         return self.step_limit
 
-    def steps_left(self, state: Episode, b: int) -> int:
-        return 0 if state.model.over[b] else int(state.model.steps_left[b])
+    @property
+    def minimises(self) -> str:
+        return "makespan" if self.rules.makespan else "minus the net value earned"
 
-    def snapshot(self, instance: Mission, state: Episode, b: int) -> Mission:
-        return replace(instance, saved={name: array[b].copy() for name, array in named_arrays(state)})
+    @cached_property
+    def _paper_constants(self) -> Constants | None:
+        """None outside paper mode, and for `almighty`, which is decided in a single step."""
+        return None if self.rules.stepping == EVENTS else published_constants(self.preset)
 
-    def resample_future(self, instance: Mission, rng: np.random.Generator) -> Mission:
-        """Return the mission with the future tasks in the second half of its queue shuffled."""
-        return shuffled(instance, rng)
+    @cached_property
+    def _team_weights(self) -> Array:
+        return pretrained_weights(self.preset)
+
+    def _size_ranges(self) -> Ranges:
+        sizes = {
+            "entities": self.n_entities,
+            "slots": self.n_slots,
+            "tasks": self.n_tasks,
+            "abilities": self.n_abilities,
+        }
+        return preset_ranges(self.preset, sizes)
+
+    # Instances
+
+    def sample_instance(self, rng: np.random.Generator) -> Mission:
+        return self.missions.sample_instance(rng)
 
     def for_instances(self, instances: Sequence[Mission]) -> "Task":
         return replace(self, source=Given(tuple(instances)))
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Mission]]:
-        return instance_set(self, name)
+        return instance_set(name, self.preset, self.mode)
 
-    def allocate_state(self, n: int) -> Episode:
+    def snapshot(self, instance: Mission, state: Episode, row: int) -> Mission:
+        return replace(instance, saved={name: array[row].copy() for name, array in named_arrays(state)})
+
+    def resample_future(self, instance: Mission, rng: np.random.Generator) -> Mission:
+        return shuffle_future_tasks(instance, rng)
+
+    # Dynamics
+
+    def allocate_state(self, n_rows: int) -> Episode:
         shape = self.shape
-        work = workspace(n, shape.entities, shape.abilities)
-        of_teams = shape if self.sends_teams else model.Shape(0, 0, 0, 0)
-        teams = empty_scratch(n, of_teams), proposals.empty_proposals(n, of_teams)
-        return Episode(model.empty_state(n, shape), work, paper.empty_paper(n, self.published, shape.slots), *teams)
+        team_shape = shape if self.sends_teams else Shape(0, 0, 0, 0)
+        return Episode(
+            model=empty_state(n_rows, shape),
+            lp=empty_workspace(n_rows, shape.entities, shape.abilities),
+            paper=empty_paper_state(n_rows, self._paper_constants, shape.slots),
+            teams=empty_scratch(n_rows, team_shape, N_FEATURES),
+            proposals=empty_proposals(n_rows, team_shape),
+        )
 
-    sampling_params = ("source", "n_entities", "n_slots", "n_tasks", "n_abilities", "arrivals")
+    def reset_row(self, state: Episode, row: int, instance: Mission) -> None:
+        rules = self.rules
+        start_episode(rules, state.model, row, instance, self.step_limit)
+        if self._paper_constants is not None:
+            paper_adapter.start_episode(self._paper_constants, rules, state.model, state.paper, row)
 
-    def sample_instance(self, rng: np.random.Generator) -> Mission:
-        return self.missions.sample_instance(rng)
-
-    def reset_row(self, state: Episode, b: int, instance: Mission) -> None:
-        model.fill(state.model, self.rules, b, instance, self.step_limit)
-        if self.published is not None:
-            paper.begin(self.published, self.rules, state.model, state.paper, b)
         if instance.saved is not None:
-            _load_row(state, b, instance.saved)
+            _load_row(state, row, instance.saved)
         elif self.sends_teams:
-            state.teams.task[b] = -1  # the cover costs are those of an earlier episode
-            state.proposals.bound[b, : instance.n_tasks] = task_bounds(replace(self, decay=1.0), instance)
-            arrays = state.model, state.work, state.teams, state.proposals
-            proposals.propose(self.rules, *arrays, self._team_weights, b, -1)
+            state.teams.solved_task[row] = NO_TASK  # the cover costs belong to an earlier episode
+            state.proposals.bound[row, : instance.n_tasks] = task_bounds(rules._replace(decay=1.0), instance)
+            proposals.propose(
+                rules, state.model, state.lp, state.teams, state.proposals, self._team_weights, row, NO_SLOT
+            )
 
     def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-        x = self.published
         if self.sends_teams:
-            arrays = state.model, state.work, state.teams, state.proposals
-            proposals.step(self.rules, *arrays, self._team_weights, actions, out, lo, hi)
-        elif x is None:
-            model.step(self.rules, state.model, actions, out, lo, hi)
+            weights = self._team_weights
+            proposals.step(
+                self.rules, state.model, state.lp, state.teams, state.proposals, weights, actions, out, lo, hi
+            )
+        elif self._paper_constants is not None:
+            paper_adapter.step(self._paper_constants, self.rules, state.model, state.paper, actions, out, lo, hi)
         else:
-            paper.step(x, self.rules, state.model, state.paper, actions, out, lo, hi)
+            model.step(self.rules, state.model, actions, out, lo, hi)
+
+    def steps_left(self, state: Episode, row: int) -> int:
+        return 0 if state.model.over[row] else int(state.model.steps_left[row])
+
+    def check(self, state: Episode, row: int) -> None:
+        invariants.check(state.model, state.lp, row)
+
+    # What agents see
+
+    @property
+    def feature_names(self) -> FeatureNames:
+        if self.sends_teams:
+            return team_observation.feature_names(self.teacher_score)
+        if self.observation == "raw":
+            return raw_observation.feature_names(self.shape.abilities)
+        return entity_observation.FEATURE_NAMES
 
     def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
         if self.sends_teams:
-            proposals.observe(self.rules, state.model, state.teams, state.proposals, out, lo, hi)
+            team_observation.observe(self.rules, state.model, state.teams, state.proposals, out, lo, hi)
         elif self.observation == "raw":
             raw_observation.observe(self.rules, state.model, self.step_limit, out, slice(lo, hi))
         else:
-            observation.observe(self.rules, state.model, state.work, out, lo, hi)
+            entity_observation.observe(self.rules, state.model, state.lp, out, lo, hi)
 
     def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
         if self.sends_teams:
             proposals.placement_mask(state.proposals, slots, out, lo, hi)
         else:
-            observation.placement_mask(self.rules, state.model, slots, out, lo, hi)
+            placements.placement_mask(self.rules, state.model, slots, out, lo, hi)
 
     def placement_features(self, state: Episode, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
         if not self.sends_teams:
-            observation.placement_features(self.rules, state.model, state.work, slots, out, lo, hi)
+            placements.placement_features(self.rules, state.model, state.lp, slots, out, lo, hi)
 
-    def cost(self, state: Episode, b: int) -> float:
-        s = state.model
-        function: Any = model.objective  # plain Python: faster than a kernel for a few numbers
-        return float(function.py_func(self.rules, s.net[b], s.makespan[b], s.n_done[b], s.n_tasks[b]))
+    # Results
 
-    def metrics(self, state: Episode, b: int) -> dict[str, float]:
-        s = state.model
+    def cost(self, state: Episode, row: int) -> float:
+        arrays = state.model
+        objective = _objective(
+            self.rules, arrays.net[row], arrays.makespan[row], arrays.n_done[row], arrays.n_tasks[row]
+        )
+        return float(objective)
+
+    def metrics(self, state: Episode, row: int) -> dict[str, float]:
+        arrays = state.model
         return {
-            "objective": self.cost(state, b),
-            "net": float(s.net[b]),
-            "value": float(s.collected[b]),
-            "cost": float(s.collected[b] - s.net[b]) if not self.rules.makespan else 0.0,
-            "done": float(s.n_done[b]),
-            "time": float(s.now[b]),
-            "elapsed": float(s.elapsed[b]),
-            "impossible": float(render.n_impossible(s, b)),
-            "illegal": float(s.n_illegal[b]),
+            "objective": self.cost(state, row),
+            "net": float(arrays.net[row]),
+            "value": float(arrays.collected[row]),
+            "cost": 0.0 if self.rules.makespan else float(arrays.collected[row] - arrays.net[row]),
+            "done": float(arrays.n_done[row]),
+            "time": float(arrays.now[row]),
+            "elapsed": float(arrays.elapsed[row]),
+            "impossible": float(count_impossible_tasks(arrays, row)),
+            "illegal": float(arrays.n_illegal[row]),
         }
 
-    def explain_illegal(self, instance: Mission, state: Episode, b: int, slot: int, placement: int) -> str:
-        """Return a description of an illegal action, and why it is illegal."""
-        s, (wait, none) = state.model, self.noop_action
+    def explain_illegal(self, instance: Mission, state: Episode, row: int, slot: int, placement: int) -> str:
         if self.sends_teams:
             return f"the team of task slot {slot} to task slot {placement}: no such team is proposed"
-        if slot == wait:
-            return f"give up the team of task slot {placement}: none is forming there"
+
+        no_entity, wait = self.noop_action
+        if slot == no_entity:
+            return f"disband the team of task slot {placement}: no team is forming there"
+
+        arrays = state.model
         action = f"entity {slot} to task slot {placement}"
-        if slot >= instance.n_entities or s.alloc.bin_of[b, slot] != resource_state.UNPLACED or s.blocked[b, slot]:
+        if slot >= instance.n_entities or arrays.alloc.bin_of[row, slot] != UNPLACED or arrays.blocked[row, slot]:
             return f"{action}: the entity is not free"
-        if placement == none or s.phase[b, placement] != model.OPEN:
+        if placement == wait or arrays.phase[row, placement] != OPEN:
             return f"{action}: no task is open there"
-        return f"{action}: it brings nothing that the task still lacks"
+        return f"{action}: the entity has no ability that the team still lacks"
 
-    def check(self, state: Episode, b: int) -> None:
-        resource_state.check_links(state.model.alloc, b)
-        model.check(self.rules, state.model, state.work, b)
+    def render_text(self, state: Episode, row: int) -> str:
+        return render.render_text(self.rules, state.model, row)
 
-    def render_text(self, state: Episode, b: int) -> str:
-        return render.render_text(self.rules, state.model, b)
+    def render_figure(self, state: Episode, row: int) -> "Figure":
+        return render.render_figure(self.rules, state.model, row)
 
-    def render_figure(self, state: Episode, b: int) -> Any:
-        return render.render_figure(self.rules, state.model, b)
+    # Validation
+
+    def validate_entity_actions(self) -> None:
+        """Raise ValueError if actions are whole teams. Policies that form their own teams call this."""
+        if self.sends_teams:
+            raise ValueError("Expected action='entity' for a policy that forms its own teams, got action='team'.")
+
+    def validate_teams_leave_together(self) -> None:
+        """Raise ValueError if entities leave one by one. Policies that plan whole teams call this."""
+        if self.rules.single:
+            raise ValueError(f"Expected a problem whose teams leave together, got the preset {self.preset!r}.")
+
+    def _validate_values(self) -> None:
+        if not 1 <= self.step_limit <= MAX_STEP_LIMIT:
+            raise ValueError(f"Expected step_limit from 1 to {MAX_STEP_LIMIT}, got {self.step_limit}.")
+        for name, (low, high) in PARAMETER_RANGES.items():
+            value = getattr(self, name)
+            if value is not None and not low <= value <= high:
+                raise ValueError(f"Expected {name} from {low:g} to {high:g}, got {value}.")
+        if self.period and not 1e-6 <= self.period <= 1e9:
+            raise ValueError(f"Expected period to be 0 or from 1e-06 to 1e+09, got {self.period}.")
+
+        if self.commit not in (None, "team", "single"):
+            raise ValueError(f"Expected commit to be 'team' or 'single', got {self.commit!r}.")
+        if self.action not in (None, "entity", "team"):
+            raise ValueError(f"Expected action to be 'entity' or 'team', got {self.action!r}.")
+        if self.observation not in ("derived", "raw"):
+            raise ValueError(f"Expected observation to be 'derived' or 'raw', got {self.observation!r}.")
+
+        rules = self.rules  # validates the preset and the mode
+        self._size_ranges()  # validates the sizes
+        if self.observation == "raw" and rules.single:
+            raise ValueError("Expected observation 'raw' only where teams leave together, got commit 'single'.")
+
+    def _resolve_action(self) -> None:
+        """Fill in the default of `action`, and reject parameters that do not go with it."""
+        needs_entity_actions = {
+            "preset": self.rules.makespan,
+            "commit": self.rules.single,
+            "mode": self.mode == "paper",
+            "gamma_per_time": self.rules.gamma < 1,
+            "observation": self.observation == "raw",
+        }
+        conflicts = [name for name, applies in needs_entity_actions.items() if applies]
+        if self.action is None:
+            object.__setattr__(self, "action", "entity" if conflicts else "team")
+
+        if self.sends_teams and conflicts:
+            name = conflicts[0]
+            raise ValueError(f"Expected action 'entity' with {name}={getattr(self, name)!r}, got action 'team'.")
+        if self.teacher_score and not self.sends_teams:
+            raise ValueError("Expected action 'team' with teacher_score=true, got action 'entity'.")
+
+    def _validate_paper_mode(self) -> None:
+        changed = [name for name in FIXED_IN_PAPER_MODE if getattr(self, name) is not None]
+        if self.arrivals:
+            changed.append("arrivals")
+        if changed:
+            raise ValueError(f"Expected mode 'paper' without {', '.join(changed)}: it keeps the published values.")
+
+        if isinstance(self.source, str) and self.source not in ("generated", "published"):
+            raise ValueError(f"Expected the source 'published' in mode 'paper', got {self.source!r}.")
 
 
-def _load_row(state: Episode, b: int, saved: Mapping[str, Array]) -> None:
-    """Write saved arrays into row b; where sizes differ, copy the part that both have."""
+def _load_row(state: Episode, row: int, saved: Mapping[str, Array]) -> None:
+    """Write the arrays of a snapshot into a row. Where sizes differ, copy the part that both have."""
     for name, array in named_arrays(state):
         value = saved[name]
-        both = tuple(slice(min(sizes)) for sizes in zip(array.shape[1:], value.shape, strict=True))
-        row: Any = array[b : b + 1]
-        row[(0, *both)] = value[both]
+        overlap = tuple(slice(min(lengths)) for lengths in zip(array.shape[1:], value.shape, strict=True))
+        array[(row, *overlap)] = value[overlap]

@@ -1,113 +1,120 @@
-"""Text and figures of a mission: a map of entities and tasks, and the slots with their teams."""
+"""Text and figures of a running mission: a map of entities and tasks, and the slots with their teams."""
 
-from typing import TYPE_CHECKING, Any
+import math
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 import numpy as np
 
-from allocenv.core import Array, IntArray
-from allocenv.core.batch import Batch
-from allocenv.problems.task.mission import Mission, Rules
-from allocenv.problems.task.model import CLOSED, EMPTY, OPEN, State
+from allocenv.core import Array
+from allocenv.core.resource_state import UNPLACED
+from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, OPEN, State, count_impossible_tasks
 
 if TYPE_CHECKING:
+    from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from allocenv.problems.task.problem import Task
-
-PHASES = ("empty", "open", "closed")
-ORANGE, BLUE, GREY = "#f58025", "#3787c0", "#bdbdbd"
-
-
-def n_impossible(s: State, b: int) -> int:
-    """Return the number of tasks that the whole fleet of row b cannot cover."""
-    fleet = s.alloc.demand[b, :, 0].sum(axis=0, dtype=np.int64)
-    return int((s.q_need[b, : s.n_tasks[b]] > fleet).any(axis=1).sum())
+ORANGE = "#f58025"
+BLUE = "#3787c0"
+GREY = "#bdbdbd"
+PHASE_NAMES = {OPEN: "open", CLOSED: "closed"}
+PHASE_COLOURS = {OPEN: ORANGE, CLOSED: BLUE}
 
 
-def covered(s: State, b: int) -> Array:
-    """Return the smallest share of a needed ability that the team of each slot covers, at most 1: [T]."""
-    need, used = s.alloc.capacity[b], s.alloc.used[b]
-    least: Array = np.where(need > 0, np.minimum(used / np.maximum(need, 1), 1.0), 1.0).min(axis=0)
-    return least
-
-
-def headline(rules: Rules, s: State, b: int) -> str:
-    earned = "" if rules.makespan else f", value {s.collected[b]:.1f}, net {s.net[b]:.2f}"
-    return f"time {s.now[b]:.1f} of {rules.horizon:g}, {s.n_done[b]} of {s.n_tasks[b]} tasks done{earned}"
-
-
-def render_text(rules: Rules, s: State, b: int) -> str:
+def render_text(rules: Rules, state: State, row: int) -> str:
     """Return the mission as text, with one line per occupied slot."""
-    n = int(s.n_entities[b])
-    free = int(((s.alloc.bin_of[b, :n] < 0) & (s.blocked[b, :n] == 0)).sum())
-    lines = [headline(rules, s, b), f"{free} of {n} entities free, {s.n_tasks[b] - s.next_task[b]} tasks to come"]
-    if n_impossible(s, b):
-        lines.append(f"{n_impossible(s, b)} tasks need more than the whole fleet has")
-    for t, share in enumerate(covered(s, b)):
-        if s.phase[b, t] == EMPTY:
-            continue
+    n_entities = int(state.n_entities[row])
+    is_free = (state.alloc.bin_of[row, :n_entities] == UNPLACED) & (state.blocked[row, :n_entities] == 0)
+    n_queued = state.n_tasks[row] - state.next_task[row]
+    lines = [_headline(rules, state, row), f"{is_free.sum()} of {n_entities} entities free, {n_queued} tasks to come"]
+
+    n_impossible = count_impossible_tasks(state, row)
+    if n_impossible:
+        lines.append(f"{n_impossible} tasks need more than the whole fleet has")
+
+    coverage = _coverage(state, row)
+    for slot in np.flatnonzero(state.phase[row] != EMPTY):
         lines.append(
-            f"slot {t}: task {s.task[b, t]}, {PHASES[s.phase[b, t]]}, {share:.0%} covered by {s.alloc.n_held[b, t]}, "
-            f"value {s.worth[b, t]:.2f}, cost {s.team_cost[b, t]:.2f}"
+            f"slot {slot}: task {state.slot_task[row, slot]}, {PHASE_NAMES[state.phase[row, slot]]}, "
+            f"{coverage[slot]:.0%} covered by {state.alloc.n_held[row, slot]}, "
+            f"value {state.slot_value[row, slot]:.2f}, cost {state.team_cost[row, slot]:.2f}"
         )
     return "\n".join(lines)
 
 
-def render_figure(rules: Rules, s: State, b: int) -> "Figure":
-    """Return a figure of the map and of the share of each task's need that is covered. The caller closes it."""
+def render_figure(rules: Rules, state: State, row: int) -> "Figure":
+    """Return a figure with the map, and with the share of each task's need that is covered."""
     from matplotlib.figure import Figure
 
     figure = Figure(figsize=(8, 4), layout="constrained")
-    figure.suptitle(headline(rules, s, b), fontsize=10)
-    where, slots = figure.subplots(1, 2, width_ratios=(3, 2))
-    draw_map(where, s, b)
-    shown = np.flatnonzero(s.phase[b])
-    colours = [ORANGE if s.phase[b, t] == OPEN else BLUE for t in shown]
-    slots.barh(np.arange(len(shown)), covered(s, b)[shown], color=colours)
-    slots.set_yticks(np.arange(len(shown)), [f"task {s.task[b, t]}" for t in shown])
-    slots.set_xlim(0, 1)
-    slots.invert_yaxis()
-    slots.set_xlabel("share of the need committed\n(blue: the team has left)", fontsize=9)
+    figure.suptitle(_headline(rules, state, row), fontsize=10)
+
+    map_axes, coverage_axes = figure.subplots(1, 2, width_ratios=(3, 2))
+    _draw_map(map_axes, state, row)
+    _draw_coverage(coverage_axes, state, row)
     return figure
 
 
-def draw_map(axes: Any, s: State, b: int) -> None:
-    """Draw entities and tasks at their positions; a square's size shows the task's value."""
-    n = int(s.n_entities[b])
-    busy = s.alloc.bin_of[b, :n] >= 0
-    for kind, colour, label in ((~busy, GREY, "free"), (busy, BLUE, "in a team")):
-        axes.scatter(*s.xy[b, :n][kind].T, s=12, color=colour, label=label)
-    for phase, colour in ((OPEN, ORANGE), (CLOSED, BLUE)):
-        chosen = s.phase[b] == phase
-        sizes = 30 + 90 * s.worth[b, chosen] / max(float(s.worth[b].max()), 1e-9)
-        axes.scatter(*s.slot_xy[b, chosen].T, s=sizes, marker="s", facecolor="none", edgecolor=colour)
-    for t in np.flatnonzero(s.phase[b]):
-        axes.annotate(str(s.task[b, t]), s.slot_xy[b, t], fontsize=7)
+def _headline(rules: Rules, state: State, row: int) -> str:
+    progress = f"time {state.now[row]:.1f} of {rules.horizon:g}, {state.n_done[row]} of {state.n_tasks[row]} tasks done"
+    if rules.makespan:
+        return progress
+    return f"{progress}, value {state.collected[row]:.1f}, net {state.net[row]:.2f}"
+
+
+def _coverage(state: State, row: int) -> Array:
+    """Return the covered share of each slot's need, for its least covered ability, [T]."""
+    need = state.alloc.capacity[row]
+    shares = np.minimum(state.alloc.used[row] / np.maximum(need, 1), 1.0)
+    coverage: Array = np.where(need > 0, shares, 1.0).min(axis=0)
+    return coverage
+
+
+def _draw_map(axes: "Axes", state: State, row: int) -> None:
+    """Draw entities as dots and tasks as squares, whose size shows their value."""
+    n_entities = int(state.n_entities[row])
+    xy = state.xy[row, :n_entities]
+    in_team = state.alloc.bin_of[row, :n_entities] != UNPLACED
+    for selected, colour, label in ((~in_team, GREY, "free"), (in_team, BLUE, "in a team")):
+        axes.scatter(xy[selected, 0], xy[selected, 1], s=12, color=colour, label=label)
+
+    max_value = max(float(state.slot_value[row].max()), EPSILON)
+    for phase, colour in PHASE_COLOURS.items():
+        selected = state.phase[row] == phase
+        x, y = state.slot_xy[row, selected].T
+        sizes = 30 + 90 * state.slot_value[row, selected] / max_value
+        axes.scatter(x, y, s=sizes, marker="s", facecolor="none", edgecolor=colour)
+
+    for slot in np.flatnonzero(state.phase[row] != EMPTY):
+        axes.annotate(str(state.slot_task[row, slot]), state.slot_xy[row, slot], fontsize=7)
     axes.legend(fontsize=7, loc="upper right")
     axes.set_aspect("equal", adjustable="datalim")
 
 
-def render_episode(problem: "Task", mission: Mission, actions: IntArray, panels: int = 6) -> "Figure":
-    """Return maps at evenly spaced times of the episode that the actions [n, 2] produce."""
+def _draw_coverage(axes: "Axes", state: State, row: int) -> None:
+    slots = np.flatnonzero(state.phase[row] != EMPTY)
+    positions = np.arange(len(slots))
+    colours = [PHASE_COLOURS[phase] for phase in state.phase[row, slots]]
+
+    axes.barh(positions, _coverage(state, row)[slots], color=colours)
+    axes.set_yticks(positions, [f"task {task}" for task in state.slot_task[row, slots]])
+    axes.set_xlim(0, 1)
+    axes.invert_yaxis()
+    axes.set_xlabel("share of the need committed\n(blue: the team has left)", fontsize=9)
+
+
+def render_episode(rules: Rules, states: Sequence[State], n_panels: int = 6) -> "Figure":
+    """Return maps of evenly spaced states of one episode. `states` are copies in the order of time, with one row."""
     from matplotlib.figure import Figure
 
-    batch = Batch(problem, 1)
-    batch.load([mission])
-    moments = []  # before each wait, and at the end
-    for action in np.asarray(actions, np.int32).reshape(-1, 2):
-        if tuple(action) == problem.noop_action:
-            moments.append(batch.state_dict())
-        batch.step(action[None])
-    moments.append(batch.state_dict())
-    chosen = np.unique(np.linspace(0, len(moments) - 1, panels).astype(int)).tolist()
-    columns = min(3, len(chosen))
-    rows = -(-len(chosen) // columns)
-    figure = Figure(figsize=(4 * columns, 3.4 * rows), layout="constrained")
-    axes = figure.subplots(rows, columns, squeeze=False)
-    for axis in axes.flat[len(chosen) :]:
-        axis.axis("off")
-    for axis, at in zip(axes.flat, chosen, strict=False):
-        batch.load_state_dict(moments[at])
-        draw_map(axis, batch.state.model, 0)
-        axis.set_title(headline(problem.rules, batch.state.model, 0), fontsize=6)
+    shown = np.unique(np.linspace(0, len(states) - 1, n_panels).astype(int)).tolist()
+    n_columns = min(3, len(shown))
+    n_lines = math.ceil(len(shown) / n_columns)
+    figure = Figure(figsize=(4 * n_columns, 3.4 * n_lines), layout="constrained")
+
+    for panel, index in enumerate(shown, 1):
+        axes = figure.add_subplot(n_lines, n_columns, panel)
+        _draw_map(axes, states[index], 0)
+        axes.set_title(_headline(rules, states[index], 0), fontsize=6)
     return figure

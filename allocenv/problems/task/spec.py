@@ -3,8 +3,9 @@
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.task.instance_sets import INSTANCE_SETS, VERSION
 from allocenv.problems.task.problem import Task
-from allocenv.problems.task.solvers.learnt import TeamFitness
-from allocenv.problems.task.solvers.registry import expert, solvers_for
+from allocenv.problems.task.solvers.expert import expert
+from allocenv.problems.task.solvers.linear.training import TeamFitness
+from allocenv.problems.task.solvers.registry import solvers_for
 
 SPEC = ProblemSpec(
     Task,

@@ -1,96 +1,124 @@
-"""Mission plan: the team and times of each served task, and the reason for each unserved one.
+"""A plan, and its files: the team and times of each served task, and the reason for each unserved one.
 
-Fields of the JSON document, version 1: `allocenv_task_plan` (1), `source`, `preset` (null: the rules of the mission
-file), `value`, `cost`, `net`, `makespan` (when the last task ends, or the last entity is back if it has to return;
-null: does not count), `travel` (total travel time of all entities; null: unknown), `bound` (no plan earns more, or has
-a shorter makespan; null: unknown), `found_by`, `tasks` (each `task`, `starts`, `done`, `value`, `cost`, `team` with
-`entity`, `leaves`, `arrives`), `returns` (the journeys home, if entities have to return: each `entity`, `leaves`,
-`arrives`), `detours` (journeys to tasks given up on the way: each `entity`, `leaves`, `arrives`, `task`), `absent` (who
-takes no more tasks; the next plan of the day reads it), `unserved` (each `task`, `reason`) and `violations` (rules
-broken by work that had begun). Times are numbers, in minutes since midnight if the mission has clock times.
+plan.json, version 1, has these fields. Times are numbers, in minutes since midnight if the mission has clock times.
 
-The CSV is a sheet for people: one line for each journey, person by person. It has a byte order mark, by which Excel
-knows the encoding, and the times and the separator of the mission's tables.
+- `allocenv_task_plan`: the version.
+- `source`, `found_by`: the mission file, and the solver.
+- `preset`: the benchmark whose rules apply; null for the rules of the mission file.
+- `value`, `cost`, `net`: totals over the served tasks.
+- `makespan`: when the last task ends, or the last entity is back if it has to return; null if it does not count.
+- `travel`: the total travel time of all entities; null if unknown.
+- `bound`: no plan earns more, or has a shorter makespan; null if unknown.
+- `tasks`, `returns`, `detours`, `unserved`: lists of `Service`, `Journey`, `Detour` and `Unserved`.
+- `absent`: the entities that take no more tasks. The next plan of the day reads it.
+- `violations`: the rules that are broken by work that had begun.
+
+plan.csv is a sheet for people, with one line for each journey, entity by entity. It has the kind of times and the
+separator of the mission's tables.
 """
 
 import csv
 import io
 import json
+import math
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
-
-import numpy as np
-from rich import box
-from rich.table import Table
-from rich.text import Text
+from typing import NamedTuple
 
 from allocenv.utils.checksums import with_checksum
-from allocenv.utils.errors import one_line
 from allocenv.utils.io import write_atomically
 
-EDITABLE = ("absent",)  # fields of plan.json that its checksum leaves out
 VERSION = 1
-COLUMNS = ("entity", "from", "to", "leaves", "way", "arrives", "starts", "done", "with")
-START, HOME = "start", "home"  # in `from` and `to`
-Point = tuple[float, float]
+EDITABLE_FIELDS = ("absent",)  # of plan.json; its checksum leaves them out
+
+CSV_COLUMNS = ("entity", "from", "to", "leaves", "way", "arrives", "starts", "done", "with")
+BYTE_ORDER_MARK = "\ufeff"  # tells Excel the encoding
+
+# The names of places that are not tasks.
+START = "start"
+HOME = "home"
 
 
 @dataclass(frozen=True)
-class Member:
-    """Travel times of a team member, or of an entity on its way home."""
+class Journey:
+    """An entity's journey to a task, or home."""
 
     entity: str
     leaves: float
     arrives: float
 
+    @property
+    def duration(self) -> float:
+        return self.arrives - self.leaves
+
 
 @dataclass(frozen=True)
-class Detour(Member):
-    """Journey to a task that was given up on the way."""
+class Detour(Journey):
+    """A journey to a task that was cancelled while the entity was on its way."""
 
     task: str
 
 
 @dataclass(frozen=True)
 class Service:
-    """Served task."""
+    """A served task."""
 
     task: str
-    starts: float  # once the team is complete at the task
+    starts: float  # once the whole team is there
     done: float
     value: float  # at the time `done`
     cost: float
-    team: tuple[Member, ...]
+    team: tuple[Journey, ...]  # the journey of each member
+
+    def teammates(self, entity: str) -> list[str]:
+        """Return the names of the other members."""
+        return [member.entity for member in self.team if member.entity != entity]
 
 
 @dataclass(frozen=True)
 class Unserved:
-    """Unserved task."""
+    """A task that is left out."""
 
     task: str
     reason: str
 
 
+class Visit(NamedTuple):
+    """One item of an entity's itinerary."""
+
+    journey: Journey
+    destination: str  # the name of a task, or HOME
+    service: Service | None = None  # None for a detour or the journey home
+
+    @property
+    def is_return(self) -> bool:
+        """Whether this is the journey home. A task may be called `home` too."""
+        return self.service is None and not isinstance(self.journey, Detour)
+
+
 @dataclass(frozen=True)
 class Plan:
-    """Plan for all tasks of a mission, served or not."""
+    """A plan for all tasks of a mission, served or not. The module's docstring describes the fields of plan.json."""
 
     source: str
-    preset: str | None  # benchmark whose rules apply; None: those of the mission file
-    makespan: float | None  # when the last task ends, or the last entity is back; None: does not count
-    bound: float | None  # None, inf or -inf: unknown
+    preset: str | None
+    makespan: float | None
+    bound: float | None  # inf and -inf also mean unknown
     found_by: str
     services: tuple[Service, ...]
     unserved: tuple[Unserved, ...]
-    travel: float | None = None  # total travel time of all entities
-    returns: tuple[Member, ...] = ()  # journeys home, if entities have to return
+    travel: float | None = None
+    returns: tuple[Journey, ...] = ()  # the journeys home, if entities have to return
     detours: tuple[Detour, ...] = ()
-    absent: tuple[str, ...] = ()  # entities that take no more tasks
-    violations: tuple[str, ...] = ()  # rules that are broken by work that had begun before this plan
+    absent: tuple[str, ...] = ()
+    violations: tuple[str, ...] = ()
+
+    # How to write it for people
     clock: bool = False  # times are minutes since midnight
     separator: str = ","  # of the CSV
-    carried: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # of each task: fields without a meaning
+    carried: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # task -> fields that are only copied
 
     @property
     def value(self) -> float:
@@ -105,96 +133,99 @@ class Plan:
         return self.value - self.cost
 
     @property
-    def days(self) -> dict[str, list[tuple[Service | None, Member, str]]]:
-        """The visits of each entity that has any, in order, with its journeys and where they lead."""
-        days: dict[str, list[tuple[Service | None, Member, str]]] = {}
-        for way in (*self.returns, *self.detours):  # first: who is back at a time can start at home then
-            days.setdefault(way.entity, []).append((None, way, way.task if isinstance(way, Detour) else HOME))
+    def n_tasks(self) -> int:
+        return len(self.services) + len(self.unserved)
+
+    def itineraries(self) -> dict[str, list[Visit]]:
+        """Return the visits of each entity that has any, in the order of time. The entities are sorted by name."""
+        # Among equal times, returns come first: an entity that is back at some time can start at home then.
+        visits = [Visit(journey, HOME) for journey in self.returns]
+        visits += [Visit(detour, detour.task) for detour in self.detours]
         for service in self.services:
-            for member in service.team:
-                days.setdefault(member.entity, []).append((service, member, service.task))
-        return {
-            name: sorted(day, key=lambda visit: (visit[1].arrives, visit[1].leaves))
-            for name, day in sorted(days.items())
-        }
+            visits += [Visit(journey, service.task, service) for journey in service.team]
+        visits.sort(key=lambda visit: (visit.journey.entity, visit.journey.arrives, visit.journey.leaves))
+
+        itineraries = defaultdict(list)
+        for visit in visits:
+            itineraries[visit.journey.entity].append(visit)
+        return dict(itineraries)
 
 
-def time_text(time: float, clock: bool) -> str:
-    """Return the time as HH:MM, or as a number."""
-    return f"{round(time) // 60:02d}:{round(time) % 60:02d}" if clock else f"{time:.2f}"
+def format_time(time: float, clock: bool) -> str:
+    """Return the time as HH:MM if `clock` is set, and otherwise as a number."""
+    if not clock:
+        return f"{time:.2f}"
 
-
-def plan_json(plan: Plan) -> str:
-    """Return the plan as a JSON document."""
-    content = {
-        "allocenv_task_plan": VERSION, "source": plan.source, "preset": plan.preset, "value": plan.value,
-        "cost": plan.cost, "net": plan.net, "makespan": _known(plan.makespan), "travel": plan.travel,
-        "bound": _known(plan.bound),
-        "found_by": plan.found_by, "tasks": [asdict(service) for service in plan.services],
-        "returns": [asdict(one) for one in plan.returns], "detours": [asdict(one) for one in plan.detours],
-        "absent": plan.absent, "unserved": [asdict(one) for one in plan.unserved], "violations": plan.violations,
-    }  # fmt: skip
-    return json.dumps(with_checksum(content, EDITABLE), indent=1) + "\n"
-
-
-def _known(figure: float | None) -> float | None:
-    """Return the figure, or None if it is infinite: JSON has no infinity."""
-    return figure if figure is not None and np.isfinite(figure) else None
-
-
-def plan_csv(plan: Plan) -> str:
-    """Return the plan as CSV: the journeys of each entity in order, with the carried fields of the tasks."""
-    text = io.StringIO()
-    writer = csv.writer(text, delimiter=plan.separator, lineterminator="\n")
-    carried = list(dict.fromkeys(name for row in plan.carried.values() for name in row))
-    writer.writerow((*COLUMNS, *carried))
-    point = "." if plan.separator == "," else ","
-
-    def shown(time: float) -> str:
-        return time_text(time, plan.clock).removesuffix(".00").replace(".", point)
-
-    for name, day in plan.days.items():
-        place = START
-        for service, way, to in day:
-            took = f"{way.arrives - way.leaves:.0f}" if plan.clock else shown(way.arrives - way.leaves)
-            row = [name, place, to, shown(way.leaves), took, shown(way.arrives)]
-            if service:
-                others = (member.entity for member in service.team if member.entity != name)
-                row += [shown(service.starts), shown(service.done), ", ".join(others)]
-                row += [plan.carried.get(to, {}).get(field, "") for field in carried]
-            writer.writerow(row + [""] * (len(COLUMNS) + len(carried) - len(row)))
-            place = to
-    return text.getvalue()
+    hours, minutes = divmod(round(time), 60)
+    return f"{hours:02d}:{minutes:02d}"
 
 
 def write_plan(plan: Plan, folder: Path) -> list[Path]:
-    """Write plan.json and plan.csv; return their paths."""
-    written = [folder / "plan.json", folder / "plan.csv"]
-    for path, content in zip(written, (plan_json(plan), "\ufeff" + plan_csv(plan)), strict=True):
+    """Write plan.json and plan.csv, and return their paths."""
+    contents = {folder / "plan.json": plan_json(plan), folder / "plan.csv": BYTE_ORDER_MARK + plan_csv(plan)}
+    for path, content in contents.items():
         write_atomically(path, content)
-    return written
+    return list(contents)
 
 
-def plan_table(plan: Plan, most: int = 100) -> Table:
-    """Return a terminal table of the first `most` visits, by entity; names are printed without markup."""
-    table = Table(box=box.SIMPLE_HEAD)
-    table.add_column("entity", ratio=2, overflow="fold")
-    for name in ("starts", "done"):
-        table.add_column(name, justify="right", no_wrap=True)
-    table.add_column("task", ratio=3, overflow="fold")
-    visits = [(name if i == 0 else "", *visit) for name, day in plan.days.items() for i, visit in enumerate(day)]
-    for name, service, way, to in visits[:most]:
-        begins, ends = (service.starts, service.done) if service else (way.leaves, way.arrives)
-        going = "on the way home" if to == HOME else f"on the way to {one_line(to, 40)}, given up"
-        what = Text(one_line(to, 60)) if service else Text(going, "italic")
-        if service and len(service.team) > 1:
-            what.append(f", with {_short([one.entity for one in service.team if one.entity != way.entity])}", "dim")
-        table.add_row(Text(one_line(name, 40)), time_text(begins, plan.clock), time_text(ends, plan.clock), what)
-    if len(visits) > most:
-        table.caption = f"{len(visits) - most} more in plan.csv"
-    return table
+def plan_json(plan: Plan) -> str:
+    """Return the text of plan.json."""
+    content = {
+        "allocenv_task_plan": VERSION,
+        "source": plan.source,
+        "preset": plan.preset,
+        "value": plan.value,
+        "cost": plan.cost,
+        "net": plan.net,
+        "makespan": _finite_or_none(plan.makespan),
+        "travel": plan.travel,
+        "bound": _finite_or_none(plan.bound),
+        "found_by": plan.found_by,
+        "tasks": [asdict(service) for service in plan.services],
+        "returns": [asdict(journey) for journey in plan.returns],
+        "detours": [asdict(detour) for detour in plan.detours],
+        "absent": plan.absent,
+        "unserved": [asdict(task) for task in plan.unserved],
+        "violations": plan.violations,
+    }
+    return json.dumps(with_checksum(content, EDITABLE_FIELDS), indent=1) + "\n"
 
 
-def _short(names: Sequence[str], most: int = 3) -> str:
-    shown = ", ".join(one_line(name, 40) for name in names[:most])
-    return shown + (f" and {len(names) - most} more" if len(names) > most else "")
+def plan_csv(plan: Plan) -> str:
+    """Return the text of plan.csv. The carried fields of the tasks follow CSV_COLUMNS."""
+    carried_names = list(dict.fromkeys(name for fields in plan.carried.values() for name in fields))
+    header = [*CSV_COLUMNS, *carried_names]
+
+    text = io.StringIO()
+    writer = csv.writer(text, delimiter=plan.separator, lineterminator="\n")
+    writer.writerow(header)
+    for itinerary in plan.itineraries().values():
+        origin = START
+        for visit in itinerary:
+            cells = _csv_cells(plan, origin, visit, carried_names)
+            writer.writerow(cells + [""] * (len(header) - len(cells)))
+            origin = visit.destination
+    return text.getvalue()
+
+
+def _csv_cells(plan: Plan, origin: str, visit: Visit, carried_names: Sequence[str]) -> list[str]:
+    """Return the line of a visit, without the cells that only a served task has."""
+    decimal_mark = "." if plan.separator == "," else ","
+
+    def time_cell(time: float) -> str:
+        return format_time(time, plan.clock).removesuffix(".00").replace(".", decimal_mark)
+
+    journey, destination, service = visit
+    duration = f"{journey.duration:.0f}" if plan.clock else time_cell(journey.duration)
+    cells = [journey.entity, origin, destination, time_cell(journey.leaves), duration, time_cell(journey.arrives)]
+
+    if service is not None:
+        carried = plan.carried.get(destination, {})
+        cells += [time_cell(service.starts), time_cell(service.done), ", ".join(service.teammates(journey.entity))]
+        cells += [carried.get(name, "") for name in carried_names]
+    return cells
+
+
+def _finite_or_none(number: float | None) -> float | None:
+    """Return None in place of infinity, which JSON does not have."""
+    return number if number is not None and math.isfinite(number) else None

@@ -1,121 +1,160 @@
-"""Picture of a mission plan: a timeline of each entity, and maps of the routes in the same colours."""
+"""The picture of a plan: a timeline of each entity, and maps of the routes in the same colours."""
 
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 import numpy as np
 
-from allocenv.problems.task.plan.document import HOME, Plan, Point, time_text
+from allocenv.problems.task.plan.document import Plan, Service, format_time
 from allocenv.utils.errors import one_line
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
+Point: TypeAlias = tuple[float, float]
+Leg: TypeAlias = tuple[Point, Point]
+
 ROUTE_COLOURS = ("#0072b2", "#e69f00", "#009e73", "#d55e00", "#cc79a7", "#56b4e9")  # Okabe and Ito
-ROUTES_PER_MAP = len(ROUTE_COLOURS)  # more cannot be followed
 TEAM_COLOUR = "#9e9e9e"
+ROUTES_PER_MAP = len(ROUTE_COLOURS)  # the eye cannot follow more
 MAX_ENTITIES = 36
-MAX_NAMES = 30  # of tasks on one map
-AROUND = 0.5  # a map goes so far beyond its routes, as a share of their extent, to show unserved tasks
-LANE = 0.006  # distance between entities that share a leg, as a share of the map
-WIDTH = 13.0  # inches
+
+# In inches
+FIGURE_WIDTH = 13.0
+MAP_HEIGHT = 6.5
+TIMELINE_ROW_HEIGHT = 0.3
+
+TIMELINE_CHARACTERS = 170  # that fit across the timeline
+MIN_LABEL_CHARACTERS = 3
+TIME_TICKS = 10  # roughly; with clock times they are whole hours
+
+MAX_TASK_LABELS = 30  # on one map
+MAP_SURROUNDINGS = 0.5  # a map extends this far beyond its routes to show unserved tasks, as a share of their extent
+MAP_PADDING_FACTOR = 1.15
+LANE_WIDTH = 0.006  # the distance between entities that share a leg, as a share of the map
+
+
+class Positions(NamedTuple):
+    """Where the entities start, and where the tasks are, by id."""
+
+    starts: Mapping[str, Point]
+    places: Mapping[str, Point]
 
 
 def plan_figure(plan: Plan, starts: Mapping[str, Point], places: Mapping[str, Point]) -> "Figure":
     """Return a figure with a timeline of each entity, and its route on a map if the mission has positions.
 
     Args:
-        plan: the plan to draw; only the first entities with tasks are shown.
-        starts: start position of each entity.
-        places: position of each task.
+        plan: only its first MAX_ENTITIES entities with tasks are shown.
+        starts: the start position of each entity.
+        places: the position of each task.
     """
     from matplotlib.figure import Figure
 
-    days = plan.days
-    names = [name for name in starts if name in days][:MAX_ENTITIES]
+    itineraries = plan.itineraries()
+    names = [name for name in starts if name in itineraries][:MAX_ENTITIES]
     has_positions = len({*starts.values(), *places.values()}) > 1
     n_maps = math.ceil(len(names) / ROUTES_PER_MAP) if has_positions else 0
-    columns = 2 if n_maps > 1 else 1
-    heights = [1.0 + 0.3 * len(names)] + [6.5] * math.ceil(n_maps / columns)
+    n_columns = 2 if n_maps > 1 else 1
+    heights = [1.0 + TIMELINE_ROW_HEIGHT * len(names)] + [MAP_HEIGHT] * math.ceil(n_maps / n_columns)
 
-    figure = Figure(figsize=(WIDTH, sum(heights)))
-    grid = figure.add_gridspec(len(heights), columns, height_ratios=heights, wspace=0.1)
-    margin = 0.5 / sum(heights)
+    figure = Figure(figsize=(FIGURE_WIDTH, sum(heights)))
+    grid = figure.add_gridspec(len(heights), n_columns, height_ratios=heights, wspace=0.1)
+    margin = 0.5 / sum(heights)  # half an inch
     grid.update(left=0.11, right=0.985, bottom=margin, top=1 - 0.7 * margin, hspace=2.2 * margin * len(heights))
     _draw_timeline(figure.add_subplot(grid[0, :]), plan, names)
 
     for index in range(n_maps):
-        entities = names[index * ROUTES_PER_MAP : (index + 1) * ROUTES_PER_MAP]
-        axes = figure.add_subplot(grid[columns + index])
-        _draw_map(axes, plan, {name: starts[name] for name in entities}, places)
+        names_on_map = names[index * ROUTES_PER_MAP : (index + 1) * ROUTES_PER_MAP]
+        axes = figure.add_subplot(grid[n_columns + index])
+        _draw_map(axes, plan, {name: starts[name] for name in names_on_map}, places)
 
     return figure
+
+
+def _fill_colour(service: Service, entity_colour: str) -> str:
+    return TEAM_COLOUR if len(service.team) > 1 else entity_colour
 
 
 def _draw_timeline(axes: "Axes", plan: Plan, names: Sequence[str]) -> None:
     """Draw a row of journeys and tasks for each of these entities."""
     from matplotlib.ticker import MultipleLocator
 
-    days = plan.days
-    first = min((way.leaves for day in days.values() for _, way, _ in day), default=0.0)
-    last = max([*(service.done for service in plan.services), *(way.arrives for way in plan.returns)], default=1.0)
-    span = max(last - first, 1e-9)
+    itineraries = plan.itineraries()
+    departures = [visit.journey.leaves for itinerary in itineraries.values() for visit in itinerary]
+    ends = [service.done for service in plan.services] + [journey.arrives for journey in plan.returns]
+    first_time = min(departures, default=0.0)
+    last_time = max(ends, default=1.0)
+    span = max(last_time - first_time, 1e-9)
 
     for row, name in enumerate(names):
         colour = ROUTE_COLOURS[row % ROUTES_PER_MAP]
-        ways = [(way.leaves, way.arrives - way.leaves) for _, way, _ in days[name]]
-        axes.broken_barh(ways, (row - 0.06, 0.12), color=colour)
+        travel_bars = [(visit.journey.leaves, visit.journey.duration) for visit in itineraries[name]]
+        axes.broken_barh(travel_bars, (row - 0.06, 0.12), color=colour)
 
-        services = [service for service, *_ in days[name] if service]
-        work = [(service.starts, service.done - service.starts) for service in services]
-        fills = [TEAM_COLOUR if len(service.team) > 1 else colour for service in services]
-        axes.broken_barh(work, (row - 0.35, 0.7), facecolor=fills, edgecolor=colour, alpha=0.55)
-
+        services = [visit.service for visit in itineraries[name] if visit.service is not None]
+        work_bars = [(service.starts, service.done - service.starts) for service in services]
+        fills = [_fill_colour(service, colour) for service in services]
+        axes.broken_barh(work_bars, (row - 0.35, 0.7), facecolor=fills, edgecolor=colour, alpha=0.55)
         for service in services:
-            room = int(170 * (service.done - service.starts) / span)  # characters
-            if room >= 3:
-                text = one_line(service.task, 200)
-                text = text if len(text) <= room else f"{text[: room - 1]}\N{HORIZONTAL ELLIPSIS}"
-                middle = (service.starts + service.done) / 2
-                axes.text(middle, row, text, ha="center", va="center", fontsize=7, parse_math=False)
+            _label_bar(axes, service, row, span)
 
     axes.set_yticks(range(len(names)), [one_line(name, 22) for name in names], fontsize=8, parse_math=False)
     axes.set_ylim(len(names) - 0.4, -0.6)
-    axes.set_xlim(first - 0.01 * span, last + 0.01 * span)
+    axes.set_xlim(first_time - 0.01 * span, last_time + 0.01 * span)
     if plan.clock:
-        axes.xaxis.set_major_locator(MultipleLocator(max(round(span / 600), 1) * 60))
-        axes.xaxis.set_major_formatter(lambda time, _: time_text(time, True))
+        hours_per_tick = max(round(span / (60 * TIME_TICKS)), 1)
+        axes.xaxis.set_major_locator(MultipleLocator(60 * hours_per_tick))
+        axes.xaxis.set_major_formatter(lambda time, _: format_time(time, clock=True))
 
-    more = f"; {len(days) - len(names)} more entities in the files" if len(days) > len(names) else ""
-    axes.set_xlabel(f"time (thin: on the way; grey: in a team{more})", fontsize=8)
-    axes.set_title(f"{len(plan.services)} of {len(plan.services) + len(plan.unserved)} tasks served", fontsize=10)
+    key = "thin: on the way; grey: in a team"
+    if len(itineraries) > len(names):
+        key += f"; {len(itineraries) - len(names)} more entities in the files"
+    axes.set_xlabel(f"time ({key})", fontsize=8)
+    axes.set_title(f"{len(plan.services)} of {plan.n_tasks} tasks served", fontsize=10)
+
+
+def _label_bar(axes: "Axes", service: Service, row: int, span: float) -> None:
+    """Write as much of the task's name as fits into its bar."""
+    n_characters = int(TIMELINE_CHARACTERS * (service.done - service.starts) / span)
+    if n_characters < MIN_LABEL_CHARACTERS:
+        return
+
+    label = one_line(service.task, 200)
+    if len(label) > n_characters:
+        label = f"{label[: n_characters - 1]}\N{HORIZONTAL ELLIPSIS}"
+    middle = (service.starts + service.done) / 2
+    axes.text(middle, row, label, ha="center", va="center", fontsize=7, parse_math=False)
 
 
 def _draw_map(axes: "Axes", plan: Plan, starts: Mapping[str, Point], places: Mapping[str, Point]) -> None:
-    """Draw the routes of the entities in `starts`, with an arrow on each leg, their tasks and the unserved ones."""
-    days = plan.days
-    routes = {
-        name: [start, *(places[to] if service or to != HOME else start for service, _, to in days[name])]
-        for name, start in starts.items()
-    }
+    """Draw the routes and tasks of the entities in `starts`, and the unserved tasks."""
+    itineraries = plan.itineraries()
+    routes = {}
+    for name, start in starts.items():
+        stops = [start if visit.is_return else places[visit.destination] for visit in itineraries[name]]
+        routes[name] = [start, *stops]
+
     visited = [point for route in routes.values() for point in route]
-    extent = _frame(axes, visited, [places[unserved.task] for unserved in plan.unserved])
+    side = _set_limits(axes, visited, [places[unserved.task] for unserved in plan.unserved])
 
     fills = {unserved.task: "white" for unserved in plan.unserved}
-    traffic = Counter[tuple[Point, Point]]()
+    n_lanes = Counter[Leg]()
     markers = []
     for (name, route), colour in zip(routes.items(), ROUTE_COLOURS, strict=False):
-        legs = [leg for leg in pairwise(route) if leg[0] != leg[1]]
+        legs = [(origin, destination) for origin, destination in pairwise(route) if origin != destination]
         if legs:
-            _draw_legs(axes, legs, [(traffic[leg] + 0.5) * LANE * extent for leg in legs], colour)
-        traffic.update(legs)
+            _draw_legs(axes, legs, [(n_lanes[leg] + 0.5) * LANE_WIDTH * side for leg in legs], colour)
+        n_lanes.update(legs)
 
         markers += axes.plot(*route[0], marker="o", markersize=8, color=colour, markeredgecolor="black", zorder=4)
-        fills |= {to: TEAM_COLOUR if len(service.team) > 1 else colour for service, _, to in days[name] if service}
+        for visit in itineraries[name]:
+            if visit.service is not None:
+                fills[visit.destination] = _fill_colour(visit.service, colour)
 
     _draw_tasks(axes, fills, places)
     labels = [one_line(name, 14).replace("$", r"\$") for name in routes]
@@ -124,53 +163,56 @@ def _draw_map(axes: "Axes", plan: Plan, starts: Mapping[str, Point], places: Map
     axes.set_xlabel(f"circle: start; square: task{unserved_key}", fontsize=8)
 
 
-def _frame(axes: "Axes", visited: Sequence[Point], unserved: Sequence[Point]) -> float:
-    """Set the limits to a square around the visited points and the unserved ones nearby; return its side."""
-    room = AROUND * np.ptp(visited, axis=0).max()
+def _set_limits(axes: "Axes", visited: Sequence[Point], unserved: Sequence[Point]) -> float:
+    """Limit the map to a square around the visited points and the unserved ones nearby, and return its side."""
+    reach = MAP_SURROUNDINGS * np.ptp(visited, axis=0).max()
     points = np.array([*visited, *unserved])
-    near = points[((points >= np.min(visited, axis=0) - room) & (points <= np.max(visited, axis=0) + room)).all(axis=1)]
-    side = 1.15 * float(np.ptp(near, axis=0).max()) or 1.0
-    left, bottom = (near.min(axis=0) + near.max(axis=0) - side) / 2
+    is_near = (points >= np.min(visited, axis=0) - reach) & (points <= np.max(visited, axis=0) + reach)
+    shown = points[is_near.all(axis=1)]
 
+    side = MAP_PADDING_FACTOR * float(np.ptp(shown, axis=0).max()) or 1.0
+    left, bottom = (shown.min(axis=0) + shown.max(axis=0) - side) / 2
     axes.set(xlim=(left, left + side), ylim=(bottom, bottom + side), aspect="equal")
     axes.tick_params(labelsize=7)
     return side
 
 
-def _draw_legs(axes: "Axes", legs: Sequence[tuple[Point, Point]], offsets: Sequence[float], colour: str) -> None:
-    """Draw each leg so far to the right of the straight line, with an arrowhead in its middle."""
-    ends = np.array(legs, np.float64)  # [legs, from and to, x and y]
+def _draw_legs(axes: "Axes", legs: Sequence[Leg], offsets: Sequence[float], colour: str) -> None:
+    """Draw each leg at its offset to the right of the straight line, with an arrowhead in its middle."""
+    ends = np.array(legs, np.float64)  # [legs, origin and destination, x and y]
     directions = ends[:, 1] - ends[:, 0]
     directions /= np.linalg.norm(directions, axis=1, keepdims=True)
-    ends += (directions[:, ::-1] * (1, -1) * np.array(offsets)[:, None])[:, None]
+    to_the_right = directions[:, ::-1] * (1, -1)
+    ends += (to_the_right * np.array(offsets)[:, None])[:, None]
 
+    middles = ends.mean(axis=1)
     axes.plot(*ends.T, color=colour, linewidth=1.3, zorder=1)
-    axes.quiver(*ends.mean(axis=1).T, *directions.T, color=colour, pivot="middle", scale=50, width=0.004, headwidth=4)
+    axes.quiver(*middles.T, *directions.T, color=colour, pivot="middle", scale=50, width=0.004, headwidth=4)
 
 
 def _draw_tasks(axes: "Axes", fills: Mapping[str, str], places: Mapping[str, Point]) -> None:
-    """Draw the tasks in `fills` in their colours; those outside the map are marked at its edge."""
-    low, high = np.array([axes.get_xlim(), axes.get_ylim()]).T
-    margin = 0.02 * (high - low)
+    """Draw the tasks in `fills` in their colours. Those outside the map are marked at its edge."""
+    lower_left, upper_right = np.array([axes.get_xlim(), axes.get_ylim()]).T
+    margin = 0.02 * (upper_right - lower_left)
     points = np.array([places[task] for task in fills]).reshape(-1, 2)
-    shown = np.clip(points, low + margin, high - margin)
-    outside = (shown != points).any(axis=1)
+    clipped = np.clip(points, lower_left + margin, upper_right - margin)
+    is_outside = (clipped != points).any(axis=1)
 
     colours = np.array(list(fills.values()))
-    for selected, marker in ((~outside, "s"), (outside, "X")):
-        x, y = shown[selected].T
+    for selected, marker in ((~is_outside, "s"), (is_outside, "X")):
+        x, y = clipped[selected].T
         axes.scatter(x, y, color=colours[selected], s=30, marker=marker, edgecolor="black", zorder=3)
 
-    if len(fills) > MAX_NAMES:
+    if len(fills) > MAX_TASK_LABELS:
         return
-    for task, (x, y) in zip(fills, shown, strict=True):
-        right = x > (low[0] + high[0]) / 2  # names stay within the map
+    for task, (x, y) in zip(fills, clipped, strict=True):
+        in_right_half = x > (lower_left[0] + upper_right[0]) / 2  # its label goes left, to stay within the map
         axes.annotate(
             one_line(task, 18),
             (x, y),
-            (-5 if right else 5, 4),
+            (-5 if in_right_half else 5, 4),
             textcoords="offset points",
             fontsize=8,
-            ha="right" if right else "left",
+            ha="right" if in_right_half else "left",
             parse_math=False,
         )

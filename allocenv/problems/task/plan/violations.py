@@ -1,40 +1,47 @@
-"""Rules of a mission that are broken by work that has begun, which no new plan can change."""
+"""The rules of a mission that are broken by work that has begun, which no new plan can change."""
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 
-from allocenv.problems.task.plan.document import Member, Service, time_text
+from allocenv.problems.task.plan.document import Journey, Service, format_time
 from allocenv.problems.task.plan.mission import FieldMission
 
-EPS = 1e-5  # above the slack with which a new plan holds earlier times
+TOLERANCE = 1e-5  # larger than the slack with which replanning pins start times
 
 
-def find_violations(mission: FieldMission, services: Sequence[Service], returns: Sequence[Member]) -> Iterator[str]:
+def find_violations(mission: FieldMission, services: Sequence[Service], returns: Sequence[Journey]) -> Iterator[str]:
     """Yield a sentence for each rule of the mission that these tasks and journeys home break."""
     problem = mission.problem
-    entities = {row["id"]: index for index, row in enumerate(mission.entities)}
-    tasks = {row["id"]: index for index, row in enumerate(mission.file.tasks)}
-    ends = {service.task: service.done for service in services}
-    busy = [(way.entity, way.arrives) for way in returns]
-
-    def shown(time: float) -> str:
-        return time_text(time, mission.file.clock)
+    as_text = partial(format_time, clock=mission.file.clock)
+    end_of = {service.task: service.done for service in services}
 
     for service in services:
-        task = tasks[service.task]
-        team = [entities[member.entity] for member in service.team]
-        busy += [(member.entity, service.done) for member in service.team]
+        task = mission.task_index[service.task]
+        team = [mission.entity_index[member.entity] for member in service.team]
 
-        if service.starts < problem.earliest[task] - EPS:
-            yield f"{service.task} starts at {shown(service.starts)}, before {shown(problem.earliest[task])}"
-        if service.done > problem.latest[task] + EPS:
-            yield f"{service.task} ends at {shown(service.done)}, and has to end by {shown(problem.latest[task])}"
+        if service.starts < problem.earliest[task] - TOLERANCE:
+            yield f"{service.task} starts at {as_text(service.starts)}, before {as_text(problem.earliest[task])}"
+        if service.done > problem.latest[task] + TOLERANCE:
+            yield f"{service.task} ends at {as_text(service.done)}, and has to end by {as_text(problem.latest[task])}"
         if (problem.ability[team].sum(axis=0) < problem.need[task]).any():
             yield f"{service.task} has a team that does not meet its needs"
-        for first in mission.file.tasks[task]["after"] or ():
-            if first not in ends or ends[first] > service.starts + EPS:
-                yield f"{service.task} starts before {first} has ended"
+        for predecessor in mission.tasks[task]["after"] or ():
+            if predecessor not in end_of or end_of[predecessor] > service.starts + TOLERANCE:
+                yield f"{service.task} starts before {predecessor} has ended"
 
-    for name, until in dict(sorted(busy)).items():  # the latest time of each entity
-        shift_end = problem.shift[entities[name], 1]
-        if until > shift_end + EPS:
-            yield f"{name} is busy until {shown(until)}, but available until {shown(shift_end)} only"
+    for name, busy_until in sorted(_busy_until(services, returns).items()):
+        shift_end = problem.shift_end[mission.entity_index[name]]
+        if busy_until > shift_end + TOLERANCE:
+            yield f"{name} is busy until {as_text(busy_until)}, but available until {as_text(shift_end)} only"
+
+
+def _busy_until(services: Sequence[Service], returns: Sequence[Journey]) -> dict[str, float]:
+    """Return the time at which each entity ends its last task or is home."""
+    ends = [(journey.entity, journey.arrives) for journey in returns]
+    for service in services:
+        ends += [(member.entity, service.done) for member in service.team]
+
+    busy_until: dict[str, float] = {}
+    for name, end in ends:
+        busy_until[name] = max(end, busy_until.get(name, end))
+    return busy_until

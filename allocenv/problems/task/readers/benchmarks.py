@@ -1,118 +1,144 @@
-"""Readers for missions of the benchmark environments: our mission files, and records of DCMRTA and HeteroMRTA."""
+"""Reads missions for the environment: from our mission files, and from the records of DCMRTA and HeteroMRTA."""
 
 import os
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 
 from allocenv.core import Array
 from allocenv.problems.task.mission import NO_OWNER, Mission, build_mission
-from allocenv.problems.task.readers import (
-    GAME_FIELDS,
-    MissionFile,
-    Row,
-    mission_of,
-    read_document,
-)
+from allocenv.problems.task.readers.mission import parse_mission, read_json
+from allocenv.problems.task.readers.records import MissionFile
 from allocenv.utils.errors import InputError
 from allocenv.utils.paths import data_file
 
-BENCHMARKS = {"dcmrta": "task/dcmrta_20a50t.json", "heteromrta": "task/heteromrta_15r20t.json"}
-SLOTS = 5  # tasks open at once, unless the file sets it
+BENCHMARK_FILES = {"dcmrta": "task/dcmrta_20a50t.json", "heteromrta": "task/heteromrta_15r20t.json"}
+DEFAULT_SLOTS = 5
+
+# The fields of a mission file that the environment supports.
+SUPPORTED_SETTINGS = {"name", "slots", "carry"}
+SUPPORTED_FIELDS = {"id", "abilities", "needs", "x", "y", "cost", "rate", "value", "work", "arrival", "owner"}
 
 
 def read_missions(preset: str, path: str | os.PathLike[str]) -> tuple[Mission, ...]:
-    """Return the missions of a file: one of our JSON missions, or a benchmark's list. Raises InputError."""
+    """Return the missions of a file: one of our JSON missions, or the list of records of the preset's benchmark.
+
+    Raises:
+        InputError: the file is missing or invalid.
+    """
     source = os.fspath(path)
-    content = read_document(source)
-    if isinstance(content, list):
-        if preset not in BENCHMARKS:
-            raise InputError(source, "content", "a list", f"an object; lists are of {', '.join(BENCHMARKS)}")
-        read = _dcmrta if preset == "dcmrta" else _heteromrta
-        return tuple(read(f"{source}: record {i}", record) for i, record in enumerate(content))
-    return (mission_from(mission_of(source, content)),)
+    content = read_json(source)
+    if not isinstance(content, list):
+        return (to_mission(parse_mission(source, content)),)
+
+    if preset not in BENCHMARK_FILES:
+        raise InputError(source, "content", "a list", f"an object; only {' and '.join(BENCHMARK_FILES)} read lists")
+    return tuple(_parse_record(preset, f"{source}: record {index}", record) for index, record in enumerate(content))
 
 
-def benchmark(preset: str) -> tuple[Mission, ...]:
-    """Return the instances of dcmrta or heteromrta in the data folder. Raises InputError if there are none."""
-    return read_missions(preset, _benchmark_file(preset))
+def benchmark_missions(preset: str) -> tuple[Mission, ...]:
+    """Return the instances of `dcmrta` or `heteromrta` from the data folder. Raises InputError if they are missing."""
+    return read_missions(preset, _benchmark_path(preset))
 
 
 def reference_makespans(preset: str) -> dict[str, Array]:
-    """Return the published makespans [n] of the instances of `benchmark`, by method."""
-    records = read_document(os.fspath(_benchmark_file(preset)))
-    tables = [record.get("makespan") or record["reference_makespan"] for record in records]
-    return {name: np.array([table[name] for table in tables]) for name in tables[0]}
+    """Return each published method's makespans, [n], on the `benchmark_missions`."""
+    records = read_json(os.fspath(_benchmark_path(preset)))
+    makespans = [record.get("makespan") or record["reference_makespan"] for record in records]
+    return {method: np.array([by_method[method] for by_method in makespans]) for method in makespans[0]}
 
 
-def mission_from(file: MissionFile, slots: int | None = None) -> Mission:
-    """Convert a mission file for a benchmark environment. Raises InputError for fields that it does not support."""
-    file.refuse_beyond(GAME_FIELDS, "fields of the benchmark's rules only; leave out --preset to plan with it")
-    people, jobs = file.entities, file.tasks
-    ids = {row["id"]: i for i, row in enumerate(people)}
-    for row in jobs:
-        if row["owner"] is not None and row["owner"] not in ids:
-            raise row.error("owner", row["owner"], "the id of an entity")
+def to_mission(file: MissionFile, slots: int | None = None) -> Mission:
+    """Convert a mission file for the environment. `slots` overrides the file's.
 
-    def column(rows: list[Row], field: str) -> list[float]:
-        return [row[field] for row in rows]
+    Raises:
+        InputError: the file has fields that the environment does not support, or an owner does not exist.
+    """
+    _validate_supported(file)
+    entities = file.entities
+    tasks = file.tasks
+
+    index_of = {entity["id"]: index for index, entity in enumerate(entities)}
+    for task in tasks:
+        if task["owner"] is not None and task["owner"] not in index_of:
+            raise task.error("owner", task["owner"], "the id of an entity")
 
     return build_mission(
-        column(people, "cost"),
-        file.amounts(people, "abilities"),
-        column(jobs, "value"),
-        file.amounts(jobs, "needs"),
-        slots=file.settings.get("slots", SLOTS) if slots is None else slots,
-        xy=np.stack([column(people, "x"), column(people, "y")], axis=1),
-        rate=column(people, "rate"),
-        task_xy=np.stack([column(jobs, "x"), column(jobs, "y")], axis=1),
-        work=column(jobs, "work"),
-        arrival=column(jobs, "arrival"),
-        task_rate=column(jobs, "rate"),
-        owner=[NO_OWNER if row["owner"] is None else ids[row["owner"]] for row in jobs],
-        entity_names=tuple(row["id"] for row in people),
-        task_names=tuple(row["id"] for row in jobs),
+        cost=[entity["cost"] for entity in entities],
+        ability=file.amounts(entities, "abilities"),
+        value=[task["value"] for task in tasks],
+        need=file.amounts(tasks, "needs"),
+        slots=file.settings.get("slots", DEFAULT_SLOTS) if slots is None else slots,
+        xy=[entity.position for entity in entities],
+        rate=[entity["rate"] for entity in entities],
+        task_xy=[task.position for task in tasks],
+        work=[task["work"] for task in tasks],
+        arrival=[task["arrival"] for task in tasks],
+        task_rate=[task["rate"] for task in tasks],
+        owner=[index_of.get(task["owner"], NO_OWNER) for task in tasks],
+        entity_names=tuple(entity["id"] for entity in entities),
+        task_names=tuple(task["id"] for task in tasks),
         name=file.settings["name"],
     )
 
 
-def _benchmark_file(preset: str) -> Path:
-    if preset not in BENCHMARKS:
-        raise ValueError(f"Expected a benchmark among {', '.join(BENCHMARKS)}, got {preset!r}.")
-    return data_file(BENCHMARKS[preset])
+def _validate_supported(file: MissionFile) -> None:
+    expected = "fields of the benchmark's rules only; leave out --preset to plan with it"
+    for name, value in file.settings.items():
+        if name not in SUPPORTED_SETTINGS:
+            raise InputError(file.source, name, value, expected)
+
+    for record in file.records:
+        unsupported = record.given - SUPPORTED_FIELDS
+        if unsupported:
+            name = min(unsupported)
+            raise record.error(name, record[name], expected)
 
 
-def _dcmrta(source: str, record: Any) -> Mission:
-    """Convert a DCMRTA record: identical robots at one depot; a need is a number of robots."""
-    depot = _array(source, record, "depot", 1)
-    need = _array(source, record, "task_req", 1)
-    robots = int(_array(source, record, "n_agents", 0))
-    return _routing(source, record, np.tile(depot, (robots, 1)), np.ones((robots, 1)), need[:, None], "dcmrta")
+def _benchmark_path(preset: str) -> Path:
+    if preset not in BENCHMARK_FILES:
+        raise ValueError(f"Expected a benchmark among {', '.join(BENCHMARK_FILES)}, got {preset!r}.")
+    return data_file(BENCHMARK_FILES[preset])
 
 
-def _heteromrta(source: str, record: Any) -> Mission:
-    """Convert a HeteroMRTA record: each robot has one skill; a task needs each of its skills once."""
-    ability, need = _array(source, record, "robot_skill", 2), _array(source, record, "task_need", 2)
-    return _routing(source, record, _array(source, record, "robot_xy", 2), ability, need, "heteromrta")
+def _parse_record(preset: str, source: str, record: object) -> Mission:
+    """Convert one record of a benchmark. All tasks are open from the start, and nothing has a cost."""
+    if not isinstance(record, dict):
+        raise InputError(source, "content", record, "an object")
 
+    if preset == "dcmrta":  # identical robots at one depot; a need is a number of robots
+        depot = _parse_array(source, record, "depot", n_axes=1)
+        need = _parse_array(source, record, "task_req", n_axes=1)[:, None]
+        n_robots = int(_parse_array(source, record, "n_agents", n_axes=0))
+        ability: Array = np.ones((n_robots, 1))
+        xy = np.tile(depot, (n_robots, 1))
+    else:  # each robot has one skill; a task needs each of its skills once
+        ability = _parse_array(source, record, "robot_skill", n_axes=2)
+        need = _parse_array(source, record, "task_need", n_axes=2)
+        xy = _parse_array(source, record, "robot_xy", n_axes=2)
 
-def _routing(source: str, record: Any, xy: Array, ability: Array, need: Array, kind: str) -> Mission:
     try:
         return build_mission(
-            np.zeros(len(xy)), ability, np.ones(len(need)), need, slots=len(need), xy=xy,
-            task_xy=_array(source, record, "task_xy", 2), work=_array(source, record, "task_time", 1),
-            name=f"{kind}-{record.get('id', 0)}",
-        )  # fmt: skip
+            cost=np.zeros(len(xy)),
+            ability=ability,
+            value=np.ones(len(need)),
+            need=need,
+            slots=len(need),
+            xy=xy,
+            task_xy=_parse_array(source, record, "task_xy", n_axes=2),
+            work=_parse_array(source, record, "task_time", n_axes=1),
+            name=f"{preset}-{record.get('id', 0)}",
+        )
     except InputError as error:
         raise InputError(source, "record", str(error), "a mission") from None
 
 
-def _array(source: str, record: Any, key: str, axes: int) -> Array:
+def _parse_array(source: str, record: dict[str, object], key: str, n_axes: int) -> Array:
     try:
-        found = np.array(record[key], np.float64)
-    except (KeyError, TypeError, ValueError, IndexError):
-        raise InputError(source, key, record.get(key) if isinstance(record, dict) else record, "numbers") from None
-    if found.ndim != axes or not np.isfinite(found).all():
-        raise InputError(source, key, record[key], f"finite numbers with {axes} axes")
-    return found
+        array = np.array(record[key], np.float64)
+    except (KeyError, TypeError, ValueError):
+        raise InputError(source, key, record.get(key), "numbers") from None
+
+    if array.ndim != n_axes or not np.isfinite(array).all():
+        raise InputError(source, key, record[key], f"finite numbers with {n_axes} axes")
+    return array

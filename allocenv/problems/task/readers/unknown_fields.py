@@ -1,12 +1,49 @@
-"""Fields of a mission file that the planner does not know.
+"""What happens to fields of a mission file that the planner does not know.
 
-Any of them could be a constraint, such as a van's `capacity` or a job's `zone`. So a field is carried along only if the
-user asks for it, or if its name says that it describes the customer or the job.
+A field that looks like one of ours, misspelt or under another tool's name, is an error with a suggestion. Any other
+could be a constraint, such as a van's `capacity` or a job's `zone`. So it is carried along only if the user asks for
+that, or if its name says that it merely describes the customer or the job.
 """
 
 import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
+
+from allocenv.problems.task.readers.fields import ALIASES, ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, Field
+from allocenv.problems.task.readers.records import Record
+from allocenv.utils.errors import InputError
+from allocenv.utils.spelling import closest_name
+
+# our field -> what other tools call it
+_FOREIGN_NAMES = {
+    "entities": ("agents", "robots", "vehicles", "crews", "people", "workers", "technicians"),
+    "tasks": ("jobs", "orders", "visits"),
+    "work": ("duration", "service", "service_time"),
+    "value": ("priority", "urgency", "profit", "worth"),
+    "arrival": ("release", "earliest_start", "ready_time"),
+    "deadline": ("due", "due_date", "latest_end"),
+    "after": ("depends_on", "predecessors"),
+    "travel_times": ("matrix", "durations"),
+    "x": ("location", "position"),
+    "id": ("name",),
+    "abilities": ("skills",),
+    "needs": ("requires",),
+    "available": ("shift",),
+    "time_window": ("window",),
+    "levels": ("level",),
+    "lon": ("longitude", "lng"),
+    "lat": ("latitude",),
+    "speed": ("velocity",),
+    "horizon": ("day",),
+}
+SYNONYMS = {foreign: field for field, names in _FOREIGN_NAMES.items() for foreign in names}
+
+# If a record has one of these, then its `name` or `location` is another field: that of a customer.
+COMMONLY_DOUBLED = {"id", "x", "lon"}
+
+# How similar a name has to be to a known one, from 0 to 1.
+SAME_FIELD_CUTOFF = 0.8
+SUGGESTION_CUTOFF = 0.6
 
 _DESCRIPTIVE_WORD = (
     "customer|client|contact|company|name|title|label|description|note|comment|remark|reference|ticket|invoice"
@@ -15,14 +52,63 @@ _DESCRIPTIVE_WORD = (
 _DESCRIPTIVE_NAME = re.compile(f"((?:{_DESCRIPTIVE_WORD})s?)+(id|number|no|code)?")
 
 
-def is_descriptive(name: str) -> bool:
-    """Return whether the name consists of descriptive words only, as `Customer name` does and `customer_rank` not."""
-    return _DESCRIPTIVE_NAME.fullmatch(re.sub(r"[\W\d_]", "", name.lower())) is not None
+def suggestion(name: str, known: Iterable[str]) -> str:
+    """Return "; did you mean 'x'" with the closest known name, to end a message; "" if none is close."""
+    closest = closest_name(name, known, SUGGESTION_CUTOFF)
+    return f"; did you mean {closest!r}" if closest else ""
 
 
-def expected_instead(names: Sequence[str]) -> str:
-    """Return the end of the error message for the first of these unknown fields."""
-    return (
-        "a field that plans obey (who may do a task: use abilities and needs; loads, breaks and delays are not "
-        f"supported). To plan without it: --carry {shlex.quote(','.join(names))}"
-    )
+def find_field(source: str, where: str, name: str, fields: Mapping[str, Field]) -> Field:
+    """Return the field of this name. Raises InputError, with a suggestion, if there is none."""
+    if name in fields:
+        return fields[name]
+
+    intended = _intended_field(name, fields)
+    if intended:
+        description = fields[ALIASES.get(intended, intended)].description
+        hint = f"; did you mean {intended!r} ({description})"
+    else:
+        hint = suggestion(name, fields)
+    raise InputError(source, where, name, f"one of {', '.join(fields)}{hint}")
+
+
+def is_foreign(name: str, fields: Mapping[str, Field], record_keys: Iterable[str]) -> bool:
+    """Return whether an unknown field is none of ours: not misspelt, misplaced, or under another tool's name."""
+    intended = _intended_field(name, fields)
+    if intended:
+        return intended in COMMONLY_DOUBLED and intended in record_keys
+    return name.lower() not in {*MISSION_FIELDS, *ENTITY_FIELDS, *TASK_FIELDS}
+
+
+def validate_carried(records: Iterable[Record], carry: Sequence[str]) -> None:
+    """Raise InputError if a carried field could be a constraint, unless `carry` names it or it is always empty."""
+    first_use: dict[str, Record] = {}
+    for record in records:
+        for name, value in record.carried.items():
+            if value:
+                first_use.setdefault(name, record)
+
+    suspects = [name for name in first_use if name not in carry and not _is_descriptive(name)]
+    if suspects:
+        name = suspects[0]
+        option = shlex.quote(",".join([*suspects, *carry]))
+        expected = (
+            "a field that plans obey (who may do a task: use abilities and needs; loads, breaks and delays are not "
+            f"supported). To plan without it: --carry {option}"
+        )
+        raise first_use[name].error(name, first_use[name].carried[name], expected)
+
+
+def _intended_field(name: str, fields: Mapping[str, Field]) -> str:
+    """Return the field or alias that the name resembles, or has in other tools; "" if there is none."""
+    snake_case = re.sub(r"[\s-]+", "_", name)
+    closest = closest_name(snake_case, (*fields, *ALIASES, *SYNONYMS), SAME_FIELD_CUTOFF)
+    if closest not in fields:
+        closest = SYNONYMS.get(closest, closest)
+    return closest if ALIASES.get(closest, closest) in fields else ""
+
+
+def _is_descriptive(name: str) -> bool:
+    """Return whether the name consists of descriptive words only, like `Customer name` but not `customer_rank`."""
+    letters = re.sub(r"[\W\d_]", "", name.lower())
+    return _DESCRIPTIVE_NAME.fullmatch(letters) is not None

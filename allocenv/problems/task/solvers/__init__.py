@@ -1,1 +1,1 @@
-"""Solvers of task allocation: rules, learned policies, search and the exact solver; `registry.py` lists them."""
+"""The solvers of task allocation: rules, the learned linear policy and search. `registry.py` lists them."""

@@ -1,92 +1,84 @@
-"""Solvers of task allocation by name: rules, the learned policy, search and the bound.
+"""The solvers of task allocation by name, with one table for each kind of action.
+
+To add a heuristic, write a policy in a new module and add one line to its table; the README has an example.
 
 Solvers that know future tasks have names starting with `oracle_`. The planner is given all tasks of a mission, so it
-may use them.
+may use them. It runs the `quick` solvers in the order of the table, so the best comes first, in case time is short.
 """
 
-from functools import cache
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import Literal, TypeAlias
 
 import numpy as np
 
-from allocenv.core import FloatArray, IntArray
-from allocenv.core.rollout import Policy, PolicySolver, rollout
-from allocenv.core.solver import Solution, SolverSpec
+from allocenv.core.rollout import Policy, PolicySolver
+from allocenv.core.solver import Solution, SolverOptions, SolverSpec
+from allocenv.problems.task.bounds import upper_bound
 from allocenv.problems.task.mission import Mission
-from allocenv.problems.task.proposals import BestProposal
-from allocenv.problems.task.solvers.learnt import LinearPolicy, patience, shipped
-from allocenv.problems.task.solvers.rounds import GeneticPolicy
-from allocenv.problems.task.solvers.routes import WAITING, EarliestStart, follow_routes
-from allocenv.problems.task.solvers.search import search, upper_bound
-from allocenv.problems.task.solvers.teams import RULES, Rule, TeamPolicy, tune_patience
+from allocenv.problems.task.problem import Task
+from allocenv.problems.task.solvers.earliest_start import WAITING_WEIGHT, EarliestStart
+from allocenv.problems.task.solvers.genetic import GeneticPolicy
+from allocenv.problems.task.solvers.heuristics import RULES, TeamPolicy, tuned_patience_rule
+from allocenv.problems.task.solvers.linear.policy import BestProposal, LinearPolicy
+from allocenv.problems.task.solvers.routes import follow_routes
+from allocenv.problems.task.solvers.search import search
 from allocenv.problems.task.solvers.tuned_patience import TunedPatience
+from allocenv.problems.task.teams.weights import patience_weights, pretrained_weights
 
-if TYPE_CHECKING:
-    from allocenv.problems.task.problem import Task
+Entry: TypeAlias = tuple[str, SolverSpec]
 
-
-@cache
-def tuned_patience(problem: "Task") -> Rule:
-    """Return the patience rule that does best on the training missions of the preset."""
-    return tune_patience(problem, [mission for _, mission in problem.instance_set("training")])
+ANY_COST = 1e3  # a tolerance with which the patience rule never waits
 
 
-def bound(problem: Any, instance: Mission, *_: Any, **__: Any) -> Solution:
-    """Return the lower bound of the objective, as objective and as bound, without a plan."""
-    least = -upper_bound(problem, instance)
-    return Solution(np.zeros((0, 2), np.int32), least, least, "oracle_bound")
+def _policy(
+    name: str,
+    make_policy: Callable[[Task, np.random.Generator], Policy],
+    role: Literal["quick", "none"] = "quick",
+    learned: bool = False,
+) -> Entry:
+    """Return the entry of a solver that runs a policy for one episode."""
+    return name, SolverSpec(PolicySolver(make_policy, name), role, learned)
 
 
-def _follows(name: str, rule: Rule) -> SolverSpec:
-    return SolverSpec(PolicySolver(lambda _, rng: TeamPolicy(rule, rng), name), "quick")
+def _rule(name: str) -> Entry:
+    return _policy(name, lambda problem, rng: TeamPolicy(RULES[name], rng))
 
 
-def _starts_early(name: str, waiting: float) -> SolverSpec:
-    return SolverSpec(PolicySolver(lambda *_: EarliestStart(waiting), name), "quick")
+def _solve_bound(problem: Task, instance: Mission, options: SolverOptions) -> Solution:
+    """Return a lower bound on the objective, as both objective and bound, without a plan."""
+    bound = -upper_bound(problem.rules, instance)
+    return Solution(np.zeros((0, 2), np.int32), objective=bound, bound=bound, found_by="oracle_bound")
 
 
-TEAM_SOLVERS: dict[str, SolverSpec] = {
-    # the best quick solver first, in case time is short
-    "linear_cma": SolverSpec(
-        PolicySolver(lambda problem, _: LinearPolicy(shipped(problem.preset)), "linear_cma"), "quick", True
-    ),
-    **{name: _follows(name, rule) for name, rule in RULES.items()},
-    "tuned_patience": SolverSpec(
-        PolicySolver(lambda problem, rng: TeamPolicy(tuned_patience(problem.plain), rng), "tuned_patience"), "none"
-    ),
-    "round_genetic": SolverSpec(PolicySolver(lambda _, rng: GeneticPolicy(rng), "round_genetic"), "none"),
-    "oracle_search": SolverSpec(search, "anytime"),
-    "oracle_bound": SolverSpec(bound, "none"),
-}
-PROPOSAL_SOLVERS: dict[str, SolverSpec] = {  # where actions are whole teams
-    "linear_cma": SolverSpec(
-        PolicySolver(lambda problem, _: BestProposal(shipped(problem.preset)), "linear_cma"), "quick", True
-    ),
-    "patience": SolverSpec(PolicySolver(lambda *_: BestProposal(patience()), "patience"), "quick"),
-    "tuned_patience": SolverSpec(PolicySolver(lambda *_: TunedPatience().policy(), "tuned_patience"), "quick"),
-    "greedy": SolverSpec(PolicySolver(lambda *_: BestProposal(patience(1e3)), "greedy"), "quick"),
-    "oracle_bound": TEAM_SOLVERS["oracle_bound"],
-}
-ROUTE_SOLVERS: dict[str, SolverSpec] = {
-    **{name: _starts_early(name, waiting) for name, waiting in WAITING.items()},
-    "oracle_routing": SolverSpec(follow_routes, "anytime"),
-}
+# For `action="team"`, the default: policies that choose among the proposed teams.
+TEAM_SOLVERS: list[Entry] = [
+    _policy("linear_cma", lambda problem, rng: BestProposal(pretrained_weights(problem.preset)), learned=True),
+    _policy("patience", lambda problem, rng: BestProposal(patience_weights())),
+    _policy("tuned_patience", lambda problem, rng: TunedPatience().policy()),
+    _policy("greedy", lambda problem, rng: BestProposal(patience_weights(ANY_COST))),
+    ("oracle_bound", SolverSpec(_solve_bound, "none")),
+]
+
+# For `action="entity"`: policies that form their own teams.
+ENTITY_SOLVERS: list[Entry] = [
+    _policy("linear_cma", lambda problem, rng: LinearPolicy(pretrained_weights(problem.preset)), learned=True),
+    *(_rule(name) for name in RULES),
+    _policy("tuned_patience", lambda problem, rng: TeamPolicy(tuned_patience_rule(problem.preset), rng), role="none"),
+    _policy("round_genetic", lambda problem, rng: GeneticPolicy(rng), role="none"),
+    ("oracle_search", SolverSpec(search, "anytime")),
+    ("oracle_bound", SolverSpec(_solve_bound, "none")),
+]
+
+# For problems whose entities leave one by one, as in the routing presets.
+ROUTING_SOLVERS: list[Entry] = [
+    _policy("earliest_start", lambda problem, rng: EarliestStart()),
+    _policy("earliest_start_waiting", lambda problem, rng: EarliestStart(WAITING_WEIGHT)),
+    ("oracle_routing", SolverSpec(follow_routes, "anytime")),
+]
 
 
-def expert(problem: "Task", mission: Mission, steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
-    """Return the first `steps` actions [n, 2] of an expert, and their rewards [n].
-
-    The expert is the learned policy; for routing presets it is the best earliest-start rule on this mission.
-    """
-    policies: list[Policy] = [EarliestStart(waiting) for waiting in WAITING.values()]
-    if not problem.rules.single:
-        policies = [(BestProposal if problem.sends_teams else LinearPolicy)(shipped(problem.preset))]
-    best = min((rollout(problem, [mission], policy)[0] for policy in policies), key=lambda played: played.cost)
-    return best.actions[:steps], best.rewards[:steps]
-
-
-def solvers_for(problem: "Task") -> dict[str, SolverSpec]:
+def solvers_for(problem: Task) -> dict[str, SolverSpec]:
     """Return the solvers that suit the problem, by name."""
     if problem.rules.single:
-        return ROUTE_SOLVERS
-    return PROPOSAL_SOLVERS if problem.sends_teams else TEAM_SOLVERS
+        return dict(ROUTING_SOLVERS)
+    return dict(TEAM_SOLVERS if problem.sends_teams else ENTITY_SOLVERS)

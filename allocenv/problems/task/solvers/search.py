@@ -1,19 +1,17 @@
-"""Solvers that know the arrivals of a mission: a bound and a search over rules.
+"""The solver `oracle_search`, which optimises the parameters of a rule for one mission whose arrivals it knows.
 
-`oracle_bound` covers every task at full value and least cost by the free fleet, in fractions of entities (`cover.py`;
-83.7 on the published RBF instance). If needs shrink with the value, a task may earn more after it has decayed by a
-factor f. Its net value v f - cover(f need) is concave in f, so the slope at f = 1 shows whether it does.
+The rule is COST_LIMIT of `heuristics.py`, which sends a team if it is within its task's cost limit. The search first
+tries a grid of settings, from which the limits follow as in the patience rule. It then refines the best one with the
+cross-entropy method. A candidate of that method holds the logarithms of a factor on each entity's price and on each
+task's limit, [M + Q]. Each candidate is evaluated by running the whole episode, with one candidate per row.
 
-`oracle_search` optimises the parameters of a rule. A candidate is a cost limit for each task and a price factor for
-each entity, as logarithms: the parameters of the rule LIMIT, which sends teams within their task's limit. With equal
-factors this is the patience rule. Each candidate is evaluated by playing the whole episode, with one candidate per row.
-The cross-entropy method optimises them (Rubinstein, "The cross-entropy method for combinatorial and continuous
-optimization", 1999).
+Source: Rubinstein, "The cross-entropy method for combinatorial and continuous optimization", 1999.
 """
 
-from collections.abc import Callable
+import itertools
+from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
@@ -21,202 +19,172 @@ from allocenv.core import Array
 from allocenv.core.arrays import copy_arrays, load_arrays
 from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
-from allocenv.core.rollout import rollout
+from allocenv.core.rollout import Rollout, rollout
 from allocenv.core.solver import Solution, SolverOptions
-from allocenv.problems.task.cover import Workspace, cover_cost, workspace
-from allocenv.problems.task.mission import NONE, PAPER_ELECTRIC, Mission, Rules
-from allocenv.problems.task.model import State
-from allocenv.problems.task.solvers.teams import LIMIT, Numbers, Rule, TeamPolicy
+from allocenv.problems.task.bounds import upper_bound
+from allocenv.problems.task.mission import Mission
+from allocenv.problems.task.problem import Task
+from allocenv.problems.task.rules import NO_TRAVEL, Rules
+from allocenv.problems.task.solvers.heuristics import COST_LIMIT, Rule, RuleParams, TeamPolicy
+from allocenv.problems.task.state import State
+from allocenv.problems.task.teams.cover import initial_cover_costs
 
-if TYPE_CHECKING:
-    from allocenv.problems.task.problem import Task
+POPULATION = 128
+N_ELITE = POPULATION // 8
+INITIAL_STD = 0.3
+STD_FLOOR_SHARE = 0.1  # of INITIAL_STD at the start; the floor falls to 0 as time runs out
+OLD_WEIGHT = 0.3  # in the update of the distribution
+ELITE_WEIGHT = 0.7
 
-STEP = 1e-4  # decrease of the factor for estimating the slope
-FACTORS = np.linspace(0.0, 1.0, 201)  # grid on which the best factor is searched if the slope is negative
+SEARCH_SHARE = 0.85  # of the time limit; the rest is for replaying the best candidate
+SECONDS_PER_STEP = 1e-3  # for the counted clock: one step of the whole population, on average
 
-
-def upper_bound(problem: "Task", mission: Mission) -> float:
-    """Return an upper bound on value minus cost of the mission; inf if unknown (makespan, paper electric)."""
-    if problem.rules.makespan or problem.rules.stepping == PAPER_ELECTRIC:
-        return np.inf
-    return float(task_bounds(problem, mission).sum())
-
-
-def task_bounds(problem: "Task", mission: Mission) -> Array:
-    """Return an upper bound on the net value of each task: [Q]."""
-    work = workspace(1, mission.n_entities, mission.n_abilities)
-    shrinks = problem.rules.decay_needs and problem.rules.decay < 1.0
-    found = np.zeros(mission.n_tasks)
-    for q, value in enumerate(mission.value.tolist()):
-        # entities that travel can come near at no cost
-        cost = start_costs(mission, q) if problem.rules.metric == NONE else _without_owner(mission, q, mission.cost)
-        found[q] = value - cover_at(work, mission, q, cost)
-        if not shrinks:
-            continue
-        later = value * (1.0 - STEP) - cover_at(work, mission, q, cost, 1.0 - STEP)
-        if later > found[q] or not np.isfinite(found[q]):  # an impossible task may become possible later
-            covers = np.array([cover_at(work, mission, q, cost, f) for f in FACTORS])
-            # between two grid points: the value at the higher factor, the cost at the lower one
-            found[q] = (FACTORS[1:] * value - covers[:-1]).max()
-    return np.maximum(found, 0.0)
-
-
-def start_costs(mission: Mission, q: int) -> Array:
-    """Return the cost of each entity for task q from its start position: [M]; inf for the owner of the task."""
-    straight = np.sqrt(((mission.task_xy[q] - mission.xy) ** 2).sum(axis=1))
-    return _without_owner(mission, q, mission.cost + 0.5 * (mission.rate + mission.task_rate[q]) * straight)
-
-
-def _without_owner(mission: Mission, q: int, cost: Array) -> Array:
-    return np.where(np.arange(mission.n_entities) == mission.owner[q], np.inf, cost)
-
-
-def cover_at(work: Workspace, mission: Mission, q: int, cost: Array, factor: float = 1.0) -> float:
-    """Return the least cost of covering the share `factor` of the need of task q; inf if impossible."""
-    needed, able = np.flatnonzero(mission.need[q]), np.flatnonzero(np.isfinite(cost))
-    if factor == 0.0 or not len(able):
-        return 0.0 if factor == 0.0 else np.inf
-    work.cost[0, : len(able)] = cost[able]
-    work.ability[0, : len(able), : len(needed)] = mission.ability[able][:, needed] / (factor * mission.need[q, needed])
-    return float(cover_cost(work, 0, len(able), len(needed)))
-
-
-ROWS = 128
-STEP_SECONDS = 1e-3  # of one step with that many candidates, mean over an episode
-SPREAD = 0.3  # initial standard deviation of the logarithms
-PATIENCES = (0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.4, 0.6, 1.0, 3.0)
-HASTES = (0.0, 0.03, 0.1, 0.3)  # in units of an entity's mean cost
-TAUS = (1e6, 20.0, 5.0)
-SHARE = 0.85  # share of the time limit; the rest is for replaying the best candidate
+# The grid of settings; see `Rule` for their meaning.
+IGNORE_TRAVEL = 1e6  # a time offset beside which travel times do not matter
+TOLERANCES = (0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.4, 0.6, 1.0, 3.0)
+TRAVEL_WEIGHTS = (0.0, 0.03, 0.1, 0.3)
+TIME_OFFSETS = (IGNORE_TRAVEL, 20.0, 5.0)
+TOLERANCE_FACTOR_WITH_TRAVEL = 3.0  # the limit then has to cover the price of travel too
 
 
 class Setting(NamedTuple):
-    """Heuristic setting of the rule, from which its limits are computed."""
+    """A point of the grid."""
 
-    patience: float
-    haste: float = 0.0
-    tau: float = 1e6
+    tolerance: float
+    travel_weight: float = 0.0
+    time_offset: float = IGNORE_TRAVEL
+
+    def cost_limits(self, cover_costs: Array, values: Array) -> Array:
+        """Return the cost limit of each task, [Q], given its cover cost and value; 0 if it cannot be covered."""
+        if self.travel_weight > 0:
+            limits = np.minimum(values, (1.0 + TOLERANCE_FACTOR_WITH_TRAVEL * self.tolerance) * cover_costs)
+        else:
+            limits = (1.0 + self.tolerance) * cover_costs
+        return np.where(np.isfinite(cover_costs), limits, 0.0)
 
 
-def settings(rules: Rules) -> list[Setting]:
-    """Return the heuristic settings to try; they vary the weight of travel only if entities travel."""
-    if rules.metric == NONE:
-        return [Setting(d) for d in PATIENCES]
-    return [Setting(d, haste, tau) for d in PATIENCES for haste in HASTES for tau in TAUS]
+def search(problem: Task, instance: Mission, options: SolverOptions, max_episodes: int | None = None) -> Solution:
+    """Return the best plan found, with a bound.
 
-
-def cover_costs(mission: Mission) -> Array:
-    """Return the least cost of covering each task with all entities free at their start: [Q]; inf if impossible.
-
-    This is not a bound if costs depend on positions (`rate`) and entities travel; see `task_bounds`.
+    It is at least as good as `options.start` or, without one, as the best setting of the grid. `max_episodes` replaces
+    the time limit, and makes the result independent of the machine's speed.
     """
-    work = workspace(1, mission.n_entities, mission.n_abilities)
-    return np.array([cover_at(work, mission, q, start_costs(mission, q)) for q in range(mission.n_tasks)])
+    start_time = perf_counter()
+    time_limit = SEARCH_SHARE * options.seconds
+    bound = -upper_bound(problem.rules, instance)
+
+    def should_stop() -> bool:
+        if options.stop():
+            return True
+        return max_episodes is None and perf_counter(SECONDS_PER_STEP) - start_time > time_limit
+
+    evaluator = _Evaluator(problem, instance, should_stop)
+    n_parameters = instance.n_entities + instance.n_tasks
+    grid = _grid(problem.rules)
+    grid_costs = evaluator.costs(grid, np.zeros((POPULATION, n_parameters)), must_finish=options.start is None)
+    setting = grid[int(np.argmin(grid_costs))]
+
+    optimiser = CrossEntropy(n_parameters, np.random.default_rng(options.draw_seed()))
+    while not should_stop():
+        if max_episodes is None:
+            progress = (perf_counter() - start_time) / time_limit
+        else:
+            progress = evaluator.n_episodes / max_episodes
+        if progress >= 1.0:
+            break
+
+        candidates = optimiser.ask()
+        optimiser.tell(candidates, evaluator.costs([setting] * POPULATION, candidates), 1.0 - progress)
+
+    has_improved = optimiser.best_cost < grid_costs.min()
+    episode = evaluator.replay(setting, optimiser.best if has_improved else np.zeros(n_parameters))
+    if options.start is not None and options.start.objective <= episode.cost:
+        return replace(options.start, bound=bound)
+    return Solution(episode.actions, episode.cost, bound, "oracle_search", perf_counter() - start_time)
 
 
-def limits(cover: Array, value: Array, setting: Setting) -> Array:
-    """Return the cost limit for the team of each task: [Q]."""
-    if setting.haste > 0:  # travel counts as cost, so the value caps the limit
-        return np.where(np.isfinite(cover), np.minimum(value, (1.0 + 3.0 * setting.patience) * cover), 0.0)
-    return np.where(np.isfinite(cover), (1.0 + setting.patience) * cover, 0.0)
+def _grid(rules: Rules) -> list[Setting]:
+    if rules.metric == NO_TRAVEL:
+        return [Setting(tolerance) for tolerance in TOLERANCES]
+    return [Setting(*values) for values in itertools.product(TOLERANCES, TRAVEL_WEIGHTS, TIME_OFFSETS)]
 
 
 class CrossEntropy:
-    """Cross-entropy method: one normal distribution per parameter, fitted to the best eighth of the candidates."""
+    """The cross-entropy method, with an independent normal distribution for each parameter. The mean starts at 0."""
 
-    def __init__(self, n: int, rng: np.random.Generator) -> None:
-        self.rng, self.mean, self.deviation = rng, np.zeros(n), np.full(n, SPREAD)
-        self.best, self.lowest = np.zeros(n), np.inf
+    def __init__(self, n_parameters: int, rng: np.random.Generator) -> None:
+        self.rng = rng
+        self.mean: Array = np.zeros(n_parameters)
+        self.std: Array = np.full(n_parameters, INITIAL_STD)
+        self.best: Array = np.zeros(n_parameters)
+        self.best_cost = np.inf
 
     def ask(self) -> Array:
-        """Return candidates [ROWS, n]; their mean is 0 at the start."""
-        drawn = self.mean + self.deviation * self.rng.normal(size=(ROWS, len(self.mean)))
-        drawn[0] = self.best
-        return np.asarray(drawn)
+        """Return new candidates, [POPULATION, n]. The first is the best so far."""
+        candidates: Array = self.mean + self.std * self.rng.normal(size=(POPULATION, len(self.mean)))
+        candidates[0] = self.best
+        return candidates
 
-    def tell(self, candidates: Array, objectives: Array, left: float) -> None:
-        """Update the distributions from the candidates' objectives [ROWS]; `left` is the share of time remaining."""
-        order = np.argsort(objectives)
-        if objectives[order[0]] < self.lowest:
-            self.lowest, self.best = float(objectives[order[0]]), candidates[order[0]].copy()
-        elite = candidates[order[: ROWS // 8]]
-        self.mean = 0.3 * self.mean + 0.7 * elite.mean(axis=0)
-        self.deviation = np.maximum(0.3 * self.deviation + 0.7 * elite.std(axis=0), 0.1 * SPREAD * left)
+    def tell(self, candidates: Array, costs: Array, time_left: float) -> None:
+        """Fit the distribution to the candidates with the lowest costs. `time_left` is a share of the whole search."""
+        order = np.argsort(costs)
+        if costs[order[0]] < self.best_cost:
+            self.best_cost = float(costs[order[0]])
+            self.best = candidates[order[0]].copy()
+
+        elite = candidates[order[:N_ELITE]]
+        self.mean = OLD_WEIGHT * self.mean + ELITE_WEIGHT * elite.mean(axis=0)
+        std = OLD_WEIGHT * self.std + ELITE_WEIGHT * elite.std(axis=0)
+        self.std = np.maximum(std, STD_FLOOR_SHARE * INITIAL_STD * time_left)
 
 
-class _Rollouts:
-    """Evaluator for candidates of one mission, one per row; all arrays are allocated once."""
+class _Evaluator:
+    """Runs candidates on one mission, one per row. All arrays are allocated once."""
 
-    def __init__(self, problem: "Task", mission: Mission, late: Callable[[], bool]) -> None:
-        self.problem, self.mission, self.late = problem, mission, late
-        self.batch = Batch(problem, ROWS)
-        self.batch.load([mission] * ROWS)
-        self.start = copy_arrays(self.batch.state)
-        self.cover = cover_costs(mission)
-        m, q = problem.shape.entities, problem.shape.tasks
-        self.numbers = Numbers(np.ones((ROWS, m)), np.zeros((ROWS, q)), np.zeros(ROWS), np.zeros(ROWS))
-        self.act = _policy(self.numbers)
-        self.episodes = 0
+    def __init__(self, problem: Task, mission: Mission, should_stop: Callable[[], bool]) -> None:
+        self.problem = problem
+        self.mission = mission
+        self.should_stop = should_stop
+        self.cover_costs = initial_cover_costs(mission)
+        self.n_episodes = 0
 
-    def play(self, chosen: list[Setting], candidates: Array | None = None, finish: bool = False) -> Array:
-        """Return the objectives of at most ROWS settings, each with its candidate [M + Q].
+        self.batch = Batch(problem, POPULATION)
+        self.batch.load([mission] * POPULATION)
+        self.initial_state = copy_arrays(self.batch.state)
+        self.params = RuleParams.of(Rule(COST_LIMIT), self.batch.state.model)
+        self.policy = TeamPolicy(self.params, np.random.default_rng(0))
 
-        Without candidates all are 0. If time runs out first, the objectives are infinite, unless `finish` is set.
+    def costs(self, settings: Sequence[Setting], candidates: Array, must_finish: bool = False) -> Array:
+        """Return the cost of each setting, at most POPULATION, with its row of the candidates [POPULATION, M + Q].
+
+        If time runs out first, the costs are infinite, unless `must_finish` is set.
         """
-        m, n = self.mission.n_entities, len(chosen)
-        found = np.zeros((ROWS, m + self.mission.n_tasks)) if candidates is None else candidates
-        chosen = [*chosen, *([chosen[0]] * (ROWS - n))]
-        base = {each: limits(self.cover, self.mission.value, each) for each in dict.fromkeys(chosen)}
-        self.numbers.price[:, :m] = np.exp(found[:, :m])
-        self.numbers.limit[:, : self.mission.n_tasks] = np.array([base[each] for each in chosen]) * np.exp(found[:, m:])
-        self.numbers.haste[:] = [setting.haste for setting in chosen]
-        self.numbers.tau[:] = [setting.tau for setting in chosen]
-        load_arrays(self.batch.state, self.start)
-        self.act.restart()
-        model: State = self.batch.state.model
-        while not (model.over | (model.steps_left <= 0)).all():
-            if self.late() and not finish:
-                return np.full(n, np.inf)
-            self.batch.step(self.act(self.batch))
-        self.episodes += ROWS
-        return self.batch.costs()[:n]
+        padding = [settings[0]] * (POPULATION - len(settings))
+        self._write_params(self.params, [*settings, *padding], candidates)
+        load_arrays(self.batch.state, self.initial_state)
+        self.policy.restart()
 
+        state: State = self.batch.state.model
+        while not (state.over | (state.steps_left <= 0)).all():
+            if self.should_stop() and not must_finish:
+                return np.full(len(settings), np.inf)
+            self.batch.step(self.policy(self.batch))
 
-def _policy(numbers: Numbers) -> TeamPolicy:
-    """Return the policy that sends teams within the given limits."""
-    return TeamPolicy(Rule(LIMIT), np.random.default_rng(0), numbers)
+        self.n_episodes += POPULATION
+        return self.batch.costs()[: len(settings)]
 
+    def replay(self, setting: Setting, candidate: Array) -> Rollout:
+        """Run one candidate [M + Q] to the end, and record its actions."""
+        params = RuleParams.of(Rule(COST_LIMIT), self.problem.allocate_state(1).model)
+        self._write_params(params, [setting], candidate[None])
+        return rollout(self.problem, [self.mission], TeamPolicy(params, np.random.default_rng(0)))[0]
 
-def search(problem: Any, instance: Mission, options: SolverOptions, most: int | None = None) -> Solution:
-    """Return the best candidate found within the time limit, or within `most` episodes, and the bound.
+    def _write_params(self, params: RuleParams, settings: Sequence[Setting], candidates: Array) -> None:
+        n_entities = self.mission.n_entities
+        limits_of = {setting: setting.cost_limits(self.cover_costs, self.mission.value) for setting in set(settings)}
+        limits = np.array([limits_of[setting] for setting in settings])
 
-    It is at least as good as the best heuristic setting or, if there is one, as `options.start`.
-    """
-    began, limit, bound = perf_counter(), SHARE * options.seconds, -upper_bound(problem, instance)
-
-    def late() -> bool:
-        return options.stop() or (most is None and perf_counter(STEP_SECONDS) - began > limit)
-
-    rollouts, thumbs = _Rollouts(problem, instance, late), settings(problem.rules)
-    reached = rollouts.play(thumbs, finish=options.start is None)
-    setting = thumbs[int(np.argmin(reached))]
-    varied = CrossEntropy(instance.n_entities + instance.n_tasks, np.random.default_rng(options.draw_seed()))
-    lowest, best = float(reached.min()), varied.best
-    while not late():
-        spent = (perf_counter() - began) / limit if most is None else rollouts.episodes / most
-        if spent >= 1.0:
-            break
-        candidates = varied.ask()
-        objectives = rollouts.play([setting] * ROWS, candidates)
-        varied.tell(candidates, objectives, 1.0 - spent)
-        if varied.lowest < lowest:
-            lowest, best = varied.lowest, varied.best
-    m = instance.n_entities
-    row = Numbers(*(array[:1].copy() for array in rollouts.numbers))
-    row.price[0, :m] = np.exp(best[:m])
-    row.limit[0, : instance.n_tasks] = limits(rollouts.cover, instance.value, setting) * np.exp(best[m:])
-    row.haste[0], row.tau[0] = setting.haste, setting.tau
-    (played,) = rollout(problem, [instance], _policy(row))
-    if options.start is not None and options.start.objective <= played.cost:
-        return replace(options.start, bound=bound)
-    return Solution(played.actions, played.cost, bound, "oracle_search", perf_counter() - began)
+        params.price_factor[:, :n_entities] = np.exp(candidates[:, :n_entities])
+        params.cost_limit[:, : self.mission.n_tasks] = limits * np.exp(candidates[:, n_entities:])
+        params.travel_weight[:] = [setting.travel_weight for setting in settings]
+        params.time_offset[:] = [setting.time_offset for setting in settings]

@@ -1,0 +1,54 @@
+"""Upper bounds on the net value of tasks and missions.
+
+Each task is covered at its full value and its cover cost (`teams/cover.py`), as if the whole fleet were free for it.
+That gives 83.7 on the published RBF instance.
+
+If needs shrink with the value, a task may earn more after it has decayed by a factor f. Its net value,
+f * value - cover_cost(f * need), is concave in f, so the slope at f = 1 shows whether it does.
+"""
+
+import numpy as np
+
+from allocenv.core import Array
+from allocenv.problems.task.mission import Mission
+from allocenv.problems.task.rules import NO_TRAVEL, PAPER_ELECTRIC, Rules
+from allocenv.problems.task.teams.cover import initial_costs, task_cover_cost
+from allocenv.problems.task.teams.simplex import Workspace, empty_workspace
+
+SLIGHT_DECAY = 1.0 - 1e-4  # the factor at which the slope is estimated
+DECAY_GRID = np.linspace(0.0, 1.0, 201)  # the factors that are searched if decay pays
+
+
+def upper_bound(rules: Rules, mission: Mission) -> float:
+    """Return an upper bound on the mission's value minus cost; inf if the makespan counts, and for paper Electric."""
+    if rules.makespan or rules.stepping == PAPER_ELECTRIC:
+        return np.inf
+    return float(task_bounds(rules, mission).sum())
+
+
+def task_bounds(rules: Rules, mission: Mission) -> Array:
+    """Return an upper bound on the net value of each task, [Q]."""
+    lp = empty_workspace(1, mission.n_entities, mission.n_abilities)
+    needs_shrink = rules.decay_needs and rules.decay < 1.0
+
+    bounds = np.zeros(mission.n_tasks)
+    for task, value in enumerate(mission.value.tolist()):
+        # An entity that travels may happen to be at the task already, and then has only its fixed cost.
+        costs = initial_costs(mission, task) if rules.metric == NO_TRAVEL else mission.cost
+        bounds[task] = value - task_cover_cost(lp, mission, task, costs)
+
+        if needs_shrink:
+            decayed_net = value * SLIGHT_DECAY - task_cover_cost(lp, mission, task, costs, SLIGHT_DECAY)
+            is_impossible_now = not np.isfinite(bounds[task])
+            if decayed_net > bounds[task] or is_impossible_now:
+                bounds[task] = _bound_with_decay(lp, mission, task, costs)
+
+    return np.maximum(bounds, 0.0)
+
+
+def _bound_with_decay(lp: Workspace, mission: Mission, task: int, costs: Array) -> float:
+    """Return a bound on the task's net value at any factor of decay."""
+    cover_costs = np.array([task_cover_cost(lp, mission, task, costs, factor) for factor in DECAY_GRID])
+
+    # Between two grid points, take the value at the higher factor and the cost at the lower one.
+    return float((DECAY_GRID[1:] * mission.value[task] - cover_costs[:-1]).max())

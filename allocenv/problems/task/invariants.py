@@ -1,0 +1,56 @@
+"""The invariants of a state, which tests check after every step."""
+
+import numpy as np
+
+from allocenv.core.resource_state import check_links
+from allocenv.problems.task.model import service_cost
+from allocenv.problems.task.state import CLOSED, EMPTY, OPEN, STALE, State
+from allocenv.problems.task.teams.cover import slot_cover_cost
+from allocenv.problems.task.teams.simplex import Workspace
+
+COST_TOLERANCE = 1e-6
+
+
+def check(state: State, workspace: Workspace, row: int) -> None:
+    """Raise ValueError if the row breaks an invariant."""
+    alloc = state.alloc
+    check_links(alloc, row)
+
+    for slot in range(int(alloc.n_bins[row])):
+        phase = state.phase[row, slot]
+        covered = bool((alloc.used[row, :, slot] >= alloc.capacity[row, :, slot]).all())
+
+        if phase == EMPTY:
+            _require(alloc.n_held[row, slot] == 0, row, f"the empty slot {slot} has no team")
+        elif phase == OPEN:
+            _require(not covered, row, f"the team of the open slot {slot} is incomplete")
+            _check_team_cost(state, row, slot)
+            _check_cached_covers(state, workspace, row, slot)
+        elif phase == CLOSED:
+            _require(covered, row, f"the team of the closed slot {slot} covers its task")
+
+    n_done = np.isfinite(state.done_at[row, : state.n_tasks[row]]).sum()
+    _require(n_done == state.n_done[row], row, "`n_done` counts the tasks done")
+
+
+def _check_team_cost(state: State, row: int, slot: int) -> None:
+    members = np.flatnonzero(state.alloc.bin_of[row, : state.n_entities[row]] == slot)
+    cost = sum(service_cost(state, row, member, slot) for member in members.tolist())
+
+    is_equal = abs(cost - state.team_cost[row, slot]) < COST_TOLERANCE
+    _require(is_equal, row, f"`team_cost` of slot {slot} is the sum of its members' costs")
+
+
+def _check_cached_covers(state: State, workspace: Workspace, row: int, slot: int) -> None:
+    stale = np.full_like(state.fleet_cover, STALE)
+    uncached = state._replace(fleet_cover=stale, free_cover=stale.copy())
+
+    for only_free, cache in ((False, state.fleet_cover), (True, state.free_cover)):
+        if cache[row, slot] != STALE:
+            is_equal = np.isclose(cache[row, slot], slot_cover_cost(uncached, workspace, row, slot, only_free))
+            _require(bool(is_equal), row, f"the cached cover costs of slot {slot} are up to date")
+
+
+def _require(condition: bool, row: int, invariant: str) -> None:
+    if not condition:
+        raise ValueError(f"Row {row} is inconsistent: expected that {invariant}.")

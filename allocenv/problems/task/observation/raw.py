@@ -1,0 +1,113 @@
+"""The observation in natural units (`observation="raw"`): costs, abilities, needs and positions, with nothing derived.
+
+Money is in units of the mission's mean task value, abilities in units of its mean need, positions in units of its
+largest task coordinate, and times are shares of the horizon. Each of the K abilities has its own columns, so a network
+for this observation serves only one K. Placements have the features of `placements.py`.
+
+In a task's team, an entity costs `cost + (its cost per distance + the task's) * Euclidean distance`. All features are
+zero except those of open tasks and of available entities: the free ones, and the members of teams that have not left
+yet (`slot_bin` names their task).
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, BoolArray, FeatureNames, Observation
+from allocenv.core.resource_state import UNPLACED
+from allocenv.problems.task.observation.placements import PLACEMENT_FEATURES
+from allocenv.problems.task.rules import CHEBYSHEV, EUCLIDEAN, MANHATTAN, Rules
+from allocenv.problems.task.state import OPEN, State
+
+METRICS = (MANHATTAN, CHEBYSHEV, EUCLIDEAN)
+STEPS_PER_UNIT = 1000
+CONTEXT = (
+    "travel time per Manhattan distance, or 0 under another metric",
+    "travel time per Chebyshev distance, or 0 under another metric",
+    "travel time per Euclidean distance, or 0 under another metric",
+    f"actions taken / {STEPS_PER_UNIT}",
+    "the episode is over",
+)
+
+
+class _Units(NamedTuple):
+    """The units of measurement of each row, shaped to broadcast."""
+
+    money: Array  # [B, 1]
+    length: Array  # [B, 1]
+    ability: Array  # [B, 1, 1]
+
+
+def feature_names(n_abilities: int) -> FeatureNames:
+    """Return the meaning of each column for missions with this many abilities."""
+    abilities = [f"ability {index}" for index in range(n_abilities)]
+    needs = [f"need of {ability}" for ability in abilities]
+    lacking = [f"{need} that its team still lacks" for need in needs]
+    return FeatureNames(
+        slots=("cost", *abilities, "x", "y", "cost per distance", "available"),
+        bins=("value", *needs, "x", "y", "cost per distance", "time left for travel", *lacking),
+        context=CONTEXT,
+        placements=PLACEMENT_FEATURES,
+    )
+
+
+def observe(rules: Rules, state: State, step_limit: int, out: Observation, rows: slice) -> None:
+    """Write the observation of these rows into `out`, which starts as `Observation.zeros`."""
+    units = _units_of(state, rows)
+    is_open = state.phase[rows] == OPEN  # [B, T]
+    need = state.alloc.capacity[rows].transpose(0, 2, 1)  # [B, T, K]
+    lacking = np.maximum(need - state.alloc.used[rows].transpose(0, 2, 1), 0)
+
+    work = np.take_along_axis(state.task_work[rows], state.slot_task[rows], axis=1)
+    task_columns = [
+        state.slot_value[rows] / units.money,
+        need / units.ability,
+        state.slot_xy[rows] / units.length[..., None],
+        0.5 * state.slot_rate[rows] * units.length / units.money,
+        (rules.horizon - state.now[rows, None] - work) / rules.horizon,
+        lacking / units.ability,
+    ]
+    out.bins[rows, :-1] = _join_columns(task_columns, is_open)
+
+    exists = np.arange(state.cost.shape[1]) < state.n_entities[rows, None]  # [B, M]
+    slot_of = np.where(exists, state.alloc.bin_of[rows], UNPLACED)
+    is_free = exists & (slot_of == UNPLACED) & (state.blocked[rows] == 0)
+    in_open_team = (slot_of != UNPLACED) & np.take_along_axis(is_open, slot_of, axis=1)
+    is_available = is_free | in_open_team
+
+    ability = state.alloc.demand[rows, :, 0]  # [B, M, K]
+    entity_columns = [
+        state.cost[rows] / units.money,
+        ability / units.ability,
+        state.xy[rows] / units.length[..., None],
+        0.5 * state.rate[rows] * units.length / units.money,
+        is_available,
+    ]
+    out.slots[rows, :-1] = _join_columns(entity_columns, is_available)
+    out.slot_bin[rows, :-1] = slot_of
+
+    is_wanted = ((lacking > 0) & is_open[..., None]).any(axis=1, keepdims=True)  # [B, 1, K]
+    out.slot_mask[rows, :-1] = is_free & ((ability > 0) & is_wanted).any(axis=2)
+    out.slot_mask[rows, -1] = True
+
+    time_per_distance = np.equal(METRICS, rules.metric) * units.length / (rules.speed * rules.horizon)
+    n_steps = step_limit - state.steps_left[rows]
+    is_over = state.over[rows] | (n_steps >= step_limit)
+    out.context[rows] = np.column_stack([time_per_distance, n_steps / STEPS_PER_UNIT, is_over])
+
+
+def _units_of(state: State, rows: slice) -> _Units:
+    total_need = state.task_need[rows].sum(axis=(1, 2))  # needs are 0 beyond the row's tasks
+    mean_need = np.maximum(total_need, 1) / (state.n_tasks[rows] * state.n_abilities[rows])
+
+    task_exists = np.arange(state.task_xy.shape[1]) < state.n_tasks[rows, None]
+    max_coordinate = np.abs(state.task_xy[rows]).max(axis=(1, 2), where=task_exists[..., None], initial=0.0)
+    length = np.where(max_coordinate > 0, max_coordinate, 1.0)
+
+    return _Units(money=state.scale[rows, None], length=length[:, None], ability=mean_need[:, None, None])
+
+
+def _join_columns(columns: Sequence[Array], is_shown: BoolArray) -> Array:
+    """Join columns [B, N] and groups of columns [B, N, G]. The features are zero unless `is_shown` [B, N]."""
+    return np.where(is_shown[..., None], np.dstack(columns), 0.0)

@@ -1,0 +1,39 @@
+"""Measures of needs and costs that the features of entities, tasks and placements have in common."""
+
+from allocenv.jit import inlined, merged
+from allocenv.problems.task.columns import to_unit
+from allocenv.problems.task.state import State
+
+LARGE_TEAM = 16.0  # members
+
+
+@merged
+def contribution(state: State, row: int, entity: int, slot: int) -> float:
+    """Return the share of the slot's lacking need that the entity covers, averaged over the lacking abilities."""
+    total = 0.0
+    n_lacking = 0
+    for k in range(state.n_abilities[row]):
+        lacking = state.alloc.capacity[row, k, slot] - state.alloc.used[row, k, slot]
+        if lacking > 0:
+            total += min(state.alloc.demand[row, entity, 0, k], lacking) / lacking
+            n_lacking += 1
+    return total / n_lacking if n_lacking > 0 else 0.0
+
+
+@inlined
+def lacking_share(state: State, row: int, slot: int) -> float:
+    """Return the share of the slot's need that is still lacking, averaged over the needed abilities."""
+    total = 0.0
+    n_needed = 0
+    for k in range(state.n_abilities[row]):
+        need = state.alloc.capacity[row, k, slot]
+        if need > 0:
+            total += max(need - state.alloc.used[row, k, slot], 0) / need
+            n_needed += 1
+    return total / n_needed if n_needed > 0 else 0.0
+
+
+@inlined
+def cost_per_value(cost: float, value: float) -> float:
+    """Return cost / value, mapped from [0, 2] to [0, 1]; 1 if the value is 0."""
+    return to_unit(cost / value, 2.0) if value > 0.0 else 1.0

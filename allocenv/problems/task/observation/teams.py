@@ -1,0 +1,174 @@
+"""The observation with whole teams as actions: features of the proposed teams, the task slots and the mission.
+
+In the `Observation`, `slots` describes the team proposed for each task slot, followed by one entry for waiting, and
+`bins` describes the task slots. Times are in tenths of the horizon. Costs and values are in units of the mission's mean
+task value.
+
+The teams have the features of the policy `linear_cma`, the teacher in imitation. Its score would give its choice away,
+so it is observed only with `teacher_score`.
+"""
+
+import numpy as np
+
+from allocenv.core import FeatureNames, FloatArray, Observation
+from allocenv.core.resource_state import UNPLACED
+from allocenv.jit import kernel, merged
+from allocenv.problems.task.columns import TIME_UNIT, Columns, clip
+from allocenv.problems.task.indices import as_index
+from allocenv.problems.task.model import distance, service_cost, travel_time
+from allocenv.problems.task.proposals import Proposals
+from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, OPEN, State
+from allocenv.problems.task.teams.building import refill_time
+from allocenv.problems.task.teams.features import FEATURES, N_FEATURES, N_ROUND_FEATURES, ROUND_FEATURES
+from allocenv.problems.task.teams.scratch import Scratch
+
+_team = Columns(FEATURES)
+EXTRA_COST = _team.add("team cost - cover cost, x 8 (up to 4)")
+SHARED = _team.add("other proposed teams that a member is in, mean weighted by cost (up to 4)")
+IS_WAITING = _team.add("is the action that waits")
+
+_teacher = Columns(_team.descriptions)
+SCORE = _teacher.add("score of the policy `linear_cma`, x 4 (-2 to 2)")
+OUTRANKED = _teacher.add("teams with a higher score that a member is in, mean weighted by cost (up to 4)")
+
+_task = Columns()
+IS_OPEN = _task.add("is open")
+IS_CLOSED = _task.add("its team has left")
+IS_EMPTY = _task.add("is empty")
+TASK_VALUE = _task.add("value (up to 4)")
+TASK_COST = _task.add("cover cost with the whole fleet, or the cost of the team that has left (up to 4)")
+GRACE_LEFT = _task.add("time until the value starts to decay (-1 to 1)")
+TIME_TO_FINISH = _task.add("time until the team that has left finishes (up to 3)")
+TRAVEL_TO_OPEN = _task.add("mean travel time to the other open tasks (up to 3)")
+TRAVEL_TO_CLOSED = _task.add("travel time to the nearest task whose team has left (up to 3)")
+COVER_ARRIVAL = _task.add("time until the entities of its cheapest cover can arrive, mean weighted by saving (up to 3)")
+
+_context = Columns(ROUND_FEATURES)
+TIME_TO_REFILL = _context.add("time until slots are refilled (up to 1), x 2")
+
+
+def feature_names(teacher_score: bool) -> FeatureNames:
+    """Return the meaning of each column."""
+    return FeatureNames(
+        slots=_teacher.descriptions if teacher_score else _team.descriptions,
+        bins=_task.descriptions,
+        context=_context.descriptions,
+        placements=("always 0: a team has only one placement",),
+    )
+
+
+@kernel
+def observe(
+    rules: Rules, state: State, scratch: Scratch, proposals: Proposals, out: Observation, lo: int, hi: int
+) -> None:
+    """Write the observation into `out`, which starts as `Observation.zeros`."""
+    wait = proposals.legal.shape[1]
+    for row in range(lo, hi):
+        for slot in range(state.n_slots[row]):
+            if state.phase[row, slot] == EMPTY:
+                out.bins[row, slot, IS_EMPTY] = 1.0
+            else:
+                _describe_task(rules, state, scratch, row, slot, out.bins[row, slot])
+
+            if proposals.legal[row, slot]:
+                out.slot_mask[row, slot] = True
+                out.slot_bin[row, slot] = slot
+                _describe_team(state, scratch, proposals, row, slot, out.slots[row, slot])
+                for i in range(N_ROUND_FEATURES):
+                    out.context[row, i] = proposals.features[row, slot, i]
+
+        out.slot_mask[row, wait] = True
+        out.slots[row, wait, IS_WAITING] = 1.0
+
+        time_to_refill = refill_time(rules, state.now[row]) - state.now[row]
+        out.context[row, TIME_TO_REFILL] = 2.0 * min(time_to_refill / (TIME_UNIT * rules.horizon), 1.0)
+
+
+@merged
+def _describe_team(
+    state: State, scratch: Scratch, proposals: Proposals, row: int, slot: int, features: FloatArray
+) -> None:
+    for i in range(N_FEATURES):
+        features[i] = proposals.features[row, slot, i]
+
+    team_cost = 0.0
+    shared_cost = 0.0
+    outranked_cost = 0.0
+    for entity in range(state.n_entities[row]):
+        if not scratch.team[row, slot, entity]:
+            continue
+        cost = service_cost(state, row, entity, slot)
+        team_cost += cost
+        for other in range(state.n_slots[row]):
+            if other != slot and proposals.legal[row, other] and scratch.team[row, other, entity]:
+                shared_cost += cost
+                if scratch.score[row, other] > scratch.score[row, slot]:
+                    outranked_cost += cost
+
+    features[EXTRA_COST] = clip(8.0 * (team_cost - scratch.cover_cost[row, slot]) / state.scale[row], 0.0, 4.0)
+    features[SHARED] = min(shared_cost / max(team_cost, EPSILON), 4.0)
+
+    has_teacher_columns = len(features) > SCORE
+    if has_teacher_columns:
+        features[SCORE] = clip(4.0 * scratch.score[row, slot], -2.0, 2.0)
+        features[OUTRANKED] = min(outranked_cost / max(team_cost, EPSILON), 4.0)
+
+
+@merged
+def _describe_task(rules: Rules, state: State, scratch: Scratch, row: int, slot: int, features: FloatArray) -> None:
+    time_unit = TIME_UNIT * rules.horizon
+    grace_left = (state.decay_start[row, slot] - state.now[row]) / time_unit
+    features[TASK_VALUE] = min(state.slot_value[row, slot] / state.scale[row], 4.0)
+    features[GRACE_LEFT] = clip(grace_left, -1.0, 1.0) if rules.decay < 1.0 else 1.0
+
+    if state.phase[row, slot] == OPEN:
+        features[IS_OPEN] = 1.0
+        features[TASK_COST] = min(scratch.cover_cost[row, slot] / state.scale[row], 4.0)
+        if scratch.cover_cost[row, slot] < np.inf:
+            features[COVER_ARRIVAL] = min(_cover_arrival(rules, state, scratch, row, slot) / time_unit, 3.0)
+    else:
+        features[IS_CLOSED] = 1.0
+        features[TASK_COST] = min(state.team_cost[row, slot] / state.scale[row], 4.0)
+        features[TIME_TO_FINISH] = min((state.finish_time[row, slot] - state.now[row]) / time_unit, 3.0)
+
+    n_open = 0
+    travel_to_open = 0.0
+    travel_to_closed = np.inf
+    for other in range(state.n_slots[row]):
+        if other == slot:
+            continue
+        travel = _travel_between(rules, state, row, other, slot) / time_unit
+        if state.phase[row, other] == OPEN:
+            n_open += 1
+            travel_to_open += travel
+        elif state.phase[row, other] == CLOSED:
+            travel_to_closed = min(travel_to_closed, travel)
+
+    features[TRAVEL_TO_OPEN] = min(travel_to_open / max(n_open, 1), 3.0)
+    features[TRAVEL_TO_CLOSED] = min(travel_to_closed, 3.0)
+
+
+@merged
+def _cover_arrival(rules: Rules, state: State, scratch: Scratch, row: int, slot: int) -> float:
+    """Return the mean time until the entities can be at the slot's task, weighted by what they save it."""
+    total_saving = 0.0
+    weighted_time = 0.0
+    for entity in range(state.n_entities[row]):
+        its_slot = as_index(state.alloc.bin_of[row, entity])
+        if its_slot == UNPLACED:
+            time = travel_time(rules, state, row, entity, slot)
+        else:
+            busy_time = state.finish_time[row, its_slot] - state.now[row]
+            time = busy_time + _travel_between(rules, state, row, its_slot, slot)
+
+        total_saving += scratch.saving[row, slot, entity]
+        weighted_time += scratch.saving[row, slot, entity] * time
+    return weighted_time / max(total_saving, EPSILON)
+
+
+@merged
+def _travel_between(rules: Rules, state: State, row: int, from_slot: int, to_slot: int) -> float:
+    dx = state.slot_xy[row, to_slot, 0] - state.slot_xy[row, from_slot, 0]
+    dy = state.slot_xy[row, to_slot, 1] - state.slot_xy[row, from_slot, 1]
+    return distance(rules.metric, dx, dy) / rules.speed

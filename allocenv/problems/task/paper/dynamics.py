@@ -1,0 +1,215 @@
+"""The published step functions.
+
+The controller moves each entity towards its slot's cell (RBF: second coordinate first; Material: in 8 directions) and
+lets it work there. The areas of Electric lend at once. The order within a step is as published: moves, payment, decay,
+end, ages, refill.
+
+These quirks are kept:
+- No entity moves towards a cell without a positive coordinate.
+- In RBF, two slots on one cell share a team and charge it twice.
+- Needs decay with the value, and a refill does not reset the age.
+- In Electric, a request's position is doubled, and decays with its value.
+- In Electric, the conveying cost uses the rate of the area that has the slot's number.
+- In Electric, a completion frees the wrong area, because the area is looked up by the request's position.
+- In Electric, an empty slot 2 ends the refill.
+"""
+
+from typing import Annotated, NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, BoolArray, IntArray
+from allocenv.core.arrays import allocate_arrays
+from allocenv.jit import kernel, merged
+from allocenv.problems.task.mission import NO_OWNER
+from allocenv.problems.task.paper.published import MONEY, POWER, Constants, X, Y
+from allocenv.problems.task.state import NO_SLOT, NO_TASK
+
+REFILL_EVERY = 5  # steps
+ELECTRIC_REFILL_STOP = 2  # if this slot is empty, it and the later ones are not refilled
+
+
+class PaperState(NamedTuple):
+    """The state of B published environments. Axes: M entities, T slots, C columns of `Constants.tasks`."""
+
+    position: Annotated[IntArray, "B M 2"]
+    idle: Annotated[BoolArray, "B M"]  # Electric: the area may serve
+    target: Annotated[IntArray, "B M"]  # the slot to which each entity is sent, or NO_SLOT
+    demand: Annotated[Array, "B T C"]  # the slot's row of `Constants.tasks`, after decay; zeros if it is empty
+    supply: Annotated[Array, "B T C"]  # the sum of the costs and abilities of the entities that work there
+    cells: Annotated[IntArray, "B T 2"]
+    age: Annotated[IntArray, "B T"]  # counts down
+    task: Annotated[IntArray, "B T"]  # an index into the task list, or NO_TASK
+    paid: Annotated[BoolArray, "B T"]  # in the last step
+    next_task: Annotated[IntArray, "B"]
+    n_steps: Annotated[IntArray, "B"]
+    reward: Annotated[Array, "B"]  # of the last step
+    value: Annotated[Array, "B"]  # earned in the last step
+    done: Annotated[BoolArray, "B"]
+
+
+def empty_paper_state(n_rows: int, constants: Constants | None, n_slots: int) -> PaperState:
+    """Return a state for `n_rows` environments. Without constants, as outside paper mode, it has no room for any."""
+    if constants is None:
+        return allocate_arrays(PaperState, B=n_rows, M=0, T=0, C=0)
+
+    paper = allocate_arrays(PaperState, B=n_rows, M=len(constants.agents), T=n_slots, C=constants.tasks.shape[1])
+    paper.target[:] = NO_SLOT
+    paper.task[:] = NO_TASK
+    return paper
+
+
+@kernel
+def published_reset(constants: Constants, paper: PaperState, row: int) -> None:
+    """Put all entities at their start positions, and the first tasks into the slots."""
+    for entity in range(len(constants.agents)):
+        paper.position[row, entity, 0] = constants.start[entity, 0]
+        paper.position[row, entity, 1] = constants.start[entity, 1]
+        paper.idle[row, entity] = True
+
+    paper.next_task[row] = 0
+    paper.n_steps[row] = 0
+    paper.reward[row] = 0.0
+    paper.value[row] = 0.0
+    paper.done[row] = False
+
+    for slot in range(paper.task.shape[1]):
+        paper.age[row, slot] = -1
+        paper.paid[row, slot] = False
+        _open_next_task(constants, paper, row, slot)
+
+
+@kernel
+def published_step(constants: Constants, paper: PaperState, row: int) -> None:
+    """Run one published step, with each entity sent to its slot in `paper.target`."""
+    n_slots, n_columns = paper.demand.shape[1:]
+    paper.n_steps[row] += 1
+    paper.reward[row] = 0.0
+    paper.value[row] = 0.0
+
+    anyone_works = False
+    for entity in range(len(constants.agents)):
+        if paper.target[row, entity] != NO_SLOT and (constants.is_electric or _move(constants, paper, row, entity)):
+            if not anyone_works:
+                paper.supply[row] = 0.0
+            anyone_works = True
+            _work(constants, paper, row, entity)
+
+    n_open = 0
+    for slot in range(n_slots):
+        has_task = paper.task[row, slot] != NO_TASK
+        paper.paid[row, slot] = anyone_works and has_task and _is_supplied(constants, paper, row, slot)
+        if paper.paid[row, slot]:
+            paper.reward[row] += paper.demand[row, slot, MONEY] - paper.supply[row, slot, MONEY]
+            paper.value[row] += paper.demand[row, slot, MONEY]
+            _clear_slot(constants, paper, row, slot)
+        elif has_task:
+            n_open += 1
+
+        if paper.age[row, slot] <= constants.decay_age:
+            for column in range(n_columns):
+                paper.demand[row, slot, column] *= constants.decay
+        paper.age[row, slot] -= 1
+
+    all_done = paper.next_task[row] >= len(constants.tasks) and n_open == 0
+    paper.done[row] = all_done or paper.n_steps[row] >= constants.horizon
+
+    if paper.n_steps[row] % REFILL_EVERY == 0:
+        _refill(constants, paper, row)
+
+
+@kernel
+def _move(constants: Constants, paper: PaperState, row: int, entity: int) -> bool:
+    """Move the entity one cell towards its slot, and return whether it was there already."""
+    slot = paper.target[row, entity]
+    if paper.cells[row, slot, 0] <= 0 and paper.cells[row, slot, 1] <= 0:
+        return False
+
+    dx: int = paper.cells[row, slot, 0] - paper.position[row, entity, 0]
+    dy: int = paper.cells[row, slot, 1] - paper.position[row, entity, 1]
+    if dy != 0:
+        paper.position[row, entity, 1] += 1 if dy > 0 else -1
+    if dx != 0 and (dy == 0 or constants.is_material):
+        paper.position[row, entity, 0] += 1 if dx > 0 else -1
+    return dx == 0 and dy == 0
+
+
+@kernel
+def _work(constants: Constants, paper: PaperState, row: int, entity: int) -> None:
+    """Add the entity to the supply of its slot (Electric), of all slots on its cell (RBF) or the first (Material)."""
+    if constants.is_electric:
+        slot = paper.target[row, entity]
+        dx = constants.agents[entity, X] - paper.demand[row, slot, X]
+        dy = constants.agents[entity, Y] - paper.demand[row, slot, Y]
+        mean_rate = 0.5 * (constants.rate[entity] + constants.rate[slot])
+        paper.supply[row, slot, MONEY] += mean_rate * np.sqrt(dx * dx + dy * dy)
+        paper.supply[row, slot, POWER] += constants.agents[entity, POWER]
+        return
+
+    position = paper.position[row, entity]
+    for slot in range(paper.cells.shape[1]):
+        if paper.cells[row, slot, 0] == position[0] and paper.cells[row, slot, 1] == position[1]:
+            for column in range(paper.supply.shape[2]):
+                paper.supply[row, slot, column] += constants.agents[entity, column]
+            if constants.is_material:
+                return
+
+
+@merged
+def _is_supplied(constants: Constants, paper: PaperState, row: int, slot: int) -> bool:
+    """Return whether the entities that work for the slot meet all its needs."""
+    end = POWER + 1 if constants.is_electric else paper.demand.shape[2]
+    for column in range(MONEY + 1, end):  # noqa: SIM110  kernels cannot use generators
+        if paper.supply[row, slot, column] < paper.demand[row, slot, column]:
+            return False
+    return True
+
+
+@kernel
+def _clear_slot(constants: Constants, paper: PaperState, row: int, slot: int) -> None:
+    """Reset a completed slot as published: zeros, an unreachable cell (negated, or zero) and age 1."""
+    if constants.is_electric:
+        # The area with the most coordinates equal to the slot's is freed. Ties go to the first.
+        freed_area = 0
+        max_matches = -1
+        for area in range(len(constants.agents)):
+            same_x = constants.agents[area, X] == paper.demand[row, slot, X]
+            same_y = constants.agents[area, Y] == paper.demand[row, slot, Y]
+            matches = int(same_x) + int(same_y)
+            if matches > max_matches:
+                freed_area = area
+                max_matches = matches
+        paper.idle[row, freed_area] = True
+
+    for column in range(paper.demand.shape[2]):
+        paper.demand[row, slot, column] = 0.0
+    paper.cells[row, slot, 0] *= -1
+    paper.cells[row, slot, 1] *= -1
+    paper.age[row, slot] = 1
+    paper.task[row, slot] = NO_TASK
+
+
+@merged
+def _refill(constants: Constants, paper: PaperState, row: int) -> None:
+    for slot in range(paper.task.shape[1]):
+        if paper.task[row, slot] != NO_TASK:
+            continue
+        if constants.is_electric and slot == ELECTRIC_REFILL_STOP:
+            break
+        if paper.next_task[row] < len(constants.tasks):
+            _open_next_task(constants, paper, row, slot)
+
+
+@kernel
+def _open_next_task(constants: Constants, paper: PaperState, row: int, slot: int) -> None:
+    task = paper.next_task[row]
+    paper.next_task[row] += 1
+
+    paper.task[row, slot] = task
+    for column in range(paper.demand.shape[2]):
+        paper.demand[row, slot, column] = constants.tasks[task, column]
+    paper.cells[row, slot, 0] = constants.cells[task, 0]
+    paper.cells[row, slot, 1] = constants.cells[task, 1]
+
+    if constants.requester[task] != NO_OWNER:
+        paper.idle[row, constants.requester[task]] = False

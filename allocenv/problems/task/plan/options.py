@@ -1,0 +1,23 @@
+"""The options of `allocenv plan task`."""
+
+from pathlib import Path
+from typing import NamedTuple
+
+from allocenv.problems.task.plan.current import Now
+
+
+class PlanOptions(NamedTuple):
+    """The options of `allocenv plan task`. For those that are None, the mission file or the preset decides."""
+
+    tasks: Path | None = None  # the table of tasks, if the input is a table of entities
+    horizon: float | None = None
+    speed: float | None = None
+    seconds: float = 5.0  # the time limit
+    seed: int = 0
+    table: bool = True  # print the plan as a table
+    preset: str | None = None  # plan by the rules of this benchmark
+    slots: int | None = None  # with a preset, the number of tasks that are open at once
+    return_home: bool | None = None
+    now: Now | None = None  # replan the rest of a day
+    objective: str | None = None
+    carry: tuple[str, ...] = ()  # unknown fields that are not constraints

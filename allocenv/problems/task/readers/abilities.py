@@ -1,0 +1,112 @@
+"""Brings the abilities, needs and levels of a mission file onto one list of ability names."""
+
+from collections.abc import Sequence
+
+from allocenv.problems.task.mission import MAX_AMOUNT
+from allocenv.problems.task.readers.records import PARTS_PER_UNIT, Record
+from allocenv.problems.task.readers.unknown_fields import suggestion
+from allocenv.problems.task.readers.values import PositionalAmounts
+
+DEFAULT_ABILITY = "any"  # if the file names none at all
+ANYONE = "anyone"  # an extra ability of all entities, for tasks that need one entity of any kind
+ROUNDING_TOLERANCE = 1e-6
+
+
+def align_abilities(entities: Sequence[Record], tasks: Sequence[Record]) -> tuple[str, ...]:
+    """Replace the records' abilities, needs and levels by lists over the same names, and return these names.
+
+    Raises:
+        InputError: a name is misspelt, a list has the wrong length, or an amount is out of range.
+    """
+    if not any("abilities" in entity.given for entity in entities):
+        _give_all_abilities(entities, tasks)
+    names = _ability_names(entities, tasks)
+
+    for entity in entities:
+        _validate_no_bare_column(entity, "abilities", "ability", names)
+        _convert_to_list(entity, "abilities", names)
+
+    for task in tasks:
+        _validate_no_bare_column(task, "needs", "need", names)
+        _convert_to_list(task, "needs", names)
+        _convert_to_list(task, "levels", names)
+        if "needs" not in task.given:
+            default_need = 1.0 if len(names) == 1 else 0.0
+            task.values["needs"] = [level or default_need for level in task["levels"]]
+        elif not any(task["needs"]):
+            raise task.error("needs", task["needs"], "at least one above 0")
+    return names
+
+
+def validate_levels(tasks: Sequence[Record], names: Sequence[str]) -> None:
+    """Raise InputError for a minimum level of an ability that the task does not need: it would have no effect."""
+    for task in tasks:
+        for name, need, level in zip(names, task["needs"], task["levels"], strict=True):
+            if level and not need:
+                raise task.error(f"levels, {name}", level, f"{name} among the task's needs too")
+
+
+def add_anyone_ability(entities: Sequence[Record], tasks: Sequence[Record], names: tuple[str, ...]) -> tuple[str, ...]:
+    """Make tasks without needs need one entity of any kind. Return the names, with ANYONE if that was necessary."""
+    if all(any(task["needs"]) for task in tasks):
+        return names
+
+    for entity in entities:
+        entity["abilities"].append(1.0)
+    for task in tasks:
+        task["needs"].append(0.0 if any(task["needs"]) else 1.0)
+        task["levels"].append(0.0)
+    return (*names, ANYONE)
+
+
+def _give_all_abilities(entities: Sequence[Record], tasks: Sequence[Record]) -> None:
+    """Give each entity 1 of every ability that a task needs."""
+    needed = [name for task in tasks for name in task["needs"] or {}]
+    for entity in entities:
+        entity.values["abilities"] = dict.fromkeys(needed or [DEFAULT_ABILITY], 1.0)
+
+
+def _ability_names(entities: Sequence[Record], tasks: Sequence[Record]) -> tuple[str, ...]:
+    """Return the names in the order of their first appearance."""
+    first = entities[0]
+    defining = [first] if isinstance(first["abilities"], PositionalAmounts) else entities
+    names = list(dict.fromkeys(name for entity in defining for name in entity["abilities"] or {}))
+    if not names:
+        raise first.error("abilities", first["abilities"], "at least one ability")
+
+    # An ability that no entity has is no error, unless it looks misspelt: the plan leaves the task out, and says why.
+    for task in tasks:
+        for name in [*(task["needs"] or {}), *(task["levels"] or {})]:
+            if name not in names and not name.isdecimal() and not suggestion(name, names):
+                names.append(name)
+    return tuple(names)
+
+
+def _validate_no_bare_column(record: Record, field_name: str, prefix: str, names: Sequence[str]) -> None:
+    """Raise InputError for an unknown field that is named like an ability, such as `electric` for `need_electric`."""
+    if field_name in record.given:
+        return
+
+    folded_names = {name.casefold() for name in names}
+    for name, value in record.carried.items():
+        if name.casefold() in folded_names:
+            raise record.error(name, value, f"the name {prefix}_{name}, or {field_name} as the others have")
+
+
+def _convert_to_list(record: Record, field_name: str, names: Sequence[str]) -> None:
+    amounts: dict[str, float] = record[field_name] or {}
+    if isinstance(amounts, PositionalAmounts) and len(amounts) != len(names):
+        raise record.error(field_name, f"{len(amounts)} abilities", f"{len(names)}, as the first entity has")
+
+    for name in amounts:
+        if name not in names:
+            expected = f"an ability that an entity has: {', '.join(names)}{suggestion(name, names)}"
+            raise record.error(field_name, name, expected)
+
+    for name, amount in amounts.items():
+        parts = amount * PARTS_PER_UNIT
+        if amount > MAX_AMOUNT / PARTS_PER_UNIT or abs(parts - round(parts)) > ROUNDING_TOLERANCE:
+            expected = f"a number from 0 to {MAX_AMOUNT // PARTS_PER_UNIT} with at most three decimals"
+            raise record.error(f"{field_name}, {name}", amount, expected)
+
+    record.values[field_name] = [amounts.get(name, 0.0) for name in names]

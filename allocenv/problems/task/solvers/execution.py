@@ -1,0 +1,65 @@
+"""Carries out the plan of a round, one entity per action. All policies for `action="entity"` share this.
+
+A policy plans a whole round at once by writing `Scratch.planned_slot`. The plan stays valid while no other policy acts:
+`Scratch.expected_steps` holds the number of steps that the episode will have left at the next call.
+"""
+
+import numpy as np
+
+from allocenv.core import BoolArray, IntArray
+from allocenv.core.batch import Batch
+from allocenv.jit import kernel, merged
+from allocenv.problems.task.model import contributes, is_free
+from allocenv.problems.task.problem import Task
+from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.state import NO_SLOT, OPEN, State
+from allocenv.problems.task.teams.scratch import NO_PLAN, Scratch
+
+
+def needs_plan(state: State, scratch: Scratch) -> BoolArray:
+    """Return which rows are running and have no valid plan, [B]."""
+    mask: BoolArray = ~state.over & (scratch.expected_steps != state.steps_left)
+    return mask
+
+
+def next_actions(batch: Batch[Task], scratch: Scratch) -> IntArray:
+    """Return the `next_action` of each row, [B, 2]."""
+    actions = np.zeros((batch.n, 2), np.int32)
+    _next_actions(batch.problem.rules, batch.state.model, scratch, actions)
+    return actions
+
+
+@kernel
+def _next_actions(rules: Rules, state: State, scratch: Scratch, actions: IntArray) -> None:
+    for row in range(len(actions)):
+        next_action(rules, state, scratch, actions, row)
+
+
+@merged
+def next_action(rules: Rules, state: State, scratch: Scratch, actions: IntArray, row: int) -> None:
+    """Write the row's next action, and remove it from the plan.
+
+    The planned entities join their teams in order. Then any team that is still incomplete is disbanded, and then the
+    row waits.
+    """
+    for entity in range(state.n_entities[row]):
+        slot = scratch.planned_slot[row, entity]
+        if slot == NO_SLOT:
+            continue
+        scratch.planned_slot[row, entity] = NO_SLOT
+        if is_free(state, row, entity) and contributes(state, row, entity, slot):
+            actions[row, 0] = entity
+            actions[row, 1] = slot
+            scratch.expected_steps[row] = state.steps_left[row] - 1
+            return
+
+    no_entity = state.cost.shape[1]
+    wait = state.phase.shape[1]
+    actions[row, 0] = no_entity
+    actions[row, 1] = wait
+    scratch.expected_steps[row] = NO_PLAN
+
+    if not rules.single:
+        for slot in range(state.n_slots[row]):
+            if state.phase[row, slot] == OPEN and state.alloc.n_held[row, slot] > 0:
+                actions[row, 1] = slot

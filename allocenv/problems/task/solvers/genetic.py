@@ -1,0 +1,201 @@
+"""A genetic algorithm that assigns the free entities of each round; a baseline of the published two-stage approach.
+
+A gene is the task of one entity, or none. The algorithm uses tournaments of three, uniform crossover, one or two
+mutations per child, and elitism. Axes: F free entities, O open tasks, K abilities, P individuals.
+
+Sources: Holland, 1975; Shima et al., "Multiple task assignments for cooperating uninhabited aerial vehicles using
+genetic algorithms", Computers & Operations Research, 2006.
+"""
+
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.core.batch import Batch
+from allocenv.jit import kernel, merged
+from allocenv.jit.random import KernelRng, make_rng, next_bits
+from allocenv.problems.task.indices import as_index
+from allocenv.problems.task.problem import Task
+from allocenv.problems.task.solvers.rounds import RoundTracker, lacking_needs
+from allocenv.problems.task.state import NO_SLOT, NO_TASK, State
+
+POPULATION = 200
+GENERATIONS = 1000
+PROHIBITIVE_COST = 1e12  # of an entity that cannot serve a task
+USELESS_TEAM_PENALTY = 1e-3  # as a share of the cost of a team that does not cover or does not pay, so it dissolves
+GENES_PER_DRAW = 60  # crossover uses one random bit per gene
+CONTESTANT_BITS = 20  # a tournament takes all three contestants from one draw
+CONTESTANT_MASK = 2**CONTESTANT_BITS - 1
+
+
+class GeneticPolicy:
+    """A policy that assigns the free entities of each round by the genetic algorithm."""
+
+    def __init__(self, rng: np.random.Generator) -> None:
+        self.rng = rng
+        self._tracker: RoundTracker | None = None
+
+    def __call__(self, batch: Batch[Task]) -> IntArray:
+        """Return one action per row, [B, 2]."""
+        if self._tracker is None or self._tracker.batch is not batch:
+            self._tracker = RoundTracker(batch)
+
+        state: State = batch.state.model
+        rows, rounds = self._tracker.due()
+        lacking = lacking_needs(state, rows)
+
+        planned_slots = np.full(rounds.free.shape, NO_SLOT)
+        for i, row in enumerate(rows.tolist()):
+            entities = np.flatnonzero(rounds.free[i])
+            slots = np.flatnonzero(rounds.open[i])
+            cost = np.where(rounds.fits[i], rounds.cost[i], PROHIBITIVE_COST)[np.ix_(entities, slots)]
+            ability = state.alloc.demand[row, entities, 0].astype(np.int64)
+
+            tasks = evolve_assignment(cost, ability, lacking[i, slots], rounds.value[i, slots], self.rng)
+            planned_slots[i, entities] = np.where(tasks == NO_TASK, NO_SLOT, slots[tasks])
+
+        self._tracker.plan(rows, planned_slots)
+        return self._tracker.actions()
+
+
+class _Round(NamedTuple):
+    """One round, with a last task that stands for "idle"."""
+
+    cost: Array  # [F, O + 1]
+    ability: LongArray  # [F, K]
+    need: LongArray  # [O, K]
+    value: Array  # [O]
+    team_cost: Array  # [O + 1]  scratch
+    team_ability: Array  # [O + 1, K]  scratch
+
+
+def evolve_assignment(
+    cost: Array,
+    ability: LongArray,
+    need: LongArray,
+    value: Array,
+    rng: np.random.Generator,
+    population: int = POPULATION,
+    generations: int = GENERATIONS,
+) -> LongArray:
+    """Return the best assignment found: the task of each entity, or NO_TASK, [F].
+
+    Args:
+        cost: of each entity for each task, [F, O].
+        ability: of each entity, [F, K].
+        need: of each task, [O, K].
+        value: of each task, [O].
+        rng: the source of all random choices.
+        population: the number of individuals.
+        generations: how often they breed.
+    """
+    n_entities, n_tasks = cost.shape
+    round_ = _Round(
+        cost=np.hstack([cost, np.zeros((n_entities, 1))]),
+        ability=ability,
+        need=need,
+        value=value.astype(np.float64),
+        team_cost=np.zeros(n_tasks + 1),
+        team_ability=np.zeros((n_tasks + 1, ability.shape[1])),
+    )
+
+    genes = np.zeros((2, population, n_entities), np.int64)  # the generations alternate between the two halves
+    genes[0] = rng.integers(n_tasks + 1, size=(population, n_entities))
+    _evolve(round_, genes, np.zeros(population), make_rng(int(rng.integers(2**31))), generations)
+
+    best = genes[generations % 2, 0]
+    return prune_assignment(cost, ability, need, value, np.where(best < n_tasks, best, NO_TASK))
+
+
+def prune_assignment(
+    cost: Array, ability: LongArray, need: LongArray, value: Array, assignment: LongArray
+) -> LongArray:
+    """Return the assignment [F] without redundant members, and without teams that do not cover or do not pay.
+
+    The most expensive redundant members are dropped first. The other arguments are those of `evolve_assignment`.
+    """
+    pruned = np.full_like(assignment, NO_TASK)
+    for task in range(len(need)):
+        team = np.flatnonzero(assignment == task)
+        by_falling_cost = team[np.argsort(-cost[team, task], kind="stable")]
+        for member in by_falling_cost:
+            others = team[team != member]
+            if (ability[others].sum(axis=0) >= need[task]).all():
+                team = others
+
+        covers = (ability[team].sum(axis=0) >= need[task]).all()
+        if covers and cost[team, task].sum() < value[task]:
+            pruned[team] = task
+    return pruned
+
+
+@kernel
+def _evolve(round_: _Round, genes: LongArray, fitness: Array, rng: KernelRng, generations: int) -> None:
+    """Breed `genes` [2, P, F]. The first individual of the last generation is the best one found."""
+    population, n_entities = genes.shape[1:]
+    n_choices = len(round_.team_cost)
+
+    for generation in range(generations):
+        parents = genes[generation % 2]
+        children = genes[(generation + 1) % 2]
+
+        elite = 0
+        for individual in range(population):
+            fitness[individual] = _fitness(round_, parents[individual])
+            if fitness[individual] > fitness[elite]:
+                elite = individual
+        for entity in range(n_entities):
+            children[0, entity] = parents[elite, entity]
+
+        for child in range(1, population):
+            first_parent = _tournament(fitness, next_bits(rng))
+            second_parent = _tournament(fitness, next_bits(rng))
+            bits = as_index(0)
+            for entity in range(n_entities):
+                bits = next_bits(rng) if entity % GENES_PER_DRAW == 0 else bits >> 1
+                children[child, entity] = parents[first_parent if bits & 1 else second_parent, entity]
+
+            n_mutations = 1 + (next_bits(rng) & 1)
+            for _ in range(n_mutations):
+                new_task = next_bits(rng) % n_choices
+                children[child, next_bits(rng) % n_entities] = new_task
+
+
+@merged
+def _fitness(round_: _Round, assignment: LongArray) -> float:
+    """Return the net value of the teams that cover their task and pay, minus a penalty for the others."""
+    n_tasks, n_abilities = round_.need.shape
+    for task in range(n_tasks + 1):
+        round_.team_cost[task] = 0.0
+        for k in range(n_abilities):
+            round_.team_ability[task, k] = 0.0
+
+    for entity in range(len(assignment)):
+        task = assignment[entity]
+        round_.team_cost[task] += round_.cost[entity, task]
+        for k in range(n_abilities):
+            round_.team_ability[task, k] += round_.ability[entity, k]
+
+    fitness = 0.0
+    for task in range(n_tasks):
+        cost = round_.team_cost[task]
+        is_useful = round_.value[task] > cost
+        for k in range(n_abilities):
+            is_useful = is_useful and round_.team_ability[task, k] >= round_.need[task, k]
+        fitness += round_.value[task] - cost if is_useful else -USELESS_TEAM_PENALTY * cost
+    return fitness
+
+
+@merged
+def _tournament(fitness: Array, bits: int) -> int:
+    """Return the fittest of three individuals, which the random bits choose."""
+    winner = (bits & CONTESTANT_MASK) % fitness.size
+    second = (bits >> CONTESTANT_BITS & CONTESTANT_MASK) % fitness.size
+    third = (bits >> 2 * CONTESTANT_BITS) % fitness.size
+
+    if fitness[second] > fitness[winner]:
+        winner = second
+    if fitness[third] > fitness[winner]:
+        winner = third
+    return winner

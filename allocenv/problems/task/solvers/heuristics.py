@@ -1,0 +1,306 @@
+"""Heuristic rules that form their own teams (`action="entity"`).
+
+A rule builds a team for every open task from the free entities. It sends the accepted team with the best score,
+rebuilds the teams that have lost a member, and waits once no team is accepted. The rules differ in which teams they
+accept and how they score them: see `_score_team`.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import cache
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from allocenv.core import Array, IntArray
+from allocenv.core.batch import Batch
+from allocenv.core.rollout import rollout
+from allocenv.jit import inlined, kernel, merged
+from allocenv.problems.task.indices import as_index
+from allocenv.problems.task.mission import Mission
+from allocenv.problems.task.model import contributes, is_free, service_cost, travel_time, value_at
+from allocenv.problems.task.problem import Task
+from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.solvers.execution import next_action
+from allocenv.problems.task.state import EPSILON, NO_SLOT, OPEN, State
+from allocenv.problems.task.teams.cover import slot_cover_cost
+from allocenv.problems.task.teams.greedy import NO_TEAM, drop_redundant, greedy_cover
+from allocenv.problems.task.teams.scratch import NO_PLAN, Scratch, empty_scratch
+from allocenv.problems.task.teams.simplex import Workspace
+
+# The kinds of rule.
+RANDOM = 0  # random teams that cover their task
+IN_ORDER = 1  # every team that pays, in the order of the slots
+RATE = 2  # the highest net value per unit of travel time first
+PATIENCE = 3  # only teams that cost little more than the cover cost of their task
+COST_LIMIT = 4  # only teams within a limit for each task; `search.py` optimises the limits
+
+REJECTED = -np.inf  # in place of a score
+TOLERANCES = (0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.4, 0.6, 1.0)  # the candidates of `tune_patience`
+LOG_PRICE_RANGE = 40.0  # of random prices: wide enough to outweigh any difference in abilities
+
+
+@dataclass(frozen=True)
+class Rule:
+    """A heuristic rule.
+
+    Args:
+        kind: one of the constants above.
+        threshold: for PATIENCE, the tolerated excess over the cover cost; for RATE, the minimum net value as a share
+            of the value.
+        time_offset: for RATE and COST_LIMIT, is added to the travel time by which the score is divided.
+        travel_weight: the price of a unit of travel time when teams are built, in mean entity costs.
+    """
+
+    kind: int
+    threshold: float = 0.0
+    time_offset: float = 1.0
+    travel_weight: float = 0.0
+
+
+RULES: dict[str, Rule] = {
+    "random_teams": Rule(RANDOM),
+    "greedy": Rule(IN_ORDER),
+    "rate": Rule(RATE, threshold=0.0, time_offset=20.0, travel_weight=0.03),
+    "rate_margin": Rule(RATE, threshold=0.1, time_offset=5.0, travel_weight=0.03),
+    "patience": Rule(PATIENCE, threshold=0.3),
+}
+
+
+class RuleParams(NamedTuple):
+    """A `Rule` as kernels take it. The arrays let a search try other parameters in each of B rows."""
+
+    kind: int
+    threshold: float
+    time_offset: Array  # [B]
+    travel_weight: Array  # [B]
+    price_factor: Array  # [B, M]  on each entity's cost when teams are built
+    cost_limit: Array  # [B, Q]  for COST_LIMIT: the highest cost of each task's team, including the price of travel
+
+    @classmethod
+    def of(cls, rule: Rule, state: State) -> "RuleParams":
+        """Return the rule's parameters for every row of a state."""
+        n_rows = len(state.cost)
+        return cls(
+            kind=rule.kind,
+            threshold=rule.threshold,
+            time_offset=np.full(n_rows, rule.time_offset),
+            travel_weight=np.full(n_rows, rule.travel_weight),
+            price_factor=np.ones(state.cost.shape),
+            cost_limit=np.zeros(state.task_value.shape),
+        )
+
+
+class TeamPolicy:
+    """A policy that follows a heuristic rule.
+
+    Args:
+        rule: the same rule for all rows, or parameters for each row of the batch.
+        rng: seeds the rule RANDOM.
+    """
+
+    def __init__(self, rule: Rule | RuleParams, rng: np.random.Generator) -> None:
+        self.rule = rule
+        self._rng = rng
+        self._scratch: Scratch | None = None
+
+    def __call__(self, batch: Batch[Task]) -> IntArray:
+        """Return one action per row, [B, 2]."""
+        problem = batch.problem
+        problem.validate_entity_actions()
+        state: State = batch.state.model
+
+        if self._scratch is None or self._scratch.free.shape != state.cost.shape:
+            self._scratch = empty_scratch(batch.n, problem.shape)
+            self._scratch.ability_value[:] = 1.0  # the rules value all abilities equally
+            self._seeds = self._rng.integers(1, 2**63, batch.n, dtype=np.uint64)
+            self._params = RuleParams.of(self.rule, state) if isinstance(self.rule, Rule) else self.rule
+
+        actions = np.zeros((batch.n, 2), np.int32)
+        _choose_actions(problem.rules, state, batch.state.lp, self._scratch, self._params, self._seeds, actions)
+        return actions
+
+    def restart(self) -> None:
+        """Discard the plans of all rows."""
+        if self._scratch is not None:
+            self._scratch.expected_steps[:] = NO_PLAN
+
+
+def tune_patience(problem: Task, missions: Sequence[Mission]) -> Rule:
+    """Return the patience rule whose tolerance does best on these missions."""
+    problem = problem.for_instances(missions)
+
+    def total_cost(rule: Rule) -> float:
+        episodes = rollout(problem, missions, TeamPolicy(rule, np.random.default_rng(0)))
+        return sum(episode.cost for episode in episodes)
+
+    candidates = [replace(RULES["patience"], threshold=tolerance) for tolerance in TOLERANCES]
+    return min(candidates, key=total_cost)
+
+
+@cache
+def tuned_patience_rule(preset: str) -> Rule:
+    """Return the patience rule that does best on the preset's set `training`."""
+    problem = Task(preset, action="entity")
+    return tune_patience(problem, [mission for _, mission in problem.instance_set("training")])
+
+
+@kernel
+def _choose_actions(
+    rules: Rules,
+    state: State,
+    lp: Workspace,
+    scratch: Scratch,
+    params: RuleParams,
+    seeds: NDArray[np.uint64],
+    actions: IntArray,
+) -> None:
+    """Write the action of each row, after planning a new round where the last plan has ended."""
+    for row in range(len(actions)):
+        if state.over[row]:  # wait
+            actions[row, 0] = state.cost.shape[1]
+            actions[row, 1] = state.phase.shape[1]
+            continue
+
+        if scratch.expected_steps[row] != state.steps_left[row]:
+            _plan_round(rules, state, lp, scratch, params, seeds, row)
+        next_action(rules, state, scratch, actions, row)
+
+
+@kernel
+def _plan_round(
+    rules: Rules, state: State, lp: Workspace, scratch: Scratch, params: RuleParams, seeds: NDArray[np.uint64], row: int
+) -> None:
+    """Write the slot that each free entity joins now."""
+    mean_cost = 0.0
+    for entity in range(state.n_entities[row]):
+        scratch.planned_slot[row, entity] = NO_SLOT
+        scratch.free[row, entity] = is_free(state, row, entity)
+        mean_cost += state.cost[row, entity] / state.n_entities[row]
+    travel_price = params.travel_weight[row] * mean_cost
+
+    scores = scratch.score[row]
+    for slot in range(state.n_slots[row]):
+        scores[slot] = _build_and_score(rules, state, lp, scratch, params, seeds, row, slot, travel_price)
+
+    while True:
+        best_slot = 0
+        for slot in range(state.n_slots[row]):
+            if scores[slot] > scores[best_slot]:
+                best_slot = slot
+        if scores[best_slot] == REJECTED:
+            return
+
+        scores[best_slot] = REJECTED
+        for entity in range(state.n_entities[row]):
+            if scratch.team[row, best_slot, entity]:
+                scratch.free[row, entity] = False
+                scratch.planned_slot[row, entity] = best_slot
+
+        # Rejected teams are not rebuilt: fewer free entities cannot make a better team.
+        for slot in range(state.n_slots[row]):
+            if scores[slot] != REJECTED and _teams_overlap(state, scratch, row, slot, best_slot):
+                scores[slot] = _build_and_score(rules, state, lp, scratch, params, seeds, row, slot, travel_price)
+
+
+@merged
+def _teams_overlap(state: State, scratch: Scratch, row: int, first_slot: int, second_slot: int) -> bool:
+    for entity in range(state.n_entities[row]):
+        if scratch.team[row, first_slot, entity] and scratch.team[row, second_slot, entity]:
+            return True
+    return False
+
+
+@kernel
+def _build_and_score(
+    rules: Rules,
+    state: State,
+    lp: Workspace,
+    scratch: Scratch,
+    params: RuleParams,
+    seeds: NDArray[np.uint64],
+    row: int,
+    slot: int,
+    travel_price: float,
+) -> float:
+    """Build the slot's team from the free entities, and return its score or REJECTED."""
+    if state.phase[row, slot] != OPEN:
+        return REJECTED
+    if params.kind == COST_LIMIT and params.cost_limit[row, state.slot_task[row, slot]] <= 0.0:
+        return REJECTED
+
+    seeds[row] = _splitmix(seeds[row], as_index(0))
+    for entity in range(state.n_entities[row]):
+        if params.kind == RANDOM:
+            random_53_bits = _splitmix(seeds[row], entity) >> np.uint64(11)
+            scratch.price[row, entity] = np.exp(LOG_PRICE_RANGE * float(random_53_bits) / 2.0**53)
+        elif scratch.free[row, entity] and contributes(state, row, entity, slot):
+            price = params.price_factor[row, entity] * service_cost(state, row, entity, slot)
+            price += travel_price * travel_time(rules, state, row, entity, slot)
+            scratch.price[row, entity] = max(price, EPSILON)
+
+    n_members = greedy_cover(state, scratch, row, slot)
+    if n_members == NO_TEAM:
+        return REJECTED
+    if params.kind == RANDOM:
+        return float(_splitmix(seeds[row], slot) >> np.uint64(33))
+
+    drop_redundant(state, scratch, row, slot, n_members)
+    return _score_team(rules, state, lp, scratch, params, row, slot, travel_price)
+
+
+@merged
+def _score_team(
+    rules: Rules,
+    state: State,
+    lp: Workspace,
+    scratch: Scratch,
+    params: RuleParams,
+    row: int,
+    slot: int,
+    travel_price: float,
+) -> float:
+    """Return the rule's score of the slot's team, or REJECTED."""
+    cost: float = state.team_cost[row, slot]
+    travel_cost = 0.0
+    max_travel = 0.0
+    for entity in range(state.n_entities[row]):
+        joins = scratch.team[row, slot, entity]
+        if joins:
+            cost += service_cost(state, row, entity, slot)
+        if joins or state.alloc.bin_of[row, entity] == slot:
+            travel = travel_time(rules, state, row, entity, slot)
+            max_travel = max(max_travel, travel)
+            travel_cost += travel_price * travel
+
+    task = state.slot_task[row, slot]
+    finish_time = state.now[row] + max_travel + state.task_work[row, task]
+    value = value_at(rules, state, row, slot, finish_time)
+    if value <= cost or finish_time > rules.horizon + EPSILON:
+        return REJECTED
+
+    if params.kind == PATIENCE:
+        ratio = cost / max(slot_cover_cost(state, lp, row, slot, False), EPSILON)
+        return -ratio if ratio <= 1.0 + params.threshold + EPSILON else REJECTED
+
+    duration: float = max_travel + params.time_offset[row]
+    if params.kind == RATE:
+        net = value - cost
+        return net / duration if net >= params.threshold * value else REJECTED
+
+    if params.kind == COST_LIMIT:
+        limit: float = params.cost_limit[row, task]
+        slack_share = (limit - cost - travel_cost) / limit
+        return slack_share / duration if cost + travel_cost <= limit + EPSILON else REJECTED
+
+    return -float(slot)  # IN_ORDER
+
+
+@inlined
+def _splitmix(seed: np.uint64, index: int) -> np.uint64:
+    """Return the 64 random bits at this index of the seed's sequence (splitmix64; Steele et al., OOPSLA 2014)."""
+    z = seed + np.uint64(index + 1) * np.uint64(0x9E3779B97F4A7C15)
+    z = (z ^ (z >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
+    z = (z ^ (z >> np.uint64(27))) * np.uint64(0x94D049BB133111EB)
+    return z ^ (z >> np.uint64(31))

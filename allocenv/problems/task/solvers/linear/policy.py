@@ -1,0 +1,147 @@
+"""Policies that send the team with the highest linear score, until no score is positive, and then wait."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import numpy as np
+
+from allocenv.core import Array, IntArray
+from allocenv.core.batch import Batch
+from allocenv.jit import kernel
+from allocenv.problems.task.indices import as_index
+from allocenv.problems.task.mission import Mission
+from allocenv.problems.task.model import advance, commit
+from allocenv.problems.task.problem import Task
+from allocenv.problems.task.rules import EVENTS, Rules
+from allocenv.problems.task.solvers.execution import next_action
+from allocenv.problems.task.state import NO_SLOT, NO_TASK, OPEN, State
+from allocenv.problems.task.teams.features import N_FEATURES
+from allocenv.problems.task.teams.scoring import begin_round, build_and_score, reserve_team, round_prices
+from allocenv.problems.task.teams.scratch import Scratch, empty_scratch
+from allocenv.problems.task.teams.simplex import Workspace
+
+
+class BestProposal:
+    """The linear policy for `action="team"`. It scores the teams that the environment proposes.
+
+    Args:
+        weights: [N_WEIGHTS]. Only those of the score are used, because the environment builds the teams.
+    """
+
+    def __init__(self, weights: Array) -> None:
+        self.weights = weights[:N_FEATURES]
+
+    def __call__(self, batch: Batch[Task]) -> IntArray:
+        """Return one action per row, [B, 2]."""
+        scores = batch.state.proposals.features @ self.weights  # [B, T]; 0 where no team is proposed
+        wait = scores.shape[1]
+        slots = np.where(scores.max(axis=1) > 0, scores.argmax(axis=1), wait)
+        return np.stack([slots, slots], axis=1, dtype=np.int32)
+
+
+class LinearPolicy:
+    """The linear policy for `action="entity"`. It builds its own teams.
+
+    Args:
+        weights: [N_WEIGHTS]; see `teams/weights.py`.
+    """
+
+    def __init__(self, weights: Array) -> None:
+        self.weights = np.ascontiguousarray(weights, np.float64)
+        self._batch: Batch[Task] | None = None
+        self._scratch: Scratch | None = None
+
+    def __call__(self, batch: Batch[Task]) -> IntArray:
+        """Return one action per row, [B, 2]."""
+        problem = batch.problem
+        if self._scratch is None or self._batch is not batch:
+            problem.validate_teams_leave_together()
+            problem.validate_entity_actions()
+            self._batch = batch
+            self._scratch = empty_scratch(batch.n, problem.shape, N_FEATURES)
+
+        actions = np.zeros((batch.n, 2), np.int32)
+        _choose_actions(problem.rules, batch.state.model, batch.state.lp, self._scratch, self.weights, actions)
+        return actions
+
+
+def net_values(problem: Task, missions: Sequence[Mission], population: Array) -> Array:
+    """Return the net value that each weight vector [P, N_WEIGHTS] earns on each mission, [P, missions].
+
+    The result is that of `LinearPolicy`, but whole episodes run in one kernel.
+
+    Raises:
+        ValueError: entities leave one by one, or the problem is in paper mode. There, run `LinearPolicy` on a batch.
+    """
+    problem.validate_teams_leave_together()
+    if problem.rules.stepping != EVENTS:
+        raise ValueError(f"Expected mode 'fixed', got {problem.mode!r}.")
+
+    problem = replace(problem, action="entity", teacher_score=False).for_instances(missions)
+    n_rows = len(population) * len(missions)
+    episode = problem.allocate_state(n_rows)
+    for row in range(n_rows):
+        problem.reset_row(episode, row, missions[row % len(missions)])
+
+    row_weights = np.repeat(population, len(missions), axis=0)
+    scratch = empty_scratch(n_rows, problem.shape, N_FEATURES)
+    _run_episodes(problem.rules, episode.model, episode.lp, scratch, row_weights, problem.max_steps)
+    return episode.model.net.reshape(len(population), len(missions))
+
+
+@kernel
+def _choose_actions(
+    rules: Rules, state: State, lp: Workspace, scratch: Scratch, weights: Array, actions: IntArray
+) -> None:
+    """Write the action of each row, after planning a new round where the last plan has ended."""
+    for row in range(len(actions)):
+        if scratch.expected_steps[row] != state.steps_left[row]:
+            is_new_episode = state.steps_left[row] >= scratch.steps_at_planning[row]
+            if is_new_episode:
+                for slot in range(state.n_slots[row]):
+                    scratch.solved_task[row, slot] = NO_TASK
+
+            scratch.steps_at_planning[row] = state.steps_left[row]
+            _plan_round(rules, state, lp, scratch, weights, row)
+        next_action(rules, state, scratch, actions, row)
+
+
+@kernel
+def _run_episodes(
+    rules: Rules, state: State, lp: Workspace, scratch: Scratch, row_weights: Array, max_rounds: int
+) -> None:
+    """Run each row's episode to its end, with that row of the weights [B, N_WEIGHTS]. The scratch arrays are new."""
+    for row in range(len(row_weights)):
+        for _ in range(max_rounds):
+            if state.over[row]:
+                break
+
+            _plan_round(rules, state, lp, scratch, row_weights[row], row)
+            for entity in range(state.n_entities[row]):
+                slot = scratch.planned_slot[row, entity]
+                if slot != NO_SLOT and state.phase[row, slot] == OPEN:
+                    commit(rules, state, row, entity, slot)
+            advance(rules, state, row)
+
+
+@kernel
+def _plan_round(rules: Rules, state: State, lp: Workspace, scratch: Scratch, weights: Array, row: int) -> None:
+    """Write the slot that each free entity joins now."""
+    begin_round(rules, state, lp, scratch, row)
+    prices = round_prices(rules, state, scratch, weights, row)
+
+    while True:
+        best_slot = as_index(NO_SLOT)
+        best_score = 0.0
+        for slot in range(state.n_slots[row]):
+            if scratch.is_decided[row, slot]:
+                continue
+            if not build_and_score(rules, state, lp, scratch, weights, row, slot, prices):
+                scratch.is_decided[row, slot] = True
+            elif scratch.score[row, slot] > best_score:
+                best_slot = slot
+                best_score = scratch.score[row, slot]
+
+        if best_slot == NO_SLOT:
+            return
+        reserve_team(state, scratch, row, best_slot)

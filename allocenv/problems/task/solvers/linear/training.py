@@ -1,0 +1,113 @@
+"""The fitness function with which the agent `evolution` trains the linear policy."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from allocenv.core import Array
+from allocenv.problems.task.generators import limit_needs
+from allocenv.problems.task.mission import Mission
+from allocenv.problems.task.problem import Task
+from allocenv.problems.task.solvers.linear.policy import LinearPolicy, net_values
+from allocenv.problems.task.teams.weights import from_tensors, patience_weights, pretrained_weights, to_tensors
+
+# Varied missions sample these quantities log-uniformly.
+FLEET_FACTOR_RANGE = (0.33, 2.0)
+SLOT_FACTOR_RANGE = (0.6, 2.4)
+TASKS_PER_SLOT_RANGE = (1.2, 24.0)
+NEED_FACTOR_RANGE = (0.4, 4.0)
+
+MIN_RETURN_UNIT = 0.05  # as a share of the value of all tasks, so that hard missions do not dominate the fitness
+
+SETTING_RANGES = {
+    "missions": (1, 10_000),
+    "varied": (0, 1),
+    "patience": (0, 100),
+    "travel_weight": (0, 100),
+    "slot_time": (0, 100),
+}
+
+
+@dataclass(frozen=True)
+class TeamFitness:
+    """The returns of the linear policy's weights on new missions. See `FitnessFunction`.
+
+    All arguments but the problem are keys of the config's table `agent_params.fitness`.
+
+    Args:
+        problem: must have `action="entity"`, and teams that leave together.
+        missions: how many missions each generation is evaluated on.
+        varied: the share of them that differ from the problem's own in their numbers of entities, slots and tasks, and
+            in the size of their needs. They teach the policy to use the features pressure and load.
+        start_at: the initial weights: `patience` for those of the patience rule, or `pretrained`.
+        patience: the tolerance of that rule; this and the next two go to `patience_weights`.
+        travel_weight: its price of travel.
+        slot_time: its price of slot time. Above 0, teams from ever smaller radii around a task are tried.
+    """
+
+    problem: Task
+    missions: int = 24
+    varied: float = 0.0
+    start_at: str = "patience"
+    patience: float = 0.3
+    travel_weight: float = 0.0
+    slot_time: float = 0.0
+
+    def __post_init__(self) -> None:
+        self.problem.validate_teams_leave_together()
+        self.problem.validate_entity_actions()
+
+        for name, (low, high) in SETTING_RANGES.items():
+            if not low <= getattr(self, name) <= high:
+                raise ValueError(f"Expected {name} from {low} to {high}, got {getattr(self, name)}.")
+        if self.start_at not in ("patience", "pretrained"):
+            raise ValueError(f"Expected start_at to be 'patience' or 'pretrained', got {self.start_at!r}.")
+
+    def start(self) -> Array:
+        """Return the initial weights, [N_WEIGHTS]."""
+        if self.start_at == "pretrained":
+            return pretrained_weights(self.problem.preset)
+        return patience_weights(self.patience, self.travel_weight, self.slot_time)
+
+    def returns(self, population: Array, rng: np.random.Generator) -> Array:
+        """Return each weight vector's net values on new missions, relative to the first vector's, [P, missions]."""
+        n_varied = round(self.varied * self.missions)
+        missions = [self.problem.sample_instance(rng) for _ in range(self.missions - n_varied)]
+        missions += [self.sample_varied_mission(rng) for _ in range(n_varied)]
+
+        nets = net_values(self.problem, missions, population)
+        min_unit = MIN_RETURN_UNIT * np.array([mission.value.sum() for mission in missions])
+        relative_nets: Array = nets / np.maximum(nets[0], min_unit)
+        return relative_nets
+
+    def sample_varied_mission(self, rng: np.random.Generator) -> Mission:
+        """Return a mission of the problem's preset, with other sizes and another load."""
+        fleet_factor = _log_uniform(rng, FLEET_FACTOR_RANGE)
+        slot_factor = _log_uniform(rng, SLOT_FACTOR_RANGE)
+        tasks_per_slot = _log_uniform(rng, TASKS_PER_SLOT_RANGE)
+        need_factor = _log_uniform(rng, NEED_FACTOR_RANGE)
+
+        n_entities = max(round(fleet_factor * self.problem.shape.entities), 1)
+        n_slots = max(round(slot_factor * self.problem.shape.slots), 1)
+        n_tasks = max(round(tasks_per_slot * n_slots), 1)
+        resized = replace(self.problem, n_entities=n_entities, n_slots=n_slots, n_tasks=n_tasks)
+        mission = resized.sample_instance(rng)
+
+        need = limit_needs(np.rint(mission.need * need_factor), mission.ability).astype(np.int32)
+        value = mission.value * need.sum(axis=1) / mission.need.sum(axis=1)
+        return replace(mission, need=need, value=value)
+
+    def unflatten(self, weights: Array) -> dict[str, Array]:
+        return to_tensors(weights)
+
+    def flatten(self, named_weights: Mapping[str, Array]) -> Array:
+        return from_tensors({name: np.asarray(tensor) for name, tensor in named_weights.items()})
+
+    def policy(self, weights: Array) -> LinearPolicy:
+        return LinearPolicy(weights)
+
+
+def _log_uniform(rng: np.random.Generator, bounds: tuple[float, float]) -> float:
+    log_low, log_high = np.log(bounds)
+    return float(np.exp(rng.uniform(log_low, log_high)))

@@ -1,0 +1,322 @@
+"""Simulated annealing by ruin and recreate.
+
+Each iteration removes some tasks from the schedule, mostly neighbours (`ruin.py`). It inserts them again, together with
+tasks that were left out, each where it costs least (`insertion.py`). The Metropolis rule accepts or rejects the result.
+The temperature falls in cycles, each of which restarts from the best schedule.
+
+Source: Schrimpf et al., "Record breaking optimization results using the ruin and recreate principle", Journal of
+Computational Physics, 2000.
+"""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core.arrays import allocate_arrays
+from allocenv.core.clock import perf_counter
+from allocenv.core.solver import never
+from allocenv.jit import kernel, merged
+from allocenv.jit.random import make_rng
+from allocenv.problems.task.solvers.routing.data import ProblemData, problem_data
+from allocenv.problems.task.solvers.routing.draws import RESOLUTION, below, uniform
+from allocenv.problems.task.solvers.routing.insertion import InsertionParams, insert_pool
+from allocenv.problems.task.solvers.routing.model import Routing, Schedule
+from allocenv.problems.task.solvers.routing.objective import (
+    LOST_VALUE,
+    MEAN_TIME,
+    N_OBJECTIVES,
+    TIE_TOLERANCE,
+    TIME,
+    evaluate,
+    is_better,
+)
+from allocenv.problems.task.solvers.routing.ruin import ruin
+from allocenv.problems.task.solvers.routing.solution import (
+    LEFT_OUT,
+    Snapshot,
+    Solution,
+    copy_schedule,
+    is_feasible,
+    restore,
+    sort_by_start,
+    to_schedule,
+    update_times,
+)
+from allocenv.problems.task.state import EPSILON
+
+# Temperatures of the time objectives, as shares of the length of the first schedule.
+HOT_TIME = 0.015
+COLD_TIME = 0.00015
+HEAT_WHILE_UNSERVED = 10.0  # a factor on HOT_TIME: other sets of tasks of the same value lead to better ones
+LEGS_PER_LENGTH = 60.0  # for the objective `travel`, the length is this many mean legs: it starts at about one leg
+
+# Temperatures of the lost value, as shares of the mean value.
+HOT_VALUE = 0.1
+COLD_VALUE = 0.01
+
+CYCLE_ITERATIONS_PER_TASK = 1000
+MAX_FAILED_CYCLES = 3  # the search ends after so many cycles in a row without improvement
+NO_SCHEDULE = 1e300  # the objectives before the first schedule
+
+EFFORT_PER_SECOND = 5e7  # on the reference machine; see `Solution.effort`
+EFFORT_PER_CHUNK = 500_000  # between two checks of the clock
+
+MAX_RETRIED = 10  # tasks that are left out, per iteration
+BLINK_RATE = 0.01
+N_DELAY_LEVELS = 4  # the weight of delays is the square of a random level, times DELAY_WEIGHT per entity
+DELAY_WEIGHT = 0.1
+
+# The orders in which the pool may be inserted. All have some noise.
+VALUABLE_FIRST = 0
+VALUE_PER_TIME_FIRST = 1
+TEAMS_FIRST = 2
+URGENT_FIRST = 3
+LONG_FIRST = 4
+N_ORDERS = 6  # the last one is random
+
+
+class SearchResult(NamedTuple):
+    """The best schedule of a search."""
+
+    schedule: Schedule
+    objectives: tuple[float, ...]  # see `objective.py`
+    n_iterations: int
+
+
+class Temperature(NamedTuple):
+    """The temperatures of the Metropolis rule."""
+
+    time: float
+    value: float
+
+
+def anneal(
+    problem: Routing,
+    seconds: float,
+    seed: int,
+    max_iterations: int | None = None,
+    stop: Callable[[], bool] = never,
+) -> SearchResult:
+    """Return the best schedule found.
+
+    Args:
+        problem: what to solve.
+        seconds: the limit of wall time.
+        seed: of all random choices.
+        max_iterations: if given, the search is a single cycle of this length. The same seed then gives the same
+            schedule, unless the time limit ends the search first.
+        stop: the search ends once this returns True.
+    """
+    start_time = perf_counter()
+    search = _Search(problem, seed)
+    cycle_length = CYCLE_ITERATIONS_PER_TASK * problem.n_tasks if max_iterations is None else max_iterations
+
+    cycle_start_iteration = 0
+    cycle_start_time = 0.0
+    best_at_cycle_start: tuple[float, ...] = ()
+    n_failed_cycles = 0
+    chunk_size = 1
+    counted_effort = 0
+
+    while not stop():
+        new_effort = search.effort - counted_effort
+        counted_effort = search.effort
+        elapsed = perf_counter(new_effort / EFFORT_PER_SECOND) - start_time
+        chunk_size = max(1, int(chunk_size * min(2.0, EFFORT_PER_CHUNK / max(new_effort, 1))))
+        if elapsed >= seconds:
+            break
+
+        if search.n_iterations - cycle_start_iteration >= cycle_length:
+            n_failed_cycles = n_failed_cycles + 1 if search.best_objectives == best_at_cycle_start else 0
+            if max_iterations is not None or n_failed_cycles == MAX_FAILED_CYCLES:
+                break
+            cycle_start_iteration = search.n_iterations
+            cycle_start_time = elapsed
+            best_at_cycle_start = search.best_objectives
+            search.restart_from_best()
+
+        progress = (search.n_iterations - cycle_start_iteration) / cycle_length
+        if max_iterations is None:
+            # The last cycle cools faster, so that it is cold at the time limit.
+            time_progress = (elapsed - cycle_start_time) / (seconds - cycle_start_time)
+            search.run(chunk_size, max(progress, time_progress))
+        else:
+            search.run(min(chunk_size, max_iterations - search.n_iterations), progress)
+
+    return search.finish()
+
+
+class _Search:
+    """The state of one search. It starts with a greedy schedule."""
+
+    def __init__(self, problem: Routing, seed: int) -> None:
+        self.data = problem_data(problem)
+        self.n_iterations = 0
+
+        n_tasks, n_skills = problem.need.shape
+        max_team_size = int(min(problem.n_entities, max(problem.need.sum(axis=1).max(), 1)))
+        self.solution = allocate_arrays(Solution, T=n_tasks, M=problem.n_entities, K=n_skills, W=max_team_size)
+        self.solution.rng[:] = make_rng(seed)
+
+        self.current = allocate_arrays(Snapshot, T=n_tasks, W=max_team_size)
+        self.best = allocate_arrays(Snapshot, T=n_tasks, W=max_team_size)
+        self.current.objectives[:] = NO_SCHEDULE
+        self.best.objectives[:] = NO_SCHEDULE
+
+        self._insert_all_that_fit(self.current)
+        self.time_scale = self._measure_time_scale()
+
+    @property
+    def effort(self) -> int:
+        return int(self.solution.effort[0])
+
+    @property
+    def best_objectives(self) -> tuple[float, ...]:
+        return tuple(self.best.objectives.tolist())
+
+    def run(self, n_iterations: int, progress: float) -> None:
+        """Iterate at the temperature that belongs to this progress of the cycle, from 0 to 1."""
+        has_unserved = self.best.objectives[LOST_VALUE] > 0
+        hot_time = HOT_TIME * HEAT_WHILE_UNSERVED if has_unserved else HOT_TIME
+        temperature = Temperature(
+            time=self.time_scale * hot_time * (COLD_TIME / hot_time) ** progress,
+            value=HOT_VALUE * (COLD_VALUE / HOT_VALUE) ** progress,
+        )
+
+        _iterate(self.data, self.solution, self.current, self.best, n_iterations, temperature, False)
+        self.n_iterations += n_iterations
+
+    def restart_from_best(self) -> None:
+        for current_array, best_array in zip(self.current, self.best, strict=True):
+            current_array[:] = best_array
+
+    def finish(self) -> SearchResult:
+        """Return the best schedule, with any task added that still fits."""
+        self._insert_all_that_fit(self.best)
+        return SearchResult(to_schedule(self.solution), self.best_objectives, self.n_iterations)
+
+    def _insert_all_that_fit(self, snapshot: Snapshot) -> None:
+        _iterate(self.data, self.solution, snapshot, self.best, 1, Temperature(time=np.inf, value=1.0), True)
+
+    def _measure_time_scale(self) -> float:
+        """Return the length of the first schedule, the unit of the temperatures of time."""
+        solution = self.solution
+        n_served = solution.n_served[0]
+        first_start = solution.start[solution.order[:n_served]].min(initial=np.inf)
+        length = max(solution.makespan[0] - first_start, EPSILON)
+
+        if self.data.minimises_travel:
+            length = max(LEGS_PER_LENGTH * self.best.objectives[TIME] / max(n_served, 1), length)
+        return float(length)
+
+
+@kernel
+def _iterate(
+    data: ProblemData,
+    solution: Solution,
+    current: Snapshot,
+    best: Snapshot,
+    n_iterations: int,
+    temperature: Temperature,
+    insert_only: bool,
+) -> None:
+    """Ruin and recreate the `current` schedule, and keep the `best` one.
+
+    With `insert_only`, nothing is removed or overlooked, and all tasks that are left out are tried, by value.
+    """
+    n_entities = solution.free_at.size
+    for _ in range(n_iterations):
+        restore(data, solution, current)
+        pool_size = _pool_unserved(data, solution, insert_only)
+        if not insert_only and solution.n_served[0] > 0:
+            pool_size = ruin(data, solution, pool_size)
+            update_times(data, solution)
+
+        order = below(solution.rng, N_ORDERS)
+        if not insert_only:
+            _sort_pool(data, solution, pool_size, order)
+
+        delay_level = below(solution.rng, N_DELAY_LEVELS)
+        params = InsertionParams(
+            max(1.0 / n_entities, data.travel_weight),
+            delay_level * delay_level * DELAY_WEIGHT / n_entities,
+            0.0 if insert_only else BLINK_RATE,
+        )
+        insert_pool(data, solution, pool_size, params)
+        if not is_feasible(solution) or not _accepts(data, solution, current, temperature):
+            continue
+
+        sort_by_start(solution)
+        copy_schedule(solution, current)
+        for i in range(N_OBJECTIVES):
+            current.objectives[i] = solution.objectives[i]
+
+        if is_better(current.objectives, best.objectives):
+            copy_schedule(current, best)
+            for i in range(N_OBJECTIVES):
+                best.objectives[i] = current.objectives[i]
+
+
+@merged
+def _pool_unserved(data: ProblemData, solution: Solution, take_all: bool) -> int:
+    """Put tasks that are left out into the pool, by value from a random one on, and return the pool's size."""
+    n_tasks = solution.order.size
+    first_rank = 0 if take_all else below(solution.rng, n_tasks)
+    max_size = n_tasks if take_all else MAX_RETRIED
+
+    pool_size = 0
+    for i in range(n_tasks):
+        task = data.by_value[(first_rank + i) % n_tasks]
+        if pool_size < max_size and solution.position[task] == LEFT_OUT:
+            solution.pool[pool_size] = task
+            pool_size += 1
+    return pool_size
+
+
+@merged
+def _sort_pool(data: ProblemData, solution: Solution, pool_size: int, order: int) -> None:
+    for i in range(pool_size):  # insertion sort
+        task = solution.pool[i]
+        key = _sort_key(data, task, order, uniform(solution.rng))
+        j = i
+        while j > 0 and solution.pool_key[j - 1] > key:
+            solution.pool_key[j] = solution.pool_key[j - 1]
+            solution.pool[j] = solution.pool[j - 1]
+            j -= 1
+        solution.pool_key[j] = key
+        solution.pool[j] = task
+
+
+@merged
+def _sort_key(data: ProblemData, task: int, order: int, noise: float) -> float:
+    """Return the task's key in this order; the lowest is inserted first. `noise` is from 0 to 1."""
+    noise_factor = 0.8 + 0.4 * noise
+    key = noise
+    if order == VALUABLE_FIRST:
+        key = -data.loss[task] * noise_factor
+    elif order == VALUE_PER_TIME_FIRST:
+        key = -data.loss[task] / (data.duration[task] + EPSILON) * noise_factor
+    elif order == TEAMS_FIRST:
+        key = noise if data.needs_no_team[task] else noise - 2.0
+    elif order == URGENT_FIRST:
+        key = data.latest_start[task] + noise
+    elif order == LONG_FIRST:
+        key = -data.duration[task] * noise_factor
+    return key
+
+
+@merged
+def _accepts(data: ProblemData, solution: Solution, current: Snapshot, temperature: Temperature) -> bool:
+    """Write the solution's objectives, and return whether it replaces the current schedule (Metropolis rule)."""
+    evaluate(data, solution, solution.objectives)
+    new = solution.objectives
+    old = current.objectives
+
+    # When travel is minimised, leaving out a remote task must not look like a gain.
+    worsening: float = (new[LOST_VALUE] - old[LOST_VALUE]) / temperature.value
+    if not data.minimises_travel or abs(worsening) < TIE_TOLERANCE:
+        worsening += (new[TIME] + new[MEAN_TIME] - old[TIME] - old[MEAN_TIME]) / temperature.time
+
+    threshold: float = -np.log(uniform(solution.rng) + 0.5 / RESOLUTION)
+    return worsening <= threshold

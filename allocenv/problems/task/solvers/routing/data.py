@@ -1,0 +1,129 @@
+"""A routing problem as the search's kernels take it, with the weights of its objective (see `objective.py`)."""
+
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, BoolArray, LongArray
+from allocenv.problems.task.solvers.routing.model import Routing, with_tolerance
+
+MAX_NEIGHBOURS = 100
+
+# For each objective, the weight of the entities' mean travel time, relative to the end times.
+TRAVEL_WEIGHTS = {"finish": 0.5, "travel": 1e5, "makespan": 0.0}
+MEAN_TIME_WEIGHT = 0.1
+
+# Even a task without value should be served, and should end early.
+MIN_LOSS = 0.01
+MIN_URGENCY = 0.1
+
+
+class ProblemData(NamedTuple):
+    """The read-only arrays of a search."""
+
+    # Times
+    travel: Array  # [T + M, T]  from each place to each task
+    return_time: Array  # [M, T]  from each task to the entity's depot; 0 if entities need not return
+    shift_start: Array  # [M]
+    duration: Array  # [T]
+    earliest: Array  # [T]  the earliest start
+    latest_start: Array  # [T]  by the task's deadline
+    latest_last_start: Array  # [M, T]  by the end of the entity's shift, if the task is the last of its route
+    predecessors: LongArray  # [T, A]  padded with NO_TASK
+    successors: LongArray  # [T, A']  padded with NO_TASK
+    neighbours: LongArray  # [T, N]  the nearest tasks, starting with the task itself
+
+    # Teams
+    ability: LongArray  # [M, K]
+    need: LongArray  # [T, K]
+    is_candidate: BoolArray  # [T, M]  the entity can be in the task's team without being redundant
+    needs_no_team: BoolArray  # [T]  any one candidate is enough
+
+    # The objective
+    by_value: LongArray  # [T]  the tasks, most valuable first
+    loss: Array  # [T]  for leaving the task out: about its value, in units of the mean
+    urgency: Array  # [T]  the weight of the task's end: about its value, as a share of the largest
+    entity_price: Array  # [M]  the entity's cost per task, converted into time
+    travel_weight: float  # of each unit of travel time
+    return_weight: float  # of the time at which each entity is done
+    end_weight: float  # of the time at which each task ends
+    minimises_travel: bool
+
+
+def problem_data(problem: Routing) -> ProblemData:
+    """Return the arrays of the problem and its objective."""
+    plan_length = _estimate_plan_length(problem)
+    problem = _with_finite_travel(problem)
+    n_tasks = problem.n_tasks
+    n_entities = problem.n_entities
+
+    value = problem.value if problem.value.any() else np.ones(n_tasks)
+    cost_scale = max(value.sum(), problem.cost.max() * n_tasks)
+    is_candidate, needs_no_team = _candidates(problem)
+
+    return ProblemData(
+        travel=problem.travel_times[:, :n_tasks].copy(),
+        return_time=problem.return_times,
+        shift_start=problem.shift_start.copy(),
+        duration=problem.duration.copy(),
+        earliest=problem.earliest.copy(),
+        latest_start=with_tolerance(problem.latest - problem.duration),
+        latest_last_start=with_tolerance(problem.shift_end[:, None] - problem.return_times - problem.duration),
+        predecessors=problem.predecessors,
+        successors=problem.successors,
+        neighbours=_neighbours(problem),
+        ability=problem.ability.copy(),
+        need=problem.need.copy(),
+        is_candidate=is_candidate,
+        needs_no_team=needs_no_team,
+        by_value=np.argsort(-value, kind="stable"),
+        loss=MIN_LOSS + value / value.mean(),
+        urgency=MIN_URGENCY + (1.0 - MIN_URGENCY) * value / value.max(),
+        entity_price=plan_length * problem.cost / cost_scale,
+        travel_weight=TRAVEL_WEIGHTS[problem.objective] / n_entities,
+        return_weight=MEAN_TIME_WEIGHT * (1.0 / n_entities),
+        end_weight=0.0 if problem.objective == "makespan" else MEAN_TIME_WEIGHT * (1.0 / n_tasks),
+        minimises_travel=problem.objective == "travel",
+    )
+
+
+def _estimate_plan_length(problem: Routing) -> float:
+    """Return roughly how long a plan takes: all work and average travel, shared among all entities."""
+    travel = np.nan_to_num(problem.travel_times[:, : problem.n_tasks], posinf=0.0)
+    return float(problem.duration.sum() + travel.mean(axis=0).sum()) / problem.n_entities
+
+
+def _with_finite_travel(problem: Routing) -> Routing:
+    """Return an equivalent problem in which missing routes are too long for any shift. Kernels subtract times."""
+    times = problem.travel_times
+    exists = np.isfinite(times)
+    if exists.all():
+        return problem
+
+    last_release = max(problem.earliest.max(), problem.shift_start.max())
+    longest_day = last_release + problem.duration.sum() + (problem.n_tasks + 1) * times[exists].max(initial=1.0)
+    shift = np.minimum(problem.shift, longest_day)
+    return replace(problem, shift=shift, travel_times=np.where(exists, times, 2 * longest_day))
+
+
+def _neighbours(problem: Routing) -> LongArray:
+    one_way = problem.travel_times[: problem.n_tasks, : problem.n_tasks]
+    round_trips = one_way + one_way.T
+    np.fill_diagonal(round_trips, -1.0)
+    return np.array([np.argsort(row, kind="stable")[:MAX_NEIGHBOURS] for row in round_trips])
+
+
+def _candidates(problem: Routing) -> tuple[BoolArray, BoolArray]:
+    """Return `is_candidate` and `needs_no_team`."""
+    ability = problem.ability
+    ability_of_others = ability.sum(axis=0) - ability  # [M, K]
+
+    is_candidate = np.zeros((problem.n_tasks, problem.n_entities), np.bool_)
+    needs_no_team = np.zeros(problem.n_tasks, np.bool_)
+    for task, need in enumerate(problem.need):
+        is_indispensable = (ability_of_others < need).any(axis=1)
+        still_needed = need - ability[is_indispensable].sum(axis=0) > 0
+        is_candidate[task] = is_indispensable | (ability[:, still_needed] > 0).any(axis=1)
+        needs_no_team[task] = (ability[is_candidate[task]] >= need).all()
+    return is_candidate, needs_no_team

@@ -1,0 +1,172 @@
+"""Where the missions of episodes come from: a generator, the published instance, or a file."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Protocol, TypeAlias
+
+import numpy as np
+
+from allocenv.problems.task.generators import GENERATORS
+from allocenv.problems.task.mission import MAX_SLOTS, Mission
+from allocenv.problems.task.paper.published import published_mission
+from allocenv.problems.task.readers.benchmarks import read_missions
+from allocenv.problems.task.rules import ROUTING_PRESETS
+from allocenv.problems.task.state import Shape
+
+Range: TypeAlias = tuple[int, int]  # both ends included
+Size: TypeAlias = int | tuple[int, ...]  # a size as users give it: a number, or (low, high)
+
+SIZE_LIMITS = {"entities": (1, 10_000), "slots": (0, MAX_SLOTS), "tasks": (1, 100_000), "abilities": (1, 64)}
+MAX_ARRIVAL_RATE = 1e6
+
+
+class Source(Protocol):
+    """A source of missions for episodes."""
+
+    @property
+    def shape(self) -> Shape:
+        """The largest sizes of its missions."""
+
+    def sample_instance(self, rng: np.random.Generator) -> Mission:
+        """Return a random mission."""
+
+
+@dataclass(frozen=True, eq=False)
+class Given:
+    """Fixed missions, sampled uniformly."""
+
+    missions: tuple[Mission, ...]
+
+    def __post_init__(self) -> None:
+        if not self.missions:
+            raise ValueError("Expected at least one mission, got none.")
+
+    @property
+    def shape(self) -> Shape:
+        return Shape(
+            entities=max(mission.n_entities for mission in self.missions),
+            slots=max(mission.slots for mission in self.missions),
+            tasks=max(mission.n_tasks for mission in self.missions),
+            abilities=max(mission.n_abilities for mission in self.missions),
+        )
+
+    def sample_instance(self, rng: np.random.Generator) -> Mission:
+        return self.missions[int(rng.integers(len(self.missions)))]
+
+
+@dataclass(frozen=True)
+class Ranges:
+    """The ranges from which the sizes of each generated mission are sampled."""
+
+    entities: Range
+    slots: Range  # 0: as many as there are tasks
+    tasks: Range
+    abilities: Range
+
+    def __post_init__(self) -> None:
+        for name, (minimum, maximum) in SIZE_LIMITS.items():
+            low, high = getattr(self, name)
+            if not minimum <= low <= high <= maximum:
+                raise ValueError(f"Expected {name} from {minimum} to {maximum}, low before high, got {low} to {high}.")
+
+    @property
+    def shape(self) -> Shape:
+        """The largest sizes."""
+        return Shape(self.entities[1], self.slots[1] or self.tasks[1], self.tasks[1], self.abilities[1])
+
+    def sample(self, rng: np.random.Generator) -> Shape:
+        """Return the sizes of one mission."""
+        n_entities = _sample_size(rng, *self.entities)
+        n_slots = _sample_size(rng, *self.slots)
+        n_tasks = _sample_size(rng, *self.tasks)
+        n_abilities = _sample_size(rng, *self.abilities)
+        return Shape(n_entities, n_slots or n_tasks, n_tasks, n_abilities)
+
+
+def _sample_size(rng: np.random.Generator, low: int, high: int) -> int:
+    return low if low == high else int(rng.integers(low, high + 1))
+
+
+@dataclass(frozen=True)
+class Generated:
+    """Random missions.
+
+    Args:
+        kind: the preset whose generator is used.
+        sizes: of the missions.
+        arrivals: the mean number of tasks that arrive per unit of time (Poisson); 0: all are there at the start.
+    """
+
+    kind: str
+    sizes: Ranges
+    arrivals: float = 0.0
+
+    def __post_init__(self) -> None:
+        if self.kind not in GENERATORS:
+            raise ValueError(f"Expected a kind among {', '.join(GENERATORS)}, got {self.kind!r}.")
+        if not 0 <= self.arrivals < MAX_ARRIVAL_RATE:
+            raise ValueError(f"Expected arrivals from 0 to 1e6 per unit of time, got {self.arrivals}.")
+
+    @property
+    def shape(self) -> Shape:
+        return self.sizes.shape
+
+    def sample_instance(self, rng: np.random.Generator) -> Mission:
+        shape = self.sizes.sample(rng)
+        if self.arrivals:
+            arrival_times = np.cumsum(rng.exponential(1.0 / self.arrivals, shape.tasks))
+        else:
+            arrival_times = np.zeros(shape.tasks)
+        return GENERATORS[self.kind](rng, shape, arrival_times)
+
+
+PRESET_RANGES: dict[str, Ranges] = {
+    "rbf": Ranges(entities=(60, 60), slots=(5, 5), tasks=(30, 30), abilities=(3, 3)),
+    "material": Ranges(entities=(100, 100), slots=(5, 5), tasks=(30, 30), abilities=(3, 3)),
+    "electric": Ranges(entities=(20, 20), slots=(5, 5), tasks=(30, 30), abilities=(1, 1)),
+    "almighty": Ranges(entities=(25, 25), slots=(9, 9), tasks=(9, 9), abilities=(8, 8)),
+    "dcmrta": Ranges(entities=(20, 20), slots=(0, 0), tasks=(50, 50), abilities=(1, 1)),
+    "heteromrta": Ranges(entities=(15, 15), slots=(0, 0), tasks=(20, 20), abilities=(5, 5)),
+}
+
+
+def preset_ranges(preset: str, sizes: Mapping[str, Size | None]) -> Ranges:
+    """Return the ranges of a preset, overridden by the `sizes` that are not None. The keys are fields of `Ranges`.
+
+    Raises:
+        ValueError: a size is malformed or out of range, or the preset does not allow changing it.
+    """
+    overrides = {name: _as_range(name, size) for name, size in sizes.items() if size is not None}
+    ranges = replace(PRESET_RANGES[preset], **overrides)
+    if preset != "almighty":
+        return ranges
+
+    if overrides.keys() - {"abilities"}:
+        names = ", ".join(overrides)
+        raise ValueError(f"Expected only n_abilities for almighty, since it determines the other sizes; got {names}.")
+
+    low, high = ranges.abilities
+    tasks = (low + 1, high + 1)
+    return Ranges(entities=(3 * low + 1, 3 * high + 1), slots=tasks, tasks=tasks, abilities=(low, high))
+
+
+def _as_range(name: str, size: Size) -> Range:
+    ends = (size, size) if isinstance(size, int) else tuple(size)
+    if len(ends) != 2 or not all(isinstance(end, int) for end in ends):
+        raise ValueError(f"Expected n_{name} to be a number or two, low and high; got {size!r}.")
+    return ends[0], ends[1]
+
+
+def make_source(name: str, preset: str, mode: str, ranges: Ranges, arrivals: float) -> Source:
+    """Return the source of this name: `generated`, `published`, or the path of a file of missions.
+
+    Raises:
+        InputError: a file is missing or invalid.
+    """
+    if mode == "paper":
+        return Given((published_mission(preset, keep_quirks=True),))
+    if name == "generated":
+        return Generated(preset, ranges, arrivals)
+    if name == "published" and preset not in ROUTING_PRESETS:
+        return Given((published_mission(preset),))
+    return Given(read_missions(preset, name))

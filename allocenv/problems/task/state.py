@@ -1,0 +1,216 @@
+"""The arrays that hold running missions, and the start of an episode.
+
+Axes: B rows, M entities, T task slots, Q tasks in the order of their arrival, K abilities.
+"""
+
+from typing import Annotated, NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, BoolArray, IntArray, LongArray
+from allocenv.core.arrays import allocate_arrays
+from allocenv.core.resource_state import ResourceState, clear, empty_resource_state
+from allocenv.problems.task.mission import NO_OWNER, Mission
+from allocenv.problems.task.rules import Rules, travel_times
+
+# The phases of a slot.
+EMPTY = 0
+OPEN = 1  # its team is forming
+CLOSED = 2  # its team is complete: it travels and works, and cannot be recalled
+
+NO_TASK = -1
+NO_SLOT = -1
+NEVER = np.inf
+STALE = -1.0  # in place of a cached cover cost that has to be recomputed
+EPSILON = 1e-9  # a smaller difference of times or costs is rounding noise
+
+
+class Shape(NamedTuple):
+    """The lengths of a state's axes."""
+
+    entities: int  # M
+    slots: int  # T
+    tasks: int  # Q
+    abilities: int  # K
+
+
+class State(NamedTuple):
+    """The state of B running missions. Only the code of this package writes to it."""
+
+    alloc: ResourceState  # items are entities, bins are slots, resources are abilities; each entity has its own shape
+
+    # Entities
+    cost: Annotated[Array, "B M"]
+    rate: Annotated[Array, "B M"]
+    xy: Annotated[Array, "B M 2"]  # where the entity is, or was when it left
+    home: Annotated[Array, "B M 2"]
+    arrival_time: Annotated[Array, "B M"]  # at its task; 0 without a task or while its team has not left
+    released_at: Annotated[Array, "B M"]  # when it was last released from a task
+    blocked: Annotated[IntArray, "B M"]  # the number of open tasks that it owns; it cannot serve while there are any
+
+    # The task list, as in `Mission`
+    task_value: Annotated[Array, "B Q"]
+    task_need: Annotated[IntArray, "B Q K"]
+    task_xy: Annotated[Array, "B Q 2"]
+    task_work: Annotated[Array, "B Q"]
+    task_arrival: Annotated[Array, "B Q"]
+    task_rate: Annotated[Array, "B Q"]
+    task_owner: Annotated[LongArray, "B Q"]
+    done_at: Annotated[Array, "B Q"]  # when the task was done; NEVER until then
+
+    # Slots
+    phase: Annotated[LongArray, "B T"]  # EMPTY, OPEN or CLOSED
+    slot_task: Annotated[LongArray, "B T"]  # an index into the task list, or NO_TASK
+    slot_xy: Annotated[Array, "B T 2"]
+    slot_rate: Annotated[Array, "B T"]
+    slot_need: Annotated[Array, "B T K"]  # after decay; `alloc.capacity` is this rounded up
+    slot_value: Annotated[Array, "B T"]  # what the task would pay if it were done now
+    decay_start: Annotated[Array, "B T"]
+    opened_at: Annotated[Array, "B T"]
+    finish_time: Annotated[Array, "B T"]  # of a closed slot
+    team_cost: Annotated[Array, "B T"]  # of the entities committed so far
+    fleet_cover: Annotated[Array, "B T"]  # the cover cost with the whole fleet (see `teams/cover.py`), or STALE
+    free_cover: Annotated[Array, "B T"]  # the same without the entities of closed teams, or STALE
+
+    # Episodes
+    n_entities: Annotated[LongArray, "B"]  # as in `alloc`, but int64 like all indices
+    n_slots: Annotated[LongArray, "B"]
+    n_tasks: Annotated[LongArray, "B"]
+    n_abilities: Annotated[LongArray, "B"]
+    next_task: Annotated[LongArray, "B"]  # the first task that has not been opened
+    n_done: Annotated[LongArray, "B"]
+    now: Annotated[Array, "B"]
+    elapsed: Annotated[Array, "B"]  # the duration of the last action
+    net: Annotated[Array, "B"]  # value minus cost earned so far
+    collected: Annotated[Array, "B"]  # value earned so far
+    scale: Annotated[Array, "B"]  # the value, or time, that gives a reward of 1; see `_reward_scale`
+    makespan: Annotated[Array, "B"]  # when the last entity is home; NEVER until all tasks are done
+    over: Annotated[BoolArray, "B"]
+    steps_left: Annotated[IntArray, "B"]
+    n_illegal: Annotated[IntArray, "B"]
+
+
+def empty_state(n_rows: int, shape: Shape) -> State:
+    """Return a state with room for `n_rows` missions of this shape."""
+    state = allocate_arrays(State, B=n_rows, M=shape.entities, T=shape.slots, Q=shape.tasks, K=shape.abilities)
+    state.slot_task[:] = NO_TASK
+
+    alloc = empty_resource_state(
+        n_rows, items=shape.entities, bins=shape.slots, resources=shape.abilities, shapes=shape.entities, variants=1
+    )
+    return state._replace(alloc=alloc)
+
+
+def count_impossible_tasks(state: State, row: int) -> int:
+    """Return the number of tasks that even the whole fleet cannot cover."""
+    fleet_ability = state.alloc.demand[row, :, 0].sum(axis=0, dtype=np.int64)
+    needs = state.task_need[row, : state.n_tasks[row]]
+    return int((needs > fleet_ability).any(axis=1).sum())
+
+
+def start_episode(rules: Rules, state: State, row: int, mission: Mission, max_steps: int) -> None:
+    """Start the mission in one row: the time is 0, all entities are free, and the first tasks are open.
+
+    This is NumPy code, because passing sixty arrays to a kernel takes longer, and the kernel would have to be compiled.
+    """
+    _load_entities(state, row, mission)
+    _load_tasks(state, row, mission)
+    _clear_slots(state, row, mission.slots)
+
+    state.n_done[row] = 0
+    state.now[row] = 0.0
+    state.elapsed[row] = 0.0
+    state.net[row] = 0.0
+    state.collected[row] = 0.0
+    state.scale[row] = _reward_scale(rules, mission)
+    state.makespan[row] = NEVER
+    state.over[row] = False
+    state.steps_left[row] = max_steps
+    state.n_illegal[row] = 0
+
+    _open_first_tasks(rules, state, row, mission)
+
+
+def _load_entities(state: State, row: int, mission: Mission) -> None:
+    n_entities = mission.n_entities
+    state.n_entities[row] = n_entities
+    state.n_abilities[row] = mission.n_abilities
+
+    alloc = state.alloc
+    clear.py_func(alloc, row)  # type: ignore[attr-defined]
+    alloc.n_items[row] = n_entities
+    alloc.shape_of[row, :n_entities] = np.arange(n_entities)
+    alloc.demand[row] = 0
+    alloc.demand[row, :n_entities, 0, : mission.n_abilities] = mission.ability
+    alloc.n_variants[row] = 0
+    alloc.n_variants[row, :n_entities] = 1
+
+    state.cost[row, :n_entities] = mission.cost
+    state.rate[row, :n_entities] = mission.rate
+    state.xy[row, :n_entities] = mission.xy
+    state.home[row, :n_entities] = mission.xy
+    state.arrival_time[row] = 0.0
+    state.released_at[row] = 0.0
+    state.blocked[row] = 0
+
+
+def _load_tasks(state: State, row: int, mission: Mission) -> None:
+    n_tasks = mission.n_tasks
+    state.n_tasks[row] = n_tasks
+
+    state.task_value[row, :n_tasks] = mission.value
+    state.task_need[row] = 0
+    state.task_need[row, :n_tasks, : mission.n_abilities] = mission.need
+    state.task_xy[row, :n_tasks] = mission.task_xy
+    state.task_work[row, :n_tasks] = mission.work
+    state.task_arrival[row, :n_tasks] = mission.arrival
+    state.task_rate[row, :n_tasks] = mission.task_rate
+    state.task_owner[row, :n_tasks] = mission.owner
+    state.done_at[row, :n_tasks] = NEVER
+
+
+def _clear_slots(state: State, row: int, n_slots: int) -> None:
+    state.n_slots[row] = n_slots
+    state.alloc.n_bins[row] = n_slots
+    state.alloc.capacity[row] = 0
+
+    state.phase[row] = EMPTY
+    state.slot_task[row] = NO_TASK
+    state.slot_value[row] = 0.0
+    state.team_cost[row] = 0.0
+    state.fleet_cover[row] = STALE
+    state.free_cover[row] = STALE
+
+
+def _reward_scale(rules: Rules, mission: Mission) -> float:
+    """Return the mean value of a task; if the makespan counts, its mean work plus travel from the first entity."""
+    if rules.makespan:
+        sizes = mission.work + travel_times(rules, mission.task_xy - mission.xy[0])
+    else:
+        sizes = mission.value
+
+    total = float(sizes.cumsum()[-1])  # a sequential sum is the same on every machine
+    return total / mission.n_tasks if total > 0.0 else 1.0
+
+
+def _open_first_tasks(rules: Rules, state: State, row: int, mission: Mission) -> None:
+    """Put the tasks that have arrived at time 0 into the slots, as `model.open_task` does with later ones."""
+    n_arrived = int((mission.arrival <= EPSILON).sum())
+    n_open = min(mission.slots, n_arrived)
+    state.next_task[row] = n_open
+
+    state.phase[row, :n_open] = OPEN
+    state.slot_task[row, :n_open] = np.arange(n_open)
+    state.slot_xy[row, :n_open] = mission.task_xy[:n_open]
+    state.slot_rate[row, :n_open] = mission.task_rate[:n_open]
+    state.slot_value[row, :n_open] = mission.value[:n_open]
+    state.decay_start[row, :n_open] = rules.grace
+    state.opened_at[row, :n_open] = 0.0
+
+    needs = mission.need[:n_open]
+    state.slot_need[row, :n_open, : mission.n_abilities] = needs
+    state.alloc.capacity[row, : mission.n_abilities, :n_open] = needs.T
+
+    owners = mission.owner[:n_open]
+    for owner in owners[owners != NO_OWNER]:
+        state.blocked[row, owner] += 1

@@ -1,0 +1,122 @@
+"""The cheapest team of whole entities, by branch and bound around the solution of the linear relaxation.
+
+A team costs more than the relaxation by the reduced costs of the entities in which the two differ, plus its surplus of
+abilities at the dual prices. That difference is called the team's gap. The search flips entities in or out of the
+relaxation's solution, those with small reduced costs first. So the team is nearly always optimal even if MAX_NODES ends
+the search early.
+
+Source: Pisinger, "An expanding-core algorithm for the exact 0-1 knapsack problem", EJOR 1995.
+"""
+
+import numpy as np
+
+from allocenv.jit import kernel, merged
+from allocenv.problems.task.teams.simplex import TOLERANCE, Workspace
+
+MAX_NODES = 2000
+
+
+@kernel
+def find_cheaper_team(lp: Workspace, row: int, n_entities: int, n_abilities: int, max_gap: float) -> bool:
+    """Write the cheapest team whose gap is below `max_gap` to `lp.member`, and return whether there is one.
+
+    Call it right after `solve_relaxation`, with the same sizes.
+    """
+    core_size = _start_search(lp, row, n_entities, n_abilities, max_gap)
+    has_team = False
+    depth = 0
+    flip_cost = 0.0  # the sum of the reduced costs of the flipped entities
+
+    for _ in range(MAX_NODES):
+        # The entities of the core before the last flipped one are still undecided.
+        n_undecided = lp.path[row, depth - 1] if depth else core_size
+        gap, lower_bound = _evaluate_node(lp, row, n_entities, n_abilities, n_undecided, flip_cost)
+
+        if gap < max_gap - TOLERANCE:
+            has_team = True
+            max_gap = gap
+            for j in range(n_entities):
+                lp.member[row, j] = lp.at_upper[row, j]
+
+        # Go to the first child, unless the bound prunes all of them. Backtrack while no affordable flip is left.
+        position = 0 if lower_bound < max_gap - TOLERANCE else n_undecided
+        while (
+            position == n_undecided
+            or flip_cost + abs(lp.reduced_cost[row, lp.core[row, position]]) >= max_gap - TOLERANCE
+        ):
+            if depth == 0:
+                return has_team
+            depth -= 1
+            undone = lp.path[row, depth]
+            flip_cost -= _flip(lp, row, n_abilities, lp.core[row, undone])
+            position = undone + 1
+            n_undecided = lp.path[row, depth - 1] if depth else core_size
+
+        lp.path[row, depth] = position
+        depth += 1
+        flip_cost += _flip(lp, row, n_abilities, lp.core[row, position])
+
+    return has_team
+
+
+@merged
+def _start_search(lp: Workspace, row: int, n_entities: int, n_abilities: int, max_gap: float) -> int:
+    """Make the relaxation, rounded down, the current team (`lp.at_upper`). Set up the core and return its size."""
+    for k in range(n_abilities):
+        lp.surplus[row, k] = -1.0
+
+    core_size = 0
+    for j in range(n_entities):
+        lp.at_upper[row, j] = lp.at_upper[row, j] and not lp.in_basis[row, j]
+        if lp.at_upper[row, j]:
+            for k in range(n_abilities):
+                lp.surplus[row, k] += lp.ability[row, j, k]
+
+        flip_cost = abs(lp.reduced_cost[row, j])
+        if flip_cost < max_gap:  # insertion sort
+            position = core_size
+            while position > 0 and abs(lp.reduced_cost[row, lp.core[row, position - 1]]) > flip_cost:
+                lp.core[row, position] = lp.core[row, position - 1]
+                position -= 1
+            lp.core[row, position] = j
+            core_size += 1
+
+    for position in range(core_size):
+        j = lp.core[row, position]
+        for k in range(n_abilities):
+            gain = 0.0 if lp.at_upper[row, j] else lp.ability[row, j, k]
+            loss = lp.ability[row, j, k] if lp.at_upper[row, j] else 0.0
+            lp.max_change[row, position + 1, k] = lp.max_change[row, position, k] + gain
+            lp.min_change[row, position + 1, k] = lp.min_change[row, position, k] - loss
+    return core_size
+
+
+@merged
+def _evaluate_node(
+    lp: Workspace, row: int, n_entities: int, n_abilities: int, n_undecided: int, flip_cost: float
+) -> tuple[float, float]:
+    """Return the gap of the current team, and a lower bound on the gaps below its node. Infeasible means inf."""
+    gap = flip_cost
+    lower_bound = flip_cost
+    for k in range(n_abilities):
+        surplus = lp.surplus[row, k]
+        dual_price = lp.reduced_cost[row, n_entities + k]
+        gap += dual_price * surplus if surplus >= -TOLERANCE else np.inf
+
+        max_surplus = surplus + lp.max_change[row, n_undecided, k]
+        min_surplus = max(surplus + lp.min_change[row, n_undecided, k], 0.0)
+        lower_bound += dual_price * min_surplus if max_surplus >= -TOLERANCE else np.inf
+    return gap, lower_bound
+
+
+@merged
+def _flip(lp: Workspace, row: int, n_abilities: int, entity: int) -> float:
+    """Take the entity into the current team or out of it, and return its absolute reduced cost."""
+    lp.at_upper[row, entity] = not lp.at_upper[row, entity]
+
+    sign = 1.0 if lp.at_upper[row, entity] else -1.0
+    for k in range(n_abilities):
+        lp.surplus[row, k] += sign * lp.ability[row, entity, k]
+
+    reduced_cost: float = lp.reduced_cost[row, entity]
+    return abs(reduced_cost)

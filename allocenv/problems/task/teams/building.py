@@ -1,0 +1,136 @@
+"""The cheapest team for a task at given prices of the entities: built greedily, then improved by branch and bound.
+
+The functions read `free` and `price` from the scratch arrays, and write the slot's `team`.
+"""
+
+import numpy as np
+
+from allocenv.jit import inlined, kernel
+from allocenv.problems.task.indices import as_index
+from allocenv.problems.task.model import travel_time
+from allocenv.problems.task.rules import Rules
+from allocenv.problems.task.state import EPSILON, State
+from allocenv.problems.task.teams.branch_and_bound import find_cheaper_team
+from allocenv.problems.task.teams.greedy import NO_TEAM, drop_redundant, greedy_cover
+from allocenv.problems.task.teams.scratch import Scratch
+from allocenv.problems.task.teams.simplex import Workspace, solve_relaxation
+
+# How much the radius of `build_nearby_team` shrinks from one candidate to the next.
+RADIUS_STEP = 1.0 / 30.0  # as a share of the horizon, if slots are refilled at once
+MIN_RADIUS_STEP = 1e-6
+
+
+@kernel
+def build_team(state: State, lp: Workspace, scratch: Scratch, row: int, slot: int, max_price: float) -> bool:
+    """Write the cheapest completion found for the slot's team, and return whether there is one.
+
+    Entities with an infinite price are left out. If the linear relaxation shows that no team is cheaper than
+    `max_price`, the search is skipped and the result is False.
+    """
+    alloc = state.alloc
+    n_candidates = as_index(0)
+    n_lacking = as_index(0)
+    for entity in range(state.n_entities[row]):
+        if scratch.free[row, entity] and scratch.price[row, entity] < np.inf:
+            scratch.candidates[row, n_candidates] = entity
+            lp.cost[row, n_candidates] = scratch.price[row, entity]
+            n_lacking = 0
+            for k in range(state.n_abilities[row]):
+                lacking = alloc.capacity[row, k, slot] - alloc.used[row, k, slot]
+                if lacking > 0:
+                    lp.ability[row, n_candidates, n_lacking] = min(alloc.demand[row, entity, 0, k] / lacking, 1.0)
+                    n_lacking += 1
+            n_candidates += 1
+    if n_candidates == 0:
+        return False
+
+    lower_bound = solve_relaxation(lp, row, n_candidates, n_lacking)
+    if not lower_bound < max_price:
+        return False
+
+    n_members = greedy_cover(state, scratch, row, slot)
+    if n_members == NO_TEAM:
+        return False
+    drop_redundant(state, scratch, row, slot, n_members)
+
+    price_to_beat = min(_team_price(state, scratch, row, slot), max_price)
+    if find_cheaper_team(lp, row, n_candidates, n_lacking, price_to_beat - lower_bound):
+        for j in range(n_candidates):
+            scratch.team[row, slot, scratch.candidates[row, j]] = lp.member[row, j]
+    return True
+
+
+@kernel
+def build_nearby_team(
+    rules: Rules, state: State, lp: Workspace, scratch: Scratch, row: int, slot: int, slot_time_price: float
+) -> bool:
+    """Write the team with the lowest sum of its price and the price of its slot time; return whether there is one.
+
+    Slot time is how long the slot stays occupied: until the first refill after the last member has arrived and the work
+    is done. It trades an expensive team nearby against a cheap one far away. The candidates are the cheapest teams
+    within ever smaller radii around the task, measured in travel time.
+    """
+    now = state.now[row]
+    work = state.task_work[row, state.slot_task[row, slot]]
+    min_slot_time = refill_time(rules, now + work) - now
+    radius_step = rules.refill_every if rules.refill_every > 0.0 else RADIUS_STEP * rules.horizon
+    for entity in range(state.n_entities[row]):
+        scratch.travel[row, entity] = travel_time(rules, state, row, entity, slot)
+
+    best_total = np.inf
+    radius = rules.horizon - now - work + EPSILON
+    while radius >= 0.0:
+        for entity in range(state.n_entities[row]):
+            if scratch.travel[row, entity] > radius:
+                scratch.price[row, entity] = np.inf
+        if not build_team(state, lp, scratch, row, slot, best_total - slot_time_price * min_slot_time):
+            break
+
+        slot_time = _slot_time(rules, state, scratch, row, slot)
+        total = _team_price(state, scratch, row, slot) + slot_time_price * slot_time
+        if total < best_total:
+            best_total = total
+            for entity in range(state.n_entities[row]):
+                scratch.best_team[row, entity] = scratch.team[row, slot, entity]
+
+        # A smaller radius cannot lower the team's price, only its slot time.
+        if total + slot_time_price * (min_slot_time - slot_time) >= best_total:
+            break
+        radius = min(slot_time - radius_step - work, radius - MIN_RADIUS_STEP)
+
+    has_team = best_total < np.inf
+    for entity in range(state.n_entities[row]):
+        scratch.team[row, slot, entity] = has_team and scratch.best_team[row, entity]
+    return has_team
+
+
+@inlined
+def refill_time(rules: Rules, time: float) -> float:
+    """Return when a slot that becomes empty at this time is refilled."""
+    if rules.refill_every <= 0.0:
+        return time
+
+    n_intervals: float = np.ceil((time - EPSILON) / rules.refill_every)
+    return n_intervals * rules.refill_every
+
+
+@kernel
+def _team_price(state: State, scratch: Scratch, row: int, slot: int) -> float:
+    price = 0.0
+    for entity in range(state.n_entities[row]):
+        if scratch.team[row, slot, entity]:
+            price += scratch.price[row, entity]
+    return price
+
+
+@kernel
+def _slot_time(rules: Rules, state: State, scratch: Scratch, row: int, slot: int) -> float:
+    """Return how long the slot stays occupied if its team leaves now."""
+    max_travel = 0.0
+    for entity in range(state.n_entities[row]):
+        if scratch.team[row, slot, entity]:
+            max_travel = max(max_travel, scratch.travel[row, entity])
+
+    now: float = state.now[row]
+    finish_time = now + max_travel + state.task_work[row, state.slot_task[row, slot]]
+    return refill_time(rules, finish_time) - now

@@ -1,0 +1,77 @@
+"""What abilities and entities are worth to a task: the dual prices of its cheapest cover by the whole fleet."""
+
+import numpy as np
+
+from allocenv.jit import kernel
+from allocenv.problems.task.mission import NO_OWNER
+from allocenv.problems.task.model import service_cost
+from allocenv.problems.task.rules import NO_TRAVEL, Rules
+from allocenv.problems.task.state import EPSILON, STALE, State
+from allocenv.problems.task.teams.cover import slot_cover_cost
+from allocenv.problems.task.teams.scratch import Scratch
+from allocenv.problems.task.teams.simplex import Workspace
+
+PRICE_FLOOR = 0.1  # this share of the mean dual price is added to each, so that no needed ability is worthless
+RESOLVE_AT = 0.95  # the linear program is solved again once the need has shrunk to this share
+
+
+@kernel
+def update_duals(rules: Rules, state: State, lp: Workspace, scratch: Scratch, row: int, slot: int) -> None:
+    """Update the slot's `cover_cost` and, if they are out of date, its `ability_value` and `saving`.
+
+    The linear program takes most of a decision's time. So between two solves, the cover cost is scaled with the need.
+    """
+    total_need = 0.0
+    for k in range(state.n_abilities[row]):
+        total_need += state.slot_need[row, slot, k]
+
+    costs_vary = False
+    if rules.metric != NO_TRAVEL:
+        for entity in range(state.n_entities[row]):
+            costs_vary = costs_vary or state.rate[row, entity] + state.slot_rate[row, slot] > 0.0
+
+    is_same_task = scratch.solved_task[row, slot] == state.slot_task[row, slot]
+    if is_same_task and not costs_vary and total_need >= RESOLVE_AT * scratch.solved_need[row, slot]:
+        scratch.cover_cost[row, slot] = scratch.solved_cost[row, slot] * total_need / scratch.solved_need[row, slot]
+        return
+
+    state.fleet_cover[row, slot] = STALE  # the workspace has the dual prices only right after a solve
+    cover_cost = slot_cover_cost(state, lp, row, slot, False)
+    scratch.cover_cost[row, slot] = cover_cost
+    scratch.solved_cost[row, slot] = cover_cost
+    scratch.solved_task[row, slot] = state.slot_task[row, slot]
+    scratch.solved_need[row, slot] = total_need
+    if cover_cost < np.inf:
+        _read_duals(state, lp, scratch, row, slot)
+
+
+@kernel
+def _read_duals(state: State, lp: Workspace, scratch: Scratch, row: int, slot: int) -> None:
+    """Write what a unit of each ability, and each entity, saves in the cover that has just been solved."""
+    need = state.alloc.capacity[row, :, slot]
+    ability_value = scratch.ability_value[row, slot]
+
+    first_surplus = state.n_entities[row]  # in the linear program, the surpluses follow the entities
+    if state.task_owner[row, state.slot_task[row, slot]] != NO_OWNER:
+        first_surplus -= 1
+
+    # At first, `ability_value` holds the dual price of the whole need.
+    total_price = 0.0
+    n_needed = 0
+    for k in range(state.n_abilities[row]):
+        ability_value[k] = 0.0
+        if need[k] > 0:
+            ability_value[k] = max(lp.reduced_cost[row, first_surplus + n_needed], 0.0)
+            total_price += ability_value[k]
+            n_needed += 1
+
+    for entity in range(state.n_entities[row]):
+        saving = -service_cost(state, row, entity, slot)
+        for k in range(state.n_abilities[row]):
+            if need[k] > 0:
+                saving += ability_value[k] * min(state.alloc.demand[row, entity, 0, k] / need[k], 1.0)
+        scratch.saving[row, slot, entity] = max(saving, 0.0)
+
+    for k in range(state.n_abilities[row]):
+        if need[k] > 0:
+            ability_value[k] = (ability_value[k] + PRICE_FLOOR * total_price / n_needed + EPSILON) / need[k]

@@ -1,0 +1,96 @@
+"""Greedy construction of a team.
+
+The functions read `free`, `price` and `ability_value` from the scratch arrays, and write `team`, `members` and
+`team_ability`. They are merged into their callers, because a call that passes the state takes a microsecond.
+
+Sources: Chvatal, "A greedy heuristic for the set-covering problem", 1979; Dobson, "Worst-case analysis of greedy
+heuristics for integer programming with nonnegative data", 1982.
+"""
+
+from allocenv.core.resource_state import NO_ITEM
+from allocenv.jit import merged
+from allocenv.problems.task.indices import as_index
+from allocenv.problems.task.state import State
+from allocenv.problems.task.teams.scratch import Scratch
+
+NO_TEAM = -1  # in place of the size of a team
+
+
+@merged
+def greedy_cover(state: State, scratch: Scratch, row: int, slot: int) -> int:
+    """Complete the slot's team with the entities that bring the most per price.
+
+    Returns:
+        The number of entities that join those already committed, or NO_TEAM if the free ones do not suffice.
+    """
+    for entity in range(state.n_entities[row]):
+        scratch.team[row, slot, entity] = False
+    for k in range(state.n_abilities[row]):
+        scratch.team_ability[row, k] = state.alloc.used[row, k, slot]
+
+    n_members = as_index(0)
+    while not _covers_need(state, scratch, row, slot, as_index(NO_ITEM)):
+        entity = _best_addition(state, scratch, row, slot)
+        if entity == NO_ITEM:
+            return as_index(NO_TEAM)
+        _add_member(state, scratch, row, slot, n_members, entity)
+        n_members += 1
+    return n_members
+
+
+@merged
+def drop_redundant(state: State, scratch: Scratch, row: int, slot: int, n_members: int) -> None:
+    """Drop the redundant ones among the members that `greedy_cover` has added, most expensive first."""
+    for position in range(n_members):
+        member = scratch.members[row, position]
+        if _covers_need(state, scratch, row, slot, member):
+            scratch.team[row, slot, member] = False
+            for k in range(state.n_abilities[row]):
+                scratch.team_ability[row, k] -= state.alloc.demand[row, member, 0, k]
+
+
+@merged
+def _covers_need(state: State, scratch: Scratch, row: int, slot: int, without: int) -> bool:
+    """Return whether the team being built covers the slot's need without one member, which may be NO_ITEM."""
+    for k in range(state.n_abilities[row]):
+        amount = scratch.team_ability[row, k]
+        if without != NO_ITEM:
+            amount -= state.alloc.demand[row, without, 0, k]
+        if amount < state.alloc.capacity[row, k, slot]:
+            return False
+    return True
+
+
+@merged
+def _best_addition(state: State, scratch: Scratch, row: int, slot: int) -> int:
+    """Return the free entity that brings the most value of lacking abilities per price, or NO_ITEM."""
+    best_entity = as_index(NO_ITEM)
+    best_ratio = 0.0
+    for entity in range(state.n_entities[row]):
+        if not scratch.free[row, entity] or scratch.team[row, slot, entity]:
+            continue
+
+        value = 0.0
+        for k in range(state.n_abilities[row]):
+            lacking = state.alloc.capacity[row, k, slot] - scratch.team_ability[row, k]
+            if lacking > 0:
+                value += scratch.ability_value[row, slot, k] * min(lacking, state.alloc.demand[row, entity, 0, k])
+
+        if value > best_ratio * scratch.price[row, entity]:
+            best_entity = entity
+            best_ratio = value / scratch.price[row, entity]
+    return best_entity
+
+
+@merged
+def _add_member(state: State, scratch: Scratch, row: int, slot: int, n_members: int, entity: int) -> None:
+    """Add the entity to the team, and keep `members` sorted by decreasing price."""
+    position = n_members
+    while position > 0 and scratch.price[row, scratch.members[row, position - 1]] < scratch.price[row, entity]:
+        scratch.members[row, position] = scratch.members[row, position - 1]
+        position -= 1
+    scratch.members[row, position] = entity
+
+    scratch.team[row, slot, entity] = True
+    for k in range(state.n_abilities[row]):
+        scratch.team_ability[row, k] += state.alloc.demand[row, entity, 0, k]
