@@ -1,4 +1,4 @@
-"""Reading of the task problem's raw observation, whose columns `problems/task/raw_observation.py` defines.
+"""Reading of the task problem's raw observation, whose columns `problems/task/observation/raw.py` defines.
 
 Shapes: B instances, M entities, T task slots, K abilities, F = 1 + K + 2 inputs of the networks.
 """

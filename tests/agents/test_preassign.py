@@ -188,7 +188,7 @@ def test_the_raw_observation_gives_the_rounds_and_masks_of_the_simulator(preset)
     batch.reset(0)
     twin.reset(0)
     state = batch.state.model
-    mean_need = state.q_need.mean(axis=(1, 2), keepdims=True)
+    mean_need = state.task_need.mean(axis=(1, 2), keepdims=True)
     policy = allocenv.HEURISTICS["random"](np.random.default_rng(0))
 
     for _ in range(60):

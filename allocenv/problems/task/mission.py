@@ -186,7 +186,8 @@ def _as_points(source: str, field_name: str, value: ArrayLike | None, length: in
     if array.shape != (length, 2):
         raise InputError(source, field_name, f"shape {array.shape}", f"({length}, 2)")
 
-    _validate_items(source, field_name, array, (np.abs(array) <= MAX_NUMBER).all(axis=1), "two finite numbers")
+    in_range = np.abs(array).max(axis=1) <= MAX_NUMBER
+    _validate_items(source, field_name, array, in_range, "two finite numbers")
     return array
 
 
