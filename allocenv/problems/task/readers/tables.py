@@ -60,7 +60,10 @@ def _line_to_object(
         amount_column = _AMOUNT_COLUMN.fullmatch(column)
         if amount_column:
             if cell or amount_field == "abilities":  # an entity with empty cells has nothing; a task gets the default
-                amounts = content.setdefault("levels" if amount_column["level"] else amount_field, {})
+                name = "levels" if amount_column["level"] else amount_field
+                amounts = content.setdefault(name, {})
+                if not isinstance(amounts, dict):
+                    raise InputError(source, "line 1, column", column, f"either such columns or `{name}`, not both")
                 amounts[amount_column["ability"]] = parse_amount(source, f"{where}, {column}", number or 0)
             continue
 

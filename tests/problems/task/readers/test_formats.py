@@ -146,3 +146,11 @@ def test_a_mission_is_checked_when_it_is_built():
 def test_bad_parameters_are_refused(params):
     with pytest.raises(ValueError, match="Expected"):
         _ = Task(**params).missions
+
+
+def test_a_table_with_both_a_list_of_needs_and_columns_of_needs_is_rejected(tmp_path):
+    people = "id,ability_electric,ability_plumbing\nann,1,1\n"
+    jobs = "id,needs,need_plumbing\nsink,electric,1\n"
+
+    with pytest.raises(InputError, match=r"tasks\.csv: line 1, column: found 'need_plumbing'.* or `needs`, not both"):
+        read_mission_file(*csv_files(tmp_path, people, jobs))
