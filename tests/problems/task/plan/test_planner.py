@@ -377,7 +377,7 @@ def test_a_task_without_needs_takes_anyone(tmp_path):
         ({"entities": [{"abilities": {"WP": 1}}], "tasks": [{"WP": 1}]}, "expected the name need_WP"),
         (town(task={"panel": {"needs": {"1": 1, "3": 1}}}), "an ability that an entity has: 1, 2"),
         (one_person([{"id": "a", "x": 5}, {"id": "b", "x": 5, "y": 1}]), "x and y: .* expected both"),
-        (town(task={"priority": 1}), r"did you mean 'value' \(how urgent .*the higher the more"),
+        (town(task={"priority": 1}), r"did you mean 'value' \(its priority: .*valuable or urgent"),
         (town(task={"owner": "Ana"}), "only the benchmark rules"),
         (town(entity={"place": 0}), "without travel_times"),
     ],
