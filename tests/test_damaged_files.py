@@ -26,8 +26,7 @@ from allocenv.evaluation.pool import local_pool
 from allocenv.problems.storage.export.policy import PlacementPolicy, load_policy, save_policy
 from allocenv.problems.storage.solvers.binned_features import harmonia_bin_counts
 from allocenv.problems.task.plan.current import read_current_plan
-from allocenv.problems.vm.plan.check import read_plan
-from allocenv.problems.vm.plan.steps import write_plan
+from allocenv.problems.vm.plan.files import read_plan, write_plan
 from allocenv.utils.checksums import read_verified, with_checksum
 
 Written = tuple[list[Path], Callable[[], object]]  # the files, and a function that returns what they lead to

@@ -13,7 +13,8 @@ import typer
 
 from allocenv.cli.app import app
 from allocenv.core.result_files import read_results
-from allocenv.problems.vm.plan.check import check_plan, read_plan
+from allocenv.problems.vm.plan.check import check_plan
+from allocenv.problems.vm.plan.files import read_plan
 from allocenv.problems.vm.readers.registry import read_cluster
 
 DATA = Path(__file__).parents[1] / "data" / "vm"

@@ -28,10 +28,11 @@ from allocenv.agents.config import RunConfig
 from allocenv.core.batch import Batch
 from allocenv.core.solver import Solution, SolverOptions
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.plan.check import check_plan, read_plan
+from allocenv.problems.vm.plan.assembly import make_plan
+from allocenv.problems.vm.plan.check import check_plan
+from allocenv.problems.vm.plan.document import Plan
 from allocenv.problems.vm.plan.export import STYLES, export_commands
-from allocenv.problems.vm.plan.planner import make_plan
-from allocenv.problems.vm.plan.steps import Plan, plan_json
+from allocenv.problems.vm.plan.files import plan_json, read_plan
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.readers.registry import FORMATS, read_cluster
 from allocenv.problems.vm.solvers.actions import moves_of

@@ -1,4 +1,4 @@
-"""A toy API server, just enough for the real `kubectl` to taint nodes and evict pods; it starts successors itself.
+"""A toy API server, just enough for the real `kubectl` to taint nodes and evict pods; it starts replacements itself.
 
 The scheduler is as simple as the real one is obstinate: the pod that has waited longest goes to the emptiest node that
 has room for it and whose taints it tolerates.

@@ -17,6 +17,7 @@ from allocenv.problems.vm.placement import (
     NOT_MOVABLE,
     NOT_PERMITTED,
 )
+from allocenv.problems.vm.plan.assembly import make_plan
 from allocenv.problems.vm.plan.check import (
     HOST_GONE,
     NOT_NEEDED,
@@ -24,8 +25,8 @@ from allocenv.problems.vm.plan.check import (
     VM_ELSEWHERE,
     check_plan,
 )
-from allocenv.problems.vm.plan.planner import make_plan, without_useless
-from allocenv.problems.vm.plan.steps import Plan
+from allocenv.problems.vm.plan.document import Plan
+from allocenv.problems.vm.plan.transfers import drop_useless
 from allocenv.utils.errors import InputError
 from tests.reference import vm_reference as reference
 from tests.support.small_clusters import random_cluster, random_moves
@@ -96,7 +97,7 @@ def test_a_plan_holds_on_the_snapshot_it_was_made_on() -> None:
     for seed in range(4):
         cluster, text = random_cluster(seed), "cpu:16 + 0.5*empty"
         moves, rules = random_moves(cluster, seed, 10), rules_for(cluster, text)
-        plan = plan_of(cluster, without_useless(cluster, rules, moves), text)
+        plan = plan_of(cluster, drop_useless(cluster, rules, moves), text)
         verdicts, rest = check_plan(plan, cluster)
         assert all(verdict.legal for verdict in verdicts)
         assert rest == plan

@@ -84,7 +84,7 @@ def test_a_budget_that_has_closed_is_named_and_a_signal_opens_all_nodes(plane):
 
 
 def test_no_pod_of_a_stateful_set_is_evicted_while_an_earlier_one_is_not_ready(plane):
-    """Its controller would not make the successor."""
+    """Its controller would not make the replacement."""
     plane.create(node("a"), workload("db", 2, "3", "StatefulSet"))
     plane.create(node("b"))
     wait_for(lambda: nodes_of(plane, "db") == ["a", "b"])
@@ -113,7 +113,7 @@ def expect_refusal(plane, script, words):
     assert (done.returncode, plane.pods() == before, words in done.stderr) == (1, True, True), done.stderr
 
 
-def test_no_pod_is_evicted_whose_successor_could_not_start(plane):
+def test_no_pod_is_evicted_whose_replacement_could_not_start(plane):
     plane.create(node("a"), workload("web", 1, "1"))
     plane.create(node("b"))
     _, script = planned(plane, drain_pms=["a"])
@@ -161,7 +161,7 @@ def test_a_move_is_not_done_while_its_pod_is_not_ready_nor_a_drain_while_pods_st
     assert [verdict.status for verdict in verdicts] == ["not ready"]
 
 
-def test_the_scheduler_is_quoted_if_it_refuses_a_successor(plane):
+def test_the_scheduler_is_quoted_if_it_refuses_a_replacement(plane):
     plane.create(node("a", labels={"disk": "ssd"}), workload("web", 1, "1", nodeSelector={"disk": "ssd"}))
     plane.create(node("b", labels={"disk": "ssd"}))
     _, script = planned(plane, drain_pms=["a"])

@@ -10,10 +10,13 @@ import pytest
 
 from allocenv.cli.problems.vm import run_plan
 from allocenv.core.clock import counted
-from allocenv.problems.vm.plan.check import check_plan, read_plan, run_check
+from allocenv.problems.vm.plan.check import check_plan
+from allocenv.problems.vm.plan.check_report import run_check
+from allocenv.problems.vm.plan.document import Plan
+from allocenv.problems.vm.plan.files import read_plan
 from allocenv.problems.vm.plan.picture import draw_small_plan
 from allocenv.problems.vm.plan.planner import plan_snapshot
-from allocenv.problems.vm.plan.steps import Plan, remarks
+from allocenv.problems.vm.plan.report import remarks
 from allocenv.problems.vm.readers.registry import read_cluster
 from tests.reference.kubernetes_scheduler import Judge
 from tests.support.kubernetes_clusters import HOST, cluster, node, pod, random_cluster

@@ -7,13 +7,15 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.cli.problems.vm import _verdict
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, PlacementRule
 from allocenv.problems.vm.placement import Placement
-from allocenv.problems.vm.plan.check import check_plan, read_plan, run_check
+from allocenv.problems.vm.plan.check import check_plan
+from allocenv.problems.vm.plan.check_report import run_check
+from allocenv.problems.vm.plan.document import Plan
+from allocenv.problems.vm.plan.files import read_plan, write_plan
 from allocenv.problems.vm.plan.planner import plan_snapshot
-from allocenv.problems.vm.plan.steps import Plan, write_plan
+from allocenv.problems.vm.plan.summary import summary_line
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.scenarios import close_machines
@@ -214,4 +216,4 @@ def test_where_only_those_move_that_have_to_leave_no_fewer_moves_are_possible():
     planned = plan_snapshot(cluster, drain_pms=["a"], seconds=0.2, solvers_for=lambda _: search)
     assert len(planned.document.moves) == 2
     planned = planned._replace(result=replace(planned.result, bound=-np.inf))
-    assert "1 of 1 machines to drain emptied by 2 moves; no fewer moves are possible" in _verdict(planned, 2)
+    assert "1 of 1 machines to drain emptied by 2 moves; no fewer moves are possible" in summary_line(planned)

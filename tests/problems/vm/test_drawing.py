@@ -8,6 +8,7 @@ from allocenv.heuristics import random_legal
 from allocenv.problems.vm import render
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
+from allocenv.problems.vm.fragmentation import view_of_clusters
 from allocenv.problems.vm.problem import VM as Problem
 from allocenv.utils.plotting import to_pixels
 
@@ -48,8 +49,8 @@ def test_the_rate_drawn_is_the_objective(objective):
     problem = Problem(n_pms=5, objective=objective)
     batch = episode(problem, 10)
     view = render.view_of_row(problem.rules, batch.state.model, 0, problem.clusters.example)
-    assert render.fragment_rate(view, view.after) == pytest.approx(batch.costs()[0])
-    assert render.fragment_rate(view, view.before) == pytest.approx(batch.state.model.start_objective[0])
+    assert view.fragment_rate(view.after) == pytest.approx(batch.costs()[0])
+    assert view.fragment_rate(view.before) == pytest.approx(batch.state.model.start_objective[0])
 
 
 def test_a_resource_of_the_whole_machine_is_drawn_by_machine():
@@ -57,7 +58,7 @@ def test_a_resource_of_the_whole_machine_is_drawn_by_machine():
     view = render.view_of_row(problem.rules, episode(problem, 0).state.model, 0, problem.clusters.example)
     assert view.before.tolist() == [[1000, 0, 0]]
     assert view.cells == "machines"
-    assert render.fragment_rate(view, view.before) == 1.0
+    assert view.fragment_rate(view.before) == 1.0
 
 
 def test_a_row_and_the_clusters_it_stands_for_are_drawn_alike():
@@ -69,7 +70,7 @@ def test_a_row_and_the_clusters_it_stands_for_are_drawn_alike():
     for _ in range(3):
         batch.step(random_legal(rng)(batch))
     row = render.view_of_row(problem.rules, batch.state.model, 0, problem.clusters.example)
-    clusters = render.view_of_clusters(instance, problem.rules, problem.snapshot(instance, batch.state, 0))
+    clusters = view_of_clusters(instance, problem.rules, problem.snapshot(instance, batch.state, 0))
     for one, other in zip(row, clusters, strict=True):
         np.testing.assert_array_equal(one, other)
 
@@ -77,15 +78,15 @@ def test_a_row_and_the_clusters_it_stands_for_are_drawn_alike():
 def test_chunks_too_large_for_a_bin_a_unit_share_bins():
     problem = Problem.on(snapshot(), objective="memory:64")
     view = render.view_of_row(problem.rules, episode(problem, 0).state.model, 0, problem.clusters.example)
-    assert render._bin_names(view)[:3] == ["0", "4", "8"]
-    assert render._histogram(view, view.before).tolist() == [0, 0, 4] + [0] * 13  # four nodes with 8 GiB
+    assert view.bin_labels()[:3] == ["0", "4", "8"]
+    assert view.histogram(view.before).tolist() == [0, 0, 4] + [0] * 13  # four nodes with 8 GiB
 
 
 @pytest.mark.parametrize(("n_pms", "objective"), [(1, "cpu:16"), (40, "cpu:64x2"), (300, "empty")])
 def test_a_figure_is_drawn_at_any_size(n_pms, objective):
     problem = Problem(n_pms=n_pms, objective=objective)
     cluster = problem.sample_instance(np.random.default_rng(0))
-    picture = to_pixels(render.figure_before_after(cluster, problem.rules, cluster))
+    picture = to_pixels(render.render_figure(view_of_clusters(cluster, problem.rules, cluster)))
     assert picture.shape == (682, 1210, 3)
     assert picture.std() > 10
 
@@ -94,7 +95,7 @@ def test_a_figure_outlines_the_machines_that_changed():
     cluster = snapshot()
     rules = Problem.on(cluster, objective="cpu:8").rules
     after = cluster.with_placement(np.array([1, 2]), cluster.variant_of)
-    still = to_pixels(render.figure_before_after(cluster, rules, cluster))
-    moved = to_pixels(render.figure_before_after(cluster, rules, after))
+    still = to_pixels(render.render_figure(view_of_clusters(cluster, rules, cluster)))
+    moved = to_pixels(render.render_figure(view_of_clusters(cluster, rules, after)))
     assert (still != moved).any()
-    assert "1 move" in render.headline(render.view_of_clusters(cluster, rules, after))
+    assert "1 move" in render.headline(view_of_clusters(cluster, rules, after))

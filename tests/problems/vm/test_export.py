@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from allocenv.problems.vm.plan.document import Move, Plan
 from allocenv.problems.vm.plan.export import STYLES, export_commands
-from allocenv.problems.vm.plan.steps import Move, Plan
 
 PLAN = Plan(
     source="x",

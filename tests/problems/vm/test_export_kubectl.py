@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from allocenv.problems.vm.plan.document import Move, Pending, Plan
 from allocenv.problems.vm.plan.export import export_commands
-from allocenv.problems.vm.plan.steps import Move, Pending, Plan
 from tests.support.toy_kubernetes import ToyKubernetes
 
 pytestmark = pytest.mark.skipif(not shutil.which("kubectl") or not shutil.which("bash"), reason="needs kubectl")
@@ -41,7 +41,7 @@ SIZES = {"big": 4}
 
 
 def test_every_pod_lands_where_the_plan_wants_it_and_all_nodes_are_open_again(tmp_path: Path) -> None:
-    # n4 is the emptiest: unsteered, both successors would go there.
+    # n4 is the emptiest: unsteered, both replacements would go there.
     others = {"x-1": "n2", "x-2": "n2", "x-3": "n3", "x-4": "n3", "x-5": "n4"}
     server = ToyKubernetes(["n1", "n2", "n3", "n4"], {"web-a": "n1", "db-b": "n1", "big-1": "", **others}, cores=SIZES)
     done = run(server, PLAN, tmp_path)

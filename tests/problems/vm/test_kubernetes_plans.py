@@ -9,13 +9,17 @@ from typing import Any
 import pytest
 
 from allocenv.cli.problems import vm as commands
-from allocenv.cli.problems.vm import headlines, run_plan
-from allocenv.problems.vm.plan.check import DONE, VM_ELSEWHERE, VM_GONE, check_plan, read_plan, run_check
-from allocenv.problems.vm.plan.planner import plan_snapshot, shortfall
-from allocenv.problems.vm.plan.steps import Plan
+from allocenv.cli.problems.vm import run_plan
+from allocenv.problems.vm.plan.check import DONE, VM_ELSEWHERE, VM_GONE, check_plan
+from allocenv.problems.vm.plan.check_report import run_check
+from allocenv.problems.vm.plan.document import Plan
+from allocenv.problems.vm.plan.files import read_plan
+from allocenv.problems.vm.plan.overview import draw_overview
+from allocenv.problems.vm.plan.planner import plan_snapshot
+from allocenv.problems.vm.plan.report import snapshot_lines
+from allocenv.problems.vm.plan.summary import missed_goal
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.problems.vm.render import figure_of_plan
 from allocenv.problems.vm.solvers.registry import PLACING, SOLVERS
 from allocenv.utils.errors import InputError
 from tests.reference.kubernetes_scheduler import Judge
@@ -151,8 +155,8 @@ def test_what_the_operator_allows_may_move(volumes: Json, switch: str) -> None:
         pod("y-1", "b"),
     ]
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(*items)))
-    assert headlines(snapshot)[0].startswith("1 of 3 pods may move: 2 hold an emptyDir")
-    assert f"--allow {switch}" in headlines(snapshot)[0]
+    assert snapshot_lines(snapshot)[0].startswith("1 of 3 pods may move: 2 hold an emptyDir")
+    assert f"--allow {switch}" in snapshot_lines(snapshot)[0]
     assert plan_for(*items).emptied == ("b",)
     assert len(plan_for(*items, allow=(switch,)).emptied) == 1
 
@@ -180,8 +184,8 @@ def test_a_move_is_done_only_if_a_new_pod_of_the_same_controller_is_on_its_targe
     assert verdict(pod("y-3", "a", "2")) == (DONE, "default/y-3 is on a instead of default/y-1")
     assert verdict(pod("y-3", "a", "2"), plan=replace(old, known={"a": ("default/x-1",)}))[0] == VM_GONE  # older plans
     status, detail = verdict(pod("z-1", "a", "2"), pod("y-3", None, "2"))  # of the same size and namespace
-    assert (status, detail.partition(", and ")[2]) == (VM_GONE, "its successor default/y-3 waits for a machine")
-    assert verdict(pod("y-3", "b", "2"))[1].endswith("its successor default/y-3 is on b, not on a")
+    assert (status, detail.partition(", and ")[2]) == (VM_GONE, "its replacement default/y-3 waits for a machine")
+    assert verdict(pod("y-3", "b", "2"))[1].endswith("its replacement default/y-3 is on b, not on a")
     assert verdict(pod("y-1", None, "2"))[0] == VM_ELSEWHERE  # pods of a StatefulSet keep their names
 
 
@@ -253,7 +257,7 @@ def test_spread_over_zones_holds_for_a_waiting_pod() -> None:
     assert waits(plan) == {"web-2": "b"}
 
 
-def test_a_successor_takes_what_its_template_asks_for() -> None:
+def test_a_replacement_takes_what_its_template_asks_for() -> None:
     resized = pod("x-1", "a", "1")
     given = {"cpu": "2", "memory": "1Gi"}
     resized["status"]["containerStatuses"] = [
@@ -307,8 +311,8 @@ def test_a_goal_is_a_share_or_number_of_machines_to_empty(goal: float, emptied: 
         snapshot, "empty", seconds=60.0, goal=goal, solvers_for=lambda _: {"exact": SOLVERS["exact"]}
     )
     assert len(planned.document.emptied) == len(planned.moves) == emptied
-    assert told in shortfall(planned)
-    assert bool(told) == bool(shortfall(planned))
+    assert told in missed_goal(planned)
+    assert bool(told) == bool(missed_goal(planned))
 
 
 def test_the_limit_of_moves_is_named_where_it_leaves_a_pod_waiting() -> None:
@@ -332,7 +336,7 @@ def test_the_figure_shows_what_is_scarce_for_a_pod_that_waits() -> None:
     stored = pod("big-1", None, "3", "1G", spec={"volumes": [disk("data")]})
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, driver, claim("data", "v"), volume("v"), stored)))
     planned = plan_snapshot(snapshot, seconds=60.0, solvers_for=lambda _: {"exact": SOLVERS["exact"]})
-    title = figure_of_plan(snapshot, planned.problem.rules, planned.moves).get_suptitle()
+    title = draw_overview(snapshot, planned.problem.rules, planned.moves).get_suptitle()
     assert title.startswith("3-core fragment rate")
 
 
@@ -375,7 +379,7 @@ def test_a_large_snapshot_is_read_by_another_process_to_the_same_plan(tmp_path: 
     file = tmp_path / "cluster.json"
     file.write_text(json.dumps(cluster(A, B, pod("web-1", "a", "2"), pod("db-1", "b", "2"), BIG)))
     run_plan(file, tmp_path / "small", "1s")
-    monkeypatch.setattr(commands, "LARGE_BYTES", 0)
+    monkeypatch.setattr(commands, "LARGE_SNAPSHOT_BYTES", 0)
     run_plan(file, tmp_path / "large", "1s")
     assert read_plan(tmp_path / "large") == read_plan(tmp_path / "small")
     file.write_text(json.dumps(cluster(A, pod("web-1", "a", "two"))))

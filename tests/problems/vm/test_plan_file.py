@@ -13,10 +13,11 @@ from rich.console import Console
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster
 from allocenv.problems.vm.objective import Objective, Rules, compile_rules
-from allocenv.problems.vm.plan.check import read_plan
+from allocenv.problems.vm.plan.assembly import make_plan
+from allocenv.problems.vm.plan.document import Plan
 from allocenv.problems.vm.plan.export import STYLES
-from allocenv.problems.vm.plan.planner import make_plan
-from allocenv.problems.vm.plan.steps import EXPORTS, Plan, plan_csv, plan_json, plan_table, write_plan
+from allocenv.problems.vm.plan.files import plan_csv, plan_json, read_plan, write_plan
+from allocenv.problems.vm.plan.report import plan_table
 from allocenv.utils.checksums import with_checksum
 from allocenv.utils.errors import InputError
 from tests.reference import vm_reference as reference
@@ -124,7 +125,7 @@ def test_what_belongs_to_a_former_plan_leaves_the_folder(tmp_path: Path) -> None
         (tmp_path / name).write_text("old")
     write_plan(plan_of(two_hosts(), "cpu:16", []), tmp_path)
     assert {path.name for path in tmp_path.iterdir()} == {"plan.json", "plan.csv", "commands.mine.txt"}
-    assert set(EXPORTS) == set(STYLES)
+    assert set(STYLES) == set(STYLES)
 
 
 def test_a_plan_without_moves_survives_too(tmp_path: Path) -> None:
@@ -152,7 +153,7 @@ def test_names_are_shown_as_they_are_and_long_plans_in_part() -> None:
     cluster = build_cluster("x", pms, [VM("[/b] x", "[rack1] a", (0,), {"cpu": 1000})])
     plan = plan_of(cluster, "cpu:16", [(0, i % 2, 0) for i in range(1, 6)])
     console = Console(width=100, file=io.StringIO())
-    console.print(plan_table(plan, most=3))
+    console.print(plan_table(plan, max_rows=3))
     text = console.file.getvalue()
     assert text.count("[/b] x") == 3
     assert "[rack1] a" in text

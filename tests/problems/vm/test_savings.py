@@ -10,7 +10,8 @@ import pytest
 from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.problem import planning_problem
-from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes, read_prices
+from allocenv.problems.vm.readers.kubernetes.prices import read_prices
+from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.table import read_table
 from allocenv.problems.vm.solvers.savings import disruption_of, maximise_savings
 from allocenv.utils.errors import InputError
@@ -62,7 +63,7 @@ def test_a_machine_is_only_emptied_if_its_price_is_worth_the_disruption() -> Non
     plan = plan_snapshot(snapshot, "empty", seconds=0.5).document
     assert plan.emptied == ("a",)
     assert plan.price == pytest.approx((2.1, 1.1))
-    assert set(plan_snapshot(snapshot, "empty", seconds=0.5, worth=0.0).document.emptied) == {"a", "b"}
+    assert set(plan_snapshot(snapshot, "empty", seconds=0.5, min_savings_ratio=0.0).document.emptied) == {"a", "b"}
 
 
 def test_prices_of_spot_instances_come_before_those_of_the_type(tmp_path: Path) -> None:

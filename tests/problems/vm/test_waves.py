@@ -6,14 +6,14 @@ import pytest
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Group
 from allocenv.problems.vm.objective import Objective, compile_rules
-from allocenv.problems.vm.plan.steps import waves_of
+from allocenv.problems.vm.plan.waves import assign_waves
 from tests.reference import vm_reference as reference
 from tests.support.small_clusters import random_cluster, random_moves
 
 
 def waves(cluster, steps, **caps) -> list[int]:
     rules = compile_rules(Objective.parse("cpu:16"), cluster.n_cells, cluster.cell_resources, cluster.host_resources)
-    return waves_of(cluster, rules, steps, **caps)
+    return assign_waves(cluster, rules, steps, **caps)
 
 
 def three_hosts(groups=()):

@@ -1,120 +1,139 @@
 """Machines that have to be emptied for maintenance."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import BoolArray, LongArray
+from allocenv.core import BoolArray
 from allocenv.core.resource_state import room_mask
-from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import BALANCED_RESOURCES, Objective, compile_rules
-from allocenv.problems.vm.pending import is_placeholder, placeholder_mask
+from allocenv.problems.vm.objective import BALANCED_RESOURCES, Objective
+from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.placement import Placement
-from allocenv.problems.vm.plan.steps import Moves, Transfer, replayed, takes_of
+from allocenv.problems.vm.plan.search import PortfolioSearch, SearchOutcome
+from allocenv.problems.vm.plan.transfers import Transfer, replay_transfers, rules_for, total_demand
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.text import singular
 from allocenv.problems.vm.units import amount_text, in_mib
 
-ATTEMPTS = 4  # to empty machines by fewer moves of other VMs, each with a part of the time
-SPREAD_MOVES = 4  # tried for each VM that leaves a machine, to even out the load
+N_ATTEMPTS = 4  # to empty the machines with fewer moves of other VMs, each with a part of the time
+BALANCING_MOVES_PER_VM = 4  # tried for each VM that leaves a machine, to even out the load
 
 
-def drained(
-    cluster: Cluster,
-    leaving: Cluster,
-    max_moves: int,
-    seconds: float,
-    seed: int,
-    search: Callable[..., tuple[PlanResult, Moves]],
-) -> tuple[PlanResult, Moves]:
+class _DrainScore(NamedTuple):
+    """The quality of a plan; lower is better."""
+
+    n_remaining: int  # VMs that stay on the machines
+    n_other_moves: int  # of VMs that only make room
+
+
+def search_drain(
+    search: PortfolioSearch, cluster: Cluster, evacuated: Cluster, max_moves: int, seconds: float, seed: int
+) -> SearchOutcome:
     """Search several times for moves by which all VMs leave, each time with fewer moves of others than before.
 
-    In `leaving`, the VMs of the machines to be emptied wait for others, as `objective.leaving` returns it.
+    Args:
+        evacuated: the cluster as `scenarios.evacuate` returns it, in which the VMs that have to leave are pending.
+        max_moves: the limit for the other VMs.
     """
-    waiting = int(placeholder_mask(leaving)[leaving.bin_of].sum())
-    best, least = None, (waiting + 1, 0)  # VMs that stay, moves of others
-    for attempt in range(ATTEMPTS):
-        problem = planning_problem(leaving, "pending", max_moves)
-        found, moves = search(problem, leaving, max_moves, seconds / ATTEMPTS, seed + attempt)
-        placed = sum(is_placeholder(leaving, int(leaving.bin_of[vm])) for vm, *_ in moves)
-        if (waiting - placed, len(moves) - placed) < least:
-            best, least = (found, moves), (waiting - placed, len(moves) - placed)
-        if found.solution.optimal or least == (0, 0):
+    has_to_leave = placeholder_mask(evacuated)[evacuated.bin_of]
+    n_leaving = int(has_to_leave.sum())
+
+    best = None
+    best_score = _DrainScore(n_leaving + 1, 0)
+    for attempt in range(N_ATTEMPTS):
+        problem = planning_problem(evacuated, "pending", max_moves)
+        outcome = search.run(problem, evacuated, max_moves, seconds / N_ATTEMPTS, seed + attempt)
+
+        n_placed = sum(bool(has_to_leave[vm]) for vm, _, _ in outcome.transfers)
+        score = _DrainScore(n_leaving - n_placed, len(outcome.transfers) - n_placed)
+        if score < best_score:
+            best = outcome
+            best_score = score
+
+        if outcome.result.solution.optimal or best_score == _DrainScore(0, 0):
             break
-        max_moves = least[1] - 1 if least[0] == 0 and least[1] > 1 else max_moves
+        if best_score.n_remaining == 0 and best_score.n_other_moves > 1:
+            max_moves = best_score.n_other_moves - 1
+
     assert best is not None
-    found, moves = best
-    return found, _spread_out(cluster, moves, np.flatnonzero(leaving.bin_of != cluster.bin_of))
+    return best._replace(transfers=_balance_targets(cluster, best.transfers, has_to_leave))
 
 
-def _spread_out(cluster: Cluster, moves: Moves, leaving: LongArray) -> Moves:
-    """Return the moves with other targets for the VMs `leaving` their machines, so that they even out the load.
+def _balance_targets(cluster: Cluster, transfers: list[Transfer], has_to_leave: BoolArray) -> list[Transfer]:
+    """Return the transfers with other targets for the VMs that have to leave, so that they even out the load.
 
     These VMs move last, so they only take up room, and any targets that hold all of them can be reached.
     """
-    last = [step for step in moves if step[0] in set(leaving.tolist())]
-    if not last or not set(BALANCED_RESOURCES).intersection(cluster.cell_resources + cluster.host_resources):
-        return moves
-    bin_of, variant_of = cluster.bin_of.copy(), cluster.variant_of.copy()
-    for vm, pm, variant in moves:
-        bin_of[vm], variant_of[vm] = pm, variant
-    vms = [vm for vm, _, _ in last]
-    after = replace(cluster.with_placement(bin_of, variant_of), movable=np.isin(np.arange(cluster.n_vms), vms))
-    rules = planning_problem(after, "balance", 1).rules._replace(move_price=0.0)
-    even = greedy(after, rules, SPREAD_MOVES * len(vms))
-    first = moves[: len(moves) - len(last)]
-    steps = [*first, *((vm, int(even.bin_of[vm]), int(even.variant_of[vm])) for vm in vms)]
-    return moves if replayed(cluster, rules, steps) is None else steps
+    leaving_vms = [vm for vm, _, _ in transfers if has_to_leave[vm]]
+    can_balance = not set(BALANCED_RESOURCES).isdisjoint(cluster.cell_resources + cluster.host_resources)
+    if not leaving_vms or not can_balance:
+        return transfers
+
+    after = replace(cluster.after_moves(transfers), movable=np.isin(np.arange(cluster.n_vms), leaving_vms))
+    rules = planning_problem(after, "balance", max_moves=1).rules._replace(move_price=0.0)
+    balanced = greedy(after, rules, BALANCING_MOVES_PER_VM * len(leaving_vms))
+
+    candidate = transfers[: -len(leaving_vms)]
+    candidate += [(vm, int(balanced.bin_of[vm]), int(balanced.variant_of[vm])) for vm in leaving_vms]
+    return transfers if replay_transfers(cluster, rules, candidate) is None else candidate
 
 
-def held_on(
-    cluster: Cluster, machines: Collection[str], moves: Sequence[Transfer], takes: BoolArray, otherwise: str
+def remaining_vms(
+    cluster: Cluster, machines: Collection[str], transfers: Sequence[Transfer], is_open: BoolArray, default_reason: str
 ) -> dict[str, dict[str, str]]:
-    """Return the VMs that the moves leave on machines that are to be emptied, with the reason: machine -> VM -> why.
+    """Return the VMs that the transfers leave on the machines to drain: machine -> VM -> reason, to follow "it".
 
     Args:
-        takes: machines that take VMs at all: [N].
-        otherwise: the reason if no rule keeps a VM there.
+        is_open: the machines that take VMs at all, [N].
+        default_reason: the reason if no rule keeps a VM there.
     """
-    held: dict[str, dict[str, str]] = {name: {} for name in machines}
+    remaining: dict[str, dict[str, str]] = {name: {} for name in machines}
     if not machines:
-        return held
-    now = Placement(
-        cluster, compile_rules(Objective(()), cluster.n_cells, cluster.cell_resources, cluster.host_resources)
-    )
-    for step in moves:
-        now.move(*step)
-    emptied = np.isin(cluster.pm_ids, list(machines))
-    for vm in np.flatnonzero(emptied[now.bin_of]).tolist():
-        held[cluster.pm_ids[now.bin_of[vm]]][cluster.vm_ids[vm]] = _why_held(now, vm, emptied, takes, otherwise)
-    return held
+        return remaining
+
+    final = Placement(cluster, rules_for(cluster, Objective(())))
+    for transfer in transfers:
+        final.move(*transfer)
+
+    is_drained = np.isin(cluster.pm_ids, list(machines))
+    for vm in np.flatnonzero(is_drained[final.bin_of]).tolist():
+        machine = cluster.pm_ids[final.bin_of[vm]]
+        remaining[machine][cluster.vm_ids[vm]] = _why_it_remains(final, vm, is_drained, is_open, default_reason)
+    return remaining
 
 
-def _why_held(now: Placement, vm: int, emptied: BoolArray, takes: BoolArray, otherwise: str) -> str:
+def _why_it_remains(final: Placement, vm: int, is_drained: BoolArray, is_open: BoolArray, default_reason: str) -> str:
     """Return why a VM has to stay: if one rule or resource alone keeps it from all other machines, that one."""
-    cluster, shape = now.cluster, now.cluster.shape_of[vm]
+    cluster = final.cluster
+    if pin_reason := cluster.pin_reasons.get(cluster.vm_ids[vm]):
+        return singular(pin_reason)
     allowed = cluster.allowed[cluster.class_of[vm]]
-    if reason := cluster.pin_reasons.get(cluster.vm_ids[vm]):
-        return singular(reason)
     if not allowed.any():
         return "may run on no other machine"
-    ways = cluster.demand[shape, : cluster.n_variants[shape]]
-    room = room_mask(ways, now.free).any(0) & ~emptied
-    rules = {
-        "has room only on machines that take no VMs now": ~takes,
+
+    excluded_by = {  # each rule, with the machines that it closes to the VM
+        "has room only on machines that take no VMs now": ~is_open,
         "may not run on the machines with room": ~allowed,
     }
-    for group in now.groups(vm):
-        full = now.other_members(group, vm) >= cluster.group_limit[group]
-        rules[f"may not join others on the machines with room ({cluster.group_names[group]})"] = full
-    if room.any() and np.logical_or.reduce([*rules.values()])[room].all():
-        return next((why for why, closed in rules.items() if closed[room].all()), "may run on no machine with room")
-    open_to_it = ~emptied & takes & allowed
-    for name, amount in takes_of(cluster, vm).items():
-        rows = [row for row, of_row in enumerate(cluster.row_names) if in_mib(of_row, 0)[0] == name]
-        if not (room_mask(ways[:, rows], now.free[rows]) & open_to_it).any():
-            return f"{otherwise}: no machine open to it has {amount_text(name, amount)} free"
-    return otherwise
+    for group in final.groups(vm):
+        reason = f"may not join others on the machines with room ({cluster.group_names[group]})"
+        excluded_by[reason] = final.other_members(group, vm) >= cluster.group_limit[group]
+    is_excluded = np.logical_or.reduce(list(excluded_by.values()))
+
+    shape = cluster.shape_of[vm]
+    demands = cluster.demand[shape, : cluster.n_variants[shape]]
+    has_room = room_mask(demands, final.free).any(axis=0) & ~is_drained
+    if has_room.any() and is_excluded[has_room].all():
+        sufficient_reasons = (reason for reason, excluded in excluded_by.items() if excluded[has_room].all())
+        return next(sufficient_reasons, "may run on no machine with room")
+
+    is_candidate = ~is_drained & is_open & allowed
+    for resource, amount in total_demand(cluster, vm).items():
+        rows = [row for row, row_name in enumerate(cluster.row_names) if in_mib(row_name, 0)[0] == resource]
+        if not (room_mask(demands[:, rows], final.free[rows]) & is_candidate).any():
+            return f"{default_reason}: no machine open to it has {amount_text(resource, amount)} free"
+    return default_reason

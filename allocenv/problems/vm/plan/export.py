@@ -2,7 +2,7 @@
 
 | style | for | output |
 |---|---|---|
-| `kubectl` | pods | a script that evicts them one by one and steers their successors (`kubectl.sh`) |
+| `kubectl` | pods | a script that evicts them one by one and steers their replacements (`kubectl.sh`) |
 | `koordinator` | pods, with Koordinator | one `PodMigrationJob` per move: reserve on the target, then evict |
 | `virtctl` | KubeVirt virtual machines | `virtctl migrate` with the target as added node selector |
 | `openstack` | Nova servers | `openstack server migrate --live-migration --host` |
@@ -14,38 +14,25 @@ None of these systems can choose a NUMA node, so moves within a machine are expo
 import hashlib
 import json
 import re
+import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import groupby
 from pathlib import Path
-from shlex import quote
-from typing import Any
 
-from allocenv.problems.vm.plan.steps import Move, Plan
+from allocenv.problems.vm.plan.document import Move, Plan
 from allocenv.problems.vm.text import cells_text
 from allocenv.utils.errors import one_line
 
-# KubeVirt names the pod of a virtual machine after it: virt-launcher-<name>-<five characters>.
-_LAUNCHER = re.compile(r"virt-launcher-(?P<name>.+)-[a-z0-9]{5}")
-
-# How our readers name servers of OpenStack, NAME (UUID), and guests of Proxmox, qemu/ID (NAME).
-_SERVER = re.compile(r".*\((?P<uuid>[0-9a-f-]{32,36})\)")
-_GUEST = re.compile(r"(?P<guest>(qemu|lxc)/\d+) \(.*\)")
-
 # The cluster autoscaler treats nodes with this taint prefix as about to become free, so it adds no new ones.
 TAINT = "startup-taint.cluster-autoscaler.kubernetes.io/allocenv"
+MAX_COMMENT_LENGTH = 1500
 
+# KubeVirt names the pod of a virtual machine after it: virt-launcher-<name>-<five characters>.
+_LAUNCHER_POD = re.compile(r"virt-launcher-(?P<name>.+)-[a-z0-9]{5}")
 
-def expect_style(style: str, format: str = "") -> None:
-    """Raise ValueError unless the style exists and suits snapshots of this format; empty: not known.
-
-    Tables of VMs can come from any system that knows VMs by their names.
-    """
-    if style not in STYLES:
-        raise ValueError(f"--export: expected one of {', '.join(STYLES)}, got {style!r}.")
-    system = style if style in ("openstack", "proxmox") else "kubernetes"
-    by_name = style in ("openstack", "virtctl") and format not in ("kubernetes", "openstack", "proxmox", "rvtools")
-    if format not in ("", system) and not by_name:
-        raise ValueError(f"--export {style}: expected a snapshot of format {system}, got one of format {format}.")
+# How our readers name servers of OpenStack, NAME (UUID), and guests of Proxmox, qemu/ID (NAME).
+_SERVER_ID = re.compile(r".*\((?P<uuid>[0-9a-f-]{32,36})\)")
+_GUEST_ID = re.compile(r"(?P<guest>(qemu|lxc)/\d+) \(.*\)")
 
 
 def export_commands(plan: Plan, style: str) -> str:
@@ -54,50 +41,79 @@ def export_commands(plan: Plan, style: str) -> str:
     Raises:
         ValueError: the style is not one of `STYLES`, or is for another system than the plan.
     """
-    expect_style(style, plan.format)
+    validate_style(style, plan.format)
     title = f"# {plan.objective}: {plan.before:.4f} -> {plan.after:.4f} with {len(plan.moves)} moves"
     return "\n".join([title, *STYLES[style](plan)]) + "\n"
+
+
+def validate_style(style: str, format: str = "") -> None:
+    """Raise ValueError unless the style exists and suits snapshots of this format; empty: not known."""
+    if style not in STYLES:
+        raise ValueError(f"--export: expected one of {', '.join(STYLES)}, got {style!r}.")
+
+    # Tables of VMs can come from any system, and two styles need nothing but names.
+    is_generic_format = format not in ("kubernetes", "openstack", "proxmox", "rvtools")
+    if is_generic_format and style in ("openstack", "virtctl"):
+        return
+
+    system = style if style in ("openstack", "proxmox") else "kubernetes"
+    if format not in ("", system):
+        raise ValueError(f"--export {style}: expected a snapshot of format {system}, got one of format {format}.")
+
+
+def commands_file_name(style: str) -> str:
+    return f"commands.{style}.txt"
+
+
+# --- Kubernetes ---
 
 
 def _kubectl(plan: Plan) -> Iterator[str]:
     """Generate a bash script for plain Kubernetes. It needs kubectl and no additional software in the cluster.
 
     An eviction cannot name a target, and the default scheduler prefers the emptiest node, which works against the plan.
-    The script therefore taints all nodes, and lets the successor alone onto its target: tolerations are the only rule
-    for nodes that can be added to a pod that exists. Pods that wait are let in likewise, so that none takes the room of
+    The script therefore taints all nodes, and lets only the replacement onto its target: tolerations are the only rule
+    for nodes that can be added to a pod that exists. Pending pods are let in likewise, so that none takes the room of
     another. All scheduler rules and disruption budgets remain in force.
     Source: kubernetes.io/docs/concepts/scheduling-eviction/api-eviction, .../taint-and-toleration, and
     .../workloads/pods ("Pod update and replacement").
     """
-    ends = [(one, one.pm) for one in plan.pending if one.pm is not None]
-    placed = [] if plan.room else ends  # those to make room for do not exist yet
-    targets = [*(move.to_pm for move in plan.moves), *(pm for _, pm in placed)]
-    lists = {
-        "NODES": sorted({move.from_pm for move in plan.moves}.union(targets, plan.emptied)),
-        "EMPTIED": sorted({*plan.emptied, *(pm for _, pm in ends if plan.room)}),
-        "TARGETS": targets,
-        "KEPT": [vm for held in plan.drain.values() for vm in held],
+    placements = [(entry, entry.pm) for entry in plan.pending if entry.pm is not None]
+    reserved_nodes = []
+    if plan.room:  # the pods to make room for do not exist yet, so their nodes only stay closed
+        reserved_nodes = [node for _, node in placements]
+        placements = []
+
+    targets = [move.to_pm for move in plan.moves] + [node for _, node in placements]
+    sources = [move.from_pm for move in plan.moves]
+    variables = {
+        "TAINT": TAINT,
+        "PLAN": _plan_id(plan),
+        "NODES": shlex.join(sorted({*sources, *targets, *plan.emptied})),
+        "EMPTIED": shlex.join(sorted({*plan.emptied, *reserved_nodes})),
+        "TARGETS": shlex.join(targets),
+        "KEPT": shlex.join([pod for remaining_pods in plan.drain.values() for pod in remaining_pods]),
     }
-    parts = {"TAINT": TAINT, "PLAN": _digest(plan)}
-    parts |= {name: " ".join(map(quote, nodes)) for name, nodes in lists.items()}
-    yield re.sub("@([A-Z]+)@", lambda found: parts[found[1]], Path(__file__).with_name("kubectl.sh").read_text("utf-8"))
+    template = Path(__file__).with_name("kubectl.sh").read_text("utf-8")
+    yield re.sub("@([A-Z]+)@", lambda match: variables[match[1]], template)
+
     for move in plan.moves:
-        yield _step("move", move.vm, (move.from_pm, move.to_pm), move.takes, move.reason)
-    for one, pm in placed:
-        yield _step("place", one.vm, (pm,), one.takes, one.reason)
+        yield _kubectl_step("move", move.vm, (move.from_pm, move.to_pm), move.takes, move.reason)
+    for entry, node in placements:
+        yield _kubectl_step("place", entry.vm, (node,), entry.takes, entry.reason)
     yield "finish"
 
 
-def _digest(plan: Plan) -> str:
-    return hashlib.sha256(repr(plan.moves).encode()).hexdigest()[:8]
-
-
-def _step(command: str, vm: str, nodes: Sequence[str], takes: Mapping[str, int], reason: str) -> str:
-    """Return a line of the script: a command, the pod, the nodes and the requests that the last one needs room for."""
-    namespace, _, pod = vm.rpartition("/")
-    needs = [f"{key}={_quantity(key, amount)}" for key, amount in takes.items() if not key.startswith("volumes of ")]
-    words = (command, namespace or "default", pod, *nodes, *needs)
-    return f"{' '.join(map(quote, words))}  # {one_line(reason, 1500)}"
+def _kubectl_step(function: str, pod_id: str, nodes: Sequence[str], demand: Mapping[str, int], reason: str) -> str:
+    """Return a line of the script: a function, the pod, the nodes and the requests that the last one needs room for."""
+    namespace, _, pod = pod_id.rpartition("/")
+    requests = [
+        f"{resource}={_quantity(resource, amount)}"
+        for resource, amount in demand.items()
+        if not resource.startswith("volumes of ")
+    ]
+    command = shlex.join([function, namespace or "default", pod, *nodes, *requests])
+    return f"{command}  # {one_line(reason, MAX_COMMENT_LENGTH)}"
 
 
 def _koordinator(plan: Plan) -> Iterator[str]:
@@ -105,28 +121,30 @@ def _koordinator(plan: Plan) -> Iterator[str]:
     yield "# kubectl apply -f this file: wave 1 starts. When it is done, let the next one go:"
     yield "#   kubectl get podmigrationjobs -l allocenv/wave=2 -o name |"
     yield '#     xargs -I{} kubectl patch {} --type merge -p \'{"spec":{"paused":false}}\''
-    run = _digest(plan)
-    for wave, moves in _waves(plan):
-        for move in moves:
-            if move.from_pm == move.to_pm:
-                yield _stays(move)
-                continue
-            yield f"---\n# wave {wave}, move {move.order}: {_comment(move)}"
-            yield json.dumps(_job(move, f"allocenv-{run}-{move.order}"), indent=1)  # which is valid YAML
+
+    plan_id = _plan_id(plan)
+    for move in _in_wave_order(plan):
+        if move.from_pm == move.to_pm:
+            yield _comment_on_local_move(move)
+        else:
+            yield f"---\n# wave {move.wave}, move {move.order}: {_comment(move)}"
+            yield json.dumps(_migration_job(move, f"allocenv-{plan_id}-{move.order}"), indent=1)  # JSON is valid YAML
 
 
-def _job(move: Move, name: str) -> dict[str, Any]:
-    """Return the migration job of one pod as a Koordinator `PodMigrationJob` v1alpha1."""
+def _migration_job(move: Move, name: str) -> dict[str, object]:
+    """Return the migration of one pod as a Koordinator `PodMigrationJob` v1alpha1."""
     namespace, _, pod = move.vm.rpartition("/")
-    amounts = {key: _quantity(key, amount) for key, amount in move.takes.items() if key != "pods"}
+    requests = {resource: _quantity(resource, amount) for resource, amount in move.takes.items() if resource != "pods"}
+
     target = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [move.to_pm]}]}
-    affinity = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [target]}}
-    reserved = {
+    node_affinity = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [target]}}
+    reservation = {
         "schedulerName": "koord-scheduler",
         "tolerations": [{"operator": "Exists"}],
-        "affinity": {"nodeAffinity": affinity},
-        "containers": [{"name": "reserved", "image": "reserved", "resources": {"requests": amounts}}],
+        "affinity": {"nodeAffinity": node_affinity},
+        "containers": [{"name": "reserved", "image": "reserved", "resources": {"requests": requests}}],
     }
+
     return {
         "apiVersion": "scheduling.koordinator.sh/v1alpha1",
         "kind": "PodMigrationJob",
@@ -136,32 +154,44 @@ def _job(move: Move, name: str) -> dict[str, Any]:
             "ttl": "0s",  # a job of a later wave must not expire while it waits
             "mode": "ReservationFirst",
             "podRef": {"namespace": namespace or "default", "name": pod},
-            "reservationOptions": {"template": {"spec": {"template": {"spec": reserved}}}},
+            "reservationOptions": {"template": {"spec": {"template": {"spec": reservation}}}},
         },
     }
-
-
-def _quantity(resource: str, amount: int) -> str:
-    if resource == "cpu":
-        return f"{amount}m"
-    in_mib = resource in ("memory", "ephemeral-storage") or resource.startswith("hugepages-")
-    return f"{amount}Mi" if in_mib else str(amount)
 
 
 def _virtctl(plan: Plan) -> Iterator[str]:
     def command(move: Move) -> str:
         namespace, _, pod = move.vm.rpartition("/")
-        launcher = _LAUNCHER.fullmatch(pod)
-        name = quote(launcher["name"] if launcher else pod) + (f" -n {quote(namespace)}" if namespace else "")
-        return f"virtctl migrate {name} --addedNodeSelector {quote(f'kubernetes.io/hostname={move.to_pm}')}"
+        launcher = _LAUNCHER_POD.fullmatch(pod)
+
+        words = ["virtctl", "migrate", launcher["name"] if launcher else pod]
+        if namespace:
+            words += ["-n", namespace]
+        return shlex.join([*words, "--addedNodeSelector", f"kubernetes.io/hostname={move.to_pm}"])
 
     yield "# NEEDS virtctl, a KubeVirt whose migrations know addedNodeSelector, and VMs that can migrate live."
     yield "# Start each wave when all migrations of the one before have finished."
-    yield from _commands(plan, command)
+    yield from _commands_by_wave(plan, command)
 
+
+def _plan_id(plan: Plan) -> str:
+    """Return a short hash of the moves, which tells the objects of this plan from those of others."""
+    return hashlib.sha256(repr(plan.moves).encode()).hexdigest()[:8]
+
+
+def _quantity(resource: str, amount: int) -> str:
+    """Format a stored amount as a Kubernetes quantity."""
+    if resource == "cpu":
+        return f"{amount}m"
+    if resource in ("memory", "ephemeral-storage") or resource.startswith("hugepages-"):
+        return f"{amount}Mi"
+    return str(amount)
+
+
+# --- OpenStack and Proxmox ---
 
 # Migrations of one wave run side by side. The next one needs the room that it makes.
-_SIDE_BY_SIDE = r"""pids=()
+_WAVE_FUNCTIONS = r"""pids=()
 start() { "$@" & pids+=("$!"); }
 finish() {
   local pid failed=0
@@ -171,7 +201,7 @@ finish() {
 }"""
 
 # The client's --wait takes a server that stayed for one that migrated, and waits for paused ones for ever.
-_OPENSTACK = r"""PATIENCE=${PATIENCE:-3600}  # seconds for one migration
+_OPENSTACK_FUNCTIONS = r"""PATIENCE=${PATIENCE:-3600}  # seconds for one migration
 nova() { openstack --os-compute-api-version 2.56 server "$@"; }
 field() { nova show "$1" -f value -c "$2"; }
 await() {  # server field pattern
@@ -191,44 +221,49 @@ migrate() {  # server host
   [ -n "$how" ] || { nova resize confirm "$1" && await "$1" status SHUTOFF; }
 }"""
 
-
-def _openstack(plan: Plan) -> Iterator[str]:
-    def command(move: Move) -> str:
-        server = _SERVER.fullmatch(move.vm)
-        return f"start migrate {quote(server['uuid'] if server else move.vm)} {quote(move.to_pm)}"
-
-    yield "# NEEDS bash and the openstack client as an administrator."
-    if plan.format == "table":
-        yield "# It also needs tables with the names of OpenStack: id is a server or its UUID, pm its host."
-    yield from (_SIDE_BY_SIDE, _OPENSTACK, *_commands(plan, command, "finish"))
-
-
 # The status of pvesh says little: 0 after a migration that failed, and old versions stumble over the log of one that
 # another node made, which is no JSON. So the place of the guest tells.
-_PROXMOX = r"""PATIENCE=${PATIENCE:-3600}  # seconds for a migration by HA
+_PROXMOX_FUNCTIONS = r"""PATIENCE=${PATIENCE:-3600}  # seconds for a migration by HA
 status() { pvesh get "/nodes/$2/$1/status/current" --output-format json 2>/dev/null; }
 migrate() {  # guest from to
-  local how=--online tries=3 said
+  local how=--online tries=3 output
   [[ $1 != lxc/* ]] || how=--restart  # containers cannot migrate live
   [[ $(status "$1" "$2") != *'"managed":1'* ]] || tries=$((PATIENCE / 5))  # HA is only asked to migrate the guest
-  said=$(pvesh create "/nodes/$2/$1/migrate" --target "$3" "$how" 1 ${LOCAL_DISKS:+--with-local-disks 1} 2>&1) ||
-    [[ $said == *JSON* ]] || { echo "$1 may not migrate: $said" >&2; return 1; }
+  output=$(pvesh create "/nodes/$2/$1/migrate" --target "$3" "$how" 1 ${LOCAL_DISKS:+--with-local-disks 1} 2>&1) ||
+    [[ $output == *JSON* ]] || { echo "$1 may not migrate: $output" >&2; return 1; }
   until status "$1" "$3" >/dev/null; do
-    [ $((tries--)) -gt 0 ] || { echo "$1 did not get to $3: $said" >&2; return 1; }
+    [ $((tries--)) -gt 0 ] || { echo "$1 did not get to $3: $output" >&2; return 1; }
     sleep 5
   done
 }"""
 
 
+def _openstack(plan: Plan) -> Iterator[str]:
+    def command(move: Move) -> str:
+        server = _SERVER_ID.fullmatch(move.vm)
+        return shlex.join(["start", "migrate", server["uuid"] if server else move.vm, move.to_pm])
+
+    yield "# NEEDS bash and the openstack client as an administrator."
+    if plan.format == "table":
+        yield "# It also needs tables with the names of OpenStack: id is a server or its UUID, pm its host."
+    yield _WAVE_FUNCTIONS
+    yield _OPENSTACK_FUNCTIONS
+    yield from _commands_by_wave(plan, command, end_of_wave="finish")
+
+
 def _proxmox(plan: Plan) -> Iterator[str]:
     def command(move: Move) -> str:
-        guest = _GUEST.fullmatch(move.vm)
-        names = (guest["guest"] if guest else f"qemu/{move.vm}", move.from_pm, move.to_pm)
-        return f"start migrate {' '.join(map(quote, names))}"
+        match = _GUEST_ID.fullmatch(move.vm)
+        guest = match["guest"] if match else f"qemu/{move.vm}"
+        return shlex.join(["start", "migrate", guest, move.from_pm, move.to_pm])
 
     yield "# NEEDS bash as root on a node of the cluster, and disks on shared storage (else LOCAL_DISKS=1 bash FILE)."
-    yield from (_SIDE_BY_SIDE, _PROXMOX, *_commands(plan, command, "finish"))
+    yield _WAVE_FUNCTIONS
+    yield _PROXMOX_FUNCTIONS
+    yield from _commands_by_wave(plan, command, end_of_wave="finish")
 
+
+# --- All styles ---
 
 STYLES: dict[str, Callable[[Plan], Iterator[str]]] = {
     "kubectl": _kubectl,
@@ -239,24 +274,28 @@ STYLES: dict[str, Callable[[Plan], Iterator[str]]] = {
 }
 
 
-def _commands(plan: Plan, command: Callable[[Move], str], last: str = "") -> Iterator[str]:
-    """Generate the command of each move, wave by wave, and `last` after each wave."""
-    for wave, moves in _waves(plan):
+def _commands_by_wave(plan: Plan, command: Callable[[Move], str], end_of_wave: str = "") -> Iterator[str]:
+    """Generate the command of each move, wave by wave, and the line `end_of_wave` after each wave."""
+    for wave, moves in groupby(_in_wave_order(plan), key=lambda move: move.wave):
         yield f"# wave {wave}"
         for move in moves:
-            yield _stays(move) if move.from_pm == move.to_pm else f"{command(move)}  # {_comment(move)}"
-        if last:
-            yield last
+            if move.from_pm == move.to_pm:
+                yield _comment_on_local_move(move)
+            else:
+                yield f"{command(move)}  # {_comment(move)}"
+        if end_of_wave:
+            yield end_of_wave
 
 
-def _waves(plan: Plan) -> Iterator[tuple[int, Iterator[Move]]]:
-    return groupby(sorted(plan.moves, key=lambda move: (move.wave, move.order)), key=lambda move: move.wave)
-
-
-def _stays(move: Move) -> str:
-    cells = f"{cells_text(move.from_cells)} -> {cells_text(move.to_cells)}"
-    return one_line(f"# move {move.order}: {move.vm} stays on {move.to_pm}, cell {cells}: no command for that", 1500)
+def _in_wave_order(plan: Plan) -> list[Move]:
+    return sorted(plan.moves, key=lambda move: (move.wave, move.order))
 
 
 def _comment(move: Move) -> str:
-    return one_line(f"{move.vm} from {move.from_pm}: {move.reason}", 1500)
+    return one_line(f"{move.vm} from {move.from_pm}: {move.reason}", MAX_COMMENT_LENGTH)
+
+
+def _comment_on_local_move(move: Move) -> str:
+    cells = f"{cells_text(move.from_cells)} -> {cells_text(move.to_cells)}"
+    comment = f"# move {move.order}: {move.vm} stays on {move.to_pm}, cell {cells}: no command for that"
+    return one_line(comment, MAX_COMMENT_LENGTH)

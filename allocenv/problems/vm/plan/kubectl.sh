@@ -1,13 +1,13 @@
 #
 # NEEDS bash 4.4 and kubectl; nothing else in the cluster. Rights: to read nodes and the pods of all namespaces, to
-#       taint nodes, to evict and patch pods. To foresee whether successors will be made also: to read Jobs and
+#       taint nodes, to evict and patch pods. To foresee whether replacements will be made also: to read Jobs and
 #       StatefulSets, and to create pods (as dry runs only). FORESEE=no leaves that out.
 # TRY   DRY_RUN=1 CONTEXT=name bash THIS_FILE    asks the server whether each pod may be evicted now; changes nothing
 # RUN   CONTEXT=name bash THIS_FILE              name: see kubectl config get-contexts
 #
 # One pod after the other: when its target has room, a taint closes all nodes to new pods, the pod is evicted, and its
-# successor alone is let onto the target. Then the nodes open again, except those that the plan still needs. Pods that
-# wait for room are let in likewise. ALL OTHER NEW PODS WAIT until a successor has its node: seconds, but for those of a
+# replacement alone is let onto the target. Then the nodes open again, except those that the plan still needs. Pods that
+# wait for room are let in likewise. ALL OTHER NEW PODS WAIT until a replacement has its node: seconds, but for those of a
 # StatefulSet as long as the old pod takes to end. Budgets are honoured. The script stops at the first surprise, opens
 # all nodes at its end, and may be run again. After a kill -9: kubectl taint nodes --all TAINT-
 # Its exit status is 0 if all moves are made and the pods that they make room for have a node, 1 if it stopped or some
@@ -16,7 +16,7 @@
 set -euo pipefail
 : "${CONTEXT:?name the kubectl context that the plan was made for: CONTEXT=name bash $0}"
 DRY_RUN=${DRY_RUN:-}
-READY=${READY:-300}        # seconds until a target must have room, and until a successor must be ready
+READY=${READY:-300}        # seconds until a target must have room, and until a replacement must be ready
 PATIENCE=${PATIENCE:-600}  # seconds to wait for a disruption budget, or for earlier pods of a StatefulSet
 REFUSED=${REFUSED:-30}     # seconds that all nodes stay closed for a pod that is refused
 PLAN=@PLAN@
@@ -102,29 +102,29 @@ accepts() {  # node namespace pod: whether the node is not cordoned and the pod 
     }'
 }
 will_return() {  # namespace pod: whether its controller will make the same pod again, and the server admit it
-  local said kind name revision limit failed policy owner='{.metadata.ownerReferences[0]'
+  local output kind name revision limit failed policy owner='{.metadata.ownerReferences[0]'
   [ "${FORESEE:-}" != no ] || return 0
-  said=$(k get pod -n "$1" "$2" -o jsonpath="$owner.kind} $owner.name} {.metadata.labels.controller-revision-hash}") ||
+  output=$(k get pod -n "$1" "$2" -o jsonpath="$owner.kind} $owner.name} {.metadata.labels.controller-revision-hash}") ||
     return 1
-  read -r kind name revision <<<"$said"
+  read -r kind name revision <<<"$output"
   if [ "$kind" = StatefulSet ]; then
-    said=$(k get statefulset -n "$1" "$name" -o jsonpath='{.status.updateRevision}') || return 1
-    [ "$said" = "$revision" ] || { echo "its StatefulSet has another template by now"; return 1; }
+    output=$(k get statefulset -n "$1" "$name" -o jsonpath='{.status.updateRevision}') || return 1
+    [ "$output" = "$revision" ] || { echo "its StatefulSet has another template by now"; return 1; }
   elif [ "$kind" = Job ]; then
     policy="{.spec.podFailurePolicy.rules[?(@.action=='Ignore')]}"
-    said=$(k get job -n "$1" "$name" -o jsonpath="{.spec.backoffLimit}|{.status.failed}|$policy") || return 1
-    IFS='|' read -r limit failed policy <<<"$said"
+    output=$(k get job -n "$1" "$name" -o jsonpath="{.spec.backoffLimit}|{.status.failed}|$policy") || return 1
+    IFS='|' read -r limit failed policy <<<"$output"
     [[ $policy == *DisruptionTarget* || ${failed:-0} -lt $limit ]] ||
       { echo "its Job would fail for good (backoffLimit)"; return 1; }
   fi
   # Admission comes before the check for a name that exists. A quota that is just full has room once the pod has ended.
-  said=$(k get pod -n "$1" "$2" -o json | k create --raw "/api/v1/namespaces/$1/pods?dryRun=All" -f - 2>&1) ||
-    [[ $said == *@(AlreadyExists|is invalid)* ]] || awk "$AMOUNT"'
+  output=$(k get pod -n "$1" "$2" -o json | k create --raw "/api/v1/namespaces/$1/pods?dryRun=All" -f - 2>&1) ||
+    [[ $output == *@(AlreadyExists|is invalid)* ]] || awk "$AMOUNT"'
       split($0, part, /, (used|limited): /) == 3 {
         split(part[3], limited, /[=,]/); fits = 1
         for (i = split(part[2], used, /[=,]/); i > 0; i -= 2) if (amount(used[i]) > amount(limited[i])) fits = 0
       }
-      END { exit !fits }' <<<"$said" || { echo "a copy of it is not admitted: $said"; return 1; }
+      END { exit !fits }' <<<"$output" || { echo "a copy of it is not admitted: $output"; return 1; }
 }
 await_room() {  # node name=amount...
   local until=$((SECONDS + READY))
@@ -172,10 +172,10 @@ find_pod() {  # namespace pod: set uid, owner, kind and node; fail if it is gone
   [ -n "$uid" ] || { echo "gone, replaced or deleted since the plan was made: $1/$2"; gone=$((gone + 1)); return 1; }
 }
 move() {  # namespace pod from to name=amount...
-  local ns=$1 pod from=$3 to=$4 key made uid owner kind node until said told= before
+  local ns=$1 pod from=$3 to=$4 key made uid owner kind node until output last_output= before
   step=$((step + 1)) key=$PLAN-$(cksum <<<"$2" | cut -d' ' -f1)
-  said=$(let_in_before "$ns" "$key") || stop "the pods of $ns cannot be read"
-  read -r made pod <<<"$said"
+  output=$(let_in_before "$ns" "$key") || stop "the pods of $ns cannot be read"
+  read -r made pod <<<"$output"
   pod=${pod:-$2} key=$key-$step
   [ "${made:-0}" -le $step ] || { echo "moved on already: $ns/$pod"; return; }
   find_pod "$ns" "$pod" || { [ -n "$DRY_RUN" ] || stop_gone; return 0; }
@@ -191,12 +191,12 @@ move() {  # namespace pod from to name=amount...
   fi
   [ "$node" = "$from" ] || { refuse "$ns/$pod is on ${node:-no node}, not on $from; make a new plan"; return; }
   tried[$ns/$pod]=$to tried[$from]=left
-  said=$(let_in "$ns" "$pod" "$key" --dry-run=server) || { refuse "$ns/$pod may not be patched: $said"; return; }
+  output=$(let_in "$ns" "$pod" "$key" --dry-run=server) || { refuse "$ns/$pod may not be patched: $output"; return; }
   until=$((SECONDS + PATIENCE))
   while :; do
-    said=$(accepts "$to" "$ns" "$pod" && will_return "$ns" "$pod") ||
-      { refuse "$ns/$pod stays: ${said:-see the error above}"; return; }
-    if said=$(has_its_turn "$ns" "$pod" "$owner" "$kind" && evict "$ns" "$pod" "$uid" '?dryRun=All'); then
+    output=$(accepts "$to" "$ns" "$pod" && will_return "$ns" "$pod") ||
+      { refuse "$ns/$pod stays: ${output:-see the error above}"; return; }
+    if output=$(has_its_turn "$ns" "$pod" "$owner" "$kind" && evict "$ns" "$pod" "$uid" '?dryRun=All'); then
       if [ -n "$DRY_RUN" ]; then  # room that an earlier move would make cannot be tried
         [ -n "${tried[$to]:-}" ] || has_room "$to" "${@:5}" || { refuse "$to has no room for $ns/$pod"; return; }
         echo "may be evicted: $ns/$pod"
@@ -205,19 +205,19 @@ move() {  # namespace pod from to name=amount...
       await_room "$to" "${@:5}" || stop "$ns/$pod was not evicted: $to has no room for it; make a new plan"
       reserve "$to" "$key" || stop "$ns/$pod was not evicted: the nodes could not be closed"
       before=$(family "$ns" "$owner" | cut -d'|' -f1) || stop "the pods of $ns cannot be read"
-      if said=$(evict "$ns" "$pod" "$uid") || was_evicted "$ns" "$pod" "$uid"; then break; fi
+      if output=$(evict "$ns" "$pod" "$uid") || was_evicted "$ns" "$pod" "$uid"; then break; fi
       close_needed "$to" || stop "the nodes could not be opened again"  # while the budget is waited for
     fi
-    [[ $said == *@(disruption budget|StatefulSet would wait)* && $SECONDS -lt $until && -z $DRY_RUN ]] ||
-      { refuse "$ns/$pod may not be evicted: $said"; return; }
-    [ "$said" = "$told" ] || echo "waiting: $ns/$pod: $said"
-    told=$said
+    [[ $output == *@(disruption budget|StatefulSet would wait)* && $SECONDS -lt $until && -z $DRY_RUN ]] ||
+      { refuse "$ns/$pod may not be evicted: $output"; return; }
+    [ "$output" = "$last_output" ] || echo "waiting: $ns/$pod: $output"
+    last_output=$output
     sleep 2
   done
   echo "evicted: $ns/$pod"
-  steer_successor
+  steer_replacement
 }
-steer_successor() {  # with the variables of move
+steer_replacement() {  # with the variables of move
   local all name ready is_in= is_open= until=$((SECONDS + READY)) since=$SECONDS
   while :; do
     all=$(family "$ns" "$owner") || since=$SECONDS
@@ -225,30 +225,30 @@ steer_successor() {  # with the variables of move
     # The old pod may be in the way until it has ended, by a quota or by its anti-affinity.
     [[ $all != *"$uid|"* ]] || since=$SECONDS
     if [ -n "$node" ]; then
-      [ "$node" = "$to" ] || stop "the successor of $ns/$pod went to $node, not to $to; make a new plan"
+      [ "$node" = "$to" ] || stop "the replacement of $ns/$pod went to $node, not to $to; make a new plan"
       [ -n "$is_open" ] || { close_needed && is_open=1; } || stop "the nodes could not be opened again"
       [ "$ready" != True ] || break
     elif [ -n "$name" ] && [ -z "$is_in" ]; then
       ! let_in "$ns" "$name" "$key" >/dev/null || is_in=1 since=$SECONDS
     elif ((SECONDS > since + REFUSED || SECONDS >= until)); then
-      [ -n "$name" ] || stop "NO SUCCESSOR of $ns/$pod was made so far; see kubectl get events -n $ns"
-      stop "the scheduler keeps the successor of $ns/$pod off $to: $(why_pending "$ns" "$name")"
+      [ -n "$name" ] || stop "NO REPLACEMENT of $ns/$pod was made so far; see kubectl get events -n $ns"
+      stop "the scheduler keeps the replacement of $ns/$pod off $to: $(why_pending "$ns" "$name")"
     fi
-    [ $SECONDS -lt $until ] || stop "the successor of $ns/$pod is not ready after $READY s: ${name:-none was made}"
+    [ $SECONDS -lt $until ] || stop "the replacement of $ns/$pod is not ready after $READY s: ${name:-none was made}"
     sleep 0.5
   done
   echo "moved: $ns/$pod -> $to as $name"
 }
 place() {  # namespace pod node name=amount...: let a pod that waits onto its node
-  local ns=$1 pod=$2 to=$3 uid owner kind node until since said
+  local ns=$1 pod=$2 to=$3 uid owner kind node until since output
   step=$((step + 1))
   find_pod "$ns" "$pod" || return 0
   [ -z "$node" ] || { echo "has a node already: $ns/$pod on $node"; return; }
-  said=$(let_in "$ns" "$pod" "$uid" --dry-run=server) || { refuse "$ns/$pod may not be patched: $said"; return; }
+  output=$(let_in "$ns" "$pod" "$uid" --dry-run=server) || { refuse "$ns/$pod may not be patched: $output"; return; }
   [ -z "$DRY_RUN" ] || { echo "may be let in: $ns/$pod"; return; }
   if await_room "$to" "${@:4}"; then
     reserve "$to" "$uid" || stop "the nodes could not be closed"
-    said=$(let_in "$ns" "$pod" "$uid") || stop "$ns/$pod may not be patched: $said"
+    output=$(let_in "$ns" "$pod" "$uid") || stop "$ns/$pod may not be patched: $output"
     until=$((SECONDS + READY)) since=$SECONDS
     while find_pod "$ns" "$pod" && [ -z "$node" ] && ((SECONDS < until && SECONDS <= since + REFUSED)); do
       [ -z "$(ending_on "$to")" ] || since=$SECONDS  # a pod that ends there may still hold a port
@@ -260,7 +260,7 @@ place() {  # namespace pod node name=amount...: let a pod that waits onto its no
   if [ -n "$node" ]; then echo "has a node now: $ns/$pod on $node"; elif [ -n "$uid" ]; then waiting+=("$ns/$pod"); fi
 }
 stop_gone() {
-  echo "STOPPED: a pod of the plan is gone, and its successor may be anywhere or missing. Take a new snapshot, then" \
+  echo "STOPPED: a pod of the plan is gone, and its replacement may be anywhere or missing. Take a new snapshot, then" \
     "make a new plan, or: allocenv plan vm --check plan.json --input SNAPSHOT --repair FOLDER --export kubectl" >&2
   exit 2
 }

@@ -1,47 +1,44 @@
 """Rules that a snapshot breaks already, and whether a plan repairs them."""
 
 from collections import defaultdict
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
 
+from allocenv.problems.vm.phrases import short_list
 from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.placement_rules import Overload, PlacementRule
-from allocenv.problems.vm.readers import few_of
+from allocenv.problems.vm.plan.document import Violation
 
 
-@dataclass(frozen=True)
-class Violation:
-    """A rule that is broken before the plan."""
-
-    description: str
-    vms: tuple[str, ...]  # that break it; none for an overloaded machine
-    repaired: bool  # it holds after the plan
-
-
-def violations_of(end: Placement) -> tuple[Violation, ...]:
-    """Return the violations at the start of the cluster, given the placement after a plan."""
-    cluster = end.cluster
-    violations = [Violation(overload.description, (), excess(end, overload) <= 0) for overload in cluster.overloads]
+def find_violations(final: Placement) -> tuple[Violation, ...]:
+    """Return the violations in the initial placement of a cluster, given its placement after a plan."""
+    cluster = final.cluster
+    violations = [
+        Violation(overload.description, vms=(), repaired=excess_load(final, overload) <= 0)
+        for overload in cluster.overloads
+    ]
     if not cluster.hard_rules:
         return tuple(violations)
 
     before = cluster.machines_by_vm(cluster.bin_of)
-    after = cluster.machines_by_vm(end.bin_of)
+    after = cluster.machines_by_vm(final.bin_of)
     for rule in cluster.hard_rules:
         if vms := tuple(rule.violations(before)):
-            violations.append(Violation(_describe(rule, vms, before), vms, not rule.violations(after)))
+            violations.append(Violation(_describe(rule, vms, before), vms, repaired=not rule.violations(after)))
     return tuple(violations)
 
 
-def excess(now: Placement, overload: Overload) -> int:
+def excess_load(placement: Placement, overload: Overload) -> int:
     """Return how much the VMs of the machine take beyond its real limit, in stored units."""
-    place = now.cluster.row_of(overload.resource, overload.cell), now.cluster.pm_ids.index(overload.pm)
-    return int(now.cluster.capacity[place] - now.free[place]) - overload.limit
+    cluster = placement.cluster
+    row = cluster.row_of(overload.resource, overload.cell)
+    pm = cluster.pm_ids.index(overload.pm)
+    return int(cluster.capacity[row, pm] - placement.free[row, pm]) - overload.limit
 
 
-def _describe(rule: PlacementRule, vms: tuple[str, ...], pm_of: Mapping[str, str]) -> str:
+def _describe(rule: PlacementRule, vms: Sequence[str], pm_of: Mapping[str, str]) -> str:
     by_machine = defaultdict[str, list[str]](list)
     for vm in vms:
         by_machine[pm_of.get(vm) or rule.daemons[vm]].append(vm)
-    places = [f"{few_of(names)} on {pm}" for pm, names in by_machine.items()]
-    return f"{rule.name}: {few_of(places)}"
+
+    places = [f"{short_list(names)} on {pm}" for pm, names in by_machine.items()]
+    return f"{rule.name}: {short_list(places)}"

@@ -11,17 +11,28 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from decimal import Decimal
 from pathlib import Path
-from typing import Any
+from typing import NamedTuple, SupportsInt
 
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
-from allocenv.problems.vm.readers import Field, parsed_once, read_json
+from allocenv.problems.vm.readers.fields import Field
+from allocenv.problems.vm.readers.parsing import memoized, read_json
+from allocenv.problems.vm.units import UNITS
 
-_Cells = tuple[Mapping[str, int], ...]
+MAX_NUMA_INDEX = 1000
+
+_Capacities = tuple[Mapping[str, int], ...]  # of each NUMA node of a machine
+
+
+class _NumaDemand(NamedTuple):
+    """The NUMA nodes that a VM occupies, and its demand on each."""
+
+    cells: tuple[int, ...]
+    per_cell: Mapping[str, int]
 
 
 def read_bytedance(path: str | Path, content: str | bytes | None = None) -> Cluster:
-    """Read a snapshot.
+    """Read a snapshot from a file, or from its `content` if it has been read already.
 
     A PM whose `status` is not ACTIVE becomes inactive. Optional fields: `status`, `rack_id`, `allow_migration`
     (default true), `instance_type`, `other_requirement`. Anti-affinity groups are the deployment sets: `granularity` is
@@ -31,148 +42,157 @@ def read_bytedance(path: str | Path, content: str | bytes | None = None) -> Clus
         InputError: a field that is missing or of the wrong type, or an inconsistency found by `build_cluster`.
     """
     document = read_json(path, content)
+    parse_capacities = memoized(_parse_capacities)
+    parse_demand = memoized(_parse_demand)
+
     pms: list[PM] = []
     vms: list[VM] = []
     groups: list[Group] = []
-    cells_of, taken_by = parsed_once(_cells), parsed_once(_taken)
-    for cluster in document.get("cluster_list").each():
-        pms += [_pm(host, cells_of) for host in cluster.get("host_info").each()]
-        vms += [_vm(instance, taken_by) for instance in cluster.get("vm_instance").each()]
-        groups += [_group(found) for found in cluster.each("other_requirement", "deployment_set")]
+    for cluster in document.require("cluster_list").elements():
+        pms += [_parse_pm(host, parse_capacities) for host in cluster.require("host_info").elements()]
+        vms += [_parse_vm(instance, parse_demand) for instance in cluster.require("vm_instance").elements()]
+        groups += [_parse_group(entry) for entry in cluster.elements("other_requirement", "deployment_set")]
     return build_cluster(str(path), pms, vms, groups)
 
 
-def _pm(host: Field, cells_of: Callable[[Field], _Cells]) -> PM:
-    total, cells = host.get("node_cpu").scaled(1000, up=False), cells_of(host.get("numa"))
-    if total != sum(cell["cpu"] for cell in cells):
-        raise host.get("node_cpu").wrong("the sum of `total_cpu` over the NUMA nodes")
-    if host.get("node_mem_mb").scaled(1, up=True) < sum(cell["memory"] for cell in cells):
-        raise host.get("node_mem_mb").wrong("at least the sum of `memory_huge_total_mb` over the NUMA nodes")
+def _parse_pm(host: Field, parse_capacities: Callable[[Field], _Capacities]) -> PM:
+    cpu = host.require("node_cpu")
+    millicores = cpu.scaled(UNITS["cpu"], round_up=False)
+    cells = parse_capacities(host.require("numa"))
+    if millicores != sum(cell["cpu"] for cell in cells):
+        raise cpu.error("the sum of `total_cpu` over the NUMA nodes")
+
+    memory = host.require("node_mem_mb")
+    if memory.scaled(1, round_up=True) < sum(cell["memory"] for cell in cells):
+        raise memory.error("at least the sum of `memory_huge_total_mb` over the NUMA nodes")
+
     return PM(
-        id=host.id("node_id"),
+        id=host.name("node_id"),
         cells=cells,
         active=host.text("status") in ("", "ACTIVE"),
-        rack=host.label("rack_id"),
+        rack=host.as_text("rack_id"),
     )
 
 
-def _cells(numa: Field) -> _Cells:
-    """Return what the NUMA nodes of a machine offer."""
-    nodes = {node.get("node").whole(0, 1000): node for node in numa.each()}
+def _parse_capacities(numa: Field) -> _Capacities:
+    nodes = {node.require("node").integer(0, MAX_NUMA_INDEX): node for node in numa.elements()}
     if sorted(nodes) != list(range(len(numa.value))):
-        raise numa.wrong("nodes numbered 0, 1, ..., each once")
-    return tuple(
-        {
-            "cpu": nodes[k].get("total_cpu").scaled(1000, up=False),
-            "memory": nodes[k].get("memory_huge_total_mb").scaled(1, up=False),
-        }
-        for k in sorted(nodes)
-    )
+        raise numa.error("nodes numbered 0, 1, ..., each once")
+
+    cells = []
+    for index in sorted(nodes):
+        cpu = nodes[index].require("total_cpu").scaled(UNITS["cpu"], round_up=False)
+        memory = nodes[index].require("memory_huge_total_mb").scaled(1, round_up=False)
+        cells.append({"cpu": cpu, "memory": memory})
+    return tuple(cells)
 
 
-def _vm(instance: Field, taken_by: Callable[[Field], tuple[tuple[int, ...], Mapping[str, int]]]) -> VM:
-    cells, per_cell = taken_by(instance.get("numa"))
+def _parse_vm(instance: Field, parse_demand: Callable[[Field], _NumaDemand]) -> VM:
+    demand = parse_demand(instance.require("numa"))
     return VM(
-        id=instance.id("instance_id"),
-        pm=instance.id("host_id"),
-        cells=cells,
-        per_cell=per_cell,
+        id=instance.name("instance_id"),
+        pm=instance.name("host_id"),
+        cells=demand.cells,
+        per_cell=demand.per_cell,
         movable=instance.flag("allow_migration", default=True),
         type=instance.text("instance_type"),
     )
 
 
-def _taken(numa: Field) -> tuple[tuple[int, ...], Mapping[str, int]]:
-    """Return the NUMA nodes that a VM takes, and its demand on each."""
-    parts = numa.each()
-    takes = [
-        {"cpu": part.get("cpu").scaled(1000, up=True), "memory": part.get("mem_mb").scaled(1, up=True)}
-        for part in parts
-    ]
-    if not parts or any(take != takes[0] for take in takes):
-        raise numa.wrong("one or more NUMA nodes with equal amounts")
-    if takes[0]["cpu"] == 0:
-        raise parts[0].get("cpu").wrong("more than 0 cores")
-    return tuple(part.get("node").whole(0, 1000) for part in parts), takes[0]
+def _parse_demand(numa: Field) -> _NumaDemand:
+    nodes = numa.elements()
+    demands = []
+    for node in nodes:
+        cpu = node.require("cpu").scaled(UNITS["cpu"], round_up=True)
+        memory = node.require("mem_mb").scaled(1, round_up=True)
+        demands.append({"cpu": cpu, "memory": memory})
+
+    if not nodes or any(demand != demands[0] for demand in demands):
+        raise numa.error("one or more NUMA nodes with equal amounts")
+    if demands[0]["cpu"] == 0:
+        raise nodes[0].require("cpu").error("more than 0 cores")
+
+    cells = tuple(node.require("node").integer(0, MAX_NUMA_INDEX) for node in nodes)
+    return _NumaDemand(cells, demands[0])
 
 
-def _group(found: Field) -> Group:
-    scope = found.id("granularity")
+def _parse_group(deployment_set: Field) -> Group:
+    scope = deployment_set.name("granularity")
     if scope not in ("host", "rack"):
-        raise found.get("granularity").wrong("'host' or 'rack'")
+        raise deployment_set.require("granularity").error("'host' or 'rack'")
+
     return Group(
-        members=tuple(member.id() for member in found.get("data").each()),
+        members=tuple(member.name() for member in deployment_set.require("data").elements()),
         scope=scope,
-        id=found.label("id") or found.name,
+        id=deployment_set.as_text("id") or deployment_set.location,
     )
 
 
 def write_bytedance(cluster: Cluster) -> str:
     """Return a snapshot of CPU and memory on NUMA nodes as text in this format, with recomputed free amounts."""
-    members: list[list[str]] = [[] for _ in cluster.group_scope]
-    for vm, mine in enumerate(cluster.group_of):
-        for g in mine[mine >= 0]:
-            members[g].append(cluster.vm_ids[vm])
-    sets = [
-        {"id": name, "granularity": "rack" if scope else "host", "data": held}
-        for name, scope, held in zip(cluster.group_names, cluster.group_scope, members, strict=True)
-    ]
-    document = {
-        "cluster_list": [
-            {
-                "cluster_name": "cluster",
-                "host_info": [_host(cluster, n) for n in range(cluster.n_pms)],
-                "vm_type_info": [
-                    {"vm_type": name, "flavor_limit": count} for name, count in Counter(cluster.vm_types).items()
-                ],
-                "vm_instance": [_instance(cluster, m) for m in range(cluster.n_vms)],
-                "other_requirement": {"deployment_set": sets},
-            }
-        ],
-        "vm_type_list": [],
-        "general_requirement": {},
+    type_counts = Counter(cluster.vm_types)
+    entry = {
+        "cluster_name": "cluster",
+        "host_info": [_host_entry(cluster, pm) for pm in range(cluster.n_pms)],
+        "vm_type_info": [{"vm_type": name, "flavor_limit": count} for name, count in type_counts.items()],
+        "vm_instance": [_instance_entry(cluster, vm) for vm in range(cluster.n_vms)],
+        "other_requirement": {"deployment_set": _deployment_sets(cluster)},
     }
+    document = {"cluster_list": [entry], "vm_type_list": [], "general_requirement": {}}
     return json.dumps(document, separators=(",", ":"))
 
 
-def _host(cluster: Cluster, n: int) -> dict[str, Any]:
-    own = cluster.capacity[:, n].reshape(cluster.n_cells, 2)
-    free = own - cluster.used[:, n].reshape(cluster.n_cells, 2)
-    last = max((k for k in range(cluster.n_cells) if own[k].any()), default=0)
+def _deployment_sets(cluster: Cluster) -> list[dict[str, object]]:
+    members: list[list[str]] = [[] for _ in cluster.group_scope]
+    for vm, groups in enumerate(cluster.group_of):
+        for group in groups[groups >= 0]:
+            members[group].append(cluster.vm_ids[vm])
+
+    return [
+        {"id": name, "granularity": "rack" if scope else "host", "data": vm_ids}
+        for name, scope, vm_ids in zip(cluster.group_names, cluster.group_scope, members, strict=True)
+    ]
+
+
+def _host_entry(cluster: Cluster, pm: int) -> dict[str, object]:
+    capacity = cluster.capacity[:, pm].reshape(cluster.n_cells, 2)  # columns: cpu, memory
+    free = capacity - cluster.used[:, pm].reshape(cluster.n_cells, 2)
+
+    # A machine with fewer NUMA nodes than others is padded with empty cells.
+    n_nodes = 1 + max((cell for cell in range(cluster.n_cells) if capacity[cell].any()), default=0)
+    nodes = [
+        {
+            "node": cell,
+            "total_cpu": _to_cores(capacity[cell, 0]),
+            "free_cpu": _to_cores(free[cell, 0]),
+            "memory_huge_total_mb": int(capacity[cell, 1]),
+            "memory_huge_free_mb": int(free[cell, 1]),
+        }
+        for cell in range(n_nodes)
+    ]
     return {
-        "node_id": cluster.pm_ids[n],
-        "status": "ACTIVE" if cluster.active[n] else "DISABLED",
-        "node_cpu": _cores(own[: last + 1, 0].sum()),
-        "node_mem_mb": int(own[: last + 1, 1].sum()),
-        "numa": [
-            {
-                "node": k,
-                "total_cpu": _cores(own[k, 0]),
-                "free_cpu": _cores(free[k, 0]),
-                "memory_huge_total_mb": int(own[k, 1]),
-                "memory_huge_free_mb": int(free[k, 1]),
-            }
-            for k in range(last + 1)
-        ],
-        "rack_id": int(cluster.rack_of[n]),
+        "node_id": cluster.pm_ids[pm],
+        "status": "ACTIVE" if cluster.active[pm] else "DISABLED",
+        "node_cpu": _to_cores(capacity[:, 0].sum()),
+        "node_mem_mb": int(capacity[:, 1].sum()),
+        "numa": nodes,
+        "rack_id": int(cluster.rack_of[pm]),
     }
 
 
-def _instance(cluster: Cluster, m: int) -> dict[str, Any]:
-    cpu, memory = cluster.shape_demand[cluster.shape_of[m]]
+def _instance_entry(cluster: Cluster, vm: int) -> dict[str, object]:
+    cpu, memory = cluster.shape_demand[cluster.shape_of[vm]]
+    cells = cluster.cells_of(vm, int(cluster.variant_of[vm]))
     return {
-        "instance_id": cluster.vm_ids[m],
-        "instance_type": cluster.vm_types[m] if cluster.vm_types else "",
-        "host_id": cluster.pm_ids[cluster.bin_of[m]],
-        "numa": [
-            {"node": k, "cpu": _cores(cpu), "mem_mb": int(memory)}
-            for k in cluster.cells_of(m, int(cluster.variant_of[m]))
-        ],
-        "allow_migration": bool(cluster.movable[m]),
+        "instance_id": cluster.vm_ids[vm],
+        "instance_type": cluster.vm_types[vm] if cluster.vm_types else "",
+        "host_id": cluster.pm_ids[cluster.bin_of[vm]],
+        "numa": [{"node": cell, "cpu": _to_cores(cpu), "mem_mb": int(memory)} for cell in cells],
+        "allow_migration": bool(cluster.movable[vm]),
     }
 
 
-def _cores(millicores: Any) -> int | float:
+def _to_cores(millicores: SupportsInt) -> int | float:
     """Convert millicores to cores, as an integer if possible, like the published files."""
-    cores = Decimal(int(millicores)) / 1000
+    cores = Decimal(int(millicores)) / UNITS["cpu"]
     return int(cores) if cores % 1 == 0 else float(cores)

@@ -1,19 +1,21 @@
-"""Capacity of virtualisation hosts: overcommitted cores, measured load, and hosts that sell more than they have.
+"""Capacity of Proxmox and VMware hosts, inferred from what they sell and from their measured load.
 
-Proxmox and VMware set no limit to the vCPUs of a host, so plans keep two of their own: no host sells more vCPUs a core
-than the fullest of its cluster does now, and none is filled beyond `CPU_TARGET` of its CPU as measured.
+These systems set no limit to the vCPUs of a host, so plans keep two limits of their own: no host sells more vCPUs per
+core than the fullest of its cluster does now, and none is filled beyond `CPU_TARGET` of its CPU as measured.
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from math import ceil
+from typing import NamedTuple
 
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Overcommit
-from allocenv.problems.vm.placement_rules import Overload, not_all_together
+from allocenv.problems.vm.placement_rules import Overload, PlacementRule, not_all_together
+from allocenv.problems.vm.readers.overcommit import exclude_small_hosts, millicores_of, raise_oversold_capacity
 from allocenv.problems.vm.text import resolve_machine_names
-from allocenv.problems.vm.units import MEASURED_CPU, amount_text
+from allocenv.problems.vm.units import MEASURED_CPU
 
 MEMORY_RESERVE = 0.05  # share of a host's memory for its system and for the hypervisor itself
 CPU_TARGET = 0.8  # share of a host's CPU that plans may fill; all of it where another host has to be drained
@@ -36,6 +38,18 @@ class Host:
     speed: float = 1.0  # of a core, relative to the cores in which loads are counted
 
 
+class _CpuLoad(NamedTuple):
+    """The measured CPU load of a host as a resource, in millicores."""
+
+    capacity: int
+    demands: dict[str, int]  # by VM id
+    overload: Overload | None = None
+
+
+_HostsByCluster = Mapping[str, Sequence[Host]]
+_GuestsByHost = Mapping[str, Sequence[VM]]
+
+
 def build_from_hosts(
     source: str,
     hosts: Sequence[Host],
@@ -49,7 +63,7 @@ def build_from_hosts(
 
     Args:
         loads: millicores in use, for the VMs that were measured.
-        overcommit: vCPUs a core, as a rule for all hosts or as an earlier plan inferred them. None: infer them.
+        overcommit: vCPUs per core, as a rule for all hosts or as an earlier plan inferred them. None: infer them.
         drain: hosts that have to be emptied. The others of their cluster may get fuller than usual.
 
     Raises:
@@ -62,178 +76,194 @@ def build_from_hosts(
     guests = defaultdict[str, list[VM]](list)
     for vm in vms:
         guests[vm.pm].append(vm)
-    sold = {host.name: sum(map(_vcpus, guests[host.name])) for host in hosts}
 
-    if isinstance(overcommit, (int, float)):
-        cpu_limits = {host.name: int(host.millicores * overcommit) for host in hosts}
-        notes = []
-    else:
-        earlier = overcommit or {}
-        leaving = {host.name: _largest_to_repair(host, guests[host.name], groups) for host in hosts}
-        overcommit = {
-            name: earlier.get(name) or _ratio(members, sold, leaving, drained) for name, members in clusters.items()
-        }
-        cpu_limits = {
-            host.name: max(round(host.millicores * overcommit[host.cluster]), sold[host.name]) for host in hosts
-        }
-        ratios = ", ".join(f"{ratio:.3g} in {name}" for name, ratio in overcommit.items())
-        reason = "as the fullest host does" + (" or urgent moves need" if drained or any(leaving.values()) else "")
-        notes = [f"vCPUs a core that hosts may sell, {reason} (see --overcommit): {ratios}."]
+    notes = []
+    if not isinstance(overcommit, (int, float)):
+        overcommit, note = _infer_ratios(clusters, guests, groups, overcommit or {}, drained)
+        notes.append(note)
+    pms = [_to_pm(host, guests[host.name], overcommit) for host in hosts]
+    pms, overloads = raise_oversold_capacity(pms, vms)
 
-    pms = []
-    for host in hosts:
-        cell = {"cpu": cpu_limits[host.name], "memory": _memory_limit(host, guests[host.name])}
-        pms.append(PM(host.name, (cell,), active=host.active))
-    pms, overloads = settle_oversold(pms, vms)
+    # Where it is measured, CPU load is a further resource of hosts and VMs.
+    cpu_loads = _cpu_loads(hosts, guests, loads, drained)
+    if cpu_loads:
+        pms, vms = _with_cpu_loads(pms, vms, cpu_loads)
+        overloads += [load.overload for load in cpu_loads.values() if load.overload]
+        target = 1 if drained else CPU_TARGET
+        notes.append(f"No host is filled beyond {target:.0%} of its CPU, as the file measures it.")
 
-    measured = {h.cluster for h in hosts if h.cpu_usage is not None or any(vm.id in loads for vm in guests[h.name])}
-    draining = {host.cluster for host in hosts if host.name in drained}
-    demands: dict[str, int] = {}
-    for i, host in enumerate(hosts):
-        if host.cluster in measured:
-            target = 1.0 if host.cluster in draining else CPU_TARGET
-            limit, of_guests, alarms = _measured_cpu(host, guests[host.name], loads, target)
-            pms[i] = replace(pms[i], per_host={MEASURED_CPU: limit})
-            demands |= of_guests
-            overloads += alarms
-    if measured:
-        notes.append(
-            f"No host is filled beyond {1 if drained else CPU_TARGET:.0%} of its CPU, as the file measures it."
-        )
-
-    cores = {host.name: host.millicores for host in hosts}
-    vms = [replace(vm, per_host={MEASURED_CPU: demands[vm.id]}) if vm.id in demands else vm for vm in vms]
-    snapshot = build_cluster(source, pms, within_cores(vms, cores), groups)
-
-    failover = []
-    for name, members in clusters.items():
-        ids = [vm.id for host in members for vm in guests[host.name]]
-        failover.append(
-            not_all_together(f"VMs of {name} on more than one host", ids, {h.name: h.name for h in members})
-        )
+    host_millicores = {host.name: host.millicores for host in hosts}
+    snapshot = build_cluster(source, pms, exclude_small_hosts(vms, host_millicores), groups)
+    failover_rules = [_failover_rule(name, members, guests) for name, members in clusters.items()]
     return replace(
         snapshot,
         overcommit=overcommit,
         overloads=tuple(overloads),
-        preferences=tuple(failover),
-        replicas=tuple(rule.vms for rule in failover if len(rule.vms) > 1),  # a cluster on one host has no failover
-        largest_vm=cores,
+        preferences=tuple(failover_rules),
+        replicas=tuple(rule.vms for rule in failover_rules if len(rule.vms) > 1),
+        largest_vm=host_millicores,
         notes=tuple(notes),
         tightened=("headroom on hosts",),
     )
 
 
+def _failover_rule(cluster: str, hosts: Sequence[Host], guests: _GuestsByHost) -> PlacementRule:
+    """Return the rule that a cluster keeps two hosts in use, since with one it has no failover."""
+    vm_ids = [vm.id for host in hosts for vm in guests[host.name]]
+    domains = {host.name: host.name for host in hosts}
+    return not_all_together(f"VMs of {cluster} on more than one host", vm_ids, domains)
+
+
+# --- vCPUs and memory ---
+
+
+def _to_pm(host: Host, guests: Sequence[VM], overcommit: float | Mapping[str, float]) -> PM:
+    if isinstance(overcommit, (int, float)):
+        cpu = int(host.millicores * overcommit)
+    else:  # an inferred ratio never makes a host oversold
+        cpu = max(round(host.millicores * overcommit[host.cluster]), _sold_millicores(guests))
+
+    # A host that has sold its reserve of memory is full, but not yet oversold.
+    usable_memory = min(int((1 - MEMORY_RESERVE) * host.memory), host.memory - host.system_memory)
+    memory = max(usable_memory, min(_sold_memory(guests), host.memory))
+    return PM(host.name, ({"cpu": cpu, "memory": memory},), active=host.active)
+
+
+def _sold_millicores(guests: Sequence[VM]) -> int:
+    return sum(millicores_of(vm) for vm in guests)
+
+
+def _sold_memory(guests: Sequence[VM]) -> int:
+    return sum(vm.per_cell["memory"] for vm in guests)
+
+
+def _infer_ratios(
+    clusters: _HostsByCluster,
+    guests: _GuestsByHost,
+    groups: Sequence[Group],
+    known_ratios: Mapping[str, float],
+    drained: Collection[str],
+) -> tuple[dict[str, float], str]:
+    """Return the vCPUs per core of each cluster, and a note that tells the operator about them."""
+    ratios = {}
+    has_urgent_moves = bool(drained)
+    for name, hosts in clusters.items():
+        sold = {host.name: _sold_millicores(guests[host.name]) for host in hosts}
+        to_repair = {host.name: _largest_to_repair(host, guests[host.name], groups) for host in hosts}
+        ratios[name] = known_ratios.get(name) or _infer_ratio(hosts, sold, to_repair, drained)
+        has_urgent_moves |= any(to_repair.values())
+
+    reason = "as the fullest host does"
+    if has_urgent_moves:
+        reason += " or urgent moves need"
+    listed = ", ".join(f"{ratio:.3g} in {name}" for name, ratio in ratios.items())
+    return ratios, f"vCPUs per core that hosts may sell, {reason} (see --overcommit): {listed}."
+
+
 def _largest_to_repair(host: Host, guests: Sequence[VM], groups: Sequence[Group]) -> int:
     """Return the millicores of the largest VM that a repair may have to move off the host; 0 if all is in order."""
-    if (host.cpu_usage or 0) > CPU_ALARM or sum(vm.per_cell["memory"] for vm in guests) > host.memory:
-        return max(map(_vcpus, guests), default=0)
+    if (host.cpu_usage or 0) > CPU_ALARM or _sold_memory(guests) > host.memory:
+        return max((millicores_of(vm) for vm in guests), default=0)
 
-    ids = {vm.id for vm in guests}
+    guest_ids = {vm.id for vm in guests}
     misplaced = {vm.id for vm in guests if vm.may_run_on and host.name not in vm.may_run_on}
     for group in groups:
-        if len(ids.intersection(group.members)) > group.limit:
+        if len(guest_ids.intersection(group.members)) > group.limit:
             misplaced.update(group.members)
-    return max((_vcpus(vm) for vm in guests if vm.id in misplaced), default=0)
+    return max((millicores_of(vm) for vm in guests if vm.id in misplaced), default=0)
 
 
-def _ratio(
-    hosts: Sequence[Host], sold: Mapping[str, int], leaving: Mapping[str, int], drained: Collection[str]
+def _infer_ratio(
+    hosts: Sequence[Host], sold: Mapping[str, int], to_repair: Mapping[str, int], drained: Collection[str]
 ) -> float:
-    """Return the vCPUs a core that the fullest host of a cluster sells, or more if a drain or repair needs room.
+    """Return the vCPUs per core that the fullest host of a cluster sells, or more if a drain or repair needs room.
 
     Args:
         sold: the millicores that each host sells.
-        leaving: the result of `_largest_to_repair` for each host.
+        to_repair: the result of `_largest_to_repair` for each host.
     """
-    mean_size = sum(host.millicores for host in hosts) / len(hosts)
     # A small host, such as a witness, says nothing about what the others can bear.
-    usual = [host for host in hosts if host.millicores >= mean_size / 2 > 0]
-    ratio = max([1.0, *(sold[host.name] / host.millicores for host in usual)])
+    mean_size = sum(host.millicores for host in hosts) / len(hosts)
+    typical_hosts = [host for host in hosts if host.millicores >= mean_size / 2 > 0]
+    ratio = max([1.0, *(sold[host.name] / host.millicores for host in typical_hosts)])
 
     # In an even cluster every host is the fullest, so none could take a VM.
-    largest = max(leaving[host.name] for host in hosts)
-    targets = [host for host in usual if host.active and not leaving[host.name]]
-    ratio = max(ratio, min(((sold[host.name] + largest) / host.millicores for host in targets), default=1.0))
+    largest = max(to_repair.values())
+    targets = [host for host in typical_hosts if host.active and not to_repair[host.name]]
+    ratios_after_repair = [(sold[host.name] + largest) / host.millicores for host in targets]
+    ratio = max(ratio, min(ratios_after_repair, default=1.0))
 
-    remaining = sum(host.millicores for host in usual if host.active and host.name not in drained)
+    remaining = sum(host.millicores for host in typical_hosts if host.active and host.name not in drained)
     if remaining and any(host.name in drained for host in hosts):
-        needed = DRAIN_MARGIN * sum(sold[host.name] for host in hosts) / remaining
-        ratio = max(ratio, ceil(2 * needed) / 2)
+        needed = DRAIN_MARGIN * sum(sold.values()) / remaining
+        ratio = max(ratio, ceil(2 * needed) / 2)  # rounded up to a half
     return ratio
 
 
-def _memory_limit(host: Host, guests: Sequence[VM]) -> int:
-    """Return the MiB that VMs may take. A host that has sold its reserve is full, but not yet oversold."""
-    sold = sum(vm.per_cell["memory"] for vm in guests)
-    usable = min(int((1 - MEMORY_RESERVE) * host.memory), host.memory - host.system_memory)
-    return max(usable, min(sold, host.memory))
+# --- Measured CPU load ---
 
 
-def _measured_cpu(
-    host: Host, guests: Sequence[VM], loads: Mapping[str, float], target: float
-) -> tuple[int, dict[str, int], list[Overload]]:
-    """Return the millicores that the VMs of a host may use, those that each uses, and the host's overload if any.
+def _cpu_loads(
+    hosts: Sequence[Host], guests: _GuestsByHost, loads: Mapping[str, float], drained: Collection[str]
+) -> dict[str, _CpuLoad]:
+    """Return the load of each host in the clusters that have any measurement."""
+    measured_clusters = set()
+    for host in hosts:
+        if host.cpu_usage is not None or any(vm.id in loads for vm in guests[host.name]):
+            measured_clusters.add(host.cluster)
+    draining_clusters = {host.cluster for host in hosts if host.name in drained}
+
+    cpu_loads = {}
+    for host in hosts:
+        if host.cluster in measured_clusters:
+            target = 1.0 if host.cluster in draining_clusters else CPU_TARGET
+            cpu_loads[host.name] = _cpu_load(host, guests[host.name], loads, target)
+    return cpu_loads
+
+
+def _cpu_load(host: Host, guests: Sequence[VM], loads: Mapping[str, float], target: float) -> _CpuLoad:
+    """Return the load of a host that may be filled to the share `target`.
 
     Load that no measured VM explains is shared among the other VMs by their vCPUs. Without such VMs it stays on the
     host. On a host without a measurement, they count as busy until it is full.
     """
     size = host.millicores * host.speed
     explained = sum(loads.get(vm.id, 0.0) for vm in guests)
-    other_vcpus = sum(_vcpus(vm) for vm in guests if vm.id not in loads)
-    in_use = min(explained + other_vcpus, CPU_TARGET * size) if host.cpu_usage is None else host.cpu_usage * size
+    unmeasured_millicores = sum(millicores_of(vm) for vm in guests if vm.id not in loads)
+    if host.cpu_usage is None:
+        in_use = min(explained + unmeasured_millicores, CPU_TARGET * size)
+    else:
+        in_use = host.cpu_usage * size
     unexplained = max(in_use - explained, 0.0)
 
     demands = {}
     for vm in guests:
-        load = loads.get(vm.id, unexplained * _vcpus(vm) / max(other_vcpus, 1))
-        demands[vm.id] = LOAD_STEP * ceil(round(load) / LOAD_STEP)
-    total = sum(demands.values())
-    limit = max(int(target * size - (0 if other_vcpus else unexplained)), total)
+        estimate = unexplained * millicores_of(vm) / max(unmeasured_millicores, 1)
+        demands[vm.id] = LOAD_STEP * ceil(round(loads.get(vm.id, estimate)) / LOAD_STEP)
+    total_demand = sum(demands.values())
 
-    if in_use <= CPU_ALARM * size:
-        return limit, demands, []
-    description = f"{host.name} is measured at {in_use / size:.1%} of its CPU, above {CPU_ALARM:.0%}"
-    return total, demands, [Overload(host.name, MEASURED_CPU, total - ceil(in_use - CPU_ALARM * size), description)]
+    if in_use > CPU_ALARM * size:
+        real_limit = total_demand - ceil(in_use - CPU_ALARM * size)
+        description = f"{host.name} is measured at {in_use / size:.1%} of its CPU, above {CPU_ALARM:.0%}"
+        return _CpuLoad(total_demand, demands, Overload(host.name, MEASURED_CPU, real_limit, description))
 
-
-def within_cores(vms: Sequence[VM], millicores: Mapping[str, int]) -> list[VM]:
-    """Keep VMs off hosts with fewer cores than they have vCPUs: a VM shares cores with others, never with itself."""
-    sizes = set(map(_vcpus, vms))
-    large_enough = {size: frozenset(name for name, cores in millicores.items() if cores >= size) for size in sizes}
-
-    narrowed = []
-    for vm in vms:
-        hosts = large_enough[_vcpus(vm)]
-        if len(hosts) < len(millicores):
-            vm = replace(vm, may_run_on=hosts if vm.may_run_on is None else hosts & vm.may_run_on)
-        narrowed.append(vm)
-    return narrowed
+    system_load = 0 if unmeasured_millicores else unexplained
+    return _CpuLoad(max(int(target * size - system_load), total_demand), demands)
 
 
-def _vcpus(vm: VM) -> int:
-    return len(vm.cells) * vm.per_cell.get("cpu", 0)
-
-
-def settle_oversold(pms: Sequence[PM], vms: Sequence[VM]) -> tuple[list[PM], list[Overload]]:
-    """Return the machines, with the capacity of oversold ones raised to what they sell, and their real limits."""
-    sold = defaultdict[tuple[str, int], Counter[str]](Counter)
-    for vm in vms:
-        for cell in vm.cells:
-            sold[vm.pm, cell].update(vm.per_cell)
-
-    machines = []
-    overloads = []
+def _with_cpu_loads(
+    pms: Sequence[PM], vms: Sequence[VM], cpu_loads: Mapping[str, _CpuLoad]
+) -> tuple[list[PM], list[VM]]:
+    """Return the machines and VMs, with the resource `MEASURED_CPU` where the load is known."""
+    loaded_pms = []
     for pm in pms:
-        cells = tuple(dict(offer) for offer in pm.cells)
-        for cell, offer in enumerate(pm.cells):
-            for resource, limit in offer.items():
-                amount = sold[pm.id, cell][resource]
-                if amount <= limit:
-                    continue
-                place = f"{pm.id} node {cell}" if len(cells) > 1 else pm.id
-                description = f"{place} sells {amount_text(resource, amount)} but has {amount_text(resource, limit)}"
-                advice = " (if it may, name its ratio with --overcommit)" if resource == "cpu" else ""
-                overloads.append(Overload(pm.id, resource, limit, description + advice, cell))
-                cells[cell][resource] = amount
-        machines.append(replace(pm, cells=cells))
-    return machines, overloads
+        if pm.id in cpu_loads:
+            pm = replace(pm, per_host={MEASURED_CPU: cpu_loads[pm.id].capacity})
+        loaded_pms.append(pm)
+
+    loaded_vms = []
+    for vm in vms:
+        if vm.pm in cpu_loads:
+            vm = replace(vm, per_host={MEASURED_CPU: cpu_loads[vm.pm].demands[vm.id]})
+        loaded_vms.append(vm)
+    return loaded_pms, loaded_vms

@@ -8,176 +8,218 @@ The published pods are a sample: at most 56 of the 8,152 run at once, on 1,523 m
 the original paper, which fills the cluster pod by pod (Weng et al., "Beware of Fragmentation", USENIX ATC 2023).
 """
 
-from collections.abc import Iterator
+from collections.abc import Sequence
 from os.path import isdir
 from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, LongArray
+from allocenv.core import BoolArray
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Cluster
-from allocenv.problems.vm.readers import read_rows
+from allocenv.problems.vm.readers.fields import Row
+from allocenv.problems.vm.readers.parsing import read_rows
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import read_text
 
 NODE_COLUMNS = ("sn", "cpu_milli", "memory_mib", "gpu", "model")
-POD_COLUMNS = (
-    "name", "cpu_milli", "memory_mib", "num_gpu", "gpu_milli", "gpu_spec", "creation_time",
-)  # fmt: skip
+POD_COLUMNS = ("name", "cpu_milli", "memory_mib", "num_gpu", "gpu_milli", "gpu_spec", "creation_time")
 MAX_GPUS = 16
-WHOLE_GPU = 1000
+MAX_CREATION_TIME = 10**12
+WHOLE_GPU = 1000  # milli-GPUs
+
+
+class _Node(NamedTuple):
+    name: str
+    cpu: int
+    memory: int
+    n_gpus: int
+    gpu_model: str
 
 
 class _Pod(NamedTuple):
     name: str
     cpu: int
     memory: int
-    gpus: int
-    milli: int  # per GPU
-    models: frozenset[str]  # empty: any
+    n_gpus: int
+    gpu_milli: int  # of each of its GPUs
+    gpu_models: frozenset[str]  # empty: any
 
 
 def read_openb(path: str | Path) -> Cluster:
     """Read the trace as if no pod had left.
 
-    `path` is the pod list, with the node list in the same folder, or the folder of both. If a folder has several pod
-    lists, the one with `default` in its name is used.
+    Args:
+        path: the pod list, with the node list in the same folder, or the folder of both. If a folder has several pod
+            lists, the one with `default` in its name is used.
 
     Raises:
         InputError: a list that is missing or ambiguous, a missing column, or an invalid cell.
     """
-    node_list, pod_list = _lists(Path(path))
-    nodes = _nodes(node_list)
-    pods = _pods(pod_list)
-    models = np.array([model for _, _, model in nodes])
-    permitted: dict[frozenset[str], frozenset[str] | None] = {frozenset(): None}
+    node_list, pod_list = _find_lists(Path(path))
+    nodes = _read_nodes(node_list)
+    pods = _read_pods(pod_list)
+
+    permitted_nodes: dict[frozenset[str], frozenset[str] | None] = {frozenset(): None}
+    for models in {pod.gpu_models for pod in pods if pod.gpu_models}:
+        permitted_nodes[models] = frozenset(node.name for node in nodes if node.gpu_model in models)
+
+    scheduler = _BestFitScheduler(nodes)
     vms = []
-    for pod, node, gpus in _replay([pm for _, pm, _ in nodes], models, pods):
-        if pod.models not in permitted:
-            permitted[pod.models] = frozenset(name for name, _, model in nodes if model in pod.models)
-        vms.append(
-            VM(
-                id=pod.name,
-                pm=nodes[node][0],
-                cells=gpus,
-                per_cell={"gpu": pod.milli} if gpus else {},
-                per_host={"cpu": pod.cpu, "memory": pod.memory},
-                may_run_on=permitted[pod.models],
-                type=f"{pod.gpus} GPU" if pod.gpus else "CPU",
-            )
+    for pod in pods:
+        node_index = scheduler.choose_node(pod)
+        if node_index is None:
+            continue
+
+        gpus = scheduler.place(pod, node_index)
+        vm = VM(
+            id=pod.name,
+            pm=nodes[node_index].name,
+            cells=gpus,
+            per_cell={"gpu": pod.gpu_milli} if gpus else {},
+            per_host={"cpu": pod.cpu, "memory": pod.memory},
+            may_run_on=permitted_nodes[pod.gpu_models],
+            type=f"{pod.n_gpus} GPU" if pod.n_gpus else "CPU",
         )
-    return build_cluster(str(pod_list), [pm for _, pm, _ in nodes], vms)
+        vms.append(vm)
+
+    return build_cluster(str(pod_list), [_to_pm(node) for node in nodes], vms)
 
 
-def recognises(path: Path, header: set[str]) -> bool:
-    """Return whether this is a pod list, by its header, or a folder with one."""
-    return any(_is_list(file, POD_COLUMNS) for file in _csv_files(path)) if isdir(path) else header >= set(POD_COLUMNS)
+def is_openb(path: Path, header: set[str]) -> bool:
+    """Return whether the path is a pod list, given its header, or a folder with one."""
+    if isdir(path):
+        return any(_has_columns(file, POD_COLUMNS) for file in _csv_files(path))
+    return header >= set(POD_COLUMNS)
 
 
-def _lists(path: Path) -> tuple[Path, Path]:
+def _find_lists(path: Path) -> tuple[Path, Path]:
     """Return the paths of the node list and the pod list."""
     folder = path if isdir(path) else path.parent
-    nodes = [found for found in _csv_files(folder) if _is_list(found, NODE_COLUMNS)]
-    pods = [path]
+    node_lists = [file for file in _csv_files(folder) if _has_columns(file, NODE_COLUMNS)]
+
+    pod_lists = [path]
     if isdir(path):
-        pods = [found for found in _csv_files(folder) if _is_list(found, POD_COLUMNS)]
-        if len(pods) > 1:
-            pods = [found for found in pods if "default" in found.name]
-    if len(nodes) != 1:
+        pod_lists = [file for file in _csv_files(folder) if _has_columns(file, POD_COLUMNS)]
+    if len(pod_lists) > 1:
+        pod_lists = [file for file in pod_lists if "default" in file.name]
+
+    if len(node_lists) != 1:
         expected = f"one CSV file with the columns {', '.join(NODE_COLUMNS)}"
-        raise InputError(str(folder), "node list", [found.name for found in nodes], expected)
-    if len(pods) != 1:
+        raise InputError(str(folder), "node list", [file.name for file in node_lists], expected)
+    if len(pod_lists) != 1:
         expected = "one pod list, or one with `default` in its name"
-        raise InputError(str(folder), "pod list", [found.name for found in pods], expected)
-    return nodes[0], pods[0]
+        raise InputError(str(folder), "pod list", [file.name for file in pod_lists], expected)
+    return node_lists[0], pod_lists[0]
 
 
 def _csv_files(folder: Path) -> list[Path]:
     try:
-        return sorted(found for found in folder.iterdir() if found.name.endswith((".csv", ".csv.gz")))
+        return sorted(file for file in folder.iterdir() if file.name.endswith((".csv", ".csv.gz")))
     except OSError as error:
         raise InputError(str(folder), "folder", error.strerror, "a folder that can be read") from None
 
 
-def _is_list(path: Path, columns: tuple[str, ...]) -> bool:
+def _has_columns(path: Path, columns: Sequence[str]) -> bool:
     header = read_text(path).partition("\n")[0]
     return set(columns) <= {name.strip() for name in header.split(",")}
 
 
-def _nodes(path: Path) -> list[tuple[str, PM, str]]:
-    """Return name, machine and GPU model of each node."""
-    nodes = []
-    for row in read_rows(path, NODE_COLUMNS)[1]:
-        own = {"cpu": row.get("cpu_milli").whole(0, INT_MAX), "memory": row.get("memory_mib").whole(0, INT_MAX)}
-        gpus = row.get("gpu").whole(0, MAX_GPUS)
-        nodes.append((row.id("sn"), PM(row.id("sn"), ({"gpu": WHOLE_GPU},) * gpus, own), row["model"]))
-    if not nodes:
+def _read_nodes(path: Path) -> list[_Node]:
+    _, rows = read_rows(path, NODE_COLUMNS)
+    if not rows:
         raise InputError(str(path), "nodes", 0, "at least one")
-    return nodes
 
-
-def _pods(path: Path) -> list[_Pod]:
-    """Return the pods in order of creation."""
-    pods = []
-    _, rows = read_rows(path, POD_COLUMNS)
-    for row in sorted(rows, key=lambda row: row.get("creation_time").whole(0, 10**12)):
-        gpus = row.get("num_gpu").whole(0, MAX_GPUS)
-        milli = row.get("gpu_milli").whole(1, WHOLE_GPU) if gpus == 1 else WHOLE_GPU if gpus else 0
-        pods.append(
-            _Pod(
-                name=row.id("name"),
-                cpu=row.get("cpu_milli").whole(0, INT_MAX),
-                memory=row.get("memory_mib").whole(0, INT_MAX),
-                gpus=gpus,
-                milli=milli,
-                models=frozenset(row["gpu_spec"].split("|") if gpus and row["gpu_spec"] else ()),
-            )
+    return [
+        _Node(
+            cpu=row.require("cpu_milli").integer(0, INT_MAX),
+            memory=row.require("memory_mib").integer(0, INT_MAX),
+            n_gpus=row.require("gpu").integer(0, MAX_GPUS),
+            name=row.name("sn"),
+            gpu_model=row["model"],
         )
-    return pods
+        for row in rows
+    ]
 
 
-def _replay(pms: list[PM], models: Array, pods: list[_Pod]) -> Iterator[tuple[_Pod, int, tuple[int, ...]]]:
-    """Generate each pod that fits, with its machine and GPUs."""
-    own = np.array([[pm.per_host["cpu"], pm.per_host["memory"]] for pm in pms], np.int64)
-    gpu = np.zeros((len(pms), max((len(pm.cells) for pm in pms), default=0)), np.int64)
-    for n, pm in enumerate(pms):
-        gpu[n, : len(pm.cells)] = WHOLE_GPU
-    scale = np.maximum(own.max(axis=0), 1)
-    has_gpu = gpu.sum(axis=1) > 0
-    allowed: dict[frozenset[str], Array] = {frozenset(): np.ones(len(pms), np.bool_)}
-    for pod in pods:
-        if pod.models not in allowed:
-            allowed[pod.models] = np.isin(models, list(pod.models))
-        node = _best_fit(own, gpu, scale, has_gpu, allowed[pod.models], pod)
-        if node >= 0:
-            gpus = _best_gpus(gpu[node], pod)
-            own[node] -= pod.cpu, pod.memory
-            gpu[node, list(gpus)] -= pod.milli
-            yield pod, node, gpus
+def _to_pm(node: _Node) -> PM:
+    gpus = ({"gpu": WHOLE_GPU},) * node.n_gpus
+    return PM(node.name, gpus, {"cpu": node.cpu, "memory": node.memory})
 
 
-def _best_fit(own: LongArray, gpu: LongArray, scale: LongArray, has_gpu: Array, allowed: Array, pod: _Pod) -> int:
-    """Return the machine with room that has the least free resources, or -1 if none has room.
-
-    Free resources are the sum of the free CPU, memory and GPUs, each relative to the largest machine. A pod without
-    GPUs takes a machine with GPUs only if no other has room.
-    """
-    fits = allowed & (own[:, 0] >= pod.cpu) & (own[:, 1] >= pod.memory)
-    if pod.gpus:
-        fits &= (gpu >= pod.milli).sum(axis=1) >= pod.gpus
-    elif (fits & ~has_gpu).any():
-        fits &= ~has_gpu
-    candidates = np.flatnonzero(fits)
-    if len(candidates) == 0:
-        return -1
-    left = (own[candidates] / scale).sum(axis=1) + gpu[candidates].sum(axis=1) / (WHOLE_GPU * max(gpu.shape[1], 1))
-    return int(candidates[left.argmin()])
+def _read_pods(path: Path) -> list[_Pod]:
+    """Return the pods in order of creation."""
+    _, rows = read_rows(path, POD_COLUMNS)
+    rows.sort(key=lambda row: row.require("creation_time").integer(0, MAX_CREATION_TIME))
+    return [_parse_pod(row) for row in rows]
 
 
-def _best_gpus(free: LongArray, pod: _Pod) -> tuple[int, ...]:
-    """Return the GPUs with room that have the least free capacity, in ascending order."""
-    fitting = np.flatnonzero(free >= pod.milli)
-    best = fitting[np.argsort(free[fitting], kind="stable")][: pod.gpus]
-    return tuple(sorted(best.tolist()))
+def _parse_pod(row: Row) -> _Pod:
+    n_gpus = row.require("num_gpu").integer(0, MAX_GPUS)
+    if n_gpus == 0:
+        gpu_milli = 0
+    elif n_gpus == 1:  # only a single GPU can be shared
+        gpu_milli = row.require("gpu_milli").integer(1, WHOLE_GPU)
+    else:
+        gpu_milli = WHOLE_GPU
+
+    models = row["gpu_spec"].split("|") if n_gpus and row["gpu_spec"] else []
+    return _Pod(
+        name=row.name("name"),
+        cpu=row.require("cpu_milli").integer(0, INT_MAX),
+        memory=row.require("memory_mib").integer(0, INT_MAX),
+        n_gpus=n_gpus,
+        gpu_milli=gpu_milli,
+        gpu_models=frozenset(models),
+    )
+
+
+class _BestFitScheduler:
+    """The free resources of the nodes while the trace is replayed."""
+
+    def __init__(self, nodes: Sequence[_Node]) -> None:
+        self.free = np.array([[node.cpu, node.memory] for node in nodes], np.int64)  # [N, 2]
+        self.largest = np.maximum(self.free.max(axis=0), 1)  # [2]
+
+        self.max_gpus = max(node.n_gpus for node in nodes)
+        self.free_gpu = np.zeros((len(nodes), self.max_gpus), np.int64)
+        for i, node in enumerate(nodes):
+            self.free_gpu[i, : node.n_gpus] = WHOLE_GPU
+        self.has_gpu = self.free_gpu.sum(axis=1) > 0
+
+        self.gpu_models = np.array([node.gpu_model for node in nodes])
+        self.mask_by_models: dict[frozenset[str], BoolArray] = {frozenset(): np.ones(len(nodes), np.bool_)}
+
+    def choose_node(self, pod: _Pod) -> int | None:
+        """Return the node with room that has the least free resources, or None if none has room.
+
+        Free resources are the sum of the free CPU, memory and GPUs, each relative to the largest node. A pod without
+        GPUs takes a node with GPUs only if no other has room.
+        """
+        if pod.gpu_models not in self.mask_by_models:
+            self.mask_by_models[pod.gpu_models] = np.isin(self.gpu_models, list(pod.gpu_models))
+
+        fits = self.mask_by_models[pod.gpu_models] & (self.free[:, 0] >= pod.cpu) & (self.free[:, 1] >= pod.memory)
+        if pod.n_gpus:
+            fits &= (self.free_gpu >= pod.gpu_milli).sum(axis=1) >= pod.n_gpus
+        elif (fits & ~self.has_gpu).any():
+            fits &= ~self.has_gpu
+
+        candidates = np.flatnonzero(fits)
+        if len(candidates) == 0:
+            return None
+
+        host_shares = (self.free[candidates] / self.largest).sum(axis=1)
+        gpu_shares = self.free_gpu[candidates].sum(axis=1) / (WHOLE_GPU * max(self.max_gpus, 1))
+        return int(candidates[(host_shares + gpu_shares).argmin()])
+
+    def place(self, pod: _Pod, node_index: int) -> tuple[int, ...]:
+        """Place the pod on the fullest GPUs of the node that have room, and return them in ascending order."""
+        free_gpu = self.free_gpu[node_index]
+        fitting = np.flatnonzero(free_gpu >= pod.gpu_milli)
+        gpus = fitting[np.argsort(free_gpu[fitting], kind="stable")][: pod.n_gpus]
+
+        self.free[node_index] -= (pod.cpu, pod.memory)
+        free_gpu[gpus] -= pod.gpu_milli
+        return tuple(sorted(gpus.tolist()))

@@ -16,33 +16,46 @@ maintenance take no guests, but may be emptied.
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Mapping, Set
-from dataclasses import replace
+from collections.abc import Collection, Mapping, Sequence, Set
+from dataclasses import dataclass, field, replace
 from os.path import isdir, isfile
 from pathlib import Path
-from typing import NamedTuple
 
 from allocenv.problems.vm.cluster import INT_MAX, VM, Cluster, Group, Overcommit
 from allocenv.problems.vm.placement_rules import on_one_machine, only_on
-from allocenv.problems.vm.readers import CONTAINER, Field, lifted_by, read_json
+from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
+from allocenv.problems.vm.readers.overcommit import migration_cost
+from allocenv.problems.vm.readers.parsing import read_json
+from allocenv.problems.vm.readers.pinning import CONTAINER, lifted_reasons
 from allocenv.problems.vm.text import resolve_machine_names
+from allocenv.problems.vm.units import UNITS
 from allocenv.utils.errors import InputError
 
-RESOURCES, RULES, MEMBERS = "resources.json", "rules.json", "members.json"
-MIB = 2**20
-MAX_USAGE = 100  # times its cores; a guest may be measured above 1, since the threads of QEMU count too
-UNEXPLAINED = 0.25  # share of a node's memory; its system seldom uses more
+RESOURCES_FILE = "resources.json"
+RULES_FILE = "rules.json"
+MEMBERS_FILE = "members.json"
+
+MIB = 2**20  # bytes
+MAX_CPU_USAGE = 100  # times its cores; a guest may be measured above 1, since the threads of QEMU count too
+MAX_SYSTEM_MEMORY_SHARE = 0.25  # the system of a node seldom uses more
+MAX_PRIORITY_DIGITS = 9
+HA_PREFIXES = {"qemu": "vm", "lxc": "ct"}  # by type of guest; HA names guests vm:100 and ct:200
+
 UNLISTED = "stand for memory that no listed guest uses (root@pam sees all guests; or a large cache of ZFS)"
-HA_KIND = {"qemu": "vm", "lxc": "ct"}  # how HA names guests: vm:100, ct:200
+UNKNOWN_HA_RULES = (
+    f"are managed by HA, whose rules are not known (put {RULES_FILE} beside the list: "
+    "pvesh get /cluster/ha/rules --output-format json; before Proxmox VE 9, /cluster/ha/groups)"
+)
 
 
-class Rules(NamedTuple):
-    """What HA demands of guests, which are named as in `vm:100`."""
+@dataclass
+class _HaRules:
+    """The enabled rules of the high availability manager, which names guests as in `vm:100`."""
 
-    nodes: Mapping[str, frozenset[str]]  # guest -> where HA puts it; any other: anywhere
-    apart: Mapping[str, list[str]]  # rule -> guests that may not share a node
-    together: Mapping[str, list[str]]  # rule -> guests that must share a node
+    nodes: dict[str, frozenset[str]] = field(default_factory=dict)  # guest -> where HA puts it; missing: anywhere
+    anti_affinities: dict[str, list[str]] = field(default_factory=dict)  # rule -> guests that may not share a node
+    affinities: dict[str, list[str]] = field(default_factory=dict)  # rule -> guests that must share a node
 
 
 def read_proxmox(
@@ -51,190 +64,268 @@ def read_proxmox(
     """Read a snapshot from the list of the cluster's resources, with the rules of HA beside it, or from their folder.
 
     Args:
+        overcommit: the vCPUs per core that a node may sell; None: see `hosts.py`, since Proxmox itself sets no limit.
+            Memory is never sold twice.
+        allow: keys of `ALLOW_SWITCHES`.
         drain: nodes to be emptied, where HA puts no guests either.
-        overcommit: how many vCPUs a node may sell for each core that it has; None: see `hosts.py`,
-            since Proxmox itself sets no limit. Memory is never sold twice.
 
     Raises:
         InputError: an invalid entry, with file and field.
     """
-    file = Path(path) / RESOURCES if isdir(path) else Path(path)
-    rows = _read_list(file)
-    nodes = [row for row in rows if row.label("type") == "node" and row.label("status") == "online"]
-    online = {row.id("node"): row for row in nodes}
-    if not online:
+    file = Path(path) / RESOURCES_FILE if isdir(path) else Path(path)
+    resources = _read_list(file)
+    nodes = {node.name("node"): node for node in _of_type(resources, "node") if node.as_text("status") == "online"}
+    if not nodes:
         raise InputError(str(file), "document", "no node that is online", "`pvesh get /cluster/resources`, unfiltered")
-    available = {name for name, row in online.items() if _is_active(row)}.difference(
-        resolve_machine_names(drain, online)
+
+    available = {name for name, node in nodes.items() if _is_active(node)}.difference(
+        resolve_machine_names(drain, nodes)
     )
-    rules = _rules(file.parent, available) if isfile(file.parent / RULES) else None
-    guests = [row for row in rows if row.label("type") in HA_KIND and row.id("node") in online]
-    stopped = [row for row in guests if row.label("status") == "stopped"]
-    guests = [row for row in guests if row.label("status") != "stopped"]
-    taken = Counter[str]()
-    for row in guests:
-        taken[row.id("node")] += row.count("mem")
-    groups: defaultdict[str, list[str]] = defaultdict(list)
-    vms, ids = [], {}
+    ha_rules = _read_ha_rules(file.parent, available) if isfile(file.parent / RULES_FILE) else None
+
+    all_guests = [guest for guest in _of_type(resources, *HA_PREFIXES) if guest.name("node") in nodes]
+    guests = [guest for guest in all_guests if guest.as_text("status") != "stopped"]
+    vms = []
     loads = {}
-    for row in guests:
-        vm = _vm(row, rules, groups, allow, online.keys())
+    for guest in guests:
+        vm = _parse_guest(guest, ha_rules, allow, nodes.keys())
         vms.append(vm)
-        ids[_ha_name(row)] = vm.id
-        if (usage := _cpu_usage(row)) is not None:
+        if (usage := _cpu_usage(guest)) is not None:
             loads[vm.id] = usage * vm.per_cell["cpu"]
-    for rule, members in ({} if rules is None else rules.apart).items():
-        groups[f"rule {rule}"] = [ids[name] for name in members if name in ids]
-    together = {tag: groups.pop(tag) for tag in list(groups) if tag.startswith("plb_affinity")}
-    for rule, members in ({} if rules is None else rules.together).items():
-        together[f"rule {rule}"] = [ids[name] for name in members if name in ids]
-    hard_rules = [on_one_machine(f"affinity ({name})", members, online) for name, members in together.items()]
+
+    anti_affinities, affinities = _guest_groups(guests, ha_rules or _HaRules())
+    groups = [Group(tuple(members), id=name) for name, members in anti_affinities.items() if len(members) > 1]
+    hard_rules = [on_one_machine(f"affinity ({name})", members, nodes) for name, members in affinities.items()]
     for vm in vms:
         if vm.may_run_on is not None and vm.pm in available - vm.may_run_on:
             hard_rules.append(only_on("node affinity (HA or plb_pin)", [vm.id], vm.may_run_on))
 
-    hosts = []
-    for name, row in online.items():
-        others = _others(name, row, taken[name])
-        hosts.append(_host(name, row, 0 if others else row.count("mem") - taken[name]))
-        vms += [others] if others else []
-    apart = [Group(tuple(members), id=name) for name, members in groups.items() if len(members) > 1]
-    cluster = build_from_hosts(str(path), hosts, vms, apart, loads, overcommit, drain)
-
-    notes = []
-    storages = [row for row in rows if row.label("type") == "storage" and not row.count("shared")]
-    local = {row.label("storage") for row in storages if re.search("images|rootdir", row.text("content"))}
-    if local:
-        notes.append(f"Disks on storage that is not shared ({', '.join(sorted(local)[:5])}) are copied on migration.")
-    if stopped:
-        notes.append(f"Stopped guests and templates ({len(stopped)}) are not planned for: their nodes still hold them.")
+    hosts, stand_ins = _parse_nodes(nodes, guests)
+    cluster = build_from_hosts(str(path), hosts, vms + stand_ins, groups, loads, overcommit, drain)
+    notes = _notes(resources, n_stopped=len(all_guests) - len(guests))
     return replace(cluster, notes=(*notes, *cluster.notes), hard_rules=tuple(hard_rules))
 
 
 def _read_list(file: Path) -> list[Field]:
     """Return the entries as `pvesh` prints them, or as the API does, within `data`."""
     document = read_json(file)
-    return (document.get("data") if isinstance(document.value, dict) else document).each()
+    if isinstance(document.value, dict):
+        document = document.require("data")
+    return document.elements()
 
 
-def _ha_name(row: Field) -> str:
-    return f"{HA_KIND[row.label('type')]}:{row.label('vmid')}"
+def _of_type(resources: Sequence[Field], *types: str) -> list[Field]:
+    return [resource for resource in resources if resource.as_text("type") in types]
 
 
-def _host(name: str, row: Field, system_bytes: int) -> Host:
-    return Host(
-        name=name,
-        cluster="the cluster",
-        millicores=row.get("maxcpu").scaled(1000, up=False),
-        memory=row.get("maxmem").whole(0, INT_MAX * MIB) // MIB,
-        active=_is_active(row),
-        cpu_usage=_cpu_usage(row),
-        system_memory=system_bytes // MIB,
-    )
+def _memory_bytes(resource: Field) -> int:
+    return resource.require("maxmem").integer(0, INT_MAX * MIB)
 
 
-def _cpu_usage(row: Field) -> float | None:
+def _cpu_usage(resource: Field) -> float | None:
     """Return the measured share of a node's or guest's cores that is busy, if the list has it."""
-    usage = row.find("cpu")
-    return None if usage is None else float(usage.decimal(0, MAX_USAGE))
+    usage = resource.find("cpu")
+    return None if usage is None else usage.real(0, MAX_CPU_USAGE)
+
+
+def _notes(resources: Sequence[Field], n_stopped: int) -> list[str]:
+    local_storages = set()
+    for storage in _of_type(resources, "storage"):
+        if not storage.count("shared") and re.search("images|rootdir", storage.text("content")):
+            local_storages.add(storage.as_text("storage"))
+
+    notes = []
+    if local_storages:
+        names = ", ".join(sorted(local_storages)[:5])
+        notes.append(f"Disks on storage that is not shared ({names}) are copied on migration.")
+    if n_stopped:
+        notes.append(f"Stopped guests and templates ({n_stopped}) are not planned for: their nodes still hold them.")
+    return notes
+
+
+# --- Nodes ---
 
 
 def _is_active(node: Field) -> bool:
-    return node.label("hastate") in ("", "online")  # not in maintenance
+    return node.as_text("hastate") in ("", "online")  # not in maintenance
 
 
-def _others(name: str, row: Field, taken: int) -> VM | None:
-    """Return the memory that is in use beyond the guests' own, as a VM that stays, or None if that is the system's."""
-    own = row.count("mem") - taken
-    if own <= UNEXPLAINED * row.get("maxmem").whole(0, INT_MAX * MIB):
-        return None
-    return VM(f"others on {name}", name, (0,), {"cpu": 0, "memory": own // MIB}, movable=False, pin_reason=UNLISTED)
+def _parse_nodes(nodes: Mapping[str, Field], guests: Sequence[Field]) -> tuple[list[Host], list[VM]]:
+    """Return the hosts, and a pinned VM for each that uses more memory than its guests and its system explain."""
+    guest_bytes = Counter[str]()
+    for guest in guests:
+        guest_bytes[guest.name("node")] += guest.count("mem")
+
+    hosts = []
+    stand_ins = []
+    for name, node in nodes.items():
+        system_bytes = node.count("mem") - guest_bytes[name]
+        if system_bytes > MAX_SYSTEM_MEMORY_SHARE * _memory_bytes(node):
+            demand = {"cpu": 0, "memory": system_bytes // MIB}
+            stand_ins.append(VM(f"others on {name}", name, (0,), demand, movable=False, pin_reason=UNLISTED))
+            system_bytes = 0
+
+        host = Host(
+            name=name,
+            cluster="the cluster",
+            millicores=node.require("maxcpu").scaled(UNITS["cpu"], round_up=False),
+            memory=_memory_bytes(node) // MIB,
+            active=_is_active(node),
+            cpu_usage=_cpu_usage(node),
+            system_memory=system_bytes // MIB,
+        )
+        hosts.append(host)
+    return hosts, stand_ins
 
 
-def _vm(
-    row: Field, rules: Rules | None, groups: defaultdict[str, list[str]], allow: Collection[str], nodes: Set[str]
-) -> VM:
-    """Return the guest, and enter it into the groups that its tags name."""
-    tags = [tag for tag in re.split("[;, ]", row.label("tags")) if tag]
-    pins = frozenset(tag.removeprefix("plb_pin_") for tag in tags if tag.startswith("plb_pin_"))
-    name = f"{row.id('id')} ({row.label('name')})"
-    managed = row.label("hastate") not in ("", "ignored")
-    stays = ""
-    if row.label("status") != "running":
-        stays = "are paused"
-    elif row.label("lock"):
-        stays = "are locked by another task"
-    elif any(tag.startswith("plb_ignore") for tag in tags):
-        stays = "have a tag plb_ignore"
-    elif any(tag.startswith("plb_affinity") for tag in tags):
-        stays = "must share a node with others (tag plb_affinity)"
-    elif managed and rules is None:
-        what = "pvesh get /cluster/ha/rules --output-format json; before Proxmox VE 9, /cluster/ha/groups"
-        how = f"put {RULES} beside the list: {what}"
-        stays = f"are managed by HA, whose rules are not known ({how})"
-    elif managed and rules is not None and any(_ha_name(row) in group for group in rules.together.values()):
-        stays = "must share a node with others (rule of HA)"
-    elif row.label("type") == "lxc" and CONTAINER not in lifted_by(allow):
-        stays = CONTAINER
-    for tag in tags:
-        if tag.startswith(("plb_anti_affinity", "plb_affinity")):
-            groups[tag].append(name)
-    preferred = rules.nodes.get(_ha_name(row)) if managed and rules is not None else None
-    asked = [pins] if pins else []
-    if preferred is not None:
-        asked.append(preferred)  # rules that contradict each other leave no node
+# --- Guests ---
+
+
+def _vm_id(guest: Field) -> str:
+    return f"{guest.name('id')} ({guest.as_text('name')})"
+
+
+def _ha_name(guest: Field) -> str:
+    return f"{HA_PREFIXES[guest.as_text('type')]}:{guest.as_text('vmid')}"
+
+
+def _is_ha_managed(guest: Field) -> bool:
+    return guest.as_text("hastate") not in ("", "ignored")
+
+
+def _tags(guest: Field, prefix: str) -> list[str]:
+    return [tag for tag in re.split("[;, ]", guest.as_text("tags")) if tag.startswith(prefix)]
+
+
+def _parse_guest(guest: Field, ha_rules: _HaRules | None, allow: Collection[str], nodes: Set[str]) -> VM:
+    node_sets = []
+    if pin_tags := _tags(guest, "plb_pin_"):
+        node_sets.append(frozenset(tag.removeprefix("plb_pin_") for tag in pin_tags))
+    if ha_rules is not None and _is_ha_managed(guest) and _ha_name(guest) in ha_rules.nodes:
+        node_sets.append(ha_rules.nodes[_ha_name(guest)])
+    # Rules that contradict each other leave no node.
+    may_run_on = frozenset(nodes).intersection(*node_sets) if node_sets else None
+
+    vm_id = _vm_id(guest)
+    pin_reason = _pin_reason(guest, ha_rules, allow)
+    cpu = guest.require("maxcpu").scaled(UNITS["cpu"], round_up=True)
+    memory_bytes = _memory_bytes(guest)
     return VM(
-        id=name,
-        pm=row.id("node"),
+        id=vm_id,
+        pm=guest.name("node"),
         cells=(0,),
-        per_cell={
-            "cpu": row.get("maxcpu").scaled(1000, up=True),
-            "memory": -(-row.get("maxmem").whole(0, INT_MAX * MIB) // MIB),
-        },
-        movable=not stays,
-        cost=1 + row.get("maxmem").whole(0, INT_MAX * MIB) / 2**40,  # fewer come before less memory copied, up to 1 TiB
-        may_run_on=frozenset(nodes).intersection(*asked) if asked else None,
-        pin_reason=stays,
+        per_cell={"cpu": cpu, "memory": -(-memory_bytes // MIB)},
+        movable=not pin_reason,
+        cost=migration_cost(memory_bytes / MIB),
+        may_run_on=may_run_on,
+        pin_reason=pin_reason,
     )
 
 
-def _rules(folder: Path, available: Set[str]) -> Rules:
-    """Return the enabled rules, or the groups. HA moves guests back to the preferred nodes, so they are binding."""
-    rows = _read_list(folder / RULES)
-    in_group: defaultdict[str, list[str]] = defaultdict(list)
-    if any(row.find("group") for row in rows):
-        if not isfile(folder / MEMBERS):
-            how = "the output of `pvesh get /cluster/ha/resources --output-format json`, with the members of the groups"
-            raise InputError(str(folder / MEMBERS), "file", "nothing", how)
-        for one in _read_list(folder / MEMBERS):
-            in_group[one.label("group")].append(one.id("sid"))
-    nodes: dict[str, frozenset[str]] = {}
-    apart: dict[str, list[str]] = {}
-    together: dict[str, list[str]] = {}
-    for row in rows:
-        if row.label("disable") == "1":
+def _pin_reason(guest: Field, ha_rules: _HaRules | None, allow: Collection[str]) -> str:
+    """Return why the guest may not move; empty if it may."""
+    is_managed = _is_ha_managed(guest)
+    if guest.as_text("status") != "running":
+        return "are paused"
+    if guest.as_text("lock"):
+        return "are locked by another task"
+    if _tags(guest, "plb_ignore"):
+        return "have a tag plb_ignore"
+    if _tags(guest, "plb_affinity"):
+        return "must share a node with others (tag plb_affinity)"
+
+    if is_managed:
+        if ha_rules is None:
+            return UNKNOWN_HA_RULES
+        if any(_ha_name(guest) in members for members in ha_rules.affinities.values()):
+            return "must share a node with others (rule of HA)"
+
+    if guest.as_text("type") == "lxc" and CONTAINER not in lifted_reasons(allow):
+        return CONTAINER
+    return ""
+
+
+def _guest_groups(guests: Sequence[Field], ha_rules: _HaRules) -> tuple[dict[str, list[str]], dict[str, list[str]]]:
+    """Return the VM ids under each anti-affinity rule, and under each affinity rule, from tags and from HA."""
+    anti_affinities = defaultdict[str, list[str]](list)
+    affinities = defaultdict[str, list[str]](list)
+    for guest in guests:
+        for tag in _tags(guest, "plb_anti_affinity"):
+            anti_affinities[tag].append(_vm_id(guest))
+        for tag in _tags(guest, "plb_affinity"):
+            affinities[tag].append(_vm_id(guest))
+
+    vm_ids = {_ha_name(guest): _vm_id(guest) for guest in guests}
+    for rule, members in ha_rules.anti_affinities.items():
+        anti_affinities[f"rule {rule}"] = [vm_ids[name] for name in members if name in vm_ids]
+    for rule, members in ha_rules.affinities.items():
+        affinities[f"rule {rule}"] = [vm_ids[name] for name in members if name in vm_ids]
+    return anti_affinities, affinities
+
+
+# --- High availability ---
+
+
+def _read_ha_rules(folder: Path, available: Set[str]) -> _HaRules:
+    """Read the rules, or the groups. HA moves guests back to their preferred nodes, so these are binding."""
+    entries = _read_list(folder / RULES_FILE)
+    has_groups = any(entry.find("group") for entry in entries)
+    group_members = _read_group_members(folder / MEMBERS_FILE) if has_groups else {}
+
+    rules = _HaRules()
+    for entry in entries:
+        if entry.as_text("disable") == "1":
             continue
-        guests = in_group[row.label("group")]
-        if row.find("group") is None:
-            guests = [name.strip() for name in row.get("resources").text(limit=INT_MAX).split(",")]
-        if row.label("type") in ("node-affinity", "group"):
-            priorities = {name: value for name, value in _priorities(row.get("nodes")).items() if name in available}
-            best = max(priorities.values(), default=0)
-            if priorities or "1" in (row.label("strict"), row.label("restricted")):  # otherwise, any node will do
-                nodes |= dict.fromkeys(guests, frozenset(name for name, value in priorities.items() if value == best))
-        elif row.label("affinity") == "negative":
-            apart[row.label("rule")] = guests
+
+        if entry.find("group") is None:
+            guests = [name.strip() for name in entry.require("resources").text(max_length=INT_MAX).split(",")]
         else:
-            together[row.label("rule")] = guests
-    return Rules(nodes, apart, together)
+            guests = group_members.get(entry.as_text("group"), [])
+
+        if entry.as_text("type") in ("node-affinity", "group"):
+            nodes = _preferred_nodes(entry, available)
+            if nodes is not None:
+                rules.nodes.update(dict.fromkeys(guests, nodes))
+        elif entry.as_text("affinity") == "negative":
+            rules.anti_affinities[entry.as_text("rule")] = guests
+        else:
+            rules.affinities[entry.as_text("rule")] = guests
+    return rules
 
 
-def _priorities(nodes: Field) -> dict[str, int]:
-    """Read the nodes of a rule, such as `pve1:2,pve2`; a missing priority is 0."""
-    found = {}
-    for node in nodes.text(limit=INT_MAX).split(","):
+def _read_group_members(file: Path) -> dict[str, list[str]]:
+    """Return the guests of each HA group."""
+    if not isfile(file):
+        expected = (
+            "the output of `pvesh get /cluster/ha/resources --output-format json`, with the members of the groups"
+        )
+        raise InputError(str(file), "file", "nothing", expected)
+
+    members = defaultdict[str, list[str]](list)
+    for entry in _read_list(file):
+        members[entry.as_text("group")].append(entry.name("sid"))
+    return members
+
+
+def _preferred_nodes(rule: Field, available: Set[str]) -> frozenset[str] | None:
+    """Return the available nodes of the rule that have the highest priority; None if any node will do."""
+    all_priorities = _parse_priorities(rule.require("nodes"))
+    priorities = {node: priority for node, priority in all_priorities.items() if node in available}
+    if not priorities:
+        is_strict = "1" in (rule.as_text("strict"), rule.as_text("restricted"))
+        return frozenset() if is_strict else None
+
+    highest = max(priorities.values())
+    return frozenset(node for node, priority in priorities.items() if priority == highest)
+
+
+def _parse_priorities(nodes: Field) -> dict[str, int]:
+    """Parse the nodes of a rule, such as `pve1:2,pve2`. A missing priority is 0."""
+    priorities = {}
+    for node in nodes.text(max_length=INT_MAX).split(","):
         name, _, priority = node.strip().partition(":")
-        if not (priority or "0").isdecimal() or len(priority) > 9:
-            raise nodes.wrong("nodes with priorities, as pve1:2,pve2")
-        found[name] = int(priority or 0)
-    return found
+        priority = priority or "0"
+        if not priority.isdecimal() or len(priority) > MAX_PRIORITY_DIGITS:
+            raise nodes.error("nodes with priorities, as pve1:2,pve2")
+        priorities[name] = int(priority)
+    return priorities

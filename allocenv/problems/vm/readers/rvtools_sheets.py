@@ -1,4 +1,4 @@
-"""The sheets of an RVTools export, from its workbook or from a folder of CSV files."""
+"""The sheets and cells of an RVTools export, from its workbook or from a folder of CSV files."""
 
 import re
 import warnings
@@ -8,18 +8,29 @@ from os.path import isdir
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.problems.vm.readers import Row
+from allocenv.problems.vm.cluster import INT_MAX
+from allocenv.problems.vm.readers.fields import Field, Row
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import read_content, read_text
 from allocenv.utils.tables import read_cells
 
-Records = Iterable[tuple[int, list[str]]]  # line number and cells
+MAX_PERCENTAGE = 200  # with turbo, CPU usage exceeds 100
+
+# Excel writes truth values in the language of its user.
+_TRUE_WORDS = ("true", "1", "yes", "wahr", "vrai", "verdadero", "vero", "waar")
+_FALSE_WORDS = ("false", "0", "no", "falsch", "faux", "falso", "onwaar")
+
+_MEMORY_UNIT = re.compile(r" \(?mi?b\)?$")  # some versions append MB or (MiB) to the names of columns
+_ZERO_DECIMALS = re.compile(r"[.,]00?$")
+_THOUSANDS_SEPARATOR = re.compile(r"(?<=\d)[^\w-](?=\d{3}\b)")
+
+_Records = Iterable[tuple[int, list[str]]]  # line number and cells
 
 
 class Columns(NamedTuple):
     """The columns that are read of a sheet. Others, such as notes, may have any content."""
 
-    required: Sequence[str]  # none: the whole sheet may be missing
+    required: Sequence[str]  # if there is none, the whole sheet may be missing
     optional: Sequence[str]
 
 
@@ -31,13 +42,13 @@ def read_sheets(path: Path, layout: Mapping[str, Columns]) -> dict[str, list[Row
     Raises:
         InputError: a damaged workbook, a missing sheet or column, or several exports in one folder.
     """
-    endings = tuple(name.lower() for name in layout)
-    if isdir(path) or path.suffix.lower() == ".csv":
-        folder = path if isdir(path) else path.parent
-        files = [file for file in sorted(folder.glob("*.[cC][sS][vV]")) if file.stem.lower().endswith(endings)]
-        tables: Mapping[str, Records] = {str(file): read_cells(str(file), read_text(file)) for file in files}
+    suffixes = tuple(name.lower() for name in layout)
+    if isdir(path):
+        tables = _read_csv_files(path, suffixes)
+    elif path.suffix.lower() == ".csv":
+        tables = _read_csv_files(path.parent, suffixes)
     else:
-        tables = _read_workbook(path, endings)
+        tables = _read_workbook(path, suffixes)
 
     sheets = {}
     for name, columns in layout.items():
@@ -45,43 +56,87 @@ def read_sheets(path: Path, layout: Mapping[str, Columns]) -> dict[str, list[Row
         if len(sources) > 1 or (columns.required and not sources):
             expected = f"one sheet {name} of an RVTools workbook, or one file RVTools_tab{name}.csv"
             raise InputError(str(path), name, ", ".join(sources) or "nothing", expected)
-        sheets[name] = _rows(sources[0], tables[sources[0]], columns) if sources else []
+        sheets[name] = _to_rows(sources[0], tables[sources[0]], columns) if sources else []
     return sheets
 
 
-def _read_workbook(path: Path, endings: tuple[str, ...]) -> dict[str, Records]:
-    """Return the records of the sheets whose names have these endings, by their name in messages."""
+def parse_flag(row: Row, column: str, default: bool = False) -> bool:
+    """Return a truth value; `default` if the cell is empty."""
+    text = row[column].lower()
+    if not text:
+        return default
+    if text not in _TRUE_WORDS + _FALSE_WORDS:
+        raise row.require(column).error("True or False")
+    return text in _TRUE_WORDS
+
+
+def parse_percentage(row: Row, column: str) -> float | None:
+    """Return a percentage as a share, or None if the cell is empty."""
+    text = row[column].removesuffix("%").strip().replace(",", ".")
+    if not text:
+        return None
+    return Field(row.source, (column,), text, row).real(0, MAX_PERCENTAGE) / 100
+
+
+def parse_integer(row: Row, column: str, limit: int = INT_MAX // 1000) -> int:
+    """Return a whole number, which may have separators of thousands or decimal places that are zero.
+
+    The default limit leaves room to convert cores to millicores.
+    """
+    text = _ZERO_DECIMALS.sub("", row[column])
+    text = _THOUSANDS_SEPARATOR.sub("", text)
+    return Field(row.source, (column,), text, row).integer(0, limit)
+
+
+def _read_csv_files(folder: Path, suffixes: tuple[str, ...]) -> dict[str, _Records]:
+    """Return the records of the files whose names have these suffixes, by path."""
+    files = [file for file in sorted(folder.glob("*.[cC][sS][vV]")) if file.stem.lower().endswith(suffixes)]
+    return {str(file): read_cells(str(file), read_text(file)) for file in files}
+
+
+def _read_workbook(path: Path, suffixes: tuple[str, ...]) -> dict[str, _Records]:
+    """Return the records of the sheets whose names have these suffixes, by their name in messages."""
     from openpyxl import load_workbook  # slow to import, and CSV files do not need it
 
     content = read_content(path)
-    tables: dict[str, Records] = {}
+    tables = {}
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # about styles, which are not read
             for sheet in load_workbook(BytesIO(content), read_only=True, data_only=True):
-                if not sheet.title.lower().endswith(endings):
-                    continue
-                sheet.reset_dimensions()  # some writers state too small a size, which would drop rows
-                rows = (["" if cell is None else str(cell).strip() for cell in row] for row in sheet.values)
-                tables[f"{path}, sheet {sheet.title}"] = [(line, row) for line, row in enumerate(rows, 1) if any(row)]
+                if sheet.title.lower().endswith(suffixes):
+                    sheet.reset_dimensions()  # some writers state too small a size, which would drop rows
+                    tables[f"{path}, sheet {sheet.title}"] = _to_records(sheet.values)
     except Exception as error:  # openpyxl passes on whatever its zip and XML parsers raise
         expected = "an .xlsx workbook of RVTools without a password; save an .xls file as .xlsx"
         raise InputError(str(path), "workbook", str(error), expected) from None
     return tables
 
 
-def _rows(source: str, records: Records, columns: Columns) -> list[Row]:
-    records = iter(records)
-    header = next(records, (1, list[str]()))[1]
-    names = [re.sub(r" \(?mi?b\)?$", "", name.lower()) for name in header]
-    for name in columns.required:
-        if name.lower() not in names:
-            raise InputError(source, "header", ", ".join(header), f"a column {name}")
+def _to_records(sheet_values: Iterable[Sequence[object]]) -> _Records:
+    """Return the lines of a worksheet as text, without the empty ones."""
+    records = []
+    for line, values in enumerate(sheet_values, 1):
+        cells = ["" if value is None else str(value).strip() for value in values]
+        if any(cells):
+            records.append((line, cells))
+    return records
 
-    index = {
-        name: names.index(name.lower()) for name in (*columns.required, *columns.optional) if name.lower() in names
-    }
-    return [
-        Row(source, (f"line {line}",), {name: cells[i] if i < len(cells) else "" for name, i in index.items()})
-        for line, cells in records
-    ]
+
+def _to_rows(source: str, records: _Records, columns: Columns) -> list[Row]:
+    records = iter(records)
+    _, header = next(records, (1, list[str]()))
+    plain_header = [_MEMORY_UNIT.sub("", name.lower()) for name in header]
+
+    positions = {}
+    for column in (*columns.required, *columns.optional):
+        if column.lower() in plain_header:
+            positions[column] = plain_header.index(column.lower())
+        elif column in columns.required:
+            raise InputError(source, "header", ", ".join(header), f"a column {column}")
+
+    rows = []
+    for line, cells in records:
+        by_column = {column: cells[i] if i < len(cells) else "" for column, i in positions.items()}
+        rows.append(Row(source, (f"line {line}",), by_column))
+    return rows

@@ -10,9 +10,10 @@ import numpy as np
 import pytest
 
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.readers import Field
-from allocenv.problems.vm.readers.kubernetes import reader as kubernetes
-from allocenv.problems.vm.readers.kubernetes.reader import BILLION, billionths, read_kubernetes
+from allocenv.problems.vm.readers.fields import Field
+from allocenv.problems.vm.readers.kubernetes import dump
+from allocenv.problems.vm.readers.kubernetes.quantities import BILLION, billionths
+from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from tests.support.kubernetes_clusters import random_cluster
@@ -76,11 +77,13 @@ def test_nothing_that_matters_is_left_out_of_large_files(seed: int, monkeypatch:
     text = json.dumps(random_cluster(seed, waiting=0.15, cordoned=0.1))
     found = values(read_kubernetes(Path("x"), text))
     with monkeypatch.context() as patch:
-        patch.setattr("allocenv.problems.vm.readers.decode", Mock(side_effect=ValueError))  # the plain parser follows
+        patch.setattr(
+            "allocenv.problems.vm.readers.parsing.decode", Mock(side_effect=ValueError)
+        )  # the plain parser follows
         assert values(read_kubernetes(Path("x"), text.encode())) == found
-    everything = kubernetes.read_json
-    monkeypatch.setattr(kubernetes, "read_json", lambda path, content, read: everything(path, content))
-    monkeypatch.setattr(kubernetes, "one_by_one", lambda elements, read: elements.each())
+    everything = dump.read_json
+    monkeypatch.setattr(dump, "read_json", lambda path, content, schema: everything(path, content))
+    monkeypatch.setattr(dump, "parse_elements", lambda raw_list, schema: raw_list.elements())
     assert values(read_kubernetes(Path("x"), text)) == found
 
 

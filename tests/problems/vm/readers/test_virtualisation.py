@@ -7,10 +7,11 @@ from pathlib import Path
 import pytest
 
 from allocenv.problems.vm.plan.check import check_plan
-from allocenv.problems.vm.plan.export import expect_style, export_commands
-from allocenv.problems.vm.plan.planner import default_objective, plan_snapshot
-from allocenv.problems.vm.plan.steps import Move, Plan
-from allocenv.problems.vm.readers import openstack as openstack_reader
+from allocenv.problems.vm.plan.document import Move, Plan
+from allocenv.problems.vm.plan.export import export_commands, validate_style
+from allocenv.problems.vm.plan.goals import default_objective
+from allocenv.problems.vm.plan.planner import plan_snapshot
+from allocenv.problems.vm.readers import openstack_lists
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 
@@ -225,8 +226,8 @@ def test_moves_that_may_copy_a_disk_say_so(tmp_path):
 
 
 def test_a_list_that_is_missing_is_named_with_its_command(tmp_path):
-    page = (Path(openstack_reader.__file__).parents[1] / "README.md").read_text()
-    assert all(f"{command} > {name}\n" in page for name, command in openstack_reader.FILES.items())
+    page = (Path(openstack_lists.__file__).parents[1] / "PLANNING.md").read_text()
+    assert all(f"{command} > {name}\n" in page for name, command in openstack_lists.COMMANDS.items())
     openstack(tmp_path, [hypervisor("nova1")], [])
     (tmp_path / "groups.json").unlink()
     with pytest.raises(InputError, match=r"groups\.json: file: .*openstack server group list --all-projects --long"):
@@ -443,7 +444,7 @@ def test_vms_of_vmware_stay_in_their_cluster(tmp_path):
     assert cluster.allowed[cluster.class_of[0]].tolist() == [True, True, False]
     assert "Rules of DRS" in cluster.notes[0]
     with pytest.raises(ValueError, match="got one of format rvtools"):
-        expect_style("openstack", cluster.format)
+        validate_style("openstack", cluster.format)
 
 
 def test_rules_of_vmware_that_keep_vms_apart_hold_and_vms_with_others_stay(tmp_path):

@@ -1,12 +1,20 @@
-"""Kubernetes objects in a folder, as `kubectl cluster-info dump --output-directory` and support bundles write them."""
+"""Loading of Kubernetes objects from the JSON of `kubectl get`, or from the folder of a dump or support bundle."""
 
-from collections.abc import Iterator
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from os.path import isdir
 from pathlib import Path
 
-from allocenv.problems.vm.readers import Field, read_json
+from msgspec import Raw
+
+from allocenv.problems.vm.readers.fields import Field
+from allocenv.problems.vm.readers.kubernetes.labels import GANG_FIELDS, INLINE_CLOUD_DISKS, KNOWN_ANNOTATIONS
+from allocenv.problems.vm.readers.kubernetes.objects import ObjectsByKind, Pod, Template, is_terminating, name_of
+from allocenv.problems.vm.readers.parsing import Schema, memoized, parse_elements, read_json
+from allocenv.utils.errors import InputError
 
 # Older support bundles hold bare lists without kinds. There, the name of a file or of its folder tells the kind.
-KIND_BY_NAME = {
+_KIND_BY_FILE_NAME = {
     "nodes": "Node",
     "pods": "Pod",
     "namespaces": "Namespace",
@@ -15,22 +23,128 @@ KIND_BY_NAME = {
     "storage-classes": "StorageClass",
     "pod-disruption-budgets": "PodDisruptionBudget",
 }
-SKIPPED = {"events", "custom-resources"}  # events are large, and custom kinds may be called Node too
+_SKIPPED_NAMES = {"events", "custom-resources"}  # events are large, and custom kinds may be called Node too
 
 
-def lists_in(folder: Path) -> Iterator[Field]:
-    """Generate the lists of objects in the JSON files below the folder.
+def _schema(*whole_members: str, **partial_members: Schema) -> dict[str, Schema]:
+    """Return the schema of an object, of which some members are parsed whole and others in part."""
+    return {**dict.fromkeys(whole_members), **partial_members}
+
+
+# The fields that are parsed, of all kinds of objects together. A reader sees no field that is not listed here.
+_CONTAINER = _schema("name", "resources", "ports", "restartPolicy")
+_CONTAINER_STATUS = _schema("name", "resources", "allocatedResources")
+_VOLUME = _schema("name", "emptyDir", "hostPath", "ephemeral", "persistentVolumeClaim", *INLINE_CLOUD_DISKS)
+_METADATA = _schema(
+    "name",
+    "namespace",
+    "uid",
+    "generation",
+    "deletionTimestamp",
+    "labels",
+    annotations=_schema(*KNOWN_ANNOTATIONS),
+    ownerReferences=[_schema("kind", "name", "controller", "uid")],
+)
+_POD_SPEC = _schema(
+    "affinity",
+    "nodeName",
+    "nodeSelector",
+    "overhead",
+    "priority",
+    "resourceClaims",
+    "resources",
+    "restartPolicy",
+    "schedulerName",
+    "schedulingGates",
+    "tolerations",
+    "topologySpreadConstraints",
+    *GANG_FIELDS,
+    containers=[_CONTAINER],
+    initContainers=[_CONTAINER],
+    volumes=[_VOLUME],
+)
+_NODE_SPEC = _schema("taints", "unschedulable", "drivers")  # the last is a CSINode's
+_VOLUME_SPEC = _schema("accessModes", "csi", "hostPath", "local", "nodeAffinity", "storageClassName", "volumeName")
+_BUDGET_SPEC = _schema("selector")
+_STATUS = _schema(
+    "allocatable",
+    "disruptionsAllowed",
+    "nominatedNodeName",
+    "observedGeneration",
+    "phase",
+    conditions=[_schema("type", "status", "reason")],
+    containerStatuses=[_CONTAINER_STATUS],
+    initContainerStatuses=[_CONTAINER_STATUS],
+)
+_OBJECT = _schema(
+    "kind",
+    "provisioner",
+    "volumeBindingMode",
+    "allowedTopologies",
+    items=[Raw],  # an object may be a list itself
+    metadata=_METADATA,
+    spec=_POD_SPEC | _NODE_SPEC | _VOLUME_SPEC | _BUDGET_SPEC,
+    status=_STATUS,
+)
+_LIST = _schema("kind", items=[Raw])
+
+
+def load_objects(path: str | Path, content: str | bytes | None = None) -> tuple[ObjectsByKind, list[Pod]]:
+    """Return all objects but pods by their kind, and the pods that have not finished.
+
+    Args:
+        content: the content of the file, if it has been read already.
 
     Raises:
-        InputError: a file that is not valid JSON, since it may have held pods or rules.
+        InputError: a file that is not valid JSON, or a field of the wrong type.
+    """
+    documents: Iterable[Field]
+    if content is None and isdir(path):
+        documents = _lists_in_folder(Path(path))
+    else:
+        documents = [read_json(path, content, _LIST)]
+
+    objects = defaultdict[str, list[Field]](list)
+    pods = []
+    parse_template = memoized(Template)
+    for document in documents:
+        for kind, item in _items_of(document):
+            if kind != "Pod":
+                objects[kind].append(item)
+            elif (pod := _parse_pod(item, parse_template)) is not None:
+                pods.append(pod)
+    return objects, pods
+
+
+def validate_single_cluster(objects: ObjectsByKind, pods: Sequence[Pod]) -> None:
+    """Raise InputError if a pod is there twice, or an object with different uids, as in merged lists of clusters."""
+    id_counts = Counter(pod.id for pod in pods)
+    if len(id_counts) < len(pods):
+        duplicate, _ = id_counts.most_common(1)[0]
+        source = pods[0].item.source
+        raise InputError(source, f"Pod {duplicate}", "two of this name", "one: a file holds a single cluster")
+
+    uids: dict[tuple[str, str, str], str] = {}
+    for kind, items in objects.items():
+        for item in items:
+            uid = item.text("metadata", "uid")
+            key = (kind, item.text("metadata", "namespace"), name_of(item))
+            if uids.setdefault(key, uid) != uid:
+                raise item.require("metadata", "name").error(f"one {kind} of this name: a file holds a single cluster")
+
+
+def _lists_in_folder(folder: Path) -> Iterator[Field]:
+    """Generate the lists of objects in the JSON files below the folder.
+
+    A file that is not valid JSON is an error, since it may have held pods or rules.
     """
     if (folder / "cluster-resources").is_dir():
         folder = folder / "cluster-resources"
 
     for file in sorted(folder.rglob("*.json")):
         names = file.relative_to(folder).with_suffix("").parts
-        kind = KIND_BY_NAME.get(names[0]) or KIND_BY_NAME.get(names[-1], "")
-        if not kind and SKIPPED.intersection(names):
+        kind = _KIND_BY_FILE_NAME.get(names[0]) or _KIND_BY_FILE_NAME.get(names[-1], "")
+        if not kind and _SKIPPED_NAMES.intersection(names):
             continue
 
         content = read_json(file).value
@@ -38,7 +152,63 @@ def lists_in(folder: Path) -> Iterator[Field]:
             content = {"items": content}
         if not isinstance(content, dict):
             continue
-        if "items" not in content and "kind" in content and "metadata" in content:
+        if "items" not in content and "kind" in content and "metadata" in content:  # a single object
             content = {"items": [content]}
+
         if content.get("items"):
             yield Field(str(file), ("document",), {"kind": kind, **content})
+
+
+def _items_of(document: Field) -> Iterator[tuple[str, Field]]:
+    """Generate the kind and the object of each item of a list, and of the lists in it."""
+    default_kind = document.text("kind").removesuffix("List")
+    for item in parse_elements(document.require("items"), _OBJECT):
+        kind = item.text("kind") or default_kind
+        if kind.endswith("List") and item.find("items"):
+            yield from _items_of(item)
+            continue
+
+        # Errors name the object rather than its position in the list.
+        if name := item.text("metadata", "name"):
+            namespace = item.text("metadata", "namespace")
+            item.keys = (f"{kind} {namespace}/{name}" if namespace else f"{kind} {name}",)
+            item.parent = None
+        yield kind, item
+
+
+def _parse_pod(item: Field, parse_template: Callable[[Field], Template]) -> Pod | None:
+    """Parse a pod; return None if it has finished."""
+    name = name_of(item)
+    node = item.text("spec", "nodeName")
+    if item.text("status", "phase") in ("Succeeded", "Failed"):
+        return None
+
+    terminating = is_terminating(item)
+    _erase_identity(item, name, node)
+    template = parse_template(item)
+    return Pod(f"{template.namespace}/{name}", name, node, terminating, template)
+
+
+def _erase_identity(item: Field, name: str, node: str) -> None:
+    """Erase in place what distinguishes a pod from its replicas, so that their template is parsed once."""
+    metadata = item.value["metadata"]
+    spec = item.value.get("spec") or {}
+    status = item.value.get("status") or {}
+    metadata.update(name=None, uid=None, deletionTimestamp=None)
+    spec["nodeName"] = None
+    status["phase"] = None
+
+    volumes = spec.get("volumes")
+    if type(volumes) is list:
+        for volume in volumes:
+            if type(volume) is dict and len(volume) == 1:  # those of tokens and settings have random names
+                volume["name"] = None
+            elif type(volume) is dict and "ephemeral" in volume:  # its claim is named after the pod
+                metadata["name"] = name
+
+    # The node affinity of a DaemonSet's pod names its own node.
+    affinity = spec.get("affinity")
+    if node and type(affinity) is dict and "topologySpreadConstraints" not in spec:
+        owners = item.elements("metadata", "ownerReferences")
+        if any(owner.text("kind") == "DaemonSet" for owner in owners):
+            affinity["nodeAffinity"] = None

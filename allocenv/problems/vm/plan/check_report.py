@@ -1,0 +1,205 @@
+"""`allocenv plan vm --check`: the report on a plan that is replayed on a newer snapshot."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.objective import Objective
+from allocenv.problems.vm.phrases import vm_noun
+from allocenv.problems.vm.plan.check import NOT_NEEDED, MoveCheck, check_plan, vm_locations
+from allocenv.problems.vm.plan.document import Plan
+from allocenv.problems.vm.plan.export import commands_file_name, export_commands, validate_style
+from allocenv.problems.vm.plan.files import read_plan, write_plan
+from allocenv.problems.vm.plan.report import EXIT_INCOMPLETE, EXIT_MOVE_FAILS, print_lines, remarks, violation_lines
+from allocenv.problems.vm.readers.kubernetes.reader import TERMINATING_NOTE
+from allocenv.problems.vm.readers.registry import read_cluster
+from allocenv.problems.vm.scenarios import avoid_machines, request_room
+from allocenv.utils.console import report_console
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import write_atomically
+
+REPLANNING_SECONDS = 5.0  # for the moves of VMs that the plan leaves on machines to drain
+
+
+def run_check(
+    plan_file: Path,
+    input: Path,
+    repair: Path | None = None,
+    format: str | None = None,
+    allow: tuple[str, ...] = (),
+    overcommit: float | None = None,
+    export: str | None = None,
+) -> int:
+    """Replay a plan on a snapshot, print a report, and return the exit status.
+
+    Args:
+        input: the newer snapshot. `format`, `allow` and `overcommit` are as for `read_cluster`; those with which the
+            plan was made still apply.
+        repair: a folder for what is left of the plan, with further moves for VMs that stay on machines to drain.
+        export: a style of migration commands to write there too.
+
+    Returns:
+        1 if a move fails; 3 if a machine to empty keeps VMs, or the requested room is not there; otherwise 0.
+    """
+    if export is not None and repair is None:
+        raise ValueError("--export with --check: expected --repair beside it.")
+
+    plan = read_plan(plan_file)
+    plan = replace(plan, allow=tuple(dict.fromkeys((*plan.allow, *allow))))
+    snapshot = _read_snapshot(plan, input, format, overcommit)
+    if export is not None:
+        validate_style(export, snapshot.format)
+    _validate_same_cluster(plan, snapshot)
+
+    checks, remainder = check_plan(plan, snapshot)
+    checks = _mark_useless(checks, remainder)
+    remaining = remainder.drain or _remaining_on_emptied(plan, remainder, snapshot)
+    remark_lines = _remarks(remainder, checks, remaining)
+    terminating_notes = [note for note in snapshot.notes if note.startswith(TERMINATING_NOTE)]
+
+    console = report_console()
+    print_lines(console, violation_lines(remainder))
+    print_lines(console, _move_lines(checks))
+    print_lines(console, [_summary(plan, remainder, checks, snapshot), *remark_lines, *terminating_notes])
+
+    if repair is not None:
+        if any(remainder.drain.values()):
+            _, extended = check_plan(plan, snapshot, REPLANNING_SECONDS)
+            print_lines(console, _extension_lines(remainder, extended, remark_lines))
+            remainder = extended
+        paths = _write_remainder(remainder, repair, export)
+        print_lines(console, [f"Written: {', '.join(str(path) for path in paths)}"])
+
+    if any(_has_failed(check) for check in checks):
+        return EXIT_MOVE_FAILS
+    lacks_room = bool(plan.room) and remainder.n_placed < len(remainder.pending)
+    return EXIT_INCOMPLETE if any(remaining.values()) or lacks_room or terminating_notes else 0
+
+
+def _read_snapshot(plan: Plan, path: Path, format: str | None, overcommit: float | None) -> Cluster:
+    """Read a snapshot with the options with which the plan was made."""
+    snapshot = read_cluster(path, format, plan.allow, overcommit=overcommit or plan.overcommit, drain=plan.drain)
+    if plan.room:
+        snapshot = request_room(snapshot, plan.room)
+    if plan.avoid:
+        snapshot = avoid_machines(snapshot, plan.avoid)
+    return snapshot
+
+
+def _validate_same_cluster(plan: Plan, snapshot: Cluster) -> None:
+    machines = set(plan.drain)
+    for move in plan.moves:
+        machines.update((move.from_pm, move.to_pm))
+
+    if machines and machines.isdisjoint(snapshot.pm_ids):
+        examples = ", ".join(sorted(machines)[:3])
+        raise InputError(
+            snapshot.source, "machines", f"none of the plan's ({examples}, ...)", "a snapshot of its cluster"
+        )
+
+
+def _mark_useless(checks: Sequence[MoveCheck], remainder: Plan) -> list[MoveCheck]:
+    """Return the checks, with NOT_NEEDED for the legal moves that the remaining plan has dropped."""
+    useful = {(move.vm, move.to_pm, move.to_cells) for move in remainder.moves}
+
+    marked = []
+    for check in checks:
+        move = check.move
+        if check.legal and (move.vm, move.to_pm, move.to_cells) not in useful:
+            check = MoveCheck(move, NOT_NEEDED, f"{move.vm} can stay on {move.from_pm}")
+        marked.append(check)
+    return marked
+
+
+def _has_failed(check: MoveCheck) -> bool:
+    return not check.legal and not check.done and check.status != NOT_NEEDED
+
+
+def _move_lines(checks: Sequence[MoveCheck]) -> Iterator[str]:
+    done = [check for check in checks if check.done]
+    needless = [check for check in checks if check.status == NOT_NEEDED]
+    failed = [check for check in checks if _has_failed(check)]
+    for check in done + needless + failed:
+        yield f"move {check.move.order}: {check.status}: {check.detail}"
+
+    # Of a plan that has not been started, the legal moves need no list.
+    if done:
+        for move in (check.move for check in checks if check.legal):
+            yield f"move {move.order}: still to be made: {move.vm} -> {move.to_pm}"
+
+
+def _summary(plan: Plan, remainder: Plan, checks: Sequence[MoveCheck], snapshot: Cluster) -> str:
+    n_done = sum(check.done for check in checks)
+    n_needless = sum(check.status == NOT_NEEDED for check in checks)
+    n_legal = sum(check.legal for check in checks)
+    n_open = len(checks) - n_done - n_needless
+
+    counts = []
+    if n_done:
+        counts.append(f"{n_done} done")
+    if n_needless:
+        counts.append(f"{n_needless} no longer needed")
+
+    if n_done and not (n_open or remainder.pending or plan.drain):
+        return f"{', '.join(counts)}, no move is left."
+    counts.append(f"{n_legal} of {n_open} moves still hold")
+    return f"{', '.join(counts)}; with those {_outcome(plan, remainder, snapshot)}."
+
+
+def _outcome(plan: Plan, remainder: Plan, snapshot: Cluster) -> str:
+    """Return what the remaining moves achieve."""
+    if plan.objective == "pending":
+        share = f"{remainder.n_placed} of {len(remainder.pending)}"
+        return f"{share} have room" if plan.room else f"{share} pending {vm_noun(snapshot)}s can be scheduled"
+
+    if plan.drain:
+        text = f"{len(remainder.drained)} of {len(remainder.drain)} machines to drain are empty"
+        n_absent = len(set(remainder.drained).difference(snapshot.pm_ids))
+        return f"{text} ({n_absent} not in {snapshot.source})" if n_absent else text
+
+    return f"{plan.objective} {remainder.before:.4f} -> {remainder.after:.4f}"
+
+
+def _remaining_on_emptied(plan: Plan, remainder: Plan, snapshot: Cluster) -> dict[str, dict[str, str]]:
+    """Return the VMs that end up on machines which the plan was to empty: machine -> VM -> reason."""
+    if not Objective.parse(plan.objective).empty:  # other objectives empty machines only by chance
+        return {}
+
+    planned_vms = {move.vm for move in plan.moves}
+    final_locations = vm_locations(snapshot) | {move.vm: move.to_pm for move in remainder.moves}
+
+    remaining: dict[str, dict[str, str]] = {machine: {} for machine in plan.emptied}
+    for vm, machine in final_locations.items():
+        if machine in remaining:
+            remaining[machine][vm] = "cannot move as planned" if vm in planned_vms else "is not moved by the plan"
+    return remaining
+
+
+def _remarks(remainder: Plan, checks: Sequence[MoveCheck], remaining: Mapping[str, Mapping[str, str]]) -> list[str]:
+    """Return the remarks on the remaining plan, without those on VMs that the lines above have explained."""
+    explained = {check.move.vm for check in checks if check.status == NOT_NEEDED}
+    unexplained = {}
+    for machine, reasons in remaining.items():
+        unexplained[machine] = {vm: reason for vm, reason in reasons.items() if vm not in explained}
+    return remarks(replace(remainder, drain=unexplained, pending=remainder.pending if remainder.room else ()))
+
+
+def _extension_lines(remainder: Plan, extended: Plan, printed_remarks: Sequence[str]) -> Iterator[str]:
+    """Generate the lines on what a new search has added to the remaining plan of a drain."""
+    already_moved = {move.vm for move in remainder.moves}
+    for move in extended.moves:
+        if move.vm not in already_moved:
+            yield f"move {move.order} of the repaired plan: {move.vm} -> {move.to_pm}"
+
+    yield from (line for line in remarks(extended) if line not in printed_remarks)
+    yield f"With the repaired plan {len(extended.drained)} of {len(extended.drain)} machines to drain are empty."
+
+
+def _write_remainder(remainder: Plan, folder: Path, export: str | None) -> list[Path]:
+    paths = write_plan(remainder, folder)
+    if export is not None:
+        commands_path = folder / commands_file_name(export)
+        write_atomically(commands_path, export_commands(remainder, export))
+        paths.append(commands_path)
+    return paths

@@ -1,0 +1,167 @@
+"""The table of a plan's moves in the terminal, and the lines above and below it."""
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+
+from rich.box import SIMPLE_HEAD
+from rich.console import Console
+from rich.table import Table
+from rich.text import Text
+
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.phrases import short_list, vm_noun
+from allocenv.problems.vm.plan.document import DRAIN_PREFIX, Move, Plan
+from allocenv.problems.vm.readers.pinning import ALLOW_SWITCHES
+from allocenv.problems.vm.text import cells_text, singular
+
+# Exit statuses of `allocenv plan vm`.
+EXIT_MOVE_FAILS = 1
+EXIT_INCOMPLETE = 3
+
+MAX_ROWS = 40  # of a table or list
+
+_SERVER_UUID = re.compile(r" \([0-9a-f-]{36}\)")
+
+
+def print_lines(console: Console, lines: Iterable[str]) -> None:
+    """Print lines as they are: names of VMs may look like markup."""
+    for line in lines:
+        console.print(line, markup=False, highlight=False, soft_wrap=True)
+
+
+def without_uuid(text: str) -> str:
+    """Return the text without the ids that follow the names of OpenStack's servers, for which only files have room."""
+    return _SERVER_UUID.sub("", text)
+
+
+def violation_lines(plan: Plan) -> list[str]:
+    """Return the list of the rules that are broken now, first those that stay so."""
+    if not plan.violations:
+        return []
+
+    lines = []
+    for violation in sorted(plan.violations, key=lambda violation: violation.repaired):
+        outcome = "repaired by the plan" if violation.repaired else "NOT repaired"
+        lines.append(f"{without_uuid(violation.description)}: {outcome}")
+    return ["Rules that are broken now:", *(f"  {line}" for line in _truncated(lines))]
+
+
+def snapshot_lines(cluster: Cluster) -> list[str]:
+    """Return the lines above every plan: how many VMs may not move, by reason, and what the file does not show."""
+    if not cluster.pin_reasons:
+        return list(cluster.notes)
+
+    n_movable = cluster.n_vms - len(cluster.pin_reasons)
+    heading = f"{n_movable} of {cluster.n_vms} {vm_noun(cluster)}s may move:"
+    counts = Counter(cluster.pin_reasons.values())
+    reasons = [_describe_pinned(reason, count) for reason, count in counts.most_common()]
+
+    if len(reasons) == 1:
+        return [f"{heading} {reasons[0]}", *cluster.notes]
+    return [heading, *(f"  {reason}" for reason in reasons), *cluster.notes]
+
+
+def closing_advice(plan: Plan, snapshot: Cluster, planned_cluster: Cluster) -> Iterator[str]:
+    """Generate the lines on machines that the operator should close to new VMs, or has closed already.
+
+    Args:
+        planned_cluster: the snapshot as the plan sees it, where closed machines are active if they may be emptied.
+    """
+    is_open = dict(zip(snapshot.pm_ids, snapshot.active.tolist(), strict=True))
+
+    # Room that the moves make may be taken by others. A target of a move has to stay open, though.
+    reserved: set[str] = set()
+    if plan.room and plan.moves:
+        reserved = {entry.pm for entry in plan.pending if entry.pm} - {move.to_pm for move in plan.moves}
+    if to_close := [machine for machine in (*plan.drain, *sorted(reserved)) if is_open[machine]]:
+        when = "until you create yours" if reserved else "before you start"
+        yield f"Close {', '.join(to_close)} to new VMs {when}: see PLANNING.md."
+
+    if plan.drain:
+        return
+    active_in_plan = zip(planned_cluster.pm_ids, planned_cluster.active, strict=True)
+    closed = [machine for machine, active in active_in_plan if active and not is_open[machine]]
+    if not_empty := [machine for machine in closed if machine not in plan.emptied]:
+        yield f"Closed to new VMs, but not empty: {', '.join(not_empty[:5])}. --drain NAME empties a machine."
+    for machine in closed:
+        if machine in plan.emptied:
+            n_moves = sum(move.from_pm == machine for move in plan.moves)
+            yield f"{machine} takes no new VMs already, but counts as emptied: {n_moves} of the moves are for that."
+
+
+def plan_table(plan: Plan, max_rows: int = MAX_ROWS) -> Table:
+    """Return a table of the first moves, for a terminal of 100 columns."""
+    has_reasons = any(_short_reason(move) for move in plan.moves)
+    # Cells are omitted if every machine has only one, as Kubernetes nodes do.
+    has_cells = any(cells not in ((), (0,)) for move in plan.moves for cells in (move.from_cells, move.to_cells))
+    domain = _common_domain(plan.moves)
+
+    table = Table(box=SIMPLE_HEAD, pad_edge=False)
+    table.add_column("move", justify="right")
+    table.add_column("wave", justify="right")
+    for heading in ("VM", "from", "to"):
+        table.add_column(heading, overflow="fold")
+    if has_reasons:
+        table.add_column("why", overflow="fold")
+
+    for move in plan.moves[:max_rows]:
+        texts = [move.from_pm, move.to_pm]
+        if has_cells:
+            texts = [_with_cells(move.from_pm, move.from_cells), _with_cells(move.to_pm, move.to_cells)]
+        if has_reasons:
+            texts.append(_short_reason(move))
+        if domain:
+            texts = [re.sub(rf"\.{re.escape(domain)}\b", "", text) for text in texts]
+
+        cells = [Text(text) for text in (without_uuid(move.vm), *texts)]  # names are not markup
+        table.add_row(str(move.order), str(move.wave), *cells)
+
+    if len(plan.moves) > max_rows:
+        table.caption = f"and {len(plan.moves) - max_rows} more: see plan.csv"
+    return table
+
+
+def remarks(plan: Plan) -> list[str]:
+    """Return the lines below the moves: pending VMs, VMs that stay on machines to drain, and broken preferences."""
+    lines = []
+    for entry in plan.pending:
+        stays_pending = entry.pm is None and not plan.room
+        lines.append(f"{entry.vm} stays pending: {entry.reason}" if stays_pending else f"{entry.vm}: {entry.reason}")
+    for machine, reasons in plan.drain.items():
+        lines += [f"{machine} keeps {without_uuid(vm)}: it {reason}" for vm, reason in reasons.items()]
+    lines = _truncated(lines)
+
+    for rule, vms in plan.breaks.items():
+        names = short_list([without_uuid(vm) for vm in vms], max_names=3)
+        lines.append(f"Breaks a preference that holds now, {rule}: {names}")
+    return lines
+
+
+def _truncated(lines: list[str]) -> list[str]:
+    if len(lines) <= MAX_ROWS:
+        return lines
+    return [*lines[:MAX_ROWS], f"and {len(lines) - MAX_ROWS} more: see plan.json"]
+
+
+def _describe_pinned(reason: str, count: int) -> str:
+    text = f"{count} {singular(reason) if count == 1 else reason}"
+    for switch, lifted_reasons in ALLOW_SWITCHES.items():
+        if reason in lifted_reasons:
+            return f"{text} (see --allow {switch})"
+    return text
+
+
+def _short_reason(move: Move) -> str:
+    """Return the reason of a move, without the obvious part that it leaves a machine to drain."""
+    return move.reason.removeprefix(DRAIN_PREFIX + move.from_pm).removeprefix("; ")
+
+
+def _with_cells(machine: str, cells: tuple[int, ...]) -> str:
+    return f"{machine} {cells_text(cells)}".strip()
+
+
+def _common_domain(moves: Sequence[Move]) -> str:
+    """Return the DNS domain that all machines of the moves share; empty if there is none."""
+    domains = {machine.partition(".")[2] for move in moves for machine in (move.from_pm, move.to_pm)}
+    return domains.pop() if len(domains) == 1 else ""

@@ -1,0 +1,98 @@
+"""Detection of a snapshot's format from the names and the content of its files."""
+
+import re
+from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from os.path import isdir, isfile
+from pathlib import Path
+
+from allocenv.problems.vm.readers.openb import is_openb
+from allocenv.problems.vm.readers.parsing import read_header
+from allocenv.problems.vm.readers.table import is_table
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import decode_text, read_content
+
+_FORMAT_BY_FILE_NAME = {
+    "hypervisors.json": "openstack",
+    "servers.json": "openstack",
+    "resources.json": "proxmox",
+    "nodes.json": "kubernetes",
+    "cluster-resources/nodes.json": "kubernetes",
+}
+_RVTOOLS_SUFFIXES = ("vinfo.csv", "vhost.csv")
+_WORKBOOK_SIGNATURES = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")  # the first bytes of .xlsx and .xls
+_YAML_PREFIXES = ("apiVersion:", "items:", "- ")
+_MAX_HEADER_LENGTH = 1 << 16
+
+_PROXMOX_START = re.compile(rb'\[|\{[^\[{]*"data"\s*:')  # a list, bare or within `data`
+_PROXMOX_NODE_ID = re.compile(rb'"node\\?/')
+_TOP_LEVEL_KEY = re.compile(b'"(cluster_list|items)"')
+
+_KNOWN_FORMATS = (
+    "a ByteDance / VMR2L snapshot (JSON with `cluster_list`), `kubectl get nodes,pods -A -o json`, "
+    "`pvesh get /cluster/resources`, an RVTools workbook, OpenB's node and pod lists (CSV), or a folder with "
+    "pms.csv and vms.csv, with nodes.json, with lists of the openstack client or with CSV files of RVTools"
+)
+
+
+def detect_format(path: Path) -> tuple[str, bytes | None]:
+    """Return the name of the format of a file or folder, and the content of the file if it had to be read.
+
+    Raises:
+        InputError: the format is not known.
+    """
+    if format := _format_by_name(path):
+        return format, None
+    if isdir(path):
+        return _csv_format(path, "", "a folder without such files"), None
+
+    # The content is not decoded yet, since JSON may have hundreds of megabytes.
+    content = read_content(path)
+    if content.startswith(_WORKBOOK_SIGNATURES):
+        return "rvtools", None
+    if content.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):  # as PowerShell redirects output
+        content = decode_text(str(path), content).encode()
+    if format := _json_format(path, content):
+        return format, content
+
+    text = decode_text(str(path), content).lstrip()
+    if text.startswith(_YAML_PREFIXES):
+        raise InputError(str(path), "content", "YAML", "JSON, as from `kubectl get nodes,pods -A -o json`")
+    return _csv_format(path, text, text[:40]), content
+
+
+def _format_by_name(path: Path) -> str | None:
+    files = [path]
+    if isdir(path):
+        for file_name, format in _FORMAT_BY_FILE_NAME.items():
+            if isfile(path / file_name):
+                return format
+        files = list(path.glob("*"))
+
+    if any(file.name.lower().endswith(_RVTOOLS_SUFFIXES) for file in files):
+        return "rvtools"
+    if _FORMAT_BY_FILE_NAME.get(path.name) == "openstack":  # one list stands for its folder
+        return "openstack"
+    return None
+
+
+def _json_format(path: Path, content: bytes) -> str | None:
+    start = content[:1000].removeprefix(BOM_UTF8).lstrip()
+    if _PROXMOX_START.match(start) and _PROXMOX_NODE_ID.search(content):
+        return "proxmox"
+    if not start.startswith(b"{"):
+        return None
+
+    key = _TOP_LEVEL_KEY.search(content)
+    if key is None:
+        raise InputError(str(path), "content", "other JSON", _KNOWN_FORMATS)
+    return "bytedance" if key[1] == b"cluster_list" else "kubernetes"
+
+
+def _csv_format(path: Path, text: str, description: str) -> str:
+    """Return the CSV format of a file with this text, or of a folder. The error quotes `description`."""
+    header = set(read_header(str(path), text[:_MAX_HEADER_LENGTH]))
+    if is_table(path, header):
+        return "table"
+    if is_openb(path, header):
+        return "openb"
+    raise InputError(str(path), "content", description, _KNOWN_FORMATS)

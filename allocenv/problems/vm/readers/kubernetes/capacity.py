@@ -1,0 +1,280 @@
+"""The allocatable resources of nodes, and what pods use of them, in the units of a `Cluster`."""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from math import gcd
+
+from allocenv.problems.vm.cluster import INT_MAX, PM, VM
+from allocenv.problems.vm.placement_rules import Overload
+from allocenv.problems.vm.readers.fields import Field
+from allocenv.problems.vm.readers.kubernetes.objects import (
+    Node,
+    NodeSet,
+    ObjectsByKind,
+    Pod,
+    Template,
+    is_ready,
+    is_terminating,
+    name_of,
+    nominated_node,
+)
+from allocenv.problems.vm.readers.kubernetes.prices import Prices, node_price
+from allocenv.problems.vm.readers.kubernetes.quantities import (
+    BILLION,
+    MIB,
+    divide,
+    is_measured_in_bytes,
+    parse_resources,
+    to_stored_units,
+)
+from allocenv.problems.vm.readers.kubernetes.requests import Requests, requests_of
+from allocenv.problems.vm.readers.kubernetes.volumes import Volumes
+from allocenv.problems.vm.units import amount_text, in_mib
+
+CELL_RESOURCES = ("cpu", "memory")  # all others are host-level
+MAX_AMOUNT = INT_MAX // 2  # leaves room for sums in 32 bits
+
+
+class NodeCapacity:
+    """What each node offers, and what pods take of it.
+
+    Attributes:
+        without_allocatable: the nodes that do not state their cpu and memory.
+        down: those, and the nodes that are not ready.
+        closed: the nodes that take no pods: down, cordoned, being deleted, or overfull for the moment.
+    """
+
+    def __init__(self, objects: ObjectsByKind, pods: Sequence[Pod], volumes: Volumes) -> None:
+        volume_limits = {name_of(item): _volume_limits(item) for item in objects["CSINode"]}
+        volume_resources = sorted({resource for limits in volume_limits.values() for resource in limits})
+        allocatable = {name_of(item): parse_resources(item, "status", "allocatable") for item in objects["Node"]}
+
+        samples = {_demand_key(pod): pod for pod in pods}  # one pod for all that have the same demand
+        byte_steps = _byte_steps(pods, samples.values(), allocatable.values())
+
+        self._allocatable: dict[str, dict[str, int]] = {}
+        for node, amounts in allocatable.items():
+            self._allocatable[node] = dict(to_stored_units(amounts, byte_steps, round_up=False))
+            for resource in volume_resources:
+                self._allocatable[node][resource] = volume_limits.get(node, {}).get(resource, MAX_AMOUNT)
+
+        # If any node limits the number of pods, a node without that limit takes none.
+        counts_pods = any("pods" in amounts for amounts in allocatable.values())
+        self._demands = {}
+        for key, pod in samples.items():
+            slots = _slots(pod, volumes, volume_resources, counts_pods)
+            current, replacement = (to_stored_units(part, byte_steps, round_up=True) for part in requests_of(pod))
+            self._demands[key] = Requests(current + slots, replacement + slots)
+
+        self._count_usage(pods)
+        self._exceeded: dict[str, set[str]] = {}  # node -> resources of which pods take more than it has
+        for node, amounts_offered in self._allocatable.items():
+            used = self._used[node]
+            self._exceeded[node] = {resource for resource in used if used[resource] > amounts_offered.get(resource, 0)}
+        self._exceeded_anywhere = set[str]().union(*self._exceeded.values())
+
+        self.without_allocatable = {node for node in allocatable if not allocatable[node].keys() >= set(CELL_RESOURCES)}
+        self.down = self.without_allocatable | {name_of(item) for item in objects["Node"] if not is_ready(item)}
+        cordoned = {
+            name_of(item) for item in objects["Node"] if item.flag("spec", "unschedulable") or is_terminating(item)
+        }
+        self.closed = self.down | cordoned | {node for node in allocatable if self._is_briefly_overfull(node)}
+
+        self._filter_cache: dict[tuple[NodeSet, frozenset[str]], frozenset[str]] = {}
+        self._upcoming_room_cache: dict[tuple[Template, NodeSet], str] = {}
+
+    def demand_of(self, pod: Pod) -> Requests:
+        """Return the requests of a pod in stored units, with its slots for the pod itself and for its volumes."""
+        return self._demands[_demand_key(pod)]
+
+    def would_grow(self, pod: Pod) -> bool:
+        """Return whether the pod's replacement would request more of any resource than the pod has now."""
+        current, replacement = self.demand_of(pod)
+        return any(amount > current[resource] for resource, amount in replacement.items())
+
+    def filter_nodes(self, pod: Pod, allowed: NodeSet) -> NodeSet:
+        """Return those of the `allowed` nodes that are not over capacity in a resource that the pod requests."""
+        if not self._exceeded_anywhere:
+            return allowed
+        contested = frozenset(self.demand_of(pod).replacement.keys() & self._exceeded_anywhere)
+        if not contested:
+            return allowed
+
+        if (allowed, contested) not in self._filter_cache:
+            candidates = frozenset(self._allocatable) if allowed is None else allowed
+            overfull = {node for node, exceeded in self._exceeded.items() if exceeded & contested}
+            self._filter_cache[allowed, contested] = candidates - overfull
+        return self._filter_cache[allowed, contested]
+
+    def node_with_upcoming_room(self, pod: Pod, allowed: NodeSet) -> str:
+        """Return an allowed node with room for a pending pod once terminating pods are gone; empty if there is none."""
+        key = (pod.template, allowed)
+        if key not in self._upcoming_room_cache:
+            candidates = [node for node in self._terminating if allowed is None or node in allowed]
+            fitting = (node for node in candidates if node not in self.closed and self._will_fit(pod, node))
+            self._upcoming_room_cache[key] = next(fitting, "")
+        return self._upcoming_room_cache[key]
+
+    def oversize_reason(self, pod: Pod, allowed: NodeSet) -> str:
+        """Return which request of a pending pod exceeds all allowed nodes; empty if none does."""
+        capacities = [amounts for node, amounts in self._allocatable.items() if allowed is None or node in allowed]
+        for resource, amount in self.demand_of(pod).replacement.items():
+            largest = max(capacity.get(resource, 0) for capacity in capacities)
+            if amount > largest:
+                node = "largest node" if allowed is None else "largest node that it may run on"
+                return f"it asks for {amount_text(resource, amount)}, the {node} has {amount_text(resource, largest)}"
+        return ""
+
+    def to_pms(self, nodes: Sequence[Node], vms: Sequence[VM], rack_label: str, prices: Prices) -> list[PM]:
+        """Convert the nodes to machines, whose capacity excludes the resources of pods that are not among the `vms`."""
+        used_by_vms = defaultdict[str, Counter[str]](Counter)
+        for vm in vms:
+            _add(used_by_vms[vm.pm], vm.per_cell)
+            _add(used_by_vms[vm.pm], vm.per_host)
+
+        resources = set(CELL_RESOURCES)
+        for amounts in (*self._allocatable.values(), *self._used.values()):
+            resources.update(resource for resource, amount in amounts.items() if amount)
+
+        pms = []
+        for node in nodes:
+            capacity = {
+                resource: max(self._free(node.name, resource), 0) + used_by_vms[node.name][resource]
+                for resource in resources
+            }
+            pm = PM(
+                id=node.name,
+                cells=({resource: capacity[resource] for resource in CELL_RESOURCES},),
+                per_host={resource: capacity[resource] for resource in resources.difference(CELL_RESOURCES)},
+                active=node.name not in self.closed,
+                rack=node.labels.get(rack_label, f"without {rack_label}: {node.name}"),
+                price=node_price(node.labels, prices),
+            )
+            pms.append(pm)
+        return pms
+
+    def overloads(self, pms: Iterable[PM]) -> Iterator[Overload]:
+        """Generate the resources of which running pods request more than their node has, given `to_pms`'s result."""
+        for pm in pms:
+            if pm.id in self.down:
+                continue
+
+            capacity = {**pm.cells[0], **pm.per_host}
+            # Of a resource that is counted twice, the exact count sorts last and replaces the one in MiB.
+            exceeded = {_plain_name(resource): resource for resource in sorted(self._exceeded[pm.id])}
+            for resource in exceeded.values():
+                requested = self._lasting_use(pm.id, resource)
+                offered = self._allocatable[pm.id].get(resource, 0)
+                if requested > offered:
+                    has = amount_text(resource, offered)
+                    description = f"{pm.id} has {has}, its pods request {amount_text(resource, requested)}"
+                    yield Overload(pm.id, resource, capacity[resource] - requested + offered, description)
+
+    def _count_usage(self, pods: Sequence[Pod]) -> None:
+        """Sum the requests on each node: of all pods, of terminating ones, and of pending ones nominated for it."""
+        self._used = defaultdict[str, Counter[str]](Counter)
+        self._terminating = defaultdict[str, Counter[str]](Counter)
+        self._nominated = defaultdict[str, Counter[str]](Counter)
+
+        for pod in pods:
+            node = pod.node or nominated_node(pod)
+            demand = self.demand_of(pod).current
+            _add(self._used[node], demand)
+            if not pod.node:
+                _add(self._nominated[node], demand)
+            elif pod.terminating:
+                _add(self._terminating[node], demand)
+
+    def _free(self, node: str, resource: str) -> int:
+        return self._allocatable[node].get(resource, 0) - self._used[node][resource]
+
+    def _lasting_use(self, node: str, resource: str) -> int:
+        """Return what the running pods of a node request, without those that are terminating."""
+        terminating = self._terminating[node][resource] if node in self._terminating else 0
+        return self._used[node][resource] - terminating - self._nominated[node][resource]
+
+    def _is_briefly_overfull(self, node: str) -> bool:
+        """Return whether only terminating or nominated pods exceed its cpu or memory. That needs time, not a repair."""
+        exceeded = [resource for resource in self._exceeded[node] if _plain_name(resource) in CELL_RESOURCES]
+        if not exceeded:
+            return False
+        return all(
+            self._lasting_use(node, resource) <= self._allocatable[node].get(resource, 0) for resource in exceeded
+        )
+
+    def _will_fit(self, pod: Pod, node: str) -> bool:
+        released = self._terminating[node]
+        demand = self.demand_of(pod).replacement
+        return all(amount <= self._free(node, resource) + released[resource] for resource, amount in demand.items())
+
+
+def _demand_key(pod: Pod) -> tuple[Template, bool]:
+    return pod.template, pod.node != ""
+
+
+def _add(total: Counter[str], amounts: Mapping[str, int]) -> None:
+    """Add amounts in place. This is faster than `Counter.update`."""
+    for resource, amount in amounts.items():
+        total[resource] += amount
+
+
+def _plain_name(resource: str) -> str:
+    """Return `memory` for `memory in steps of 512 bytes`; other names unchanged."""
+    name, _ = in_mib(resource, 0)
+    return name
+
+
+def _volume_limits(csi_node: Field) -> dict[str, int]:
+    """Return the maximum number of volumes of each driver on a node, where there is a limit."""
+    drivers = [driver for driver in csi_node.elements("spec", "drivers") if driver.find("allocatable", "count")]
+    return {f"volumes of {driver.name('name')}": driver.count("allocatable", "count") for driver in drivers}
+
+
+def _slots(pod: Pod, volumes: Volumes, volume_resources: Collection[str], counts_pods: bool) -> Counter[str]:
+    """Return what the pod takes of a node's limits on the numbers of pods and of attached volumes."""
+    slots = Counter({"pods": int(counts_pods)})
+    if volume_resources:
+        for driver in volumes.drivers_of(pod):
+            resource = f"volumes of {driver}"
+            if resource in volume_resources:
+                slots[resource] += 1
+    return slots
+
+
+def _byte_steps(pods: Sequence[Pod], samples: Iterable[Pod], allocatable: Collection[Counter[str]]) -> dict[str, int]:
+    """Return the resources that are not requested in whole MiB, each with the largest unit that is exact, in bytes.
+
+    If amounts in that unit would exceed `MAX_AMOUNT`, as for requests such as 123456789 in a cluster with large nodes,
+    the unit is a coarser power of 2.
+
+    Args:
+        samples: one pod for each different demand.
+        allocatable: the resources of each node, in billionths.
+    """
+    requested_sizes = defaultdict[str, set[int]](set)
+    for pod in samples:
+        for amounts in requests_of(pod):
+            for resource in filter(is_measured_in_bytes, amounts):
+                requested_sizes[resource].add(divide(amounts[resource], BILLION, round_up=True))
+
+    steps = {}
+    for resource, sizes in sorted(requested_sizes.items()):
+        exact_step = gcd(*sizes)
+        if exact_step % MIB == 0:
+            continue
+
+        finest_step = divide(_largest_total(resource, pods, allocatable), MAX_AMOUNT, round_up=True)
+        next_power_of_two = 1 << (finest_step - 1).bit_length()
+        steps[resource] = exact_step if exact_step >= finest_step else next_power_of_two
+    return steps
+
+
+def _largest_total(resource: str, pods: Sequence[Pod], allocatable: Collection[Counter[str]]) -> int:
+    """Return an upper bound on the bytes that any node offers, any node holds, or any pending pod requests."""
+    requested = Counter[str]()
+    for pod in pods:
+        for amounts in requests_of(pod):
+            requested[pod.node or pod.id] += divide(amounts[resource], BILLION, round_up=True)
+
+    largest_node = max((amounts[resource] // BILLION for amounts in allocatable), default=0)
+    return max(largest_node, *requested.values())

@@ -1,0 +1,92 @@
+"""Soft rules, which a plan keeps where that costs nothing: preferred affinities, soft spreads and separate replicas."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from enum import Enum
+from typing import NamedTuple
+
+from allocenv.problems.vm.placement_rules import PlacementRule, not_all_together
+from allocenv.problems.vm.readers.kubernetes.labels import PREFERRED, ZONE
+from allocenv.problems.vm.readers.kubernetes.objects import Node, Template
+from allocenv.problems.vm.readers.kubernetes.pod_rules import AffinityTerm, parse_affinity_term
+from allocenv.problems.vm.readers.kubernetes.selectors import Selector, parse_selector, selects
+from allocenv.problems.vm.readers.kubernetes.topology import Topology, ids_of
+
+
+class _Kind(Enum):
+    """The kinds of soft rules, with their names in reports."""
+
+    ANTI_AFFINITY = "preferred podAntiAffinity"
+    AFFINITY = "preferred podAffinity"
+    SPREAD = "spread (ScheduleAnyway)"
+    NODE_AFFINITY = "preferred nodeAffinity"
+
+
+class _SoftRule(NamedTuple):
+    kind: _Kind
+    term: AffinityTerm  # for a node affinity, its selector selects nodes
+    max_skew: int = 0
+
+
+def scheduling_preferences(topology: Topology) -> Iterator[PlacementRule]:
+    """Generate the soft rules that the pods state."""
+    preferred_nodes: dict[Selector, dict[str, str]] = {}
+
+    for (kind, term, max_skew), subjects in topology.pods_by_rule(_soft_rules).items():
+        if kind is _Kind.NODE_AFFINITY:
+            if term.selector not in preferred_nodes:  # they form a single domain
+                matching = [node.name for node in topology.nodes if selects(term.selector, node.labels)]
+                preferred_nodes[term.selector] = dict.fromkeys(matching, "")
+            yield PlacementRule(kind.value, ids_of(subjects), preferred_nodes[term.selector])
+            continue
+
+        name = f"{kind.value} over {term.key}"
+        domain_of = topology.domain_map(term.key)
+        rule = PlacementRule(name, ids_of(subjects), domain_of, ids_of(topology.matching(term)))
+        if kind is _Kind.AFFINITY:
+            yield replace(rule, min_neighbours=1)
+        elif kind is _Kind.SPREAD:
+            yield replace(rule, max_neighbours=max_skew - 1, spread_over=len(set(domain_of.values())))
+        else:
+            yield replace(rule, domain_of=_domains_of_all_nodes(topology, term.key), max_neighbours=0)
+
+
+def replica_preferences(replicas: Mapping[str, Sequence[str]], nodes: Sequence[Node]) -> Iterator[PlacementRule]:
+    """Generate the preferences that no node, and no zone, holds all pods of a workload.
+
+    Args:
+        replicas: the ids of the pods of each workload.
+    """
+    hosts = {node.name: node.name for node in nodes}
+    zones = {node.name: node.labels.get(ZONE, "") for node in nodes}
+    has_zones = len(set(zones.values())) > 1
+
+    for workload, pod_ids in replicas.items():
+        yield not_all_together(f"{workload} on more than one node", pod_ids, hosts)
+        if has_zones:
+            yield not_all_together(f"{workload} in more than one zone", pod_ids, zones)
+
+
+def _domains_of_all_nodes(topology: Topology, key: str) -> dict[str, str]:
+    """Return the domain of each node, where a node without the key is apart from all others."""
+    domain_of = topology.domain_map(key)
+    if len(domain_of) == len(topology.nodes):
+        return domain_of
+    return {node.name: domain_of.get(node.name, f"without {key}: {node.name}") for node in topology.nodes}
+
+
+def _soft_rules(template: Template) -> Iterator[_SoftRule]:
+    spec = template.spec
+    for kind, field_name in ((_Kind.ANTI_AFFINITY, "podAntiAffinity"), (_Kind.AFFINITY, "podAffinity")):
+        for entry in spec.elements("affinity", field_name, PREFERRED):
+            yield _SoftRule(kind, parse_affinity_term(entry.require("podAffinityTerm"), template.namespace))
+
+    for entry in spec.elements("affinity", "nodeAffinity", PREFERRED):
+        selector = parse_selector(entry.require("preference"))
+        term = AffinityTerm(namespaces=frozenset(), namespace_selector=None, selector=selector, key="")
+        yield _SoftRule(_Kind.NODE_AFFINITY, term)
+
+    for entry in spec.elements("topologySpreadConstraints"):
+        if entry.text("whenUnsatisfiable") == "ScheduleAnyway":
+            term = parse_affinity_term(entry, template.namespace)
+            yield _SoftRule(_Kind.SPREAD, term, entry.count("maxSkew", default=1))

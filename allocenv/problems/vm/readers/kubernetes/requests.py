@@ -1,0 +1,89 @@
+"""The resource requests of a pod, as the scheduler counts them. Amounts are in billionths.
+
+On Counters, `a | b` is the maximum of each resource and `a + b` the sum.
+"""
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from allocenv.problems.vm.readers.fields import Field
+from allocenv.problems.vm.readers.kubernetes.objects import Pod, is_sidecar, per_template
+from allocenv.problems.vm.readers.kubernetes.quantities import parse_resources
+
+
+class Requests(NamedTuple):
+    """What a pod takes now, and what it would take after a move. They differ while it is resized in place."""
+
+    current: Counter[str]
+    replacement: Counter[str]
+
+
+def requests_of(pod: Pod) -> Requests:
+    return _requests_of(pod, pod.node != "")
+
+
+@per_template
+def _requests_of(pod: Pod, is_running: bool) -> Requests:
+    allocated = _allocated_resources(pod) if is_running else {}
+    replacement = _total_requests(pod, {})
+    current = _total_requests(pod, allocated) if allocated else replacement
+    return Requests(current, replacement)
+
+
+def _total_requests(pod: Pod, allocated: Mapping[str, Counter[str]]) -> Counter[str]:
+    """Return the requests of the whole pod.
+
+    Init containers run one after the other, beside the sidecars started before them. Then all containers and
+    sidecars run together. Pod-level requests, if given, replace the sum for cpu, memory and huge pages.
+    Source: Kubernetes documentation, "Sidecar containers", resources.
+
+    Args:
+        allocated: what the node has allocated to each container; empty for a pod that has yet to start.
+    """
+    resize_refused = bool(allocated) and _is_resize_infeasible(pod)
+
+    def requests_while_running(container: Field) -> Counter[str]:
+        requested = parse_resources(container, "resources", "requests")
+        granted = allocated.get(container.text("name"))
+        if granted is None:
+            return requested
+        return granted if resize_refused else requested | granted
+
+    sidecars = Counter[str]()
+    startup_peak = Counter[str]()
+    for container in pod.spec.elements("initContainers"):
+        if is_sidecar(container):
+            sidecars += requests_while_running(container)
+            startup_peak |= sidecars
+        else:
+            startup_peak |= sidecars + parse_resources(container, "resources", "requests")
+
+    total = Counter(sidecars)
+    for container in pod.spec.require("containers").elements():
+        total.update(requests_while_running(container))
+    total |= startup_peak
+
+    for resource, amount in parse_resources(pod.spec, "resources", "requests").items():
+        if resource in ("cpu", "memory") or resource.startswith("hugepages-"):
+            total[resource] = amount
+    return total + parse_resources(pod.spec, "overhead")
+
+
+def _allocated_resources(pod: Pod) -> dict[str, Counter[str]]:
+    """Return the resources that the node has allocated to each container, by its name."""
+    statuses = pod.item.elements("status", "containerStatuses") + pod.item.elements("status", "initContainerStatuses")
+
+    allocated = {}
+    for status in statuses:
+        if status.find("resources"):
+            in_effect = parse_resources(status, "resources", "requests")
+            allocated[status.name("name")] = in_effect | parse_resources(status, "allocatedResources")
+    return allocated
+
+
+def _is_resize_infeasible(pod: Pod) -> bool:
+    return any(
+        condition.name("type") == "PodResizePending" and condition.text("reason") == "Infeasible"
+        for condition in pod.item.elements("status", "conditions")
+    )

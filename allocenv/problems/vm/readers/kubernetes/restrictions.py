@@ -1,0 +1,151 @@
+"""The restrictions that a `Cluster` can express, to which `inter_pod.py` translates the rules between pods.
+
+A pod can be pinned, confined to some nodes, or barred from some. Pods can form a group, of which a host or a rack holds
+a limited number. A pod is *anchored* in a topology domain if it can never leave it.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import product
+
+from allocenv.problems.vm.cluster import Group
+from allocenv.problems.vm.readers.kubernetes.objects import NodeSet, Pod
+from allocenv.problems.vm.readers.kubernetes.topology import Topology
+
+MAX_PAIRS = 64  # of conflicting pods; more of them form one group, which is stricter
+
+UNSUPPORTED_KEY = "are under anti-affinity over a label that the plan cannot follow"
+
+
+class Restrictions:
+    """The restrictions collected so far.
+
+    Attributes:
+        scopes: the topology keys that groups can follow, each with "host" or "rack".
+        groups: pods of which a host or rack may hold a limited number.
+        pin_reasons: the running pods that were pinned, with the reason.
+        pending_reasons: the pending pods that no node can accept, with the reason.
+        is_tightened: whether they may forbid a move that Kubernetes allows.
+    """
+
+    def __init__(self, topology: Topology, pinned: Collection[str], scopes: Mapping[str, str]) -> None:
+        """Start without restrictions, except that the pods `pinned` never move."""
+        self.scopes = scopes
+        self.groups: list[Group] = []
+        self.pin_reasons: dict[str, str] = {}
+        self.pending_reasons: dict[str, str] = {}
+        self.is_tightened = False
+
+        self._topology = topology
+        self._pinned = set(pinned)
+        self._anchored_keys = defaultdict[str, set[str]](set)  # pod -> keys whose domains it never leaves
+        self._confined_to: dict[str, set[str]] = {}  # pod -> nodes; pods may share a set
+        self._barred_from = defaultdict[str, set[str]](set)  # pod -> nodes
+
+    def filter_nodes(self, pod: Pod, allowed: NodeSet) -> NodeSet:
+        """Return those of the `allowed` nodes that the restrictions leave to the pod."""
+        confined_to = self._confined_to.get(pod.id)
+        barred_from = self._barred_from.get(pod.id)
+        if confined_to is None and not barred_from:
+            return allowed
+
+        nodes = frozenset(self._topology.node_labels) if allowed is None else allowed
+        if confined_to is not None:
+            nodes &= confined_to
+        return nodes - barred_from if barred_from else nodes
+
+    def can_move(self, pod: Pod) -> bool:
+        return pod.id not in self._pinned
+
+    def is_anchored(self, pod: Pod, key: str) -> bool:
+        """Return whether the pod runs, and never leaves its domain of the key."""
+        return bool(pod.node) and (pod.id in self._pinned or key in self._anchored_keys[pod.id])
+
+    def confine(self, pod: Pod, nodes: set[str]) -> None:
+        """Let the pod go to these nodes only."""
+        if pod.id in self._confined_to:
+            nodes = self._confined_to[pod.id] & nodes
+        self._confined_to[pod.id] = nodes
+
+    def anchor(self, pods: Iterable[Pod], key: str, pin_reason: str) -> None:
+        """Confine running pods to their domain of the key. If that is a single node, pin them."""
+        for pod in pods:
+            if not pod.node or self.is_anchored(pod, key):
+                continue
+
+            self._anchored_keys[pod.id].add(key)
+            self.is_tightened = True
+            nodes = self._topology.nodes_in(key, self._topology.domain_of(pod, key))
+            if len(nodes) > 1:
+                self.confine(pod, nodes)
+            else:
+                self._pin(pod, pin_reason)
+
+    def freeze(self, pod: Pod, pin_reason: str, pending_reason: str) -> None:
+        """Prevent a running pod from moving, or a pending one from being placed."""
+        self.is_tightened |= self.can_move(pod)
+        if not pod.node:
+            self.pending_reasons[pod.id] = pending_reason
+            self._confined_to[pod.id] = set()
+        elif self.can_move(pod):
+            self._pin(pod, pin_reason)
+
+    def separate(self, left: Sequence[Pod], right: Sequence[Pod], key: str, rule_name: str) -> None:
+        """Forbid any pod of `left` to share a domain of the key with a different pod of `right`."""
+        self._bar_from_anchors(left, right, key)
+        self._bar_from_anchors(right, left, key)
+
+        free_left = [pod.id for pod in left if not self.is_anchored(pod, key)]
+        free_right = [pod.id for pod in right if not self.is_anchored(pod, key)]
+        if not free_left or not free_right:
+            return
+
+        if key in self.scopes:
+            self._add_groups(free_left, free_right, self.scopes[key], rule_name)
+            return
+
+        # The caller has anchored the running pods, so only pending ones are left.
+        pending_reason = f"its anti-affinity over {key} cannot be planned together with other rules"
+        for pod_id in sorted({*free_left, *free_right}):
+            self.freeze(self._topology.pod_by_id[pod_id], UNSUPPORTED_KEY, pending_reason)
+
+    def _pin(self, pod: Pod, reason: str) -> None:
+        self._pinned.add(pod.id)
+        self.pin_reasons[pod.id] = reason
+
+    def _bar_from_anchors(self, residents: Sequence[Pod], rivals: Sequence[Pod], key: str) -> None:
+        """Bar each rival from the domains in which a resident other than itself is anchored."""
+        topology = self._topology
+        present = defaultdict[str, set[str]](set)  # domain -> residents
+        anchored = defaultdict[str, list[str]](list)
+        for pod in residents:
+            domain = topology.domain_of(pod, key)
+            if domain is not None:
+                present[domain].add(pod.id)
+                if self.is_anchored(pod, key):
+                    anchored[domain].append(pod.id)
+
+        occupied_nodes = set[str]().union(*(topology.nodes_in(key, domain) for domain in anchored))
+        sole_anchors = {pod_ids[0] for pod_ids in anchored.values() if len(pod_ids) == 1}
+
+        for pod in filter(self.can_move, rivals):
+            domain = topology.domain_of(pod, key)
+            if pod.id in sole_anchors:  # a pod does not conflict with itself
+                self._barred_from[pod.id] |= occupied_nodes - topology.nodes_in(key, domain)
+            else:
+                self._barred_from[pod.id] |= occupied_nodes
+
+            # Where the rule is broken already, the pod could not start again within its own domain.
+            if domain is not None and self.is_anchored(pod, key) and present[domain] - {pod.id}:
+                self._barred_from[pod.id] |= topology.nodes_in(key, domain)
+
+    def _add_groups(self, left: Sequence[str], right: Sequence[str], scope: str, rule_name: str) -> None:
+        """Keep two sets of movable pods apart: in pairs if there are few, otherwise in one group of all."""
+        if set(left).isdisjoint(right) and len(left) * len(right) <= MAX_PAIRS:
+            self.groups += [Group(pair, scope, id=rule_name) for pair in product(left, right)]
+            return
+
+        self.is_tightened |= set(left) != set(right)
+        members = tuple(dict.fromkeys([*left, *right]))
+        if len(members) > 1:
+            self.groups.append(Group(members, scope, id=rule_name))

@@ -1,0 +1,220 @@
+"""The lists that the OpenStack command line client writes, parsed into flavors, hypervisors and server groups."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from os.path import isfile
+from pathlib import Path
+from typing import NamedTuple
+
+from allocenv.problems.vm.cluster import INT_MAX
+from allocenv.problems.vm.readers.fields import Field
+from allocenv.problems.vm.readers.parsing import read_json
+from allocenv.problems.vm.units import UNITS
+from allocenv.utils.errors import InputError
+
+COMMANDS = {  # file name -> the command that writes it
+    "hypervisors.json": "openstack --os-compute-api-version 2.87 hypervisor list --long -f json",
+    "services.json": "openstack compute service list --service nova-compute -f json",
+    "servers.json": "openstack server list --all-projects --long -f json",
+    "flavors.json": "openstack flavor list --all --long -f json",
+    "groups.json": "openstack server group list --all-projects --long -f json",
+    "aggregates.json": "openstack aggregate list --long -f json",
+}
+AGGREGATES_FILE = "aggregates.json"  # the only optional one
+
+# Prefixes of flavor properties that any host can serve. Others select hosts or devices, or may do so.
+_PORTABLE_PROPERTIES = (
+    "quota:",
+    "hw_rng:",
+    "hw_video:",
+    "hw:cpu_cores",
+    "hw:cpu_sockets",
+    "hw:cpu_threads",
+    "hw:cpu_max_",
+    "hw:watchdog_action",
+    "hw:boot_menu",
+    "hw:vif_multiqueue_enabled",
+)
+_AGGREGATE_SPEC_PREFIX = "aggregate_instance_extra_specs:"  # the aggregates of a host must have such a property
+_NON_FILTERING_SUFFIXES = ("availability_zone", "_weight_multiplier")  # of properties of aggregates
+_PROPERTY_AS_TEXT = re.compile("([^ ,=]+)='?([^',]*)")
+
+Properties = frozenset[tuple[str, str]]  # pairs of key and value
+
+
+class Flavor(NamedTuple):
+    """The size of a server, and the properties that tie it to certain hosts."""
+
+    vcpus: int
+    memory: int  # MiB
+    disk: int  # GiB, unless the server boots from a volume
+    ephemeral: int  # GiB
+    host_requirements: Properties  # these ask for hosts or devices that the lists may not show
+    aggregate_properties: Properties  # the aggregates of its host must have these
+
+    @property
+    def demand(self) -> dict[str, int]:
+        """Millicores and MiB."""
+        return {"cpu": UNITS["cpu"] * self.vcpus, "memory": self.memory}
+
+
+class Hypervisor(NamedTuple):
+    """A hypervisor with its compute service."""
+
+    vcpus: int
+    memory: int  # MiB
+    vcpus_used: int
+    memory_used: int
+    zone: str
+    aggregate_properties: Properties  # those that may decide which servers it takes
+    is_up: bool
+    is_enabled: bool
+
+
+class ServerGroup(NamedTuple):
+    """One policy of a server group."""
+
+    id: str
+    policy: str
+    members: list[str]  # UUIDs
+    max_per_host: int  # for anti-affinity
+
+
+def read_lists(folder: Path) -> dict[str, list[Field]]:
+    """Return the entries of each list, by file name.
+
+    Raises:
+        InputError: a required list is missing or is not JSON.
+    """
+    lists = {}
+    for file_name, command in COMMANDS.items():
+        file = folder / file_name
+        if isfile(file):
+            lists[file_name] = read_json(file).elements()
+        elif file_name != AGGREGATES_FILE:
+            raise InputError(str(file), "file", "nothing", f"the output of `{command}`")
+    return lists
+
+
+def column_text(entry: Field, *columns: str) -> str:
+    """Return the text of the first of these columns that has a value. Some clients write "None" for no value."""
+    for column in columns:
+        text = entry.as_text(column)
+        if text not in ("", "None"):
+            return text
+    return ""
+
+
+def parse_flavors(entries: Iterable[Field], has_aggregates: bool) -> dict[str, Flavor]:
+    """Return the flavors, both by name and by id."""
+    understood = (*_PORTABLE_PROPERTIES, _AGGREGATE_SPEC_PREFIX) if has_aggregates else _PORTABLE_PROPERTIES
+
+    flavors = {}
+    for entry in entries:
+        host_requirements = set()
+        aggregate_properties = set()
+        for key, value in _parse_properties(entry, "Properties").items():
+            if not key.startswith(understood):
+                host_requirements.add((key, value))
+            if key.startswith(_AGGREGATE_SPEC_PREFIX):
+                aggregate_properties.add((key.removeprefix(_AGGREGATE_SPEC_PREFIX), value))
+
+        flavor = Flavor(
+            vcpus=entry.require("VCPUs").integer(0, INT_MAX // UNITS["cpu"]),
+            memory=entry.require("RAM").integer(0, INT_MAX),
+            disk=entry.count("Disk"),
+            ephemeral=entry.count("Ephemeral"),
+            host_requirements=frozenset(host_requirements),
+            aggregate_properties=frozenset(aggregate_properties),
+        )
+        flavors[entry.as_text("ID")] = flavor
+        flavors[entry.name("Name")] = flavor
+    return flavors
+
+
+def parse_hypervisors(lists: Mapping[str, list[Field]]) -> tuple[dict[str, Hypervisor], dict[str, str]]:
+    """Join the lists of hypervisors, compute services and aggregates.
+
+    Returns:
+        The hypervisors by the host name of their compute service, and a map from either name of a host to that one.
+    """
+    properties_by_host = _parse_aggregates(lists.get(AGGREGATES_FILE, ()))
+    services = {entry.name("Host"): entry for entry in lists["services.json"]}
+    by_short_name = {host.partition(".")[0]: host for host in services}
+
+    hypervisors = {}
+    service_host_of = {}
+    for entry in lists["hypervisors.json"]:
+        hostname = entry.name("Hypervisor Hostname")
+        host = hostname if hostname in services else by_short_name.get(hostname.partition(".")[0])
+        if host is None:
+            raise entry.require("Hypervisor Hostname").error("a host of services.json")
+
+        hypervisors[host] = _parse_hypervisor(entry, services[host], properties_by_host.get(host, frozenset()))
+        service_host_of[hostname] = host
+        service_host_of[host] = host
+    return hypervisors, service_host_of
+
+
+def parse_server_groups(entries: Iterable[Field]) -> list[ServerGroup]:
+    """Return each policy of each server group."""
+    groups = {}
+    for entry in entries:
+        policy_column = entry.find("Policy") or entry.require("Policies")
+        member_column = entry.require("Members")
+        policies = _parse_list(policy_column)
+        members = _parse_list(member_column)
+
+        limit = _parse_properties(entry, "Rules").get("max_server_per_host", 1)
+        max_per_host = Field(entry.source, ("Rules", "max_server_per_host"), limit, entry).integer(1, INT_MAX)
+
+        group_id = entry.as_text("ID")
+        for policy in policies:
+            groups[group_id, policy] = ServerGroup(group_id, policy, members, max_per_host)
+    return list(groups.values())
+
+
+def _parse_hypervisor(entry: Field, service: Field, aggregate_properties: Properties) -> Hypervisor:
+    if entry.find("vCPUs") is None:
+        raise entry.missing_error("vCPUs", f"it from `{COMMANDS['hypervisors.json']}`")
+
+    return Hypervisor(
+        vcpus=entry.require("vCPUs").integer(0, INT_MAX),
+        memory=entry.require("Memory MB").integer(0, INT_MAX),
+        vcpus_used=entry.require("vCPUs Used").integer(0, INT_MAX),
+        memory_used=entry.require("Memory MB Used").integer(0, INT_MAX),
+        is_up=column_text(entry, "State") == "up" and column_text(service, "State") != "down",
+        is_enabled=column_text(service, "Status") == "enabled",
+        zone=column_text(service, "Zone"),
+        aggregate_properties=aggregate_properties,
+    )
+
+
+def _parse_aggregates(entries: Iterable[Field]) -> dict[str, Properties]:
+    """Return the properties of the aggregates that each host is in, without those that only order hosts."""
+    properties_by_host = defaultdict[str, Properties](frozenset)
+    for entry in entries:
+        if entry.find("Hosts") is None:
+            raise entry.missing_error("Hosts", "it from a newer openstack client")
+
+        properties = _parse_properties(entry, "Properties")
+        filtering = {(key, value) for key, value in properties.items() if not key.endswith(_NON_FILTERING_SUFFIXES)}
+        for host in entry.elements("Hosts"):
+            properties_by_host[host.name()] |= filtering
+    return properties_by_host
+
+
+def _parse_properties(entry: Field, column: str) -> dict[str, str]:
+    """Return a column of keys and values. Old clients write it as text: hw:mem_page_size='large', ..."""
+    cell = entry.find(column)
+    if cell is not None and type(cell.value) is str:
+        return dict(_PROPERTY_AS_TEXT.findall(cell.text(max_length=INT_MAX)))
+    return {key: value.as_text() for key, value in entry.members(column).items()}
+
+
+def _parse_list(cell: Field) -> list[str]:
+    """Return a list of names. Old clients write it as text."""
+    if type(cell.value) is list:
+        return cell.text_list()
+    return cell.text(max_length=INT_MAX).split(", ")

@@ -1,0 +1,33 @@
+"""Reasons why a VM or pod may not move, and the values of `--allow` that lift them.
+
+Reasons are worded to follow a count: "3 pods hold an emptyDir". This module has those that `--allow` or the planner
+refer to. Each reader defines further ones of its own.
+"""
+
+from collections.abc import Collection
+
+JOB = "belong to a job that would restart from the beginning"
+MEMORY_VOLUME = "hold an emptyDir in memory"
+LOCAL_VOLUME = "hold an emptyDir or hostPath"
+SHUT_OFF = "can only migrate cold (shut off)"
+CONTAINER = "can only migrate by a restart (containers)"
+
+TOPOLOGY_SPREAD = "have a topology spread constraint that a move might break"
+UNEVEN_SPREAD = "are spread unevenly, and move only to repair that"
+POD_NOT_READY = "are not ready, and may not become ready elsewhere either"
+
+# This switch pins no pod, but lets all pods of a controller end on one node.
+REPLICAS_TOGETHER = "replicas-together"
+
+ALLOW_SWITCHES: dict[str, tuple[str, ...]] = {
+    "jobs": (JOB,),
+    "memory-volumes": (MEMORY_VOLUME,),
+    "local-volumes": (LOCAL_VOLUME, MEMORY_VOLUME),  # losing local data includes data in memory
+    "offline": (SHUT_OFF, CONTAINER),
+    REPLICAS_TOGETHER: (),
+}
+
+
+def lifted_reasons(allow: Collection[str]) -> set[str]:
+    """Return the reasons that these keys of `ALLOW_SWITCHES` lift."""
+    return {reason for switch in allow for reason in ALLOW_SWITCHES[switch]}
