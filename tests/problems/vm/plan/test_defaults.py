@@ -22,7 +22,7 @@ from tests.reference.kubernetes_scheduler import Judge
 from tests.support.kubernetes_clusters import HOST, cluster, node, pod, random_cluster
 from tests.support.troubled_clusters import WRITERS, Guest, Machine, draw, kubernetes, proxmox, table, total, write_json
 
-CASES = Path(__file__).parents[2] / "data" / "cases" / "vm"
+CASES = Path(__file__).parents[3] / "data" / "cases" / "vm"
 MEASURED = ("proxmox", "rvtools")
 A, B, C = (Machine(name, zone=name) for name in "abc")
 

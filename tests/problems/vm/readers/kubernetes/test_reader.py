@@ -18,7 +18,7 @@ from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from tests.support.kubernetes_clusters import random_cluster
 
-SAMPLE = Path(__file__).parents[3] / "data" / "vm" / "kubernetes.json"
+SAMPLE = Path(__file__).parents[4] / "data" / "vm" / "kubernetes.json"
 
 
 def node(name: str, labels: dict[str, str] | None = None, **spec: Any) -> dict[str, Any]:

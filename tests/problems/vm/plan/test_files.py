@@ -24,7 +24,7 @@ from tests.reference import vm_reference as reference
 from tests.reference.greedy_moves import greedy_moves
 from tests.support.small_clusters import random_cluster, random_moves
 
-SAMPLE = Path(__file__).parents[2] / "data" / "vm" / "plan.json"
+SAMPLE = Path(__file__).parents[3] / "data" / "vm" / "plan.json"
 
 
 def rules_of(cluster: Cluster, text: str) -> Rules:

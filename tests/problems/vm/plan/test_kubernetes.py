@@ -387,7 +387,7 @@ def test_a_large_snapshot_is_read_by_another_process_to_the_same_plan(tmp_path: 
         run_plan(file, tmp_path / "large", "1s")
 
 
-CASES = Path(__file__).parents[2] / "data" / "cases" / "vm"  # clusters after public questions
+CASES = Path(__file__).parents[3] / "data" / "cases" / "vm"  # clusters after public questions
 
 
 @pytest.mark.parametrize(
