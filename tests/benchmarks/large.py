@@ -24,9 +24,12 @@ def node(rng: random.Random, index: int) -> Json:
     kind, cores, gib = rng.choice(KINDS)
     name = f"ip-10-{index >> 16}-{index >> 8 & 255}-{index & 255}.eu-west-1.compute.internal"
     labels = {
-        "kubernetes.io/hostname": name, "node.kubernetes.io/instance-type": kind, "kubernetes.io/arch": "amd64",
-        ZONE: f"eu-west-1{'abc'[index % 3]}", "team": rng.choice(("data", "web", "web", "web")),
-    }  # fmt: skip
+        "kubernetes.io/hostname": name,
+        "node.kubernetes.io/instance-type": kind,
+        "kubernetes.io/arch": "amd64",
+        ZONE: f"eu-west-1{'abc'[index % 3]}",
+        "team": rng.choice(("data", "web", "web", "web")),
+    }
     sizes = {"cpu": f"{cores * 1000 - 80}m", "memory": f"{gib * 1000 * 980}Ki", "pods": "110", "hugepages-2Mi": "0"}
     conditions = [
         {"type": kind, "status": str(kind == "Ready")} for kind in ("MemoryPressure", "DiskPressure", "Ready")
@@ -48,21 +51,30 @@ def template(rng: random.Random, index: int) -> Json:
     probe = {"httpGet": {"path": "/healthz", "port": 8080, "scheme": "HTTP"}, "periodSeconds": 10, "timeoutSeconds": 1}
     token = {"mountPath": "/var/run/secrets/kubernetes.io/serviceaccount", "name": "kube-api-access", "readOnly": True}
     container = {
-        "name": "main", "image": f"registry.example.com/shop/{app}:1.{index}", "imagePullPolicy": "IfNotPresent",
+        "name": "main",
+        "image": f"registry.example.com/shop/{app}:1.{index}",
+        "imagePullPolicy": "IfNotPresent",
         "env": [{"name": f"SETTING_{i}", "value": f"value {i} of {app}"} for i in range(8)],
         "resources": {"requests": {"cpu": f"{cpu}m", "memory": f"{cpu * rng.choice((1, 2, 4))}Mi"}},
         "ports": [{"containerPort": 8080, "name": "http", "protocol": "TCP"}],
-        "livenessProbe": probe, "readinessProbe": probe, "volumeMounts": [token],
-    }  # fmt: skip
+        "livenessProbe": probe,
+        "readinessProbe": probe,
+        "volumeMounts": [token],
+    }
     missing = [
         {"effect": "NoExecute", "key": f"node.kubernetes.io/{what}", "operator": "Exists", "tolerationSeconds": 300}
         for what in ("not-ready", "unreachable")
     ]
     volume = {"name": "kube-api-access", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}}
     spec: Json = {
-        "containers": [container], "dnsPolicy": "ClusterFirst", "priority": 0, "schedulerName": "default-scheduler",
-        "serviceAccountName": app, "tolerations": missing, "volumes": [volume],
-    }  # fmt: skip
+        "containers": [container],
+        "dnsPolicy": "ClusterFirst",
+        "priority": 0,
+        "schedulerName": "default-scheduler",
+        "serviceAccountName": app,
+        "tolerations": missing,
+        "volumes": [volume],
+    }
     selector = {"matchLabels": {"app.kubernetes.io/name": app}}
     if rng.random() < 0.1:
         term = {"labelSelector": selector, "topologyKey": "kubernetes.io/hostname"}
@@ -89,10 +101,12 @@ def copy(pod: Json, name: str, on: Json) -> Json:
         "state": {"running": running},
     }
     return {
-        "apiVersion": "v1", "kind": "Pod", "metadata": {**metadata, "name": name, "uid": f"{hash(name) & 2**64 - 1:x}"},
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {**metadata, "name": name, "uid": f"{hash(name) & 2**64 - 1:x}"},
         "spec": {**pod["spec"], "nodeName": on["metadata"]["name"]},
         "status": {"phase": "Running", "conditions": ready, "containerStatuses": [state], "qosClass": "Burstable"},
-    }  # fmt: skip
+    }
 
 
 def kubernetes(n_nodes: int, seed: int = 0) -> Json:

@@ -15,26 +15,36 @@ from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.solvers.savings import maximise_savings
 from tests.support.karpenter import balanced, priced_cluster
 
-METHODS = (
+METHODS = (  # name, and the arguments `by_score` and `best_fit` of `balanced`
     ("Karpenter", False, False),
     ("if its pods landed on the fullest nodes", False, True),
     ("and it took the best scores first", True, True),
 )
+MAX_MOVES = 1000
+TOLERANCE = 1e-9
 
 
 def main(count: int, seconds: float) -> None:
     for name, by_score, best_fit in METHODS:
-        saved = []
+        baseline_savings = np.zeros(count)
+        our_savings = np.zeros(count)
+        upper_bounds = np.zeros(count)
+
         for seed in range(count):
             cluster = priced_cluster(seed)
-            theirs, rules = balanced(cluster, by_score, best_fit), planning_problem(cluster, "empty", 1000).rules
+            baseline = balanced(cluster, by_score, best_fit)
+            rules = planning_problem(cluster, "empty", MAX_MOVES).rules
             with counted():
-                ours = maximise_savings(cluster, rules, 1000, seconds, min_ratio=0.0, budget=theirs.disruption)
-            saved.append((theirs.saved, ours.price, ours.price + ours.gap * cluster.price.sum()))
-        theirs_all, ours_all, most = (np.array(column) for column in zip(*saved, strict=True))
-        more, possible = ((column / theirs_all).mean() - 1 for column in (ours_all, most))
-        less = int((ours_all < theirs_all - 1e-9).sum())
-        print(f"{name}: {more:+.1%} saved, at most {possible:+.1%}; less on {less} of {count}", flush=True)
+                plan = maximise_savings(cluster, rules, MAX_MOVES, seconds, min_ratio=0.0, budget=baseline.disruption)
+
+            baseline_savings[seed] = baseline.saved
+            our_savings[seed] = plan.price
+            upper_bounds[seed] = plan.price + plan.gap * cluster.price.sum()
+
+        gain = (our_savings / baseline_savings).mean() - 1
+        max_gain = (upper_bounds / baseline_savings).mean() - 1
+        n_worse = int((our_savings < baseline_savings - TOLERANCE).sum())
+        print(f"{name}: {gain:+.1%} saved, at most {max_gain:+.1%}; less on {n_worse} of {count}", flush=True)
 
 
 if __name__ == "__main__":

@@ -30,14 +30,21 @@ def test_a_plan_is_made_of_every_format(cli, tmp_path, name, named):
     status, out, err = cli("plan", "vm", "--input", source, "--out", "here", *QUICK, *chosen)
     assert (status, err) == (3 if name == "kubernetes" else 0, "")  # its pending pod finds no room
     assert sorted(path.name for path in (tmp_path / "here").iterdir()) == [
-        "before_after.png", "curve.csv", "plan.csv", "plan.json",
-    ]  # fmt: skip
+        "before_after.png",
+        "curve.csv",
+        "plan.csv",
+        "plan.json",
+    ]
     plan = read_plan(tmp_path / "here" / "plan.json")
     assert all(verdict.legal for verdict in check_plan(plan, read_cluster(source))[0])
     with open(tmp_path / "here" / "curve.csv", newline="") as file:
         curve = [float(row["objective"]) for row in csv.DictReader(file)]
     assert curve == pytest.approx(plan.curve)
-    told = {"kubernetes": "0 of 1 that wait can run", "openb": "machines emptied by", "table": "machines emptied by"}
+    told = {
+        "kubernetes": "0 of 1 pending pods can be scheduled",
+        "openb": "machines emptied by",
+        "table": "machines emptied by",
+    }
     assert told.get(name, f"{plan.before:.4f}") in out
     assert "Written: here/plan.json" in out
 

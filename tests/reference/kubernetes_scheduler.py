@@ -15,9 +15,19 @@ Json = dict[str, Any]
 
 BILLION = 10**9  # amounts are whole billionths
 SUFFIXES = {
-    "": BILLION, "n": 1, "u": 10**3, "m": 10**6, "k": 10**12, "M": 10**15, "G": 10**18, "T": 10**21,
-    "Ki": BILLION << 10, "Mi": BILLION << 20, "Gi": BILLION << 30, "Ti": BILLION << 40,
-}  # fmt: skip
+    "": BILLION,
+    "n": 1,
+    "u": 10**3,
+    "m": 10**6,
+    "k": 10**12,
+    "M": 10**15,
+    "G": 10**18,
+    "T": 10**21,
+    "Ki": BILLION << 10,
+    "Mi": BILLION << 20,
+    "Gi": BILLION << 30,
+    "Ti": BILLION << 40,
+}
 GANG_LABELS = (
     "kueue.x-k8s.io/pod-group-name",
     "jobset.sigs.k8s.io/jobset-name",

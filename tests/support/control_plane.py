@@ -135,11 +135,13 @@ def control_plane(folder: Path) -> Iterator[ControlPlane]:
     plane, etcd, stop = ControlPlane(folder, port), f"http://127.0.0.1:{clients}", threading.Event()
     (folder / "tokens.csv").write_text(f"{plane.token},admin,admin,system:masters\n")
     config = {
-        "apiVersion": "v1", "kind": "Config", "current-context": "test",
+        "apiVersion": "v1",
+        "kind": "Config",
+        "current-context": "test",
         "clusters": [{"name": "test", "cluster": {"server": plane.address, "certificate-authority": "cert.pem"}}],
         "contexts": [{"name": "test", "context": {"cluster": "test", "user": "admin"}}],
         "users": [{"name": "admin", "user": {"token": plane.token}}],
-    }  # fmt: skip
+    }
     (folder / "config").write_text(json.dumps(config))
     with ExitStack() as stack:
 

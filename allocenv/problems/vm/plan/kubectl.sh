@@ -239,7 +239,7 @@ steer_replacement() {  # with the variables of move
   done
   echo "moved: $ns/$pod -> $to as $name"
 }
-place() {  # namespace pod node name=amount...: let a pod that waits onto its node
+place() {  # namespace pod node name=amount...: let a pending pod onto its node
   local ns=$1 pod=$2 to=$3 uid owner kind node until since output
   step=$((step + 1))
   find_pod "$ns" "$pod" || return 0

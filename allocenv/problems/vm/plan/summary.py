@@ -73,9 +73,9 @@ def _placement_outcome(planned: SnapshotPlan) -> str:
     plan = planned.document
     noun = vm_noun(planned.snapshot)
     if plan.room:
-        outcome = f"Room for {plan.n_placed} of {count_of(len(plan.room), f'new {noun}')}"
+        outcome = f"Room for {plan.n_placed} of {len(plan.room)} new {noun}s"
     else:
-        outcome = f"{plan.n_placed} of {count_of(len(plan.pending), f'pending {noun}')} can be scheduled"
+        outcome = f"{plan.n_placed} of {len(plan.pending)} pending {noun}s can be scheduled"
 
     if plan.moves:
         return f"{outcome} after {count_of(len(plan.moves), 'move')}"

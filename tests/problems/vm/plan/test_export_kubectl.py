@@ -33,9 +33,12 @@ def run(server: ToyKubernetes, plan: Plan, folder: Path, **settings: str) -> sub
 
 
 PLAN = Plan(
-    "x", "pending", (1.0, 1.0, 0.0), (move(1, "web-a", "n1", "n2"), move(2, "db-b", "n1", "n3")),
+    "x",
+    "pending",
+    (1.0, 1.0, 0.0),
+    (move(1, "web-a", "n1", "n2"), move(2, "db-b", "n1", "n3")),
     pending=(Pending("default/big-1", "n1", "", {"cpu": 4000}),),
-)  # fmt: skip
+)
 WAITING = {"web-a": "n1", "db-b": "n1", "big-1": "", "x-1": "n2", "x-2": "n3"}  # big-1 fits nowhere before the moves
 SIZES = {"big": 4}
 
@@ -139,8 +142,13 @@ def test_pods_that_wait_take_no_room_that_the_plan_needs(tmp_path: Path) -> None
     done = run(server, Plan("x", "pending", (2.0, 2.0, 1.0), moves, pending=placed), tmp_path)
     assert done.returncode == 0, done.stderr
     assert {pod["owner"]: pod["node"] for pod in server.pods.values()} == {
-        "r": "", "p": "n1", "y": "n2", "x": "n2", "z": "n3", "b": "n3",
-    }  # fmt: skip
+        "r": "",
+        "p": "n1",
+        "y": "n2",
+        "x": "n2",
+        "z": "n3",
+        "b": "n3",
+    }
 
 
 def test_each_pod_that_waits_meets_the_room_that_fits_it(tmp_path: Path) -> None:

@@ -245,9 +245,11 @@ def test_disks_stay_in_their_zone() -> None:
 
 def test_spread_over_zones_holds_for_a_waiting_pod() -> None:
     spread = {
-        "maxSkew": 1, "topologyKey": ZONE, "whenUnsatisfiable": "DoNotSchedule",
+        "maxSkew": 1,
+        "topologyKey": ZONE,
+        "whenUnsatisfiable": "DoNotSchedule",
         "labelSelector": {"matchLabels": {"app": "web"}},
-    }  # fmt: skip
+    }
     web = {"labels": {"app": "web"}, "spec": {"topologySpreadConstraints": [spread]}}
     nodes = [node("a", "8", labels={ZONE: "a"}), node("b", "4", labels={ZONE: "b"})]
     # Zone a has room, but holds one of `web` already.
@@ -433,11 +435,19 @@ def test_cases_from_the_field(file: str, n_moves: int, emptied: int, placed: int
 
 
 PINNED = {
-    "02b_gpu_pending_shm.json", "02c_gpu_gang.json", "04_pdb.json", "05_do_not_disrupt.json",
-    "07_zonal_disk_readme.json", "07b_zonal_disk_pv.json", "19_mesh_emptydir.json",
-    "20_pending_needs_cores_too.json", "kubernetes/05_budget_of_none.json", "kubernetes/06_spread_over_zones.json",
-    "kubernetes/07_disks_have_zones.json", "kubernetes/07b_disks_not_in_the_file.json",
-}  # fmt: skip
+    "02b_gpu_pending_shm.json",
+    "02c_gpu_gang.json",
+    "04_pdb.json",
+    "05_do_not_disrupt.json",
+    "07_zonal_disk_readme.json",
+    "07b_zonal_disk_pv.json",
+    "19_mesh_emptydir.json",
+    "20_pending_needs_cores_too.json",
+    "kubernetes/05_budget_of_none.json",
+    "kubernetes/06_spread_over_zones.json",
+    "kubernetes/07_disks_have_zones.json",
+    "kubernetes/07b_disks_not_in_the_file.json",
+}
 
 
 def test_pods_leave_a_cordoned_node_and_daemons_stay() -> None:
@@ -460,8 +470,10 @@ def test_the_control_plane_is_emptied_only_on_demand() -> None:
 
 
 def test_a_file_without_the_pods_of_all_namespaces_is_noticed() -> None:
-    notes = [read_kubernetes(Path("x"), json.dumps(cluster(A, pod("x-1", "a", namespace=space)))).notes
-             for space in ("default", "kube-system")]  # fmt: skip
+    notes = [
+        read_kubernetes(Path("x"), json.dumps(cluster(A, pod("x-1", "a", namespace=space)))).notes
+        for space in ("default", "kube-system")
+    ]
     assert ["pods of kube-system" in note[0] for note in notes] == [True, False]
 
 

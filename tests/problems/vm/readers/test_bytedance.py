@@ -64,9 +64,12 @@ def test_what_is_written_is_read_back() -> None:
     same(read_bytedance(Path("again"), text), cluster)
     node = json.loads(text)["cluster_list"][0]["host_info"][0]["numa"][0]
     assert node == {
-        "node": 0, "total_cpu": 44, "free_cpu": 30,
-        "memory_huge_total_mb": 184388, "memory_huge_free_mb": 155716,
-    }  # fmt: skip
+        "node": 0,
+        "total_cpu": 44,
+        "free_cpu": 30,
+        "memory_huge_total_mb": 184388,
+        "memory_huge_free_mb": 155716,
+    }
 
 
 def test_vms_that_moved_are_written_where_they_are() -> None:

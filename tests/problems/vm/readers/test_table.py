@@ -31,8 +31,12 @@ def test_the_sample_means_what_it_says() -> None:
     # d (20 cores) before c (4 cores): no node has 20, so both; then c the first of two equal ones.
     assert cells == [(1,), (0, 1), (0,), (0, 1), (0,)]
     assert cluster.shape_demand[cluster.shape_of].tolist() == [
-        [4000, 8192, 1000], [4000, 8192, 0], [4000, 8192, 500], [10000, 20480, 0], [500, 256, 0],
-    ]  # fmt: skip
+        [4000, 8192, 1000],
+        [4000, 8192, 0],
+        [4000, 8192, 500],
+        [10000, 20480, 0],
+        [500, 256, 0],
+    ]
     assert cluster.movable.tolist() == [True, True, False, True, True]
     assert cluster.cost.tolist() == [1, 2.5, 1, 1, 1]
     assert cluster.allowed[cluster.class_of[1]].tolist() == [True, True, False]
@@ -80,7 +84,7 @@ def test_vms_without_nodes_take_the_fullest_that_has_room(tmp_path: Path) -> Non
         ("vms.csv", "a,h1", '"a,h1', "line 2: found 'unexpected end of data'"),
         ("vms.csv", "y,,\n", "y,,\nf,h1\n", "line 6: found '2 cells', expected 11, as in the header"),
     ],
-)  # fmt: skip
+)
 def test_a_broken_cell_is_named(tmp_path: Path, file: str, old: str, new: str, message: str) -> None:
     for name in ("pms.csv", "vms.csv"):
         text = (SAMPLE / name).read_text()

@@ -26,10 +26,16 @@ def write(folder, **lists):
 
 def hypervisor(name, used=(0, 512), vcpus=16, memory=65536, state="up"):
     return {
-        "ID": f"id-{name}", "Hypervisor Hostname": f"{name}.example.com", "Hypervisor Type": "QEMU",
-        "Host IP": "10.0.0.1", "State": state, "vCPUs Used": used[0], "vCPUs": vcpus, "Memory MB Used": used[1],
+        "ID": f"id-{name}",
+        "Hypervisor Hostname": f"{name}.example.com",
+        "Hypervisor Type": "QEMU",
+        "Host IP": "10.0.0.1",
+        "State": state,
+        "vCPUs Used": used[0],
+        "vCPUs": vcpus,
+        "Memory MB Used": used[1],
         "Memory MB": memory,
-    }  # fmt: skip
+    }
 
 
 def service(name, status="enabled", zone="nova"):
@@ -39,9 +45,15 @@ def service(name, status="enabled", zone="nova"):
 def server(number, host, flavor="m1.large", status="ACTIVE", **more):
     uuid = f"00000000-0000-0000-0000-{number:012d}"
     return {
-        "ID": uuid, "Name": f"web-{number}", "Status": status, "Task State": None, "Flavor Name": flavor,
-        "Availability Zone": "nova", "Host": host and f"{host}.example.com", **more,
-    }  # fmt: skip
+        "ID": uuid,
+        "Name": f"web-{number}",
+        "Status": status,
+        "Task State": None,
+        "Flavor Name": flavor,
+        "Availability Zone": "nova",
+        "Host": host and f"{host}.example.com",
+        **more,
+    }
 
 
 FLAVORS = [
@@ -172,8 +184,11 @@ def test_openstack_servers_keep_off_hosts_whose_aggregates_are_for_others(tmp_pa
     assert cluster.allowed[cluster.class_of[0]].all()
     assert "openstack aggregate list --long -f json" in cluster.notes[0]
     assert "ssd" in cluster.pin_reasons[cluster.vm_ids[1]]
-    marks = [("gpu", {"gpu": "true"}, ["nova2"]), ("ssd", {"ssd": "true"}, ["nova1", "nova3"]),
-             ("slow", {"cpu_weight_multiplier": "0.5"}, ["nova1", "nova4"])]  # fmt: skip
+    marks = [
+        ("gpu", {"gpu": "true"}, ["nova2"]),
+        ("ssd", {"ssd": "true"}, ["nova1", "nova3"]),
+        ("slow", {"cpu_weight_multiplier": "0.5"}, ["nova1", "nova4"]),
+    ]
     rows = [{"ID": 1, "Name": name, "Properties": marks, "Hosts": on} for name, marks, on in marks]
     cluster = read_cluster(write(folder, aggregates=rows))
     assert not cluster.notes
@@ -217,8 +232,10 @@ def test_servers_without_a_host_wait_for_room(tmp_path):
 
 
 def test_moves_that_may_copy_a_disk_say_so(tmp_path):
-    servers = [server(1, "nova1", **{"Image Name": "debian"}),
-               server(2, "nova1", **{"Image Name": "N/A (booted from volume)"})]  # fmt: skip
+    servers = [
+        server(1, "nova1", **{"Image Name": "debian"}),
+        server(2, "nova1", **{"Image Name": "N/A (booted from volume)"}),
+    ]
     folder = openstack(tmp_path, [hypervisor("nova1", (8, 16_896)), hypervisor("nova2")], servers)
     write(folder, flavors=[{**FLAVORS[0], "Disk": 80}])
     moves = plan_snapshot(read_cluster(folder), seconds=0.2, drain_pms=["nova1"]).document.moves
@@ -296,23 +313,44 @@ def test_a_balanced_cluster_that_sells_more_than_it_has_can_still_empty_a_host(t
 
 def node(name, status="online", mem=2, **more):
     return {
-        "id": f"node/{name}", "type": "node", "node": name, "status": status, "maxcpu": 16, "cpu": 0.1,
-        "maxmem": 64 * GIB, "mem": mem * GIB, **more,
-    }  # fmt: skip
+        "id": f"node/{name}",
+        "type": "node",
+        "node": name,
+        "status": status,
+        "maxcpu": 16,
+        "cpu": 0.1,
+        "maxmem": 64 * GIB,
+        "mem": mem * GIB,
+        **more,
+    }
 
 
 def guest(number, where, kind="qemu", status="running", **more):
     return {
-        "id": f"{kind}/{number}", "type": kind, "vmid": number, "name": f"vm-{number}", "node": where,
-        "status": status, "template": 0, "maxcpu": 4, "maxmem": 8 * GIB, "mem": 1 * GIB, **more,
-    }  # fmt: skip
+        "id": f"{kind}/{number}",
+        "type": kind,
+        "vmid": number,
+        "name": f"vm-{number}",
+        "node": where,
+        "status": status,
+        "template": 0,
+        "maxcpu": 4,
+        "maxmem": 8 * GIB,
+        "mem": 1 * GIB,
+        **more,
+    }
 
 
 def test_proxmox_empties_a_node_by_commands_that_any_node_can_run(tmp_path):
     rows = [
-        node("pve1", mem=3), node("pve2", mem=3), node("pve3", "offline"), guest(100, "pve1"), guest(101, "pve2"),
-        guest(102, "pve1", status="stopped"), {"id": "storage/pve1/nfs", "type": "storage", "node": "pve1"},
-    ]  # fmt: skip
+        node("pve1", mem=3),
+        node("pve2", mem=3),
+        node("pve3", "offline"),
+        guest(100, "pve1"),
+        guest(101, "pve2"),
+        guest(102, "pve1", status="stopped"),
+        {"id": "storage/pve1/nfs", "type": "storage", "node": "pve1"},
+    ]
     (tmp_path / "x.json").write_text(json.dumps(rows))
     cluster = read_cluster(tmp_path / "x.json", allow=["replicas-together"])
     assert cluster.capacity[:, 0].tolist() == [16_000, int(0.95 * 64 * 1024), 0.8 * 16_000]
@@ -449,8 +487,13 @@ def test_vms_of_vmware_stay_in_their_cluster(tmp_path):
 
 def test_rules_of_vmware_that_keep_vms_apart_hold_and_vms_with_others_stay(tmp_path):
     """Kinds stand in the order of the names. Where their numbers differ, it is not known which is which."""
-    rules = [("Anti Affinity", "AA"), ("Anti Affinity, Affinity", "AA, near"), ("", ""), ("Affinity", "near"),
-             ("Affinity;Anti Affinity", "near;AA;more")]  # fmt: skip
+    rules = [
+        ("Anti Affinity", "AA"),
+        ("Anti Affinity, Affinity", "AA, near"),
+        ("", ""),
+        ("Affinity", "near"),
+        ("Affinity;Anti Affinity", "near;AA;more"),
+    ]
     info = ["VM;Powerstate;CPUs;Memory;Host;Cluster rule(s);Cluster rule name(s)"]
     info += [f'vm{i};poweredOn;4;8192;e{i};"{kinds}";"{names}"' for i, (kinds, names) in enumerate(rules)]
     hosts = ["Host;Datacenter;Cluster;in Maintenance Mode;# Cores;# Memory"]

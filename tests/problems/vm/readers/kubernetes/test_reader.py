@@ -101,8 +101,12 @@ def test_the_sample_means_what_it_says() -> None:
     # 65,970,697k bytes are 62,914.5 MiB. MiB are rounded so that only the exact row decides what fits.
     assert cluster.capacity[:, 1].tolist() == [16000, 62915, 102400, 65_970_697_000 // 256, 2, 3]
     assert cluster.vm_ids == (
-        "shop/web-1", "shop/web-2", "ml/train-0", "ml/train-1", "shop/cache",
-    )  # fmt: skip
+        "shop/web-1",
+        "shop/web-2",
+        "ml/train-0",
+        "ml/train-1",
+        "shop/cache",
+    )
     demand = {name: cluster.shape_demand[cluster.shape_of[m]].tolist() for m, name in enumerate(cluster.vm_ids)}
     # CPU: the init container (1000) beside the sidecar started before it (100) is more than both containers
     # and the sidecar (500 + 250 + 100), plus 10 overhead. Memory: 1 GiB + 1e8 bytes (95.4 MiB) + 64 MiB.
@@ -132,13 +136,25 @@ def test_the_sample_means_what_it_says() -> None:
 @pytest.mark.parametrize(
     ("text", "value"),
     [
-        ("500m", BILLION // 2), ("1Gi", BILLION << 30), ("128974848", 128974848 * BILLION),
-        ("1e3", 1000 * BILLION), ("2k", 2000 * BILLION), ("1E", 10**18 * BILLION), ("1E2", 100 * BILLION),
+        ("500m", BILLION // 2),
+        ("1Gi", BILLION << 30),
+        ("128974848", 128974848 * BILLION),
+        ("1e3", 1000 * BILLION),
+        ("2k", 2000 * BILLION),
+        ("1E", 10**18 * BILLION),
+        ("1E2", 100 * BILLION),
         ("0.1", BILLION // 10),
-        (".5", BILLION // 2), ("5.", 5 * BILLION), ("+1", BILLION), ("1n", 1), ("0.1n", 1), ("100u", 100_000),
-        (3, 3 * BILLION), (0.5, BILLION // 2), ("1.5Ki", 1536 * BILLION),
+        (".5", BILLION // 2),
+        ("5.", 5 * BILLION),
+        ("+1", BILLION),
+        ("1n", 1),
+        ("0.1n", 1),
+        ("100u", 100_000),
+        (3, 3 * BILLION),
+        (0.5, BILLION // 2),
+        ("1.5Ki", 1536 * BILLION),
     ],
-)  # fmt: skip
+)
 def test_quantities_are_exact(text: Any, value: int) -> None:
     assert billionths(Field("x", ("q",), text)) == value
 
@@ -363,7 +379,7 @@ def space(uid: str) -> dict[str, Any]:
         ([node("a"), pod("p", "a", tolerations=[{"operator": "Maybe"}])], "operator: found 'Maybe'"),
         ([node("a"), pod("p", "a", **required("nodeAffinity", GREATER))], "one whole number in `values`"),
     ],
-)  # fmt: skip
+)
 def test_a_broken_field_is_named(items: list[dict[str, Any]], message: str) -> None:
     with pytest.raises(InputError) as caught:
         read(*items)
