@@ -14,14 +14,18 @@ from pathlib import Path
 from typing import Any
 
 Json = dict[str, Any]
+ALLOCENV = (sys.executable, "-m", "allocenv")
 ZONE = "topology.kubernetes.io/zone"
-KINDS = (("m6i.2xlarge", 8, 32), ("m6i.4xlarge", 16, 64), ("c6i.4xlarge", 16, 32), ("r6i.2xlarge", 8, 64))
+INSTANCE_TYPES = (("m6i.2xlarge", 8, 32), ("m6i.4xlarge", 16, 64), ("c6i.4xlarge", 16, 32), ("r6i.2xlarge", 8, 64))
 DAEMONS = ("aws-node", "kube-proxy", "node-exporter")
 REPLICAS = (1, 2, 2, 3, 3, 4, 6, 10, 20, 60)
+APP_PODS_PER_NODE = 7
+DAEMON_MILLICORES = 50
+DAEMON_MIB = 64
 
 
 def node(rng: random.Random, index: int) -> Json:
-    kind, cores, gib = rng.choice(KINDS)
+    kind, cores, gib = rng.choice(INSTANCE_TYPES)
     name = f"ip-10-{index >> 16}-{index >> 8 & 255}-{index & 255}.eu-west-1.compute.internal"
     labels = {
         "kubernetes.io/hostname": name,
@@ -46,7 +50,8 @@ def node(rng: random.Random, index: int) -> Json:
 
 def template(rng: random.Random, index: int) -> Json:
     """Return the pod of a Deployment as the API server completes it, without its name and node."""
-    app, cpu = f"app-{index}", rng.choice((100, 250, 500, 500, 1000, 1000, 2000))
+    app = f"app-{index}"
+    cpu = rng.choice((100, 250, 500, 500, 1000, 1000, 2000))
     labels = {"app.kubernetes.io/name": app, "app.kubernetes.io/part-of": "shop", "pod-template-hash": f"{index:x}c9d"}
     probe = {"httpGet": {"path": "/healthz", "port": 8080, "scheme": "HTTP"}, "periodSeconds": 10, "timeoutSeconds": 1}
     token = {"mountPath": "/var/run/secrets/kubernetes.io/serviceaccount", "name": "kube-api-access", "readOnly": True}
@@ -61,9 +66,9 @@ def template(rng: random.Random, index: int) -> Json:
         "readinessProbe": probe,
         "volumeMounts": [token],
     }
-    missing = [
-        {"effect": "NoExecute", "key": f"node.kubernetes.io/{what}", "operator": "Exists", "tolerationSeconds": 300}
-        for what in ("not-ready", "unreachable")
+    tolerations = [
+        {"effect": "NoExecute", "key": f"node.kubernetes.io/{state}", "operator": "Exists", "tolerationSeconds": 300}
+        for state in ("not-ready", "unreachable")
     ]
     volume = {"name": "kube-api-access", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}}
     spec: Json = {
@@ -72,7 +77,7 @@ def template(rng: random.Random, index: int) -> Json:
         "priority": 0,
         "schedulerName": "default-scheduler",
         "serviceAccountName": app,
-        "tolerations": missing,
+        "tolerations": tolerations,
         "volumes": [volume],
     }
     selector = {"matchLabels": {"app.kubernetes.io/name": app}}
@@ -88,9 +93,10 @@ def template(rng: random.Random, index: int) -> Json:
     return {"metadata": {"namespace": f"team-{index % 40}", "labels": labels, "ownerReferences": [owner]}, "spec": spec}
 
 
-def copy(pod: Json, name: str, on: Json) -> Json:
+def replica(pod: Json, name: str, on_node: Json) -> Json:
     """Return a running copy of the template."""
-    metadata, container = pod["metadata"], pod["spec"]["containers"][0]
+    metadata = pod["metadata"]
+    container = pod["spec"]["containers"][0]
     ready = [{"type": kind, "status": "True"} for kind in ("Initialized", "Ready", "ContainersReady", "PodScheduled")]
     running = {"startedAt": "2026-12-01T08:00:00Z"}
     state = {
@@ -104,67 +110,110 @@ def copy(pod: Json, name: str, on: Json) -> Json:
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {**metadata, "name": name, "uid": f"{hash(name) & 2**64 - 1:x}"},
-        "spec": {**pod["spec"], "nodeName": on["metadata"]["name"]},
+        "spec": {**pod["spec"], "nodeName": on_node["metadata"]["name"]},
         "status": {"phase": "Running", "conditions": ready, "containerStatuses": [state], "qosClass": "Burstable"},
     }
 
 
+def daemon_pods(rng: random.Random, name: str, nodes: list[Json]) -> list[Json]:
+    """Return the pods of a DaemonSet."""
+    pod = template(rng, 0)
+    requests = {"cpu": f"{DAEMON_MILLICORES}m", "memory": f"{DAEMON_MIB}Mi"}
+    pod["spec"]["containers"][0]["resources"] = {"requests": requests}
+    pod["metadata"] |= {"namespace": "kube-system", "labels": {"k8s-app": name}}
+    pod["metadata"]["ownerReferences"] = [{"kind": "DaemonSet", "name": name, "controller": True}]
+
+    pods = []
+    for i, host in enumerate(nodes):  # the controller ties each pod to its node
+        term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [host["metadata"]["name"]]}]}
+        required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}
+        pod["spec"]["affinity"] = {"nodeAffinity": required}
+        pods.append(replica(pod, f"{name}-{i}", host))
+    return pods
+
+
+def disruption_budget(name: str, pod: Json) -> Json:
+    return {
+        "kind": "PodDisruptionBudget",
+        "metadata": {"name": name, "namespace": pod["metadata"]["namespace"], "generation": 1},
+        "spec": {"minAvailable": 1, "selector": {"matchLabels": pod["metadata"]["labels"]}},
+        "status": {"disruptionsAllowed": 1, "observedGeneration": 1},
+    }
+
+
 def kubernetes(n_nodes: int, seed: int = 0) -> Json:
-    """Return a cluster with 10 pods a node, 3 of them of DaemonSets; the others fill 20 % to 95 % of its cores."""
+    """Return a cluster with 10 pods per node, 3 of them of DaemonSets; the others fill 20 % to 95 % of its cores."""
     rng = random.Random(seed)
     nodes = [node(rng, i) for i in range(n_nodes)]
-    room = [int(one["status"]["allocatable"]["cpu"][:-1]) * rng.uniform(0.3, 0.95) for one in nodes]
-    memory = [int(one["status"]["allocatable"]["memory"][:-2]) // 1024 for one in nodes]
-    items, taken = [*nodes], 0
+    allocatable = [host["status"]["allocatable"] for host in nodes]
+    free_cpu = [int(amounts["cpu"].removesuffix("m")) * rng.uniform(0.3, 0.95) for amounts in allocatable]
+    free_mib = [int(amounts["memory"].removesuffix("Ki")) // 1024 for amounts in allocatable]
+
+    items = list(nodes)
     for name in DAEMONS:
-        pod = template(rng, 0)
-        pod["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "50m", "memory": "64Mi"}}
-        pod["metadata"] |= {"namespace": "kube-system", "labels": {"k8s-app": name}}
-        pod["metadata"]["ownerReferences"] = [{"kind": "DaemonSet", "name": name, "controller": True}]
-        for i, one in enumerate(nodes):  # the controller ties each pod to its node
-            own = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [one["metadata"]["name"]]}]}
-            required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [own]}}
-            pod["spec"]["affinity"] = {"nodeAffinity": required}
-            items.append(copy(pod, f"{name}-{i}", one))
-    index = 1
-    while taken < 7 * n_nodes:
-        pod, apart = template(rng, index), set()
+        items += daemon_pods(rng, name, nodes)
+
+    n_missing = APP_PODS_PER_NODE * n_nodes
+    app = 1
+    while n_missing > 0:
+        pod = template(rng, app)
         requests = pod["spec"]["containers"][0]["resources"]["requests"]
-        cpu, mib = int(requests["cpu"][:-1]), int(requests["memory"][:-2])
-        for replica in range(min(rng.choice(REPLICAS), 7 * n_nodes - taken)):
-            for at in rng.choices(range(n_nodes), k=50):
-                web = "nodeSelector" not in pod["spec"] or nodes[at]["metadata"]["labels"]["team"] == "web"
-                if web and at not in apart and room[at] >= cpu + 150 and memory[at] >= mib + 192:
-                    room[at], memory[at], taken = room[at] - cpu, memory[at] - mib, taken + 1
-                    apart |= {at} if "affinity" in pod["spec"] else set()
-                    items.append(copy(pod, f"app-{index}-{index:x}c9d-{replica}", nodes[at]))
-                    break
-        if index % 5 == 0:
-            spec = {"minAvailable": 1, "selector": {"matchLabels": pod["metadata"]["labels"]}}
-            metadata = {"name": f"app-{index}", "namespace": pod["metadata"]["namespace"], "generation": 1}
-            status = {"disruptionsAllowed": 1, "observedGeneration": 1}
-            items.append({"kind": "PodDisruptionBudget", "metadata": metadata, "spec": spec, "status": status})
-        index += 1
+        cpu = int(requests["cpu"].removesuffix("m"))
+        mib = int(requests["memory"].removesuffix("Mi"))
+
+        excluded = set()  # by anti-affinity
+        for number in range(min(rng.choice(REPLICAS), n_missing)):
+            for i in rng.choices(range(n_nodes), k=50):
+                is_selected = "nodeSelector" not in pod["spec"] or nodes[i]["metadata"]["labels"]["team"] == "web"
+                has_cpu = free_cpu[i] >= cpu + len(DAEMONS) * DAEMON_MILLICORES
+                has_memory = free_mib[i] >= mib + len(DAEMONS) * DAEMON_MIB
+                if not (is_selected and has_cpu and has_memory) or i in excluded:
+                    continue
+
+                free_cpu[i] -= cpu
+                free_mib[i] -= mib
+                n_missing -= 1
+                if "affinity" in pod["spec"]:
+                    excluded.add(i)
+                items.append(replica(pod, f"app-{app}-{app:x}c9d-{number}", nodes[i]))
+                break
+
+        if app % 5 == 0:
+            items.append(disruption_budget(f"app-{app}", pod))
+        app += 1
     return {"apiVersion": "v1", "kind": "List", "items": items}
 
 
+def children_cpu_seconds() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def time_plan(snapshot: Path) -> None:
+    """Run `plan vm` in a process of its own, and print its times and its report."""
+    options = ["--time", "5s", "--max-moves", "500", "--no-table", "--out", snapshot.with_name("plan")]
+    start_time = time.perf_counter()
+    start_cpu = children_cpu_seconds()
+    process = subprocess.run([*ALLOCENV, "plan", "vm", "--input", snapshot, *options], capture_output=True, text=True)
+    wall_seconds = time.perf_counter() - start_time
+    cpu_seconds = children_cpu_seconds() - start_cpu
+
+    assert process.returncode in (0, 3), process.stderr  # 3: some pods stay pending
+    print(f"{snapshot.name}, {snapshot.stat().st_size / 1e6:.0f} MB: {wall_seconds:.1f} s, of CPU {cpu_seconds:.1f} s")
+    print(process.stdout + process.stderr, flush=True)
+
+
 def main(share: float) -> None:
-    allocenv = [sys.executable, "-m", "allocenv"]
     with tempfile.TemporaryDirectory() as folder:
-        vms, pods = Path(folder) / "vms.json", Path(folder) / "pods.json"
-        subprocess.run(
-            [*allocenv, "data", "generate", "vm", "--machines", str(int(10_000 * share)), "--out", vms], check=True
-        )
+        vms = Path(folder) / "vms.json"
+        n_machines = int(10_000 * share)
+        subprocess.run([*ALLOCENV, "data", "generate", "vm", "--machines", str(n_machines), "--out", vms], check=True)
+
+        pods = Path(folder) / "pods.json"
         pods.write_text(json.dumps(kubernetes(int(5_000 * share)), indent=4))  # as kubectl writes it
-        for file in (vms, pods):
-            command = [*allocenv, "plan", "vm", "--input", file, "--time", "5s", "--max-moves", "500", "--no-table"]
-            began, before = time.perf_counter(), resource.getrusage(resource.RUSAGE_CHILDREN)
-            done = subprocess.run([*command, "--out", f"{folder}/plan"], capture_output=True, text=True, check=False)
-            assert done.returncode in (0, 3), done.stderr  # 3: some pods still wait
-            spent, after = time.perf_counter() - began, resource.getrusage(resource.RUSAGE_CHILDREN)
-            cpu = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-            print(f"{file.name}, {file.stat().st_size / 1e6:.0f} MB: {spent:.1f} s, of CPU {cpu:.1f} s")
-            print(done.stdout + done.stderr, flush=True)
+
+        time_plan(vms)
+        time_plan(pods)
 
 
 if __name__ == "__main__":

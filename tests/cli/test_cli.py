@@ -81,7 +81,7 @@ def test_a_goal_is_reached_with_as_few_moves(cli):
     ("arguments", "message"),
     [
         (("--input", "missing.json"), "missing.json: file: found 'No such file"),
-        (("--input", "."), "content: found 'a folder of neither'"),
+        (("--input", "."), "content: found 'a folder without such files'"),
         (("--input", DATA / "plan.json"), "content: found 'other JSON'"),
         (("--input", DATA / "bytedance.json", "--format", "yaml"), "format: found 'yaml'"),
         (("--input", DATA / "bytedance.json", "--format", "kubernetes"), "document.items"),

@@ -200,7 +200,7 @@ def name_of(pod: Json) -> str:
     return f"{pod['metadata'].get('namespace', 'default')}/{pod['metadata']['name']}"
 
 
-class Judge:
+class ReferenceScheduler:
     """A cluster whose pods change places; every change is judged at its moment.
 
     `allowed`: the reasons to stay that the operator has lifted: "memory-volumes", "local-volumes", "jobs".
@@ -221,7 +221,7 @@ class Judge:
         self._requests: dict[tuple[str, bool], dict[str, int]] = {}
         self.joined(*document["items"])
 
-    def joined(self, *items: Json) -> "Judge":
+    def joined(self, *items: Json) -> "ReferenceScheduler":
         """The judge itself, who now knows these objects too."""
         named = {
             "Node": self.nodes,

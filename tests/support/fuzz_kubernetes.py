@@ -1,6 +1,6 @@
-"""Plans for random Kubernetes clusters, every step judged by the slow judge.
+"""Plans for random Kubernetes clusters, every step checked by the reference scheduler.
 
-python -m tests.support.fuzz_kubernetes FIRST LAST [mutated]     (0.02 s a cluster; prints what the judge refuses)
+python -m tests.support.fuzz_kubernetes FIRST LAST [mutated]     (0.02 s a cluster; prints what the reference refuses)
 
 `mutated`: one or two fields of each snapshot are missing, renamed or wrong; the answer may be a one-line error.
 """
@@ -23,7 +23,7 @@ from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.scenarios import close_machines, evacuate, prepare_for_objective
 from allocenv.problems.vm.solvers.annealing import anneal
-from tests.reference.kubernetes_scheduler import Judge
+from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.fuzz_documents import mutated_json
 from tests.support.kubernetes_clusters import random_cluster
 
@@ -32,7 +32,7 @@ STEPS = 30
 
 
 def refused_steps(seed: int, count: Counter[str], mutated: bool = False) -> list[str]:
-    """What the judge refuses of a plan and of a random walk by the library's rules; `count` says how much it saw."""
+    """What the reference refuses of a plan and of a random walk by the library's rules; `count` says how much it saw."""
     document = random_cluster(seed, waiting=0.15 * (seed % 2), cordoned=0.15 * (seed % 5 == 0))
     allow = ALLOW[seed // 2 % len(ALLOW)]
     content = json.dumps(document).encode()
@@ -60,20 +60,20 @@ def refused_steps(seed: int, count: Counter[str], mutated: bool = False) -> list
     count["pods driven out"] += sum(move.from_pm in drained for move in plan.moves)
     try:
         document = json.loads(content, object_hook=lambda some: {k: v for k, v in some.items() if v is not None})
-        walked = _walk(cluster, Placement(cluster, problem.rules), Judge(document, allow), seed, count)
+        walked = _walk(cluster, Placement(cluster, problem.rules), ReferenceScheduler(document, allow), seed, count)
         return [wrong for wrong in (*_judged(plan, document, allow, drained, count), *walked) if wrong]
-    except Exception as error:  # the judge expects valid objects, also where no plan depends on them
+    except Exception as error:  # the reference expects valid objects, also where no plan depends on them
         if not mutated or "/allocenv/problems/" in traceback.extract_tb(error.__traceback__)[-1].filename:
             raise
-        count["not readable for the judge"] += 1
+        count["not readable for the reference"] += 1
         return []
 
 
 def _judged(plan: Plan, document: dict, allow: tuple, drained: tuple, count: Counter[str]) -> list[str | None]:
-    judge, waves = Judge(document, allow), Judge(document, allow)
-    refused = [judge.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves]
-    refused += [judge.place(one.vm, one.pm) for one in plan.pending if one.pm is not None]
-    refused += [f"{name} holds {held}" for name in plan.emptied if (held := judge.holds(name))]
+    reference, waves = ReferenceScheduler(document, allow), ReferenceScheduler(document, allow)
+    refused = [reference.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves]
+    refused += [reference.place(one.vm, one.pm) for one in plan.pending if one.pm is not None]
+    refused += [f"{name} holds {held}" for name in plan.emptied if (held := reference.holds(name))]
     refused += [f"{move.vm} enters {move.to_pm}" for move in plan.moves if move.to_pm in drained]
     for wave in {move.wave for move in plan.moves}:
         refused.append(waves.wave([move.vm for move in plan.moves if move.wave == wave]))
@@ -83,7 +83,9 @@ def _judged(plan: Plan, document: dict, allow: tuple, drained: tuple, count: Cou
     return refused
 
 
-def _walk(cluster: Cluster, replay: Placement, judge: Judge, seed: int, count: Counter[str]) -> list[str | None]:
+def _walk(
+    cluster: Cluster, replay: Placement, reference: ReferenceScheduler, seed: int, count: Counter[str]
+) -> list[str | None]:
     """Random steps that the library's rules permit."""
     rng = np.random.default_rng(seed)
     movers = np.flatnonzero(cluster.movable)
@@ -96,7 +98,7 @@ def _walk(cluster: Cluster, replay: Placement, judge: Judge, seed: int, count: C
         replay.move(int(vm), int(pm), 0)
         name, target = cluster.vm_ids[vm], cluster.pm_ids[pm]
         waits = is_placeholder(cluster, source)
-        refused.append(judge.place(name, target) if waits else judge.move(name, cluster.pm_ids[source], target))
+        refused.append(reference.place(name, target) if waits else reference.move(name, cluster.pm_ids[source], target))
         count["random steps"] += 1
     return refused
 

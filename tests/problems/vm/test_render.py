@@ -57,7 +57,7 @@ def test_a_resource_of_the_whole_machine_is_drawn_by_machine():
     problem = Problem.on(snapshot(), objective="gpu:2")
     view = render.view_of_row(problem.rules, episode(problem, 0).state.model, 0, problem.clusters.example)
     assert view.before.tolist() == [[1000, 0, 0]]
-    assert view.cells == "machines"
+    assert view.cells_name == "machines"
     assert view.fragment_rate(view.before) == 1.0
 
 

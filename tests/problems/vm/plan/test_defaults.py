@@ -18,7 +18,7 @@ from allocenv.problems.vm.plan.picture import draw_small_plan
 from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.plan.report import remarks
 from allocenv.problems.vm.readers.registry import read_cluster
-from tests.reference.kubernetes_scheduler import Judge
+from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.kubernetes_clusters import HOST, cluster, node, pod, random_cluster
 from tests.support.troubled_clusters import WRITERS, Guest, Machine, draw, kubernetes, proxmox, table, total, write_json
 
@@ -110,9 +110,9 @@ def judge_shuffled_cluster(folder: Path, seed: int) -> Plan:
     file = write_json(folder / "cluster.json", document)
     plan = plan_for(file, seconds=0.05, **options)
 
-    judge = Judge(document)
-    assert [judge.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves] == [None] * len(plan.moves)
-    assert not any(judge.place(pending.vm, pending.pm) for pending in plan.pending if pending.pm)
+    reference = ReferenceScheduler(document)
+    assert [reference.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves] == [None] * len(plan.moves)
+    assert not any(reference.place(pending.vm, pending.pm) for pending in plan.pending if pending.pm)
     assert len(plan.moves) <= options.get("max_moves", 50)
     verdicts, _ = check_plan(plan, read_cluster(file, drain=plan.drain))
     assert all(verdict.legal for verdict in verdicts)

@@ -22,7 +22,7 @@ from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.solvers.registry import PLACING, SOLVERS
 from allocenv.utils.errors import InputError
-from tests.reference.kubernetes_scheduler import Judge
+from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.fuzz_kubernetes import refused_steps
 from tests.support.kubernetes_clusters import DRIVER, ZONE, budget, claim, cluster, disk, node, pod, volume
 
@@ -37,10 +37,10 @@ def plan_for(
     plan = plan_snapshot(
         snapshot, seconds=seconds, solvers_for=lambda _: {"exact": solvers["exact"]}, **options
     ).document
-    judge = Judge(cluster(*items), allow)
-    assert [judge.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves] == [None] * len(plan.moves)
-    assert not any(judge.place(one.vm, one.pm) for one in plan.pending if one.pm is not None)
-    assert not any(judge.holds(name) for name in plan.emptied)
+    reference = ReferenceScheduler(cluster(*items), allow)
+    assert [reference.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves] == [None] * len(plan.moves)
+    assert not any(reference.place(one.vm, one.pm) for one in plan.pending if one.pm is not None)
+    assert not any(reference.holds(name) for name in plan.emptied)
     return plan
 
 
@@ -95,9 +95,9 @@ def test_the_higher_priority_is_placed_even_where_more_of_the_lower_would_fit() 
         ({"labels": {"training.kubeflow.org/job-name": "llm"}}, "only runs together"),
         ({"owner": None}, "no controller"),
         ({"owner": "Job"}, "belong to a job"),
-        ({"owner": "Workflow", "spec": {"restartPolicy": "Never"}}, "may not be started again"),
-        ({"owner": "SparkApplication", "spec": {"restartPolicy": "OnFailure"}}, "may not be started again"),
-        ({"owner": "Pod", "spec": {"restartPolicy": "Always"}}, "may not be started again"),
+        ({"owner": "Workflow", "spec": {"restartPolicy": "Never"}}, "may not be restarted"),
+        ({"owner": "SparkApplication", "spec": {"restartPolicy": "OnFailure"}}, "may not be restarted"),
+        ({"owner": "Pod", "spec": {"restartPolicy": "Always"}}, "may not be restarted"),
         ({"owner": "RayCluster", "labels": {"ray.io/cluster": "r"}}, "only runs together"),
         ({"spec": {"schedulerName": "volcano"}}, "another scheduler"),
         ({"spec": {"resourceClaims": [{"name": "gpu"}]}}, "claimed devices"),
@@ -123,7 +123,7 @@ def test_a_pod_that_is_not_ready_only_moves_if_it_must() -> None:
     ill["status"]["conditions"] = [{"type": "Ready", "status": "False", "reason": "ContainersNotReady"}]
     plan = plan_for(A, B, ill, pod("y-1", "b", "2", owner=None), BIG)
     assert plan.moves == ()
-    assert plan.pinned["are not ready, and may not get ready elsewhere either"] == 1
+    assert plan.pinned["are not ready, and may not become ready elsewhere either"] == 1
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, B, ill)), drain=["a"])
     assert moves(plan_snapshot(snapshot, drain_pms=["a"]).document) == {"x-1 -> b"}
 
@@ -184,7 +184,7 @@ def test_a_move_is_done_only_if_a_new_pod_of_the_same_controller_is_on_its_targe
     assert verdict(pod("y-3", "a", "2")) == (DONE, "default/y-3 is on a instead of default/y-1")
     assert verdict(pod("y-3", "a", "2"), plan=replace(old, known={"a": ("default/x-1",)}))[0] == VM_GONE  # older plans
     status, detail = verdict(pod("z-1", "a", "2"), pod("y-3", None, "2"))  # of the same size and namespace
-    assert (status, detail.partition(", and ")[2]) == (VM_GONE, "its replacement default/y-3 waits for a machine")
+    assert (status, detail.partition(", and ")[2]) == (VM_GONE, "its replacement default/y-3 is pending")
     assert verdict(pod("y-3", "b", "2"))[1].endswith("its replacement default/y-3 is on b, not on a")
     assert verdict(pod("y-1", None, "2"))[0] == VM_ELSEWHERE  # pods of a StatefulSet keep their names
 

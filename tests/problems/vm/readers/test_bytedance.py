@@ -110,7 +110,7 @@ def broken(path: Path, change) -> None:
         ),
         (
             lambda c: c["vm_instance"][0]["numa"][0].update(cpu=float("nan")),
-            "JSON: found 'NaN is not a number",
+            "JSON: found 'NaN is not a valid number",
         ),
         (
             lambda c: c["vm_instance"][0]["numa"][0].update(cpu=0),

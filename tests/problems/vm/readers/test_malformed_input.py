@@ -44,7 +44,7 @@ def test_unknown_content_lists_the_formats(tmp_path: Path, content: bytes, messa
         read_cluster(tmp_path / "x")
     assert message in str(caught.value)
     assert "kubectl get nodes,pods" in str(caught.value)
-    with pytest.raises(InputError, match="a folder of neither"):
+    with pytest.raises(InputError, match="a folder without such files"):
         read_cluster(tmp_path)
 
 

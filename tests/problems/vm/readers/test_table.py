@@ -118,7 +118,10 @@ def test_a_host_that_sells_more_than_it_has_takes_no_more_unless_its_ratio_is_na
     assert cluster.can_move.all()
     assert cluster.capacity[0, 0] == cluster.used[0, 0]
     (overload,) = cluster.overloads
-    assert overload.description == "a sells 40 cores but has 32 cores (if it may, name its ratio with --overcommit)"
+    assert (
+        overload.description
+        == "a sells 40 cores but has 32 cores (if that is intended, give the ratio with --overcommit)"
+    )
     leaving = close_machines(cluster, ["a"])
     assert leaving.can_move.all()
     assert leaving.allowed[leaving.class_of].tolist() == [[False, True]] * 3  # nobody enters

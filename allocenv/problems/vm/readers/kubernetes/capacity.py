@@ -65,6 +65,7 @@ class NodeCapacity:
             slots = _slots(pod, volumes, volume_resources, counts_pods)
             current, replacement = (to_stored_units(part, byte_steps, round_up=True) for part in requests_of(pod))
             self._demands[key] = Requests(current + slots, replacement + slots)
+        self._growing = {key for key, demand in self._demands.items() if demand.replacement - demand.current}
 
         self._count_usage(pods)
         self._exceeded: dict[str, set[str]] = {}  # node -> resources of which pods take more than it has
@@ -89,8 +90,7 @@ class NodeCapacity:
 
     def would_grow(self, pod: Pod) -> bool:
         """Return whether the pod's replacement would request more of any resource than the pod has now."""
-        current, replacement = self.demand_of(pod)
-        return any(amount > current[resource] for resource, amount in replacement.items())
+        return _demand_key(pod) in self._growing
 
     def filter_nodes(self, pod: Pod, allowed: NodeSet) -> NodeSet:
         """Return those of the `allowed` nodes that are not over capacity in a resource that the pod requests."""
@@ -209,6 +209,7 @@ class NodeCapacity:
 
 
 def _demand_key(pod: Pod) -> tuple[Template, bool]:
+    """Return a key that is equal for pods with the same demand."""
     return pod.template, pod.node != ""
 
 

@@ -125,7 +125,7 @@ def per_template(function: Callable[Concatenate[Pod, P], T]) -> Callable[Concate
     @wraps(function)
     def cached(pod: Pod, /, *args: P.args, **kwargs: P.kwargs) -> T:
         cache = pod.template.cache
-        key = (function, *args, *kwargs.items())
+        key = (function, args, *kwargs.items()) if args or kwargs else function
         if key not in cache:
             cache[key] = function(pod, *args, **kwargs)
         return cast(T, cache[key])

@@ -129,7 +129,8 @@ class _Converter:
         self.pin_reasons |= self.restrictions.pin_reasons
         self.unevenly_spread = {pod_id for rule in self.inter_pod.untranslated_spreads for pod_id in rule.counted}
 
-        self._permitted_cache: dict[str, NodeSet] = {}
+        self._permitted_by_rules: dict[str, NodeSet] = {}
+        self._permitted_by_template: dict[Template, NodeSet] = {}
         self._prototypes: dict[tuple[Template, bool], VM] = {}
 
     def to_cluster(self, source: str, prices: Prices | None) -> Cluster:
@@ -234,10 +235,13 @@ class _Converter:
     # --- Both ---
 
     def _permitted_nodes(self, pod: Pod) -> NodeSet:
-        key = _node_rules_key(pod, self.volumes)
-        if key not in self._permitted_cache:
-            self._permitted_cache[key] = permitted_nodes(pod.spec, self.volumes.volumes_of(pod), self.nodes)
-        return self._permitted_cache[key]
+        """Return the nodes that the pod's own rules permit. They are filtered once for all pods with equal rules."""
+        if pod.template not in self._permitted_by_template:
+            key = _node_rules_key(pod, self.volumes)
+            if key not in self._permitted_by_rules:
+                self._permitted_by_rules[key] = permitted_nodes(pod.spec, self.volumes.volumes_of(pod), self.nodes)
+            self._permitted_by_template[pod.template] = self._permitted_by_rules[key]
+        return self._permitted_by_template[pod.template]
 
     def _to_vm(self, pod: Pod, may_run_on: NodeSet, pin_reason: str) -> VM:
         movable = not pin_reason
