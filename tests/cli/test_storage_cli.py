@@ -251,7 +251,7 @@ def test_a_made_up_trace_is_converted_and_described(cli, tmp_path):
     assert cli(*made)[0] == 0
     status, out, err = cli("data", "convert", "made.csv.gz", "made.oracleGeneral", "--to", "oracle_general")
     assert (status, err) == (0, "")
-    assert "does not hold it: times below 1 s, writes" in out
+    assert "cannot hold it: times below 1 s, writes" in out
     before, after = read_trace(tmp_path / "made.csv.gz"), read_trace(tmp_path / "made.oracleGeneral")
     np.testing.assert_array_equal(before.requests.first_page, after.requests.first_page)
     status, out, _ = cli("data", "statistics", "made.oracleGeneral")

@@ -121,9 +121,9 @@ class SlowAdmission:
         pages, free = range(first, first + n), cache.capacity - len(cache.held)
         if rule.cutoff and self.run_passes(cache.address[first], n, write, free <= 512 + n):
             return False
-        if n > rule.largest or not (rule.writes if write else rule.reads):
+        if n > rule.max_pages or not (rule.writes if write else rule.reads):
             return False
-        if not rule.hits or len(cache.held) < rule.filled * cache.capacity:
+        if not rule.hits or len(cache.held) < rule.min_fill * cache.capacity:
             return True
         cached = sum(page in cache.held for page in pages)
         if cached == n:

@@ -1,18 +1,32 @@
 """Small traces, and files of every format made of them."""
 
+from functools import partial
+
 import numpy as np
 from hypothesis import strategies as st
 
-from allocenv.problems.storage.readers.formats import MAGIC, QUEUE, VSCSI, WRITE
-from allocenv.problems.storage.readers.text import SECTOR
-from allocenv.problems.storage.readers.write import LIMIT_32, WRITERS, Writer, lines, named
+from allocenv.problems.storage.readers.blktrace import MAGIC, QUEUE_EVENT, WRITE_FLAG
+from allocenv.problems.storage.readers.raw import SECTOR_BYTES
+from allocenv.problems.storage.readers.records import VSCSI_DTYPES
+from allocenv.problems.storage.readers.write import UINT32_LIMIT, WRITERS, Writer, format_lines
 from allocenv.problems.storage.trace import Trace
 
 ENDS = ("", ".gz", ".xz")
-BLKTRACE = np.dtype([
-    ("magic", "<u4"), ("sequence", "<u4"), ("time", "<u8"), ("sector", "<u8"), ("bytes", "<u4"), ("action", "<u4"),
-    ("pid", "<u4"), ("device", "<u4"), ("cpu", "<u4"), ("error", "<u2"), ("pdu_len", "<u2"),
-])  # fmt: skip
+BLKTRACE = np.dtype(
+    [
+        ("magic", "<u4"),
+        ("sequence", "<u4"),
+        ("time", "<u8"),
+        ("sector", "<u8"),
+        ("bytes", "<u4"),
+        ("action", "<u4"),
+        ("pid", "<u4"),
+        ("device", "<u4"),
+        ("cpu", "<u4"),
+        ("error", "<u2"),
+        ("pdu_len", "<u2"),
+    ]
+)
 NAMES = {
     "oracle_general": "t.oracleGeneral",
     "vscsi1": "t.vscsi1",
@@ -63,24 +77,28 @@ def as_read(trace):
     return r.time.tolist(), r.first_page.tolist(), r.n_pages.tolist(), r.is_write.tolist()
 
 
-def _blkparse(c):
-    number, sector, sectors = np.arange(1, len(c.time) + 1), c.offset // SECTOR, c.size // SECTOR
-    pattern = "  8,0    0 %8d %5d.%09d     1  Q %3s %d + %d [trace]"
-    return lines(pattern, number, c.time // 10**9, c.time % 10**9, named(c.write, "R", "W"), sector, sectors)
+def _encode_blkparse(requests):
+    template = "  8,0    0 %8d %5d.%09d     1  Q %3s %d + %d [trace]"
+    sequence = np.arange(1, len(requests.time) + 1)
+    seconds, nanoseconds = np.divmod(requests.time, 10**9)
+    operations = np.where(requests.is_write, "W", "R")
+    sectors = requests.offset // SECTOR_BYTES
+    return format_lines(template, sequence, seconds, nanoseconds, operations, sectors, requests.size // SECTOR_BYTES)
 
 
-def _spc(c):
-    return lines(
-        "0,%d,%d,%s,%d.%09d", c.offset // SECTOR, c.size, named(c.write, "r", "w"), c.time // 10**9, c.time % 10**9
-    )
+def _encode_spc(requests):
+    seconds, nanoseconds = np.divmod(requests.time, 10**9)
+    operations = np.where(requests.is_write, "w", "r")
+    sectors = requests.offset // SECTOR_BYTES
+    return format_lines("0,%d,%d,%s,%d.%09d", sectors, requests.size, operations, seconds, nanoseconds)
 
 
 def blktrace_bytes(time, offset, size, write):
     """Requests as little-endian Q records."""
     records = np.zeros(len(offset), BLKTRACE)
     records["magic"], records["sequence"] = MAGIC, np.arange(1, len(offset) + 1)
-    records["time"], records["sector"], records["bytes"] = time, offset // SECTOR, size
-    records["action"] = QUEUE | (1 << 20) | np.where(write, WRITE, 1 << 16)
+    records["time"], records["sector"], records["bytes"] = time, offset // SECTOR_BYTES, size
+    records["action"] = QUEUE_EVENT | (1 << 20) | np.where(write, WRITE_FLAG, 1 << 16)
     records["device"] = 8 << 20
     return records.tobytes()
 
@@ -100,27 +118,30 @@ def iolog2_text(time, offset, size, write):
 
 def vscsi_bytes(time, offset, size, write, version):
     """Requests, `time` in microseconds, as READ(10) and WRITE(10)."""
-    records = np.zeros(len(offset), VSCSI[version])
+    records = np.zeros(len(offset), VSCSI_DTYPES[int(version[-1])])
     records["sn"] = np.arange(len(offset))
     records["ver"], records["nSG"] = int(version[-1]) << 8, 1
     records["cmd"] = np.where(write, 0x2A, 0x28)
-    records["ts"], records["lbn"], records["len"] = time, offset // SECTOR, size
+    records["ts"], records["lbn"], records["len"] = time, offset // SECTOR_BYTES, size
     return records.tobytes()
 
 
-# formats that only tests write
-WRITERS.update({
-    "blkparse": Writer(1, _blkparse, (), SECTOR),
-    "blktrace": Writer(1, lambda c: blktrace_bytes(c.time, c.offset, c.size, c.write), (), SECTOR, LIMIT_32),
-    "fio_iolog2": Writer(
-        1000, lambda c: iolog2_text(c.time if c.timed else None, c.offset, c.size, c.write), ("times below 1 us",)
-    ),
-    "spc": Writer(1, _spc, (), SECTOR),
-    **{
-        name: Writer(
-            1000, lambda c, name=name: vscsi_bytes(c.time, c.offset, c.size, c.write, name), ("times below 1 us",),
-            SECTOR, LIMIT_32,
-        )
-        for name in VSCSI
-    },
-})  # fmt: skip
+def _encode_blktrace(requests):
+    return blktrace_bytes(requests.time, requests.offset, requests.size, requests.is_write)
+
+
+def _encode_iolog2(requests):
+    return iolog2_text(requests.time if requests.timed else None, requests.offset, requests.size, requests.is_write)
+
+
+def _encode_vscsi(version, requests):
+    return vscsi_bytes(requests.time, requests.offset, requests.size, requests.is_write, version)
+
+
+# Formats that only tests write
+WRITERS["blkparse"] = Writer(1, _encode_blkparse, alignment=SECTOR_BYTES)
+WRITERS["blktrace"] = Writer(1, _encode_blktrace, alignment=SECTOR_BYTES, size_limit=UINT32_LIMIT)
+WRITERS["fio_iolog2"] = Writer(1000, _encode_iolog2, ("times below 1 us",))
+WRITERS["spc"] = Writer(1, _encode_spc, alignment=SECTOR_BYTES)
+for name in ("vscsi1", "vscsi2"):
+    WRITERS[name] = Writer(1000, partial(_encode_vscsi, name), ("times below 1 us",), SECTOR_BYTES, UINT32_LIMIT)

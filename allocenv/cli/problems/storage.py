@@ -1,6 +1,6 @@
 """Command-line definitions of `allocenv evaluate|plan|export storage` and `allocenv data ...`.
 
-The implementations are in `evaluation.py`, `plan/`, `export/`, `fitting.py`, `generator.py` and `readers/`.
+The implementations are in `allocenv.problems.storage`. Each command imports its own, so that `--help` stays fast.
 """
 
 from pathlib import Path
@@ -194,10 +194,11 @@ def plan_command(
 
     Settings are chosen on each half of the trace and compared on the other one with "off" and the default.
     """
-    from allocenv.problems.storage.plan.planner import run_advice
+    from allocenv.problems.storage.plan.command import run_plan
     from allocenv.problems.storage.readers import TraceOptions
 
-    run_advice(TraceOptions(trace, format, limit, skip_bad, sort, columns), devices, fast, loop, stack, out)
+    source = TraceOptions(trace, format, limit, skip_bad, sort, columns)
+    run_plan(source, devices, fast, loop, stack, out)
 
 
 def export_command(
@@ -250,9 +251,27 @@ def generate_command(
     seed: Seed = 0,
 ) -> None:
     """Write a synthetic block trace with the published statistics of a workload."""
-    from allocenv.problems.storage.generator import run_generate
+    import numpy as np
 
-    run_generate(out, like, requests, hours, format, seed)
+    from allocenv.problems.storage.generator import generate
+    from allocenv.problems.storage.readers.write import validate_format, write_trace
+    from allocenv.problems.storage.workloads import PRESETS, SECONDS_PER_HOUR
+
+    validate_format(format, "--format")
+    if like not in PRESETS:
+        raise ValueError(f"--like: expected a workload among {', '.join(PRESETS)}, got {like!r}.")
+
+    workload = PRESETS[like]
+    if hours is not None:
+        workload = workload.with_duration(hours, requests)
+    elif requests is not None:
+        workload = workload.with_requests(requests)
+
+    trace = generate(workload, np.random.default_rng(seed))
+    write_trace(trace, out, format)
+
+    actual_hours = float(trace.requests.time[-1]) / (SECONDS_PER_HOUR * 1e9)
+    typer.echo(f"Written: {out} ({len(trace)} requests on {trace.n_pages} pages in {actual_hours:.3g} hours)")
 
 
 def fit_device_command(
@@ -273,7 +292,7 @@ def fit_device_command(
 
     The measurements must include reads and writes at iodepth 1 with at least two block sizes.
     """
-    from allocenv.problems.storage.fitting import run_fit
+    from allocenv.problems.storage.fit_report import run_fit
 
     run_fit(files, out, name, gigabytes, dwpd, rpm, force)
 
@@ -292,14 +311,15 @@ def convert_command(
 ) -> None:
     """Convert a block trace to another format, and list the information that is lost."""
     from allocenv.problems.storage.readers import TraceOptions
-    from allocenv.problems.storage.readers.write import expect_format, write_trace
+    from allocenv.problems.storage.readers.write import validate_format, write_trace
 
-    expect_format(to, "--to")
-    read = TraceOptions(input, format, limit, skip_bad, sort, columns).read()
-    lost = write_trace(read.trace, output, to)
-    typer.echo(f"Written: {output} ({len(read.trace)} requests as {to}, from {read.format})")
-    if lost:
-        typer.echo(f"Not in it, as {to} does not hold it: {', '.join(lost)}.")
+    validate_format(to, "--to")
+    result = TraceOptions(input, format, limit, skip_bad, sort, columns).read()
+    losses = write_trace(result.trace, output, to)
+
+    typer.echo(f"Written: {output} ({len(result.trace)} requests as {to}, from {result.format})")
+    if losses:
+        typer.echo(f"Lost, because {to} cannot hold it: {', '.join(losses)}.")
 
 
 def statistics_command(
@@ -313,8 +333,8 @@ def statistics_command(
     sort: Sort = False,
 ) -> None:
     """Print the requests, writes, sizes, reuse and sequential share of a block trace."""
-    from allocenv.problems.storage.generator import print_statistics
     from allocenv.problems.storage.readers import TraceOptions
+    from allocenv.problems.storage.trace_statistics import print_statistics
 
-    read = TraceOptions(trace, format, limit, skip_bad, sort, columns).read()
-    print_statistics(read.trace, read.format)
+    result = TraceOptions(trace, format, limit, skip_bad, sort, columns).read()
+    print_statistics(result.trace, result.format)

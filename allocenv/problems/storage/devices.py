@@ -1,4 +1,4 @@
-"""Storage devices."""
+"""Storage devices: their latencies and endurance, the built-in models, and device files."""
 
 import json
 import math
@@ -13,53 +13,76 @@ from allocenv.problems.storage.trace import Requests
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import read_text, write_atomically
 
-MEAN_SQRT_DISTANCE = 8 / 15  # E[sqrt|x - y|] of two uniformly random points of a unit interval
+# Operations, which index the first axis of `Timing`'s arrays
+READ = 0
+WRITE = 1
+
+MIN_DEVICES = 2
+MAX_DEVICES = 8
+MEAN_SQRT_DISTANCE = 8 / 15  # E[sqrt|x - y|] for two uniformly random points of the unit interval
 
 
 @dataclass(frozen=True)
 class Device:
-    """Storage device. Times are in microseconds for 4-KiB pages at queue depth 1."""
+    """A storage device. Times are in microseconds, for pages of 4 KiB at queue depth 1.
+
+    Args:
+        name: shown in tables.
+        read_us: the time to read one page.
+        write_us: the time to write one page.
+        read_page_us: the time for each further page of the same read.
+        write_page_us: the time for each further page of the same write.
+        seek_us: the mean time of a random seek; 0 for a device without a moving head.
+        track_us: the time to seek to the next track.
+        rotation_us: the mean rotational delay of an I/O that is not sequential.
+        gigabytes: the capacity, in 10**9 bytes.
+        dwpd: the drive writes per day that the vendor's warranty allows.
+        read_sigma: the sigma of a lognormal factor, of mean 1, on the time of a read; 0 for a constant time.
+        write_sigma: the same for writes.
+    """
 
     name: str
-    read_us: float  # one page
+    read_us: float
     write_us: float
-    read_page_us: float  # each further page of the same I/O
+    read_page_us: float
     write_page_us: float
-    seek_us: float = 0.0  # mean time of a random seek; 0: no moving head (SSD)
-    track_us: float = 0.0  # seek to the next track
-    rotation_us: float = 0.0  # mean rotational delay of an I/O that is not sequential
-    gigabytes: float = 1000.0  # 10**9 bytes
-    dwpd: float = math.inf  # drive writes per day under the vendor's warranty
-    read_sigma: float = 0.0  # sigma of the lognormal factor, of mean 1, on the time of a read; 0: constant time
+    seek_us: float = 0.0
+    track_us: float = 0.0
+    rotation_us: float = 0.0
+    gigabytes: float = 1000.0
+    dwpd: float = math.inf
+    read_sigma: float = 0.0
     write_sigma: float = 0.0
 
     def __post_init__(self) -> None:
+        parameters = asdict(self)
+        del parameters["name"]
+
         for name in ("read_us", "write_us", "gigabytes", "dwpd"):
-            if not getattr(self, name) > 0:
-                raise ValueError(f"Device {self.name}: expected {name} > 0, got {getattr(self, name)}.")
-        for name in (
-            "read_page_us",
-            "write_page_us",
-            "seek_us",
-            "track_us",
-            "rotation_us",
-            "read_sigma",
-            "write_sigma",
-        ):
-            if not 0 <= getattr(self, name) < math.inf:
-                raise ValueError(f"Device {self.name}: expected {name} >= 0, got {getattr(self, name)}.")
+            value = parameters.pop(name)
+            if not value > 0:
+                raise ValueError(f"Device {self.name}: expected {name} > 0, got {value}.")
+
+        for name, value in parameters.items():
+            if not 0 <= value < math.inf:
+                raise ValueError(f"Device {self.name}: expected {name} >= 0, got {value}.")
+
         if self.track_us > self.seek_us:
             raise ValueError(f"Device {self.name}: expected track_us <= seek_us, got {self.track_us}.")
 
     @property
-    def speed(self) -> str:
-        """Return the mean times of a random page as text."""
-        read, write = (us + self.seek_us + self.rotation_us for us in (self.read_us, self.write_us))
-        return f"{read:,.0f} us" if read == write else f"{read:,.0f}/{write:,.0f} us (read/write)"
+    def random_read_us(self) -> float:
+        """The mean time to read one page at a random address."""
+        return self.read_us + self.seek_us + self.rotation_us
+
+    @property
+    def random_write_us(self) -> float:
+        """The mean time to write one page at a random address."""
+        return self.write_us + self.seek_us + self.rotation_us
 
 
-# Typical vendor figures for the devices in Sibyl (ISCA 2022, section 7). To model your own devices,
-# fit them with `allocenv data fit-device`.
+# Typical vendor specifications of the devices in Sibyl (ISCA 2022, section 7). To model your own devices, fit them with
+# `allocenv data fit-device`.
 DEVICES = {
     "H": Device("H", 10, 10, 1.7, 2.05, gigabytes=375, dwpd=30),  # Intel Optane P4800X
     "M": Device("M", 37, 37, 7.3, 8.0, gigabytes=1920, dwpd=2),  # Intel D3-S4510, SATA TLC
@@ -69,90 +92,104 @@ DEVICES = {
 
 
 class Timing(NamedTuple):
-    """Device parameters as arrays for kernels, fastest device first; times in microseconds."""
+    """The latencies of D devices as arrays, for kernels. The fastest device comes first."""
 
-    first_page_us: Array  # [2, D]  read, write: one page
-    next_page_us: Array  # [2, D]  each further page
+    first_page_us: Array  # [2, D]  of a READ and of a WRITE
+    next_page_us: Array  # [2, D]  each further page of the same I/O
     track_us: Array  # [D]
-    full_seek_us: Array  # [D]  over the whole device, in `Rules` over the trace's span; 0: no moving head
+    full_seek_us: Array  # [D]  across the whole device (in `Rules`: across the trace); 0 without a moving head
     rotation_us: Array  # [D]
-    sigma: Array  # [2, D]  sigma of the lognormal factor, of mean 1; 0: every I/O takes its expected time
+    sigma: Array  # [2, D]  of the lognormal factor; 0 if every I/O takes its expected time
+
+    @classmethod
+    def from_devices(cls, devices: tuple[Device, ...]) -> "Timing":
+        """Return the timing of the devices for pages of 4 KiB."""
+        track_us = np.array([device.track_us for device in devices], np.float64)
+        seek_us = np.array([device.seek_us for device in devices], np.float64)
+
+        return cls(
+            first_page_us=_by_operation([(device.read_us, device.write_us) for device in devices]),
+            next_page_us=_by_operation([(device.read_page_us, device.write_page_us) for device in devices]),
+            track_us=track_us,
+            full_seek_us=track_us + (seek_us - track_us) / MEAN_SQRT_DISTANCE,
+            rotation_us=np.array([device.rotation_us for device in devices], np.float64),
+            sigma=_by_operation([(device.read_sigma, device.write_sigma) for device in devices]),
+        )
 
 
-def timing_of(devices: tuple[Device, ...]) -> Timing:
-    """Return the kernel arrays of the devices."""
+def _by_operation(read_write_pairs: list[tuple[float, float]]) -> Array:
+    """Return the devices' values for reads and writes as an array [2, D]."""
+    return np.ascontiguousarray(np.array(read_write_pairs, np.float64).T)
 
-    def column(*values: float) -> Array:
-        return np.array(values, np.float64)
 
-    full = [d.track_us + (d.seek_us - d.track_us) / MEAN_SQRT_DISTANCE for d in devices]
-    return Timing(
-        first_page_us=np.array([[d.read_us for d in devices], [d.write_us for d in devices]]),
-        next_page_us=np.array([[d.read_page_us for d in devices], [d.write_page_us for d in devices]]),
-        track_us=column(*(d.track_us for d in devices)),
-        full_seek_us=column(*full),
-        rotation_us=column(*(d.rotation_us for d in devices)),
-        sigma=np.array([[d.read_sigma for d in devices], [d.write_sigma for d in devices]], np.float64),
-    )
+def idle_latency_us(requests: Requests, timing: Timing, device: int) -> Array:
+    """Return the latency of each request on an idle device that holds its pages, without seeks: [T]."""
+    op = requests.is_write.astype(np.int64)
+    latency: Array = timing.first_page_us[op, device] + (requests.n_pages - 1) * timing.next_page_us[op, device]
+    return latency
 
 
 def find_devices(text: str) -> tuple[Device, ...]:
-    """Return the devices named in a text, fastest first, separated by `&` or `,`.
+    """Return the devices that a text names, fastest first and separated by `&` or `,`.
 
-    Each is a name in `DEVICES` or a file written by `allocenv data fit-device`.
+    Each name is a key of `DEVICES`, or a file written by `allocenv data fit-device`.
 
     Raises:
-        ValueError: an unknown name, or fewer than 2 or more than 8 devices.
+        ValueError: a name is unknown, or there are too few or too many devices.
         InputError: a device file is invalid.
     """
     names = [name.strip() for name in text.replace(",", "&").split("&")]
-    unknown = [name for name in names if name not in DEVICES and not name.endswith(".json")]
-    if unknown:
-        raise ValueError(f"Expected devices among {', '.join(DEVICES)}, or .json files; got {unknown[0]!r}.")
-    if not 2 <= len(names) <= 8:
-        raise ValueError(f"Expected 2 to 8 devices, got {len(names)}.")
+    for name in names:
+        if name not in DEVICES and not name.endswith(".json"):
+            raise ValueError(f"Expected devices among {', '.join(DEVICES)}, or .json files; got {name!r}.")
+    validate_device_count(len(names))
+
     return tuple(DEVICES[name] if name in DEVICES else read_device(name) for name in names)
 
 
+def validate_device_count(n_devices: int) -> None:
+    """Raise ValueError unless a system can have this many devices."""
+    if not MIN_DEVICES <= n_devices <= MAX_DEVICES:
+        raise ValueError(f"Expected {MIN_DEVICES} to {MAX_DEVICES} devices, got {n_devices}.")
+
+
 def read_device(path: str | os.PathLike[str]) -> Device:
-    """Read a file written by `write_device`; fields with a default may be missing.
+    """Read a file written by `write_device`. Fields with a default may be missing.
 
     Raises:
         InputError: the file is not JSON, a field is unknown or missing, or a value is invalid.
     """
     source = os.fspath(path)
+    text = read_text(source)
     try:
-        data = json.loads(read_text(source))
-    except InputError:
-        raise
+        document = json.loads(text)
     except (ValueError, RecursionError) as error:
         raise InputError(source, "content", str(error), "JSON of a device") from None
-    if not isinstance(data, dict):
-        raise InputError(source, "content", data, "an object with the fields of a device")
-    names = [field.name for field in fields(Device)]
-    for name, value in data.items():
-        if name not in names:
-            raise InputError(source, name, value, f"fields among {', '.join(names)}")
-        number = isinstance(value, int | float) and not isinstance(value, bool)
-        if (name == "name") != isinstance(value, str) or (name != "name" and not number):
-            raise InputError(source, name, value, "a name" if name == "name" else "a number")
+
+    if not isinstance(document, dict):
+        raise InputError(source, "content", document, "an object with the fields of a device")
+    for name, value in document.items():
+        _validate_field(source, name, value)
+
     try:
-        return Device(**data)
+        return Device(**document)
     except (TypeError, ValueError) as error:
         raise InputError(source, "fields", str(error), "a device") from None
 
 
-def idle_latency_us(x: Requests, timing: Timing, device: int) -> Array:
-    """Return the time of each request on an idle device that holds its pages, without seeks: [T]."""
-    op = x.is_write.astype(np.int64)
-    latency: Array = timing.first_page_us[op, device] + (x.n_pages - 1) * timing.next_page_us[op, device]
-    return latency
+def _validate_field(source: str, name: str, value: object) -> None:
+    field_names = [field.name for field in fields(Device)]
+    if name not in field_names:
+        raise InputError(source, name, value, f"fields among {', '.join(field_names)}")
 
-
-READ, WRITE = 0, 1
+    if name == "name":
+        if not isinstance(value, str):
+            raise InputError(source, name, value, "a name")
+    elif isinstance(value, bool) or not isinstance(value, int | float):
+        raise InputError(source, name, value, "a number")
 
 
 def write_device(device: Device, path: str | os.PathLike[str]) -> None:
-    """Write the device as JSON, without infinite values."""
-    known = {name: value for name, value in asdict(device).items() if value != math.inf}
-    write_atomically(path, json.dumps(known, indent=1) + "\n")
+    """Write the device as JSON. An unlimited `dwpd` is left out, because JSON has no infinity."""
+    document = {name: value for name, value in asdict(device).items() if value != math.inf}
+    write_atomically(path, json.dumps(document, indent=1) + "\n")

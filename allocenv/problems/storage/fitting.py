@@ -1,78 +1,58 @@
-"""Fitting of device models to fio measurements.
+"""Fitting a device model to fio's measurements.
 
-Means: service time = first page + further pages (+ seek and rotation of random I/O on a disk). A linear programme
-minimises the relative errors, above all the largest, over the jobs with one I/O in flight. With q I/Os in flight and k
-served in parallel, latency = service time * max(1, q / k). The 99th percentile: a lognormal factor of mean 1 on each
-service time; waiting for m others averages it (Fenton-Wilkinson).
+The fit has three steps.
+
+1. The mean service time is that of a first page, plus further pages, plus seek and rotation for random I/O on a disk. A
+   linear programme minimises the relative errors, above all the largest, over the jobs with one I/O in flight.
+2. With q I/Os in flight, of which the device serves k in parallel, the latency is the service time * max(1, q / k).
+3. The 99th percentiles determine a lognormal factor of mean 1 on each service time. Waiting for other I/Os averages
+   this factor (Fenton-Wilkinson approximation).
 """
 
 import math
 import os
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
-from rich.console import Console
-from rich.table import Table
 from scipy.optimize import linprog
 from scipy.special import ndtri
 
 from allocenv.core import Array
-from allocenv.problems.storage.devices import MEAN_SQRT_DISTANCE, Device, write_device
+from allocenv.problems.storage.devices import MEAN_SQRT_DISTANCE, READ, WRITE, Device
 from allocenv.problems.storage.readers.fio import Measurement, read_fio
-from allocenv.utils.console import report_console
 from allocenv.utils.errors import InputError, one_line
 
-# Job file to measure a device: one I/O at a time, several block sizes, separate reads and writes; sequential for disks.
-JOB_FILE = """\
-; Three minutes, on a file of the device, which fio makes. For a hard disk size= should be that of your data.
-; fio device.fio --filename=/mnt/DEVICE/fio.tmp --output-format=json --output=device.json
-[global]
-size=4g
-direct=1
-ioengine=psync
-time_based=1
-runtime=20
-norandommap=1
-stonewall
-[read-4k]
-rw=randread
-bs=4k
-[read-32k]
-rw=randread
-bs=32k
-[read-128k]
-rw=randread
-bs=128k
-[read-sequential]
-rw=read
-bs=128k
-[write-4k]
-rw=randwrite
-bs=4k
-[write-32k]
-rw=randwrite
-bs=32k
-[write-128k]
-rw=randwrite
-bs=128k
-[write-sequential]
-rw=write
-bs=128k
-"""
+# A device is a hard disk if its random I/O is slower than sequential I/O both by this factor and by this time.
+MIN_DISK_SLOWDOWN = 3.0
+MIN_POSITIONING_US = 1000.0
 
-DISK, HEAD_US = 3.0, 1000.0  # a disk's random I/O is this many times slower than sequential, and by this time
-TRACK_US = 1000.0  # seek to the next track, which fio does not measure
-LONG_US = 10_000.0  # mean seek over a whole disk: no more is concluded from the seeks within a small file
-Z99 = float(ndtri(0.99))
-SIGMAS = np.linspace(0, Z99, 500)  # beyond Z99 a larger sigma lowers the percentile again
-AT_ONCE = np.geomspace(1, 512, 500)
+TRACK_US = 1000.0  # the seek to the next track, which fio does not measure
+MAX_EXTRAPOLATED_SEEK_US = 10_000.0  # the mean seek over a whole disk, if it is inferred from those within a small file
+MIN_OVERHEAD_US = 1e-3
+
+Z99 = float(ndtri(0.99))  # the 99th percentile of the standard normal distribution
+QUANTILES = (np.arange(100) + 0.5) / 100  # equally likely points, which stand in for a distribution
+
+# The values that are tried
+SIGMA_GRID = np.linspace(0, Z99, 500)  # beyond Z99, a larger sigma lowers the percentile again
+PARALLELISM_GRID = np.geomspace(1, 512, 500)
+
+# The unknowns of the linear programme. Each is a pair, for READ and WRITE, which starts at this index.
+OVERHEAD = 0
+PER_PAGE = 2
+POSITIONING = 4
+N_UNKNOWNS = 6
+
+
+class TooFewJobs(InputError):
+    """The measurements do not determine a device."""
 
 
 @dataclass(frozen=True)
-class Row:
-    """Measurement and the latencies that the model predicts for it."""
+class Prediction:
+    """The latencies that the model predicts for a measurement."""
 
     measured: Measurement
     mean_us: float
@@ -80,38 +60,44 @@ class Row:
 
     @property
     def mean_error(self) -> float:
-        """Return the relative error of the mean."""
+        """The relative error of the mean."""
         return self.mean_us / self.measured.mean_us - 1
 
     @property
     def p99_error(self) -> float:
-        """Return the relative error of the 99th percentile; NaN if none was measured."""
+        """The relative error of the 99th percentile; NaN if none was measured."""
         return self.p99_us / self.measured.p99_us - 1
 
 
 @dataclass(frozen=True)
 class Fit:
-    """Fitted device and its errors on the measurements."""
+    """A fitted device, and how well it matches the measurements."""
 
-    device: Device  # its seeks are those over the whole disk, if only a part of it was measured
-    at_once: tuple[float, float]  # reads and writes served in parallel; `Device` itself serves one after the other
-    rows: tuple[Row, ...]
-    left_out: tuple[str, ...]  # jobs, each with the reason
-
-    @property
-    def worst_mean(self) -> float:
-        """Return the largest relative error of a mean."""
-        return max(abs(row.mean_error) for row in self.rows)
+    device: Device  # its seeks are those over the whole disk, even if only a part of it was measured
+    parallelism: tuple[float, float]  # the reads and the writes served at once; a `Device` itself serves one at a time
+    predictions: tuple[Prediction, ...]
+    left_out: tuple[str, ...]  # the jobs that were not used, each with the reason
 
     @property
-    def worst_p99(self) -> float:
-        """Return the largest relative error of a 99th percentile; 0 if none was measured."""
-        errors = [abs(row.p99_error) for row in self.rows if not math.isnan(row.p99_error)]
-        return max(errors, default=0.0)
+    def max_mean_error(self) -> float:
+        """The largest relative error of a mean."""
+        return max(abs(prediction.mean_error) for prediction in self.predictions)
+
+    @property
+    def max_p99_error(self) -> float:
+        """The largest relative error of a 99th percentile; 0 if none was measured."""
+        errors = [abs(prediction.p99_error) for prediction in self.predictions]
+        return max((error for error in errors if not math.isnan(error)), default=0.0)
 
 
-class TooFewJobs(InputError):
-    """Error: the measurements do not determine a device."""
+class _ServiceTimes(NamedTuple):
+    """The solution of the linear programme."""
+
+    read_us: float
+    write_us: float
+    read_page_us: float
+    write_page_us: float
+    positioning_us: float  # a disk's seek plus rotation
 
 
 def fit_device(
@@ -124,244 +110,280 @@ def fit_device(
 ) -> Fit:
     """Fit a device to fio's JSON files.
 
-    Required are reads and writes with one I/O in flight and at least two block sizes. Jobs with more in flight show how
-    many I/Os the device serves in parallel. A disk is recognised by its faster sequential jobs.
+    The files must have reads and writes with one I/O in flight, each with at least two block sizes. Jobs with more I/Os
+    in flight show how many the device serves in parallel. A disk is recognised by its faster sequential jobs.
 
     Args:
         paths: one file or several, all of the same device.
-        name: name of the device.
-        gigabytes: size of the device, which fio does not report; at least that of the file it used.
-        dwpd: drive writes per day under the vendor's warranty.
-        rpm: disks only: separates rotation from seek in the time of random I/O.
+        name: of the device.
+        gigabytes: its capacity, which fio does not report. It is raised to the size of the file that fio used.
+        dwpd: the drive writes per day that the vendor's warranty allows.
+        rpm: a disk's rotational speed, which separates rotation from seek in the time of random I/O.
 
     Raises:
-        InputError: a file is not fio output.
+        InputError: a file is not fio's output.
         TooFewJobs: there are too few measurements.
     """
     if not rpm > 0:
         raise ValueError(f"Expected rpm > 0, got {rpm}.")
     paths = [paths] if isinstance(paths, str | os.PathLike) else list(paths)
-    rows: list[Measurement] = []
-    left_out: list[tuple[str, str]] = []
-    for path in paths:
-        found, mixed = read_fio(path)
-        rows += found
-        left_out += mixed
     source = ", ".join(os.fspath(path) for path in paths)
-    for write, word in enumerate(("reads", "writes")):
-        sizes = {m.pages for m in rows if m.write == bool(write) and m.depth == 1}
-        if len(sizes) < 2:
-            deep = [(m.job, f"{m.depth} in flight") for m in rows if m.depth > 1]
-            unfit = _by_reason(left_out + deep)
-            expected = f"{word} of at least two block sizes with iodepth=1" + (f"; left out: {unfit}" if unfit else "")
-            raise TooFewJobs(source, "jobs", f"{len(sizes)} block sizes", expected)
-    alone = [m for m in rows if m.depth == 1]
-    disk = _has_head(alone, source)
-    at_random = [m for m in alone if m.random]
-    if not disk and {len({m.pages for m in at_random if m.write == write}) > 1 for write in (False, True)} == {True}:
-        left_out += [(m.job, "sequential, which only disks need") for m in rows if not m.random]
-        alone, rows = at_random, [m for m in rows if m.random]
-    first, further, moving = _service_times(alone, source, disk)
-    rotation = min(30e6 / rpm, moving)
-    seek = moving - rotation
-    track = min(TRACK_US, seek)
-    device = Device(
-        name, *first, *further, seek_us=seek, track_us=track, rotation_us=rotation, gigabytes=gigabytes, dwpd=dwpd
+
+    measurements, left_out = _read_measurements(paths)
+    _validate_block_sizes(source, measurements, left_out)
+
+    is_disk = _is_disk(source, _at_depth_one(measurements))
+    random_jobs = [job for job in measurements if job.random]
+    random_jobs_suffice = all(_count_block_sizes(random_jobs, op) >= 2 for op in (READ, WRITE))
+    if random_jobs_suffice and not is_disk:
+        left_out += [(job.job, "sequential, which only disks need") for job in measurements if not job.random]
+        measurements = random_jobs
+
+    times = _fit_service_times(source, _at_depth_one(measurements), is_disk)
+    device = _build_device(name, times, gigabytes, dwpd, rpm)
+
+    reads = [job for job in measurements if not job.write]
+    writes = [job for job in measurements if job.write]
+    parallelism = (_fit_parallelism(reads, device), _fit_parallelism(writes, device))
+    device = replace(
+        device,
+        read_sigma=_fit_sigma(reads, device, parallelism[READ]),
+        write_sigma=_fit_sigma(writes, device, parallelism[WRITE]),
     )
-    at_once = _at_once(rows, device, False), _at_once(rows, device, True)
-    device = Device(
-        name, *first, *further, seek_us=seek, track_us=track, rotation_us=rotation, gigabytes=gigabytes, dwpd=dwpd,
-        read_sigma=_sigma(rows, device, at_once, False), write_sigma=_sigma(rows, device, at_once, True),
-    )  # fmt: skip
-    sigmas = device.read_sigma, device.write_sigma
-    span = min((m.span_gb for m in alone if m.random and m.span_gb), default=gigabytes)
-    whole = max(gigabytes, span)
-    far = max(seek, min(track + (seek - track) * math.sqrt(whole / span), LONG_US))
+
     return Fit(
-        replace(device, seek_us=far, gigabytes=whole),
-        at_once,
-        tuple(
-            Row(m, _mean(m, device, at_once), _p99(m, device, at_once, np.array([sigmas[m.write]]))[0]) for m in rows
-        ),
-        tuple(f"{job} ({reason})" for job, reason in left_out),
+        device=_extrapolate_seeks(device, _at_depth_one(random_jobs)),
+        parallelism=parallelism,
+        predictions=tuple(_predict(job, device, parallelism[job.write]) for job in measurements),
+        left_out=tuple(f"{job_name} ({reason})" for job_name, reason in left_out),
     )
 
 
-def _by_reason(left_out: list[tuple[str, str]]) -> str:
+# Selecting measurements
+
+
+def _read_measurements(paths: Sequence[str | os.PathLike[str]]) -> tuple[list[Measurement], list[tuple[str, str]]]:
+    """Return what `read_fio` returns, for several files."""
+    measurements = []
+    left_out = []
+    for path in paths:
+        file_measurements, file_left_out = read_fio(path)
+        measurements += file_measurements
+        left_out += file_left_out
+    return measurements, left_out
+
+
+def _at_depth_one(jobs: list[Measurement]) -> list[Measurement]:
+    return [job for job in jobs if job.depth == 1]
+
+
+def _count_block_sizes(jobs: list[Measurement], op: int) -> int:
+    """Return the number of block sizes that were measured for READ or WRITE with one I/O in flight."""
+    return len({job.pages for job in _at_depth_one(jobs) if job.write == op})
+
+
+def _validate_block_sizes(source: str, jobs: list[Measurement], left_out: list[tuple[str, str]]) -> None:
+    for op, op_name in ((READ, "reads"), (WRITE, "writes")):
+        n_sizes = _count_block_sizes(jobs, op)
+        if n_sizes >= 2:
+            continue
+
+        expected = f"{op_name} of at least two block sizes with iodepth=1"
+        unusable = left_out + [(job.job, f"{job.depth} in flight") for job in jobs if job.depth > 1]
+        if unusable:
+            expected += f"; left out: {_summarise_by_reason(unusable)}"
+        raise TooFewJobs(source, "jobs", f"{n_sizes} block sizes", expected)
+
+
+def _summarise_by_reason(left_out: list[tuple[str, str]]) -> str:
     """Return each reason for leaving jobs out once, with its first job, so that all fit into a line."""
     jobs_by_reason: dict[str, list[str]] = {}
-    for job, reason in left_out:
-        jobs_by_reason.setdefault(reason, []).append(job)
+    for job_name, reason in left_out:
+        jobs_by_reason.setdefault(reason, []).append(job_name)
 
     phrases = []
     for reason, (first, *others) in jobs_by_reason.items():
-        more = f" and {len(others)} more like it" if others else ""
-        phrases.append(f"{one_line(first, 40)} ({reason}){more}")
+        suffix = f" and {len(others)} more like it" if others else ""
+        phrases.append(f"{one_line(first, 40)} ({reason}){suffix}")
     return ", ".join(phrases)
 
 
-def _service_times(
-    alone: list[Measurement], source: str, disk: bool
-) -> tuple[tuple[float, float], tuple[float, float], float]:
-    """Return the times of first and further pages for reads and writes, and a disk's seek plus rotation, in us."""
-    n, mean = len(alone), np.array([m.mean_us for m in alone])
-    apart = {m.write for m in alone if not m.random} == {False, True}  # then the heads of reads and writes are known
-    design = np.zeros((n, 6))
-    for row, m in zip(design, alone, strict=True):  # a first page takes at least as long as a further one
-        row[0 + m.write], row[2 + m.write], row[4 + (m.write and apart)] = 1, m.pages, m.random and disk
-    design /= mean[:, None]
-    # the smallest largest error, then mean error: -error <= model / measured - 1 <= error <= largest
-    each, none, ones = np.eye(n), np.zeros((n, 1)), np.ones(n)
-    solved = linprog(
-        [0] * 6 + [1 / n] * n + [1],
-        A_ub=np.block([[design, -each, none], [-design, -each, none], [0 * design, each, none - 1]]),
-        b_ub=np.concatenate([ones, -ones, 0 * ones]),
-        bounds=[(1e-3, None)] * 2 + [(0, None)] * (5 + n),
-    )
-    if solved.x is None:
-        raise InputError(source, "mean latencies", f"{mean.min():g} to {mean.max():g} us", "those of one device")
-    x = [float(value) for value in solved.x]
-    return (x[0] + x[2], x[1] + x[3]), (x[2], x[3]), (x[4] + x[5]) / (1 + apart)
-
-
-def _has_head(alone: list[Measurement], source: str) -> bool:
-    """Return whether random I/O is slower than sequential I/O by more than noise, whatever the block sizes.
+def _is_disk(source: str, jobs: list[Measurement]) -> bool:
+    """Return whether random I/O is much slower than sequential I/O, whatever the block sizes.
 
     Raises:
-        TooFewJobs: it may be a disk, but there is no random I/O, or no sequential I/O to tell seeks from transfers.
+        TooFewJobs: the device may be a disk, but only random or only sequential I/O was measured.
     """
-    both = "too, as only both tell a hard disk from flash"
-    if not any(m.random for m in alone):
-        raise TooFewJobs(source, "jobs", "only sequential I/O", f"random reads and writes {both}")
-    if not all(m.random for m in alone):
-        first, _, moving = _service_times(alone, source, True)
-        return moving > max(HEAD_US, (DISK - 1) * min(first))
-    slow = min(m.mean_us for m in alone if not m.write)
-    if slow > HEAD_US:
-        raise TooFewJobs(source, "jobs", f"only random I/O, reads from {slow:,.0f} us", f"sequential reads {both}")
-    return False
+    reason = "too, as only both tell a hard disk from flash"
+    if not any(job.random for job in jobs):
+        raise TooFewJobs(source, "jobs", "only sequential I/O", f"random reads and writes {reason}")
+
+    if all(job.random for job in jobs):
+        min_read_us = min(job.mean_us for job in jobs if not job.write)
+        if min_read_us > MIN_POSITIONING_US:
+            measured = f"only random I/O, reads from {min_read_us:,.0f} us"
+            raise TooFewJobs(source, "jobs", measured, f"sequential reads {reason}")
+        return False
+
+    times = _fit_service_times(source, jobs, is_disk=True)
+    sequential_us = min(times.read_us, times.write_us)
+    return times.positioning_us > max(MIN_POSITIONING_US, (MIN_DISK_SLOWDOWN - 1) * sequential_us)
 
 
-def _alone(m: Measurement, d: Device) -> float:
-    """Return the mean service time."""
-    base = d.write_us + d.write_page_us * (m.pages - 1) if m.write else d.read_us + d.read_page_us * (m.pages - 1)
-    return base + m.random * (d.seek_us + d.rotation_us)
+# Step 1: service times
 
 
-def _waiting(m: Measurement, at_once: tuple[float, float]) -> float:
-    return max(1.0, m.depth / at_once[m.write])
+def _fit_service_times(source: str, jobs: list[Measurement], is_disk: bool) -> _ServiceTimes:
+    """Fit the mean latencies of jobs with one I/O in flight."""
+    # Positioning can be fitted separately for reads and writes only if both have sequential jobs.
+    separate_positioning = {job.write for job in jobs if not job.random} == {False, True}
 
+    # An overhead plus a time per page ensures that the first page takes at least as long as a further one.
+    design = np.zeros((len(jobs), N_UNKNOWNS))
+    for coefficients, job in zip(design, jobs, strict=True):
+        op = WRITE if job.write else READ
+        coefficients[OVERHEAD + op] = 1
+        coefficients[PER_PAGE + op] = job.pages
+        coefficients[POSITIONING + (op if separate_positioning else READ)] = job.random and is_disk
 
-def _mean(m: Measurement, d: Device, at_once: tuple[float, float]) -> float:
-    return _alone(m, d) * _waiting(m, at_once)
+    measured_us = np.array([job.mean_us for job in jobs])
+    solution = _minimise_relative_errors(design / measured_us[:, None])
+    if solution is None:
+        latencies = f"{measured_us.min():g} to {measured_us.max():g} us"
+        raise InputError(source, "mean latencies", latencies, "those of one device")
 
-
-def _at_once(rows: list[Measurement], d: Device, write: bool) -> float:
-    """Return how many I/Os are served in parallel: the value with the smallest maximum relative error of the means."""
-    deep = [m for m in rows if m.write == write and m.depth > 1]
-    if not deep:
-        return 1.0
-    worst = np.zeros(len(AT_ONCE))
-    for m in deep:
-        model = _alone(m, d) * np.maximum(1, m.depth / AT_ONCE)
-        worst = np.maximum(worst, np.abs(model / m.mean_us - 1))
-    return float(AT_ONCE[worst.argmin()])
-
-
-def _sigma(rows: list[Measurement], d: Device, at_once: tuple[float, float], write: bool) -> float:
-    """Return the lognormal's sigma with the smallest maximum relative error of the 99th percentiles."""
-    worst = np.zeros(len(SIGMAS))
-    for m in rows:
-        if m.write == write and not math.isnan(m.p99_us):
-            worst = np.maximum(worst, np.abs(_p99(m, d, at_once, SIGMAS) / m.p99_us - 1))
-    return float(SIGMAS[worst.argmin()])
-
-
-def _p99(m: Measurement, d: Device, at_once: tuple[float, float], sigmas: Array) -> Array:
-    """Return the 99th percentile of the latency for each sigma."""
-    waiting = _waiting(m, at_once)
-    spread = np.sqrt(np.log1p(np.expm1(sigmas**2) / waiting))
-    if not (m.random and d.seek_us) or waiting > 1:
-        result: Array = _mean(m, d, at_once) * np.exp(Z99 * spread - spread**2 / 2)
-        return result
-    service = _alone(m, d) - d.seek_us + _seeks(d)  # [Q]
-    normal = ndtri((np.arange(100) + 0.5) / 100)  # [Z]
-    factor = np.exp(normal * spread[:, None] - spread[:, None] ** 2 / 2)  # [S, Z]
-    quantiles: Array = np.array([np.quantile(np.outer(service, f), 0.99) for f in factor])
-    return quantiles
-
-
-def _seeks(d: Device) -> Array:
-    """Return equally likely seek times between random positions: distance x of a unit has density 2 (1 - x)."""
-    distance = 1 - np.sqrt(1 - (np.arange(100) + 0.5) / 100)
-    times: Array = d.track_us + (d.seek_us - d.track_us) / MEAN_SQRT_DISTANCE * np.sqrt(distance)
-    return times
-
-
-LARGEST_ERROR = 0.3  # largest relative error of a mean at which a device is written without --force
-
-
-def run_fit(
-    files: Sequence[Path], out: Path, name: str | None, gigabytes: float, dwpd: float | None, rpm: float, force: bool
-) -> None:
-    """Fit a device, write it, and print every measurement beside the model's prediction.
-
-    Raises:
-        ValueError: the model is far from the measurements and `force` is not set.
-        InputError: a file is invalid.
-    """
-    if out.suffix != ".json":
-        raise ValueError(f"--out: expected a .json file, which --devices can name, got {out}.")
-    console = report_console()
-    try:
-        fit = fit_device(files, name or out.stem, gigabytes=gigabytes, dwpd=math.inf if dwpd is None else dwpd, rpm=rpm)
-    except TooFewJobs:
-        console.print("This job file measures what is needed:\n", highlight=False)
-        console.print(JOB_FILE, soft_wrap=True, markup=False, highlight=False)
-        raise
-    good = fit.worst_mean <= LARGEST_ERROR
-    if good or force:
-        write_device(fit.device, out)
-    _print_fit(fit, console)
-    if not (good or force):
-        worst = max(fit.rows, key=lambda row: abs(row.mean_error))
-        raise ValueError(
-            f"{out} is not written: the model misses the mean of {one_line(worst.measured.job, 40)} by "
-            f"{abs(worst.mean_error):.0%}, expected up to {LARGEST_ERROR:.0%}. Measure again without other load, or "
-            "write it all the same with --force."
-        )
-    console.print(f"Written: {out}", soft_wrap=True, markup=False)
-
-
-def _print_fit(fit: Fit, console: Console) -> None:
-    table = Table("job", "what", "KiB", "in flight", title=f"{fit.device.name}: what fio measured, and the model's")
-    for column in ("mean us", "model", "error", "p99 us", "model", "error"):
-        table.add_column(column, justify="right")
-    for row in fit.rows:
-        m = row.measured
-        p99 = ("-", "-", "-") if math.isnan(m.p99_us) else _beside(m.p99_us, row.p99_us, row.p99_error)
-        what = f"{'random ' if m.random else ''}{'write' if m.write else 'read'}"
-        mean = _beside(m.mean_us, row.mean_us, row.mean_error)
-        table.add_row(one_line(m.job, 40), what, f"{4 * m.pages}", f"{m.depth}", *mean, *p99)
-    console.print(table)
-    d = fit.device
-    head = (
-        f", seek {d.seek_us:.0f} over {d.gigabytes:,.0f} GB (--gigabytes), rotation {d.rotation_us:.0f}"
-        if d.seek_us
-        else ""
+    total_positioning_us = solution[POSITIONING + READ] + solution[POSITIONING + WRITE]
+    return _ServiceTimes(
+        read_us=solution[OVERHEAD + READ] + solution[PER_PAGE + READ],
+        write_us=solution[OVERHEAD + WRITE] + solution[PER_PAGE + WRITE],
+        read_page_us=solution[PER_PAGE + READ],
+        write_page_us=solution[PER_PAGE + WRITE],
+        positioning_us=total_positioning_us / 2 if separate_positioning else total_positioning_us,
     )
-    console.print(
-        f"{d.name}: 4 KiB read {d.read_us:.1f} us, write {d.write_us:.1f}; each further page {d.read_page_us:.2f}, "
-        f"{d.write_page_us:.2f}{head}; serves {fit.at_once[0]:.1f} reads, {fit.at_once[1]:.1f} writes at once.",
-        soft_wrap=True,
-        markup=False,
+
+
+def _minimise_relative_errors(design: Array) -> list[float] | None:
+    """Return the x >= 0 that minimises the largest plus the mean of |design @ x - 1|; None if the solver fails."""
+    n_jobs = len(design)
+    identity = np.eye(n_jobs)
+    zeros = np.zeros((n_jobs, 1))
+    ones = np.ones((n_jobs, 1))
+
+    # The variables are x, the error of each job, and the largest error.
+    costs = [0] * N_UNKNOWNS + [1 / n_jobs] * n_jobs + [1]
+    constraints = np.block(
+        [
+            [design, -identity, zeros],  # design @ x - error <= 1
+            [-design, -identity, zeros],  # -design @ x - error <= -1
+            [np.zeros_like(design), identity, -ones],  # error - largest <= 0
+        ]
     )
-    console.print(f"Largest error: mean {fit.worst_mean:.1%}, p99 {fit.worst_p99:.1%}.", soft_wrap=True)
-    if not all(row.measured.direct for row in fit.rows):
-        console.print("Caution: without direct=1, the page cache may have served some I/O. Measure again with it.")
-    if fit.left_out:
-        console.print(f"Left out: {one_line(', '.join(fit.left_out), 1000)}.", soft_wrap=True, markup=False)
+    upper_bounds = np.repeat([1.0, -1.0, 0.0], n_jobs)
+    lower_bounds = np.zeros(len(costs))
+    lower_bounds[[OVERHEAD + READ, OVERHEAD + WRITE]] = MIN_OVERHEAD_US
+
+    result = linprog(costs, A_ub=constraints, b_ub=upper_bounds, bounds=[(low, None) for low in lower_bounds])
+    if result.x is None:
+        return None
+    return [float(value) for value in result.x[:N_UNKNOWNS]]
 
 
-def _beside(measured: float, model: float, error: float) -> tuple[str, str, str]:
-    return f"{measured:,.1f}", f"{model:,.1f}", f"{error:+.1%}"
+def _build_device(name: str, times: _ServiceTimes, gigabytes: float, dwpd: float, rpm: float) -> Device:
+    half_turn_us = 30e6 / rpm
+    rotation_us = min(half_turn_us, times.positioning_us)
+    seek_us = times.positioning_us - rotation_us
+
+    return Device(
+        name=name,
+        read_us=times.read_us,
+        write_us=times.write_us,
+        read_page_us=times.read_page_us,
+        write_page_us=times.write_page_us,
+        seek_us=seek_us,
+        track_us=min(TRACK_US, seek_us),
+        rotation_us=rotation_us,
+        gigabytes=gigabytes,
+        dwpd=dwpd,
+    )
+
+
+def _extrapolate_seeks(device: Device, random_jobs: list[Measurement]) -> Device:
+    """Return the device with the mean seek over its whole capacity, instead of that within fio's file."""
+    measured_gb = min((job.span_gb for job in random_jobs if job.span_gb), default=device.gigabytes)
+    capacity_gb = max(device.gigabytes, measured_gb)
+
+    extrapolated_us = device.track_us + (device.seek_us - device.track_us) * math.sqrt(capacity_gb / measured_gb)
+    seek_us = max(device.seek_us, min(extrapolated_us, MAX_EXTRAPOLATED_SEEK_US))
+    return replace(device, seek_us=seek_us, gigabytes=capacity_gb)
+
+
+# Steps 2 and 3: parallelism and spread
+
+
+def _fit_parallelism(jobs: list[Measurement], device: Device) -> float:
+    """Return the number of parallel I/Os with the smallest maximum relative error of the means; 1 without evidence."""
+    max_error = np.zeros(len(PARALLELISM_GRID))
+    for job in jobs:
+        if job.depth > 1:
+            predicted_us = _service_us(job, device) * np.maximum(1, job.depth / PARALLELISM_GRID)
+            max_error = np.maximum(max_error, np.abs(predicted_us / job.mean_us - 1))
+    return float(PARALLELISM_GRID[max_error.argmin()])
+
+
+def _fit_sigma(jobs: list[Measurement], device: Device, parallelism: float) -> float:
+    """Return the lognormal factor's sigma with the smallest maximum relative error of the 99th percentiles."""
+    max_error = np.zeros(len(SIGMA_GRID))
+    for job in jobs:
+        if not math.isnan(job.p99_us):
+            predicted_us = _p99_us(job, device, parallelism, SIGMA_GRID)
+            max_error = np.maximum(max_error, np.abs(predicted_us / job.p99_us - 1))
+    return float(SIGMA_GRID[max_error.argmin()])
+
+
+# The model's latencies
+
+
+def _predict(job: Measurement, device: Device, parallelism: float) -> Prediction:
+    sigma = device.write_sigma if job.write else device.read_sigma
+    mean_us = _service_us(job, device) * _queueing_factor(job, parallelism)
+    (p99_us,) = _p99_us(job, device, parallelism, np.array([sigma]))
+    return Prediction(job, mean_us, p99_us)
+
+
+def _service_us(job: Measurement, device: Device) -> float:
+    """Return the mean service time of one of the job's I/Os."""
+    if job.write:
+        transfer_us = device.write_us + device.write_page_us * (job.pages - 1)
+    else:
+        transfer_us = device.read_us + device.read_page_us * (job.pages - 1)
+    return transfer_us + job.random * (device.seek_us + device.rotation_us)
+
+
+def _queueing_factor(job: Measurement, parallelism: float) -> float:
+    """Return the job's latency as a multiple of its service time."""
+    return max(1.0, job.depth / parallelism)
+
+
+def _p99_us(job: Measurement, device: Device, parallelism: float, sigmas: Array) -> Array:
+    """Return the 99th percentile of the job's latency for each of the sigmas."""
+    service_us = _service_us(job, device)
+    queueing_factor = _queueing_factor(job, parallelism)
+    averaged_sigmas = np.sqrt(np.log1p(np.expm1(sigmas**2) / queueing_factor))
+
+    seeks_vary = job.random and device.seek_us > 0 and queueing_factor == 1
+    if not seeks_vary:
+        p99_us: Array = service_us * queueing_factor * np.exp(Z99 * averaged_sigmas - averaged_sigmas**2 / 2)
+        return p99_us
+
+    # The product of a seek time and a lognormal factor has no closed form, so take all pairs of their quantiles.
+    service_quantiles = service_us - device.seek_us + _seek_quantiles(device)
+    sigma = averaged_sigmas[:, None]
+    factor_quantiles = np.exp(ndtri(QUANTILES) * sigma - sigma**2 / 2)  # [sigmas, quantiles]
+    return np.array([np.quantile(np.outer(service_quantiles, factors), 0.99) for factors in factor_quantiles])
+
+
+def _seek_quantiles(device: Device) -> Array:
+    """Return equally likely seek times between random positions, whose distance x has the density 2 (1 - x)."""
+    distance = 1 - np.sqrt(1 - QUANTILES)
+    seek_us: Array = device.track_us + (device.seek_us - device.track_us) / MEAN_SQRT_DISTANCE * np.sqrt(distance)
+    return seek_us

@@ -1,33 +1,46 @@
-"""Instances: windows of a trace, after the requests before them have filled the devices; and named, fixed sets of them.
+"""The instances of hybrid storage, which are windows of a trace, and the named sets of them.
 
-All sets are from second halves of traces, while training draws from first halves.
+Training samples windows from the first half of a trace. All instance sets come from second halves.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.instance_sets import bare_name
-from allocenv.datasets.registry import DATASETS
-from allocenv.problems.storage.readers import find_trace
+from allocenv.problems.storage.readers import REAL_TRACES, find_trace
 from allocenv.problems.storage.trace import Trace
 
-if TYPE_CHECKING:
-    from allocenv.problems.storage.problem import Storage
+VERSION = 1  # raised whenever the content of a set changes
+WINDOWS_PER_TRACE = 5
+SYNTHETIC_TRACES = ("prxy_1", "rsrch_0", "hm_1", "usr_0")  # with many and few writes, and small and large requests
+
+# Seeds of the trace generator. Training uses 0.
+EVALUATION_SEED = 500_000
+VALIDATION_SEED = 500_001
+
+# The description of each set, for `allocenv list storage`
+INSTANCE_SETS = {
+    "default": f"{WINDOWS_PER_TRACE} windows each of the synthetic traces {', '.join(SYNTHETIC_TRACES)}; needs no data",
+    "validation": "the same with other seeds, for tuning and model selection",
+    "test": f"{WINDOWS_PER_TRACE} windows of the second half of each trace in `source`; training uses the first half",
+    **{name: f"{WINDOWS_PER_TRACE} windows of the second half: {text}" for name, text in REAL_TRACES.items()},
+}
 
 
 @dataclass(frozen=True, eq=False)
 class Window:
-    """Window of a trace, requests begin..end-1, and the state of the devices before it.
+    """Consecutive requests of a trace, on which an episode is played.
 
     Args:
-        trace: shared, never copied.
-        begin, end: numbers of requests.
-        warm: number of requests before the window that LRU has served, without taking time.
-        saved: arrays of an episode in the middle of the window, by name, from which it continues.
+        trace: shared between windows, never copied.
+        begin: the first request.
+        end: one past the last request.
+        warm: the number of requests before the window that LRU serves first, to fill the devices. They take no time.
+        saved: the state of an episode in the middle of the window, from which it continues; see `Storage.snapshot`.
     """
 
     trace: Trace
@@ -49,62 +62,76 @@ class Window:
         return self.end - self.begin
 
 
-def shuffled(window: Window, rng: np.random.Generator) -> Window:
-    """Return the window with the requests of its second half shuffled, at the same times."""
-    r = window.trace.requests
-    order = np.arange(len(r.first_page))
+def window_at(trace: Trace, begin: int, length: int, warm: int) -> Window:
+    """Return a window of `length` requests with `warm` requests of warm-up, or fewer at the ends of the trace."""
+    return Window(trace, begin, end=min(begin + length, len(trace)), warm=min(warm, begin))
+
+
+def shuffle_second_half(window: Window, rng: np.random.Generator) -> Window:
+    """Return the window with the requests of its second half in random order. The arrival times stay."""
     middle = window.begin + len(window) // 2
+    order = np.arange(len(window.trace))
     order[middle : window.end] = rng.permutation(order[middle : window.end])
-    changed = r._replace(first_page=r.first_page[order], n_pages=r.n_pages[order], is_write=r.is_write[order])
-    return replace(window, trace=replace(window.trace, requests=changed))
+
+    requests = window.trace.requests
+    shuffled = requests._replace(
+        first_page=requests.first_page[order],
+        n_pages=requests.n_pages[order],
+        is_write=requests.is_write[order],
+    )
+    return replace(window, trace=replace(window.trace, requests=shuffled))
 
 
-def share_requests(one: Window, other: Window) -> bool:
-    """Return whether the windows share a request of the same trace, whatever its name."""
-    if one.begin >= other.end or other.begin >= one.end:
+def windows_overlap(first: Window, second: Window) -> bool:
+    """Return whether two windows share a request. Traces are compared by their content, not by their names."""
+    if first.begin >= second.end or second.begin >= first.end:
         return False
-    if one.trace is other.trace:
+    if first.trace is second.trace:
         return True
-    ours, theirs = one.trace.requests, other.trace.requests
-    return all(np.array_equal(getattr(ours, field), getattr(theirs, field)) for field in ours._fields)
+
+    array_pairs = zip(first.trace.requests, second.trace.requests, strict=True)
+    return all(np.array_equal(*pair) for pair in array_pairs)
 
 
-class Source(Protocol):
-    """Source of a problem's windows."""
+class WindowSource(Protocol):
+    """A distribution of windows, from which episodes start."""
 
     @property
     def traces(self) -> tuple[Trace, ...]:
-        """Return all traces that the windows lie in."""
+        """All traces that the windows belong to."""
 
     @property
-    def longest(self) -> int:
-        """Return the largest number of requests of a window."""
+    def max_length(self) -> int:
+        """The maximum number of requests in a window."""
 
     def sample_instance(self, rng: np.random.Generator) -> Window:
-        """Draw a window."""
+        """Return a random window."""
 
 
 @dataclass(frozen=True, eq=False)
 class FirstHalves:
-    """Source of windows of `length` requests from the first halves of traces; the second ones are for evaluation."""
+    """Samples windows of `length` requests from the first halves of traces."""
 
     traces: tuple[Trace, ...]
     length: int
     warm: int
 
     @property
-    def longest(self) -> int:
-        return min(self.length, max(map(len, self.traces)))
+    def max_length(self) -> int:
+        return min(self.length, max(len(trace) for trace in self.traces))
 
     def sample_instance(self, rng: np.random.Generator) -> Window:
-        trace = self.traces[int(rng.integers(len(self.traces))) if len(self.traces) > 1 else 0]
-        begin = int(rng.integers(max(len(trace) // 2 - self.length, 0) + 1))
+        trace_index = int(rng.integers(len(self.traces))) if len(self.traces) > 1 else 0
+        trace = self.traces[trace_index]
+
+        max_begin = max(len(trace) // 2 - self.length, 0)
+        begin = int(rng.integers(max_begin + 1))
         return window_at(trace, begin, self.length, self.warm)
 
 
 @dataclass(frozen=True, eq=False)
 class FixedWindows:
-    """Source that draws uniformly from given windows."""
+    """Samples uniformly from the given windows."""
 
     windows: tuple[Window, ...]
 
@@ -117,64 +144,64 @@ class FixedWindows:
         return tuple(dict.fromkeys(window.trace for window in self.windows))
 
     @property
-    def longest(self) -> int:
+    def max_length(self) -> int:
         return max(len(window) for window in self.windows)
 
     def sample_instance(self, rng: np.random.Generator) -> Window:
         return self.windows[int(rng.integers(len(self.windows)))]
 
 
-def find_source(source: str | Trace | Source, length: int, warm: int) -> Source:
-    """Return a source of windows for names in `readers.known_traces` or files, separated by commas, or for a trace.
+def find_source(source: str | Trace | WindowSource, length: int, warm: int) -> WindowSource:
+    """Return the source of windows that the parameter `source` of `Storage` stands for.
 
     Raises:
-        ValueError: a name is unknown, or its data is missing.
-        InputError: a file is invalid.
+        ValueError: the name of a trace is unknown, or its data is missing.
+        InputError: a trace file is invalid.
     """
     if isinstance(source, str):
-        return FirstHalves(tuple(find_trace(name.strip()) for name in source.split(",")), length, warm)
-    return FirstHalves((source,), length, warm) if isinstance(source, Trace) else source
+        traces = tuple(find_trace(name.strip()) for name in source.split(","))
+        return FirstHalves(traces, length, warm)
+    if isinstance(source, Trace):
+        return FirstHalves((source,), length, warm)
+    return source
 
 
-def window_at(trace: Trace, begin: int, length: int, warm: int) -> Window:
-    """Return a window of up to `length` requests, with up to `warm` before it."""
-    return Window(trace, begin, min(begin + length, len(trace)), min(warm, begin))
-
-
-def second_half_windows(trace: Trace, n: int, length: int, warm: int) -> list[Window]:
-    """Return up to `n` windows that do not overlap, evenly spread over the second half of a trace."""
+def second_half_windows(trace: Trace, max_windows: int, length: int, warm: int) -> list[Window]:
+    """Return up to `max_windows` windows that do not overlap, spread evenly over the second half of a trace."""
     middle = len(trace) // 2
-    fit = max(1, min(n, (len(trace) - middle) // length))
-    stride = (len(trace) - middle) // fit
-    return [window_at(trace, middle + i * stride, length, warm) for i in range(fit)]
+    half_length = len(trace) - middle
+    n_windows = max(1, min(max_windows, half_length // length))
+
+    spacing = half_length // n_windows
+    return [window_at(trace, middle + i * spacing, length, warm) for i in range(n_windows)]
 
 
-REAL = tuple(name for name, dataset in DATASETS.items() if dataset.problem == "storage")
-MADE_UP = ("prxy_1", "rsrch_0", "hm_1", "usr_0")  # high and low write shares, small and large requests
-WINDOWS = 5  # of each trace
-JUDGE_SEED, VALIDATION_SEED = 500_000, 500_001  # seeds of the generator; training uses 0
-VERSION = 1  # increased whenever the content of a set changes
-# Name -> description, for `allocenv list storage`.
-INSTANCE_SETS = {
-    "default": f"{WINDOWS} windows each of the made-up traces {', '.join(MADE_UP)}; needs no data",
-    "validation": "the same of other seeds: to choose and tune by",
-    "test": f"{WINDOWS} windows of the second half of each trace in `source`; training uses the first half",
-    **{name: f"{WINDOWS} windows of the second half: {DATASETS[name].description}" for name in REAL},
-}
+def instance_set(
+    name: str, training_traces: Callable[[], Sequence[Trace]], length: int, warm: int
+) -> Iterator[tuple[str, Window]]:
+    """Yield the label and the window of each member of an instance set.
 
+    Args:
+        name: a key of `INSTANCE_SETS`, optionally with its version.
+        training_traces: loads the problem's own traces, which only the set `test` needs.
+        length: the number of requests in a window.
+        warm: the number of warm-up requests before it.
 
-def instance_set(problem: "Storage", name: str) -> Iterator[tuple[str, Window]]:
-    """Yield pairs (label, window). Raises ValueError for an unknown name or version, or if the data is missing."""
+    Raises:
+        ValueError: the name or version is unknown, or the data is missing.
+    """
     name = bare_name(name, VERSION)
     if name not in INSTANCE_SETS:
         raise ValueError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
 
     if name == "test":
-        traces = [(trace.name, trace) for trace in problem.windows.traces]
+        traces = training_traces()
+        labels = [trace.name for trace in traces]
     else:
-        seed = VALIDATION_SEED if name == "validation" else JUDGE_SEED
-        traces = [(label, find_trace(label, seed)) for label in ((name,) if name in REAL else MADE_UP)]
+        seed = VALIDATION_SEED if name == "validation" else EVALUATION_SEED
+        labels = [name] if name in REAL_TRACES else list(SYNTHETIC_TRACES)
+        traces = [find_trace(label, seed) for label in labels]
 
-    for trace_name, trace in traces:
-        for window in second_half_windows(trace, WINDOWS, problem.episode, problem.warm):
-            yield f"{trace_name}-{window.begin}", window
+    for label, trace in zip(labels, traces, strict=True):
+        for window in second_half_windows(trace, WINDOWS_PER_TRACE, length, warm):
+            yield f"{label}-{window.begin}", window

@@ -1,274 +1,427 @@
-"""Observations: the request and the candidates (slots), the devices (bins), the context, and placements.
+"""What an agent observes: the request and the candidates (slots), the devices (bins), the context and the placements.
 
-The features of a slot are those of the papers (Sibyl, ISCA 2022, section 5; Harmonia, arXiv 2503.20507, table 1),
-scaled to [0, 1]: sizes in 8 bins (1, 2-3, 4-7, .. 128 pages and above), intervals and counts in 64 bins of a quarter
-octave, shares in 8 bins. The papers give the numbers of bins but not their edges.
+The features of a slot are those of the papers (Sibyl, ISCA 2022, section 5; Harmonia, arXiv 2503.20507, table 1). They
+are quantised and scaled to [0, 1]: sizes to 8 levels (1, 2-3, 4-7, ..., 128 pages and more), intervals and counts to 64
+levels of a quarter octave, and shares to 8 levels. The papers give the numbers of levels but not their edges. Intervals
+are counted in requests of the trace, and 1 stands for "never".
 
-In mode `admission` the request has the features of `admission.FEATURES` instead, and placements have none.
+In mode `admission`, the request has the features of `admission.FEATURES` instead, and placements have none.
 
-Intervals are counted in requests of the trace; 1 stands for "never". The migration interval is the time since the
-page was last moved.
+Each kernel writes its features in the order in which the tuples below name them.
 """
 
 import math
-from typing import Any
 
 import numpy as np
 
+from allocenv.core import Array, BoolArray, FloatArray, IntArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.core.resource_state import NO_ITEM
+from allocenv.core.resource_state import NO_ITEM, UNPLACED
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.admission import FEATURES as ADMISSION_FEATURES
 from allocenv.problems.storage.admission import write_admission_features
 from allocenv.problems.storage.devices import READ, WRITE
+from allocenv.problems.storage.endurance import next_target
 from allocenv.problems.storage.episode import (
     ADMISSION,
-    JOINT,
     MIGRATION,
-    PLACEMENT,
+    REQUEST_SLOT,
     Episode,
-    Form,
-    Seen,
-    act,
-    find_moves,
-    find_targets,
+    EpisodeParams,
+    ObservationBuffers,
+    Progress,
 )
-from allocenv.problems.storage.state import NEVER, current_time
-from allocenv.problems.storage.system import WEAR_CREDIT_US
+from allocenv.problems.storage.model import may_migrate
+from allocenv.problems.storage.reuse import ReuseCounts
+from allocenv.problems.storage.state import NEVER, State, current_time
+from allocenv.problems.storage.system import WEAR_CREDIT_US, Rules
+from allocenv.problems.storage.trace import Requests
 
 SLOT_FEATURES = (
-    "the request writes",
-    "size",
-    "access interval of the (first) page",
-    "its accesses",
-    "its device / (D - 1)",
-    "its migration interval",
+    "the request is a write",
+    "size of the request",
+    "requests since the (first) page was last accessed",
+    "number of accesses to that page",
+    "device of that page / (D - 1)",
+    "requests since that page was last moved",
     "free share of the fastest device",
     "share of the pages that are on the fastest device",
-    "the request begins where the last one ended",
-    "is a candidate for migration",
+    "the request begins where the previous one ended",
+    "the slot is a candidate for migration",
 )
 BIN_FEATURES = (
     "free share",
-    "wait until its queue is empty, w / (1 + w) of reads anywhere on the slowest device",
-    "read of a page, t / (1 + t) of the same",
-    "write of a page, t / (1 + t)",
+    "wait w until its queue is empty, as w / (1 + w), in units of a random read on the slowest device",
+    "time t to read a page, as t / (1 + t), in the same unit",
+    "time t to write a page, as t / (1 + t), in the same unit",
     "busy share of the time so far",
-    "access interval of its least recently used page",
-    "used share of the writes that its endurance allows (0: no limit)",
+    "requests since its least recently used page was accessed",
+    "used share of the writes that its endurance allows (0 without a limit)",
 )
-CONTEXT = (
-    "requests left / those of the window",
-    "migrations left / candidates",
-    "last latency, l / (1 + l) of reads of the slowest device",
-    "pages that the last request drove out, n / (8 + n)",
-    "used share of the bandwidth of migration (0: no limit)",
+CONTEXT_FEATURES = (
+    "share of the window's requests that are left",
+    "migrations left / number of candidates",
+    "latency t of the last request, as t / (1 + t), in units of a random read on the slowest device",
+    "number n of pages that the last request evicted, as n / (8 + n)",
+    "used share of the migration bandwidth (0 without a limit)",
 )
 PLACEMENT_FEATURES = (
-    "share of the pages that are there",
-    "pages that would have to leave it, n / (8 + n)",
-    "time of the request there at rest, t / (1 + t) of reads of the slowest device",
+    "share of the pages that are on the device already",
+    "number n of pages that it would have to evict, as n / (8 + n)",
+    "service time t of the request on it, as t / (1 + t), in units of a random read on the slowest device",
     "wait until its queue is empty, as in the features of bins",
-    "1: faster than where the (first) page is, -1: slower",
+    "1 if it is faster than the device of the (first) page, -1 if it is slower",
 )
-COUNT_BINS, SIZE_BINS, SHARE_BINS = 64, 8, 8
+
+COUNT_LEVELS = 64
+LEVELS_PER_OCTAVE = 4.0
+SIZE_LEVELS = 8
+SHARE_LEVELS = 8
+EVICTION_SCALE = 8.0  # the number of evicted pages whose feature is 0.5
 
 
 def slot_features(mode: int) -> tuple[str, ...]:
-    """Return the features of a slot."""
+    """Return the names of a slot's features in a mode."""
     return ADMISSION_FEATURES if mode == ADMISSION else SLOT_FEATURES
 
 
-def empty_seen(n: int, slots: int, devices: int, mode: int) -> Seen:
-    """Allocate the observations of `n` windows."""
-    features = {"F": len(slot_features(mode)), "G": len(BIN_FEATURES), "C": len(CONTEXT), "P": len(PLACEMENT_FEATURES)}
-    seen = allocate_arrays(Seen, B=n, S=slots, D=devices, **features)
-    seen.slot_bin[:] = -1
-    return seen
+def allocate_observation(n_rows: int, n_slots: int, n_devices: int, mode: int) -> ObservationBuffers:
+    """Allocate the observations of `n_rows` episodes."""
+    obs = allocate_arrays(
+        ObservationBuffers,
+        B=n_rows,
+        S=n_slots,
+        D=n_devices,
+        F=len(slot_features(mode)),
+        G=len(BIN_FEATURES),
+        H=len(CONTEXT_FEATURES),
+        P=len(PLACEMENT_FEATURES),
+    )
+    obs.slot_bin[:] = UNPLACED
+    return obs
 
 
-def _step(migrates: bool, admits: bool) -> Any:
-    """Return the kernel that steps episodes; without migrations and admission it compiles faster."""
-
-    @kernel
-    def step(x, rules, form, e, actions, out, lo, hi, warm):
-        """Carry out one action in each of the rows lo..hi and update their observations; for `warm` see `act`."""
-        s, w, seen, r = e.model, e.progress, e.obs, e.reuse
-        for b in range(lo, hi):
-            act(x, rules, form, s, w, r, seen.legal, b, actions[b, 0], actions[b, 1], out, warm, migrates, admits)
-            describe(x, rules, form, s, w, seen, r, b, migrates, admits)
-
-    return step
+def refresh_observation(requests: Requests, rules: Rules, params: EpisodeParams, episode: Episode, row: int) -> None:
+    """Write the row's observation outside of a step."""
+    with_migration = True  # has no effect without candidates
+    with_admission = params.mode == ADMISSION
+    write_observation(requests, rules, params, *episode, row, with_migration, with_admission)
 
 
-STEPS = {
-    PLACEMENT: _step(migrates=False, admits=False),
-    MIGRATION: (_with_migrations := _step(migrates=True, admits=False)),
-    JOINT: _with_migrations,
-    ADMISSION: _step(migrates=False, admits=True),
-}
+def check_observation(requests: Requests, rules: Rules, params: EpisodeParams, episode: Episode, row: int) -> None:
+    """Raise ValueError if the row's stored observation differs from a fresh one."""
+    stored = [array[row].copy() for array in episode.obs]
+    refresh_observation(requests, rules, params, episode, row)
+
+    for name, before, after in zip(ObservationBuffers._fields, stored, episode.obs, strict=True):
+        if not np.array_equal(before, after[row]):
+            raise ValueError(f"Row {row}: the stored observation `{name}` differs from a fresh one.")
 
 
 @merged
-def describe(x, rules, form, s, w, seen, r, b, migrates, admits):
-    """Write the observation of row b."""
-    _describe_devices(x, rules, form, s, w.began, seen.bins, b)
-    _describe_whole(rules, form, s, w, seen.context, b)
-    find_targets(x, rules, form, s, w, seen.legal, b)
-    if admits:
-        _describe_admission(x, rules, s, w, seen, r, b)
+def write_observation(
+    requests: Requests,
+    rules: Rules,
+    params: EpisodeParams,
+    state: State,
+    progress: Progress,
+    obs: ObservationBuffers,
+    reuse: ReuseCounts,
+    row: int,
+    with_migration: bool,
+    with_admission: bool,
+) -> None:
+    """Write the row's features and masks into `obs`. For the two flags, see `dynamics.py`."""
+    _write_device_features(requests, rules, params, state, progress.start_time, obs.bins, row)
+    _write_context(rules, params, state, progress, obs.context, row)
+    _write_request_mask(requests, rules, params, state, progress, obs.legal, row)
+
+    if with_admission:
+        _write_admission_slot(requests, rules, state, progress, obs, reuse, row)
     else:
-        if migrates:
-            find_moves(rules, s, w, seen.legal, b)
-        for slot in range(seen.legal.shape[1]):
-            _describe_slot(x, rules, form, s, w, seen, b, slot)
+        if with_migration:
+            _write_candidate_masks(rules, state, progress, obs.legal, row)
+        for slot in range(obs.legal.shape[1]):
+            _write_slot(requests, rules, params, state, progress, obs, row, slot)
+
+
+# Legal actions
+
+
+@inlined
+def _write_request_mask(
+    requests: Requests,
+    rules: Rules,
+    params: EpisodeParams,
+    state: State,
+    progress: Progress,
+    legal: BoolArray,
+    row: int,
+) -> None:
+    """Write the legal targets of the next request into `legal`, [B, S, D]. The slowest device is always legal."""
+    capacity = rules.capacity
+    max_write_rate = rules.max_write_rate
+    clock = state.clock
+    written = state.written
+    request = state.next_request[row]
+
+    has_choice = params.mode != MIGRATION and progress.steps_left[row] > 0
+    n_pages = requests.n_pages[request] if has_choice else 0
+    slowest = capacity.size - 1
+
+    for device in range(slowest):
+        is_offered = has_choice and (device == 0 or params.mode != ADMISSION)
+        legal[row, REQUEST_SLOT, device] = (
+            is_offered and next_target(capacity, max_write_rate, clock, written, row, device, n_pages) == device
+        )
+    legal[row, REQUEST_SLOT, slowest] = True
 
 
 @kernel
-def _describe_admission(x, rules, s, w, seen, r, b):
-    """Write the features of the next request; all zero after the end."""
-    seen.slot_mask[b, 0], seen.slot_bin[b, 0] = True, -1
-    for f in range(seen.slots.shape[2]):
-        seen.slots[b, 0, f] = 0.0
-    if w.steps_left[b] > 0:
-        seen.slot_bin[b, 0] = s.alloc.bin_of[b, x.first_page[s.next_request[b]]]
-        if seen.legal[b, 0, 0]:
-            write_admission_features(x, rules, s, r, b, seen.slots[b, 0])
+def _write_candidate_masks(rules: Rules, state: State, progress: Progress, legal: BoolArray, row: int) -> None:
+    """Write the legal targets of the candidates into `legal`, [B, S, D]."""
+    for slot in range(1, legal.shape[1]):
+        page = progress.candidates[row, slot - 1]
+        may_move = page != NO_ITEM and progress.moves_left[row] > 0 and progress.steps_left[row] > 0
+        for device in range(legal.shape[2]):
+            legal[row, slot, device] = may_move and may_migrate(rules, state, row, page, device)
 
 
-@inlined
-def _count(v):
-    """Return a number of requests (or -1: never) as a feature."""
-    if v < 0:
-        return 1.0
-    return min(int(4.0 * math.log2(1.0 + v)), COUNT_BINS - 1) / (COUNT_BINS - 1)
-
-
-@inlined
-def _size(pages):
-    """Return a number of pages as a feature."""
-    return min(int(math.log2(pages)), SIZE_BINS - 1) / (SIZE_BINS - 1)
-
-
-@inlined
-def _share(share):
-    """Return a share as a feature."""
-    return min(int(share * SHARE_BINS), SHARE_BINS - 1) / (SHARE_BINS - 1)
-
-
-@inlined
-def _since(now, when):
-    """Return the number of requests since `when` as a feature."""
-    return _count(-1 if when == NEVER else now - when)
-
-
-@inlined
-def _wait(x, rules, slow_us, at, free_at, now):
-    """Return the time that the next request would wait for a device that is free at `free_at`, as a feature."""
-    if rules.open_loop and at < x.time.size:
-        now = x.time[at] * rules.us_per_tick
-    wait = max(free_at - now, 0.0) / slow_us
-    return wait / (1.0 + wait)
+# Devices and context
 
 
 @kernel
-def _describe_devices(x, rules, form, s, began, bins, b):
-    busy, free_at, written, last_access, alloc = s.busy, s.free_at, s.written, s.last_access, s.alloc
-    at, clock, come, elapsed = s.next_request[b], s.clock[b], current_time(rules, s, b), s.finish_time[b] - began[b]
-    timing, slow_us = rules.timing, form.slow_us
-    for d in range(rules.capacity.size):
-        row, tail = bins[b, d], alloc.last_held[b, d]
-        row[0] = _share((rules.capacity[d] - alloc.used[b, 0, d]) / rules.capacity[d])
-        row[1] = _wait(x, rules, slow_us, at, free_at[b, d], come)
-        for op in (READ, WRITE):
-            row[2 + op] = timing.first_page_us[op, d] / (timing.first_page_us[op, d] + slow_us)
-        row[4] = min(busy[b, d] / elapsed, 1.0) if elapsed > 0.0 else 0.0
-        row[5] = 1.0 if tail == NO_ITEM else _since(at, last_access[b, tail])
-        row[6] = min(written[b, d] / (rules.max_write_rate[d] * (clock + WEAR_CREDIT_US)), 1.0)
+def _write_device_features(
+    requests: Requests, rules: Rules, params: EpisodeParams, state: State, start_time: Array, bins: FloatArray, row: int
+) -> None:
+    alloc = state.alloc
+    last_access = state.last_access
+    free_at = state.free_at
+    busy = state.busy
+    written = state.written
+    first_page_us = rules.timing.first_page_us
+    slow_read_us = params.slow_read_us
+
+    request = state.next_request[row]
+    now = current_time(rules, state, row)
+    elapsed = state.finish_time[row] - start_time[row]
+    wear_period = state.clock[row] + WEAR_CREDIT_US
+
+    for device in range(rules.capacity.size):
+        capacity = rules.capacity[device]
+        lru_page = alloc.last_held[row, device]
+
+        features = bins[row, device]
+        features[0] = _encode_share((capacity - alloc.used[row, 0, device]) / capacity)
+        features[1] = _encode_wait(requests, rules, slow_read_us, request, free_at[row, device], now)
+        features[2] = first_page_us[READ, device] / (first_page_us[READ, device] + slow_read_us)
+        features[3] = first_page_us[WRITE, device] / (first_page_us[WRITE, device] + slow_read_us)
+        features[4] = min(busy[row, device] / elapsed, 1.0) if elapsed > 0.0 else 0.0
+        features[5] = 1.0 if lru_page == NO_ITEM else _encode_interval(request, last_access[row, lru_page])
+        features[6] = min(written[row, device] / (rules.max_write_rate[device] * wear_period), 1.0)
 
 
 @inlined
-def _describe_whole(rules, form, s, w, context, b):
-    row, latency, evictions, migrated = context[b], s.last_latency[b] / form.slow_us, s.last_evictions[b], s.migrated[b]
-    row[0] = (w.end[b] - s.next_request[b]) / (w.end[b] - w.begin[b])
-    row[1] = w.moves_left[b] / max(w.candidates.shape[1], 1)
-    row[2] = latency / (1.0 + latency)
-    row[3] = evictions / (8.0 + evictions)
-    allowed = rules.max_migration_rate * current_time(rules, s, b)
-    row[4] = min(migrated / allowed, 1.0) if rules.max_migration_rate < np.inf and migrated > 0 else 0.0
+def _write_context(
+    rules: Rules, params: EpisodeParams, state: State, progress: Progress, context: FloatArray, row: int
+) -> None:
+    latency = state.last_latency[row] / params.slow_read_us
+    n_evicted = state.last_evictions[row]
+    n_migrated = state.migrated[row]
+    max_migrated = rules.max_migration_rate * current_time(rules, state, row)
+    window_end = progress.end[row]
+
+    features = context[row]
+    features[0] = (window_end - state.next_request[row]) / (window_end - progress.begin[row])
+    features[1] = progress.moves_left[row] / max(progress.candidates.shape[1], 1)
+    features[2] = latency / (1.0 + latency)
+    features[3] = n_evicted / (EVICTION_SCALE + n_evicted)
+    features[4] = min(n_migrated / max_migrated, 1.0) if rules.max_migration_rate < np.inf and n_migrated > 0 else 0.0
+
+
+# Slots and their placements
 
 
 @kernel
-def _describe_slot(x, rules, form, s, w, seen, b, slot):
-    """Write features and placements of one slot, whose `legal` is already set; all zero for an empty slot."""
-    row, placements, allowed, slot_mask = seen.slots[b, slot], seen.placements[b, slot], seen.legal, seen.slot_mask
-    slot_bin, free_share, begin = seen.slot_bin, seen.bins[b, 0, 0], w.begin[b]
-    last_access, last_move, accesses, bin_of = s.last_access, s.last_move, s.accesses, s.alloc.bin_of
-    used, free_at, come = s.alloc.used, s.free_at, current_time(rules, s, b)
-    devices, t = rules.capacity.size, s.next_request[b]
-    page, n, op = -1, 1, READ
-    if slot > 0:
-        page = w.candidates[b, slot - 1]
-    elif form.mode != MIGRATION and w.steps_left[b] > 0:
-        page, n, op = x.first_page[t], x.n_pages[t], WRITE if x.is_write[t] else READ
-    for f in range(row.size):
-        row[f] = 0.0
-    slot_mask[b, slot], slot_bin[b, slot] = False, -1
-    for d in range(devices):
-        slot_mask[b, slot] |= allowed[b, slot, d]
-        for f in range(placements.shape[1]):
-            placements[d, f] = 0.0
-        if allowed[b, slot, d] and page >= 0:
-            wait = _wait(x, rules, form.slow_us, t, free_at[b, d], come)
-            free = rules.capacity[d] - used[b, 0, d]
-            _describe_placement(rules.timing, form.slow_us, bin_of, b, page, n, op, d, free, wait, placements[d])
-    if page < 0:
-        return
-    device = bin_of[b, page]
-    slot_bin[b, slot] = device
-    row[0] = op
-    row[1] = _size(n)
-    row[2] = _since(t, last_access[b, page])
-    row[3] = _count(accesses[b, page])
-    row[4] = device / (devices - 1)
-    row[5] = _since(t, last_move[b, page])
-    row[6] = free_share
-    row[7] = _share(_n_on(bin_of, b, page, n, 0) / n)
-    if slot == 0 and t > begin:
-        row[8] = x.address[page] == x.address[x.first_page[t - 1]] + x.n_pages[t - 1]
-    row[9] = slot > 0
+def _write_admission_slot(
+    requests: Requests,
+    rules: Rules,
+    state: State,
+    progress: Progress,
+    obs: ObservationBuffers,
+    reuse: ReuseCounts,
+    row: int,
+) -> None:
+    """Write the only slot of mode `admission`. Its features are zero if the request cannot be admitted."""
+    obs.slot_mask[row, REQUEST_SLOT] = True
+    obs.slot_bin[row, REQUEST_SLOT] = UNPLACED
+    for i in range(obs.slots.shape[2]):
+        obs.slots[row, REQUEST_SLOT, i] = 0.0
+
+    if progress.steps_left[row] > 0:
+        first_page = requests.first_page[state.next_request[row]]
+        obs.slot_bin[row, REQUEST_SLOT] = state.alloc.bin_of[row, first_page]
+        if obs.legal[row, REQUEST_SLOT, 0]:
+            write_admission_features(requests, rules, state, reuse, row, obs.slots[row, REQUEST_SLOT])
+
+
+@kernel
+def _write_slot(
+    requests: Requests,
+    rules: Rules,
+    params: EpisodeParams,
+    state: State,
+    progress: Progress,
+    obs: ObservationBuffers,
+    row: int,
+    slot: int,
+) -> None:
+    """Write the features of a slot and of its placements; zeros for an empty slot. `obs.legal` must be up to date."""
+    # A candidate is described like a read of one page.
+    page = NO_ITEM
+    n_pages = 1
+    op = READ
+    if slot != REQUEST_SLOT:
+        page = progress.candidates[row, slot - 1]
+    elif params.mode != MIGRATION and progress.steps_left[row] > 0:
+        request = state.next_request[row]
+        page = requests.first_page[request]
+        n_pages = requests.n_pages[request]
+        op = WRITE if requests.is_write[request] else READ
+
+    legal = obs.legal
+    placements = obs.placements[row, slot]
+    has_placement = False
+    for device in range(legal.shape[2]):
+        has_placement |= legal[row, slot, device]
+        if legal[row, slot, device] and page != NO_ITEM:
+            _write_placement_features(
+                requests, rules, params, state, row, page, n_pages, op, device, placements[device]
+            )
+        else:
+            placements[device, :] = 0.0
+    obs.slot_mask[row, slot] = has_placement
+
+    if page == NO_ITEM:
+        obs.slot_bin[row, slot] = UNPLACED
+        obs.slots[row, slot, :] = 0.0
+    else:
+        obs.slot_bin[row, slot] = state.alloc.bin_of[row, page]
+        _write_slot_features(requests, state, progress, obs, row, slot, page, n_pages, op)
+
+
+@merged
+def _write_slot_features(
+    requests: Requests,
+    state: State,
+    progress: Progress,
+    obs: ObservationBuffers,
+    row: int,
+    slot: int,
+    first_page: int,
+    n_pages: int,
+    op: int,
+) -> None:
+    """Write the SLOT_FEATURES of an access to these pages. The devices' features must be up to date."""
+    bin_of = state.alloc.bin_of
+    request = state.next_request[row]
+    n_devices = obs.bins.shape[1]
+    free_share_of_fastest = obs.bins[row, 0, 0]
+
+    is_sequential = False
+    if slot == REQUEST_SLOT and request > progress.begin[row]:
+        previous_end = requests.address[requests.first_page[request - 1]] + requests.n_pages[request - 1]
+        is_sequential = requests.address[first_page] == previous_end
+
+    features = obs.slots[row, slot]
+    features[0] = op
+    features[1] = _encode_size(n_pages)
+    features[2] = _encode_interval(request, state.last_access[row, first_page])
+    features[3] = _encode_count(state.accesses[row, first_page])
+    features[4] = bin_of[row, first_page] / (n_devices - 1)
+    features[5] = _encode_interval(request, state.last_move[row, first_page])
+    features[6] = free_share_of_fastest
+    features[7] = _encode_share(_count_on_device(bin_of, row, first_page, n_pages, 0) / n_pages)
+    features[8] = is_sequential
+    features[9] = slot != REQUEST_SLOT
+
+
+@merged
+def _write_placement_features(
+    requests: Requests,
+    rules: Rules,
+    params: EpisodeParams,
+    state: State,
+    row: int,
+    first_page: int,
+    n_pages: int,
+    op: int,
+    device: int,
+    features: FloatArray,
+) -> None:
+    """Write the PLACEMENT_FEATURES of an access to these pages with the device as its target."""
+    timing = rules.timing
+    slow_read_us = params.slow_read_us
+    bin_of = state.alloc.bin_of
+    now = current_time(rules, state, row)
+
+    n_present = _count_on_device(bin_of, row, first_page, n_pages, device)
+    n_free = rules.capacity[device] - state.alloc.used[row, 0, device]
+    n_evicted = max(n_pages - n_present - n_free, 0)
+    service_time = (timing.first_page_us[op, device] + (n_pages - 1) * timing.next_page_us[op, device]) / slow_read_us
+    levels_up = bin_of[row, first_page] - device
+
+    features[0] = n_present / n_pages
+    features[1] = n_evicted / (EVICTION_SCALE + n_evicted)
+    features[2] = service_time / (1.0 + service_time)
+    features[3] = _encode_wait(requests, rules, slow_read_us, state.next_request[row], state.free_at[row, device], now)
+    features[4] = min(max(levels_up, -1), 1)
 
 
 @inlined
-def _n_on(bin_of, b, page, n, device):
-    """Return how many of n pages are on the device."""
+def _count_on_device(bin_of: IntArray, row: int, first_page: int, n_pages: int, device: int) -> int:
     count = 0
-    for p in range(page, page + n):
-        count += bin_of[b, p] == device
+    for page in range(first_page, first_page + n_pages):
+        count += bin_of[row, page] == device
     return count
 
 
+# Encodings of quantities as features in [0, 1]
+
+
 @inlined
-def _describe_placement(timing, slow_us, bin_of, b, page, n, op, d, free, wait, row):
-    there, here = _n_on(bin_of, b, page, n, d), bin_of[b, page]
-    leaving = max(n - there - free, 0)
-    time = (timing.first_page_us[op, d] + (n - 1) * timing.next_page_us[op, d]) / slow_us
-    row[0] = there / n
-    row[1] = leaving / (8.0 + leaving)
-    row[2] = time / (1.0 + time)
-    row[3] = wait
-    row[4] = 0.0 if d == here else 1.0 if d < here else -1.0
+def _encode_count(count: int) -> float:
+    level = int(LEVELS_PER_OCTAVE * math.log2(1.0 + count))
+    return min(level, COUNT_LEVELS - 1) / (COUNT_LEVELS - 1)
 
 
-def describe_again(x, rules, form: Form, e: Episode, b: int) -> None:
-    """Write the observation of row b from Python."""
-    describe(x, rules, form, *e, b, True, form.mode == ADMISSION)
+@inlined
+def _encode_interval(request: int, earlier_request: int) -> float:
+    if earlier_request == NEVER:
+        return 1.0
+    return _encode_count(request - earlier_request)
 
 
-def check(x, rules, form: Form, e: Episode, b: int) -> None:
-    """Raise ValueError if the stored observation of row b differs from a new one."""
-    kept = [array[b].copy() for array in e.obs]
-    describe_again(x, rules, form, e, b)
-    for name, before, after in zip(Seen._fields, kept, e.obs, strict=True):
-        if not np.array_equal(before, after[b]):
-            raise ValueError(f"Row {b}: the kept `{name}` differ from a rebuild.")
+@inlined
+def _encode_size(n_pages: int) -> float:
+    level = int(math.log2(n_pages))
+    return min(level, SIZE_LEVELS - 1) / (SIZE_LEVELS - 1)
+
+
+@inlined
+def _encode_share(share: float) -> float:
+    level = int(share * SHARE_LEVELS)
+    return min(level, SHARE_LEVELS - 1) / (SHARE_LEVELS - 1)
+
+
+@inlined
+def _encode_wait(
+    requests: Requests, rules: Rules, slow_read_us: float, request: int, free_at: float, now: float
+) -> float:
+    """Encode how long a request would wait for a device whose queue is empty at the time `free_at`."""
+    arrival = now
+    if rules.open_loop and request < requests.time.size:
+        arrival = requests.time[request] * rules.us_per_tick
+
+    wait = max(free_at - arrival, 0.0) / slow_read_us
+    return wait / (1.0 + wait)

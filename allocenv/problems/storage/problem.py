@@ -1,11 +1,11 @@
-"""Hybrid storage as a `Problem`: parameters, and the assembly of the other modules."""
+"""Hybrid storage as a `Problem`: its parameters, and the methods that connect the other modules."""
 
 import itertools
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
@@ -23,34 +23,59 @@ from allocenv.core import (
 )
 from allocenv.core.arrays import allocate_arrays, named_arrays
 from allocenv.jit import direct
-from allocenv.problems.storage import admission, episode, observation, render
+from allocenv.problems.storage.admission import next_uses
 from allocenv.problems.storage.devices import idle_latency_us
-from allocenv.problems.storage.episode import MODES, REWARDS, Episode, Form
+from allocenv.problems.storage.dynamics import NO_WARMUP, STEP_KERNELS, StepKernel
+from allocenv.problems.storage.episode import (
+    MODES,
+    N_SEGMENTS,
+    REQUEST_SLOT,
+    Episode,
+    EpisodeParams,
+    Progress,
+    open_window,
+    slow_only_latency_us,
+)
 from allocenv.problems.storage.instance_sets import (
     FixedWindows,
-    Source,
     Window,
+    WindowSource,
     find_source,
     instance_set,
-    share_requests,
-    shuffled,
+    shuffle_second_half,
+    windows_overlap,
 )
+from allocenv.problems.storage.observation import (
+    BIN_FEATURES,
+    CONTEXT_FEATURES,
+    PLACEMENT_FEATURES,
+    allocate_observation,
+    check_observation,
+    refresh_observation,
+    slot_features,
+)
+from allocenv.problems.storage.render import render_figure, render_text
 from allocenv.problems.storage.reuse import allocate_reuse_counts, reset_reuse_counts
+from allocenv.problems.storage.reward import REWARDS
 from allocenv.problems.storage.state import current_time, empty_state, reset_state
 from allocenv.problems.storage.system import FREE, WEAR_CREDIT_US, Rules, System
 from allocenv.problems.storage.trace import Requests, Trace
 
-LIMITS = {"episode": (1, 10**9), "candidates": (1, 1000), "stride": (1, 10**9), "warm": (0, 10**9)}
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+PARAMETER_RANGES = {"episode": (1, 10**9), "candidates": (1, 1000), "stride": (1, 10**9), "warm": (0, 10**9)}
+TOLERANCE = 1e-9  # of the invariants on pages written and migrated
 
 
-class Stage(NamedTuple):
-    """Trace with its rules, and the kernel that steps rows on it."""
+class PreparedTrace(NamedTuple):
+    """A trace with everything that is needed to step episodes on it."""
 
     requests: Requests
     rules: Rules
-    form: Form
-    warm_rules: Rules  # for filling the devices by LRU: nothing takes time or causes wear
-    step: Callable[..., Any]
+    params: EpisodeParams
+    warmup_rules: Rules  # under which moves take no time and writes are unlimited
+    step: StepKernel
 
 
 @dataclass(frozen=True)
@@ -68,7 +93,8 @@ class Storage(Problem[Episode, Window]):
         estimated online from the earlier requests. The other modes have the features of the papers instead: see
         `problem.feature_names`.
 
-    Rewards: minus the latency, or what a decision gains in hindsight: see `reward`.
+    Rewards: minus the latency, or what a decision gains in hindsight: see the argument `reward`. Both are defined in
+        `reward.py`.
 
     Start: a window of a trace, after LRU has served the `warm` requests before it.
 
@@ -76,25 +102,26 @@ class Storage(Problem[Episode, Window]):
 
     Args:
         mode: `placement`, `migration`, `joint` or `admission`; see `episode.py`.
-        source: names from `readers.known_traces` or files, separated by commas, a `Trace`, or a `Source`.
+        source: comma-separated trace files or names from `allocenv list storage`, a `Trace`, or a `WindowSource`.
             Episodes begin in the first half of a trace; instance sets use the second.
-        devices: `H&M`, `H&M&L`, ...; see `rules.py`.
-        shares: capacities of all devices but the last, as shares of the trace's pages; None: the defaults.
-        accounting: how moves are charged: `charged`, `background` or `free`; see `rules.ACCOUNTING_MEANS`.
-        loop: `closed`: one request at a time; `open`: requests arrive by the trace's clock.
-        budget_mb_s: bandwidth of migration, 10**6 bytes a second; None: no limit.
-        endurance: share of the warranted drive writes per day that may be used; None: no limit.
-        episode: requests of a window.
-        warm: requests before the window that LRU serves first, without taking time.
-        candidates: pages that may be migrated per `stride` requests, in modes `migration` and `joint`.
-        stride: requests between two choices of candidates.
-        reward: `latency`: minus the latency that an action adds, in units of a random page read on the slowest device;
-            the return is then the objective up to scale. If a step serves several requests, their mean. `hindsight`,
-            for mode `admission`: 0 for staying, else what the move will gain, from the later requests of the trace;
-            each decision stands alone (gamma 0).
+        devices: fastest first, such as `H&M` or `H&M&L`; see `devices.py`.
+        shares: the capacity of each device but the last, as a share of the trace's pages; None for the defaults.
+        accounting: who waits for page moves: the request that causes them (`charged`), later requests (`background`),
+            or none (`free`).
+        loop: `closed` for one request at a time, or `open` for requests that arrive at their timestamps.
+        budget_mb_s: the bandwidth of migration, in 10**6 bytes per second; None for no limit.
+        endurance: the share of the rated drive writes per day that may be used; None for no limit.
+        episode: the number of requests in a window.
+        warm: the number of requests before the window that LRU serves first, without taking time.
+        candidates: the number of pages that may be migrated per `stride` requests, in modes `migration` and `joint`.
+        stride: the number of requests between two choices of candidates.
+        reward: `latency` is minus the latency that an action adds, in units of a random page read on the slowest device
+            (in mode `migration`, divided by `stride`), so the return is the objective up to scale. `hindsight`, for
+            mode `admission`, is 0 for staying, and otherwise what the move will gain on the later requests of the
+            trace; each decision then stands alone (gamma 0).
 
-    The objective is mean latency / Fast-Only (Sibyl's main metric). Requests of the window that have not been served
-    count as served by the slowest device.
+    The objective is the mean latency relative to Fast-Only, a fastest device of unlimited capacity (Sibyl's main
+    metric). Requests of the window that have not been served count as served by the slowest device.
 
     Source: Singh et al., "Sibyl", ISCA 2022; "Harmonia", arXiv 2503.20507.
     """
@@ -102,11 +129,11 @@ class Storage(Problem[Episode, Window]):
     may_stop = True
     instances_share_data = True
     has_snapshot = True
-
+    sampling_params = ("source",)
     minimises = "mean latency / Fast-Only"
 
     mode: str = "admission"
-    source: str | Trace | Source = "prxy_1"
+    source: str | Trace | WindowSource = "prxy_1"
     devices: str = "H&M"
     shares: tuple[float, ...] | None = None
     accounting: str = "charged"
@@ -120,24 +147,28 @@ class Storage(Problem[Episode, Window]):
     reward: str = "latency"
 
     def __post_init__(self) -> None:
-        for name, known in (("mode", MODES), ("reward", REWARDS)):
-            if getattr(self, name) not in known:
-                raise ValueError(f"Expected {name} among {', '.join(known)}, got {getattr(self, name)!r}.")
-        for name, (low, high) in LIMITS.items():
-            if not low <= getattr(self, name) <= high:
-                raise ValueError(f"Expected {name} from {low} to {high}, got {getattr(self, name)}.")
+        if self.mode not in MODES:
+            raise ValueError(f"Expected mode among {', '.join(MODES)}, got {self.mode!r}.")
+        if self.reward not in REWARDS:
+            raise ValueError(f"Expected reward among {', '.join(REWARDS)}, got {self.reward!r}.")
+
+        for name, (low, high) in PARAMETER_RANGES.items():
+            value = getattr(self, name)
+            if not low <= value <= high:
+                raise ValueError(f"Expected {name} from {low} to {high}, got {value}.")
+
         if self.reward == "hindsight" and self.mode != "admission":
             raise ValueError(f"Expected mode `admission` for reward `hindsight`, got {self.mode!r}.")
-        _ = self.system
+        _ = self.system  # validates the remaining parameters
 
     @classmethod
     def on(cls, *windows: Window, **params: Any) -> "Storage":
-        """Return a problem with these windows as instances."""
+        """Return a problem whose episodes start from these windows."""
         return cls(source=FixedWindows(windows), **params)
 
     @cached_property
     def system(self) -> System:
-        """Return the devices and the simulation rules."""
+        """The devices and the rules of the simulation."""
         return System.from_names(
             self.devices,
             self.shares,
@@ -148,252 +179,276 @@ class Storage(Problem[Episode, Window]):
         )
 
     @cached_property
-    def windows(self) -> Source:
-        """Return the source of the windows."""
+    def windows(self) -> WindowSource:
+        """The source of the episodes' windows. The first access loads the traces."""
         return find_source(self.source, self.episode, self.warm)
 
     @cached_property
-    def form(self) -> Form:
-        slow = self.system.devices[-1]
-        return Form(
-            mode=MODES.index(self.mode),
-            candidates=self.candidates if self.mode in ("migration", "joint") else 0,
-            stride=self.stride,
-            reward=REWARDS.index(self.reward),
-            slow_us=slow.read_us + slow.seek_us + slow.rotation_us,
-            slowest=np.zeros(0),
-            fastest=np.zeros(0),
-            next_use=np.zeros(0, np.int64),
-        )
+    def prepared_traces(self) -> tuple[PreparedTrace, ...]:
+        """The traces of `windows`, in the same order. The first access compiles the step kernel."""
+        return tuple(self._prepare(trace) for trace in self.windows.traces)
 
-    @cached_property
-    def prepared_traces(self) -> tuple[Stage, ...]:
-        """Return the traces of `windows` with their rules and kernels, in the same order."""
-        return tuple(self._stage(trace) for trace in self.windows.traces)
+    @property
+    def n_candidates(self) -> int:
+        """The number of candidates for migration; 0 in the modes without migration."""
+        return self.candidates if self.mode in ("migration", "joint") else 0
+
+    # Sizes, slots and features
 
     @cached_property
     def sizes(self) -> Sizes:
         return Sizes(
-            slots=1 + self.form.candidates,
+            slots=1 + self.n_candidates,
             bins=len(self.system.devices),
             variants=1,
-            slot_features=len(observation.slot_features(self.form.mode)),
-            bin_features=len(observation.BIN_FEATURES),
-            context=len(observation.CONTEXT),
-            placement_features=len(observation.PLACEMENT_FEATURES),
+            slot_features=len(self.feature_names.slots),
+            bin_features=len(BIN_FEATURES),
+            context=len(CONTEXT_FEATURES),
+            placement_features=len(PLACEMENT_FEATURES),
         )
-
-    @property
-    def feature_names(self) -> FeatureNames:
-        placements: tuple[str, ...] = observation.PLACEMENT_FEATURES
-        if self.mode == "admission":
-            placements = ("always 0 in mode `admission`",) * len(placements)
-        slots = observation.slot_features(self.form.mode)
-        return FeatureNames(slots, observation.BIN_FEATURES, observation.CONTEXT, placements)
-
-    @property
-    def noop_action(self) -> tuple[int, int]:
-        """Return the action that serves the next request, from the slowest device if there is a choice."""
-        return 0, len(self.system.devices) - 1
-
-    @property
-    def slots_persist(self) -> bool:
-        return False
-
-    @property
-    def agent_slots(self) -> dict[str, tuple[int, ...]]:
-        """Return agent -> its slots: Harmonia's two agents, in the joint mode. Migrations come before the request."""
-        slots = tuple(range(self.sizes.slots))
-        return {"migration": slots[1:], "placement": slots[:1]} if self.mode == "joint" else {}
 
     @cached_property
     def max_steps(self) -> int:
-        return self._steps_of(self.windows.longest)
+        return self._max_steps_for(self.windows.max_length)
 
-    def steps_left(self, state: Episode, b: int) -> int:
-        return int(state.progress.steps_left[b])
+    @property
+    def feature_names(self) -> FeatureNames:
+        placements: tuple[str, ...] = PLACEMENT_FEATURES
+        if self.mode == "admission":
+            placements = ("always 0 in mode `admission`",) * len(placements)
+        return FeatureNames(slot_features(MODES.index(self.mode)), BIN_FEATURES, CONTEXT_FEATURES, placements)
 
-    def snapshot(self, instance: Window, state: Episode, b: int) -> Window:
-        saved = {name: array[b].copy() for name, array in named_arrays(state)}
-        return replace(instance, saved=saved)
+    @property
+    def noop_action(self) -> tuple[int, int]:
+        """The action that serves the next request, with the slowest device as its target if there is a choice."""
+        return REQUEST_SLOT, len(self.system.devices) - 1
 
-    def resample_future(self, instance: Window, rng: np.random.Generator) -> Window:
-        """Return the window with the requests of its second half shuffled."""
-        return shuffled(instance, rng)
+    @property
+    def agent_slots(self) -> dict[str, tuple[int, ...]]:
+        """The slots of Harmonia's two agents in mode `joint`. The migration agent acts before each request."""
+        if self.mode != "joint":
+            return {}
+        return {"migration": tuple(range(1, self.sizes.slots)), "placement": (REQUEST_SLOT,)}
 
-    def overlap(self, one: Window, other: Window) -> bool:
-        """Return whether the windows share a request."""
-        return share_requests(one, other)
+    # Instances
+
+    def sample_instance(self, rng: np.random.Generator) -> Window:
+        return self.windows.sample_instance(rng)
 
     def for_instances(self, instances: Sequence[Window]) -> "Storage":
         return replace(self, source=FixedWindows(tuple(instances)))
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Window]]:
-        return instance_set(self, name)
+        return instance_set(name, lambda: self.windows.traces, self.episode, self.warm)
 
-    def allocate_state(self, n: int) -> Episode:
-        return self._empty(n, max(len(stage.requests.address) for stage in self.prepared_traces))
+    def snapshot(self, instance: Window, state: Episode, row: int) -> Window:
+        saved = {name: array[row].copy() for name, array in named_arrays(state)}
+        return replace(instance, saved=saved)
 
-    sampling_params = ("source",)
+    def resample_future(self, instance: Window, rng: np.random.Generator) -> Window:
+        return shuffle_second_half(instance, rng)
 
-    def sample_instance(self, rng: np.random.Generator) -> Window:
-        return self.windows.sample_instance(rng)
+    def overlap(self, first: Window, second: Window) -> bool:
+        return windows_overlap(first, second)
 
-    def reset_row(self, state: Episode, b: int, instance: Window) -> None:
-        which = self._which(instance.trace)
-        x, rules, form, warm_rules, step = self.prepared_traces[which]
+    # Dynamics
+
+    def allocate_state(self, n_rows: int) -> Episode:
+        max_pages = max(len(prepared.requests.address) for prepared in self.prepared_traces)
+        return self._allocate(n_rows, max_pages)
+
+    def reset_row(self, state: Episode, row: int, instance: Window) -> None:
+        trace_index = self._trace_index(instance.trace)
+        requests, rules, params, warmup_rules, step = self.prepared_traces[trace_index]
+
         if instance.saved is not None:
-            _load_row(state, b, instance.saved)
-            state.progress.trace_index[b] = which
-            observation.describe_again(x, rules, form, state, b)
+            _load_row(state, row, instance.saved)
+            state.progress.trace_index[row] = trace_index
+            refresh_observation(requests, rules, params, state, row)
             return
-        state.progress.trace_index[b] = which
-        steps, nothing = self._steps_of(len(instance)), _no_actions(len(state.progress.begin))
-        reset_state(rules, state.model, b, instance.begin - instance.warm)
-        reset_reuse_counts(state.reuse, b)
-        episode.open_window(x, warm_rules, form, state, b, instance.begin, 1)
-        step(x, warm_rules, form, state, *nothing, b, b + 1, instance.warm)
-        episode.open_window(x, rules, form, state, b, instance.end, steps + 1)
-        step(x, rules, form, state, *nothing, b, b + 1, 0)
+
+        state.progress.trace_index[row] = trace_index
+        reset_state(rules, state.model, row, instance.begin - instance.warm)
+        reset_reuse_counts(state.reuse, row)
+        actions, outcome = _dummy_step_buffers(len(state.progress.begin))
+
+        # The warm-up is an episode of one step, on the requests before the window.
+        open_window(requests, warmup_rules, params, state, row, end=instance.begin, max_steps=1)
+        step(requests, warmup_rules, params, state, actions, outcome, row, row + 1, instance.warm)
+
+        # An extra step, a warm-up of 0 requests, chooses the candidates and writes the first observation.
+        max_steps = self._max_steps_for(len(instance))
+        open_window(requests, rules, params, state, row, end=instance.end, max_steps=max_steps + 1)
+        step(requests, rules, params, state, actions, outcome, row, row + 1, 0)
 
     def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-        for stage, begin, end in (
-            self._runs(state, lo, hi) if len(self.prepared_traces) > 1 else ((self.prepared_traces[0], lo, hi),)
-        ):
-            stage.step(stage.requests, stage.rules, stage.form, state, actions, out, begin, end, -1)
+        if len(self.prepared_traces) == 1:
+            requests, rules, params, _, step = self.prepared_traces[0]
+            step(requests, rules, params, state, actions, out, lo, hi, NO_WARMUP)
+            return
+
+        # One call steps consecutive rows on the same trace.
+        for trace_index, group in itertools.groupby(range(lo, hi), key=state.progress.trace_index.item):
+            rows = list(group)
+            requests, rules, params, _, step = self.prepared_traces[trace_index]
+            step(requests, rules, params, state, actions, out, rows[0], rows[-1] + 1, NO_WARMUP)
+
+    def steps_left(self, state: Episode, row: int) -> int:
+        return int(state.progress.steps_left[row])
 
     def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
-        # The first fields of `Seen` are those of an observation.
-        if hi - lo == len(out.slots) == len(state.obs.slots):  # all rows: slices take twice as long
-            for array, kept in zip(out, state.obs, strict=False):
-                array[...] = kept
-            return
-        for array, kept in zip(out, state.obs, strict=False):
-            array[lo:hi] = kept[lo:hi]
+        # The step has already written the observation into the first fields of `state.obs`.
+        all_rows = hi - lo == len(out.slots) == len(state.obs.slots)
+        for array, stored in zip(out, state.obs, strict=False):
+            if all_rows:
+                array[...] = stored  # twice as fast as slices
+            else:
+                array[lo:hi] = stored[lo:hi]
 
     def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
-        _take(state.obs.legal, slots, out, lo, hi)
+        _copy_chosen_slots(state.obs.legal, slots, out, lo, hi)
 
     def placement_features(self, state: Episode, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        _take(state.obs.placements, slots, out, lo, hi)
+        _copy_chosen_slots(state.obs.placements, slots, out, lo, hi)
 
-    def cost(self, state: Episode, b: int) -> float:
-        latency: float = state.model.latency.item(b) + state.progress.rest.item(b)
-        return latency / float(state.model.fast_only_latency.item(b) + state.progress.rest_baseline.item(b))
+    def check(self, state: Episode, row: int) -> None:
+        requests, rules, params, _, _ = self.prepared_traces[int(state.progress.trace_index[row])]
+        resource_state.check(state.model.alloc, row)
+        _check_limits(rules, state, row)
+        _check_totals(requests, rules, state, row)
+        check_observation(requests, rules, params, state, row)
 
-    def metrics(self, state: Episode, b: int) -> dict[str, float]:
-        """Return metrics of the requests served so far, except for the objective, which covers the whole window."""
-        s = state.model
-        latency, baseline = s.latency.item(b), s.fast_only_latency.item(b)
+    # Results
+
+    def cost(self, state: Episode, row: int) -> float:
+        latency: float = state.model.latency.item(row) + state.progress.remaining_slow_only_us.item(row)
+        fast_only: float = state.model.fast_only_latency.item(row) + state.progress.remaining_fast_only_us.item(row)
+        return latency / fast_only
+
+    def metrics(self, state: Episode, row: int) -> dict[str, float]:
+        """Return the objective, which covers the whole window, and metrics of the requests served so far."""
+        model = state.model
+        latency = model.latency.item(row)
         return {
-            "objective": (latency + state.progress.rest.item(b)) / (baseline + state.progress.rest_baseline.item(b)),
-            "mean_latency_us": latency / (s.served.item(b) or 1),
-            "normalised": latency / (baseline or 1.0),
-            "promoted": float(s.promoted.item(b)),
-            "demoted": float(s.demoted.item(b)),
-            "on_fastest": s.fast_pages.item(b) / (s.pages_served.item(b) or 1),
-            "illegal": float(s.n_illegal.item(b)),
+            "objective": self.cost(state, row),
+            "mean_latency_us": latency / (model.served.item(row) or 1),
+            "normalised": latency / (model.fast_only_latency.item(row) or 1.0),
+            "promoted": float(model.promoted.item(row)),
+            "demoted": float(model.demoted.item(row)),
+            "on_fastest": model.fast_pages.item(row) / (model.pages_served.item(row) or 1),
+            "illegal": float(model.n_illegal.item(row)),
         }
 
-    def check(self, state: Episode, b: int) -> None:
-        x, rules, form, _, _ = self.prepared_traces[int(state.progress.trace_index[b])]
-        s = state.model
-        resource_state.check(s.alloc, b)
-        limit = rules.max_write_rate * (s.clock[b] + WEAR_CREDIT_US)
-        _expect(bool((s.written[b, :-1] <= limit[:-1] + 1e-9).all()), b, "no device is written beyond its endurance")
-        allowed = (
-            rules.max_migration_rate * current_time(rules, s, b)
-            if math.isfinite(rules.max_migration_rate)
-            else math.inf
+    def render_text(self, state: Episode, row: int) -> str:
+        return render_text(self.system, self._trace_name(state, row), state, row)
+
+    def render_figure(self, state: Episode, row: int) -> "Figure":
+        return render_figure(self.system, self._trace_name(state, row), state, row)
+
+    def _max_steps_for(self, n_requests: int) -> int:
+        n_strides = math.ceil(n_requests / self.stride)
+        serving_steps = n_strides if self.mode == "migration" else n_requests
+        return serving_steps + n_strides * self.n_candidates
+
+    def _trace_name(self, state: Episode, row: int) -> str:
+        return self.windows.traces[int(state.progress.trace_index[row])].name
+
+    def _trace_index(self, trace: Trace) -> int:
+        traces = self.windows.traces
+        if trace not in traces:  # traces compare by identity
+            names = ", ".join(known_trace.name for known_trace in traces)
+            raise ValueError(f"Expected a window of {names}, got one of {trace.name}: see `for_instances`.")
+        return traces.index(trace)
+
+    def _allocate(self, n_rows: int, n_pages: int) -> Episode:
+        n_devices = self.sizes.bins
+        progress = allocate_arrays(Progress, B=n_rows, C=self.n_candidates, SEGMENTS=N_SEGMENTS)
+        progress.candidates[:] = resource_state.NO_ITEM
+
+        return Episode(
+            model=empty_state(n_rows, n_pages, n_devices),
+            progress=progress,
+            obs=allocate_observation(n_rows, self.sizes.slots, n_devices, MODES.index(self.mode)),
+            reuse=allocate_reuse_counts(n_rows, n_pages if self.mode == "admission" else 0),
         )
-        _expect(s.migrated[b] <= allowed + 1e-9, b, "migration keeps to its bandwidth")
-        _expect(
-            s.served[b] == s.next_request[b] - state.progress.begin[b],
-            b,
-            "`served` counts the requests since the window began",
-        )
-        served = slice(int(state.progress.begin[b]), int(s.next_request[b]))
-        _expect(s.pages_served[b] == x.n_pages[served].sum(), b, "`pages` counts the pages of the requests served")
-        fast = idle_latency_us(x, rules.timing, 0)[served].sum()
-        _expect(bool(np.isclose(fast, s.fast_only_latency[b])), b, "`baseline` is what the fastest device would take")
-        observation.check(x, rules, form, state, b)
 
-    def render_text(self, state: Episode, b: int) -> str:
-        return render.render_text(self.system, self._trace_name(state, b), state, b)
-
-    def render_figure(self, state: Episode, b: int) -> Any:
-        return render.render_figure(self.system, self._trace_name(state, b), state, b)
-
-    def _trace_name(self, state: Episode, b: int) -> str:
-        return self.windows.traces[int(state.progress.trace_index[b])].name
-
-    def _steps_of(self, requests: int) -> int:
-        """Return the largest number of steps of an episode with this many requests."""
-        rounds = math.ceil(requests / self.stride)
-        turns = rounds if self.mode == "migration" else requests
-        return turns + rounds * self.form.candidates
-
-    def _which(self, trace: Trace) -> int:
-        for i, known in enumerate(self.windows.traces):
-            if known is trace:
-                return i
-        raise ValueError(f"Expected a window of {self._names()}, got one of {trace.name}: see `for_instances`.")
-
-    def _names(self) -> str:
-        return ", ".join(trace.name for trace in self.windows.traces)
-
-    def _runs(self, state: Episode, lo: int, hi: int) -> Iterator[tuple[Stage, int, int]]:
-        """Yield ranges of consecutive rows on the same trace."""
-        for which, rows in itertools.groupby(range(lo, hi), key=state.progress.trace_index.item):
-            found = list(rows)
-            yield self.prepared_traces[which], found[0], found[-1] + 1
-
-    def _empty(self, n: int, pages: int) -> Episode:
-        slots, devices = self.sizes.slots, self.sizes.bins
-        window = allocate_arrays(episode.Progress, B=n, C=slots - 1, PARTS=episode.PARTS)
-        window.candidates[:] = resource_state.NO_ITEM
-        seen = observation.empty_seen(n, slots, devices, self.form.mode)
-        reuse = allocate_reuse_counts(n, pages if self.mode == "admission" else 0)
-        return Episode(empty_state(n, pages, devices), window, seen, reuse)
-
-    def _stage(self, trace: Trace) -> Stage:
+    def _prepare(self, trace: Trace) -> PreparedTrace:
+        requests = trace.requests
         rules = self.system.rules(trace)
-        warm_rules = rules._replace(
-            accounting=FREE, open_loop=False, max_write_rate=np.full_like(rules.max_write_rate, np.inf)
+        unlimited_writes = np.full_like(rules.max_write_rate, np.inf)
+        warmup_rules = rules._replace(accounting=FREE, open_loop=False, max_write_rate=unlimited_writes)
+
+        params = EpisodeParams(
+            mode=MODES.index(self.mode),
+            stride=self.stride,
+            reward=REWARDS.index(self.reward),
+            slow_read_us=self.system.devices[-1].random_read_us,
+            slow_only_us=slow_only_latency_us(requests, rules),
+            fast_only_us=idle_latency_us(requests, rules.timing, device=0),
+            next_use=next_uses(trace) if self.reward == "hindsight" else np.zeros(0, np.int64),
         )
-        slowest, fastest = episode.times_at_rest(trace.requests, rules)
-        next_use = admission.next_uses(trace) if self.reward == "hindsight" else self.form.next_use
-        form = self.form._replace(slowest=slowest, fastest=fastest, next_use=next_use)
-        kernel = observation.STEPS[self.form.mode]
-        step = direct(kernel, trace.requests, rules, form, self._empty(1, 1), *_no_actions(1), 0, 1, -1)
-        return Stage(trace.requests, rules, form, warm_rules, step)
+
+        # `direct` needs only the types of the arguments.
+        example_state = self._allocate(n_rows=1, n_pages=1)
+        actions, outcome = _dummy_step_buffers(1)
+        kernel = STEP_KERNELS[params.mode]
+        step = direct(kernel, requests, rules, params, example_state, actions, outcome, 0, 1, NO_WARMUP)
+        return PreparedTrace(requests, rules, params, warmup_rules, step)
 
 
-def _no_actions(rows: int) -> tuple[IntArray, Outcome]:
-    """Return empty actions and outcomes for this many rows."""
-    return np.zeros((rows, 2), np.int32), Outcome(np.zeros(rows, np.float32), *np.zeros((3, rows), np.bool_))
+def _dummy_step_buffers(n_rows: int) -> tuple[IntArray, Outcome]:
+    """Return actions and an outcome for a step that no agent takes."""
+    return np.zeros((n_rows, 2), np.int32), Outcome.zeros(n_rows)
 
 
-def _take(kept: Array, slots: IntArray, out: Array, lo: int, hi: int) -> None:
-    """Copy the stored values of the chosen slots into rows lo..hi; slots that do not exist get zeros."""
-    if hi - lo == 1 and 0 <= (slot := slots.item(lo)) < kept.shape[1]:  # fast path of a single environment
-        out[lo] = kept[lo, slot]
+def _copy_chosen_slots(values: Array, slots: IntArray, out: Array, lo: int, hi: int) -> None:
+    """Copy the `values` [B, S, ...] of each row's chosen slot into `out` [B, ...]. Slots out of range get zeros."""
+    n_slots = values.shape[1]
+    if hi - lo == 1:  # a fast path for a single environment
+        slot = slots.item(lo)
+        out[lo] = values[lo, slot] if 0 <= slot < n_slots else 0
         return
+
     chosen = slots[lo:hi]
-    exists = (chosen >= 0) & (chosen < kept.shape[1])
-    out[lo:hi] = kept[np.arange(lo, hi), np.where(exists, chosen, 0)]
-    out[lo:hi][~exists] = 0
+    in_range = (chosen >= 0) & (chosen < n_slots)
+    out[lo:hi] = values[np.arange(lo, hi), np.where(in_range, chosen, 0)]
+    out[lo:hi][~in_range] = 0
 
 
-def _load_row(state: Episode, b: int, saved: Mapping[str, Array]) -> None:
-    """Copy saved arrays into row b, up to the smaller of the two sizes; pages beyond it do not exist."""
+def _load_row(state: Episode, row: int, saved: Mapping[str, Array]) -> None:
+    """Copy a snapshot into a row. Their page axes may differ in length; no page exists beyond the shorter one."""
     for name, array in named_arrays(state):
         value = saved[name]
-        both = tuple(slice(min(sizes)) for sizes in zip(array.shape[1:], value.shape, strict=True))
-        row: Any = array[b : b + 1]
-        row[(0, *both)] = value[both]
+        common = tuple(slice(min(lengths)) for lengths in zip(array.shape[1:], value.shape, strict=True))
+        index: tuple[int | slice, ...] = (row, *common)
+        array[index] = value[common]
 
 
-def _expect(holds: Any, b: int, what: str) -> None:
-    if not holds:
-        raise ValueError(f"Row {b} is inconsistent: expected that {what}.")
+def _check_limits(rules: Rules, state: Episode, row: int) -> None:
+    model = state.model
+    max_written = rules.max_write_rate * (model.clock[row] + WEAR_CREDIT_US)
+    within_endurance = model.written[row, :-1] <= max_written[:-1] + TOLERANCE
+    _require(within_endurance.all(), row, "no device is written beyond its endurance")
+
+    if math.isfinite(rules.max_migration_rate):
+        max_migrated = rules.max_migration_rate * current_time(rules, model, row)
+        _require(model.migrated[row] <= max_migrated + TOLERANCE, row, "migration stays within its bandwidth")
+
+
+def _check_totals(requests: Requests, rules: Rules, state: Episode, row: int) -> None:
+    model = state.model
+    begin = int(state.progress.begin[row])
+    end = int(model.next_request[row])
+    n_pages = requests.n_pages[begin:end].sum()
+    fast_only_us = idle_latency_us(requests, rules.timing, device=0)[begin:end].sum()
+
+    _require(model.served[row] == end - begin, row, "`served` counts the requests since the window began")
+    _require(model.pages_served[row] == n_pages, row, "`pages_served` counts the pages of these requests")
+    _require(
+        np.isclose(fast_only_us, model.fast_only_latency[row]), row, "`fast_only_latency` is their minimum latency"
+    )
+
+
+def _require(condition: bool | np.bool_, row: int, invariant: str) -> None:
+    if not condition:
+        raise ValueError(f"Row {row} is inconsistent: expected that {invariant}.")

@@ -1,4 +1,7 @@
-"""The state of a simulation."""
+"""The state of a storage simulation: where the pages are, the devices' queues, and the totals so far.
+
+Axes: B rows, M pages and D devices. Times are in microseconds.
+"""
 
 from typing import Annotated, NamedTuple
 
@@ -6,91 +9,119 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
-from allocenv.core.resource_state import (
-    ResourceState,
-    empty_resource_state,
-    fill_one_bin,
-)
+from allocenv.core.resource_state import ResourceState, empty_resource_state, fill_one_bin
 from allocenv.jit import merged
 from allocenv.jit.random import make_rng
 from allocenv.problems.storage.system import Rules
 
-NEVER = -1
+NEVER = -1  # in place of the index of a request
 
 
 class State(NamedTuple):
-    """State of B systems during a trace. Only kernels of this file write to it. Times are in microseconds."""
+    """The state of B storage systems that replay a trace. Policies change it through the kernels of `model.py`."""
 
-    alloc: ResourceState  # page = item, device = bin; the pages of a device are listed in order of recency
-    accesses: Annotated[IntArray, "B M"]  # requests that touched the page
-    last_access: Annotated[IntArray, "B M"]  # number of the last request that touched the page, or NEVER
-    last_move: Annotated[IntArray, "B M"]  # number of the request before which the page was last moved, or NEVER
-    free_at: Annotated[Array, "B D"]  # time at which the device's queue is empty
-    head: Annotated[LongArray, "B D"]  # address after the last one accessed
+    # Pages are the items and devices are the bins. Each device lists its pages from most to least recently used.
+    alloc: ResourceState
+
+    # Pages
+    accesses: Annotated[IntArray, "B M"]  # the number of requests that touched the page
+    last_access: Annotated[IntArray, "B M"]  # the last request that touched the page, or NEVER
+    last_move: Annotated[IntArray, "B M"]  # the request at which the page was last moved, or NEVER
+
+    # Devices
+    free_at: Annotated[Array, "B D"]  # the time at which the device's queue will be empty
+    head: Annotated[LongArray, "B D"]  # a disk's head position: the address after the last one accessed
     busy: Annotated[Array, "B D"]  # total service time
-    written: Annotated[LongArray, "B D"]  # pages written: wear
-    clock: Annotated[Array, "B"]  # arrival of the last request
-    finish_time: Annotated[Array, "B"]  # time at which the last request was finished
-    next_request: Annotated[LongArray, "B"]  # number of the next request
-    served: Annotated[LongArray, "B"]  # requests served
-    latency: Annotated[Array, "B"]  # sum over the requests served
-    fast_only_latency: Annotated[
-        Array, "B"
-    ]  # the same sum if the fastest device had served them all with unlimited capacity
-    pages_served: Annotated[LongArray, "B"]  # pages of the requests served
-    fast_pages: Annotated[LongArray, "B"]  # of these, pages that were on the fastest device when their request arrived
-    last_latency: Annotated[Array, "B"]  # of the last request
-    last_evictions: Annotated[LongArray, "B"]  # pages that the last request evicted
-    last_eviction_us: Annotated[Array, "B"]  # service time of these evictions
+    written: Annotated[LongArray, "B D"]  # pages written, which wear the device
+
+    # Position in the trace
+    clock: Annotated[Array, "B"]  # the time at which the last request arrived
+    finish_time: Annotated[Array, "B"]  # the time at which it finished
+    next_request: Annotated[LongArray, "B"]
+
+    # Totals over the requests served
+    served: Annotated[LongArray, "B"]  # their number
+    latency: Annotated[Array, "B"]
+    fast_only_latency: Annotated[Array, "B"]  # their latency on a fastest device of unlimited capacity
+    pages_served: Annotated[LongArray, "B"]
+    fast_pages: Annotated[LongArray, "B"]  # those of `pages_served` that were on the fastest device when requested
+
+    # The last request
+    last_latency: Annotated[Array, "B"]
+    last_evictions: Annotated[LongArray, "B"]  # the pages that it evicted
+    last_eviction_us: Annotated[Array, "B"]  # the service time of these evictions
+
+    # Totals of page moves
     promoted: Annotated[LongArray, "B"]  # pages moved to a faster device
-    demoted: Annotated[LongArray, "B"]
-    migrated: Annotated[LongArray, "B"]  # pages moved in the background, which count towards the budget
-    n_illegal: Annotated[LongArray, "B"]
-    noise: Annotated[Array, "B 1", np.uint64]  # random generator of the service times
-    dirty: Annotated[BoolArray, "B M"]  # cache only: the copy is newer than the page on the slower device
+    demoted: Annotated[LongArray, "B"]  # pages moved to a slower device
+    migrated: Annotated[LongArray, "B"]  # pages moved in the background, which use the migration bandwidth
+
+    n_illegal: Annotated[LongArray, "B"]  # illegal actions of an agent
+    noise: Annotated[Array, "B 1", np.uint64]  # each row's `KernelRng`, for random service times
+    dirty: Annotated[BoolArray, "B M"]  # in a cache: the copy is newer than the page on the slower device
 
 
-def empty_state(n: int, pages: int, devices: int) -> State:
-    """Allocate the state of `n` systems."""
-    state = allocate_arrays(State, B=n, M=pages, D=devices)
-    state.last_access[:] = state.last_move[:] = NEVER
-    state.noise[:, 0] = [make_rng(b)[0] for b in range(n)]
-    return state._replace(alloc=empty_resource_state(n, pages, devices, 1, 1, 1))
+def empty_state(n_rows: int, n_pages: int, n_devices: int) -> State:
+    """Allocate a state. Call `reset_state` before using a row."""
+    state = allocate_arrays(State, B=n_rows, M=n_pages, D=n_devices)
+    state.last_access[:] = NEVER
+    state.last_move[:] = NEVER
+    for row in range(n_rows):
+        state.noise[row] = make_rng(row)
+
+    alloc = empty_resource_state(n_rows, items=n_pages, bins=n_devices, resources=1, shapes=1, variants=1)
+    return state._replace(alloc=alloc)
 
 
-def reset_state(rules: Rules, s: State, b: int, at: int) -> None:
-    """Start at request `at` with every page on the last device in order of address, and all clocks at zero."""
-    pages = int(rules.capacity[-1])  # of this trace; the arrays may have room for more
-    fill_one_bin(s.alloc, b, pages, rules.capacity, len(rules.capacity) - 1)
-    s.accesses[b, :pages] = 0
-    s.last_access[b, :pages] = s.last_move[b, :pages] = NEVER
-    s.dirty[b, :pages] = False
-    s.head[b] = 0
-    s.next_request[b] = at
-    s.n_illegal[b] = 0
-    reset_clocks(s, b)
+def reset_state(rules: Rules, state: State, row: int, first_request: int) -> None:
+    """Start a row at a request, with all pages on the slowest device in the order of their addresses."""
+    slowest = len(rules.capacity) - 1
+    n_pages = int(rules.capacity[slowest])  # of this trace; the arrays may have room for more
+
+    fill_one_bin(state.alloc, row, n_pages, rules.capacity, slowest)
+    state.accesses[row, :n_pages] = 0
+    state.last_access[row, :n_pages] = NEVER
+    state.last_move[row, :n_pages] = NEVER
+    state.dirty[row, :n_pages] = False
+
+    state.head[row] = 0
+    state.next_request[row] = first_request
+    state.n_illegal[row] = 0
+    reset_clocks(state, row)
 
 
-def reset_clocks(s: State, b: int) -> None:
-    """Reset the clocks and all totals; pages and disk heads keep their positions."""
-    for array in (s.free_at, s.written, s.clock, s.finish_time):
-        array[b] = 0
-    reset_totals(s, b)
+def reset_clocks(state: State, row: int) -> None:
+    """Reset the clocks, the wear and all totals. Pages and disk heads stay where they are."""
+    state.free_at[row] = 0
+    state.written[row] = 0
+    state.clock[row] = 0
+    state.finish_time[row] = 0
+    reset_totals(state, row)
 
 
-def reset_totals(s: State, b: int) -> None:
-    """Reset the totals; pages and clocks keep their state."""
-    for array in (
-        s.served, s.promoted, s.demoted, s.migrated, s.pages_served, s.fast_pages, s.latency, s.fast_only_latency, s.last_latency,
-        s.last_eviction_us, s.last_evictions, s.busy,
-    ):  # fmt: skip
-        array[b] = 0
+def reset_totals(state: State, row: int) -> None:
+    """Reset the totals, so that a measurement can begin. Pages, clocks and wear are kept."""
+    state.busy[row] = 0
+    state.served[row] = 0
+    state.latency[row] = 0
+    state.fast_only_latency[row] = 0
+    state.pages_served[row] = 0
+    state.fast_pages[row] = 0
+
+    state.last_latency[row] = 0
+    state.last_evictions[row] = 0
+    state.last_eviction_us[row] = 0
+
+    state.promoted[row] = 0
+    state.demoted[row] = 0
+    state.migrated[row] = 0
 
 
 @merged
-def current_time(rules, s, b):
-    """Return the current simulated time, between two requests.
+def current_time(rules: Rules, state: State, row: int) -> float:
+    """Return the simulated time between two requests.
 
-    In the open loop this is the last arrival: a later request may finish earlier, on another device.
+    In an open loop this is the last arrival, because a later request may finish earlier on another device.
     """
-    return s.clock[b] if rules.open_loop else s.finish_time[b]
+    time: float = state.clock[row] if rules.open_loop else state.finish_time[row]
+    return time

@@ -1,4 +1,8 @@
-"""Block traces."""
+"""Block traces: read and write requests on pages.
+
+Only the pages that some request touches exist here. They are numbered 0 to M - 1 in the order of their addresses, so
+each of the T requests is a range of consecutive page numbers.
+"""
 
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -10,25 +14,26 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.immutable import Immutable
 
 PAGE_BYTES = 4096
+MAX_INT64 = 2**63 - 1
 
 
 class Requests(NamedTuple):
-    """Arrays of a trace for kernels, kept apart from the state: shared, read-only, never copied."""
+    """The arrays of a trace, for kernels. All episodes share them, so they are read-only and not part of the state."""
 
-    time: LongArray  # [T] ns since the trace began, non-decreasing
-    first_page: IntArray  # [T] first page
-    n_pages: IntArray  # [T] number of pages, at least 1
+    time: LongArray  # [T]  nanoseconds since the trace began, non-decreasing
+    first_page: IntArray  # [T]
+    n_pages: IntArray  # [T]  at least 1
     is_write: BoolArray  # [T]
-    address: LongArray  # [M] increasing; pages are neighbours if their addresses are
+    address: LongArray  # [M]  of each page, in pages and increasing; neighbours on the volume differ by 1
 
 
 @dataclass(frozen=True, eq=False)
 class Trace(Immutable):
-    """Block trace: requests and the addresses of their pages."""
+    """A block trace. Build one with `from_bytes`, or read one with `readers.read_trace`."""
 
     name: str
     requests: Requests
-    timed: bool = True  # whether the source has a clock; otherwise all times are 0
+    timed: bool = True  # whether the source has timestamps; otherwise all times are 0
     page_bytes: int = PAGE_BYTES
 
     @classmethod
@@ -42,105 +47,135 @@ class Trace(Immutable):
         volume: Array | None = None,
         page_bytes: int = PAGE_BYTES,
     ) -> "Trace":
-        """Build a trace from requests in bytes.
+        """Build a trace from requests whose offsets and sizes are in bytes.
 
         Args:
-            name: for tables and plots.
-            time: [T] ns, non-decreasing, from any origin; None: the source has no clock.
-            offset: [T] bytes; offset + size must not exceed 2**63 - 1.
-            size: [T] bytes, at least 1.
-            write: [T] bool.
-            volume: [T] small numbers of the volumes; None: a single volume.
-            page_bytes: size of a page. A page that a request touches in part counts as touched.
+            name: shown in tables and plots.
+            time: non-decreasing nanoseconds from any origin, [T]; None if the source has no timestamps.
+            offset: in bytes, [T]. `offset + size` must not exceed 2**63 - 1.
+            size: in bytes and at least 1, [T].
+            write: whether each request is a write, [T].
+            volume: the index of each request's volume, [T]; None for a single volume.
+            page_bytes: the size of a page. A request that touches a part of a page counts as touching all of it.
 
         Raises:
-            ValueError: no request, decreasing times, a negative offset, or a size below 1.
+            ValueError: there is no request, times decrease, an offset is negative, or a size is below 1.
         """
-        offset, size = np.asarray(offset, np.int64), np.asarray(size, np.int64)
-        _expect(len(offset) > 0, "at least one request")
-        _expect(bool((offset >= 0).all()), f"offsets of 0 and above, got {offset.min()}")
-        _expect(bool((size >= 1).all()), f"sizes of at least 1 byte, got {size.min()}")
-        _expect(bool((offset <= np.iinfo(np.int64).max - size).all()), "requests that end below 2**63 bytes")
-        begin, end = offset // page_bytes, (offset + size - 1) // page_bytes + 1
+        offset = np.asarray(offset, np.int64)
+        size = np.asarray(size, np.int64)
+        _validate_byte_ranges(offset, size)
+
+        begin = offset // page_bytes
+        end = (offset + size - 1) // page_bytes + 1
         if volume is not None:
-            shift = np.asarray(volume, np.int64) * _stride(end)
-            begin, end = begin + shift, end + shift
-        first, address = _numbered(begin, end)
+            volume_stride = int(end.max()) + 2  # leaves a gap, so that pages of two volumes are never neighbours
+            volume_start = np.asarray(volume, np.int64) * volume_stride
+            begin = begin + volume_start
+            end = end + volume_start
+        first_page, address = _number_pages(begin, end)
+
         if time is None:
-            clock = np.zeros(len(offset), np.int64)
+            elapsed = np.zeros(len(offset), np.int64)
         else:
-            clock = np.asarray(time, np.int64) - int(time[0])
-            _expect(bool((np.diff(clock) >= 0).all()), "times that never fall")
+            elapsed = np.asarray(time, np.int64) - int(time[0])
+            if (np.diff(elapsed) < 0).any():
+                raise ValueError("Expected times that never decrease.")
+
         requests = Requests(
-            clock, first.astype(np.int32), (end - begin).astype(np.int32), np.asarray(write, np.bool_), address
+            time=elapsed,
+            first_page=first_page.astype(np.int32),
+            n_pages=(end - begin).astype(np.int32),
+            is_write=np.asarray(write, np.bool_),
+            address=address,
         )
-        return cls(name, requests, time is not None, page_bytes)
+        return cls(name, requests, timed=time is not None, page_bytes=page_bytes)
 
     def __len__(self) -> int:
         return len(self.requests.first_page)
 
     @property
     def n_pages(self) -> int:
-        """Return M, the number of pages that any request of the whole trace touches."""
+        """M, the number of distinct pages. A `part` keeps all pages of the whole trace."""
         return len(self.requests.address)
 
     @property
     def span_bytes(self) -> float:
-        """Return the distance from the first page to the last, at least one page."""
+        """The distance from the first page to the last, at least one page."""
         address = self.requests.address
-        return float(max(int(address[-1]) - int(address[0]), 1)) * self.page_bytes
+        span_pages = max(int(address[-1]) - int(address[0]), 1)
+        return float(span_pages) * self.page_bytes
+
+    @cached_property
+    def page_accesses(self) -> IntArray:
+        """Every page of every request, in order: [sum of `requests.n_pages`]."""
+        n_pages = self.requests.n_pages
+        ends = np.cumsum(n_pages, dtype=np.int64)
+        index_in_request = np.arange(ends[-1]) - np.repeat(ends - n_pages, n_pages)
+
+        pages: IntArray = (np.repeat(self.requests.first_page, n_pages) + index_in_request).astype(np.int32)
+        return pages
 
     def part(self, begin: int, end: int) -> "Trace":
-        """Return requests begin..end-1; pages keep their numbers."""
-        r = self.requests
-        part = r._replace(
-            time=r.time[begin:end],
-            first_page=r.first_page[begin:end],
-            n_pages=r.n_pages[begin:end],
-            is_write=r.is_write[begin:end],
+        """Return the requests from `begin` to `end - 1`. Pages keep their numbers."""
+        requests = self.requests
+        selected = requests._replace(
+            time=requests.time[begin:end],
+            first_page=requests.first_page[begin:end],
+            n_pages=requests.n_pages[begin:end],
+            is_write=requests.is_write[begin:end],
         )
-        return replace(self, requests=part)
+        return replace(self, requests=selected)
 
-    def head(self, n: int) -> "Trace":
-        """Return the first n requests as a separate trace, which contains only the pages that they touch."""
-        r = self.part(0, n).requests
-        time = r.time if self.timed else None
-        offset, size = (pages.astype(np.int64) * self.page_bytes for pages in (r.address[r.first_page], r.n_pages))
-        return Trace.from_bytes(self.name, time, offset, size, r.is_write, page_bytes=self.page_bytes)
+    def head(self, n_requests: int) -> "Trace":
+        """Return the first requests as a separate trace, which has only the pages that they touch."""
+        requests = self.part(0, n_requests).requests
+        return Trace.from_bytes(
+            self.name,
+            time=requests.time if self.timed else None,
+            offset=requests.address[requests.first_page] * self.page_bytes,
+            size=requests.n_pages.astype(np.int64) * self.page_bytes,
+            write=requests.is_write,
+            page_bytes=self.page_bytes,
+        )
 
     def halves(self) -> tuple["Trace", "Trace"]:
         """Return the first half, for training, and the second half, for evaluation."""
         middle = len(self) // 2
         return self.part(0, middle), self.part(middle, len(self))
 
-    @cached_property
-    def page_accesses(self) -> IntArray:
-        """Return every page of every request in order: [P]."""
-        r = self.requests
-        ends = np.cumsum(r.n_pages, dtype=np.int64)
-        within = np.arange(ends[-1]) - np.repeat(ends - r.n_pages, r.n_pages)
-        accesses: IntArray = (np.repeat(r.first_page, r.n_pages) + within).astype(np.int32)
-        return accesses
+
+def _validate_byte_ranges(offset: LongArray, size: LongArray) -> None:
+    if len(offset) == 0:
+        raise ValueError("Expected at least one request.")
+    if (offset < 0).any():
+        raise ValueError(f"Expected offsets of 0 and above, got {offset.min()}.")
+    if (size < 1).any():
+        raise ValueError(f"Expected sizes of at least 1 byte, got {size.min()}.")
+    if (offset > MAX_INT64 - size).any():
+        raise ValueError("Expected requests that end below 2**63 bytes.")
 
 
-def _numbered(begin: LongArray, end: LongArray) -> tuple[LongArray, LongArray]:
-    """Return the number of each request's first page, and the address of every page, from ranges [begin, end)."""
+def _number_pages(begin: LongArray, end: LongArray) -> tuple[LongArray, LongArray]:
+    """Number the pages that the address ranges [begin, end) touch.
+
+    Returns:
+        The number of each range's first page [T], and the address of each page [M].
+    """
+    # Merge the ranges that overlap or touch into extents.
     order = np.argsort(begin, kind="stable")
-    start, reach = begin[order], np.maximum.accumulate(end[order])
-    opens = np.concatenate([[True], start[1:] > reach[:-1]])  # preceded by a gap
-    start, stop = start[opens], reach[np.concatenate([opens[1:], [True]])]
-    before = np.concatenate([[0], np.cumsum(stop - start)])
-    _expect(before[-1] < 2**31, f"fewer than 2**31 pages, got {before[-1]}")
-    of = np.searchsorted(start, begin, side="right") - 1
-    address = np.arange(before[-1]) + np.repeat(start - before[:-1], stop - start)
-    return before[of] + begin - start[of], address
+    sorted_begin = begin[order]
+    furthest_end = np.maximum.accumulate(end[order])
+    gap_follows = sorted_begin[1:] > furthest_end[:-1]
+    extent_begin = sorted_begin[np.concatenate([[True], gap_follows])]
+    extent_end = furthest_end[np.concatenate([gap_follows, [True]])]
+    extent_size = extent_end - extent_begin
 
+    pages_before = np.concatenate([[0], np.cumsum(extent_size)])
+    n_pages = pages_before[-1]
+    if n_pages >= 2**31:
+        raise ValueError(f"Expected fewer than 2**31 pages, got {n_pages}.")
 
-def _stride(end: LongArray) -> int:
-    """Return a distance between volumes at which their pages are never neighbours."""
-    return int(end.max()) + 2
-
-
-def _expect(holds: bool, what: str) -> None:
-    if not holds:
-        raise ValueError(f"Expected {what}.")
+    extent = np.searchsorted(extent_begin, begin, side="right") - 1
+    first_page = pages_before[extent] + begin - extent_begin[extent]
+    address = np.arange(n_pages) + np.repeat(extent_begin - pages_before[:-1], extent_size)
+    return first_page, address

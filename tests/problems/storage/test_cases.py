@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from allocenv.problems.storage.fitting import TooFewJobs, fit_device, run_fit
+from allocenv.problems.storage.fit_report import run_fit
+from allocenv.problems.storage.fitting import TooFewJobs, fit_device
 from allocenv.problems.storage.readers import read_requests
 from allocenv.problems.storage.readers.fio import read_fio
 from allocenv.problems.storage.readers.layouts import LAYOUT_NAMES

@@ -30,16 +30,16 @@ def test_the_figures_of_a_flash_device_are_found(tmp_path):
     for name in ("read_us", "write_us", "read_page_us", "write_page_us", "read_sigma", "write_sigma"):
         assert getattr(fit.device, name) == pytest.approx(getattr(FLASH, name), rel=0.05), name
     assert fit.device.seek_us == 0
-    assert fit.worst_mean < 0.05
-    assert fit.worst_p99 < 0.15
+    assert fit.max_mean_error < 0.05
+    assert fit.max_p99_error < 0.15
 
 
 def test_the_figures_of_a_disk_are_found(tmp_path):
     fit = fitted(tmp_path, DISK, modes=ALL)
     for name in ("seek_us", "rotation_us", "read_page_us"):
         assert getattr(fit.device, name) == pytest.approx(getattr(DISK, name), rel=0.1), name
-    assert fit.worst_mean < 0.05
-    assert fit.worst_p99 < 0.15
+    assert fit.max_mean_error < 0.05
+    assert fit.max_p99_error < 0.15
 
 
 def test_a_disk_is_found_if_its_sequential_jobs_have_another_block_size(tmp_path):
@@ -47,7 +47,7 @@ def test_a_disk_is_found_if_its_sequential_jobs_have_another_block_size(tmp_path
     for name, how in parts.items():
         (tmp_path / name).write_text(fio_json(DISK, **how))
     fit = fit_device([tmp_path / name for name in parts])
-    assert fit.worst_mean < 0.05
+    assert fit.max_mean_error < 0.05
     for name in ("seek_us", "read_page_us", "write_page_us"):
         assert getattr(fit.device, name) == pytest.approx(getattr(DISK, name), rel=0.2), name
 
@@ -71,23 +71,23 @@ def test_seeks_within_a_file_are_those_of_its_share_of_the_disk(tmp_path):
 @pytest.mark.parametrize("channels", [1, 8])
 def test_deeper_queues_tell_how_many_are_served_at_once(channels, tmp_path):
     fit = fitted(tmp_path, FLASH, depths=(1, 8, 32), channels=channels)
-    assert fit.at_once == pytest.approx((channels, channels), rel=0.1)
-    assert fit.worst_mean < 0.05
-    assert fit.worst_p99 < 0.15
+    assert fit.parallelism == pytest.approx((channels, channels), rel=0.1)
+    assert fit.max_mean_error < 0.05
+    assert fit.max_p99_error < 0.15
 
 
 @pytest.mark.parametrize("name", DEVICES)
 def test_presets_are_found_again(name, tmp_path):
     fit = fitted(tmp_path, DEVICES[name], modes=ALL, n=20_000)
-    assert fit.worst_mean < 0.05
-    assert fit.worst_p99 < 0.15
+    assert fit.max_mean_error < 0.05
+    assert fit.max_p99_error < 0.15
 
 
 def test_several_files_make_one_device(tmp_path):
     for mode in ("randread", "randwrite"):
         (tmp_path / f"{mode}.json").write_text(fio_json(FLASH, modes=(mode,)))
     fit = fit_device([tmp_path / "randread.json", tmp_path / "randwrite.json"], gigabytes=960, dwpd=1)
-    assert (fit.device.gigabytes, fit.device.dwpd, len(fit.rows)) == (960, 1, 8)
+    assert (fit.device.gigabytes, fit.device.dwpd, len(fit.predictions)) == (960, 1, 8)
 
 
 def test_jobs_that_failed_or_mix_are_left_out_and_named(tmp_path):
@@ -99,7 +99,7 @@ def test_jobs_that_failed_or_mix_are_left_out_and_named(tmp_path):
     (tmp_path / "t.json").write_text(json.dumps(data))
     fit = fit_device(tmp_path / "t.json")
     assert fit.left_out == ("both (mixes reads and writes)", "bad (failed with error 5)")
-    assert fit.worst_mean < 0.05
+    assert fit.max_mean_error < 0.05
 
 
 def test_where_too_little_is_left_it_is_said_what_was_left_out(tmp_path):
@@ -121,7 +121,7 @@ def test_the_jobs_of_a_client_are_read_without_their_sum(tmp_path):
     data = json.loads(fio_json(FLASH))
     data["client_stats"] = [*data.pop("jobs"), {"jobname": "All clients", "read": {"total_ios": 1}}]
     (tmp_path / "t.json").write_text(json.dumps(data))
-    assert len(fit_device(tmp_path / "t.json").rows) == 8
+    assert len(fit_device(tmp_path / "t.json").predictions) == 8
 
 
 def changed(**change):

@@ -1,10 +1,13 @@
-"""Made-up traces have the statistics asked for."""
+"""Synthetic traces have the statistics asked for."""
 
 import numpy as np
 import pytest
 
-from allocenv.problems.storage.generator import PRESETS, Workload, generate, run_generate, statistics
+from allocenv.cli.problems.storage import generate_command
+from allocenv.problems.storage.generator import generate
 from allocenv.problems.storage.readers import read_trace
+from allocenv.problems.storage.trace_statistics import statistics
+from allocenv.problems.storage.workloads import PRESETS, Workload
 
 
 @pytest.mark.parametrize("name", PRESETS)
@@ -41,7 +44,7 @@ def test_the_length_can_be_chosen():
 
 @pytest.mark.parametrize(("hours", "requests", "expected"), [(0.05, None, 18_000), (24, 5_000, 5_000)])
 def test_a_trace_lasts_as_long_as_asked(hours, requests, expected, tmp_path):
-    run_generate(tmp_path / "t.csv", "prxy_1", requests, hours, "table", 0)
+    generate_command(tmp_path / "t.csv", "prxy_1", requests, hours, "table", 0)
     found = statistics(read_trace(tmp_path / "t.csv"))
     assert found["requests"] == pytest.approx(expected, rel=0.01)
     assert found["seconds"] == pytest.approx(3600 * hours, rel=0.1)

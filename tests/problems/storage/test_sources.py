@@ -5,15 +5,14 @@ import re
 import pytest
 
 from allocenv.problems.storage.devices import DEVICES, Device, read_device, write_device
-from allocenv.problems.storage.instance_sets import REAL
-from allocenv.problems.storage.readers import find_trace, known_traces
+from allocenv.problems.storage.readers import REAL_TRACES, find_trace, known_traces
 from allocenv.problems.storage.readers.write import write_trace
 from allocenv.utils.errors import InputError
 from tests.support.storage_files import example
 
 
 @pytest.mark.data
-@pytest.mark.parametrize("name", REAL)
+@pytest.mark.parametrize("name", REAL_TRACES)
 def test_real_traces_are_found_and_kept(name):
     assert find_trace(name) is find_trace(name)
     assert len(find_trace(name)) > 6000

@@ -51,7 +51,7 @@ def test_the_halves_share_their_pages():
         ({"offset": [-1, 0]}, "offsets of 0 and above"),
         ({"size": [1, 0]}, "at least 1 byte"),
         ({"offset": [2**63 - 1, 0]}, "below 2"),
-        ({"time": [2, 1]}, "never fall"),
+        ({"time": [2, 1]}, "never decrease"),
         ({"offset": [], "size": [], "write": [], "time": None}, "at least one request"),
     ],
 )

@@ -1,395 +1,216 @@
-"""Implementation of `allocenv plan storage`: choose the best setting of each storage stack for a trace.
+"""Choosing the best setting of a caching stack for a trace.
 
-A stack replies first and moves pages afterwards, but requests have to wait if its cache is full of dirty pages. So
-each setting is simulated both ways. Settings are chosen on each half of the trace and judged on the other, which then
-runs second, so that the cache is warm; the mean over both counts. A setting is recommended if it is no slower than the
-default and than no cache, either way. If none is, the faster of these two is recommended: both are what a user has
-without any advice, so neither may beat the advice. Where the difference may be noise, the simpler one wins. Where
-requests arrive by the trace's clock, a setting is never recommended if the slow device cannot keep up with them.
+A cache replies first and moves pages afterwards, but requests have to wait if it is full of dirty pages. So each
+setting is simulated both ways: with moves in the background, and with requests waiting for them.
+
+Settings are chosen on each half of the trace and evaluated on the other, which is replayed second, so that the cache is
+warm. The mean over both halves counts. A setting is recommended only if it is no slower than the stack's default and
+than no cache, in both ways. If there is none, the faster of these two is recommended: a user has them without any
+advice, so neither may beat the advice. Where a difference may be noise, the simpler choice wins. In an open loop, a
+setting is never recommended if the slow device cannot keep up with the requests.
 """
 
-import json
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
-from pathlib import Path
 from statistics import fmean
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
-from rich.console import Console
 
 from allocenv.problems.storage.model import STAY
-from allocenv.problems.storage.plan.stacks import (
-    NAMES,
-    NOT_SIMULATED,
-    STACKS,
-    Admitting,
-    Setting,
-    Stack,
-    combinations,
-    commands_of,
-    default_of,
-    label_of,
-    rule_of,
-    size_text,
-)
-from allocenv.problems.storage.readers import TraceOptions
-from allocenv.problems.storage.simulation import MIN_RELIABLE_REQUESTS, Replayer, Summary, measure
+from allocenv.problems.storage.moves import BACKING, CACHE
+from allocenv.problems.storage.plan.cache_admission import CachePolicy
+from allocenv.problems.storage.plan.stacks import Setting, Stack, commands_of, rule_of
+from allocenv.problems.storage.simulation import Summary, measure
 from allocenv.problems.storage.solvers.heuristics import FixedTarget
-from allocenv.problems.storage.system import DAY_US, System, parse_shares
+from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import Trace
-from allocenv.utils.console import progress_bar, report_console, summary_table
-from allocenv.utils.io import validate_folder, write_atomically
-from allocenv.utils.spelling import parse_names
 
-MARGIN = 0.02  # smaller relative gains on a half do not make a setting a candidate
-TIE = 0.01  # smaller relative gains over both halves are noise
-TRIED = 2  # maximum settings chosen on each half
-LEARNED_ON = 300_000  # requests: the last ones of the half are used
+MIN_TUNING_GAIN = 0.02  # a setting needs this relative gain on the half on which it is chosen
+TIE_TOLERANCE = 0.01  # smaller relative gains over both halves are noise
+MAX_CANDIDATES = 2  # settings chosen on each half
+MAX_TUNING_REQUESTS = 300_000  # the last ones of a half
 
 
 class Latency(NamedTuple):
-    """Mean latencies of a setting, microseconds."""
+    """The mean latencies of a setting, in microseconds. The fields are keys of plan.json."""
 
-    usual: float  # pages move in the background
-    waiting: float  # requests wait for the moves they cause
-    slow_load: float | None = None  # open loop: work of the slow device / time in which the requests arrive
+    usual: float  # if pages move in the background
+    waiting: float  # if requests wait for the moves that they cause
+    slow_load: float | None = None  # in an open loop: the slow device's busy time / the time in which requests arrive
     cache_written_gb: float = 0.0
-
-    @property
-    def overloaded(self) -> bool:
-        """Return whether the slow device falls ever further behind, so that the latency grows with the trace."""
-        return self.slow_load is not None and self.slow_load > 1
-
-    @property
-    def middle(self) -> float:
-        return (self.usual + self.waiting) / 2
 
     @classmethod
     def mean(cls, parts: "Sequence[Latency]") -> "Latency":
-        """Return the latency over parts of the same length. The slow device has to keep up in each of them."""
-        usual, waiting, loads, written = zip(*parts, strict=True)
-        slow_load = None if loads[0] is None else max(loads)
-        return cls(fmean(usual), fmean(waiting), slow_load, sum(written))
+        """Return the latency over parts of equal length. The slow device has to keep up in each of them."""
+        return cls(
+            usual=fmean(part.usual for part in parts),
+            waiting=fmean(part.waiting for part in parts),
+            slow_load=max((part.slow_load for part in parts if part.slow_load is not None), default=None),
+            cache_written_gb=sum(part.cache_written_gb for part in parts),
+        )
 
-    def gains(self, other: "Latency") -> bool:
-        """Return whether it is faster than the other by more than noise, and does not only delay an overload."""
-        return self.usual < (1 - TIE) * other.usual and not self.overloaded
+    @property
+    def overloaded(self) -> bool:
+        """Whether the slow device falls ever further behind, so that the latency grows with the trace."""
+        return self.slow_load is not None and self.slow_load > 1
 
-    def harmless(self, *others: "Latency") -> bool:
-        """Return whether it is no slower than any of the others, in both cases."""
+    @property
+    def score(self) -> float:
+        """The mean of both latencies, by which settings are ranked."""
+        return (self.usual + self.waiting) / 2
+
+    def beats(self, other: "Latency") -> bool:
+        """Return whether it is lower than the other by more than noise, and does not merely delay an overload."""
+        return self.usual < (1 - TIE_TOLERANCE) * other.usual and not self.overloaded
+
+    def is_no_worse_than(self, *others: "Latency") -> bool:
+        """Return whether both of its latencies are at most those of each of the others."""
         return all(self.usual <= other.usual and self.waiting <= other.waiting for other in others)
 
 
 @dataclass(frozen=True)
 class Advice:
-    """Recommended setting of a stack, and its latency on the trace."""
+    """The recommended setting of a stack, with the latencies that justify it."""
 
     stack: Stack
     setting: Setting | None  # None: switch the cache off
-    latency: Latency
-    off: Latency
-    default: Latency
-    halves: tuple[tuple[float, float], ...]  # usual latency of the setting, or the default, and without a cache
+    latency: Latency  # of this setting
+    off: Latency  # without a cache
+    default: Latency  # of the stack's default setting
+
+    # For each half of the trace, the usual latency with a cache (in this setting, or else the default) and without
+    halves: tuple[tuple[float, float], ...]
 
     @property
     def is_default(self) -> bool:
-        return self.setting == default_of(self.stack)
+        return self.setting == self.stack.default
 
     @property
-    def hopeless(self) -> bool:
-        """Return whether the slow device is overloaded with and without a cache, so that nothing is recommended."""
+    def needs_faster_device(self) -> bool:
+        """Whether the slow device is overloaded with and without a cache, so that nothing is recommended."""
         return self.setting is None and self.off.overloaded
 
-
-def simulated(
-    trace: Trace, system: System, setting: Setting | None, begin: int = 0, limit: float = math.inf
-) -> Latency:
-    """Return the latency of a setting, or without a cache, on the requests from `begin` on.
-
-    If the usual latency is above `limit`, the other one is not simulated and is infinite.
-    """
-
-    def summary(accounting: str) -> Summary:
-        policy: Replayer = FixedTarget(STAY)
-        changed = replace(system, accounting=accounting)
-        if setting is not None:
-            rule, through = rule_of(setting, trace.page_bytes)
-            policy, changed = Admitting(rule), replace(changed, kind="cache", write_through=through)
-        return measure(trace, changed, policy, begin)
-
-    found, load = summary("background"), None
-    if system.loop == "open":
-        arriving = float(trace.requests.time[-1] - trace.requests.time[begin]) / 1e9
-        load = found.load[1] * found.seconds / max(arriving, 1e-9)
-    if setting is None:
-        return Latency(found.mean, found.mean, load)
-    waiting = summary("charged").mean if found.mean <= limit else math.inf
-    return Latency(found.mean, waiting, load, found.written_gb[0])
+    @property
+    def commands(self) -> list[str]:
+        """The shell commands that apply the recommendation."""
+        if self.needs_faster_device:
+            return []
+        if self.setting is None:
+            return list(self.stack.off_commands)
+        return commands_of(self.setting)
 
 
-def turned(trace: Trace) -> Trace:
-    """Return the trace with its second half first, and the first half right after it."""
-    r, middle = trace.requests, len(trace) // 2
-    time = np.concatenate([r.time[middle:] - r.time[middle], r.time[:middle] + r.time[-1] - r.time[middle]])
-    first, pages, write = np.roll(r.first_page, -middle), np.roll(r.n_pages, -middle), np.roll(r.is_write, -middle)
-    return replace(trace, requests=r._replace(time=time, first_page=first, n_pages=pages, is_write=write))
+class _Fold(NamedTuple):
+    """A trace whose requests before `split` are for tuning, and the others for evaluation."""
+
+    trace: Trace
+    split: int
 
 
 def advise(trace: Trace, system: System, stack: Stack) -> Advice:
     """Return the best setting of a stack for a trace.
 
     Args:
-        trace: settings are chosen on each half and judged on the other.
-        system: the cache and the device below it; `kind` and `accounting` are ignored.
-        stack: the stack and its settings.
+        trace: of at least two requests.
+        system: the cache device and the device behind it. Its `kind` and `accounting` are ignored.
+        stack: the settings to choose from.
     """
-    default = default_of(stack)
-    orders = [(turned(trace), len(trace) - len(trace) // 2), (trace, len(trace) // 2)]
+    middle = len(trace) // 2
+    folds = [_Fold(_swap_halves(trace), len(trace) - middle), _Fold(trace, middle)]
 
-    def judged(setting: Setting | None) -> list[Latency]:
-        return [simulated(order, system, setting, middle) for order, middle in orders]
+    candidates = [setting for fold in folds for setting in _tune(fold, system, stack)]
+    by_half: dict[Setting | None, list[Latency]] = {}
+    for setting in dict.fromkeys([None, stack.default, *candidates]):
+        by_half[setting] = [simulate(fold.trace, system, setting, begin=fold.split) for fold in folds]
 
-    nothing, kept = judged(None), judged(default)
-    off, usual = Latency.mean(nothing), Latency.mean(kept)
-    best, parts = (default, kept) if usual.gains(off) else (None, nothing)
-    found = Latency.mean(parts)
-    for setting in dict.fromkeys(one for order, middle in orders for one in _chosen(order, middle, system, stack)):
-        tried = judged(setting)
-        latency = Latency.mean(tried)
-        if latency.gains(off) and latency.harmless(off, usual) and latency.middle < (1 - TIE) * found.middle:
-            best, parts, found = setting, tried, latency
-    cached = kept if best is None else parts
-    return Advice(
-        stack, best, found, off, usual, tuple((a.usual, b.usual) for a, b in zip(cached, nothing, strict=True))
-    )
+    overall = {setting: Latency.mean(halves) for setting, halves in by_half.items()}
+    off = overall[None]
+    default = overall[stack.default]
 
+    best = stack.default if default.beats(off) else None
+    for setting in dict.fromkeys(candidates):
+        latency = overall[setting]
+        is_safe = latency.beats(off) and latency.is_no_worse_than(off, default)
+        if is_safe and latency.score < (1 - TIE_TOLERANCE) * overall[best].score:
+            best = setting
 
-def _chosen(trace: Trace, middle: int, system: System, stack: Stack) -> list[Setting]:
-    """Return the settings that gain most on the requests before `middle`, best first."""
-    default = default_of(stack)
-    part = trace.part(max(0, middle - LEARNED_ON), middle)
-    off, usual = simulated(part, system, None), simulated(part, system, default)
-    goal = (1 - MARGIN) * min(off.usual, usual.usual)
-    known = {default: usual}
-
-    def best(settings: Iterable[Setting]) -> Setting:
-        for setting in settings:
-            if setting not in known:
-                known[setting] = simulated(part, system, setting, limit=goal)
-        return min(known, key=lambda one: known[one].middle)
-
-    start = best(combinations(stack))
-    for k in range(stack.together, len(stack.knobs)):
-        start = best((*start[:k], option, *start[k + 1 :]) for option in stack.knobs[k][1:])
-    gaining = [
-        one
-        for one, latency in known.items()
-        if latency.usual <= goal and latency.harmless(off, usual) and not latency.overloaded
-    ]
-    return sorted(gaining, key=lambda one: known[one].middle)[:TRIED]
+    with_and_without_cache = zip(by_half[best or stack.default], by_half[None], strict=True)
+    halves = tuple((cached.usual, uncached.usual) for cached, uncached in with_and_without_cache)
+    return Advice(stack=stack, setting=best, latency=overall[best], off=off, default=default, halves=halves)
 
 
-def run_advice(source: TraceOptions, devices: str, fast: str | None, loop: str | None, stacks: str, out: Path) -> None:
-    """Choose the settings, write plan.json into `out`, and print the figures and the commands.
+def simulate(
+    trace: Trace, system: System, setting: Setting | None, begin: int = 0, max_usual: float = math.inf
+) -> Latency:
+    """Return the latency of a setting, or without a cache, on the requests from `begin` on.
 
-    Raises:
-        ValueError: an unknown stack, a number of devices other than two, or a trace that is too short.
+    If the usual latency is above `max_usual`, the second simulation is skipped, and `waiting` is infinite.
     """
-    names = parse_names(stacks, NAMES, "--stack")
-    validate_folder(out)
-    system = System.from_names(devices, parse_shares(fast), loop=loop or "closed", kind="cache")
-    read = source.read()
-    times = read.trace.requests.time
-    if loop is None and 2 * np.count_nonzero(np.diff(times)) >= len(times):  # a clock, and finer than the requests
-        system = replace(system, loop="open")
-    if len(read.trace) < 2:
-        raise ValueError("Expected a trace of at least 2 requests: one half to choose on, one to judge on.")
-    console, found = report_console(), {}
-    with progress_bar(console) as show:
-        for name in names:
-            if name in STACKS:
-                show(f"simulating {STACKS[name].title}", names.index(name) / len(names))
-                found[name] = advise(read.trace, system, STACKS[name])
-    skipped = {title: why for name in names for title, why in NOT_SIMULATED.get(name, {}).items()}
-    written = out / "plan.json"
-    write_atomically(written, json.dumps(_document(read.trace, system, found, skipped), indent=1) + "\n")
-    _print(console, read.trace, system, list(found.values()), skipped)
-    console.print(f"Written: {written}", soft_wrap=True, markup=False)
+    summary = _replay(trace, replace(system, accounting="background"), setting, begin)
 
+    slow_load = None
+    if system.loop == "open":
+        arrival_seconds = float(trace.requests.time[-1] - trace.requests.time[begin]) / 1e9
+        slow_load = summary.load[BACKING] * summary.seconds / max(arrival_seconds, 1e-9)
 
-def verdict(advice: Advice) -> str:
-    """Return a short description of the recommended setting."""
-    if advice.setting is None:
-        return "no recommendation" if advice.hopeless else "switch it off"
-    return f"{'keep the default: ' if advice.is_default else ''}{label_of(advice.setting)}"
-
-
-def commands(advice: Advice) -> list[str]:
-    """Return the shell commands that apply the recommendation."""
-    if advice.setting is None:
-        return [] if advice.hopeless else list(advice.stack.off)
-    return commands_of(advice.setting)
-
-
-def exceeded_limits(trace: Trace, system: System, advices: Sequence[Advice]) -> list[str]:
-    """Return a sentence for each limit of a device that the trace or a recommended setting exceeds."""
-    fast, slow = system.devices
-    sentences = []
-
-    size = system.shares[0]  # bytes, or a share of the touched data
-    cache_gb = (size if size > 1 else size * trace.n_pages * trace.page_bytes) / 1e9
-    if cache_gb > fast.gigabytes:
-        sentences.append(f"A cache of {cache_gb:,.4g} GB does not fit on {fast.name} ({fast.gigabytes:,.4g} GB).")
-
-    ticks = np.diff(np.unique(trace.requests.time))
-    if not advices or not len(ticks) or len(trace) < MIN_RELIABLE_REQUESTS:
-        return sentences
-    seconds = float(ticks.sum() + ticks.min()) / 1e9  # the last tick of a coarse clock holds requests too
-
-    # In an open loop, an overload is part of the advice itself.
-    load = advices[0].off.usual * 1e-6 * len(trace) / seconds
-    if system.loop == "closed" and load > 1:
-        sentences.append(
-            f"{slow.name} alone needs {load:.1f} times as long for the requests as they take to arrive, unless it "
-            "serves several at once. The latencies leave that wait out; --loop open includes it."
-        )
-
-    for advice in advices:
-        dwpd = advice.latency.cache_written_gb / fast.gigabytes * DAY_US / (seconds * 1e6)
-        if dwpd > fast.dwpd:
-            sentences.append(
-                f"{advice.stack.title} would wear out {fast.name} early if this load lasts all day: "
-                f"{dwpd:,.1f} drive writes per day, rated for {fast.dwpd:g}."
-            )
-    return sentences
-
-
-def _print(console: Console, trace: Trace, system: System, found: list[Advice], skipped: dict[str, str]) -> None:
-    say = partial(console.print, highlight=False)
-    if found:
-        say(_assumed(trace, system))
-        for sentence in exceeded_limits(trace, system, found):
-            say(f"Caution: {sentence}")
-        title = f"{trace.name}: mean latency of {len(trace):,} requests, us"
-        if len(trace) < MIN_RELIABLE_REQUESTS:
-            rows = [(a.stack.title, f"{a.off.usual:,.1f}", f"{a.default.usual:,.1f}") for a in found]
-            say(summary_table(title, ("cache", "off", "default"), rows))
-            say(
-                f"No recommendation: {len(trace):,} requests are too few. Trace a busy hour ({MIN_RELIABLE_REQUESTS:,} at least)."
-            )
-        else:
-            _print_advice(console, title, found, system.devices[1].name)
-        say()
-    for name, why in skipped.items():
-        say(f"{name}: not simulated, no advice: {why}.")
-    if found and len(trace) >= MIN_RELIABLE_REQUESTS:
-        say("\n" * bool(skipped) + _choice(found), soft_wrap=True)
-
-
-def _assumed(trace: Trace, system: System) -> str:
-    """Return the devices and the size of the cache, on which the advice depends."""
-    fast, slow = system.devices
-    pages = int(system.rules(trace).capacity[0])
-    share = system.shares[0] if system.shares[0] <= 1 else pages / trace.n_pages
-    cached = f"{100 * share:.3g} % of the touched data ({size_text(pages * trace.page_bytes)})"
-    arriving = "by the trace's clock" if system.loop == "open" else "one at a time, whatever the trace's clock says"
-    return (
-        f"Fast device {fast.name}, {fast.speed} a page, caches {cached}; slow device {slow.name}, {slow.speed}. "
-        f"{system.describe_seeks(trace)}\nRequests arrive {arriving} (--loop).\n"
-        "To name your own devices with --devices, measure them by fio: `allocenv data fit-device --help`."
-    )
-
-
-def _print_advice(console: Console, title: str, found: list[Advice], slow: str) -> None:
-    say = partial(console.print, highlight=False)
-    rows = [
-        (f"{a.stack.title}: {verdict(a)}", *(f"{us:,.1f}" for us in (*a.latency[:2], a.off.usual, a.default.usual)))
-        for a in found
-    ]
-    say(summary_table(title, ("best setting of each cache", "us", "at worst", "off", "default"), rows))
-    say(
-        "Settings are chosen on each half of the trace and judged on the other. At worst: where requests wait for the "
-        "pages that they move, as under constant load."
-    )
-    for a in found:
-        say(f"\n{a.stack.title}: {verdict(a)}", soft_wrap=True)
-        if a.hopeless:
-            say(
-                f"  {slow} needs {a.off.slow_load:.1f} times as long for the requests as they take to arrive. A cache "
-                f"would fill up and then wait for {slow}: it only delays the overload. Use a faster device, or more. "
-                f"If {slow} serves several requests at once, compare latencies alone by --loop closed."
-            )
-        (cached, off), (later, later_off) = a.halves
-        if not a.hopeless and min(cached / off, later / later_off) < 1 - TIE <= max(cached / off, later / later_off):
-            say(
-                f"  The halves of the trace disagree: {label_of(a.setting or default_of(a.stack))} takes {cached:,.1f} "
-                f"us against {off:,.1f} off in the first, {later:,.1f} against {later_off:,.1f} in the second."
-            )
-        for command in commands(a):
-            say(f"  {command}", soft_wrap=True)
-        if a.setting is not None and a.off.overloaded:
-            say(
-                f"  Caution: {slow} alone cannot keep up with these requests. The cache helps as long as it has room: "
-                "if the trace were longer and wrote ever new data, it would fill up, and requests would wait."
-            )
-        if a.latency.waiting > a.off.usual:
-            say(f"  Caution: at worst slower than off ({a.latency.waiting:,.1f} us against {a.off.usual:,.1f}).")
-    if any(_holds_writes(a.setting) for a in found):
-        say(
-            "\nCaution: with write-back and writecache, written data are on the cache device alone for a while. If it "
-            "fails, they are lost: mirror it, or use write-through."
-        )
-
-
-def _choice(found: list[Advice]) -> str:
-    """Return which cache to choose, in one sentence."""
-    gaining = [a for a in found if a.setting is not None]
-    if not gaining:
-        return "Recommended: no cache" + (", but a faster device." if any(a.hopeless for a in found) else ".")
-    best = min(gaining, key=lambda a: a.latency.middle)
-    equal = [
-        f"{a.stack.title} ({label_of(a.setting or ())})"
-        for a in gaining
-        if (1 - TIE) * a.latency.middle <= best.latency.middle
-    ]
-    return f"Recommended: {' or '.join(equal)}: {best.latency.usual:,.1f} us against {best.off.usual:,.1f} without."
-
-
-def _holds_writes(setting: Setting | None) -> bool:
-    """Return whether written data may be on the cache device alone."""
     if setting is None:
-        return False
-    admission, through = rule_of(setting)
-    return admission.writes and not through
+        return Latency(usual=summary.mean, waiting=summary.mean, slow_load=slow_load)
+
+    waiting = math.inf
+    if summary.mean <= max_usual:
+        waiting = _replay(trace, replace(system, accounting="charged"), setting, begin).mean
+    return Latency(summary.mean, waiting, slow_load, cache_written_gb=summary.written_gb[CACHE])
 
 
-def _document(trace: Trace, system: System, found: dict[str, Advice], skipped: dict[str, str]) -> dict[str, Any]:
-    few = len(trace) < MIN_RELIABLE_REQUESTS  # nothing is recommended
-    return {
-        "allocenv_advice": 3,
-        "trace": trace.name,
-        "requests": len(trace),
-        "devices": [device.name for device in system.devices],
-        "fast_share": system.shares[0] if system.shares[0] <= 1 else None,
-        "fast_bytes": int(system.rules(trace).capacity[0]) * trace.page_bytes,
-        "loop": system.loop,
-        "unit": "mean latency in microseconds; `waiting`: where requests wait for the pages that they move",
-        "stacks": {
-            name: {
-                "stack": a.stack.title,
-                "setting": None if few or a.hopeless else "off" if a.setting is None else label_of(a.setting),
-                "is_default": a.is_default and not few,
-                "commands": [] if few else commands(a),
-                "latency": None if few else a.latency._asdict(),
-                "off": a.off._asdict(),
-                "default": a.default._asdict(),
-                "halves": a.halves,
-            }
-            for name, a in found.items()
-        },
-        "exceeded_limits": exceeded_limits(trace, system, list(found.values())),
-        "not_simulated": skipped,
-    }
+def _replay(trace: Trace, system: System, setting: Setting | None, begin: int) -> Summary:
+    if setting is None:
+        return measure(trace, system, FixedTarget(STAY), begin)
+
+    rule, write_through = rule_of(setting, trace.page_bytes)
+    return measure(trace, replace(system, kind="cache", write_through=write_through), CachePolicy(rule), begin)
+
+
+def _tune(fold: _Fold, system: System, stack: Stack) -> list[Setting]:
+    """Return the settings that gain most on the fold's tuning requests, best first."""
+    trace = fold.trace.part(max(0, fold.split - MAX_TUNING_REQUESTS), fold.split)
+    off = simulate(trace, system, None)
+    default = simulate(trace, system, stack.default)
+    max_usual = (1 - MIN_TUNING_GAIN) * min(off.usual, default.usual)
+    latencies = {stack.default: default}
+
+    def try_settings(settings: Iterable[Setting]) -> Setting:
+        """Simulate these settings, and return the best of all so far."""
+        for setting in settings:
+            if setting not in latencies:
+                latencies[setting] = simulate(trace, system, setting, max_usual=max_usual)
+        return min(latencies, key=lambda setting: latencies[setting].score)
+
+    # Try all combinations of the coupled knobs, and then the other knobs one at a time.
+    best = try_settings(stack.coupled_settings())
+    for index in range(stack.n_coupled, len(stack.knobs)):
+        variations = [(*best[:index], option, *best[index + 1 :]) for option in stack.knobs[index][1:]]
+        best = try_settings(variations)
+
+    candidates = []
+    for setting, latency in latencies.items():
+        if latency.usual <= max_usual and latency.is_no_worse_than(off, default) and not latency.overloaded:
+            candidates.append(setting)
+    candidates.sort(key=lambda setting: latencies[setting].score)
+    return candidates[:MAX_CANDIDATES]
+
+
+def _swap_halves(trace: Trace) -> Trace:
+    """Return the trace with its second half first, and its first half right after that."""
+    requests = trace.requests
+    middle = len(trace) // 2
+    second_half_time = requests.time[middle:] - requests.time[middle]
+
+    swapped = requests._replace(
+        time=np.concatenate([second_half_time, requests.time[:middle] + second_half_time[-1]]),
+        first_page=np.roll(requests.first_page, -middle),
+        n_pages=np.roll(requests.n_pages, -middle),
+        is_write=np.roll(requests.is_write, -middle),
+    )
+    return replace(trace, requests=swapped)

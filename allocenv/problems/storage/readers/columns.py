@@ -1,216 +1,152 @@
-"""Columns of a text trace in no known format: as the user describes them (`--columns`), or as its header does."""
+"""The description of a text trace's columns, in the syntax of the option `--columns`.
 
-import math
+Columns are listed from the left, as in `time:s,op,offset:512,size`. Those marked `-`, and those after the last entry,
+are skipped.
+
+    time:s|ms|us|ns|100ns        the request's arrival; time:ymd, time:dmy or time:mdy for a date with a time of day
+    op[:CODE=read][:CODE=write]  R, Read, W or Write in any case, Linux's RA, WS, ..., or codes: op:0=read:1=write
+    offset[:BYTES]               of the first byte; `offset:512` counts sectors of 512 bytes
+    size[:BYTES]
+    volume                       a name or a number; volumes have separate address spaces
+"""
+
 import re
-from statistics import mode
+from collections.abc import Mapping, Sequence
+from itertools import product
+from typing import NamedTuple
 
-from allocenv.problems.storage.readers import text
-from allocenv.problems.storage.readers.text import SECTOR, head, number_in
-from allocenv.utils.errors import InputError
+from allocenv.problems.storage.devices import READ, WRITE
+from allocenv.problems.storage.readers.parsing import (
+    DATE_DMY,
+    DATE_MDY,
+    DATE_YMD,
+    OTHER_OPERATION,
+    UNKNOWN_OPERATION,
+    pack_code,
+)
+from allocenv.problems.storage.readers.raw import Units
 
-CODES = {"read": "r|.*read|(0x)?[028a]8$", "write": "w|.*write|(0x)?[028a]a$"}  # also those of SCSI
-DATE = re.compile(r"\d+[-./]\d+[-./]\d+[ T]\d+:")
-SAMPLE = 50  # lines examined
-NAMED = {  # words in common column names
-    "time": ("timestamp", "time", "ts", "t", "clock", "arrival"),
-    "op": ("opcode", "op", "operation", "type", "rw", "cmd", "action", "io", "mode", "write", "read"),
-    "offset": ("offset", "lba", "lbn", "sector", "addr", "address", "block", "start"),
-    "size": ("size", "len", "length", "bytes", "count", "sectors", "blocks"),
-    "volume": ("volume", "device", "disk", "lun", "dev", "host", "hostname", "vol"),
-    "-": ("response", "latency", "service", "wait", "pid", "comm", "process"),
-}
-ROW_NUMBERS = ("", "id", "index", "request id")  # names of columns that number the rows
-IN_SECTORS = {"lba", "lbn", "sector", "sectors"}
-IN_BLOCKS = IN_SECTORS | {"block", "blocks", "count"}  # of 512 or 4096 bytes
-SIZES = {"kb": 1 << 10, "ki": 1 << 10, "mb": 1 << 20, "mi": 1 << 20}  # `KiB` is split into two words
-UNITS = (*SIZES, "byte", "bytes", "sector", "sectors", "block", "blocks", "s", *(unit for unit in text.TIMES))
+SKIPPED = "-"  # the role of a column that is not read
+
+# The power of 10 that turns a time into nanoseconds. Ticks of 100 ns are converted later, when the trace's first time
+# has been subtracted, because Windows file times overflow in nanoseconds.
+TIME_SCALES = {"s": 9, "ms": 6, "us": 3, "ns": 0, "100ns": 0}
+DATE_TYPES = {"ymd": DATE_YMD, "dmy": DATE_DMY, "mdy": DATE_MDY}
+
+OPERATION_WORDS = {"r": READ, "read": READ, "w": WRITE, "write": WRITE}
 
 
-def named_columns(path: str, description: str, header_lines: int = 0, complete: bool = False) -> text.Columns:
-    """Return the columns of a file.
+def _linux_operations() -> dict[str, int]:
+    """Return the operations as Linux's `blk_fill_rwbs` writes them, in lower case."""
+    operations = {}
+
+    # A flush may precede the operation. It is followed by flags: forced, ahead, synchronous, metadata.
+    for flags in product(("", "f"), ("", "a"), ("", "s"), ("", "m")):
+        suffix = "".join(flags)
+        operations[f"r{suffix}"] = READ
+        operations[f"w{suffix}"] = WRITE
+        operations[f"fw{suffix}"] = WRITE
+
+    for discard_or_flush in ("d", "ds", "de", "des", "f", "fs", "ff", "ffs", "n"):
+        operations[discard_or_flush] = OTHER_OPERATION
+    return operations
+
+
+KNOWN_OPERATIONS = OPERATION_WORDS | _linux_operations()
+
+
+class Columns(NamedTuple):
+    """The columns of a text trace, and how its lines are laid out."""
+
+    names: tuple[str, ...]  # for messages
+    roles: tuple[str, ...]  # time, op, offset, size, volume or SKIPPED
+    time_unit: str  # a key of TIME_SCALES or DATE_TYPES
+    units: Units
+    operations: Mapping[int, int]  # by code, from `pack_code`
+    default_operation: int  # of any other code
+    separator: str = ","  # a space stands for any run of spaces and tabs
+    exact: bool = False  # whether further fields are an error
+    header_lines: int | None = None  # before the first request; None to detect a header
+    n_words: int = 0  # see `LineFormat`
+    footer: bytes = b""  # the message with which a tool ends its output
+
+
+def parse_columns(description: str, names: Sequence[str] = (), exact: bool = False) -> Columns:
+    """Return the columns that a description in the syntax of `--columns` stands for.
 
     Args:
-        path: the trace.
-        description: in the syntax of `--columns`.
-        header_lines: lines known to precede the first request.
-        complete: whether the description lists every column of the file.
+        description: see the module's docstring.
+        names: of the columns in the format's documentation; by default, their roles.
+        exact: whether further fields are an error.
 
     Raises:
-        ValueError: the description is invalid, lacks the offset or the size, or does not fit the file.
+        ValueError: the description is invalid, or lacks the offset or the size.
     """
-    columns = text.columns_of(description)
-    numeric = [columns.roles.index("offset"), columns.roles.index("size")]
-    separator, header, rows = _sample(path, numeric, header_lines)
-    if not rows:
-        raise InputError(path, "first lines", first_lines(path)[0], f"requests with the columns {description}")
+    entries = [_parse_entry(entry.strip()) for entry in description.split(",")]
+    roles = tuple(role for role, _ in entries)
 
-    if "op:" in description:
-        _check_codes(path, description, columns, rows)
+    single_roles = [role for role in roles if role not in (SKIPPED, "volume")]
+    if len(set(single_roles)) < len(single_roles) or not {"offset", "size"} <= set(single_roles):
+        raise ValueError(f"--columns: expected an offset and a size, and every role once; got {description!r}.")
 
-    width = _width(rows)
-    if complete:
-        has_process_name = separator == " " and "" in columns.roles[: min(numeric)]  # which may contain blanks
-        if width < len(columns.roles) or (width > len(columns.roles) and not has_process_name):
-            raise InputError(path, "columns", width, f"{len(columns.roles)}: {description}")
-        width = len(columns.roles)
-    return columns._replace(separator=ord(separator), header=header, width=width if separator == " " else 0)
+    names = tuple(names) or roles
+    name_of = dict(zip(roles, names, strict=True))
+    argument_of = dict(entries)
 
+    time_unit = argument_of.get("time", "ns")
+    is_converted = TIME_SCALES.get(time_unit) != 0
+    units = Units(
+        time_ns=100 if time_unit == "100ns" else 1,
+        offset_bytes=int(argument_of["offset"] or 1),
+        size_bytes=int(argument_of["size"] or 1),
+        time_name=name_of.get("time", "") + (", ns" if is_converted else ""),
+        offset_name=name_of["offset"],
+        size_name=name_of["size"],
+    )
 
-def _check_codes(path: str, description: str, columns: text.Columns, rows: list[list[str]]) -> None:
-    """Raise ValueError if the codes of reads and writes do not fit the first rows."""
-    index = columns.roles.index("op")
-    codes = {text.packed(row[index]): row[index] for row in rows if index < len(row)}
-    unnamed = codes.keys() - dict(columns.codes[:-1])
-
-    # With `op:0=read`, any other code is a write, which is wrong if there is a third one, such as that of a trim.
-    unnamed_are_requests = columns.codes[-1][1] != text.NO_REQUEST
-    if len(unnamed) > 1 and (unnamed_are_requests or len(unnamed) == len(codes)):
-        listed = ", ".join(sorted(codes.values())[:5])
-        raise ValueError(
-            f"{path}: expected the codes of reads and of writes among those of column {index + 1}, {listed}; "
-            f"got the columns {description}."
-        )
+    operations, default_operation = _parse_operations(argument_of.get("op", ""))
+    return Columns(names, roles, time_unit, units, operations, default_operation, exact=exact)
 
 
-def header_columns(path: str) -> tuple[str, bool]:
-    """Return the columns that a header names, in the syntax of `--columns`, and whether it leaves no doubt.
+def _parse_entry(entry: str) -> tuple[str, str]:
+    """Split the entry of one column into its role and what follows the colon. Raises ValueError."""
+    if entry in ("", SKIPPED):
+        return SKIPPED, ""
+    if entry in ("op", "offset", "size", "volume"):
+        return entry, ""
 
-    An unknown unit of time or code of reads stays open (`time:UNIT`, `op:CODE=read`). The text is empty unless a
-    header names an offset and a size.
-    """
-    _, header, rows = _sample(path, [])
-    if not header:
-        return "", False
-
-    names = _fields(first_lines(path)[header - 1])
-    columns = [list(column) for column in zip(*(row for row in rows if len(row) == _width(rows)), strict=True)]
-    roles = _roles_by_name(names)
-    for k, column in enumerate(columns[: len(roles)]):  # such as `T`, which names say little of
-        if "op" not in roles and all(field.lower() in text.KINDS for field in column):
-            roles[k] = "op"
-    if not {"offset", "size"} <= set(roles):
-        return "", False
-
-    has_all_columns = len(columns) == len(roles) and {"time", "op"} <= set(roles)
-    is_clear = has_all_columns and all(map(_is_clear, roles, names, columns))
-    columns += [[]] * (len(roles) - len(columns))
-    return ",".join(map(_with_unit, roles, names, columns)), is_clear
-
-
-def is_irrelevant(name: str) -> bool:
-    """Return whether a column of this name can be skipped without changing the requests."""
-    words = _words(name)
-    return " ".join(words) in ROW_NUMBERS or bool(set(words) & set(NAMED["-"]))
-
-
-def _is_clear(role: str, name: str, column: list[str]) -> bool:
-    """Return whether name and content leave no doubt about the role, its unit and its codes."""
-    words = set(_words(name))
+    role, _, argument = entry.partition(":")
+    expected = "one entry per column, such as time:s,op,offset:512,size (- skips a column)"
     if role == "time":
-        return _time_unit(name, column) in text.TIMES
-    if role in ("offset", "size"):
-        return not words & IN_BLOCKS and all(number_in(field) % SECTOR == 0 for field in column)
-    if role == "op":
-        return all(field.lower() in text.KINDS for field in column)
-    return role == "volume" or is_irrelevant(name)
+        time_units = [*TIME_SCALES, *DATE_TYPES]
+        is_valid = argument in time_units
+        expected = f"a unit: time:{', time:'.join(time_units)}"
+    elif role == "op":
+        is_valid = all(re.fullmatch(r".+=(read|write)", assignment) for assignment in argument.split(":"))
+    else:
+        is_valid = role in ("offset", "size") and re.fullmatch(r"0*[1-9][0-9]{0,9}", argument) is not None
+
+    if not is_valid:
+        raise ValueError(f"--columns: expected {expected}; got {entry!r}.")
+    return role, argument
 
 
-def _roles_by_name(names: list[str]) -> list[str]:
-    """Guess columns by the words of their names, such as `Start LBA` or `byte_offset`; the last word counts most."""
-    roles: list[str] = []
-    for name in names:
-        words = _words(name)
-        unit = ["time"] if words and words[-1] in text.TIMES else []  # such as `when_ms`
-        words = [word for word in words if word not in UNITS] or words
-        found = [role for word in reversed(words) for role, known in NAMED.items() if word in known] or unit
-        role = "-" if not found or "-" in found else found[0]
-        roles.append("-" if role in roles and role != "volume" else role)
-    return roles
+def _parse_operations(assignments: str) -> tuple[dict[int, int], int]:
+    """Return the operation of each code, and that of any other code, given a text such as `0=read:1=write`."""
+    known_codes = {pack_code(code): operation for code, operation in KNOWN_OPERATIONS.items()}
+    if not assignments:
+        return known_codes, UNKNOWN_OPERATION
 
+    user_codes = {}
+    for assignment in assignments.split(":"):
+        code, _, word = assignment.rpartition("=")
+        user_codes[pack_code(code)] = OPERATION_WORDS[word]
 
-def _words(name: str) -> list[str]:
-    """Return the words of a name in lower case, also of one such as `StartLBA`."""
-    return [word.lower() for word in re.findall(r"[0-9]*(?:[A-Z]?[a-z]+|[A-Z]+(?![a-z]))", name)]
-
-
-def _with_unit(role: str, name: str, column: list[str]) -> str:
-    """Return the role with the unit suggested by the column's name and content."""
-    unit = ""
-    if role == "time":
-        unit = _time_unit(name, column)
-    elif role == "size" and (sizes := [SIZES[word] for word in _words(name) if word in SIZES]):
-        unit = str(sizes[0])
-    elif role in ("offset", "size"):
-        in_sectors = IN_SECTORS.intersection(_words(name)) or any(number_in(field) % SECTOR for field in column)
-        unit = str(SECTOR) if in_sectors else ""
-    elif role == "op" and any(field.lower() not in text.KINDS for field in column):
-        unit = _codes(name, sorted(set(column)))
-    return f"{role}:{unit}" if unit else role
-
-
-def _time_unit(name: str, column: list[str]) -> str:
-    """Return the unit of a column of times or the order of its dates; `UNIT` if the user has to say."""
-    if column and DATE.match(column[0]):
-        if re.match(r"\d{4}", column[0]):
-            return "ymd"
-        return "mdy" if "/" in column[0] else "dmy"
-
-    units = [word for word in _words(name) if word in text.TIMES]
-    if units:
-        return units[-1]
-    has_microseconds = any(len(field.partition(".")[2]) >= 6 for field in column)
-    return "s" if has_microseconds else "UNIT"
-
-
-def _codes(name: str, codes: list[str]) -> str:
-    """Return which codes of operations are reads and writes, `RS=read:WS=write`; `CODE=read` if the user has to say."""
-    flag = {"read", "write"}.intersection(_words(name))  # such as `is_write`
-    if set(codes) <= {"0", "1"} and len(flag) == 1:
-        return "1=read" if "read" in flag else "0=read"
-    kinds = [(code, kind) for code in codes for kind, known in CODES.items() if re.match(known, code.lower())]
-    return ":".join(f"{code}={kind}" for code, kind in kinds) or "CODE=read"
-
-
-def first_lines(path: str) -> list[str]:
-    """Return the first lines of a text file, at least one."""
-    content = head(path)
-    lines = content.decode("utf-8-sig", "replace").split("\n")
-    is_cut = len(content) == text.HEAD_BYTES and len(lines) > 1
-    return lines[:-1] if is_cut else lines
-
-
-def _sample(path: str, numeric: list[int], header_lines: int = 0) -> tuple[str, int, list[list[str]]]:
-    """Return the separator, the number of lines before the first request, and the fields of the first requests.
-
-    The first request has a number in one of the columns `numeric`, or in any column if there are none.
-    """
-    lines = first_lines(path)
-    for start, line in enumerate(lines[header_lines:], header_lines):
-        fields = [field for index, field in enumerate(_fields(line)) if index in numeric or not numeric]
-        if not line.startswith("#") and not all(math.isnan(number_in(field)) for field in fields):
-            rows = [_fields(row) for row in lines[start : start + SAMPLE] if row.strip() and not row.startswith("#")]
-            return _separator(line), start, rows
-    return _separator(lines[0]), 0, []
-
-
-def _width(rows: list[list[str]]) -> int:
-    """Return the number of fields that most of the rows have."""
-    return mode(len(row) for row in rows)
-
-
-def _separator(line: str) -> str:
-    """Return the mark between the fields of a line; a blank stands for any run of blanks and tabs."""
-    mark = max(";|,", key=line.count)
-    if mark not in line:
-        return " "
-
-    # Between blanks, commas may be part of numbers: the device `253,2`, or a decimal comma.
-    words = line.split()
-    if mark == "," and len(words) > 2 and all(re.fullmatch(r"\d+,\d+", word) for word in words if "," in word):
-        return " "
-    return mark
-
-
-def _fields(line: str) -> list[str]:
-    mark = _separator(line)
-    return [field.strip().strip('"') for field in (line.split() if mark == " " else line.split(mark))]
+    # If the user names only reads or only writes, every other code is the opposite.
+    if WRITE not in user_codes.values():
+        default_operation = WRITE
+    elif READ not in user_codes.values():
+        default_operation = READ
+    else:
+        default_operation = OTHER_OPERATION
+    return known_codes | user_codes, default_operation

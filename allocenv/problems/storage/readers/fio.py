@@ -11,20 +11,21 @@ import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from allocenv.problems.storage.readers.text import SECTOR
+from allocenv.problems.storage.readers.raw import SECTOR_BYTES
 from allocenv.problems.storage.trace import PAGE_BYTES
 from allocenv.utils.errors import InputError, one_line
 from allocenv.utils.io import read_text
 
 DEFAULT_ENGINE = "psync"
-SYNCHRONOUS = {"sync", "psync", "vsync", "pvsync", "pvsync2", "mmap"}  # engines that ignore iodepth
+SYNCHRONOUS_ENGINES = {"sync", "psync", "vsync", "pvsync", "pvsync2", "mmap"}  # engines that ignore iodepth
 ALIASES = {"readwrite": "rw", "blocksize": "bs", "blocksize_range": "bsrange"}
-PAUSES = {"rate", "rate_iops", "thinktime", "fsync", "fdatasync"}  # options that spend time between I/Os
-TOTAL = "All clients"  # total over the jobs of `fio --client`, not a job
+PAUSE_OPTIONS = {"rate", "rate_iops", "thinktime", "fsync", "fdatasync"}  # options that spend time between I/Os
+SIZE_PREFIXES = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
+TOTAL_JOB = "All clients"  # total over the jobs of `fio --client`, not a job
 
 # The page cache answers within this time plus that for each page.
-MEMORY_US = 15.0
-MEMORY_PAGE_US = 2.0
+PAGE_CACHE_US = 15.0
+PAGE_CACHE_US_PER_PAGE = 2.0
 
 
 class Measurement(NamedTuple):
@@ -45,9 +46,9 @@ class _Job(NamedTuple):
     """Entry of a job in fio's output."""
 
     source: str
-    where: str  # such as `jobs[2]`
+    json_path: str  # such as `jobs[2]`
     name: str
-    own_options: dict[str, str]
+    job_options: dict[str, str]
     options: dict[str, str]  # with the global ones
     report: dict[str, Any]
 
@@ -63,7 +64,7 @@ def read_fio(path: str | os.PathLike[str]) -> tuple[list[Measurement], list[tupl
         InputError: the file is not fio's JSON, a field has an invalid value, or the jobs ran on several devices.
     """
     source = os.fspath(path)
-    runs = _runs(source)
+    runs = _read_runs(source)
 
     targets = {job.options.get("filename", "") for jobs in runs for job in jobs}
     devices = sorted(target for target in targets if re.fullmatch(r"/dev/(?!shm/).+", target))
@@ -75,26 +76,32 @@ def read_fio(path: str | os.PathLike[str]) -> tuple[list[Measurement], list[tupl
     for jobs in runs:
         for job in jobs:
             try:
-                _check_usable(job, jobs)
-                measurements.append(_measurement(job))
+                _validate_usable(job, jobs)
+                measurements.append(_parse_measurement(job))
             except _UnusableJob as reason:
                 left_out.append((job.name, str(reason)))
 
-    doubtful = [row for row in measurements if not row.direct]
-    if any(row.mean_us < MEMORY_US + MEMORY_PAGE_US * row.pages for row in doubtful):
-        left_out += [(row.job, "measured the page cache: direct=1 is missing") for row in doubtful]
-        measurements = [row for row in measurements if row.direct]
+    maybe_buffered = [measurement for measurement in measurements if not measurement.direct]
+    if any(map(_is_as_fast_as_memory, maybe_buffered)):
+        left_out += [
+            (measurement.job, "measured the page cache: direct=1 is missing") for measurement in maybe_buffered
+        ]
+        measurements = [measurement for measurement in measurements if measurement.direct]
     return measurements, left_out
 
 
-def _runs(source: str) -> list[list[_Job]]:
+def _is_as_fast_as_memory(measurement: Measurement) -> bool:
+    return measurement.mean_us < PAGE_CACHE_US + PAGE_CACHE_US_PER_PAGE * measurement.pages
+
+
+def _read_runs(source: str) -> list[list[_Job]]:
     """Return the jobs of each run of fio in a file. Of several reports on the same jobs, the last one counts."""
     documents = list(_json_objects(source, read_text(source)))
     reports = [document for document in documents if "jobs" in document or "client_stats" in document]
 
     runs = {}
     for document in reports or documents:
-        jobs = list(_jobs(source, document))
+        jobs = list(_parse_jobs(source, document))
         runs[repr([(job.name, job.options) for job in jobs])] = jobs
     return list(runs.values())
 
@@ -115,29 +122,29 @@ def _json_objects(source: str, text: str) -> Iterator[dict[str, Any]]:
         raise InputError(source, "content", one_line(text.strip(), 40), expected)
 
 
-def _jobs(source: str, document: dict[str, Any]) -> Iterator[_Job]:
+def _parse_jobs(source: str, document: dict[str, Any]) -> Iterator[_Job]:
     field = "client_stats" if isinstance(document.get("client_stats"), list) else "jobs"  # of fio --client
     if not isinstance(document.get(field), list):
         raise InputError(source, field, document.get(field), "a list")
 
-    global_options = _options(source, "global options", document.get("global options", {}))
+    global_options = _parse_options(source, "global options", document.get("global options", {}))
     for index, report in enumerate(document[field]):
-        where = f"{field}[{index}]"
-        name = str(_mapping(source, where, report).get("jobname", index))
-        options = _options(source, f"{where}.job options", report.get("job options", {}))
-        if name != TOTAL:
-            yield _Job(source, where, name, options, global_options | options, report)
+        json_path = f"{field}[{index}]"
+        name = str(_as_object(source, json_path, report).get("jobname", index))
+        options = _parse_options(source, f"{json_path}.job options", report.get("job options", {}))
+        if name != TOTAL_JOB:
+            yield _Job(source, json_path, name, options, global_options | options, report)
 
 
-def _options(source: str, field: str, section: Any) -> dict[str, str]:
+def _parse_options(source: str, field: str, section: object) -> dict[str, str]:
     """Return a section's options under their main names."""
-    options = {ALIASES.get(name, name): str(value) for name, value in _mapping(source, field, section).items()}
+    options = {ALIASES.get(name, name): str(value) for name, value in _as_object(source, field, section).items()}
     if "buffered" in options:
         options["direct"] = "1" if options.pop("buffered") == "0" else "0"
     return options
 
 
-def _check_usable(job: _Job, run: list[_Job]) -> None:
+def _validate_usable(job: _Job, run: list[_Job]) -> None:
     """Raise _UnusableJob unless the job had the device to itself, for one kind of I/O."""
     options = job.options
     directions = _directions(job)
@@ -164,7 +171,7 @@ def _directions(job: _Job) -> list[str]:
     """Return which of `read`, `write` and `trim` the job did."""
     directions = []
     for direction in ("read", "write", "trim"):
-        totals = _mapping(job.source, f"{job.where}.{direction}", job.report.get(direction, {}))
+        totals = _as_object(job.source, f"{job.json_path}.{direction}", job.report.get(direction, {}))
         if totals.get("total_ios") or totals.get("io_bytes"):
             directions.append(direction)
     return directions
@@ -178,13 +185,13 @@ def _ran_together(first: _Job, second: _Job) -> bool:
         return False
 
     # Older versions of fio report no start; the jobs of a group start together.
-    delay_ms = _number(second, "job_start") - _number(first, "job_start")
-    return -_number(second, "job_runtime") < delay_ms < _number(first, "job_runtime")
+    delay_ms = _report_number(second, "job_start") - _report_number(first, "job_start")
+    return -_report_number(second, "job_runtime") < delay_ms < _report_number(first, "job_runtime")
 
 
-def _measurement(job: _Job) -> Measurement:
+def _parse_measurement(job: _Job) -> Measurement:
     (direction,) = _directions(job)
-    depth = _depth(job) * _count(job, "numjobs")
+    depth = _queue_depth(job) * _count_option(job, "numjobs")
     mean_us, p99_us = _latency_us(job, direction, depth)
     return Measurement(
         job=job.name,
@@ -211,8 +218,8 @@ def _latency_us(job: _Job, direction: str, depth: int) -> tuple[float, float]:
     if total:
         return total, total_p99
 
-    iops = _number(job, direction, "iops")
-    if not iops or depth > 1 or job.options.keys() & PAUSES:
+    iops = _report_number(job, direction, "iops")
+    if not iops or depth > 1 or job.options.keys() & PAUSE_OPTIONS:
         raise _UnusableJob("has no latencies: leave out gtod_reduce and disable_lat")
     return 1e6 / iops, math.nan
 
@@ -224,23 +231,24 @@ def _timer_us(job: _Job, direction: str, timer: str) -> tuple[float, float]:
         timer = f"{timer}_ns"
         to_us = 1e-3
 
-    mean = _number(job, direction, timer, "mean")
+    mean = _report_number(job, direction, timer, "mean")
     percentiles = (direction, timer, "percentile")
-    p99 = _number(job, *percentiles, "99.000000") or _number(job, *percentiles, "99.00") or math.nan
+    p99 = _report_number(job, *percentiles, "99.000000") or _report_number(job, *percentiles, "99.00") or math.nan
     return mean * to_us, p99 * to_us
 
 
-def _depth(job: _Job) -> int:
+def _queue_depth(job: _Job) -> int:
     """Return the I/Os that one copy of the job had in flight, which may be fewer than `iodepth` asked for."""
-    requested = _count(job, "iodepth")
-    shares = {level: _number(job, "iodepth_level", str(level)) for level in (1, 2, 4, 8, 16, 32)}
-    shares[64] = _number(job, "iodepth_level", ">=64")
+    requested = _count_option(job, "iodepth")
+    shares = {level: _report_number(job, "iodepth_level", str(level)) for level in (1, 2, 4, 8, 16, 32)}
+    shares[64] = _report_number(job, "iodepth_level", ">=64")
     if not any(shares.values()):
-        return 1 if job.options.get("ioengine", DEFAULT_ENGINE) in SYNCHRONOUS else requested
+        return 1 if job.options.get("ioengine", DEFAULT_ENGINE) in SYNCHRONOUS_ENGINES else requested
 
     # fio rounds depths down to a level.
-    level = max(shares, key=shares.__getitem__)
-    return requested if level <= min(requested, max(shares)) < 2 * level else level
+    usual_level = max(shares, key=shares.__getitem__)
+    reached_requested = usual_level <= min(requested, max(shares)) < 2 * usual_level
+    return requested if reached_requested else usual_level
 
 
 def _block_bytes(job: _Job, direction: str) -> int:
@@ -249,16 +257,16 @@ def _block_bytes(job: _Job, direction: str) -> int:
     The global `bs` comes last, since fio merges all global sections in its output.
     """
 
-    def stated(text: str) -> int:
+    def parse_bs(text: str) -> int:
         sizes = text.split(",")[:2]  # of reads and of writes
         return _parse_size(sizes[-1] if direction == "write" else sizes[0])
 
     measured = 0
-    ios = _number(job, direction, "total_ios")
-    if ios and "clat" not in job.report[direction]:  # fio 2 counts kilobytes
-        measured = SECTOR * round(_number(job, direction, "io_bytes") / ios / SECTOR)
+    n_ios = _report_number(job, direction, "total_ios")
+    if n_ios and "clat" not in job.report[direction]:  # fio 2 counts kilobytes
+        measured = SECTOR_BYTES * round(_report_number(job, direction, "io_bytes") / n_ios / SECTOR_BYTES)
 
-    size = stated(job.own_options.get("bs", "")) or measured or stated(job.options.get("bs", "4k"))
+    size = parse_bs(job.job_options.get("bs", "")) or measured or parse_bs(job.options.get("bs", "4k"))
     if not size:
         raise InputError(job.source, "bs", job.options["bs"], "a size as 4k")
     return size
@@ -267,32 +275,37 @@ def _block_bytes(job: _Job, direction: str) -> int:
 def _parse_size(text: str) -> int:
     """Return the bytes of a size such as `4096`, `4k` or `1MiB`; 0 for anything else."""
     match = re.fullmatch(r"([0-9]{1,15})([kmgt]?)i?b?", text.strip().lower())
-    return int(match[1]) << 10 * ("", "k", "m", "g", "t").index(match[2]) if match else 0
+    if match is None:
+        return 0
+
+    number, prefix = match.groups()
+    return int(number) * SIZE_PREFIXES[prefix]
 
 
-def _count(job: _Job, option: str) -> int:
+def _count_option(job: _Job, option: str) -> int:
     text = job.options.get(option, "1")
     if not re.fullmatch(r"0*[1-9][0-9]{0,5}", text):
         raise InputError(job.source, option, text, "a number of at least 1")
     return int(text)
 
 
-def _number(job: _Job, *keys: str) -> float:
+def _report_number(job: _Job, *keys: str) -> float:
     """Return the number under these nested keys of the job's report; 0 if there is none."""
-    field = job.where
-    value: Any = job.report
+    field = job.json_path
+    value: object = job.report
     for key in keys:
-        if key not in _mapping(job.source, field, value):
+        section = _as_object(job.source, field, value)
+        if key not in section:
             return 0.0
         field = f"{field}.{key}"
-        value = value[key]
+        value = section[key]
 
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < 1e18:
         raise InputError(job.source, field, value, "a number above 0")
     return float(value)
 
 
-def _mapping(source: str, field: str, value: Any) -> dict[str, Any]:
+def _as_object(source: str, field: str, value: object) -> dict[str, Any]:
     if not isinstance(value, dict):
         raise InputError(source, field, value, "an object")
     return value

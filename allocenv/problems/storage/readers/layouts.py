@@ -7,8 +7,10 @@ file suffix; otherwise the user names it.
 import re
 from typing import NamedTuple
 
-from allocenv.problems.storage.readers.columns import first_lines, named_columns
-from allocenv.problems.storage.readers.text import Columns, bare_name
+from allocenv.problems.storage.readers.files import read_first_lines, uncompressed_name
+from allocenv.problems.storage.readers.raw import ErrorLog, FileContent, block_bytes_of
+from allocenv.problems.storage.readers.sampling import columns_for_file
+from allocenv.problems.storage.readers.text import read_columns
 from allocenv.utils.errors import InputError
 
 
@@ -17,7 +19,7 @@ class Layout(NamedTuple):
 
     name: str
     columns: str  # as for `--columns`, with an entry for every column
-    header: str = ""  # names of the columns, separated by blanks
+    header: str = ""  # names of the columns, separated by spaces
     footer: bytes = b""  # what the tool prints when it ends
 
 
@@ -57,16 +59,11 @@ def detect_layout(path: str) -> str | None:
     layout, _ = _find_header(path)
     if layout is not None:
         return layout.name
-    return "arc" if bare_name(path).lower().endswith(".lis") else None
+    return "arc" if uncompressed_name(path).lower().endswith(".lis") else None
 
 
-def layout_columns(path: str, name: str, block_bytes: int) -> Columns:
-    """Return the columns of a file in a named layout.
-
-    Args:
-        path: the trace.
-        name: one of `LAYOUT_NAMES`.
-        block_bytes: size of a block, for layouts whose traces differ in it.
+def read_layout(name: str, path: str, limit: int | None, errors: ErrorLog) -> FileContent:
+    """Read up to `limit` requests from a file in one of the `LAYOUT_NAMES`.
 
     Raises:
         ValueError: the file does not fit the layout.
@@ -77,14 +74,15 @@ def layout_columns(path: str, name: str, block_bytes: int) -> Columns:
     if layout.name != name:
         raise InputError(path, f"line {header_lines}", f"the header of {layout.name}", f"a trace of {name}")
 
-    description = layout.columns.format(block_bytes=block_bytes)
-    return named_columns(path, description, header_lines, complete=True)._replace(footer=layout.footer)
+    description = layout.columns.format(block_bytes=block_bytes_of(path))
+    columns = columns_for_file(path, description, header_lines, complete=True)
+    return read_columns(columns._replace(footer=layout.footer), path, limit, errors)
 
 
 def _find_header(path: str) -> tuple[Layout | None, int]:
     """Return the layout whose header is among the first lines, and the number of that line; else None and 0."""
     by_header = {layout.header.lower(): layout for layout in LAYOUTS if layout.header}
-    for number, line in enumerate(first_lines(path), 1):
+    for number, line in enumerate(read_first_lines(path), 1):
         names = " ".join(re.findall(r'[^\s,;"]+', line.lower()))
         if names in by_header:
             return by_header[names], number

@@ -1,7 +1,7 @@
-"""Writers of traces for other tools (fio, libCacheSim, readers of MSR's format).
+"""Writers of traces for other tools: fio, libCacheSim, and readers of MSR's format.
 
-Files are written atomically, and compressed according to their name. A trace stores pages, so offsets and sizes are
-whole pages, and volumes follow one another in a single address space.
+A trace stores pages, so the offsets and sizes written are whole pages. Its volumes follow one another in a single
+address space.
 """
 
 import os
@@ -11,106 +11,136 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.problems.storage.readers.formats import oracle_bytes
-from allocenv.problems.storage.readers.text import SECTOR
+from allocenv.problems.storage.readers.raw import SECTOR_BYTES
+from allocenv.problems.storage.readers.records import NO_NEXT_ACCESS, ORACLE_DTYPE
 from allocenv.problems.storage.trace import Trace
 from allocenv.utils.io import compress, write_atomically
 
-EPOCH_100NS = 128_166_372_000_000_000  # start of MSR's traces, 22 February 2007
-LIMIT_32 = 2**32
+MSR_START_TIME = 128_166_372_000_000_000  # of MSR's traces, 22 February 2007, as a Windows file time
+UINT32_LIMIT = 2**32
+INT64_LIMIT = 2**63
+OFFSET_LIMIT = INT64_LIMIT - 2**31  # leaves room for the size of the last request
 
 
-class Columns(NamedTuple):
-    """Columns of the requests, with offsets and sizes in bytes."""
+class ByteRequests(NamedTuple):
+    """T requests with offsets and sizes in bytes."""
 
-    time: LongArray  # [T] in the format's unit
+    time: LongArray  # [T]  in the format's unit
     offset: LongArray  # [T]
     size: LongArray  # [T]
-    write: BoolArray  # [T]
+    is_write: BoolArray  # [T]
     timed: bool
 
 
 class Writer(NamedTuple):
-    """Writer of a format, with the information that the format cannot hold."""
+    """The encoder of a format, and the format's limits."""
 
-    time_ns: int  # unit of time; 0: no clock
-    content: Callable[[Columns], bytes | str]
-    losses: tuple[str, ...] = ()
-    multiple: int = 1  # offsets and sizes must be multiples of this many bytes
-    size_limit: int = 2**63
-    time_limit: int = 2**63
+    time_ns: int  # the unit of time
+    encode: Callable[[ByteRequests], bytes | str]
+    losses: tuple[str, ...] = ()  # what the format cannot hold: "writes", or a description of times
+    alignment: int = 1  # offsets and sizes must be multiples of this many bytes
+    size_limit: int = INT64_LIMIT
+    time_limit: int = INT64_LIMIT
 
 
 def write_trace(trace: Trace, path: str | os.PathLike[str], format: str) -> tuple[str, ...]:
-    """Write the trace; return the information in it that the format cannot hold .
+    """Write a trace atomically, and return the information in it that the format cannot hold.
+
+    The file is compressed if its name ends with .gz, .xz or .zst.
 
     Raises:
-        ValueError: an unknown format, or numbers in the trace that the format cannot hold.
+        ValueError: the format is unknown, or the trace has numbers that the format cannot hold.
     """
-    expect_format(format, "format")
-    writer, r = WRITERS[format], trace.requests
-    if int(r.address[-1]) >= (2**63 - 2**31) // trace.page_bytes:
+    validate_format(format, "format")
+    writer = WRITERS[format]
+    requests = trace.requests
+
+    if int(requests.address[-1]) >= OFFSET_LIMIT // trace.page_bytes:
         raise ValueError("Expected a trace that ends below 2**63 bytes: its volumes are too many or too large.")
-    if trace.page_bytes % writer.multiple:
-        raise ValueError(f"Expected pages of a multiple of {writer.multiple} bytes, got {trace.page_bytes}.")
-    unit = max(writer.time_ns, 1)
-    columns = Columns(
-        r.time // unit, r.address[r.first_page] * trace.page_bytes, r.n_pages.astype(np.int64) * trace.page_bytes, r.is_write,
-        trace.timed,
-    )  # fmt: skip
-    if int(columns.size.max()) >= writer.size_limit or int(columns.time[-1]) >= writer.time_limit:
+    if trace.page_bytes % writer.alignment:
+        raise ValueError(f"Expected pages of a multiple of {writer.alignment} bytes, got {trace.page_bytes}.")
+
+    in_bytes = ByteRequests(
+        time=requests.time // writer.time_ns,
+        offset=requests.address[requests.first_page] * trace.page_bytes,
+        size=requests.n_pages.astype(np.int64) * trace.page_bytes,
+        is_write=requests.is_write,
+        timed=trace.timed,
+    )
+    if int(in_bytes.size.max()) >= writer.size_limit or int(in_bytes.time[-1]) >= writer.time_limit:
         raise ValueError(f"Expected sizes and times that {format} can hold, below {writer.size_limit}.")
-    content = writer.content(columns)
-    write_packed(os.fspath(path), content.encode() if isinstance(content, str) else content)
-    lost = {"clock": trace.timed, "writes": bool(r.is_write.any())}
-    return tuple(name for name in writer.losses if lost.get(name, trace.timed))
+
+    content = writer.encode(in_bytes)
+    _write_compressed(os.fspath(path), content.encode() if isinstance(content, str) else content)
+
+    has_writes = bool(requests.is_write.any())
+    return tuple(loss for loss in writer.losses if (has_writes if loss == "writes" else trace.timed))
 
 
-def expect_format(name: str, option: str) -> None:
-    """Raise ValueError for a format that cannot be written."""
+def validate_format(name: str, option: str) -> None:
+    """Raise ValueError, with the name of the option, unless this format can be written."""
     if name not in WRITERS:
         raise ValueError(f"{option}: expected a format among {', '.join(WRITERS)}, got {name!r}.")
 
 
-def lines(pattern: str, *columns: Array | list[str], header: str = "") -> str:
-    lists = [c if isinstance(c, list) else c.tolist() for c in columns]
-    return header + "".join(map((pattern + "\n").__mod__, zip(*lists, strict=True)))
+def format_lines(template: str, *columns: Array) -> str:
+    """Return one line for each row of the columns, formatted with the operator %."""
+    line = template + "\n"
+    rows = zip(*(column.tolist() for column in columns), strict=True)
+    return "".join(line % row for row in rows)
 
 
-def named(write: BoolArray, read_name: str, write_name: str) -> list[str]:
-    return [write_name if w else read_name for w in write.tolist()]
+def _encode_msr(requests: ByteRequests) -> str:
+    operations = np.where(requests.is_write, "Write", "Read")
+    time = requests.time + MSR_START_TIME
+    return format_lines("%d,trace,0,%s,%d,%d,0", time, operations, requests.offset, requests.size)
 
 
-def _msr(c: Columns) -> str:
-    return lines("%d,trace,0,%s,%d,%d,0", c.time + EPOCH_100NS, named(c.write, "Read", "Write"), c.offset, c.size)
-
-
-def _iolog3(c: Columns) -> str:
+def _encode_iolog3(requests: ByteRequests) -> str:
+    operations = np.where(requests.is_write, "write", "read")
     header = "fio version 3 iolog\n0 /dev/trace add\n0 /dev/trace open\n"
-    text = lines("%d /dev/trace %s %d %d", c.time, named(c.write, "read", "write"), c.offset, c.size, header=header)
-    return f"{text}{c.time[-1]} /dev/trace close\n"
+    body = format_lines("%d /dev/trace %s %d %d", requests.time, operations, requests.offset, requests.size)
+    footer = f"{requests.time[-1]} /dev/trace close\n"
+    return header + body + footer
 
 
-def _table(c: Columns) -> str:
-    op = named(c.write, "R", "W")
-    if not c.timed:
-        return lines("%s,%d,%d", op, c.offset, c.size, header="op,offset_bytes,size_bytes\n")
-    return lines("%d,%s,%d,%d", c.time, op, c.offset, c.size, header="ts_ns,op,offset_bytes,size_bytes\n")
+def _encode_table(requests: ByteRequests) -> str:
+    columns = (np.where(requests.is_write, "W", "R"), requests.offset, requests.size)
+    if requests.timed:
+        return "ts_ns,op,offset_bytes,size_bytes\n" + format_lines("%d,%s,%d,%d", requests.time, *columns)
+    return "op,offset_bytes,size_bytes\n" + format_lines("%s,%d,%d", *columns)
 
 
-WRITERS: dict[str, Writer] = {
-    "fio_iolog3": Writer(1000, _iolog3, ("times below 1 us",)),
-    "msr": Writer(100, _msr, ("times below 100 ns",)),
+def _encode_oracle_general(requests: ByteRequests) -> bytes:
+    records = np.zeros(len(requests.offset), ORACLE_DTYPE)
+    records["clock_time"] = requests.time
+    records["obj_id"] = requests.offset // SECTOR_BYTES
+    records["obj_size"] = requests.size
+
+    # Each record holds the index of the next request with the same offset.
+    order = np.argsort(requests.offset, kind="stable")
+    is_repeated = np.diff(requests.offset[order]) == 0
+    records["next_access_vtime"] = NO_NEXT_ACCESS
+    records["next_access_vtime"][order[:-1][is_repeated]] = order[1:][is_repeated]
+    return records.tobytes()
+
+
+WRITERS = {
+    "fio_iolog3": Writer(time_ns=1000, encode=_encode_iolog3, losses=("times below 1 us",)),
+    "msr": Writer(time_ns=100, encode=_encode_msr, losses=("times below 100 ns",)),
     "oracle_general": Writer(
-        10**9, lambda c: oracle_bytes(c.time, c.offset, c.size, SECTOR), ("times below 1 s", "writes"), SECTOR,
-        LIMIT_32, LIMIT_32,
+        time_ns=10**9,
+        encode=_encode_oracle_general,
+        losses=("times below 1 s", "writes"),
+        alignment=SECTOR_BYTES,
+        size_limit=UINT32_LIMIT,
+        time_limit=UINT32_LIMIT,
     ),
-    "table": Writer(1, _table),
-}  # fmt: skip
+    "table": Writer(time_ns=1, encode=_encode_table),
+}
 
 
-def write_packed(path: str, content: bytes) -> None:
-    """Write the file atomically, compressed according to its name: .gz, .xz, .zst, or not at all."""
+def _write_compressed(path: str, content: bytes) -> None:
     if path.endswith(".zst"):
         import zstandard
 

@@ -6,8 +6,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from allocenv.core import resource_state
-from allocenv.problems.storage.plan.planner import advise, commands
-from allocenv.problems.storage.plan.stacks import STACKS, Admission, Admitting, commands_of, default_of, rule_of
+from allocenv.problems.storage.plan.cache_admission import AdmissionRule, CachePolicy
+from allocenv.problems.storage.plan.planner import advise
+from allocenv.problems.storage.plan.stacks import STACKS, commands_of, rule_of
 from allocenv.problems.storage.readers import find_trace
 from allocenv.problems.storage.simulation import Simulation, measure_second_half
 from allocenv.problems.storage.solvers.eviction import S3Fifo
@@ -38,12 +39,12 @@ def traces(draw):
 
 
 rules = st.builds(
-    Admission,
+    AdmissionRule,
     reads=st.booleans(),
     writes=st.booleans(),
-    largest=st.sampled_from((2, 1 << 30)),
+    max_pages=st.sampled_from((2, 1 << 30)),
     hits=st.sampled_from((0, 2, 3)),
-    filled=st.sampled_from((0.0, 0.8)),
+    min_fill=st.sampled_from((0.0, 0.8)),
     cutoff=st.sampled_from((0, 4, 6)),
     by_task=st.booleans(),
     when_full=st.booleans(),
@@ -63,7 +64,7 @@ def test_the_kernels_do_what_the_slow_twin_does(trace, rule, devices, accounting
     system = System.from_names(
         devices, (0.4,), accounting=accounting, loop=loop, kind="cache", write_through=write_through
     )
-    run, policy, x = Simulation(trace, system), Admitting(rule), trace.requests
+    run, policy, x = Simulation(trace, system), CachePolicy(rule), trace.requests
     requests = list(zip(x.time.tolist(), x.first_page.tolist(), x.n_pages.tolist(), x.is_write.tolist(), strict=True))
     capacity = int(run.rules.capacity[0])
     cache = SlowCache(system.devices, capacity, requests, x.address.tolist(), accounting, loop == "open", write_through)
@@ -82,7 +83,7 @@ def test_the_kernels_do_what_the_slow_twin_does(trace, rule, devices, accounting
 def mean(trace, rule=None, accounting="charged", **options):
     """Mean latency in a cache of 10 %."""
     system = System.from_names("H&M", accounting=accounting, kind="cache", **options)
-    return measure_second_half(trace, system, Admitting(rule or Admission())).mean
+    return measure_second_half(trace, system, CachePolicy(rule or AdmissionRule())).mean
 
 
 def test_a_clean_page_leaves_a_cache_for_free():
@@ -106,14 +107,14 @@ def test_a_write_that_passes_by_voids_the_copy():
     trace = trace_of([0, 0, 0, 1, 2, 3, 4, 5, 6, 7], write=[False, True, False, *[False] * 7])
     system = System.from_names("H&M", kind="cache", accounting="background")
     run = Simulation(trace, system)
-    run.run(Admitting(Admission(writes=False)), 3)
+    run.run(CachePolicy(AdmissionRule(writes=False)), 3)
     assert run.latency[:3].tolist() == [37, 37, 37]  # it was cached, is overwritten below, and read there
 
 
 def admitted(trace, rule):
     """Which requests a cache takes that can hold all pages."""
     run = Simulation(trace, System.from_names("H&M", (1.0,), kind="cache"))
-    policy, found = Admitting(rule), []
+    policy, found = CachePolicy(rule), []
     for _ in range(len(trace)):
         before = int(run.state.promoted[0])
         run.run(policy, 1)
@@ -144,9 +145,9 @@ def _option(stack, end):
 @pytest.mark.parametrize("stack", STACKS)
 def test_every_setting_has_commands_and_a_rule_of_its_own(stack):
     for knob in STACKS[stack].knobs:
-        assert len({option.rule for option in knob}) == len(knob)
+        assert len({option.effects for option in knob}) == len(knob)
         assert all(option.commands for option in knob[1:])
-    assert commands_of(default_of(STACKS[stack]))
+    assert commands_of(STACKS[stack].default)
 
 
 def test_where_nothing_comes_again_the_cache_is_left_off_or_does_no_harm():
@@ -184,7 +185,7 @@ def test_what_is_hot_is_cached_and_what_is_not_passes_by():
     first = np.where(rng.random(n) < 0.6, rng.integers(0, 40, n), 100 + np.arange(n))
     advice = advise(trace_of(first, write=True), System.from_names("H&M"), STACKS["opencas"])
     assert advice.latency.usual < 0.8 * min(advice.off.usual, advice.default.usual)
-    assert advice.latency.harmless(advice.off, advice.default)
+    assert advice.latency.is_no_worse_than(advice.off, advice.default)
 
 
 @pytest.mark.parametrize("devices", ["H&L", "H&M"])
@@ -197,8 +198,8 @@ def test_a_cache_does_not_hide_that_the_disk_is_too_slow(devices, loop):
     advice = advise(writes, System.from_names(devices, loop=loop), STACKS["lvm"])
     assert advice.latency.usual > 0.9 * advice.off.usual
     assert advice.default.usual > 0.5 * advice.off.usual
-    assert advice.hopeless == (loop == "open")
-    assert bool(commands(advice)) == (loop == "closed")
+    assert advice.needs_faster_device == (loop == "open")
+    assert bool(advice.commands) == (loop == "closed")
 
 
 def test_a_cache_that_relieves_the_disk_enough_is_advised():
@@ -214,11 +215,11 @@ def test_a_cache_that_relieves_the_disk_enough_is_advised():
 
 # Open CAS's own cache engine in user space on the same devices: mean us of the second half
 ENGINE = {
-    ("OLTP", Admission(), False): 18.4,
-    ("cloudphysics", Admission(), True): 105.2,
-    ("cloudphysics", Admission(hits=3), False): 93.2,
-    ("cloudphysics", Admission(hits=3, filled=0.8), False): 100.4,
-    ("cloudphysics", Admission(reads=False, hits=4), False): 90.2,
+    ("OLTP", AdmissionRule(), False): 18.4,
+    ("cloudphysics", AdmissionRule(), True): 105.2,
+    ("cloudphysics", AdmissionRule(hits=3), False): 93.2,
+    ("cloudphysics", AdmissionRule(hits=3, min_fill=0.8), False): 100.4,
+    ("cloudphysics", AdmissionRule(reads=False, hits=4), False): 90.2,
 }
 
 

@@ -103,7 +103,7 @@ def test_a_packed_file_that_is_cut_is_an_error(tmp_path):
         path = tmp_path / f"t.csv{end}"
         write_trace(example(), path, "msr")
         path.write_bytes(path.read_bytes()[:-20])
-        with pytest.raises(InputError, match="packed data"):
+        with pytest.raises(InputError, match="compressed data"):
             read_trace(path)
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from allocenv.problems.storage.readers import read_requests, read_trace
+from allocenv.problems.storage.readers import blktrace, files, read_requests, read_trace
 from allocenv.problems.storage.readers.write import WRITERS, write_trace
 from tests.support.storage_files import ENDS, as_kept, as_read, example, file_name, pages, trace_of
 
@@ -66,11 +66,10 @@ def test_what_a_format_does_not_hold_is_said(tmp_path):
 
 def test_small_blocks_are_joined(tmp_path, monkeypatch):
     """Lines and records that begin in one block and end in the next are whole."""
-    from allocenv.problems.storage.readers import formats, text
-
-    trace, blocks = example(), text.blocks
-    for module in (text, formats):
-        monkeypatch.setattr(module, "blocks", lambda path, size=100: blocks(path, size))
+    trace = example()
+    read_blocks = files.read_blocks
+    for module in (files, blktrace):
+        monkeypatch.setattr(module, "read_blocks", lambda path, size=100: read_blocks(path, size))
     for format in ("msr", "blkparse", "blktrace", "fio_iolog2"):
         write_trace(trace, tmp_path / format, format)
         assert as_read(read_trace(tmp_path / format)) == as_kept(trace, format)

@@ -1,0 +1,58 @@
+"""The command `allocenv plan storage`."""
+
+import json
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from allocenv.problems.storage.plan.planner import advise
+from allocenv.problems.storage.plan.report import Plan, print_plan, to_document
+from allocenv.problems.storage.plan.stacks import NOT_SIMULATED, STACK_NAMES, STACKS
+from allocenv.problems.storage.readers import TraceOptions
+from allocenv.problems.storage.system import System, parse_shares
+from allocenv.problems.storage.trace import Trace
+from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.io import validate_folder, write_atomically
+from allocenv.utils.spelling import parse_names
+
+
+def run_plan(source: TraceOptions, devices: str, fast: str | None, loop: str | None, stacks: str, out: Path) -> None:
+    """Choose the settings, write plan.json into the folder `out`, and print the latencies and the commands.
+
+    The arguments are the command's options.
+
+    Raises:
+        ValueError: a stack is unknown, there are not exactly two devices, or the trace is too short.
+    """
+    stack_names = parse_names(stacks, STACK_NAMES, "--stack")
+    validate_folder(out)
+    system = System.from_names(devices, parse_shares(fast), loop=loop or "closed", kind="cache")
+
+    trace = source.read().trace
+    if len(trace) < 2:
+        raise ValueError("Expected a trace of at least 2 requests: one half to tune on, and one to evaluate on.")
+    if loop is None and _has_fine_clock(trace):
+        system = replace(system, loop="open")
+
+    console = report_console()
+    advice = {}
+    not_simulated = {}
+    with progress_bar(console) as show_progress:
+        for index, name in enumerate(stack_names):
+            not_simulated.update(NOT_SIMULATED.get(name, {}))
+            if name in STACKS:
+                show_progress(f"simulating {STACKS[name].title}", index / len(stack_names))
+                advice[name] = advise(trace, system, STACKS[name])
+    plan = Plan(trace, system, advice, not_simulated)
+
+    path = out / "plan.json"
+    write_atomically(path, json.dumps(to_document(plan), indent=1) + "\n")
+    print_plan(console, plan)
+    console.print(f"Written: {path}", soft_wrap=True, markup=False)
+
+
+def _has_fine_clock(trace: Trace) -> bool:
+    """Return whether at least half of the requests have a later timestamp than the previous one."""
+    n_ticks = int(np.count_nonzero(np.diff(trace.requests.time)))
+    return 2 * n_ticks >= len(trace)

@@ -1,0 +1,142 @@
+"""Detection of a trace file's format from its name and its first bytes."""
+
+from itertools import pairwise
+
+from allocenv.problems.storage.readers.blktrace import detect_byte_order
+from allocenv.problems.storage.readers.columns import OPERATION_WORDS, SKIPPED
+from allocenv.problems.storage.readers.files import read_head, uncompressed_name
+from allocenv.problems.storage.readers.headers import guess_columns, is_irrelevant
+from allocenv.problems.storage.readers.layouts import LAYOUT_NAMES, detect_layout
+from allocenv.problems.storage.readers.raw import SECTOR_BYTES
+from allocenv.problems.storage.readers.records import detect_vscsi_version
+from allocenv.problems.storage.readers.sampling import SAMPLE_LINES, number_in
+from allocenv.problems.storage.readers.text import MSR, SPC, table_columns
+from allocenv.utils.errors import InputError
+
+IOLOG_HEADERS = {"fio version 2 iolog": "fio_iolog2", "fio version 3 iolog": "fio_iolog3"}
+OPERATION_COLUMN = 3  # in both MSR and SPC
+MIN_BLKPARSE_WORDS = 6
+
+
+def detect_format(path: str) -> str:
+    """Return the name of a file's format.
+
+    A text format is accepted only if the file's numbers are plausible for it. The format is `columns` if a header
+    leaves no doubt about the columns.
+
+    Raises:
+        InputError: the file cannot be read, or its format is unknown. The message then suggests options.
+    """
+    head = read_head(path)
+    if not head:
+        raise InputError(path, "size", "0 bytes", "at least one request")
+
+    if binary_format := _detect_binary_format(uncompressed_name(path).lower(), head):
+        return binary_format
+
+    expected = (
+        "a trace of MSR Cambridge, blkparse, blktrace, fio, libCacheSim or SPC; or name its layout "
+        f"(--format {'|'.join(LAYOUT_NAMES)}), or describe it with --columns (see --help)"
+    )
+    is_text = b"\0" not in head
+    if is_text:
+        if text_format := detect_layout(path) or _detect_text_format(head.decode("utf-8-sig", "replace")):
+            return text_format
+
+        guess = guess_columns(path)
+        if guess.is_certain:
+            return "columns"
+        if guess.description:
+            expected = (
+                f"an unambiguous header; its names suggest --columns {guess.description} "
+                "(check or fill in units and codes)"
+            )
+
+    first_line = head.partition(b"\n")[0]
+    raise InputError(path, "content", first_line[:40], expected)
+
+
+def _detect_binary_format(name: str, head: bytes) -> str | None:
+    if "oraclegeneral" in name:
+        return "oracle_general"
+    if name.endswith((".u32le", ".u32")):
+        return "u32le"
+
+    named_vscsi = ".vscsi" in name
+    if not named_vscsi and b"\0" not in head:
+        return None
+
+    if detect_byte_order(head):
+        return "blktrace"
+    if version := detect_vscsi_version(head):
+        return f"vscsi{version}"
+    return "vscsi1" if named_vscsi else None
+
+
+def _detect_text_format(text: str) -> str | None:
+    lines = [line.strip() for line in text.splitlines() if line.strip() and not line.startswith("#")]
+    lines = lines[:SAMPLE_LINES]
+    if not lines:
+        return None
+
+    first_line = lines[0]
+    if first_line.startswith("fio version"):
+        return IOLOG_HEADERS.get(first_line)
+
+    if table := table_columns(first_line):
+        skipped_names = [name for name, role in zip(table.names, table.roles, strict=True) if role == SKIPPED]
+        return "table" if all(map(is_irrelevant, skipped_names)) else None
+
+    has_header = len(lines) > 1 and not any(character.isdigit() for character in first_line)
+    if not has_header:
+        return _detect_from_requests(lines)
+
+    names = _comma_separated_fields(first_line)
+    if len(names) > 1 and names != [name.lower() for name in MSR.names]:
+        return None  # the header describes the columns better than their content does
+    return _detect_from_requests(lines[1:])
+
+
+def _detect_from_requests(lines: list[str]) -> str | None:
+    """Return the format that the first recognisable line suggests. Earlier lines may be damaged."""
+    for line in lines:
+        fields = _comma_separated_fields(line)
+        operation_columns = [index for index, field in enumerate(fields) if field in OPERATION_WORDS]
+
+        if operation_columns and operation_columns[0] == OPERATION_COLUMN:
+            has_host_name = not fields[1].isdigit()
+            if has_host_name and len(fields) in (len(MSR.roles) - 1, len(MSR.roles)):
+                return "msr" if _holds_sizes_in_bytes(lines, MSR.roles.index("size")) else None
+            if len(fields) >= len(SPC.roles):
+                return "spc" if _is_plausible_spc(lines) else None
+
+        words = line.split()
+        starts_with_device = words[0].count(",") == 1 and words[0].replace(",", "").isdigit()  # such as `8,0`
+        if starts_with_device and len(words) >= MIN_BLKPARSE_WORDS:
+            return "blkparse"
+    return None
+
+
+def _comma_separated_fields(line: str) -> list[str]:
+    return [field.strip().lower() for field in line.split(",")]
+
+
+def _holds_sizes_in_bytes(lines: list[str], column: int) -> bool:
+    """Return whether most numbers in the column are positive multiples of a sector."""
+    sizes = [number_in(line.split(",")[column]) for line in lines if line.count(",") >= column]
+    n_whole_sectors = sum(size > 0 and size % SECTOR_BYTES == 0 for size in sizes)
+    return n_whole_sectors > len(sizes) / 2
+
+
+def _is_plausible_spc(lines: list[str]) -> bool:
+    """Return whether offsets are in sectors, sizes are in bytes, and the last column is a running clock."""
+    rows = [line.split(",") for line in lines]
+    rows = [row for row in rows if len(row) >= len(SPC.roles)]
+    times = [number_in(row[SPC.roles.index("time")]) for row in rows]
+    offsets = [number_in(row[SPC.roles.index("offset")]) for row in rows]
+
+    n_decreases = sum(later < earlier for earlier, later in pairwise(times))
+    is_constant = len(times) > 2 and len(set(times)) == 1
+    is_clock = n_decreases <= len(times) / 4 and not is_constant
+    offsets_in_bytes = len(set(offsets)) > 2 and all(offset % SECTOR_BYTES == 0 for offset in offsets)
+    return is_clock and not offsets_in_bytes and _holds_sizes_in_bytes(lines, SPC.roles.index("size"))

@@ -1,0 +1,398 @@
+"""The compiled parser of text traces with one request per line.
+
+`text` is always an array of bytes that ends with a newline, and a field is a range `begin <= position < end` of it.
+"""
+
+from typing import NamedTuple
+
+from allocenv.core import Array, LongArray
+from allocenv.jit import inlined, kernel
+
+# Characters
+TAB = ord("\t")
+NEWLINE = ord("\n")
+CARRIAGE_RETURN = ord("\r")
+SPACE = ord(" ")  # as a separator: any run of spaces and tabs
+QUOTE = ord('"')
+HASH = ord("#")
+PLUS = ord("+")
+COMMA = ord(",")
+MINUS = ord("-")
+POINT = ord(".")
+COLON = ord(":")
+ZERO = ord("0")
+NINE = ord("9")
+LETTER_A = ord("a")
+LETTER_E = ord("e")
+LETTER_P = ord("p")
+LOWER_CASE_BIT = 32
+
+# The types of columns. The three types of dates differ in the order of year, month and day.
+SKIP, NUMBER, VOLUME, OPERATION, DATE_YMD, DATE_DMY, DATE_MDY = range(7)
+
+# The values of an operation besides READ and WRITE
+OTHER_OPERATION = -1  # such as a flush or a discard
+UNKNOWN_OPERATION = -2
+
+# The status of a line or a field. Those from MISSING_FIELD on are errors.
+OK, EMPTY_LINE, NOT_A_REQUEST, MISSING_FIELD, EXTRA_FIELD, NOT_A_NUMBER, TOO_LARGE, NOT_AN_OPERATION, NOT_A_DATE = (
+    range(9)
+)
+
+# The entries of the array that describes a line's error
+ERROR_LINE, ERROR_STATUS, ERROR_COLUMN, ERROR_BEGIN, ERROR_END = range(5)
+ERROR_ENTRIES = 5
+
+# The parts of a date. The first three are the year, the month and the day, in the order of the file.
+HOUR, MINUTE, SECOND, NANOSECOND = range(3, 7)
+DATE_PARTS = 7
+NANOSECOND_DIGITS = 9
+DAYS_BEFORE_1970 = 719_469  # the value that `_days_since_1970` would otherwise give for 1 January 1970
+
+MAX_INT64_TENTH, MAX_INT64_LAST_DIGIT = divmod(2**63 - 1, 10)
+MAX_EXPONENT_DIGITS = 3
+MAX_CODE_BYTES = 8
+
+# The hash of a volume's names (Fowler, Noll and Vo)
+FNV_SEED = 1469598103934665603
+FNV_PRIME = 1099511628211
+UNIT_SEPARATOR = 31  # is hashed after each name
+
+
+class LineFormat(NamedTuple):
+    """The format of a line with K columns, for kernels."""
+
+    types: LongArray  # [K]
+    scales: LongArray  # [K]  a NUMBER is multiplied by 10**scale, and further decimals are dropped
+    outputs: LongArray  # [K]  the row of `values` that receives the column
+    n_required: int  # the columns up to the last one that is not skipped
+    separator: int
+    exact: bool  # whether further fields are an error
+    n_words: int  # the usual number of words in a line, if a skipped name may contain spaces; else 0
+    codes: LongArray  # [C]  of operations, from `pack_code`
+    operations: LongArray  # [C + 1]  the operation of each code, and then that of any other code
+
+
+def pack_code(code: str) -> int:
+    """Return the code of an operation as a number: its first 8 bytes, ignoring case."""
+    lower_case = bytes(byte | LOWER_CASE_BIT for byte in code.encode()[:MAX_CODE_BYTES])
+    return int.from_bytes(lower_case, "big")
+
+
+@kernel
+def parse_lines(
+    text: Array,
+    first_line: int,
+    line_format: LineFormat,
+    skip_bad: bool,
+    values: LongArray,
+    line_numbers: LongArray,
+    first_error: LongArray,
+    date_parts: LongArray,
+) -> tuple[int, int, int]:
+    """Parse lines until the text ends or the output is full, or up to an invalid line unless `skip_bad`.
+
+    Args:
+        text: whole lines.
+        first_line: the number of the first of them in the file.
+        line_format: their format.
+        skip_bad: whether to continue after an invalid line.
+        values: receives the fields of up to T requests, [outputs, T]. A volume is the hash of its names.
+        line_numbers: receives the line of each request, [T].
+        first_error: receives the description of the first invalid line, [ERROR_ENTRIES].
+        date_parts: a buffer, [DATE_PARTS].
+
+    Returns:
+        The numbers of requests, of comments and other operations, and of invalid lines. Empty lines are not counted.
+    """
+    n_requests = 0
+    n_non_requests = 0
+    n_bad = 0
+
+    line = first_line
+    position = 0
+    while position < len(text) and n_requests < len(line_numbers):
+        status, column, begin, end = _parse_line(text, position, line_format, values, n_requests, date_parts)
+
+        if status == OK:
+            line_numbers[n_requests] = line
+            n_requests += 1
+        elif status == NOT_A_REQUEST:
+            n_non_requests += 1
+        elif status != EMPTY_LINE:
+            n_bad += 1
+            if n_bad == 1:
+                first_error[ERROR_LINE] = line
+                first_error[ERROR_STATUS] = status
+                first_error[ERROR_COLUMN] = column
+                first_error[ERROR_BEGIN] = begin
+                first_error[ERROR_END] = end
+            if not skip_bad:
+                break
+
+        position = _end_of_line(text, end) + 1
+        line += 1
+    return n_requests, n_non_requests, n_bad
+
+
+@inlined
+def _parse_line(
+    text: Array, position: int, line_format: LineFormat, values: LongArray, request: int, date_parts: LongArray
+) -> tuple[int, int, int, int]:
+    """Parse the line at `position` into `values[:, request]`.
+
+    Returns:
+        The line's status, and the column, the begin and the end of the last field that was looked at.
+    """
+    types, scales, outputs, n_required, separator, exact, n_words, codes, operations = line_format
+
+    begin, end, _ = _next_field(text, position, separator)
+    if text[begin] == NEWLINE:
+        return EMPTY_LINE, 0, begin, end
+    if text[begin] == HASH:
+        return NOT_A_REQUEST, 0, begin, end
+
+    n_extra_words = _count_words(text, position) - n_words if n_words > 0 else 0
+    volume = FNV_SEED
+    has_more_fields = True
+
+    for column in range(len(types)):
+        begin, end, position = _next_field(text, position, separator)
+        if not has_more_fields or (separator == SPACE and begin == end):
+            return MISSING_FIELD if column < n_required else OK, column, begin, end
+        if separator != SPACE:
+            has_more_fields = text[position] == separator
+            position += has_more_fields
+
+        column_type = types[column]
+        if column_type == SKIP:
+            # The extra words of a line belong to a name with spaces, such as that of a process.
+            while n_extra_words > 0 and not _is_digit(text[begin]):
+                _, _, position = _next_field(text, position, separator)
+                n_extra_words -= 1
+            continue
+
+        if column_type == NUMBER:
+            value, status = parse_number(text, begin, end, scales[column])
+        elif column_type == OPERATION:
+            value, status = _parse_operation(text, begin, end, codes, operations)
+        elif column_type == VOLUME:
+            volume = _extend_hash(volume, text, begin, end)
+            value = volume
+            status = OK
+        else:
+            value, status = parse_date(text, begin, end, column_type, date_parts)
+
+        if status != OK:
+            return status, column, begin, end
+        values[outputs[column], request] = value
+
+    if exact and has_more_fields and separator != SPACE:
+        return EXTRA_FIELD, len(types), position, _end_of_line(text, position)
+    return OK, len(types), begin, end
+
+
+# Splitting a line
+
+
+@inlined
+def _next_field(text: Array, position: int, separator: int) -> tuple[int, int, int]:
+    """Return the begin and the end of the field at `position`, without spaces and quotes, and the position after it."""
+    while text[position] == SPACE or text[position] == TAB or text[position] == CARRIAGE_RETURN:
+        position += 1
+    begin = position
+
+    if separator == SPACE:
+        while text[position] > SPACE:
+            position += 1
+        return begin, position, position
+
+    while text[position] != separator and text[position] != NEWLINE:
+        position += 1
+    end = position
+    while end > begin and text[end - 1] <= SPACE:
+        end -= 1
+
+    if end > begin + 1 and text[begin] == QUOTE and text[end - 1] == QUOTE:
+        return begin + 1, end - 1, position
+    return begin, end, position
+
+
+@inlined
+def _end_of_line(text: Array, position: int) -> int:
+    while text[position] != NEWLINE:
+        position += 1
+    return position
+
+
+@inlined
+def _count_words(text: Array, position: int) -> int:
+    n_words = 0
+    while text[position] != NEWLINE:
+        n_words += text[position] > SPACE and text[position + 1] <= SPACE
+        position += 1
+    return n_words
+
+
+@inlined
+def _is_digit(character: int) -> bool:
+    return ZERO <= character <= NINE
+
+
+# Parsing a field
+
+
+@inlined
+def _parse_operation(text: Array, begin: int, end: int, codes: LongArray, operations: LongArray) -> tuple[int, int]:
+    """Return the operation that a field names, and the field's status."""
+    code = 0
+    for position in range(begin, min(end, begin + MAX_CODE_BYTES)):
+        code = code << 8 | (text[position] | LOWER_CASE_BIT)
+
+    index = 0
+    while index < len(codes) and codes[index] != code:
+        index += 1
+
+    operation = operations[index]
+    if operation == OTHER_OPERATION:
+        return operation, NOT_A_REQUEST
+    if operation == UNKNOWN_OPERATION:
+        return operation, NOT_AN_OPERATION
+    return operation, OK
+
+
+@inlined
+def _extend_hash(value: int, text: Array, begin: int, end: int) -> int:
+    for position in range(begin, end):
+        value = (value ^ text[position]) * FNV_PRIME
+    return (value ^ UNIT_SEPARATOR) * FNV_PRIME
+
+
+@kernel
+def parse_number(text: Array, begin: int, end: int, scale: int) -> tuple[int, int]:
+    """Return a number such as -12.5 or 9.5e-06, times 10**scale and without further decimals, and its status.
+
+    The arithmetic is in integers, because a float cannot hold a timestamp in nanoseconds.
+    """
+    is_negative = begin < end and text[begin] == MINUS
+    value = 0
+    shift = scale  # the power of 10 by which `value` has yet to be multiplied
+    has_digits = False
+    after_point = False
+
+    for position in range(begin + is_negative, end):
+        character = text[position]
+        if _is_digit(character):
+            has_digits = True
+            if after_point and shift == 0:
+                continue
+            digit = character - ZERO
+            if value > MAX_INT64_TENTH or (value == MAX_INT64_TENTH and digit > MAX_INT64_LAST_DIGIT):
+                return value, TOO_LARGE
+            value = value * 10 + digit
+            shift -= after_point
+        elif not after_point and character in (POINT, COMMA):
+            after_point = True
+        elif has_digits and character | LOWER_CASE_BIT == LETTER_E:
+            exponent, status = _parse_exponent(text, position + 1, end)
+            if status != OK:
+                return value, status
+            shift += exponent
+            break
+        else:
+            return value, NOT_A_NUMBER
+
+    if not has_digits:
+        return value, NOT_A_NUMBER
+
+    for _ in range(-shift):
+        value //= 10
+    for _ in range(shift):
+        if value > MAX_INT64_TENTH:
+            return value, TOO_LARGE
+        value *= 10
+    return -value if is_negative else value, OK
+
+
+@inlined
+def _parse_exponent(text: Array, begin: int, end: int) -> tuple[int, int]:
+    is_negative = begin < end and text[begin] == MINUS
+    has_sign = is_negative or (begin < end and text[begin] == PLUS)
+    begin += has_sign
+    if not 1 <= end - begin <= MAX_EXPONENT_DIGITS:
+        return 0, NOT_A_NUMBER
+
+    exponent = 0
+    for position in range(begin, end):
+        if not _is_digit(text[position]):
+            return 0, NOT_A_NUMBER
+        exponent = 10 * exponent + (text[position] - ZERO)
+    return -exponent if is_negative else exponent, OK
+
+
+@kernel
+def parse_date(text: Array, begin: int, end: int, date_type: int, parts: LongArray) -> tuple[int, int]:
+    """Return a date with a time of day, in nanoseconds since 1970, and its status. `parts` is a buffer."""
+    last_part, position = _split_date(text, begin, end, parts)
+
+    while position < end and text[position] == SPACE:
+        position += 1
+    if position < end:
+        suffix = text[position] | LOWER_CASE_BIT
+        if suffix in (LETTER_A, LETTER_P):  # am or pm
+            parts[HOUR] = parts[HOUR] % 12 + (12 if suffix == LETTER_P else 0)
+
+    if date_type == DATE_YMD:
+        year, month, day = parts[:3]
+    elif date_type == DATE_DMY:
+        day, month, year = parts[:3]
+    else:
+        month, day, year = parts[:3]
+
+    is_date = 1970 <= year < 2200 and 1 <= month <= 12 and 1 <= day <= 31
+    is_time = last_part >= MINUTE and parts[HOUR] < 24 and parts[MINUTE] < 60
+    if not (is_date and is_time):
+        return 0, NOT_A_DATE
+
+    hours = 24 * _days_since_1970(year, month, day) + parts[HOUR]
+    seconds = (hours * 60 + parts[MINUTE]) * 60 + parts[SECOND]
+    return seconds * 1_000_000_000 + parts[NANOSECOND], OK
+
+
+@inlined
+def _split_date(text: Array, position: int, end: int, parts: LongArray) -> tuple[int, int]:
+    """Write the numbers of a date into `parts`; return the index of the last one, and the position after it."""
+    parts[:] = 0
+    part = 0
+    n_digits = 0
+
+    while position < end:
+        character = text[position]
+        if _is_digit(character):
+            if n_digits < NANOSECOND_DIGITS:
+                parts[part] = 10 * parts[part] + (character - ZERO)
+                n_digits += 1
+        elif n_digits > 0:
+            ends_with_minutes = part == MINUTE and character != COLON
+            ends_with_seconds = part == SECOND and character not in (POINT, COMMA)
+            if ends_with_minutes or ends_with_seconds or part == NANOSECOND:
+                break
+            part += 1
+            n_digits = 0
+        position += 1
+
+    if part == NANOSECOND:
+        for _ in range(NANOSECOND_DIGITS - n_digits):
+            parts[NANOSECOND] *= 10
+    return part, position
+
+
+@inlined
+def _days_since_1970(year: int, month: int, day: int) -> int:
+    # Years are counted from March, so that a leap day is the last day of its year.
+    year -= month <= 2
+    months_since_march = (month + 9) % 12
+
+    days_before_year = 365 * year + year // 4 - year // 100 + year // 400
+    days_before_month = (153 * months_since_march + 2) // 5  # five months have 153 days
+    return days_before_year + days_before_month + day - DAYS_BEFORE_1970

@@ -1,0 +1,110 @@
+"""Finding the trace that a user names: a file, a real trace of the data folder, or a synthetic one."""
+
+from dataclasses import dataclass
+from functools import cache, partial
+from pathlib import Path
+
+import numpy as np
+
+from allocenv.datasets.registry import DATASETS
+from allocenv.problems.storage.generator import generate
+from allocenv.problems.storage.readers.registry import ReadResult, read_requests, read_trace
+from allocenv.problems.storage.trace import Trace
+from allocenv.problems.storage.workloads import PRESETS
+from allocenv.utils.console import report_console
+from allocenv.utils.errors import one_line
+from allocenv.utils.paths import data_file
+
+# The description of each real trace, by name
+REAL_TRACES = {name: dataset.description for name, dataset in DATASETS.items() if dataset.problem == "storage"}
+
+
+def known_traces() -> dict[str, str]:
+    """Return the description of each trace that has a name: first the real ones, then the synthetic ones."""
+    descriptions = dict(REAL_TRACES)
+    for name, workload in PRESETS.items():
+        descriptions[name] = (
+            f"synthetic, like {name}: {workload.write_share:.0%} writes, {workload.mean_kib:g} KiB, "
+            f"{workload.unique_pages} pages"
+        )
+    return descriptions
+
+
+def find_trace(name: str, seed: int = 0) -> Trace:
+    """Return the trace of a name in `known_traces`, or of a file. `seed` affects only synthetic traces.
+
+    Raises:
+        ValueError: the name is neither known nor a file, or the real trace has not been downloaded.
+        InputError: the file is invalid.
+    """
+    if name in REAL_TRACES or name in PRESETS:
+        return _load_known_trace(name, seed)
+    if Path(name).exists():
+        return read_trace(name)
+    raise ValueError(f"Expected a trace file or one of {', '.join(known_traces())}; got {one_line(name)!r}.")
+
+
+@cache
+def _load_known_trace(name: str, seed: int) -> Trace:
+    if name in REAL_TRACES:
+        return read_trace(data_file(DATASETS[name].files[0]))
+    return generate(name, np.random.default_rng(seed))
+
+
+@dataclass(frozen=True)
+class TraceOptions:
+    """The command-line options that select a trace and say how to read it. See `read_requests`."""
+
+    name: str  # a file, or a name in `known_traces`
+    format: str | None = None
+    limit: int | None = None
+    skip_bad: bool = False
+    sort: bool = False
+    columns: str | None = None
+
+    def read(self) -> ReadResult:
+        """Read the trace. For a file, print its format and what was left out.
+
+        Raises:
+            ValueError: the name is neither a file nor a known trace.
+            InputError: the file is invalid.
+        """
+        if not Path(self.name).exists():
+            return self._read_known_trace()
+
+        result = read_requests(
+            self.name,
+            self.format,
+            max_requests=self.limit,
+            skip_bad=self.skip_bad,
+            sort=self.sort,
+            columns=self.columns,
+        )
+        _print_report(result)
+        return result
+
+    def _read_known_trace(self) -> ReadResult:
+        trace = find_trace(self.name)
+        for option, value in (("--format", self.format), ("--columns", self.columns)):
+            if value is not None:
+                raise ValueError(f"{option}: expected none for the named trace {self.name}, got {value!r}.")
+
+        if self.limit is not None:
+            trace = trace.head(self.limit)
+        return ReadResult(trace, format="named")
+
+
+def _print_report(result: ReadResult) -> None:
+    print_line = partial(report_console().print, soft_wrap=True, markup=False, highlight=False)
+
+    print_line(f"Read {len(result.trace):,} requests as {result.format}.")
+    if result.note:
+        print_line(result.note)
+    if result.n_skipped:
+        print_line(f"Left out {result.n_skipped} bad ones; the first: {result.first_error}")
+
+    if result.n_non_requests:
+        description = "that are neither read nor write"
+        if result.format in ("blkparse", "blktrace"):
+            description = "other lines or records: later steps of the same requests, flushes, discards"
+        print_line(f"Left out {result.n_non_requests:,} {description}.")

@@ -1,0 +1,194 @@
+"""Validation of the requests that a reader returns, and their conversion to a `Trace`."""
+
+from bisect import bisect_right
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, BoolArray, LongArray
+from allocenv.problems.storage.readers.raw import SECTOR_BYTES, ErrorLog, RawRequests, Units
+from allocenv.problems.storage.trace import MAX_INT64, PAGE_BYTES, Trace
+from allocenv.utils.errors import InputError
+
+MAX_REQUEST_BYTES = 1 << 30  # no block layer accepts more in one request, so a larger size is corrupt
+MAX_TIME_DISTANCE_NS = 10 * 365 * 86_400 * 10**9  # from the median time of a trace: ten years
+MAX_ADDRESS = 2**62  # in pages, with the volumes laid out one after another
+MAX_PAGE_ACCESSES = 2**40
+
+
+class _Check(NamedTuple):
+    """The result of checking one field of all requests."""
+
+    field: str
+    values: Array  # [T]
+    is_invalid: BoolArray  # [T]
+    expected: str
+
+
+def validate_requests(path: str, requests: RawRequests, units: Units, errors: ErrorLog, sort: bool) -> RawRequests:
+    """Return the valid requests in order of time, and report the others to `errors`.
+
+    Decreasing times are errors, for which as few requests as possible are dropped. With `sort`, the requests are sorted
+    instead; those with equal times keep their order.
+    """
+    failed_checks = [check for check in _check_ranges(requests, units) if check.is_invalid.any()]
+    if failed_checks:
+        earliest = min(failed_checks, key=lambda check: int(check.is_invalid.argmax()))
+        is_invalid = np.any([check.is_invalid for check in failed_checks], axis=0)
+        errors.report(_first_error(path, requests, units, earliest), int(is_invalid.sum()))
+        requests = requests.select(~is_invalid)
+
+    time = requests.time
+    if time is None or (np.diff(time) >= 0).all():
+        return requests
+    if sort:
+        return requests.select(np.argsort(time, kind="stable"))
+
+    decreases = np.diff(time, prepend=time[0]) < 0
+    previous_time = time[decreases.argmax() - 1]
+    expected = f"at least {previous_time}, that before it (or read with `--sort`)"
+    error = _first_error(path, requests, units, _Check(units.time_name, time, decreases, expected))
+    if not errors.skip_bad:
+        raise error  # before the slow search below
+
+    in_order = _longest_non_decreasing(time)
+    errors.report(error, len(time) - len(in_order))
+    return requests.select(in_order)
+
+
+def validate_sector_alignment(path: str, requests: RawRequests, units: Units) -> None:
+    """Refuse numbers of sectors or pages that were taken for bytes. Block devices serve whole sectors.
+
+    Raises:
+        InputError: most requests are smaller than a sector, or are whole sectors that begin inside one.
+    """
+    offset = requests.offset * units.offset_bytes
+    size = requests.size * units.size_bytes
+    is_too_small = size < SECTOR_BYTES
+    is_unaligned = offset % SECTOR_BYTES != 0
+    mostly_unaligned = np.mean(is_unaligned) > 0.5
+
+    if np.mean(is_too_small) > 0.5:
+        field = units.size_name
+        value = size[is_too_small.argmax()]
+        requirement = f"at least {SECTOR_BYTES}"
+        entries = f"offset:{SECTOR_BYTES},size:{SECTOR_BYTES}" if mostly_unaligned else f"size:{SECTOR_BYTES}"
+    elif mostly_unaligned and np.mean(size % SECTOR_BYTES == 0) > 0.5:
+        field = units.offset_name
+        value = offset[is_unaligned.argmax()]
+        requirement = f"multiples of {SECTOR_BYTES}"
+        entries = f"offset:{SECTOR_BYTES}"
+    else:
+        return
+
+    expected = (
+        f"{requirement} bytes, as block devices serve whole sectors; "
+        f"if they are sectors, use {entries} in --columns (if pages, {PAGE_BYTES})"
+    )
+    raise InputError(path, f"{field} of most requests", int(value), expected)
+
+
+def build_trace(path: str, requests: RawRequests, units: Units, name: str) -> Trace:
+    """Return the trace of validated requests.
+
+    Raises:
+        InputError: there are no requests, or their pages are too many or too far apart.
+    """
+    n_requests = len(requests.position)
+    if n_requests == 0:
+        raise InputError(path, "requests", 0, "at least one read or write")
+
+    time = None if requests.time is None else (requests.time - requests.time[0]) * units.time_ns
+    offset = requests.offset * units.offset_bytes
+    size = requests.size * units.size_bytes
+    is_write = np.zeros(n_requests, np.bool_) if requests.is_write is None else requests.is_write.astype(np.bool_)
+
+    volume = _number_volumes(requests.volume)
+    if volume is not None:
+        n_volumes = int(volume.max()) + 1
+        furthest = int(offset.argmax())
+        pages_per_volume = int(offset[furthest] + size[furthest]) // PAGE_BYTES + 3  # with the gap between volumes
+        if pages_per_volume * n_volumes >= MAX_ADDRESS:
+            expected = f"one below {MAX_ADDRESS * PAGE_BYTES // (n_volumes + 1)} bytes for so many volumes"
+            check = _Check(units.offset_name, requests.offset, offset == offset[furthest], expected)
+            raise _first_error(path, requests, units, check)
+
+    n_pages = (offset + size - 1) // PAGE_BYTES - offset // PAGE_BYTES + 1
+    n_accesses = int(n_pages.sum())
+    if n_accesses >= MAX_PAGE_ACCESSES:
+        raise InputError(path, "pages touched", n_accesses, f"fewer than 2**40 of {PAGE_BYTES} bytes")
+
+    try:
+        return Trace.from_bytes(name, time, offset, size, is_write, volume)
+    except ValueError as error:
+        raise InputError(path, "requests", str(error), "a trace") from None
+
+
+def _check_ranges(requests: RawRequests, units: Units) -> Iterator[_Check]:
+    time = requests.time
+    if time is not None and len(time) > 0:
+        yield _Check(units.time_name, time, time < 0, "0 to 2**63 - 1")
+
+        middle = len(time) // 2
+        median = int(np.partition(time, middle)[middle])
+        max_distance = MAX_TIME_DISTANCE_NS // units.time_ns
+        min_time = max(median - max_distance, 0)
+        max_time = min(median + max_distance, MAX_INT64)
+        is_outlier = (time < min_time) | (time > max_time)
+        yield _Check(units.time_name, time, is_outlier, f"{min_time} to {max_time}, ten years around most others")
+
+    size = requests.size
+    max_size = MAX_REQUEST_BYTES // units.size_bytes
+    yield _Check(units.size_name, size, size < 1, "at least 1")
+    yield _Check(units.size_name, size, size > max_size, f"at most {max_size} (1 GiB a request)")
+
+    offset = requests.offset
+    max_offset = (MAX_INT64 - MAX_REQUEST_BYTES) // units.offset_bytes
+    yield _Check(units.offset_name, offset, offset < 0, "0 to 2**63 - 1 bytes")
+    yield _Check(units.offset_name, offset, offset > max_offset, f"at most {max_offset}, to end below 2**63 bytes")
+
+
+def _first_error(path: str, requests: RawRequests, units: Units, check: _Check) -> InputError:
+    """Return the error of the first request that fails a check."""
+    index = int(check.is_invalid.argmax())
+    location = f"{units.position_name} {requests.position[index]}, {check.field}"
+    return InputError(path, location, int(check.values[index]), check.expected)
+
+
+def _number_volumes(volume: Array | None) -> LongArray | None:
+    """Number the volumes [T] in the order of their first appearance; None if there is only one."""
+    if volume is None or (volume == volume[0]).all():
+        return None
+
+    _, first_appearance, sorted_index = np.unique(volume, return_index=True, return_inverse=True)
+    rank = np.argsort(np.argsort(first_appearance))
+    volume_index: LongArray = rank[sorted_index]
+    return volume_index
+
+
+def _longest_non_decreasing(values: LongArray) -> LongArray:
+    """Return the indices of a longest non-decreasing subsequence (patience sorting)."""
+    # Entry k describes the subsequence of length k + 1 that ends with the smallest value.
+    last_values: list[int] = []
+    last_indices: list[int] = []
+    predecessor = np.full(len(values), -1, np.int64)
+
+    for index, value in enumerate(values.tolist()):
+        length = bisect_right(last_values, value)
+        if length > 0:
+            predecessor[index] = last_indices[length - 1]
+
+        if length == len(last_values):
+            last_values.append(value)
+            last_indices.append(index)
+        else:
+            last_values[length] = value
+            last_indices[length] = index
+
+    subsequence = []
+    index = last_indices[-1]
+    while index >= 0:
+        subsequence.append(index)
+        index = int(predecessor[index])
+    return np.array(subsequence[::-1], np.int64)
