@@ -89,8 +89,9 @@ def windows_overlap(first: Window, second: Window) -> bool:
     if first.trace is second.trace:
         return True
 
-    array_pairs = zip(first.trace.requests, second.trace.requests, strict=True)
-    return all(np.array_equal(*pair) for pair in array_pairs)
+    first_arrays = first.trace.requests._asdict()
+    second_arrays = second.trace.requests._asdict()
+    return all(np.array_equal(first_arrays[name], second_arrays[name]) for name in first_arrays)
 
 
 class WindowSource(Protocol):

@@ -11,8 +11,8 @@ from allocenv.problems.storage.plan.planner import advise
 from allocenv.problems.storage.plan.stacks import STACKS, commands_of, rule_of
 from allocenv.problems.storage.readers import find_trace
 from allocenv.problems.storage.simulation import Simulation, measure_second_half
-from allocenv.problems.storage.solvers.eviction import S3Fifo
 from allocenv.problems.storage.solvers.registry import POLICIES
+from allocenv.problems.storage.solvers.s3_fifo import S3Fifo
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.reference.storage_cache_reference import SlowAdmission, SlowCache
