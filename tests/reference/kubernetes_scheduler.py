@@ -1,4 +1,4 @@
-"""A slow, obvious judge of plans for Kubernetes clusters, written from the scheduler's documentation alone.
+"""A slow, obvious check of plans for Kubernetes clusters, written from the scheduler's documentation alone.
 
 It shares no code with the library. It walks a plan move by move and asks, at each moment, what the filters of the
 default scheduler and the eviction API would say (kubernetes.io/docs/concepts/scheduling-eviction).
@@ -53,16 +53,16 @@ def quantity(text: str) -> int:
     return int(amount)
 
 
-def quantities(found: Json | None) -> dict[str, int]:
-    return {name: quantity(str(value)) for name, value in (found or {}).items()}
+def quantities(resources: Json | None) -> dict[str, int]:
+    return {name: quantity(str(value)) for name, value in (resources or {}).items()}
 
 
-def largest(*several: dict[str, int]) -> dict[str, int]:
-    return {name: max(one.get(name, 0) for one in several) for name in set().union(*several)}
+def largest(*amounts: dict[str, int]) -> dict[str, int]:
+    return {name: max(part.get(name, 0) for part in amounts) for name in set().union(*amounts)}
 
 
-def summed(*several: dict[str, int]) -> dict[str, int]:
-    return {name: sum(one.get(name, 0) for one in several) for name in set().union(*several)}
+def summed(*amounts: dict[str, int]) -> dict[str, int]:
+    return {name: sum(part.get(name, 0) for part in amounts) for name in set().union(*amounts)}
 
 
 def is_sidecar(container: Json) -> bool:
@@ -70,22 +70,22 @@ def is_sidecar(container: Json) -> bool:
 
 
 def container_request(pod: Json, container: Json, running: bool) -> dict[str, int]:
-    """What one container counts for: on its node also what it was given, anywhere else only what its spec says."""
-    asked = quantities(container.get("resources", {}).get("requests"))
+    """Return the requests of a container: on its node also what it was granted, elsewhere only its spec."""
+    requested = quantities(container.get("resources", {}).get("requests"))
     if not running:
-        return asked
+        return requested
     status = pod.get("status", {})
     for reported in status.get("containerStatuses", []) + status.get("initContainerStatuses", []):
         if reported["name"] == container["name"] and "resources" in reported:
-            given = largest(
+            granted = largest(
                 quantities(reported["resources"].get("requests")), quantities(reported.get("allocatedResources"))
             )
             refused = any(
                 condition["type"] == "PodResizePending" and condition.get("reason") == "Infeasible"
                 for condition in status.get("conditions", [])
             )
-            return given if refused else largest(asked, given)
-    return asked
+            return granted if refused else largest(requested, granted)
+    return requested
 
 
 def pod_request(pod: Json, running: bool) -> dict[str, int]:
@@ -115,18 +115,21 @@ def annotations(item: Json) -> dict[str, str]:
 
 
 def expression_holds(expression: Json, values: dict[str, str]) -> bool:
-    operator, wanted, found = expression["operator"], expression.get("values") or [], values.get(expression["key"])
+    operator = expression["operator"]
+    wanted = expression.get("values") or []
+    value = values.get(expression["key"])
+
     if operator == "In":
-        return found in wanted
+        return value in wanted
     if operator == "NotIn":
-        return found not in wanted
+        return value not in wanted
     if operator == "Exists":
-        return found is not None
+        return value is not None
     if operator == "DoesNotExist":
-        return found is None
-    if found is None or not re.fullmatch(r"-?\d+", found):
+        return value is None
+    if value is None or not re.fullmatch(r"-?\d+", value):
         return False
-    return int(found) > int(wanted[0]) if operator == "Gt" else int(found) < int(wanted[0])
+    return int(value) > int(wanted[0]) if operator == "Gt" else int(value) < int(wanted[0])
 
 
 def selects(selector: Json | None, values: dict[str, str]) -> bool:
@@ -140,7 +143,8 @@ def selects(selector: Json | None, values: dict[str, str]) -> bool:
 def node_selector_holds(selector: Json, node: Json) -> bool:
     """Terms are alternatives; an empty term matches nothing."""
     for term in selector["nodeSelectorTerms"]:
-        expressions, fields = term.get("matchExpressions") or [], term.get("matchFields") or []
+        expressions = term.get("matchExpressions") or []
+        fields = term.get("matchFields") or []
         if (
             (expressions or fields)
             and all(expression_holds(expression, labels(node)) for expression in expressions)
@@ -158,8 +162,8 @@ def wants_node(pod: Json, node: Json) -> bool:
 
 
 def required_terms(pod: Json, kind: str) -> Any:
-    found = (pod["spec"].get("affinity") or {}).get(kind) or {}
-    return found.get("requiredDuringSchedulingIgnoredDuringExecution") or []
+    affinity = (pod["spec"].get("affinity") or {}).get(kind) or {}
+    return affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or []
 
 
 def tolerates(pod: Json, taint: Json) -> bool:
@@ -179,7 +183,7 @@ def tolerates(pod: Json, taint: Json) -> bool:
 
 
 def host_ports(pod: Json) -> set[tuple[str, str, int]]:
-    containers = pod["spec"]["containers"] + [one for one in pod["spec"].get("initContainers", []) if is_sidecar(one)]
+    containers = pod["spec"]["containers"] + list(filter(is_sidecar, pod["spec"].get("initContainers", [])))
     return {
         (port.get("hostIP") or "0.0.0.0", port.get("protocol") or "TCP", port["hostPort"])
         for container in containers
@@ -201,7 +205,7 @@ def name_of(pod: Json) -> str:
 
 
 class ReferenceScheduler:
-    """A cluster whose pods change places; every change is judged at its moment.
+    """A cluster whose pods change places; every change is checked at its moment.
 
     `allowed`: the reasons to stay that the operator has lifted: "memory-volumes", "local-volumes", "jobs".
     """
@@ -222,7 +226,7 @@ class ReferenceScheduler:
         self.joined(*document["items"])
 
     def joined(self, *items: Json) -> "ReferenceScheduler":
-        """The judge itself, who now knows these objects too."""
+        """Add objects to the cluster, and return the scheduler itself."""
         named = {
             "Node": self.nodes,
             "PersistentVolume": self.volumes,
@@ -266,8 +270,9 @@ class ReferenceScheduler:
         ]
 
     def must_stay(self, pod: Json) -> str | None:
-        """Why nobody may evict this running pod, or None."""
-        spec, marks = pod["spec"], annotations(pod)
+        """Return why this running pod may not be evicted, or None."""
+        spec = pod["spec"]
+        pod_annotations = annotations(pod)
         owners = {owner["kind"] for owner in pod["metadata"].get("ownerReferences", []) if owner.get("controller")}
         if self.runs_on_each_node(pod):
             return "daemon or static pod"
@@ -278,21 +283,25 @@ class ReferenceScheduler:
             return "may not be started again"
         if pod["metadata"].get("deletionTimestamp"):
             return "already ending"
-        safe = marks.get("cluster-autoscaler.kubernetes.io/safe-to-evict")
+        safe = pod_annotations.get("cluster-autoscaler.kubernetes.io/safe-to-evict")
         if safe == "false":
             return "safe-to-evict is false"
-        if re.fullmatch(r"true|([0-9.]+(h|m|s|ms|us|ns))+", marks.get("karpenter.sh/do-not-disrupt", "")):
+        if re.fullmatch(r"true|([0-9.]+(h|m|s|ms|us|ns))+", pod_annotations.get("karpenter.sh/do-not-disrupt", "")):
             return "do-not-disrupt"
         if "Job" in owners and "jobs" not in self.allowed:
             return "a job would begin anew"
-        if set(GANG_LABELS) & set(labels(pod)) or "scheduling.k8s.io/group-name" in marks or "schedulingGroup" in spec:
+        if (
+            set(GANG_LABELS) & set(labels(pod))
+            or "scheduling.k8s.io/group-name" in pod_annotations
+            or "schedulingGroup" in spec
+        ):
             return "one of a group that runs together"
         if spec.get("schedulerName", "default-scheduler") != "default-scheduler":
             return "another scheduler places it"
         if spec.get("resourceClaims"):
             return "holds claimed devices"
         if tolerates(pod, {"key": "any", "effect": "NoSchedule"}):
-            return "taints cannot steer its successor"
+            return "taints cannot steer its replacement"
         for volume in spec.get("volumes", []):
             if safe == "true":
                 break
@@ -333,25 +342,27 @@ class ReferenceScheduler:
             if node in self.nodes and self.pods[name] is not pod
         ]
 
-    def namespace_meant(self, term: Json, owner: Json, other: Json, if_unknown: bool) -> bool:
-        space = other["metadata"].get("namespace", "default")
-        listed, selector = term.get("namespaces") or [], term.get("namespaceSelector")
+    def selects_namespace(self, term: Json, owner: Json, other: Json, if_unknown: bool) -> bool:
+        namespace = other["metadata"].get("namespace", "default")
+        listed = term.get("namespaces") or []
+        selector = term.get("namespaceSelector")
         if not listed and selector is None:
-            return bool(space == owner["metadata"].get("namespace", "default"))
-        if space in listed or selector == {}:
+            return bool(namespace == owner["metadata"].get("namespace", "default"))
+        if namespace in listed or selector == {}:
             return True
         if selector is None:
             return False
-        return selects(selector, self.namespaces[space]) if space in self.namespaces else if_unknown
+        return selects(selector, self.namespaces[namespace]) if namespace in self.namespaces else if_unknown
 
-    def meant(self, term: Json, owner: Json, other: Json, if_unknown: bool) -> bool:
-        return self.namespace_meant(term, owner, other, if_unknown) and selects(
+    def term_selects(self, term: Json, owner: Json, other: Json, if_unknown: bool) -> bool:
+        return self.selects_namespace(term, owner, other, if_unknown) and selects(
             term.get("labelSelector"), labels(other)
         )
 
     def refusal(self, pod: Json, node: Json) -> str | None:
-        """The first filter that keeps the pod (a new one, made from its template) off the node, or None."""
-        spec, here = pod["spec"], labels(node)
+        """Return the first filter that keeps the pod (a new one, made from its template) off the node, or None."""
+        spec = pod["spec"]
+        node_labels = labels(node)
         others = self.others(pod)
         neighbours = [other for other, its_node in others if its_node is node]
         reserved = [
@@ -385,7 +396,7 @@ class ReferenceScheduler:
         return (
             self.volumes_refuse(pod, node, neighbours)
             or self.affinity_refuses(pod, node, others)
-            or self.spread_refuses(pod, here, others)
+            or self.spread_refuses(pod, node_labels, others)
             or (None if not spec.get("schedulingGates") else "it has a scheduling gate")
         )
 
@@ -399,7 +410,7 @@ class ReferenceScheduler:
                     return f"claim {claim} is not bound"
                 topologies = storage_class.get("allowedTopologies")
                 if topologies and not any(
-                    all(labels(node).get(one["key"]) in one["values"] for one in term["matchLabelExpressions"])
+                    all(labels(node).get(rule["key"]) in rule["values"] for rule in term["matchLabelExpressions"])
                     for term in topologies
                 ):
                     return f"claim {claim} can have no disk there"
@@ -446,27 +457,29 @@ class ReferenceScheduler:
 
         for other, its_node in others:
             for term in required_terms(pod, "podAntiAffinity"):
-                if together(term["topologyKey"], its_node) and self.meant(term, pod, other, if_unknown=True):
+                if together(term["topologyKey"], its_node) and self.term_selects(term, pod, other, if_unknown=True):
                     return f"its anti-affinity to {name_of(other)}"
             for term in required_terms(other, "podAntiAffinity"):
-                if together(term["topologyKey"], its_node) and self.meant(term, other, pod, if_unknown=True):
+                if together(term["topologyKey"], its_node) and self.term_selects(term, other, pod, if_unknown=True):
                     return f"the anti-affinity of {name_of(other)}"
         terms = required_terms(pod, "podAffinity")
         if terms:
             if any(term["topologyKey"] not in labels(node) for term in terms):
                 return "the node lacks a topology key of its affinity"
-            friends = [
+            matching_nodes = [
                 its_node
                 for other, its_node in others
-                if all(self.meant(term, pod, other, if_unknown=False) for term in terms)
+                if all(self.term_selects(term, pod, other, if_unknown=False) for term in terms)
             ]
-            found = all(any(together(term["topologyKey"], friend) for friend in friends) for term in terms)
-            first = not friends and all(self.meant(term, pod, pod, if_unknown=False) for term in terms)
-            if not found and not first:
+            is_met = all(
+                any(together(term["topologyKey"], matching_node) for matching_node in matching_nodes) for term in terms
+            )
+            first = not matching_nodes and all(self.term_selects(term, pod, pod, if_unknown=False) for term in terms)
+            if not is_met and not first:
                 return "no pod of its affinity is there"
         return None
 
-    def spread_refuses(self, pod: Json, here: dict[str, str], others: list[tuple[Json, Json]]) -> str | None:
+    def spread_refuses(self, pod: Json, node_labels: dict[str, str], others: list[tuple[Json, Json]]) -> str | None:
         hard = [
             constraint
             for constraint in pod["spec"].get("topologySpreadConstraints") or []
@@ -474,7 +487,7 @@ class ReferenceScheduler:
         ]
         for constraint in hard:
             key = constraint["topologyKey"]
-            if key not in here:
+            if key not in node_labels:
                 return f"the node has no {key}"
             if constraint.get("labelSelector") is None:  # matches nothing
                 continue
@@ -501,8 +514,8 @@ class ReferenceScheduler:
                     and selects(selector, labels(other))
                     for other, its_node in others
                 )
-            least = 0 if len(domains) < constraint.get("minDomains", 1) else min(domains.values(), default=0)
-            if domains[here[key]] + selects(selector, labels(pod)) - least > constraint["maxSkew"]:
+            min_count = 0 if len(domains) < constraint.get("minDomains", 1) else min(domains.values(), default=0)
+            if domains[node_labels[key]] + selects(selector, labels(pod)) - min_count > constraint["maxSkew"]:
                 return f"spread over {key}"
         return None
 
@@ -515,23 +528,23 @@ class ReferenceScheduler:
             return f"{name} is not on {source}"
         if target not in self.nodes or target == source:
             return f"{target} is no other node"
-        wrong = self.must_stay(pod) or self.refusal(pod, self.nodes[target])
+        error = self.must_stay(pod) or self.refusal(pod, self.nodes[target])
         self.at[name] = target
         self.moved.add(name)
-        return wrong and f"{name}: {source} -> {target}: {wrong}"
+        return error and f"{name}: {source} -> {target}: {error}"
 
     def place(self, name: str, target: str) -> str | None:
-        """Let a waiting pod run; return what is wrong with it, or None."""
+        """Let a pending pod run; return what is wrong with it, or None."""
         pod = self.pods.get(name)
         if pod is None or self.at[name] is not None:
             return f"{name} does not wait"
-        wrong = self.refusal(pod, self.nodes[target])
+        error = self.refusal(pod, self.nodes[target])
         self.at[name] = target
         self.moved.add(name)
-        return wrong and f"{name} -> {target}: {wrong}"
+        return error and f"{name} -> {target}: {error}"
 
     def wave(self, names: list[str]) -> str | None:
-        """What is wrong with evicting these pods before any successor is ready, or None."""
+        """Return what is wrong with evicting these pods before any replacement is ready, or None."""
         evicted: Counter[str] = Counter()
         for name in names:
             for budget in self.budgets_of(self.pods[name]):
@@ -541,7 +554,7 @@ class ReferenceScheduler:
         return None
 
     def holds(self, node: str) -> list[str]:
-        """The pods that would be lost with this node. Those that are ending are gone by then."""
+        """Return the pods that would be lost with this node. Terminating ones are gone by then."""
         return [
             name
             for name, place in self.at.items()

@@ -32,7 +32,7 @@ STEPS = 30
 
 
 def refused_steps(seed: int, count: Counter[str], mutated: bool = False) -> list[str]:
-    """What the reference refuses of a plan and of a random walk by the library's rules; `count` says how much it saw."""
+    """Return what the reference refuses of a plan and of a random walk; `count` says how much it saw."""
     document = random_cluster(seed, waiting=0.15 * (seed % 2), cordoned=0.15 * (seed % 5 == 0))
     allow = ALLOW[seed // 2 % len(ALLOW)]
     content = json.dumps(document).encode()

@@ -3,7 +3,7 @@
 import random
 from typing import Any
 
-from tests.reference.kubernetes_scheduler import GANG_LABELS, Judge, name_of
+from tests.reference.kubernetes_scheduler import GANG_LABELS, ReferenceScheduler, name_of
 
 Json = dict[str, Any]
 
@@ -257,7 +257,7 @@ def random_cluster(seed: int, waiting: float = 0.0, cordoned: float = 0.0) -> Js
                 others.append(budget(f"{app}-second", app, 1, others[-1]["metadata"]["namespace"]))
 
     pods: list[Json] = []
-    judge = Judge(cluster(*nodes, *others))
+    reference = ReferenceScheduler(cluster(*nodes, *others))
     for index in range(rng.randint(2, 24)):
         made, brought = _random_pod(rng, index, strange)
         if rng.random() < waiting:
@@ -266,14 +266,18 @@ def random_cluster(seed: int, waiting: float = 0.0, cordoned: float = 0.0) -> Js
                 made["status"]["nominatedNodeName"] = rng.choice(nodes)["metadata"]["name"]
             pods.append(made)
             others += brought
-            judge.joined(*brought, made)
+            reference.joined(*brought, made)
             continue
-        judge = judge.joined(*brought, made)
-        names = [one for one in judge.nodes if not (judge.refusal(made, judge.nodes[one]) and rng.random() < 0.97)]
+        reference = reference.joined(*brought, made)
+        names = [
+            one
+            for one in reference.nodes
+            if not (reference.refusal(made, reference.nodes[one]) and rng.random() < 0.97)
+        ]
         if not names:
-            del judge.pods[name_of(made)], judge.at[name_of(made)]
+            del reference.pods[name_of(made)], reference.at[name_of(made)]
             continue
-        judge.at[name_of(made)] = made["spec"]["nodeName"] = rng.choice(names)
+        reference.at[name_of(made)] = made["spec"]["nodeName"] = rng.choice(names)
         made["status"]["phase"] = "Running"
         if rng.random() < 0.03:
             made["status"]["phase"] = "Succeeded"

@@ -194,7 +194,8 @@ def _erase_identity(item: Field, name: str, node: str) -> None:
     metadata = item.value["metadata"]
     spec = item.value.get("spec") or {}
     status = item.value.get("status") or {}
-    metadata.update(name=None, uid=None, deletionTimestamp=None)
+    for key in ("name", "uid", "deletionTimestamp"):
+        metadata[key] = None
     spec["nodeName"] = None
     status["phase"] = None
 

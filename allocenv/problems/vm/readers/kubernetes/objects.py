@@ -3,7 +3,7 @@
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import wraps
-from typing import Concatenate, NamedTuple, ParamSpec, TypeVar, cast
+from typing import Any, Concatenate, NamedTuple, ParamSpec, TypeVar
 
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.kubernetes.labels import KNOWN_ANNOTATIONS, MIRROR_POD
@@ -89,7 +89,7 @@ class Template:
         self.spec = item.require("spec")
         self.labels = labels_of(item)
         self.namespace = namespace_of(item)
-        self.cache: dict[Hashable, object] = {}  # results of functions with `@per_template`
+        self.cache: dict[Hashable, Any] = {}  # results of functions with `@per_template`
 
 
 @dataclass(eq=False, slots=True)
@@ -128,7 +128,8 @@ def per_template(function: Callable[Concatenate[Pod, P], T]) -> Callable[Concate
         key = (function, args, *kwargs.items()) if args or kwargs else function
         if key not in cache:
             cache[key] = function(pod, *args, **kwargs)
-        return cast(T, cache[key])
+        result: T = cache[key]
+        return result
 
     return cached
 
