@@ -90,7 +90,14 @@ def train(
 
     with agent_builder(run_config, engine, address, env_runners, learners) as build:
         result = loop.train(
-            run_config, folder, progress, resume, validation, baselines, build, baselines_folder=baselines_folder
+            run_config,
+            folder,
+            progress=progress,
+            resume=resume,
+            evaluate=validation,
+            baselines=baselines,
+            build=build,
+            baselines_folder=baselines_folder,
         )
 
     if not result.finished:

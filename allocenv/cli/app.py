@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from allocenv.cli.compare import compare_command
-from allocenv.cli.data import get_data_sets, list_data
+from allocenv.cli.data import data_command, get_command
 from allocenv.cli.export import export_weights
 from allocenv.cli.groups import ProblemGroup
 from allocenv.cli.list import list_command
@@ -70,8 +70,8 @@ export = _add_group(app, "export", "Export trained policies as weights or as C."
 export.command("weights")(export_weights)
 
 data = typer.Typer(cls=ProblemGroup, invoke_without_command=True, rich_markup_mode=None)
-data.callback()(list_data)
-data.command("get")(get_data_sets)
+data.callback()(data_command)
+data.command("get")(get_command)
 _add_group(data, "generate", "Generate synthetic data in a format that `plan` reads.")
 app.add_typer(data, name="data")
 

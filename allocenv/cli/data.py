@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 
 
-def list_data(context: typer.Context) -> None:
+def data_command(context: typer.Context) -> None:
     """List, download, convert and generate data. Without a command: published data sets, licences and data folder."""
     if context.invoked_subcommand is None:
         from allocenv.datasets.commands import print_datasets
@@ -13,7 +13,7 @@ def list_data(context: typer.Context) -> None:
         print_datasets()
 
 
-def get_data_sets(
+def get_command(
     names: Annotated[
         list[str] | None,
         typer.Argument(metavar="NAME", help="Data set listed by `allocenv data`, or a problem (default: all)."),

@@ -43,7 +43,8 @@ def fetch_url(url: str, on_progress: ProgressCallback) -> bytes:
         DownloadError: the file is not available, or the connection broke every time.
         HostError: the host cannot be reached, or refuses further requests for now.
     """
-    for attempt in range(1, MAX_ATTEMPTS + 1):
+    attempt = 1
+    while True:  # `_retry_delay` raises an error after the last attempt
         try:
             return _fetch_once(url, on_progress)
         except (OSError, HTTPException) as error:
@@ -51,8 +52,7 @@ def fetch_url(url: str, on_progress: ProgressCallback) -> bytes:
 
         on_progress(0, wait_seconds)
         time.sleep(wait_seconds)
-
-    raise AssertionError("`_retry_delay` raises after the last attempt")
+        attempt += 1
 
 
 def _fetch_once(url: str, on_progress: ProgressCallback) -> bytes:
