@@ -26,7 +26,7 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import inlined, kernel, merged
-from allocenv.jit.random import KernelRng, next_bits
+from allocenv.jit.random import XORSHIFT_MULTIPLIER, KernelRng, next_bits
 
 
 class SimulatorParams(NamedTuple):
@@ -272,12 +272,18 @@ def _start_pass(state: LearnerState, row: int) -> None:
 @inlined
 def sample_rollouts(state: LearnerState, row: int, slot: int, n_rollouts: int) -> int:
     """Add `n_rollouts` rollouts to the prompt in a slot of the batch. Return how many of them are correct."""
-    rng = state.rng[row]
     threshold = np.int64(state.rate[row, slot] * RANDOM_RANGE * BELOW_ONE)
 
+    # This is `next_bits`, written out so that the generator stays in a register. A reset runs it thousands of times.
+    rng_state = state.rng[row, 0]
     n_correct = 0
     for _ in range(n_rollouts):
-        n_correct += 1 if next_bits(rng) < threshold else 0
+        rng_state ^= rng_state >> np.uint64(12)
+        rng_state ^= rng_state << np.uint64(25)
+        rng_state ^= rng_state >> np.uint64(27)
+        bits = np.int64((rng_state * np.uint64(XORSHIFT_MULTIPLIER)) >> np.uint64(1))
+        n_correct += 1 if bits < threshold else 0
+    state.rng[row, 0] = rng_state
 
     state.rollouts[row, slot] += n_rollouts
     state.correct[row, slot] += n_correct
