@@ -5,10 +5,11 @@ from pathlib import Path
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
+from allocenv.problems.budget.readers.formats import PARQUET_MAGIC
 from allocenv.problems.budget.readers.history import read_history
 from allocenv.problems.budget.readers.real_run import GROUP_SIZE, NO_VISIT, RecordedRun, read_real_run, tuning_half
 from allocenv.utils.errors import InputError
-from allocenv.utils.io import read_text
+from allocenv.utils.io import decode_text, read_content
 
 PARTS = ("held-out", "tuning", "all")
 MIN_VISIT_COVERAGE = (
@@ -69,7 +70,14 @@ def smooth_rates(correct: IntArray, rollouts: LongArray | int = GROUP_SIZE) -> A
 
 
 def _has_published_format(path: Path) -> bool:
-    first_line, _, _ = read_text(path).partition("\n")
+    if path.is_dir():
+        return False
+
+    data = read_content(path)
+    if data.startswith(PARQUET_MAGIC):
+        return False
+
+    first_line, _, _ = decode_text(str(path), data).partition("\n")
     return "problem_id" in first_line
 
 

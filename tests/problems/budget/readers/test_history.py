@@ -250,3 +250,21 @@ def test_true_rates_are_smooth_strictly_inside_and_each_prompt_by_itself():
     assert (np.diff(rates[2]) > 0).all()
     assert rates[3, :10] == pytest.approx(0.5, abs=0.01)
     np.testing.assert_allclose(smooth_rates(correct[2:3])[0], rates[2], rtol=1e-12)
+
+
+def test_a_folder_of_logs_and_a_parquet_file_can_be_replayed(tmp_path):
+    pyarrow = pytest.importorskip("pyarrow")
+    parquet = pytest.importorskip("pyarrow.parquet")
+    log = {"prompt_id": ["a", "b", "a", "b"], "correct": [1, 2, 3, 4], "rollouts": [8] * 4}
+    parquet.write_table(pyarrow.table(log), tmp_path / "log.parquet")
+
+    assert read_success_rates(tmp_path / "log.parquet", "all").shape == (2, 2)
+    assert read_success_rates(tmp_path, "all").shape == (2, 2)
+
+
+def test_an_error_names_the_file_of_its_line_and_not_the_last_of_the_folder(tmp_path):
+    (tmp_path / "first.csv").write_text("prompt_id,correct,rollouts\na,0.25,8\n")
+    (tmp_path / "second.csv").write_text("prompt_id,correct,rollouts\nb,1,8\n")
+
+    with pytest.raises(InputError, match=r"first\.csv: line 2, field correct"):
+        read_history(tmp_path)
