@@ -70,7 +70,7 @@ def evaluate_command(
             "with --run."
         ),
     ] = None,
-    group: Annotated[int, typer.Option(min=2, max=128, help="Average rollouts per prompt.")] = 8,
+    group: Annotated[int, typer.Option(min=3, max=127, help="Average rollouts per prompt.")] = 8,
     batch: Annotated[int, typer.Option(min=1, help="Maximum prompts per step.")] = 256,
     warm_up: Annotated[int, typer.Option(min=0, help="Passes with equal groups before the measurement.")] = 2,
     run: Annotated[

@@ -9,6 +9,7 @@ from allocenv.core.comparison import Comparison, Picture, Progress, Run, leaders
 from allocenv.core.results import Column, Results, Row
 from allocenv.problems.budget.evaluation.curves import Curves, plot_by_rate, plot_over_time
 from allocenv.problems.budget.evaluation.replay import DEFAULT_SETTINGS, ReplaySettings, ReplayStep, replay
+from allocenv.problems.budget.solvers.rules.base import MAX_ROLLOUTS, MIN_ROLLOUTS
 from allocenv.problems.budget.solvers.rules.registry import RULES
 from allocenv.utils.hashing import fingerprint
 
@@ -47,11 +48,16 @@ def compare_rules(
         data_name: what the results call the run.
 
     Raises:
-        ValueError: there are no prompts, or no visits after the warm-up.
+        ValueError: there are no prompts, no visits follow the warm-up, or the group size leaves nothing to allocate.
     """
     if rates.ndim != 2 or len(rates) == 0 or rates.shape[1] <= settings.warm_up:
         raise ValueError(
             f"Expected rates [P, V] with V > {settings.warm_up} visits of every prompt (--warm-up), got {rates.shape}."
+        )
+    if not MIN_ROLLOUTS < settings.group < MAX_ROLLOUTS:
+        raise ValueError(
+            f"--group: expected more than {MIN_ROLLOUTS} and fewer than {MAX_ROLLOUTS} rollouts per prompt, got "
+            f"{settings.group}. At these bounds, even the oracle has to use equal groups."
         )
 
     n_prompts, n_visits = rates.shape

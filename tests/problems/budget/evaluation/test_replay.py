@@ -70,6 +70,12 @@ def test_nothing_to_replay_is_refused(rates):
             compare_rules(bad)
 
 
+@pytest.mark.parametrize("group", [2, 128])
+def test_a_group_size_that_leaves_no_gap_to_close_is_refused(rates, group):
+    with pytest.raises(ValueError, match=f"--group: expected more than 2 and fewer than 128.*got {group}"):
+        compare_rules(rates, settings=ReplaySettings(group=group))
+
+
 @pytest.mark.data
 def test_posteriors_close_the_gap_on_prompts_that_tuned_nothing():
     run = read_real_run()
