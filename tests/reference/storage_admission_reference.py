@@ -1,6 +1,6 @@
 """What an admission is worth, the slow and obvious way, beside `storage_reference.SlowStorage`; SSDs only.
 
-Written from the docstrings of `problems/storage/admission.py`.
+Written from the docstrings of `admission.py` and `reuse.py` in `problems/storage`.
 """
 
 from collections import defaultdict

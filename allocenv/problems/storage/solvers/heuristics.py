@@ -10,7 +10,7 @@ from functools import cache
 from typing import NamedTuple
 
 from allocenv.core import Array
-from allocenv.jit import inlined, kernel
+from allocenv.jit import kernel, merged
 from allocenv.jit.random import KernelRng
 from allocenv.problems.storage.model import STAY, serve
 from allocenv.problems.storage.simulation import Simulation, measure
@@ -101,7 +101,7 @@ def _replay_selective(
         latencies[i] = serve(requests, rules, state, row, target)
 
 
-@inlined
+@merged
 def _admits(rule: AdmissionRule, n_hits: int, run_length: int, rng: KernelRng) -> bool:
     if run_length > rule.cutoff or n_hits < rule.hits:
         return False
