@@ -48,8 +48,9 @@ def test_the_bound_is_a_line_of_the_comparison(cli, tmp_path):
     assert (status, err) == (0, "")
     results = read_results(tmp_path)
     assert [(row.method, row.objective) for row in results.rows] == [
-        ("greedy", pytest.approx(-35)), ("oracle_bound", pytest.approx(-35))
-    ]  # fmt: skip
+        ("greedy", pytest.approx(-35)),
+        ("oracle_bound", pytest.approx(-35)),
+    ]
     assert results.kinds["oracle_bound"] == "oracle"
 
 
