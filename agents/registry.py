@@ -13,7 +13,7 @@ AGENTS = {
     "maskable_ppo": "allocenv.agents.sb3.algorithms:MaskablePPOAgent",
     "ppo": "allocenv.agents.sb3.algorithms:PPOAgent",
     "preassign": "allocenv.agents.preassign.agent:PreassignAgent",
-    "evolution": "allocenv.agents.evolution:EvolutionAgent",
+    "evolution": "allocenv.agents.evolution.agent:EvolutionAgent",
 }
 
 #: Agents that used to be built in, and the algorithms to name instead.

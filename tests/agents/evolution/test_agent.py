@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.evolution import Strategy
+from allocenv.agents.evolution.strategy import EvolutionStrategy
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training.loop import train
 
@@ -23,21 +23,37 @@ def small(**changes):
 def test_the_strategy_finds_the_top_of_a_tilted_hill():
     """-(x - a)' H (x - a) with axes of curvature 1 to 100."""
     top, curvature = np.array([1.0, -2.0, 0.5, 3.0]), np.logspace(0, 2, 4)
-    strategy = Strategy(np.zeros(4), 0.5, 12, 0.0)
+    strategy = EvolutionStrategy(np.zeros(4), 0.5, 12, 0.0)
     rng = np.random.default_rng(0)
     for _ in range(150):
-        tried = strategy.draw(rng)
-        strategy.learn(tried, -(((tried - top) ** 2) * curvature).sum(axis=1))
+        population = strategy.sample(rng)
+        strategy.update(population, -(((population - top) ** 2) * curvature).sum(axis=1))
     np.testing.assert_allclose(strategy.mean, top, atol=1e-3)
 
 
 def test_a_step_never_gets_smaller_than_its_floor():
-    strategy = Strategy(np.zeros(3), 0.1, 4, 0.05)
+    strategy = EvolutionStrategy(np.zeros(3), 0.1, 4, 0.05)
     rng = np.random.default_rng(0)
     for _ in range(50):
-        tried = strategy.draw(rng)
-        strategy.learn(tried, -(tried**2).sum(axis=1))
-        assert strategy.size >= 0.05
+        population = strategy.sample(rng)
+        strategy.update(population, -(population**2).sum(axis=1))
+        assert strategy.step_size >= 0.05
+
+
+def test_a_restored_strategy_continues_bit_for_bit():
+    def run(strategy, generations):
+        for generation in generations:
+            population = strategy.sample(np.random.default_rng(generation))
+            strategy.update(population, -((population - 1) ** 2).sum(axis=1))
+
+    uninterrupted = EvolutionStrategy(np.zeros(5), 0.5, 8, 0.3)
+    run(uninterrupted, range(10))
+    restored = EvolutionStrategy(np.ones(5), 0.5, 8, 0.3)
+    restored.load_state_dict(uninterrupted.state_dict())
+
+    run(uninterrupted, range(10, 20))
+    run(restored, range(10, 20))
+    np.testing.assert_equal(restored.state_dict(), uninterrupted.state_dict())
 
 
 def test_a_short_training_improves(tmp_path):
@@ -63,7 +79,7 @@ def test_the_same_seed_gives_the_same_numbers_and_a_resumed_run_too(tmp_path):
     assert not np.array_equal(TrainedAgent.from_run(tmp_path / "other", "last").build().strategy.mean, a)
 
 
-def test_a_problem_without_a_course_and_wrong_settings_are_named(tmp_path):
+def test_a_problem_without_a_fitness_function_and_wrong_settings_are_named(tmp_path):
     with pytest.raises(ConfigError, match="no fitness"):
         train(small(problem="vm", params={}), tmp_path, progress=False)
     wrong = {"fitness": {"misions": 3}}

@@ -1,0 +1,1 @@
+"""The agent `evolution`: CMA-ES on the few weights of a problem's own compiled policy."""

@@ -1,0 +1,135 @@
+"""An agent that trains a problem's own small policy by trying many weight vectors on the same new instances.
+
+It suits policies that choose among compiled proposals: the returns need no gradient, and whole episodes run in kernels.
+"""
+
+from dataclasses import dataclass, field
+from typing import Annotated, Any
+
+import numpy as np
+import torch
+from msgspec import Meta
+from stable_baselines3.common.logger import Logger
+
+from allocenv.agents.acting import Agent
+from allocenv.agents.base import Phase, Trainable, Weights
+from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.evolution.strategy import EvolutionStrategy
+from allocenv.core import Array, Problem
+from allocenv.core.rollout import Policy
+from allocenv.core.spec import FitnessFunction
+from allocenv.problems.registry import spec_of
+
+
+@dataclass(frozen=True)
+class EvolutionParams:
+    """The hyperparameters of the evolution strategy.
+
+    Args:
+        population: the number of weight vectors that are tried in each generation.
+        step_size: their initial standard deviation.
+        min_step_size: a floor for the step size.
+        fitness: the settings of the problem's `FitnessFunction`.
+    """
+
+    population: Annotated[int, Meta(ge=4, le=10_000)] = 16
+    step_size: Annotated[float, Meta(ge=1e-9, le=1e6)] = 0.1
+    min_step_size: Annotated[float, Meta(ge=0)] = 0.02
+    fitness: dict[str, Any] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        if self.min_step_size > self.step_size:
+            raise ValueError(f"Expected a min_step_size of at most step_size, got {self.min_step_size}.")
+
+
+class EvolutionAgent(Trainable):
+    """CMA-ES on a problem's fitness function. Its policy has the average of the latest means as its weights.
+
+    Its training steps are episodes.
+    """
+
+    Params = EvolutionParams
+    unused_settings = ("n_envs", "learning_rate", "learning_rate_decay", "device", "num_threads", "env_threads")
+
+    def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
+        super().__init__(config, problem, logger)
+        self.fitness = _make_fitness(config, problem)
+        self.strategy = self._new_strategy(self.fitness.start())
+        self._last_metrics: dict[str, float] = {}
+
+    @property
+    def phases(self) -> tuple[Phase, ...]:
+        return (Phase("evolution", self.run_generation, self.episodes_played, self.config.train.total_steps),)
+
+    def episodes_played(self) -> int:
+        """Return the number of episodes in all generations so far."""
+        n_candidates = self.strategy.population_size + 1  # the mean plays too
+        return self.strategy.generation * n_candidates * self.fitness.missions
+
+    def run_generation(self) -> None:
+        """Evaluate a population on new instances, and update the distribution."""
+        rng = np.random.default_rng([self.config.seed, self.strategy.generation])
+        population = self.strategy.sample(rng)
+
+        candidates = np.concatenate([self.strategy.mean[None], population])
+        returns = self.fitness.returns(candidates, rng).mean(axis=1)
+        population_returns = returns[1:]
+        self.strategy.update(population, population_returns)
+
+        self._last_metrics = {
+            "return": float(population_returns.mean()),
+            "best": float(returns.max()),
+            "step_size": self.strategy.step_size,
+        }
+        for name, value in self._last_metrics.items():
+            self.logger.record(f"rollout/{name}", value)
+
+    def metrics(self) -> dict[str, float]:
+        return self._last_metrics
+
+    def policy(self) -> Policy:
+        return self.fitness.policy(self.strategy.average)
+
+    def actor(self) -> Agent:
+        raise ValueError(
+            f"{self.config.name}: `evolution` tunes a compiled rule that runs inside the simulator, so it has no "
+            "`predict`. Pass it to allocenv.evaluate."
+        )
+
+    def state_dict(self) -> dict[str, Any]:
+        return {"weights": self.weights(), "cma": self.strategy.state_dict()}
+
+    def load_state_dict(self, saved: dict[str, Any]) -> None:
+        if "cma" not in saved:
+            raise ValueError(
+                f"{self.config.name}: this run of `evolution` is from before version 0.3 and cannot be resumed. "
+                "Start a run with another name from its weights, with --init RUN."
+            )
+        self.strategy.load_state_dict(saved["cma"])
+
+    def weights(self) -> Weights:
+        arrays = self.fitness.unflatten(self.strategy.average)
+        return {name: torch.from_numpy(array) for name, array in arrays.items()}
+
+    def load_weights(self, weights: Weights) -> None:
+        arrays = {name: tensor.numpy() for name, tensor in weights.items()}
+        self.strategy = self._new_strategy(self.fitness.flatten(arrays))
+
+    def _new_strategy(self, mean: Array) -> EvolutionStrategy:
+        params: EvolutionParams = self.config.agent_params
+        return EvolutionStrategy(mean, params.step_size, params.population, params.min_step_size)
+
+
+def _make_fitness(config: RunConfig, problem: Problem) -> FitnessFunction:
+    """Return the problem's fitness function. Raises ConfigError if it has none, or if it rejects the settings."""
+    make_fitness = spec_of(problem).fitness
+    if make_fitness is None:
+        expected = f"another agent: {config.problem} has no fitness function for it"
+        raise ConfigError(config.name, "agent", config.agent, expected)
+
+    settings = config.agent_params.fitness
+    try:
+        return make_fitness(problem, **settings)
+    except (TypeError, ValueError) as error:
+        expected = f"settings of the fitness function ({error})"
+        raise ConfigError(config.name, "agent_params.fitness", settings, expected) from error
