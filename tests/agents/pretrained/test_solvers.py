@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+import allocenv
 from allocenv.agents.model_cards import model_cards
 from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core.replay import replay
@@ -44,3 +45,9 @@ def test_weights_of_another_preset_or_shape_are_not_offered():
     assert not pretrained_solvers(task("rbf", teacher_score=True))
     assert not agents & pretrained_solvers(task("material")).keys()
     assert not agents & pretrained_solvers(task("dcmrta")).keys()
+
+
+@pytest.mark.parametrize("name", model_cards())
+def test_every_pretrained_agent_fits_its_own_config(name):
+    agent = allocenv.load(name)
+    assert agent.build().weights().keys() >= agent.weights.keys()
