@@ -49,9 +49,9 @@ class Doubling:
 def test_the_local_engine_prepares_once_or_takes_what_is_ready():
     Doubling.prepared = 0
     with EngineOptions().pool(Doubling()) as pool:
-        assert pool.result(pool.submit(["a"]))[1] == ["aa"]
-        assert pool.workers == 1
+        assert pool.submit(["a"]).result().results == ["aa"]
+        assert pool.n_workers == 1
     with EngineOptions(processes=2).pool(Doubling(), lambda: lambda task: task) as pool:
-        assert pool.result(pool.submit(["a"]))[1] == ["a"]
-        assert pool.workers == 2
+        assert pool.submit(["a"]).result().results == ["a"]
+        assert pool.n_workers == 2
     assert Doubling.prepared == 1
