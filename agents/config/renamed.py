@@ -20,6 +20,11 @@ RENAMED_KEYS = {
     "agent_params.unit_steps": "agent_params.steps_per_iteration",
 }
 
+#: For a dotted key, a value that stored configs may have, and its name now.
+RENAMED_VALUES = {
+    "agent_params.fitness.start_at": ("shipped", "pretrained"),
+}
+
 
 def reject_renamed_keys(tables: Mapping[str, Any], source: str) -> None:
     """Raise ConfigError if a config sets an old key, or searches over one."""
@@ -36,7 +41,7 @@ def reject_renamed_keys(tables: Mapping[str, Any], source: str) -> None:
 
 
 def upgrade_keys(tables: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a copy of a stored config in which old keys have their new names."""
+    """Return a copy of a stored config in which old keys and values have their new names."""
     upgraded = copy.deepcopy(dict(tables))
 
     for old_key, new_key in RENAMED_KEYS.items():
@@ -44,6 +49,11 @@ def upgrade_keys(tables: Mapping[str, Any]) -> dict[str, Any]:
         if old_name in table:
             new_name = new_key.rpartition(".")[2]
             table[new_name] = table.pop(old_name)
+
+    for key, (old_value, new_value) in RENAMED_VALUES.items():
+        table, name = _locate(upgraded, key)
+        if table.get(name) == old_value:
+            table[name] = new_value
 
     return upgraded
 

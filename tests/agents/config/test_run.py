@@ -3,7 +3,7 @@
 import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, format_assignments, parse_assignments
-from allocenv.agents.config.renamed import RENAMED_KEYS
+from allocenv.agents.config.renamed import RENAMED_KEYS, upgrade_keys
 from allocenv.utils.errors import InputError
 
 TEXT = """
@@ -166,6 +166,11 @@ def test_the_config_of_an_older_run_is_read_with_its_old_keys(tmp_path):
     params = RunConfig.load(path).agent_params
     assert params.imitation_rollin_prob == 0.25
     assert params.imitation_variants == ({},)
+
+
+def test_renames_apply_inside_a_renamed_table():
+    stored = {"agent_params": {"course": {"haste": 0.5, "start_at": "shipped"}}}
+    assert upgrade_keys(stored) == {"agent_params": {"fitness": {"travel_weight": 0.5, "start_at": "pretrained"}}}
 
 
 def test_assignments_read_back_equal():
