@@ -1,15 +1,18 @@
-"""Cluster snapshot for VM rescheduling: validated once, then stored as arrays.
+"""A snapshot of a cluster: the records that readers produce, and the arrays that everything else uses.
 
-A machine (PM) has up to K cells (NUMA nodes or GPUs) with C resources each, and P host-level resources
-(extended resources). A VM takes equal parts of `nodes` cells of one machine (1: single-NUMA, 2: double-NUMA,
-0: none) and some of the host-level resources. Its variant is the choice of cells.
+A physical machine (PM) has up to K cells (NUMA nodes or GPUs) with C resources each, and P host-level resources. That
+makes R = K * C + P rows of capacity. A VM takes equal parts of some cells of one machine (one for a single-NUMA VM, two
+for a double-NUMA VM, or none), and some of the host-level resources. Its variant is the choice of cells.
+
+Further axes: M VMs, N machines, S shapes (sizes of VMs), V variants and G anti-affinity groups.
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import combinations
 from math import comb
+from typing import TypeAlias
 
 import numpy as np
 
@@ -19,9 +22,13 @@ from allocenv.problems.vm.placement_rules import Overload, PlacementRule
 INT_MAX = 2**31 - 1
 MAX_VARIANTS = 512
 MAX_COST = 1e9
+NO_GROUP = -1
 
-# vCPUs that hosts may sell for each core: as the user states it, or as inferred for each cluster of hosts, by name.
-Overcommit = float | Mapping[str, float] | None
+#: The vCPUs that hosts may sell per core: as the user states it, or as inferred for each named cluster of hosts.
+Overcommit: TypeAlias = float | Mapping[str, float] | None
+
+#: A migration: (VM, machine, variant)
+Move: TypeAlias = tuple[int, int, int]
 
 
 @dataclass(frozen=True)
@@ -29,33 +36,33 @@ class PM:
     """A physical machine as read from a snapshot. Amounts are in millicores, MiB and milli-GPUs."""
 
     id: str
-    cells: tuple[Mapping[str, int], ...]
-    per_host: Mapping[str, int] = field(default_factory=dict)
-    active: bool = True  # inactive machines keep their VMs, accept no others and are excluded from fragment rates
+    cells: tuple[Mapping[str, int], ...]  # the capacity of each cell
+    per_host: Mapping[str, int] = field(default_factory=dict)  # the capacity of host-level resources
+    active: bool = True  # an inactive machine keeps its VMs, accepts no others and does not count in the objective
     rack: str = ""
-    price: float = 0.0  # per hour; 0: unknown
+    price: float = 0.0  # per hour; 0 if unknown
 
 
 @dataclass(frozen=True)
 class VM:
-    """A virtual machine (or pod) as read from a snapshot."""
+    """A virtual machine or pod as read from a snapshot."""
 
     id: str
     pm: str
-    cells: tuple[int, ...]  # cells of its machine; empty: none
-    per_cell: Mapping[str, int]  # demand on each of these cells
-    per_host: Mapping[str, int] = field(default_factory=dict)  # demand on host-level resources
+    cells: tuple[int, ...]  # the cells that it takes on its machine; may be empty
+    per_cell: Mapping[str, int]  # its demand on each of these cells
+    per_host: Mapping[str, int] = field(default_factory=dict)  # its demand for host-level resources
     movable: bool = True
-    cost: float = 1.0
-    may_run_on: frozenset[str] | None = None  # machine ids; None: any
+    cost: float = 1.0  # of migrating it
+    may_run_on: frozenset[str] | None = None  # machine ids; None for any machine
     type: str = ""
     pin_reason: str = ""  # why it (or any VM of its inactive machine) may not move, worded to follow "3 VMs"
-    budget: str = ""  # its disruption budget
+    budget: str = ""  # the name of its disruption budget
 
 
 @dataclass(frozen=True)
 class Group:
-    """Hard anti-affinity group: at most `limit` of its members may share one host (or one rack)."""
+    """A hard anti-affinity group: at most `limit` of its members may share one host or one rack."""
 
     members: tuple[str, ...]  # VM ids
     scope: str = "host"  # or "rack"
@@ -65,61 +72,73 @@ class Group:
 
 @dataclass(frozen=True)
 class Waiting:
-    """A VM (or pod) that is not running on any machine yet."""
+    """A pending VM or pod, which is not running on any machine yet."""
 
-    vm: VM  # its machine is ""
+    vm: VM  # its `pm` is ""
     priority: int = 0
-    reason: str = ""  # why migrating other VMs cannot help; empty: it may help
-    retried: bool = True  # by its system; plans for others only if the objective `pending` is named
+    reason: str = ""  # why migrating other VMs cannot help; empty if it may help
+    retried: bool = True  # its scheduler will try again; if not, only an explicit objective `pending` plans for it
 
 
 @dataclass(frozen=True, eq=False)
 class Cluster:
-    """A cluster snapshot as arrays. Build it with `build_cluster`, which validates the input."""
+    """A snapshot as arrays. Create it with `builder.build_cluster`, which validates the records.
 
-    source: str = field(compare=False)  # file it was read from; does not affect equality
+    Fields with `compare=False` are not part of the instance's fingerprint. The order of the others is.
+    """
+
+    source: str = field(compare=False)  # the file that it was read from
     cell_resources: tuple[str, ...]  # C names
     host_resources: tuple[str, ...]  # P names
     n_cells: int  # K
     pm_ids: tuple[str, ...]
     vm_ids: tuple[str, ...]
-    capacity: IntArray  # [K*C + P, N]  cell k's resource c is row k*C + c
+
+    # Machines
+    capacity: IntArray  # [R, N]  resource c of cell k is row k * C + c; the host-level resources follow
     active: BoolArray  # [N]
     rack_of: IntArray  # [N]
-    shape_nodes: IntArray  # [S]  number of cells the shape takes
+
+    # Shapes
+    shape_nodes: IntArray  # [S]  the number of cells that the shape takes
     shape_demand: IntArray  # [S, C + P]  per cell, then host-level
+
+    # VMs
     shape_of: IntArray  # [M]
-    bin_of: IntArray  # [M]
+    bin_of: IntArray  # [M]  the VM's machine
     variant_of: IntArray  # [M]
     movable: BoolArray  # [M]  as the snapshot says; see `can_move`
     cost: Array  # [M] float32
-    class_of: IntArray  # [M]  row of `allowed` for the VM
-    allowed: BoolArray  # [classes, N]  permitted machines; row 0: all
-    group_of: IntArray  # [M, max groups per VM]  or -1
-    group_scope: IntArray  # [G]  0 host, 1 rack
+
+    # Constraints
+    class_of: IntArray  # [M]  the VM's row of `allowed`
+    allowed: BoolArray  # [classes, N]  permitted machines; row 0 permits all
+    group_of: IntArray  # [M, groups per VM]  padded with NO_GROUP
+    group_scope: IntArray  # [G]  0 for host, 1 for rack
     group_limit: IntArray  # [G]
     group_names: tuple[str, ...] = ()
+
+    # What only some formats provide
     vm_types: tuple[str, ...] = ()
     pin_reasons: Mapping[str, str] = field(default_factory=dict)  # VM id -> why it may not move
-    owner_of: Mapping[str, str] = field(default_factory=dict)  # pod -> the controller that makes its successors
-    budget_of: Mapping[str, str] = field(default_factory=dict)  # VM id -> disruption budget
-    budget_limits: Mapping[str, int] = field(default_factory=dict)  # budget -> VMs that may move at once
+    owner_of: Mapping[str, str] = field(default_factory=dict)  # pod -> the controller that creates its replacement
+    budget_of: Mapping[str, str] = field(default_factory=dict)  # VM id -> its disruption budget
+    budget_limits: Mapping[str, int] = field(default_factory=dict)  # budget -> how many VMs may move at once
     waiting: tuple[Waiting, ...] = ()
-    with_placeholders: "Cluster | None" = (
-        None  # the same cluster with a placeholder PM per waiting VM; see `objective.py`
-    )
-    notes: tuple[str, ...] = ()  # notes on the snapshot for the operator
-    disks: Mapping[str, int] = field(default_factory=dict)  # VM id -> GiB of disks that its migration may have to copy
-    preferences: tuple[PlacementRule, ...] = ()  # plans may break them, but have to say so
-    price: Array = field(default_factory=lambda: np.zeros(0))  # [N] per hour, or [0]: unknown
-    overcommit: Overcommit = field(default=None, compare=False)  # the ratio with which hosts were read, if any
-    format: str = field(default="", compare=False)  # of its file: see `readers.FORMATS`
-    # Machine -> millicores of the largest VM without rules of its own that it takes; missing: one of all its cores.
+    with_placeholders: "Cluster | None" = None  # the same cluster with its waiting VMs on placeholders: `pending.py`
+    notes: tuple[str, ...] = ()  # for the operator
+    disks: Mapping[str, int] = field(default_factory=dict)  # VM id -> GiB of disks that a migration may have to copy
+    preferences: tuple[PlacementRule, ...] = ()  # a plan may break these, but must say so
+    price: Array = field(default_factory=lambda: np.zeros(0))  # [N] per hour; empty if unknown
+    overcommit: Overcommit = field(default=None, compare=False)  # the ratio with which the hosts were read
+    format: str = field(default="", compare=False)  # the format of its file
+    # Machine id -> millicores of the largest VM without rules of its own that it accepts; by default, all its cores.
     largest_vm: Mapping[str, int] = field(default_factory=dict)
-    # Only plans use the remaining fields, so they are no part of an instance's identity.
+
+    # What only plans use
     overloads: tuple[Overload, ...] = field(default=(), compare=False)
     hard_rules: tuple[PlacementRule, ...] = field(default=(), compare=False)  # at least those that are broken now
-    spreads: tuple[PlacementRule, ...] = field(default=(), compare=False)  # judged move by move: see `plan/repair.py`
+    spreads: tuple[PlacementRule, ...] = field(default=(), compare=False)  # checked move by move: `plan/repair.py`
     replicas: tuple[tuple[str, ...], ...] = field(default=(), compare=False)  # VMs to keep on at least two machines
     tightened: tuple[str, ...] = field(default=(), compare=False)  # rules that are stricter here than in reality
 
@@ -131,104 +150,133 @@ class Cluster:
     def n_vms(self) -> int:
         return len(self.vm_ids)
 
-    @cached_property
-    def variants(self) -> tuple[tuple[tuple[int, ...], ...], ...]:
-        """The cells of each variant, for 0..K nodes. Empty where there would be more than MAX_VARIANTS."""
-        k = self.n_cells
-        return tuple(tuple(combinations(range(k), n)) if comb(k, n) <= MAX_VARIANTS else () for n in range(k + 1))
-
-    @cached_property
-    def n_variants(self) -> IntArray:
-        """The number of variants of each shape: [S]."""
-        return np.array([len(self.variants[n]) for n in self.shape_nodes], np.int32)
-
-    @cached_property
-    def demand(self) -> IntArray:
-        """The resource demand of each shape as each variant: [S, V, K*C + P]."""
-        c, k = len(self.cell_resources), self.n_cells
-        out = np.zeros((len(self.shape_nodes), self.n_variants.max(initial=1), self.capacity.shape[0]), np.int32)
-        for shape, nodes in enumerate(self.shape_nodes):
-            for v, cells in enumerate(self.variants[nodes]):
-                for cell in cells:
-                    out[shape, v, cell * c : (cell + 1) * c] = self.shape_demand[shape, :c]
-                out[shape, v, k * c :] = self.shape_demand[shape, c:]
-        return out
-
-    @cached_property
-    def used(self) -> LongArray:
-        """The resources that VMs use on each machine: [K*C + P, N]."""
-        out = np.zeros(self.capacity.shape, np.int64)
-        np.add.at(out.T, self.bin_of, self.demand[self.shape_of, self.variant_of])
-        return out
-
-    @cached_property
-    def can_move(self) -> BoolArray:
-        """Mask of the VMs that may move [M]. VMs on inactive machines may not."""
-        found: BoolArray = self.movable & self.active[self.bin_of]
-        return found
-
-    @cached_property
-    def vm_index(self) -> dict[str, int]:
-        """The index of each VM, by its id."""
-        return {name: vm for vm, name in enumerate(self.vm_ids)}
-
-    @cached_property
-    def spreads_of(self) -> dict[int, list[PlacementRule]]:
-        """The rules of `spreads` that count a VM, by its index."""
-        rules: dict[int, list[PlacementRule]] = {}
-        for rule in self.spreads:
-            for name in rule.counted:
-                if name not in rule.daemons:
-                    rules.setdefault(self.vm_index[name], []).append(rule)
-        return rules
+    @property
+    def n_cell_rows(self) -> int:
+        """The number of rows of `capacity` that belong to cells, K * C."""
+        return self.n_cells * len(self.cell_resources)
 
     @property
     def row_names(self) -> tuple[str, ...]:
         """The resource of each row of `capacity`."""
         return self.cell_resources * self.n_cells + self.host_resources
 
+    @property
+    def cell_word(self) -> str:
+        """What messages call a cell."""
+        return "GPU" if self.cell_resources == ("gpu",) else "node"
+
+    @cached_property
+    def variants(self) -> tuple[tuple[tuple[int, ...], ...], ...]:
+        """The cells of each variant, indexed by [cells taken][variant]. Empty where they would exceed MAX_VARIANTS."""
+        variants = []
+        for n_taken in range(self.n_cells + 1):
+            too_many = comb(self.n_cells, n_taken) > MAX_VARIANTS
+            variants.append(() if too_many else tuple(combinations(range(self.n_cells), n_taken)))
+        return tuple(variants)
+
+    @cached_property
+    def n_variants(self) -> IntArray:
+        """The number of variants of each shape, [S]."""
+        return np.array([len(self.variants[n_taken]) for n_taken in self.shape_nodes], np.int32)
+
+    @cached_property
+    def demand(self) -> IntArray:
+        """What each shape takes from a machine as each variant, [S, V, R]."""
+        width = len(self.cell_resources)
+        demand = np.zeros((len(self.shape_nodes), self.n_variants.max(initial=1), len(self.capacity)), np.int32)
+
+        for shape, n_taken in enumerate(self.shape_nodes):
+            per_cell = self.shape_demand[shape, :width]
+            per_host = self.shape_demand[shape, width:]
+            for variant, cells in enumerate(self.variants[n_taken]):
+                for cell in cells:
+                    demand[shape, variant, cell * width : (cell + 1) * width] = per_cell
+                demand[shape, variant, self.n_cell_rows :] = per_host
+        return demand
+
+    @cached_property
+    def used(self) -> LongArray:
+        """What the VMs take from each machine, [R, N]."""
+        used = np.zeros(self.capacity.shape, np.int64)
+        np.add.at(used.T, self.bin_of, self.demand[self.shape_of, self.variant_of])
+        return used
+
+    @cached_property
+    def can_move(self) -> BoolArray:
+        """Whether each VM may move, [M]. VMs on inactive machines may not."""
+        mask: BoolArray = self.movable & self.active[self.bin_of]
+        return mask
+
+    @cached_property
+    def vm_index(self) -> dict[str, int]:
+        """The index of each VM, by its id."""
+        return {vm_id: vm for vm, vm_id in enumerate(self.vm_ids)}
+
+    @cached_property
+    def spreads_of(self) -> dict[int, list[PlacementRule]]:
+        """The rules of `spreads` that count a VM, by its index."""
+        rules: dict[int, list[PlacementRule]] = {}
+        for rule in self.spreads:
+            for vm_id in rule.counted:
+                if vm_id not in rule.daemons:
+                    rules.setdefault(self.vm_index[vm_id], []).append(rule)
+        return rules
+
     def row_of(self, resource: str, cell: int = 0) -> int:
-        """Return the row of `capacity` for a resource of the cell, or for a host-level one."""
+        """Return the row of `capacity` that holds a resource of the cell, or a host-level resource."""
         return self.row_names.index(resource, cell * len(self.cell_resources))
+
+    def cells_of(self, vm: int, variant: int) -> tuple[int, ...]:
+        """Return the cells that the VM takes as `variant`."""
+        return self.variants[int(self.shape_nodes[self.shape_of[vm]])][variant]
+
+    def variant_demands(self, vm: int) -> IntArray:
+        """Return what the VM takes from a machine as each of its variants, [its variants, R]."""
+        shape = self.shape_of[vm]
+        return self.demand[shape, : self.n_variants[shape]]
 
     def machines_by_vm(self, bin_of: IntArray) -> dict[str, str]:
         """Return a placement [M] as VM id -> machine id."""
-        return {vm: self.pm_ids[pm] for vm, pm in zip(self.vm_ids, bin_of.tolist(), strict=True)}
-
-    @property
-    def cell_word(self) -> str:
-        """The word for a cell in messages."""
-        return "GPU" if self.cell_resources == ("gpu",) else "node"
-
-    def cells_of(self, vm: int, variant: int) -> tuple[int, ...]:
-        """Return the cells that the VM takes as the variant."""
-        return self.variants[int(self.shape_nodes[self.shape_of[vm]])][variant]
+        return {vm_id: self.pm_ids[pm] for vm_id, pm in zip(self.vm_ids, bin_of.tolist(), strict=True)}
 
     def subcluster(self, pms: IntArray | LongArray) -> "Cluster":
-        """Return the machines `pms` and their VMs as a cluster of its own. Waiting VMs are left out."""
-        index = np.full(self.n_pms, -1, np.int32)
-        index[pms] = np.arange(len(pms))
-        vms = np.flatnonzero(index[self.bin_of] >= 0)
-        racks = np.unique(self.rack_of[pms], return_inverse=True)[1].astype(np.int32)
-        by_pm = {"capacity": self.capacity[:, pms], "active": self.active[pms], "rack_of": racks}
-        by_vm = ("shape_of", "variant_of", "movable", "cost", "class_of", "group_of")
-        values = {name: getattr(self, name) for name in self.__dataclass_fields__}
-        return Cluster(**{
-            **values, **by_pm, **{name: values[name][vms] for name in by_vm},
-            "pm_ids": tuple(self.pm_ids[pm] for pm in pms), "vm_ids": tuple(self.vm_ids[vm] for vm in vms),
-            "allowed": self.allowed[:, pms], "bin_of": index[self.bin_of[vms]], "waiting": (), "with_placeholders": None,
-            "overloads": (), "hard_rules": (), "spreads": (), "replicas": (),
-            "vm_types": tuple(self.vm_types[vm] for vm in vms) if self.vm_types else (),
-            "price": self.price[pms] if len(self.price) else self.price,
-        })  # fmt: skip
+        """Return these machines and their VMs as a cluster of their own, without waiting VMs."""
+        new_index = np.full(self.n_pms, -1, np.int32)
+        new_index[pms] = np.arange(len(pms))
+        vms = np.flatnonzero(new_index[self.bin_of] >= 0)
+        _, rack_of = np.unique(self.rack_of[pms], return_inverse=True)
+
+        return replace(
+            self,
+            pm_ids=tuple(self.pm_ids[pm] for pm in pms),
+            capacity=self.capacity[:, pms],
+            active=self.active[pms],
+            rack_of=rack_of.astype(np.int32),
+            allowed=self.allowed[:, pms],
+            price=self.price[pms] if len(self.price) else self.price,
+            vm_ids=tuple(self.vm_ids[vm] for vm in vms),
+            shape_of=self.shape_of[vms],
+            bin_of=new_index[self.bin_of[vms]],
+            variant_of=self.variant_of[vms],
+            movable=self.movable[vms],
+            cost=self.cost[vms],
+            class_of=self.class_of[vms],
+            group_of=self.group_of[vms],
+            vm_types=tuple(self.vm_types[vm] for vm in vms) if self.vm_types else (),
+            waiting=(),
+            with_placeholders=None,
+            overloads=(),
+            hard_rules=(),
+            spreads=(),
+            replicas=(),
+        )
 
     def with_placement(self, bin_of: IntArray, variant_of: IntArray) -> "Cluster":
-        """Return the same cluster with its VMs at other places. The caller must ensure that capacities hold."""
-        values = {name: getattr(self, name) for name in self.__dataclass_fields__}
-        return Cluster(**{**values, "bin_of": bin_of.astype(np.int32), "variant_of": variant_of.astype(np.int32)})
+        """Return the same cluster with its VMs placed as given, [M] each. The caller must ensure that they fit."""
+        return replace(self, bin_of=bin_of.astype(np.int32), variant_of=variant_of.astype(np.int32))
 
-    def after_moves(self, moves: Iterable[tuple[int, int, int]]) -> "Cluster":
-        """Return the cluster after legal moves (VM, machine, variant)."""
+    def after_moves(self, moves: Iterable[Move]) -> "Cluster":
+        """Return the cluster after these moves, which must be legal."""
         bin_of = self.bin_of.copy()
         variant_of = self.variant_of.copy()
         for vm, pm, variant in moves:
@@ -238,19 +286,28 @@ class Cluster:
 
 
 def broken_groups(cluster: Cluster) -> list[PlacementRule]:
-    """Return the anti-affinity groups of which a host or rack holds too many members."""
-    vms, slots = np.nonzero(cluster.group_of >= 0)
-    groups = cluster.group_of[vms, slots]
-    domain_of = np.stack([np.arange(cluster.n_pms), cluster.rack_of])  # by scope
-    domains = domain_of[cluster.group_scope[groups], cluster.bin_of[vms]]
-    places, counts = np.unique(groups.astype(np.int64) * cluster.n_pms + domains, return_counts=True)
-    group_at = places // cluster.n_pms
+    """Return, as rules, the anti-affinity groups that have too many members on some host or rack."""
+    vms, columns = np.nonzero(cluster.group_of >= 0)
+    groups = cluster.group_of[vms, columns]
+    domains_by_scope = np.stack([np.arange(cluster.n_pms), cluster.rack_of])
+    domains = domains_by_scope[cluster.group_scope[groups], cluster.bin_of[vms]]
+
+    # Count the members for each pair of a group and a domain.
+    pairs, n_members = np.unique(groups.astype(np.int64) * cluster.n_pms + domains, return_counts=True)
+    group_of_pair = pairs // cluster.n_pms
+    broken = np.unique(group_of_pair[n_members > cluster.group_limit[group_of_pair]])
 
     rules = []
-    for group in np.unique(group_at[counts > cluster.group_limit[group_at]]):
+    for group in broken:
         scope = cluster.group_scope[group]
-        name = f"anti-affinity{' over racks' if scope else ''} ({cluster.group_names[group]})"
+        kind = "anti-affinity over racks" if scope else "anti-affinity"
         members = tuple(cluster.vm_ids[vm] for vm in vms[groups == group])
-        part_of = dict(zip(cluster.pm_ids, map(str, domain_of[scope]), strict=True))
-        rules.append(PlacementRule(name, members, part_of, members, max_neighbours=int(cluster.group_limit[group]) - 1))
+        rule = PlacementRule(
+            name=f"{kind} ({cluster.group_names[group]})",
+            vms=members,
+            domain_of=dict(zip(cluster.pm_ids, map(str, domains_by_scope[scope]), strict=True)),
+            counted=members,
+            max_neighbours=int(cluster.group_limit[group]) - 1,
+        )
+        rules.append(rule)
     return rules

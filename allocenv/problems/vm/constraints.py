@@ -1,104 +1,138 @@
-"""TODO."""
+"""Which machines a VM may run on, whatever room they have: permitted machines and anti-affinity groups.
+
+The environment, the searches and the plan checker all use `permits`, so they agree on what is legal.
+"""
 
 from typing import NamedTuple
 
 import numpy as np
 
 from allocenv.core import BoolArray, IntArray
-from allocenv.jit import inlined
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.jit import inlined, merged
+from allocenv.problems.vm.cluster import NO_GROUP, Cluster
 
-HOST, RACK = 0, 1  # scopes of an anti-affinity group
+# The scopes of an anti-affinity group. A domain is one host or one rack.
+HOST = 0
+RACK = 1
 
 
 class Constraints(NamedTuple):
-    """Which machines each VM may run on, whatever room they have: permitted machines and anti-affinity groups."""
+    """The constraints of B clusters, each with M VMs, N machines and G anti-affinity groups."""
 
-    class_of: IntArray  # [B, M]
-    allowed: BoolArray  # [B, classes, N]  active machines on which the VMs of a class may run
-    group_of: IntArray  # [B, M, groups per VM]  or -1 after the last one
+    class_of: IntArray  # [B, M]  VMs of one class have the same permitted machines; class 0 may run anywhere
+    allowed: BoolArray  # [B, classes, N]  the active machines on which a class may run
+    group_of: IntArray  # [B, M, groups per VM]  padded with NO_GROUP
     group_scope: IntArray  # [B, G]  HOST or RACK
-    group_limit: IntArray  # [B, G]
-    group_count: IntArray  # [B, G, N]  members in each host or rack; only this file modifies it
-    domain_of: IntArray  # [B, 2, N]  index of the machine itself, and of its rack
+    group_limit: IntArray  # [B, G]  the maximum number of members in one domain
+    group_count: IntArray  # [B, G, N]  the current number of members in each domain
+    domain_of: IntArray  # [B, 2, N]  the domain of each machine, by scope
 
 
-def empty_constraints(n: int, vms: int, pms: int, classes: int, groups: int, groups_of_a_vm: int) -> Constraints:
-    """Allocate the constraints of `n` clusters."""
+def allocate_constraints(
+    n_rows: int, n_vms: int, n_pms: int, n_classes: int, n_groups: int, groups_per_vm: int
+) -> Constraints:
+    """Return constraints with room for `n_rows` clusters."""
     return Constraints(
-        class_of=np.zeros((n, vms), np.int32),
-        allowed=np.zeros((n, classes, pms), np.bool_),
-        group_of=np.full((n, vms, groups_of_a_vm), -1, np.int32),
-        group_scope=np.zeros((n, groups), np.int32),
-        group_limit=np.zeros((n, groups), np.int32),
-        group_count=np.zeros((n, groups, pms), np.int32),
-        domain_of=np.zeros((n, 2, pms), np.int32),
+        class_of=np.zeros((n_rows, n_vms), np.int32),
+        allowed=np.zeros((n_rows, n_classes, n_pms), np.bool_),
+        group_of=np.full((n_rows, n_vms, groups_per_vm), NO_GROUP, np.int32),
+        group_scope=np.zeros((n_rows, n_groups), np.int32),
+        group_limit=np.zeros((n_rows, n_groups), np.int32),
+        group_count=np.zeros((n_rows, n_groups, n_pms), np.int32),
+        domain_of=np.zeros((n_rows, 2, n_pms), np.int32),
     )
 
 
-def constrain(where: Constraints, b: int, cluster: Cluster) -> None:
-    """Write the constraints of the cluster into row b, with its VMs where they are."""
-    m, n, groups = cluster.n_vms, cluster.n_pms, len(cluster.group_scope)
-    where.class_of[b, :m] = cluster.class_of
-    where.allowed[b] = False
-    where.allowed[b, : len(cluster.allowed), :n] = cluster.allowed & cluster.active
-    where.group_of[b] = -1
-    where.group_of[b, :m, : cluster.group_of.shape[1]] = cluster.group_of
-    where.group_scope[b, :groups] = cluster.group_scope
-    where.group_limit[b, :groups] = cluster.group_limit
-    where.domain_of[b, HOST, :n] = np.arange(n)
-    where.domain_of[b, RACK, :n] = cluster.rack_of
-    count_members(where, b, cluster.bin_of)
+def load_constraints(constraints: Constraints, row: int, cluster: Cluster) -> None:
+    """Copy the cluster's constraints into a row, and count its VMs where they are."""
+    n_vms = cluster.n_vms
+    n_pms = cluster.n_pms
+    n_groups = len(cluster.group_scope)
 
+    constraints.class_of[row, :n_vms] = cluster.class_of
+    constraints.allowed[row] = False
+    constraints.allowed[row, : len(cluster.allowed), :n_pms] = cluster.allowed & cluster.active
 
-def count_members(where: Constraints, b: int, bin_of: IntArray) -> None:
-    """Count the members of each group in each host or rack of row b, given the machines of its VMs."""
-    if where.group_count.shape[1] == 0:
-        return
-    where.group_count[b] = 0
-    vms, i = np.nonzero(where.group_of[b, : len(bin_of)] >= 0)
-    groups = where.group_of[b, vms, i]
-    domains = where.domain_of[b, where.group_scope[b, groups], bin_of[vms]]
-    places = groups.astype(np.int64) * where.group_count.shape[2] + domains
-    np.add.at(where.group_count[b].reshape(-1), places, np.int32(1))
+    constraints.group_of[row] = NO_GROUP
+    constraints.group_of[row, :n_vms, : cluster.group_of.shape[1]] = cluster.group_of
+    constraints.group_scope[row, :n_groups] = cluster.group_scope
+    constraints.group_limit[row, :n_groups] = cluster.group_limit
+
+    constraints.domain_of[row, HOST, :n_pms] = np.arange(n_pms)
+    constraints.domain_of[row, RACK, :n_pms] = cluster.rack_of
+    recount_members(constraints, row, cluster.bin_of)
 
 
 def constraints_of(cluster: Cluster) -> Constraints:
     """Return the constraints of a single cluster, as row 0."""
-    classes, groups = len(cluster.allowed), len(cluster.group_scope)
-    where = empty_constraints(1, cluster.n_vms, cluster.n_pms, classes, groups, cluster.group_of.shape[1])
-    constrain(where, 0, cluster)
-    return where
+    constraints = allocate_constraints(
+        n_rows=1,
+        n_vms=cluster.n_vms,
+        n_pms=cluster.n_pms,
+        n_classes=len(cluster.allowed),
+        n_groups=len(cluster.group_scope),
+        groups_per_vm=cluster.group_of.shape[1],
+    )
+    load_constraints(constraints, 0, cluster)
+    return constraints
+
+
+def recount_members(constraints: Constraints, row: int, bin_of: IntArray) -> None:
+    """Compute the row's `group_count` from scratch, given the machine of each VM, [M]."""
+    _, n_groups, n_pms = constraints.group_count.shape
+    if n_groups == 0:
+        return
+
+    vms, columns = np.nonzero(constraints.group_of[row, : len(bin_of)] >= 0)
+    groups = constraints.group_of[row, vms, columns]
+    domains = constraints.domain_of[row, constraints.group_scope[row, groups], bin_of[vms]]
+
+    constraints.group_count[row] = 0
+    flat_indices = groups.astype(np.int64) * n_pms + domains  # `add.at` is much faster in one dimension
+    np.add.at(constraints.group_count[row].reshape(-1), flat_indices, np.int32(1))
 
 
 @inlined
-def others(where, b, group, now, pm):
-    """Return how many members of the group the host or rack of a machine holds, without a VM on the machine `now`."""
-    scope = where.group_scope[b, group]
-    there = where.domain_of[b, scope, pm]
-    return where.group_count[b, group, there] - ((now >= 0) & (where.domain_of[b, scope, now] == there))
+def permits(constraints: Constraints, row: int, vm: int, source: int, pm: int) -> bool:
+    """Return whether the VM, which is on the machine `source` or UNPLACED, may run on `pm` if there is room.
 
-
-@inlined
-def permits(where, b, vm, now, pm):
-    """Return whether a VM that is on the machine `now` (UNPLACED: on none) may run on `pm`, if there is room.
-
-    There is no branch on `pm`, so that the `interpreted` kernel also takes an array of machines.
+    No branch depends on `pm`, so the `interpreted` kernel also accepts a slice of machines.
     """
-    permitted = where.allowed[b, where.class_of[b, vm], pm]
-    for i in range(where.group_of.shape[2]):
-        group = where.group_of[b, vm, i]
+    permitted: bool = constraints.allowed[row, constraints.class_of[row, vm], pm]
+    for i in range(constraints.group_of.shape[2]):
+        group = constraints.group_of[row, vm, i]
         if group < 0:
             break
-        permitted = permitted & (others(where, b, group, now, pm) < where.group_limit[b, group])
+        n_others = count_other_members(constraints, row, group, source, pm)
+        permitted = permitted & (n_others < constraints.group_limit[row, group])
     return permitted
 
 
 @inlined
-def count_member(where, b, vm, pm, sign):
-    """Add the VM to the counts of its groups on the machine (sign 1), or remove it from them (sign -1)."""
-    for i in range(where.group_of.shape[2]):
-        group = where.group_of[b, vm, i]
+def count_other_members(constraints: Constraints, row: int, group: int, source: int, pm: int) -> int:
+    """Return the number of the group's members in the domain of `pm`, not counting one that is on `source`."""
+    scope = constraints.group_scope[row, group]
+    domain = constraints.domain_of[row, scope, pm]
+    is_in_domain = (source >= 0) & (constraints.domain_of[row, scope, source] == domain)
+    n_others: int = constraints.group_count[row, group, domain] - is_in_domain
+    return n_others
+
+
+@merged
+def is_unconstrained(constraints: Constraints, row: int, vm: int) -> bool:
+    """Return whether the VM may run on every active machine, wherever the other VMs are."""
+    if constraints.class_of[row, vm] != 0:
+        return False
+    has_no_group: bool = constraints.group_of.shape[2] == 0 or constraints.group_of[row, vm, 0] < 0
+    return has_no_group
+
+
+@inlined
+def count_member(constraints: Constraints, row: int, vm: int, pm: int, sign: int) -> None:
+    """Add the VM to the counts of its groups at the machine (`sign` 1), or subtract it (`sign` -1)."""
+    for i in range(constraints.group_of.shape[2]):
+        group = constraints.group_of[row, vm, i]
         if group < 0:
             break
-        where.group_count[b, group, where.domain_of[b, where.group_scope[b, group], pm]] += sign
+        domain = constraints.domain_of[row, constraints.group_scope[row, group], pm]
+        constraints.group_count[row, group, domain] += sign

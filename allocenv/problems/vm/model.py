@@ -1,13 +1,19 @@
-"""State, legality and transitions of VM rescheduling. Start reading here.
+"""The state and dynamics of VM rescheduling. Start reading here.
 
-One step migrates one VM (VMR2L, EuroSys 2025, section 3). Capacities hold after every step. Inactive machines accept no
-VMs, keep their own and are excluded from fragment rates.
+A cluster has physical machines (PMs) that hold virtual machines (VMs). As VMs come and go, the free cores end up in
+fragments that are too small for a large VM. An agent migrates one VM per step to gather them into whole *chunks*
+(Ding et al., VMR2L, EuroSys 2025, section 3).
 
-A migration is `legal` if the machine has room (`core/resource_state.py`) and may run the VM (`permits`): it is active
-and permitted, and keeps the limits of anti-affinity groups. Searches and plans use the same rule.
+In terms of `core/resource_state.py`, a VM is an item and a machine is a bin. VMs of the same size share a *shape*. A
+*variant* is the choice of cells (NUMA nodes or GPUs) that a VM takes on its machine.
 
-`Placement` runs these rules as plain Python on a single cluster, and gives the reason for an illegal move: plans, their
-checks and baselines make only tens of moves, so nothing has to be compiled.
+- `State` holds B episodes, and `reset_row` starts one of them on a `Cluster`.
+- `is_legal` decides whether a migration is allowed: the target must have room and satisfy `constraints.py`. Inactive
+  machines accept no VMs, keep the ones they have, and do not count in the objective.
+- `step` carries out an action and rewards the decrease in the objective, which `objective.py` defines. The objective is
+  a sum over machines, so a step only recounts the two machines that it changes.
+
+Axes: B rows, M VMs, N machines, R resources, S shapes, V variants, T terms of the objective and L balanced resources.
 """
 
 from copy import deepcopy
@@ -15,56 +21,97 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
-from allocenv.core.resource_state import (
-    ResourceState,
-    empty_resource_state,
-    fits,
-    has_room,
-    move,
-    place_all,
-    room_mask,
-)
-from allocenv.jit import inlined, kernel
+from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray, Outcome
+from allocenv.core.problem import ILLEGAL_REWARD
+from allocenv.core.resource_state import ResourceState, empty_resource_state, fits, has_room, move, place_all, room_mask
+from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import (
     Constraints,
-    constrain,
+    allocate_constraints,
     count_member,
-    count_members,
-    empty_constraints,
+    is_unconstrained,
+    load_constraints,
     permits,
+    recount_members,
 )
 from allocenv.problems.vm.objective import (
-    FINE,
+    LOAD_SCALE,
     ON_HOST,
     Rules,
     chunks_of,
+    coefficients_from,
     loads_of,
-    total_of,
-    worth_at,
+    objective_from_totals,
 )
 
-ILLEGAL_REWARD = -1.0  # equal to losing one chunk
+NO_VARIANT = -1  # in place of the variant of a VM that leaves or arrives: there is no such VM
+ANY_SHAPE = 0  # in place of its shape, which is then not read
 
 
 class Dimensions(NamedTuple):
-    """Array sizes of a state."""
+    """The lengths of a state's axes. A cluster may be smaller than the state that holds it."""
 
     vms: int  # M
     pms: int  # N
-    resources: int  # R = K*C + P
+    resources: int  # R
     shapes: int  # S
     variants: int  # V
-    classes: int
-    groups: int  # G
-    groups_of_a_vm: int
+    classes: int  # distinct sets of permitted machines
+    groups: int  # anti-affinity groups
+    groups_per_vm: int
     terms: int  # T
     loads: int  # L
 
 
+class State(NamedTuple):
+    """The state of B episodes."""
+
+    # Where the VMs are
+    alloc: ResourceState
+    constraints: Constraints
+
+    # Constant during an episode
+    active: BoolArray  # [B, N]
+    movable: BoolArray  # [B, M]
+    cost: FloatArray  # [B, M]  of migrating the VM
+    home_bin: IntArray  # [B, M]  the VM's machine at the start
+    home_variant: IntArray  # [B, M]  its variant at the start
+    start_objective: Array  # [B]
+
+    # The objective's coefficients, which are constant too; see `objective.Coefficients`
+    base: Array  # [B]
+    chunk_value: Array  # [B, T]
+    emptied_value: Array  # [B]
+    load_value: Array  # [B, L]
+    unit: Array  # [B]  the decrease in the objective that earns a reward of 1
+
+    # Totals over the active machines, which every migration updates
+    n_chunks: LongArray  # [B, T]  chunks that fit
+    n_emptied: LongArray  # [B]  machines without a VM
+    loads: LongArray  # [B, L]  see `objective.loads_of`
+    n_room: IntArray  # [B, S]  placements with room for one more VM of the shape
+    objective: Array  # [B]
+
+    # The progress of the episode
+    steps_left: IntArray  # [B]
+    n_moves: IntArray  # [B]  migrations so far
+    n_illegal: IntArray  # [B]  illegal actions so far
+    changed: BoolArray  # [B, N]  machines that have changed since the last observation, which clears this
+
+
+# Starting an episode
+
+
 def dimensions_of(cluster: Cluster, vms: int | None = None, terms: int = 0, loads: int = 0) -> Dimensions:
-    """Return the array sizes for the cluster, or for a similar one with `vms` VMs."""
+    """Return the dimensions of a state that holds the cluster.
+
+    Args:
+        cluster: the largest cluster to hold.
+        vms: the number of VMs to make room for; by default the cluster's.
+        terms: the number of terms of the objective.
+        loads: the number of resources that the objective balances.
+    """
     return Dimensions(
         vms=cluster.n_vms if vms is None else vms,
         pms=cluster.n_pms,
@@ -73,309 +120,391 @@ def dimensions_of(cluster: Cluster, vms: int | None = None, terms: int = 0, load
         variants=cluster.demand.shape[1],
         classes=len(cluster.allowed),
         groups=len(cluster.group_scope),
-        groups_of_a_vm=cluster.group_of.shape[1],
+        groups_per_vm=cluster.group_of.shape[1],
         terms=terms,
         loads=loads,
     )
 
 
-class State(NamedTuple):
-    """B clusters in the middle of an episode. Only this file modifies it."""
-
-    alloc: ResourceState
-    active: BoolArray  # [B, N]
-    movable: BoolArray  # [B, M]
-    cost: FloatArray  # [B, M]
-    home_bin: IntArray  # [B, M]  machine at the start
-    home_variant: IntArray  # [B, M]
-    where: Constraints
-    n_room: IntArray  # [B, S]  placements on active machines with room for one more of the shape
-    n_chunks: LongArray  # [B, T]  chunks of each term on active machines
-    n_emptied: LongArray  # [B]  active machines without a VM
-    loads: LongArray  # [B, L]  total load of active machines, see `objective.loads_of`
-    term_value: Array  # [B, T]  decrease of the objective per chunk (float64)
-    term_base: Array  # [B]  objective without any chunk or emptied machine
-    empty_value: Array  # [B]  decrease of the objective per emptied machine
-    load_value: Array  # [B, L]  increase of the objective per unit of load
-    unit: Array  # [B]  decrease of the objective that gives a reward of 1: the most valuable chunk
-    start_objective: Array  # [B]  objective at the start
-    now: Array  # [B]  objective now
-    steps_left: IntArray  # [B]
-    n_moves: IntArray  # [B]  migrations carried out
-    n_illegal: IntArray  # [B]  illegal actions so far
-    changed: BoolArray  # [B, N]  machines that have changed since the last observation
-
-
-def allocate_state(n: int, shape: Dimensions) -> State:
-    """Allocate the state of `n` clusters."""
-    ints = lambda *dims: np.zeros((n, *dims), np.int32)  # noqa: E731
-    longs = lambda *dims: np.zeros((n, *dims), np.int64)  # noqa: E731
-    floats = lambda *dims: np.zeros((n, *dims), np.float64)  # noqa: E731
-    bools = lambda *dims: np.zeros((n, *dims), np.bool_)  # noqa: E731
-    m, bins, terms = shape.vms, shape.pms, shape.terms
+def allocate_state(n_rows: int, dims: Dimensions) -> State:
+    """Return a state with room for `n_rows` episodes."""
     return State(
-        alloc=empty_resource_state(n, m, bins, shape.resources, shape.shapes, shape.variants),
-        active=bools(bins),
-        movable=bools(m),
-        cost=np.zeros((n, m), np.float32),
-        home_bin=ints(m),
-        home_variant=ints(m),
-        where=empty_constraints(n, m, bins, shape.classes, shape.groups, shape.groups_of_a_vm),
-        n_room=ints(shape.shapes),
-        n_chunks=longs(terms),
-        n_emptied=longs(),
-        loads=longs(shape.loads),
-        term_value=floats(terms),
-        term_base=floats(),
-        empty_value=floats(),
-        load_value=floats(shape.loads),
-        unit=floats(),
-        start_objective=floats(),
-        now=floats(),
-        steps_left=ints(),
-        n_moves=ints(),
-        n_illegal=ints(),
-        changed=bools(bins),
+        alloc=empty_resource_state(n_rows, dims.vms, dims.pms, dims.resources, dims.shapes, dims.variants),
+        constraints=allocate_constraints(n_rows, dims.vms, dims.pms, dims.classes, dims.groups, dims.groups_per_vm),
+        active=np.zeros((n_rows, dims.pms), np.bool_),
+        movable=np.zeros((n_rows, dims.vms), np.bool_),
+        cost=np.zeros((n_rows, dims.vms), np.float32),
+        home_bin=np.zeros((n_rows, dims.vms), np.int32),
+        home_variant=np.zeros((n_rows, dims.vms), np.int32),
+        start_objective=np.zeros(n_rows),
+        base=np.zeros(n_rows),
+        chunk_value=np.zeros((n_rows, dims.terms)),
+        emptied_value=np.zeros(n_rows),
+        load_value=np.zeros((n_rows, dims.loads)),
+        unit=np.zeros(n_rows),
+        n_chunks=np.zeros((n_rows, dims.terms), np.int64),
+        n_emptied=np.zeros(n_rows, np.int64),
+        loads=np.zeros((n_rows, dims.loads), np.int64),
+        n_room=np.zeros((n_rows, dims.shapes), np.int32),
+        objective=np.zeros(n_rows),
+        steps_left=np.zeros(n_rows, np.int32),
+        n_moves=np.zeros(n_rows, np.int32),
+        n_illegal=np.zeros(n_rows, np.int32),
+        changed=np.zeros((n_rows, dims.pms), np.bool_),
     )
 
 
-def load(state: State, b: int, cluster: Cluster) -> None:
-    """Write the cluster into row b, without the totals."""
-    m, n, shapes = cluster.n_vms, cluster.n_pms, len(cluster.shape_nodes)
+def reset_row(state: State, rules: Rules, row: int, cluster: Cluster, max_moves: int) -> None:
+    """Start an episode of at most `max_moves` steps on the cluster."""
+    load_cluster(state, row, cluster)
+    _recount_totals(state, rules, row)
+
+    state.start_objective[row] = state.objective[row]
+    state.steps_left[row] = max_moves
+    state.n_moves[row] = 0
+    state.n_illegal[row] = 0
+    state.changed[row] = True
+
+
+def load_cluster(state: State, row: int, cluster: Cluster) -> None:
+    """Copy the cluster's machines, VMs and constraints into a row. The totals are left as they are."""
     alloc = state.alloc
-    alloc.n_items[b], alloc.n_bins[b] = m, n
-    alloc.capacity[b] = 0
-    alloc.capacity[b, :, :n] = cluster.capacity
-    alloc.demand[b, :shapes, : cluster.demand.shape[1]] = cluster.demand
-    alloc.n_variants[b] = 0
-    alloc.n_variants[b, :shapes] = cluster.n_variants
-    alloc.shape_of[b, :m] = cluster.shape_of
-    state.active[b] = False
-    state.active[b, :n] = cluster.active
-    state.movable[b] = False
-    state.movable[b, :m] = cluster.can_move
-    state.cost[b, :m] = cluster.cost
-    state.home_bin[b, :m], state.home_variant[b, :m] = cluster.bin_of, cluster.variant_of
-    constrain(state.where, b, cluster)
-    place_all(alloc, b, cluster.bin_of, cluster.variant_of)
+    n_vms = cluster.n_vms
+    n_pms = cluster.n_pms
+    n_shapes, n_variants, _ = cluster.demand.shape
+
+    # Machines. The row may have held a larger cluster, so the rest of it is cleared.
+    alloc.n_bins[row] = n_pms
+    alloc.capacity[row] = 0
+    alloc.capacity[row, :, :n_pms] = cluster.capacity
+    state.active[row] = False
+    state.active[row, :n_pms] = cluster.active
+
+    # Shapes
+    alloc.demand[row, :n_shapes, :n_variants] = cluster.demand
+    alloc.n_variants[row] = 0
+    alloc.n_variants[row, :n_shapes] = cluster.n_variants
+
+    # VMs
+    alloc.n_items[row] = n_vms
+    alloc.shape_of[row, :n_vms] = cluster.shape_of
+    state.movable[row] = False
+    state.movable[row, :n_vms] = cluster.can_move
+    state.cost[row, :n_vms] = cluster.cost
+    state.home_bin[row, :n_vms] = cluster.bin_of
+    state.home_variant[row, :n_vms] = cluster.variant_of
+
+    load_constraints(state.constraints, row, cluster)
+    place_all(alloc, row, cluster.bin_of, cluster.variant_of)
 
 
-def reset_row(state: State, rules: Rules, b: int, cluster: Cluster, max_moves: int) -> None:
-    """Begin an episode on the cluster in row b."""
-    load(state, b, cluster)
-    _count(state, rules, b)
-    state.start_objective[b] = state.now[b]
-    state.steps_left[b], state.n_moves[b], state.n_illegal[b] = max_moves, 0, 0
-    state.changed[b] = True
-
-
-def _count(state: State, rules: Rules, b: int) -> None:
-    """Compute all totals of row b from the placement of its VMs."""
-    alloc, n = state.alloc, int(state.alloc.n_bins[b])
-    active = state.active[b, :n]
-    capacity, used = alloc.capacity[b, :, :n][:, active], alloc.used[b, :, :n][:, active]
+def _recount_totals(state: State, rules: Rules, row: int) -> None:
+    """Compute the row's coefficients and totals from scratch."""
+    alloc = state.alloc
+    n_pms = int(alloc.n_bins[row])
+    active = state.active[row, :n_pms]
+    capacity = alloc.capacity[row, :, :n_pms][:, active]
+    used = alloc.used[row, :, :n_pms][:, active]
     free = capacity - used
-    worth, n_chunks = worth_at(rules, capacity, free), chunks_of(rules, free).sum(1)
-    n_emptied, loads = int((alloc.n_held[b, :n][active] == 0).sum()), loads_of(rules, capacity, used).sum(1)
-    state.n_chunks[b], state.n_emptied[b], state.loads[b] = n_chunks, n_emptied, loads
-    state.term_value[b], state.term_base[b] = worth.value, worth.base
-    state.empty_value[b], state.load_value[b], state.unit[b] = worth.emptied_value, worth.load_value, worth.unit
-    state.now[b] = total_of(worth, n_chunks, n_emptied, loads)
-    exists = np.arange(alloc.demand.shape[2]) < alloc.n_variants[b, :, None]
-    state.n_room[b] = (room_mask(alloc.demand[b], free).sum(2) * exists).sum(1)
+
+    coefficients = coefficients_from(rules, capacity, free)
+    state.base[row] = coefficients.base
+    state.chunk_value[row] = coefficients.chunk_value
+    state.emptied_value[row] = coefficients.emptied_value
+    state.load_value[row] = coefficients.load_value
+    state.unit[row] = coefficients.unit
+
+    n_chunks = chunks_of(rules, free).sum(axis=1)
+    n_emptied = int((alloc.n_held[row, :n_pms][active] == 0).sum())
+    loads = loads_of(rules, capacity, used).sum(axis=1)
+    state.n_chunks[row] = n_chunks
+    state.n_emptied[row] = n_emptied
+    state.loads[row] = loads
+    state.objective[row] = objective_from_totals(coefficients, n_chunks, n_emptied, loads)
+
+    variant_exists = np.arange(alloc.demand.shape[2]) < alloc.n_variants[row, :, None]  # [S, V]
+    n_machines_with_room = room_mask(alloc.demand[row], free).sum(axis=2)  # [S, V]
+    state.n_room[row] = (n_machines_with_room * variant_exists).sum(axis=1)
+
+
+# Which migrations are legal
 
 
 @inlined
-def chunks(rules, a, b, t, pm, shape, minus, plus):
-    """Return how many chunks of term t fit on the machine after a change of its VMs.
-
-    The change: a VM of the shape has left as variant `minus` and one has arrived as variant `plus` (-1: neither).
-    """
-    size = rules.term_chunk[t]
-    nodes = rules.term_nodes[t]
-    total = 0
-    top = 0
-    for k in range(1 if nodes == ON_HOST else rules.n_cells):
-        r = rules.term_resource[t] + k * rules.n_cell_resources
-        free = a.capacity[b, r, pm] - a.used[b, r, pm]
-        if minus >= 0:
-            free += a.demand[b, shape, minus, r]
-        if plus >= 0:
-            free -= a.demand[b, shape, plus, r]
-        fit = free // size if free > 0 else 0
-        total += fit
-        if fit > top:
-            top = fit
-    if nodes == 2:  # pairs of chunks on distinct nodes
-        return total // 2 if total // 2 < total - top else total - top
-    return total
-
-
-@inlined
-def load_of(rules, a, b, i, pm, shape, minus, plus):
-    """Return the machine's load in the i-th balanced resource, after the change described in `chunks`."""
-    offered = used = 0
-    for k in range(rules.load_rows.shape[1]):
-        r = rules.load_rows[i, k]
-        if r >= 0:
-            offered += a.capacity[b, r, pm]
-            used += a.used[b, r, pm]
-            if minus >= 0:
-                used -= a.demand[b, shape, minus, r]
-            if plus >= 0:
-                used += a.demand[b, shape, plus, r]
-    return np.int64(FINE * used * used / offered) if offered > 0 else np.int64(0)
-
-
-@kernel
-def worth(rules, s, b, pm, shape, minus, plus):
-    """Return how much an active machine lowers the objective, after the change described in `chunks`."""
-    total = 0.0
-    for t in range(rules.term_resource.size):
-        total += s.term_value[b, t] * chunks(rules, s.alloc, b, t, pm, shape, minus, plus)
-    for i in range(rules.load_rows.shape[0]):
-        total -= s.load_value[b, i] * load_of(rules, s.alloc, b, i, pm, shape, minus, plus)
-    if s.alloc.n_held[b, pm] + (plus >= 0) - (minus >= 0) == 0:
-        total += s.empty_value[b]
-    return total
-
-
-@kernel
-def count_machine(rules, s, b, pm, sign):
-    """Add (sign 1) or subtract (sign -1) an active machine's contribution to the totals of its row."""
-    a = s.alloc
-    for t in range(rules.term_resource.size):
-        s.n_chunks[b, t] += sign * chunks(rules, a, b, t, pm, 0, -1, -1)
-    for i in range(rules.load_rows.shape[0]):
-        s.loads[b, i] += sign * load_of(rules, a, b, i, pm, 0, -1, -1)
-    if a.n_held[b, pm] == 0:
-        s.n_emptied[b] += sign
-    for shape in range(s.n_room.shape[1]):
-        for variant in range(a.n_variants[b, shape]):
-            if has_room(a, b, shape, pm, variant):
-                s.n_room[b, shape] += sign
-
-
-@inlined
-def legal(s, b, vm, pm, variant):
-    """Return whether the VM may migrate there now. Staying in place is not a migration."""
-    if not s.movable[b, vm]:
+def is_legal(state: State, row: int, vm: int, pm: int, variant: int) -> bool:
+    """Return whether the VM may migrate to the machine as `variant`. Staying in place is not a migration."""
+    if not state.movable[row, vm]:
         return False
-    if s.alloc.bin_of[b, vm] == pm and s.alloc.variant_of[b, vm] == variant:
+
+    source = state.alloc.bin_of[row, vm]
+    if source == pm and state.alloc.variant_of[row, vm] == variant:
         return False
-    return fits(s.alloc, b, vm, pm, variant) and permits(s.where, b, vm, s.alloc.bin_of[b, vm], pm)
+    return fits(state.alloc, row, vm, pm, variant) and permits(state.constraints, row, vm, source, pm)
 
 
 @inlined
-def has_legal_move(s, b, vm):
-    """Return whether the VM has any legal migration now."""
-    if not s.movable[b, vm]:
+def has_legal_move(state: State, row: int, vm: int) -> bool:
+    """Return whether the VM has any legal migration."""
+    if not state.movable[row, vm]:
         return False
-    shape = s.alloc.shape_of[b, vm]
-    n_variants = s.alloc.n_variants[b, shape]
-    first, last = 0, s.alloc.n_bins[b]
-    elsewhere = 0
-    plain = s.where.class_of[b, vm] == 0 and (s.where.group_of.shape[2] == 0 or s.where.group_of[b, vm, 0] < 0)
-    if plain:  # any machine with room is legal, and `n_room` counts them
-        elsewhere = s.n_room[b, shape]
-        if elsewhere > n_variants:
-            return True  # more placements with room than its own machine has
-        first = s.alloc.bin_of[b, vm]
-        last = first + 1
-    for pm in range(first, last):
+
+    alloc = state.alloc
+    shape = alloc.shape_of[row, vm]
+    n_variants = alloc.n_variants[row, shape]
+
+    # An unconstrained VM may go wherever there is room, and `n_room` counts those placements. So only its own machine
+    # has to be examined, and only if that might account for all of them.
+    unconstrained = is_unconstrained(state.constraints, row, vm)
+    n_elsewhere = 0
+    first_pm = 0
+    end_pm = alloc.n_bins[row]
+    if unconstrained:
+        n_elsewhere = state.n_room[row, shape]
+        if n_elsewhere > n_variants:
+            return True
+        first_pm = alloc.bin_of[row, vm]
+        end_pm = first_pm + 1
+
+    for pm in range(first_pm, end_pm):
         for variant in range(n_variants):
-            if legal(s, b, vm, pm, variant):
+            if is_legal(state, row, vm, pm, variant):
                 return True
-            if plain and has_room(s.alloc, b, shape, pm, variant):
-                elsewhere -= 1
-    return elsewhere > 0
+            if unconstrained and has_room(alloc, row, shape, pm, variant):
+                n_elsewhere -= 1
+    return n_elsewhere > 0
 
 
 @kernel
-def placement_mask(s, slots, out, lo, hi):
-    """Write the mask of legal placements of the chosen slot: [B, N * V]."""
-    n_variants = s.alloc.demand.shape[2]
-    stop = s.movable.shape[1]
-    for b in range(lo, hi):
-        vm = slots[b]
-        if vm == stop:
-            out[b, 0] = True
+def placement_mask(state: State, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
+    """Write the legal placements of each row's chosen slot (`slots`, [B]) into `out`, [B, N * V]."""
+    alloc = state.alloc
+    max_variants = alloc.demand.shape[2]
+    stop_slot = state.movable.shape[1]
+
+    for row in range(lo, hi):
+        vm = slots[row]
+        if vm == stop_slot:
+            out[row, 0] = True
             continue
-        if vm < 0 or vm >= s.alloc.n_items[b]:
+        if vm < 0 or vm >= alloc.n_items[row]:
             continue
-        for pm in range(s.alloc.n_bins[b]):
-            for variant in range(s.alloc.n_variants[b, s.alloc.shape_of[b, vm]]):
-                out[b, pm * n_variants + variant] = legal(s, b, vm, pm, variant)
+
+        n_variants = alloc.n_variants[row, alloc.shape_of[row, vm]]
+        for pm in range(alloc.n_bins[row]):
+            for variant in range(n_variants):
+                out[row, pm * max_variants + variant] = is_legal(state, row, vm, pm, variant)
+
+
+# Taking a step
 
 
 @kernel
-def migrate(rules, s, b, vm, pm, variant):
-    """Carry out a legal migration and update all totals."""
-    a = s.alloc
-    source = a.bin_of[b, vm]
-    count_machine(rules, s, b, source, -1)
-    if pm != source:
-        count_machine(rules, s, b, pm, -1)
-    move(a, b, vm, pm, variant)
-    count_machine(rules, s, b, source, 1)
-    if pm != source:
-        count_machine(rules, s, b, pm, 1)
-    count_member(s.where, b, vm, source, -1)
-    count_member(s.where, b, vm, pm, 1)
-    s.n_moves[b] += 1
-    s.changed[b, source] = s.changed[b, pm] = True
+def step(rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
+    """Carry out one action in each of the rows `lo` to `hi - 1`.
+
+    The reward is the number of chunks gained, minus the price of the migration. An illegal action uses up the step and
+    is penalised like the loss of one chunk.
+
+    Args:
+        rules: the objective, its goal and the price of a migration.
+        state: changed in place.
+        actions: (VM, machine * V + variant) for each row, [B, 2]. The action (M, 0) ends the episode.
+        out: receives the results.
+        lo: the first row.
+        hi: one past the last row.
+    """
+    max_variants = state.alloc.demand.shape[2]
+    stop_slot = state.movable.shape[1]
+
+    for row in range(lo, hi):
+        vm = actions[row, 0]
+        placement = actions[row, 1]
+        pm = placement // max_variants
+        variant = placement % max_variants
+
+        state.steps_left[row] -= 1
+        out.rewards[row] = 0.0
+        out.terminated[row] = state.steps_left[row] <= 0
+        out.truncated[row] = False
+        out.illegal[row] = False
+
+        if vm == stop_slot and placement == 0:
+            out.terminated[row] = True
+            continue
+
+        in_range = 0 <= vm < state.alloc.n_items[row] and placement >= 0 and pm < state.alloc.n_bins[row]
+        if not in_range or not is_legal(state, row, vm, pm, variant):
+            state.n_illegal[row] += 1
+            out.illegal[row] = True
+            out.rewards[row] = ILLEGAL_REWARD
+            continue
+
+        objective_before = state.objective[row]
+        migrate(rules, state, row, vm, pm, variant)
+
+        gain = (objective_before - state.objective[row]) / state.unit[row]
+        out.rewards[row] = gain - rules.move_price * state.cost[row, vm]
+        if state.objective[row] <= rules.goal:
+            out.terminated[row] = True
 
 
 @kernel
-def step(rules, s, actions, out, lo, hi):
-    """Carry out one action in each of the rows lo..hi."""
-    stop = s.movable.shape[1]
-    n_variants = s.alloc.demand.shape[2]
-    for b in range(lo, hi):
-        slot, placement = actions[b, 0], actions[b, 1]
-        pm = placement // n_variants
-        s.steps_left[b] -= 1
-        out.truncated[b] = False
-        out.terminated[b] = s.steps_left[b] <= 0
-        out.illegal[b] = False
-        out.rewards[b] = 0.0
-        if slot == stop and placement == 0:
-            out.terminated[b] = True
-        elif (
-            0 <= slot < s.alloc.n_items[b]
-            and placement >= 0
-            and pm < s.alloc.n_bins[b]
-            and legal(s, b, slot, pm, placement % n_variants)
-        ):
-            migrate(rules, s, b, slot, pm, placement % n_variants)
-            now = s.term_base[b] - s.empty_value[b] * s.n_emptied[b]
-            for i in range(s.loads.shape[1]):
-                now += s.load_value[b, i] * s.loads[b, i]
-            for t in range(s.n_chunks.shape[1]):
-                now -= s.term_value[b, t] * s.n_chunks[b, t]
-            out.rewards[b] = (s.now[b] - now) / s.unit[b] - rules.move_price * s.cost[b, slot]
-            s.now[b] = now
-            if now <= rules.goal:
-                out.terminated[b] = True
-        else:
-            s.n_illegal[b] += 1
-            out.illegal[b] = True
-            out.rewards[b] = ILLEGAL_REWARD
+def migrate(rules: Rules, state: State, row: int, vm: int, pm: int, variant: int) -> None:
+    """Carry out a legal migration, and update the totals and the objective."""
+    source = state.alloc.bin_of[row, vm]
+
+    # Take both machines out of the totals, move the VM, and count them again.
+    _add_to_totals(rules, state, row, source, -1)
+    if pm != source:
+        _add_to_totals(rules, state, row, pm, -1)
+
+    move(state.alloc, row, vm, pm, variant)
+    count_member(state.constraints, row, vm, source, -1)
+    count_member(state.constraints, row, vm, pm, 1)
+
+    _add_to_totals(rules, state, row, source, 1)
+    if pm != source:
+        _add_to_totals(rules, state, row, pm, 1)
+    _update_objective(state, row)
+
+    state.n_moves[row] += 1
+    state.changed[row, source] = True
+    state.changed[row, pm] = True
 
 
-def check(rules: Rules, state: State, b: int) -> None:
-    """Raise ValueError if a total of row b differs from its recomputed value."""
-    copy, alloc, m = deepcopy(state), state.alloc, int(state.alloc.n_items[b])
-    place_all(copy.alloc, b, alloc.bin_of[b, :m], alloc.variant_of[b, :m])
-    count_members(copy.where, b, alloc.bin_of[b, :m])
-    _count(copy, rules, b)
-    if not np.array_equal(copy.where.group_count[b], state.where.group_count[b]):
-        raise ValueError(f"Row {b}: `group_count` differs from a rebuild.")
-    for name in ("n_room", "n_chunks", "n_emptied", "loads", "now"):
-        if not np.array_equal(getattr(copy, name)[b], getattr(state, name)[b]):
-            raise ValueError(f"Row {b}: `{name}` differs from a rebuild.")
-    if not np.array_equal(copy.alloc.used[b], alloc.used[b]):
-        raise ValueError(f"Row {b}: `used` differs from a rebuild.")
+@kernel
+def _add_to_totals(rules: Rules, state: State, row: int, pm: int, sign: int) -> None:
+    """Add an active machine to the totals of its row (`sign` 1), or subtract it (`sign` -1)."""
+    alloc = state.alloc
+
+    for term in range(rules.term_resource.size):
+        state.n_chunks[row, term] += sign * count_chunks(rules, alloc, row, term, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
+    for i in range(rules.load_rows.shape[0]):
+        state.loads[row, i] += sign * machine_load(rules, alloc, row, i, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
+    if alloc.n_held[row, pm] == 0:
+        state.n_emptied[row] += sign
+
+    for shape in range(state.n_room.shape[1]):
+        for variant in range(alloc.n_variants[row, shape]):
+            if has_room(alloc, row, shape, pm, variant):
+                state.n_room[row, shape] += sign
 
 
-# --- One cluster, move by move ---
+@merged
+def _update_objective(state: State, row: int) -> None:
+    """Compute the objective from the totals, rounding exactly as `objective.objective_from_totals` does."""
+    objective = state.base[row] - state.emptied_value[row] * state.n_emptied[row]
+    for i in range(state.loads.shape[1]):
+        objective += state.load_value[row, i] * state.loads[row, i]
+    for term in range(state.n_chunks.shape[1]):
+        objective -= state.chunk_value[row, term] * state.n_chunks[row, term]
+    state.objective[row] = objective
+
+
+# What one machine contributes to the objective. These functions can also look one move ahead without making it, which
+# is how observations tell an agent what a move would gain.
+
+
+@kernel
+def machine_value(rules: Rules, state: State, row: int, pm: int, shape: int, leaving: int, arriving: int) -> float:
+    """Return by how much an active machine would lower the objective after a change of its VMs.
+
+    Args:
+        rules: the objective.
+        state: is not changed.
+        row: the episode.
+        pm: the machine.
+        shape: the shape of the VMs that leave and arrive.
+        leaving: the variant of a VM that leaves the machine, or NO_VARIANT.
+        arriving: the variant of a VM that arrives on it, or NO_VARIANT.
+    """
+    alloc = state.alloc
+
+    value = 0.0
+    for term in range(rules.term_resource.size):
+        value += state.chunk_value[row, term] * count_chunks(rules, alloc, row, term, pm, shape, leaving, arriving)
+    for i in range(rules.load_rows.shape[0]):
+        value -= state.load_value[row, i] * machine_load(rules, alloc, row, i, pm, shape, leaving, arriving)
+
+    n_held = alloc.n_held[row, pm] + (arriving >= 0) - (leaving >= 0)
+    if n_held == 0:
+        value += state.emptied_value[row]
+    return value
+
+
+@inlined
+def count_chunks(
+    rules: Rules, alloc: ResourceState, row: int, term: int, pm: int, shape: int, leaving: int, arriving: int
+) -> int:
+    """Return how many chunks of a term would fit on the machine. The change is described as for `machine_value`."""
+    chunk = rules.term_chunk[term]
+    nodes = rules.term_nodes[term]
+    n_cells = 1 if nodes == ON_HOST else rules.n_cells
+
+    total = 0
+    max_per_cell = 0
+    for cell in range(n_cells):
+        resource = rules.term_resource[term] + cell * rules.n_cell_resources
+        free = alloc.capacity[row, resource, pm] - alloc.used[row, resource, pm]
+        if leaving >= 0:
+            free += alloc.demand[row, shape, leaving, resource]
+        if arriving >= 0:
+            free -= alloc.demand[row, shape, arriving, resource]
+
+        n_chunks = free // chunk if free > 0 else 0
+        total += n_chunks
+        max_per_cell = max(max_per_cell, n_chunks)
+
+    if nodes == 2:  # the two halves of a chunk must lie on different cells
+        return min(total // 2, total - max_per_cell)
+    return total
+
+
+@inlined
+def machine_load(
+    rules: Rules, alloc: ResourceState, row: int, index: int, pm: int, shape: int, leaving: int, arriving: int
+) -> np.int64:
+    """Return the machine's load in one of the L balanced resources. The change is described as for `machine_value`."""
+    capacity = 0
+    used = 0
+    for cell in range(rules.load_rows.shape[1]):
+        resource = rules.load_rows[index, cell]
+        if resource < 0:
+            continue
+
+        capacity += alloc.capacity[row, resource, pm]
+        used += alloc.used[row, resource, pm]
+        if leaving >= 0:
+            used -= alloc.demand[row, shape, leaving, resource]
+        if arriving >= 0:
+            used += alloc.demand[row, shape, arriving, resource]
+
+    return np.int64(LOAD_SCALE * used * used / capacity) if capacity > 0 else np.int64(0)
+
+
+# Invariants
+
+
+def check(rules: Rules, state: State, row: int) -> None:
+    """Raise ValueError if anything that steps update incrementally differs from its value computed from scratch."""
+    n_vms = int(state.alloc.n_items[row])
+    bin_of = state.alloc.bin_of[row, :n_vms]
+    variant_of = state.alloc.variant_of[row, :n_vms]
+
+    rebuilt = deepcopy(state)
+    place_all(rebuilt.alloc, row, bin_of, variant_of)
+    recount_members(rebuilt.constraints, row, bin_of)
+    _recount_totals(rebuilt, rules, row)
+
+    pairs: dict[str, tuple[Array, Array]] = {
+        "group_count": (state.constraints.group_count, rebuilt.constraints.group_count),
+        "n_room": (state.n_room, rebuilt.n_room),
+        "n_chunks": (state.n_chunks, rebuilt.n_chunks),
+        "n_emptied": (state.n_emptied, rebuilt.n_emptied),
+        "loads": (state.loads, rebuilt.loads),
+        "objective": (state.objective, rebuilt.objective),
+        "used": (state.alloc.used, rebuilt.alloc.used),
+    }
+    for name, (actual, expected) in pairs.items():
+        if not np.array_equal(actual[row], expected[row]):
+            raise ValueError(f"Row {row}: `{name}` differs from its recomputed value.")

@@ -1,11 +1,17 @@
-"""Observations of a cluster: features of VMs (slots), machines (bins), the whole cluster, and placements.
+"""What an agent observes: features of VMs (slots), machines (bins), the whole cluster (context) and placements.
 
-All features are measured in chunks of the objective's first term (x = its demand on one cell) or as shares
-of a capacity, so that trained weights transfer to other chunk sizes, machines and cluster sizes.
-`left over` of a cell is its free amount modulo x, which no chunk can use.
+Amounts are measured in chunks of the objective's first term, or as shares of a capacity, so that trained weights carry
+over to other chunk sizes, machines and cluster sizes. Two quantities recur:
 
-`Features` caches the rows of VMs and machines. An observation recomputes only the rows of machines that have changed
-since the last one. Code that never observes, such as a search that replays its plan, pays nothing.
+- The *remainder* of a cell is its free amount modulo a chunk. No chunk can use it.
+- The *distance* of a cell is the smallest number of VMs that must leave it to complete one more chunk.
+
+**To add a feature**, append a line to its table below and assign that column in the matching `_describe_*` function.
+The sizes, spaces and reference page follow from the tables. Pretrained weights fit only the present columns.
+
+The features of VMs and machines are cached, and recomputed only for machines that have changed since the last
+observation. So they may depend only on the VM's own machine; anything else belongs in the context. Code that never
+observes, such as a search that replays its plan, pays nothing.
 """
 
 from copy import deepcopy
@@ -13,388 +19,535 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import FloatArray, IntArray, Observation, Sizes
-from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import inlined, kernel
+from allocenv.core import FeatureNames, FloatArray, IntArray, Observation
+from allocenv.core.resource_state import NO_ITEM, ResourceState
+from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.model import Dimensions, State, has_legal_move, legal, worth
+from allocenv.problems.vm.model import ANY_SHAPE, NO_VARIANT, Dimensions, State, has_legal_move, is_legal, machine_value
 from allocenv.problems.vm.objective import ON_HOST, Rules
+from allocenv.problems.vm.observer import FeatureTable, Observer
 
-SLOT_FEATURES = (
-    "size of its part on one cell, in chunks (up to 4), / 4",
-    "size modulo a chunk",
-    "takes two or more cells",
-    "left over of its cell",
-    "left over of its second cell, or the largest of the other cells",
-    "chunks won at its machine when it leaves, / 2",
-    "left over of its cell once it has left",
-    "fewest further VMs to leave its cell until the next chunk is whole, / 8 (1: never)",
-    "free share of its cell",
-    "share of its cell's second resource that it takes",
-    "has migrated in this episode",
-    "price of migrating it, in chunks",
-    "is the stop slot",
+MAX_DISTANCE = 8  # stands for this distance or more, including "never"
+MAX_GAIN = 2.0  # in chunks; larger gains and losses are clipped
+N_BUCKETS = 8  # of the histogram of remainders
+NO_CELL = -1
+NO_BUCKET = -1
+
+# Written by `_describe_vm` and `_describe_vm_cells`
+SLOT_FEATURES = FeatureTable()
+VM_SIZE = SLOT_FEATURES.add("its demand on one cell, in chunks (up to 4), / 4")
+VM_SIZE_MODULO_CHUNK = SLOT_FEATURES.add("that demand modulo a chunk")
+VM_SPANS_CELLS = SLOT_FEATURES.add("it takes two or more cells")
+VM_REMAINDER = SLOT_FEATURES.add("the remainder of its cell")
+VM_OTHER_REMAINDER = SLOT_FEATURES.add("the remainder of its second cell, or the largest of the other cells")
+VM_LEAVE_GAIN = SLOT_FEATURES.add("chunks gained on its machine if it leaves, / 2")
+VM_REMAINDER_AFTER = SLOT_FEATURES.add("the remainder of its cell once it has left")
+VM_DISTANCE = SLOT_FEATURES.add("the distance of its cell once it has left, / 8 (1: never)")
+VM_CELL_FREE = SLOT_FEATURES.add("the free share of its cell")
+VM_SECOND_SHARE = SLOT_FEATURES.add("the share of its cell's second resource that it takes")
+VM_HAS_MIGRATED = SLOT_FEATURES.add("it has migrated in this episode")
+VM_PRICE = SLOT_FEATURES.add("the price of migrating it, in chunks, / 2")
+IS_STOP_SLOT = SLOT_FEATURES.add("this is the stop slot")
+
+# Written by `_describe_machine`
+BIN_FEATURES = FeatureTable()
+PM_MIN_REMAINDER = BIN_FEATURES.add("the smallest remainder of its cells")
+PM_MAX_REMAINDER = BIN_FEATURES.add("the largest remainder")
+PM_MEAN_REMAINDER = BIN_FEATURES.add("the mean remainder")
+PM_FREE = BIN_FEATURES.add("its free share")
+PM_FREE_CHUNKS = BIN_FEATURES.add("its free chunks, as a share of those in its capacity")
+PM_N_VMS = BIN_FEATURES.add("its number of VMs / 16 (up to 2)")
+PM_DISTANCE = BIN_FEATURES.add("the smallest distance of its cells, / 8 (1: never)")
+PM_SECOND_FREE = BIN_FEATURES.add("the free share of the second resource")
+PM_IS_ACTIVE = BIN_FEATURES.add("it is active")
+PM_IS_EMPTY = BIN_FEATURES.add("it is empty")
+
+# Written by `_describe_cluster`
+CONTEXT_FEATURES = FeatureTable()
+STEPS_LEFT = CONTEXT_FEATURES.add("steps left / 50 (up to 2), / 2")
+STEPS_LEFT_PER_PM = CONTEXT_FEATURES.add("steps left per machine (up to 2), / 2")
+OBJECTIVE = CONTEXT_FEATURES.add("the objective")
+IMPROVEMENT = CONTEXT_FEATURES.add("its decrease since the start")
+CHUNK_SHARE = CONTEXT_FEATURES.add("a chunk as a share of a cell's mean capacity (up to 4), / 4")
+CLUSTER_FREE = CONTEXT_FEATURES.add("the free share of the cluster")
+CLUSTER_SIZE = CONTEXT_FEATURES.add("log2 of the number of machines, / 10")
+GAP_TO_GOAL = CONTEXT_FEATURES.add("the objective minus the goal (0: no goal)")
+HISTOGRAM = CONTEXT_FEATURES.add(
+    *(f"the share of cells with a remainder in [{i}/{N_BUCKETS}, {i + 1}/{N_BUCKETS})" for i in range(N_BUCKETS))
 )
-BIN_FEATURES = (
-    "smallest left over of its cells",
-    "largest left over",
-    "mean left over",
-    "free share",
-    "whole chunks as a share of those in its capacity",
-    "VMs / 16",
-    "fewest VMs to leave one of its cells until a chunk more is whole, / 8 (1: never)",
-    "free share of the second resource",
-    "active",
-    "emptied",
-)
-N_BUCKETS = 8
-CONTEXT = (
-    "steps left / 50 (up to 2), / 2",
-    "steps left per machine (up to 2), / 2",
-    "objective",
-    "objective at the start less objective",
-    "a chunk as a share of a cell's mean capacity (up to 4), / 4",
-    "free share",
-    "log2 of the number of machines / 10",
-    "distance to the goal (0: none)",
-    *(f"share of cells with left over in [{i}/{N_BUCKETS}, {i + 1}/{N_BUCKETS})" for i in range(N_BUCKETS)),
-)
-PLACEMENT_FEATURES = (
-    "chunks won at the target, / 2",
-    "chunks won in all, / 2",
-    "left over of the target cell before",
-    "left over of the target cell after",
-    "nothing is left over after",
-    "on its own machine",
-    "free share of the target cell after",
-    "largest left over of the machine's other cells",
-    "fewest VMs to leave the target cell until a chunk more is whole, / 8 (1: never)",
-    "the machine is empty",
-    "free share of the target cell's second resource after",
-)
-NEVER = 8  # "fewest VMs to leave": this many or more
+
+# Written by `placement_features` and `_describe_target`
+PLACEMENT_FEATURES = FeatureTable()
+TARGET_GAIN = PLACEMENT_FEATURES.add("chunks gained on the target machine, / 2")
+TOTAL_GAIN = PLACEMENT_FEATURES.add("chunks gained in total, / 2")
+TARGET_REMAINDER = PLACEMENT_FEATURES.add("the remainder of the target cell before the move")
+TARGET_REMAINDER_AFTER = PLACEMENT_FEATURES.add("its remainder after the move")
+TARGET_FITS_EXACTLY = PLACEMENT_FEATURES.add("that remainder is zero")
+TARGET_IS_SOURCE = PLACEMENT_FEATURES.add("the VM stays on its machine")
+TARGET_FREE_AFTER = PLACEMENT_FEATURES.add("the free share of the target cell after the move")
+TARGET_OTHER_REMAINDER = PLACEMENT_FEATURES.add("the largest remainder of the machine's other cells")
+TARGET_DISTANCE = PLACEMENT_FEATURES.add("the distance of the target cell, / 8 (1: never)")
+TARGET_IS_EMPTY = PLACEMENT_FEATURES.add("the machine is empty")
+TARGET_SECOND_FREE_AFTER = PLACEMENT_FEATURES.add("the free share of the target cell's second resource after the move")
 
 
 class Scale(NamedTuple):
-    """Units of the features: the resource of the objective's first term, and a second resource that may bind.
+    """The two resources that features measure: that of the objective's first term, and a second one that may bind.
 
-    On cell k they are the rows `row + k * stride` and `second_row + k * second_stride` of the capacity.
+    On cell k they are the rows `resource + k * stride` and `second_resource + k * second_stride` of the capacity.
     """
 
-    chunk: int  # demand of a chunk on a cell
-    cells: int  # cells per machine; 1 for a host-level resource
-    row: int
+    chunk: int  # what a chunk takes from one cell
+    n_cells: int  # per machine; 1 for a host-level resource
+    resource: int
     stride: int
-    second_row: int
+    second_resource: int
     second_stride: int
 
 
 def scale_of(rules: Rules, n_resources: int) -> Scale:
-    """Return the scale of an objective. The second resource is the next one of the same cell, or a host-level one."""
-    row, stride = int(rules.term_resource[0]), rules.n_cell_resources
+    """Return the scale of an objective. The second resource is the cell's next one, or else the first host-level one."""
+    resource = int(rules.term_resource[0])
+    stride = rules.n_cell_resources
+    n_cell_rows = rules.n_cells * stride
     on_host = rules.term_nodes[0] == ON_HOST
-    second, second_stride = row, stride
+
+    second_resource = resource
+    second_stride = stride
     if not on_host and stride > 1:
-        second = (row + 1) % stride
-    elif n_resources > rules.n_cells * stride:
-        second, second_stride = rules.n_cells * stride, 0
-    return Scale(int(rules.term_chunk[0]), 1 if on_host else rules.n_cells, row, stride, second, second_stride)
+        second_resource = (resource + 1) % stride
+    elif n_resources > n_cell_rows:
+        second_resource = n_cell_rows
+        second_stride = 0
+
+    return Scale(
+        chunk=int(rules.term_chunk[0]),
+        n_cells=1 if on_host else rules.n_cells,
+        resource=resource,
+        stride=stride,
+        second_resource=second_resource,
+        second_stride=second_stride,
+    )
 
 
-class Features(NamedTuple):
-    """Cached feature rows, and the intermediate values they are computed from."""
+class FeatureCache(NamedTuple):
+    """The features of VMs and machines, and values per cell from which other features are computed."""
 
-    slots: FloatArray  # [B, S, F]
+    slots: FloatArray  # [B, M + 1, F]
     bins: FloatArray  # [B, N, G]
-    leavers: IntArray  # [B, K, N]  fewest VMs that must leave the cell to complete a chunk, up to NEVER
-    bucket: IntArray  # [B, K, N]  histogram bucket of the cell's remainder; -1: not counted
+    distance: IntArray  # [B, K, N]
+    bucket: IntArray  # [B, K, N]  the remainder's bucket in the histogram, or NO_BUCKET if the cell does not count
 
 
-class Observer:
-    """Observations of the clusters of a problem."""
+class ChunkObserver(Observer[FeatureCache]):
+    """The observation for all objectives except `pending`."""
 
-    features = SLOT_FEATURES, BIN_FEATURES, CONTEXT, PLACEMENT_FEATURES
+    feature_names = FeatureNames(
+        slots=SLOT_FEATURES.descriptions,
+        bins=BIN_FEATURES.descriptions,
+        context=CONTEXT_FEATURES.descriptions,
+        placements=PLACEMENT_FEATURES.descriptions,
+    )
 
-    def __init__(self, rules: Rules, shape: Dimensions) -> None:
-        self.rules, self.shape, self.scale = rules, shape, scale_of(rules, shape.resources)
+    def __init__(self, rules: Rules, dims: Dimensions) -> None:
+        super().__init__(rules, dims)
+        self.scale = scale_of(rules, dims.resources)
 
-    def empty(self, n: int) -> Features:
-        """Allocate the features of `n` clusters. The last slot is the stop slot."""
-        vms, pms, cells = self.shape.vms, self.shape.pms, max(self.rules.n_cells, 1)
-        slots = np.zeros((n, vms + 1, len(SLOT_FEATURES)), np.float32)
-        slots[:, vms, len(SLOT_FEATURES) - 1] = 1.0
-        return Features(
+    def allocate_cache(self, n_rows: int) -> FeatureCache:
+        slots = np.zeros((n_rows, self.dims.vms + 1, len(SLOT_FEATURES)), np.float32)
+        slots[:, -1, IS_STOP_SLOT] = 1.0
+
+        per_cell = (n_rows, max(self.rules.n_cells, 1), self.dims.pms)
+        return FeatureCache(
             slots=slots,
-            bins=np.zeros((n, pms, len(BIN_FEATURES)), np.float32),
-            leavers=np.zeros((n, cells, pms), np.int32),
-            bucket=np.full((n, cells, pms), -1, np.int32),
+            bins=np.zeros((n_rows, self.dims.pms, len(BIN_FEATURES)), np.float32),
+            distance=np.zeros(per_cell, np.int32),
+            bucket=np.full(per_cell, NO_BUCKET, np.int32),
         )
 
-    def fill(self, kept: Features, b: int, cluster: Cluster | None = None) -> None:
-        """Begin an episode in row b."""
-        kept.slots[b, :-1] = 0.0
-        kept.bins[b] = 0.0
+    def reset_row(self, cache: FeatureCache, row: int, cluster: Cluster | None = None) -> None:
+        cache.slots[row, :-1] = 0.0  # the stop slot never changes
+        cache.bins[row] = 0.0
 
-    def observe(self, state: State, kept: Features, out: Observation, lo: int, hi: int) -> None:
-        """Write the observation of rows lo..hi into arrays of zeros."""
-        observe(self.rules, self.scale, state, kept, out, lo, hi)
-        out.slots[lo:hi] = kept.slots[lo:hi]
-        out.bins[lo:hi] = kept.bins[lo:hi]
+    def observe(self, state: State, cache: FeatureCache, out: Observation, lo: int, hi: int) -> None:
+        observe(self.rules, self.scale, state, cache, out, lo, hi)
+        out.slots[lo:hi] = cache.slots[lo:hi]
+        out.bins[lo:hi] = cache.bins[lo:hi]
 
     def placement_features(
-        self, state: State, kept: Features, slots: IntArray, out: FloatArray, lo: int, hi: int
+        self, state: State, cache: FeatureCache, slots: IntArray, out: FloatArray, lo: int, hi: int
     ) -> None:
-        """Write the features of each legal placement of the chosen slot [B, N * V, P]."""
-        placement_features(self.rules, self.scale, state, kept, slots, out, lo, hi)
+        placement_features(self.rules, self.scale, state, cache, slots, out, lo, hi)
 
-    def check(self, state: State, kept: Features, b: int) -> None:
-        """Raise ValueError if a feature kept of row b differs from its recomputed value."""
-        sizes = Sizes(self.shape.vms + 1, self.shape.pms, self.shape.variants, *map(len, self.features))
-        self.observe(state, kept, Observation.zeros(b + 1, sizes), b, b + 1)
-        state, fresh = deepcopy((state, kept))
-        self.fill(fresh, b)
-        state.changed[b] = True
-        self.observe(state, fresh, Observation.zeros(b + 1, sizes), b, b + 1)
-        for name, old, new in zip(Features._fields, kept, fresh, strict=True):
-            if not np.array_equal(old[b], new[b]):
-                raise ValueError(f"Row {b}: the kept feature rows `{name}` differ from a rebuild.")
+    def check(self, state: State, cache: FeatureCache, row: int) -> None:
+        self.observe(state, cache, Observation.zeros(row + 1, self.sizes), row, row + 1)
+
+        state_copy, rebuilt = deepcopy((state, cache))
+        self.reset_row(rebuilt, row)
+        state_copy.changed[row] = True
+        self.observe(state_copy, rebuilt, Observation.zeros(row + 1, self.sizes), row, row + 1)
+
+        for name, actual, expected in zip(FeatureCache._fields, cache, rebuilt, strict=True):
+            if not np.array_equal(actual[row], expected[row]):
+                raise ValueError(f"Row {row}: the cached features `{name}` differ from their recomputed values.")
 
 
 @kernel
-def observe(rules, scale, s, f, out, lo, hi):
-    """Write masks, slot bins and context of rows lo..hi, and update the cached rows, which the caller copies."""
-    stop = s.movable.shape[1]
-    for b in range(lo, hi):
-        renew(rules, scale, s, f, b)
-        for vm in range(s.alloc.n_items[b]):
-            out.slot_mask[b, vm] = has_legal_move(s, b, vm)
-            out.slot_bin[b, vm] = s.alloc.bin_of[b, vm]
-        out.slot_mask[b, stop] = True
-        describe_cluster(scale, s.alloc, f.bucket, out.context, b)
-        context = out.context[b]
-        context[0] = min(s.steps_left[b] / 50.0, 2.0) / 2.0
-        context[1] = min(s.steps_left[b] / max(s.alloc.n_bins[b], 1), 2.0) / 2.0
-        context[2] = s.now[b]
-        context[3] = s.start_objective[b] - s.now[b]
-        context[7] = max(s.now[b] - rules.goal, 0.0) if np.isfinite(rules.goal) else 0.0
+def observe(rules: Rules, scale: Scale, state: State, cache: FeatureCache, out: Observation, lo: int, hi: int) -> None:
+    """Update the cache, and write all of the observation except `slots` and `bins`, which the caller copies."""
+    stop_slot = state.movable.shape[1]
+
+    for row in range(lo, hi):
+        _refresh_cache(rules, scale, state, cache, row)
+        _describe_cluster(rules, scale, state, cache.bucket, row, out.context[row])
+
+        for vm in range(state.alloc.n_items[row]):
+            out.slot_mask[row, vm] = has_legal_move(state, row, vm)
+            out.slot_bin[row, vm] = state.alloc.bin_of[row, vm]
+        out.slot_mask[row, stop_slot] = True
+
+
+@kernel
+def _refresh_cache(rules: Rules, scale: Scale, state: State, cache: FeatureCache, row: int) -> None:
+    """Recompute the features of the machines that have changed, and of their VMs."""
+    alloc = state.alloc
+
+    for pm in range(alloc.n_bins[row]):
+        if not state.changed[row, pm]:
+            continue
+        state.changed[row, pm] = False
+
+        for cell in range(scale.n_cells):
+            cache.distance[row, cell, pm] = _distance_to_chunk(scale, state, row, pm, cell, NO_ITEM)
+        _describe_machine(scale, state, cache, row, pm, cache.bins[row, pm])
+
+        pm_value = machine_value(rules, state, row, pm, ANY_SHAPE, NO_VARIANT, NO_VARIANT)
+        vm = alloc.first_held[row, pm]
+        while vm != NO_ITEM:
+            _describe_vm(rules, scale, state, row, vm, pm_value, cache.slots[row, vm])
+            vm = alloc.next_held[row, vm]
+
+
+# VMs
+
+
+@merged
+def _describe_vm(
+    rules: Rules, scale: Scale, state: State, row: int, vm: int, pm_value: float, features: FloatArray
+) -> None:
+    """Write the features of a VM, [F]. `pm_value` is the current `machine_value` of its machine."""
+    pm = state.alloc.bin_of[row, vm]
+    shape = state.alloc.shape_of[row, vm]
+    variant = state.alloc.variant_of[row, vm]
+
+    for column in range(features.size):
+        features[column] = 0.0
+    _describe_vm_cells(scale, state, row, vm, features)
+
+    if state.active[row, pm]:
+        leave_gain = machine_value(rules, state, row, pm, shape, variant, NO_VARIANT) - pm_value
+        features[VM_LEAVE_GAIN] = _scale_gain(leave_gain / state.unit[row])
+    features[VM_HAS_MIGRATED] = state.home_bin[row, vm] != pm or state.home_variant[row, vm] != variant
+    features[VM_PRICE] = min(rules.move_price * state.cost[row, vm], MAX_GAIN) / MAX_GAIN
 
 
 @inlined
-def describe_cluster(scale, a, bucket, context, b):
-    """Write the context features that depend on the free resources."""
-    capacity = free = cells = 0
-    for i in range(N_BUCKETS):
-        context[b, 8 + i] = 0.0
-    for k in range(scale.cells):
-        r = scale.row + k * scale.stride
-        for pm in range(a.n_bins[b]):
-            i = bucket[b, k, pm]
-            if i >= 0:
-                capacity += a.capacity[b, r, pm]
-                free += a.capacity[b, r, pm] - a.used[b, r, pm]
-                cells += 1
-                context[b, 8 + i] += 1.0
-    context[b, 4] = min(scale.chunk * max(cells, 1) / max(capacity, 1), 4.0) / 4.0
-    context[b, 5] = free / max(capacity, 1)
-    context[b, 6] = np.log2(max(a.n_bins[b], 1)) / 10.0
-    for i in range(N_BUCKETS):
-        context[b, 8 + i] /= max(cells, 1)
+def _describe_vm_cells(scale: Scale, state: State, row: int, vm: int, features: FloatArray) -> None:
+    """Write the features of a VM that depend on the cells it occupies. "Its cell" is the first of them."""
+    alloc = state.alloc
+    chunk = scale.chunk
+    pm = alloc.bin_of[row, vm]
+    shape = alloc.shape_of[row, vm]
+    variant = alloc.variant_of[row, vm]
 
+    first_cell = NO_CELL
+    spans_cells = False
+    other_remainder = 0
+    for cell in range(scale.n_cells):
+        resource = scale.resource + cell * scale.stride
+        remainder = max(_free(alloc, row, resource, pm), 0) % chunk
+        if alloc.demand[row, shape, variant, resource] > 0:
+            if first_cell == NO_CELL:
+                first_cell = cell
+            elif not spans_cells:
+                spans_cells = True
+                other_remainder = remainder
+        elif not spans_cells and alloc.capacity[row, resource, pm] > 0:
+            other_remainder = max(other_remainder, remainder)
 
-@kernel
-def renew(rules, scale, s, f, b):
-    """Recompute the rows of the machines that have changed, and of the VMs on them."""
-    a = s.alloc
-    for pm in range(a.n_bins[b]):
-        if not s.changed[b, pm]:
-            continue
-        s.changed[b, pm] = False
-        for k in range(scale.cells):
-            f.leavers[b, k, pm] = fewest_leavers(scale, a, s.movable, b, k, pm, NO_ITEM)
-        describe_machine(scale, a, s.active, f.leavers, f.bucket, f.bins, b, pm)
-        here = worth(rules, s, b, pm, 0, -1, -1)
-        vm = a.first_held[b, pm]
-        while vm != NO_ITEM:
-            shape, variant = a.shape_of[b, vm], a.variant_of[b, vm]
-            row = f.slots[b, vm]
-            describe_vm(scale, a, s.movable, row, b, vm, pm, shape, variant)
-            won = 0.0
-            if s.active[b, pm]:
-                won = (worth(rules, s, b, pm, shape, variant, -1) - here) / s.unit[b]
-            row[5] = min(max(won, -2.0), 2.0) / 2.0
-            row[10] = s.home_bin[b, vm] != pm or s.home_variant[b, vm] != variant
-            row[11] = min(rules.move_price * s.cost[b, vm], 2.0) / 2.0
-            vm = a.next_held[b, vm]
-
-
-@kernel
-def fewest_leavers(scale, a, movable, b, k, pm, but):
-    """Return the fewest movable VMs that must leave cell k to complete one more chunk.
-
-    `but` is a VM that is treated as having left already. VMs leave largest first, by size modulo a chunk. Returns NEVER
-    if that many or more are needed.
-    """
-    x = scale.chunk
-    r = scale.row + k * scale.stride
-    have = max(a.capacity[b, r, pm] - a.used[b, r, pm], 0) % x
-    if but != NO_ITEM:
-        have += a.demand[b, a.shape_of[b, but], a.variant_of[b, but], r] % x
-        if have >= x:
-            have -= x
-    last_size, last_vm = x, NO_ITEM  # the VM that left last
-    for n in range(1, NEVER):
-        size, leaver = 0, NO_ITEM
-        vm = a.first_held[b, pm]
-        while vm != NO_ITEM:
-            if vm != but and movable[b, vm]:
-                its = a.demand[b, a.shape_of[b, vm], a.variant_of[b, vm], r] % x
-                after_last = its < last_size or (its == last_size and vm > last_vm)
-                if after_last and (its > size or (its == size and vm < leaver)):
-                    size, leaver = its, vm
-            vm = a.next_held[b, vm]
-        if leaver == NO_ITEM:
-            return NEVER
-        have += size
-        if have >= x:
-            return n
-        last_size, last_vm = size, leaver
-    return NEVER
-
-
-@kernel
-def describe_machine(scale, a, active, leavers, bucket, bins, b, pm):
-    """Write the features of a machine."""
-    x = scale.chunk
-    low, high, total, n = x, 0, 0, 0
-    capacity = free = whole = room = 0
-    second = second_free = 0
-    best = NEVER
-    for k in range(scale.cells):
-        r = scale.row + k * scale.stride
-        offer = a.capacity[b, r, pm]
-        bucket[b, k, pm] = -1
-        if offer == 0:
-            continue
-        spare = offer - a.used[b, r, pm]
-        rest = max(spare, 0) % x
-        if active[b, pm]:
-            bucket[b, k, pm] = rest * N_BUCKETS // x
-        n += 1
-        low, high, total = min(low, rest), max(high, rest), total + rest
-        capacity += offer
-        free += spare
-        whole += spare // x
-        room += offer // x
-        r = scale.second_row + k * scale.second_stride
-        second += a.capacity[b, r, pm]
-        second_free += a.capacity[b, r, pm] - a.used[b, r, pm]
-        best = min(best, leavers[b, k, pm])
-    row = bins[b, pm]
-    row[0] = low / x if n > 0 else 0.0
-    row[1] = high / x
-    row[2] = total / (x * max(n, 1))
-    row[3] = free / max(capacity, 1)
-    row[4] = whole / max(room, 1)
-    row[5] = min(a.n_held[b, pm] / 16.0, 2.0)
-    row[6] = best / NEVER
-    row[7] = second_free / max(second, 1)
-    row[8] = active[b, pm]
-    row[9] = a.n_held[b, pm] == 0
-
-
-@inlined
-def describe_vm(scale, a, movable, row, b, vm, pm, shape, variant):
-    """Write the features of a VM that depend on its current cells."""
-    x = scale.chunk
-    first = -1  # first cell that the VM takes
-    beside = -1  # remainder of its second cell, or the largest remainder of the other cells
-    two = False
-    for k in range(scale.cells):
-        r = scale.row + k * scale.stride
-        rest = max(a.capacity[b, r, pm] - a.used[b, r, pm], 0) % x
-        if a.demand[b, shape, variant, r] > 0:
-            if first < 0:
-                first = k
-            elif not two:
-                two, beside = True, rest
-        elif not two and a.capacity[b, r, pm] > 0:
-            beside = max(beside, rest)
-    for i in range(10):
-        row[i] = 0.0
-    if first < 0:  # takes nothing of the first term's resource
-        row[7] = 1.0
+    if first_cell == NO_CELL:  # it takes none of the resource, so moving it never completes a chunk
+        features[VM_DISTANCE] = 1.0
         return
-    r = scale.row + first * scale.stride
-    size = a.demand[b, shape, variant, r]
-    spare = a.capacity[b, r, pm] - a.used[b, r, pm]
-    rest = max(spare, 0) % x
-    row[0] = min(size / x, 4.0) / 4.0
-    row[1] = (size % x) / x
-    row[2] = two
-    row[3] = rest / x
-    row[4] = beside / x if beside >= 0 else 0.0
-    row[6] = ((rest + size) % x) / x
-    row[7] = fewest_leavers(scale, a, movable, b, first, pm, vm) / NEVER
-    row[8] = spare / a.capacity[b, r, pm]
-    r = scale.second_row + first * scale.second_stride
-    row[9] = a.demand[b, shape, variant, r] / max(a.capacity[b, r, pm], 1)
+
+    resource = scale.resource + first_cell * scale.stride
+    size = alloc.demand[row, shape, variant, resource]
+    free = _free(alloc, row, resource, pm)
+    remainder = max(free, 0) % chunk
+
+    features[VM_SIZE] = min(size / chunk, 4.0) / 4.0
+    features[VM_SIZE_MODULO_CHUNK] = (size % chunk) / chunk
+    features[VM_SPANS_CELLS] = spans_cells
+    features[VM_REMAINDER] = remainder / chunk
+    features[VM_OTHER_REMAINDER] = other_remainder / chunk
+    features[VM_REMAINDER_AFTER] = ((remainder + size) % chunk) / chunk
+    features[VM_DISTANCE] = _distance_to_chunk(scale, state, row, pm, first_cell, vm) / MAX_DISTANCE
+    features[VM_CELL_FREE] = free / alloc.capacity[row, resource, pm]
+
+    second = scale.second_resource + first_cell * scale.second_stride
+    features[VM_SECOND_SHARE] = alloc.demand[row, shape, variant, second] / max(alloc.capacity[row, second, pm], 1)
+
+
+# Machines
 
 
 @kernel
-def placement_features(rules, scale, s, f, slots, out, lo, hi):
-    """Write the features of each legal placement of the chosen slot [B, N * V, P]; zero if illegal."""
-    a = s.alloc
-    n_variants = a.demand.shape[2]
-    for b in range(lo, hi):
-        vm = slots[b]
-        if vm < 0 or vm >= a.n_items[b]:
+def _describe_machine(scale: Scale, state: State, cache: FeatureCache, row: int, pm: int, features: FloatArray) -> None:
+    """Write the features of a machine, [G], and the histogram buckets of its cells."""
+    alloc = state.alloc
+    chunk = scale.chunk
+
+    n_cells = 0
+    min_remainder = chunk
+    max_remainder = 0
+    total_remainder = 0
+    min_distance = MAX_DISTANCE
+    total_capacity = total_free = 0
+    capacity_chunks = free_chunks = 0
+    second_capacity = second_free = 0
+
+    for cell in range(scale.n_cells):
+        resource = scale.resource + cell * scale.stride
+        capacity = alloc.capacity[row, resource, pm]
+        cache.bucket[row, cell, pm] = NO_BUCKET
+        if capacity == 0:  # the machine lacks this cell
             continue
-        renew(rules, scale, s, f, b)
-        shape, now, source = a.shape_of[b, vm], a.variant_of[b, vm], a.bin_of[b, vm]
-        here = worth(rules, s, b, source, shape, -1, -1)
-        leaving = worth(rules, s, b, source, shape, now, -1) - here
-        for pm in range(a.n_bins[b]):
-            for v in range(a.n_variants[b, shape]):
-                if not legal(s, b, vm, pm, v):
+
+        free = capacity - alloc.used[row, resource, pm]
+        remainder = max(free, 0) % chunk
+        if state.active[row, pm]:
+            cache.bucket[row, cell, pm] = remainder * N_BUCKETS // chunk
+
+        n_cells += 1
+        min_remainder = min(min_remainder, remainder)
+        max_remainder = max(max_remainder, remainder)
+        total_remainder += remainder
+        min_distance = min(min_distance, cache.distance[row, cell, pm])
+
+        total_capacity += capacity
+        total_free += free
+        capacity_chunks += capacity // chunk
+        free_chunks += free // chunk
+
+        second = scale.second_resource + cell * scale.second_stride
+        second_capacity += alloc.capacity[row, second, pm]
+        second_free += _free(alloc, row, second, pm)
+
+    features[PM_MIN_REMAINDER] = min_remainder / chunk if n_cells > 0 else 0.0
+    features[PM_MAX_REMAINDER] = max_remainder / chunk
+    features[PM_MEAN_REMAINDER] = total_remainder / (chunk * max(n_cells, 1))
+    features[PM_FREE] = total_free / max(total_capacity, 1)
+    features[PM_FREE_CHUNKS] = free_chunks / max(capacity_chunks, 1)
+    features[PM_N_VMS] = min(alloc.n_held[row, pm] / 16.0, 2.0)
+    features[PM_DISTANCE] = min_distance / MAX_DISTANCE
+    features[PM_SECOND_FREE] = second_free / max(second_capacity, 1)
+    features[PM_IS_ACTIVE] = state.active[row, pm]
+    features[PM_IS_EMPTY] = alloc.n_held[row, pm] == 0
+
+
+# The cluster
+
+
+@inlined
+def _describe_cluster(
+    rules: Rules, scale: Scale, state: State, buckets: IntArray, row: int, features: FloatArray
+) -> None:
+    """Write the context, [C]."""
+    alloc = state.alloc
+    n_pms = alloc.n_bins[row]
+    objective = state.objective[row]
+
+    features[STEPS_LEFT] = min(state.steps_left[row] / 50.0, 2.0) / 2.0
+    features[STEPS_LEFT_PER_PM] = min(state.steps_left[row] / max(n_pms, 1), 2.0) / 2.0
+    features[OBJECTIVE] = objective
+    features[IMPROVEMENT] = state.start_objective[row] - objective
+    features[GAP_TO_GOAL] = max(objective - rules.goal, 0.0) if np.isfinite(rules.goal) else 0.0
+    features[CLUSTER_SIZE] = np.log2(max(n_pms, 1)) / 10.0
+
+    # The other features sum over the cells of the active machines.
+    for bucket in range(N_BUCKETS):
+        features[HISTOGRAM + bucket] = 0.0
+    n_cells = total_capacity = total_free = 0
+
+    for cell in range(scale.n_cells):
+        resource = scale.resource + cell * scale.stride
+        for pm in range(n_pms):
+            bucket = buckets[row, cell, pm]
+            if bucket >= 0:
+                n_cells += 1
+                total_capacity += alloc.capacity[row, resource, pm]
+                total_free += _free(alloc, row, resource, pm)
+                features[HISTOGRAM + bucket] += 1.0
+
+    features[CHUNK_SHARE] = min(scale.chunk * max(n_cells, 1) / max(total_capacity, 1), 4.0) / 4.0
+    features[CLUSTER_FREE] = total_free / max(total_capacity, 1)
+    for bucket in range(N_BUCKETS):
+        features[HISTOGRAM + bucket] /= max(n_cells, 1)
+
+
+# Placements
+
+
+@kernel
+def placement_features(
+    rules: Rules, scale: Scale, state: State, cache: FeatureCache, slots: IntArray, out: FloatArray, lo: int, hi: int
+) -> None:
+    """Write the features of each legal placement of the chosen slots [B] into `out`, [B, N * V, P]."""
+    alloc = state.alloc
+    max_variants = alloc.demand.shape[2]
+
+    for row in range(lo, hi):
+        vm = slots[row]
+        if vm < 0 or vm >= alloc.n_items[row]:
+            continue
+        _refresh_cache(rules, scale, state, cache, row)
+
+        shape = alloc.shape_of[row, vm]
+        source = alloc.bin_of[row, vm]
+        source_variant = alloc.variant_of[row, vm]
+        source_value = machine_value(rules, state, row, source, shape, NO_VARIANT, NO_VARIANT)
+        leave_gain = machine_value(rules, state, row, source, shape, source_variant, NO_VARIANT) - source_value
+
+        for pm in range(alloc.n_bins[row]):
+            for variant in range(alloc.n_variants[row, shape]):
+                if not is_legal(state, row, vm, pm, variant):
                     continue
-                own = pm == source
-                won = worth(rules, s, b, pm, shape, now if own else -1, v)
-                if own:
-                    won -= here
+
+                leaving = source_variant if pm == source else NO_VARIANT
+                value_after = machine_value(rules, state, row, pm, shape, leaving, variant)
+                if pm == source:
+                    gain = value_after - source_value
                 else:
-                    won = leaving + won - worth(rules, s, b, pm, shape, -1, -1)
-                row = out[b, pm * n_variants + v]
-                row[0] = min(max((won - leaving) / s.unit[b], -2.0), 2.0) / 2.0
-                row[1] = min(max(won / s.unit[b], -2.0), 2.0) / 2.0
-                describe_placement(scale, a, f.leavers, b, shape, now, pm, v, own, row)
+                    value_before = machine_value(rules, state, row, pm, shape, NO_VARIANT, NO_VARIANT)
+                    gain = leave_gain + value_after - value_before
+
+                features = out[row, pm * max_variants + variant]
+                features[TARGET_GAIN] = _scale_gain((gain - leave_gain) / state.unit[row])
+                features[TOTAL_GAIN] = _scale_gain(gain / state.unit[row])
+                _describe_target(scale, alloc, cache.distance, row, vm, pm, variant, features)
 
 
 @kernel
-def describe_placement(scale, a, leavers, b, shape, now, pm, variant, own, row):
-    """Write the placement features that depend on the machine's cells. `own`: the VM is on it, as variant `now`."""
-    x = scale.chunk
-    row[5] = own
-    row[9] = a.n_held[b, pm] == 0
-    target = -1
-    other = 0
-    for k in range(scale.cells):
-        r = scale.row + k * scale.stride
-        if a.demand[b, shape, variant, r] > 0:
-            if target < 0:
-                target = k
-        elif a.capacity[b, r, pm] > 0:
-            other = max(other, max(a.capacity[b, r, pm] - a.used[b, r, pm], 0) % x)
-    row[7] = other / x
-    if target < 0:
+def _describe_target(
+    scale: Scale,
+    alloc: ResourceState,
+    distance: IntArray,
+    row: int,
+    vm: int,
+    pm: int,
+    variant: int,
+    features: FloatArray,
+) -> None:
+    """Write the features of a placement, [P], except its gains. The target cell is the first that the VM would take."""
+    chunk = scale.chunk
+    shape = alloc.shape_of[row, vm]
+    source_variant = alloc.variant_of[row, vm]
+    is_source = alloc.bin_of[row, vm] == pm
+
+    target_cell = NO_CELL
+    other_remainder = 0
+    for cell in range(scale.n_cells):
+        resource = scale.resource + cell * scale.stride
+        if alloc.demand[row, shape, variant, resource] > 0:
+            if target_cell == NO_CELL:
+                target_cell = cell
+        elif alloc.capacity[row, resource, pm] > 0:
+            other_remainder = max(other_remainder, max(_free(alloc, row, resource, pm), 0) % chunk)
+
+    features[TARGET_IS_SOURCE] = is_source
+    features[TARGET_IS_EMPTY] = alloc.n_held[row, pm] == 0
+    features[TARGET_OTHER_REMAINDER] = other_remainder / chunk
+    if target_cell == NO_CELL:
         return
-    r = scale.row + target * scale.stride
-    size = a.demand[b, shape, variant, r]
-    free = a.capacity[b, r, pm] - a.used[b, r, pm] + (a.demand[b, shape, now, r] if own else 0)
-    row[2] = (free % x) / x
-    row[3] = ((free - size) % x) / x
-    row[4] = (free - size) % x == 0
-    row[6] = (free - size) / a.capacity[b, r, pm]
-    row[8] = leavers[b, target, pm] / NEVER
-    r = scale.second_row + target * scale.second_stride
-    taken = a.demand[b, shape, variant, r] - (a.demand[b, shape, now, r] if own else 0)
-    row[10] = (a.capacity[b, r, pm] - a.used[b, r, pm] - taken) / max(a.capacity[b, r, pm], 1)
+
+    resource = scale.resource + target_cell * scale.stride
+    second = scale.second_resource + target_cell * scale.second_stride
+    free = _free(alloc, row, resource, pm)
+    second_free = _free(alloc, row, second, pm)
+    if is_source:  # the VM first gives back what it takes now
+        free += alloc.demand[row, shape, source_variant, resource]
+        second_free += alloc.demand[row, shape, source_variant, second]
+    free_after = free - alloc.demand[row, shape, variant, resource]
+    second_free_after = second_free - alloc.demand[row, shape, variant, second]
+
+    features[TARGET_REMAINDER] = (free % chunk) / chunk
+    features[TARGET_REMAINDER_AFTER] = (free_after % chunk) / chunk
+    features[TARGET_FITS_EXACTLY] = free_after % chunk == 0
+    features[TARGET_FREE_AFTER] = free_after / alloc.capacity[row, resource, pm]
+    features[TARGET_DISTANCE] = distance[row, target_cell, pm] / MAX_DISTANCE
+    features[TARGET_SECOND_FREE_AFTER] = second_free_after / max(alloc.capacity[row, second, pm], 1)
+
+
+# Helpers
+
+
+@kernel
+def _distance_to_chunk(scale: Scale, state: State, row: int, pm: int, cell: int, departed: int) -> int:
+    """Return how many movable VMs must leave the cell to complete one more chunk, up to MAX_DISTANCE.
+
+    Only a VM's size modulo a chunk helps, so VMs leave in descending order of that. The VM `departed` (or NO_ITEM) is
+    treated as having left already.
+    """
+    alloc = state.alloc
+    chunk = scale.chunk
+    resource = scale.resource + cell * scale.stride
+
+    remainder = max(_free(alloc, row, resource, pm), 0) % chunk
+    if departed != NO_ITEM:
+        remainder += _demand(alloc, row, departed, resource) % chunk
+        if remainder >= chunk:
+            remainder -= chunk
+
+    # A kernel cannot allocate a sorted list, so each pass finds the successor of the VM that left last.
+    last_size = chunk
+    last_vm = NO_ITEM
+    for n_left in range(1, MAX_DISTANCE):
+        next_size = 0
+        next_vm = NO_ITEM
+
+        vm = alloc.first_held[row, pm]
+        while vm != NO_ITEM:
+            if vm != departed and state.movable[row, vm]:
+                size = _demand(alloc, row, vm, resource) % chunk
+                follows_last = size < last_size or (size == last_size and vm > last_vm)
+                if follows_last and (size > next_size or (size == next_size and vm < next_vm)):
+                    next_size = size
+                    next_vm = vm
+            vm = alloc.next_held[row, vm]
+
+        if next_vm == NO_ITEM:
+            break
+        remainder += next_size
+        if remainder >= chunk:
+            return n_left
+        last_size = next_size
+        last_vm = next_vm
+
+    return MAX_DISTANCE
+
+
+@merged
+def _free(alloc: ResourceState, row: int, resource: int, pm: int) -> int:
+    free: int = alloc.capacity[row, resource, pm] - alloc.used[row, resource, pm]
+    return free
+
+
+@merged
+def _demand(alloc: ResourceState, row: int, vm: int, resource: int) -> int:
+    demand: int = alloc.demand[row, alloc.shape_of[row, vm], alloc.variant_of[row, vm], resource]
+    return demand
+
+
+@merged
+def _scale_gain(chunks: float) -> float:
+    """Map a gain in chunks to [-1, 1]."""
+    return min(max(chunks, -MAX_GAIN), MAX_GAIN) / MAX_GAIN

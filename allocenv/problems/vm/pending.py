@@ -1,4 +1,12 @@
-"""TODO."""
+"""Placeholder machines, which turn the placing of waiting VMs into ordinary rescheduling.
+
+Each waiting VM starts on a placeholder of its own, which no other VM may enter and to which it never returns. Placing
+it is then a migration like any other, so every search, exact solver and policy can do it.
+
+The objective `pending` counts the vacated placeholders as chunks of an extra resource, one for each priority. A waiting
+VM takes one unit of it, its placeholder offers exactly one chunk, and every other machine offers one unit less. The
+weights make one VM of a higher priority worth more than all VMs of lower priorities together.
+"""
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
@@ -8,11 +16,11 @@ import numpy as np
 
 from allocenv.core import BoolArray
 from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Waiting
-from allocenv.problems.vm.objective import PLACEHOLDER_RESOURCE
+from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Move, Waiting
+from allocenv.problems.vm.objective import placeholder_resource
 
-PLACEHOLDER_PREFIX = "(waiting) "  # prefix of the names of placeholder machines
-MAX_PRIORITY_WEIGHT = 10**7  # priorities whose weight would exceed this count the same
+PLACEHOLDER_PREFIX = "(waiting) "  # a placeholder's id is this and the id of its VM
+MAX_PRIORITY_WEIGHT = 10**7  # priorities whose weights would exceed this count the same
 
 
 def build_with_waiting(
@@ -23,83 +31,112 @@ def build_with_waiting(
     budgets: Mapping[str, int],
     waiting: Sequence[Waiting],
 ) -> Cluster:
-    """Build a cluster as `build_cluster` does, and add its waiting VMs. Groups may include them."""
-    cluster = build_cluster(source, pms, vms, _without(groups, {one.vm.id for one in waiting}), budgets)
-    placing = None
-    if any(not one.reason for one in waiting):
-        known = _without(groups, {one.vm.id for one in waiting if one.reason})
-        placing = build_cluster(source, *_with_places(pms, vms, waiting), known, budgets)
-    return replace(cluster, waiting=tuple(waiting), with_placeholders=placing)
+    """Build a cluster as `build_cluster` does, and add its waiting VMs, which may be members of the groups.
 
+    If migrations may help any of them, the result also has `with_placeholders`.
+    """
+    running_groups = _drop_members(groups, {entry.vm.id for entry in waiting})
+    cluster = build_cluster(source, pms, vms, running_groups, budgets)
 
-def _without(groups: Sequence[Group], absent: Collection[str]) -> list[Group]:
-    """Return the groups without the absent members, dropping groups that no longer limit anything."""
-    rest = [replace(group, members=tuple(name for name in group.members if name not in absent)) for group in groups]
-    return [group for group in rest if len(group.members) > group.limit]
+    placeable = [entry for entry in waiting if not entry.reason]
+    if not placeable:
+        return replace(cluster, waiting=tuple(waiting))
 
-
-def _with_places(pms: Sequence[PM], vms: Sequence[VM], waiting: Sequence[Waiting]) -> tuple[list[PM], list[VM]]:
-    """Return the machines plus a placeholder for each VM that migrations may help, and all VMs on them."""
-    hopeful = [one for one in waiting if not one.reason]
-    return add_placeholders(pms, vms, hopeful, weights(hopeful), len(hopeful))
+    all_pms, all_vms = add_placeholders(pms, vms, placeable, _priority_weights(placeable), len(placeable))
+    all_groups = _drop_members(groups, {entry.vm.id for entry in waiting if entry.reason})
+    with_placeholders = build_cluster(source, all_pms, all_vms, all_groups, budgets)
+    return replace(cluster, waiting=tuple(waiting), with_placeholders=with_placeholders)
 
 
 def add_placeholders(
-    pms: Sequence[PM], vms: Sequence[VM], hopeful: Sequence[Waiting], weight_of: Mapping[int, int], most: int
+    pms: Sequence[PM], vms: Sequence[VM], waiting: Sequence[Waiting], weight_of: Mapping[int, int], max_waiting: int
 ) -> tuple[list[PM], list[VM]]:
-    """Return the machines plus a placeholder for each of the `hopeful` VMs, at most `most`, and all VMs on them."""
-    full = most + 1  # size of a chunk of the resource; a VM takes 1 unit
-    names = {priority: f"{PLACEHOLDER_RESOURCE}{weight} of {full}" for priority, weight in weight_of.items()}
-    elsewhere = dict.fromkeys(names.values(), full - 1)
-    everywhere = frozenset(pm.id for pm in pms)
-    machines = [replace(pm, per_host={**pm.per_host, **elsewhere}) for pm in pms]
-    placed = [vm if vm.may_run_on is not None else replace(vm, may_run_on=everywhere) for vm in vms]
-    for one in hopeful:
-        place, unit = f"{PLACEHOLDER_PREFIX}{one.vm.id}", names[one.priority]
-        own = {**one.vm.per_host, **elsewhere, unit: full}
-        cells = (one.vm.per_cell,) * max(len(one.vm.cells), 1)
-        machines.append(PM(id=place, cells=cells, per_host=own, rack=place))
-        may_run_on = everywhere if one.vm.may_run_on is None else one.vm.may_run_on
-        placed.append(
-            replace(
-                one.vm, pm=place, per_host={**one.vm.per_host, unit: 1}, may_run_on=may_run_on, movable=True, cost=0.0
-            )
+    """Return the machines followed by a placeholder for each waiting VM, and the VMs followed by the waiting ones.
+
+    Args:
+        pms: the real machines.
+        vms: the running VMs.
+        waiting: the VMs to place.
+        weight_of: the weight of each priority in the objective.
+        max_waiting: at least `len(waiting)`. Clusters that share this and `weight_of` have the same resources.
+    """
+    chunk = max_waiting + 1
+    resource_of = {priority: placeholder_resource(weight, chunk) for priority, weight in weight_of.items()}
+    less_than_a_chunk = dict.fromkeys(resource_of.values(), chunk - 1)
+    real_pm_ids = frozenset(pm.id for pm in pms)
+
+    def keep_off_placeholders(vm: VM) -> VM:
+        return replace(vm, may_run_on=real_pm_ids) if vm.may_run_on is None else vm
+
+    all_pms = [replace(pm, per_host={**pm.per_host, **less_than_a_chunk}) for pm in pms]
+    all_vms = [keep_off_placeholders(vm) for vm in vms]
+
+    for entry in waiting:
+        vm = keep_off_placeholders(entry.vm)
+        resource = resource_of[entry.priority]
+        placeholder_id = f"{PLACEHOLDER_PREFIX}{vm.id}"
+
+        placeholder = PM(
+            id=placeholder_id,
+            cells=(vm.per_cell,) * max(len(vm.cells), 1),
+            per_host={**vm.per_host, **less_than_a_chunk, resource: chunk},
+            rack=placeholder_id,
         )
-    return machines, placed
+        all_pms.append(placeholder)
+        all_vms.append(replace(vm, pm=placeholder_id, per_host={**vm.per_host, resource: 1}, movable=True, cost=0.0))
 
-
-def weights(waiting: Sequence[Waiting]) -> Mapping[int, int]:
-    """Return the weight of placing a VM of each priority: more than all VMs of lower priorities together."""
-    found: dict[int, int] = {}
-    below = 0
-    counts = Counter(one.priority for one in waiting)
-    for priority in sorted(counts):
-        found[priority] = min(below + 1, MAX_PRIORITY_WEIGHT)
-        below += counts[priority] * found[priority]
-    return found
+    return all_pms, all_vms
 
 
 def is_placeholder(cluster: Cluster, pm: int) -> bool:
-    """Return whether the machine is the placeholder of a VM."""
+    """Return whether the machine is a placeholder."""
     return cluster.pm_ids[pm].startswith(PLACEHOLDER_PREFIX)
 
 
 def placeholder_mask(cluster: Cluster) -> BoolArray:
-    """Return which machines are placeholders [N]."""
-    return np.array([name.startswith(PLACEHOLDER_PREFIX) for name in cluster.pm_ids], np.bool_)
-
-
-def place_waiting_last(cluster: Cluster, moves: Sequence[tuple[int, int, int]]) -> list[tuple[int, int, int]]:
-    """Return the moves (VM, machine, variant) of running VMs, followed by one move per waiting VM to its final machine.
-
-    Waiting VMs only take up room and never free any, so the other moves remain legal without them.
-    """
-    waits = [is_placeholder(cluster, int(cluster.bin_of[vm])) for vm, _, _ in moves]
-    placed = {move[0]: move for move, waiting in zip(moves, waits, strict=True) if waiting}
-    return [*(move for move, waiting in zip(moves, waits, strict=True) if not waiting), *placed.values()]
+    """Return which machines are placeholders, [N]."""
+    return np.array([pm_id.startswith(PLACEHOLDER_PREFIX) for pm_id in cluster.pm_ids], np.bool_)
 
 
 def waiting_mask(cluster: Cluster) -> BoolArray:
-    """Return which VMs wait for a machine [M]."""
-    found: BoolArray = placeholder_mask(cluster)[cluster.bin_of]
-    return found
+    """Return which VMs are on placeholders, [M]."""
+    mask: BoolArray = placeholder_mask(cluster)[cluster.bin_of]
+    return mask
+
+
+def place_waiting_last(cluster: Cluster, moves: Sequence[Move]) -> list[Move]:
+    """Return the moves of running VMs, followed by one move for each waiting VM, straight to its final machine.
+
+    Waiting VMs only take up room and never free any, so the other moves remain legal without them.
+    """
+    migrations = []
+    final_move_of = {}
+    for move in moves:
+        vm = move[0]
+        if is_placeholder(cluster, int(cluster.bin_of[vm])):
+            final_move_of[vm] = move
+        else:
+            migrations.append(move)
+    return [*migrations, *final_move_of.values()]
+
+
+def _drop_members(groups: Sequence[Group], vm_ids: Collection[str]) -> list[Group]:
+    """Return the groups without these VMs, omitting groups that then limit nothing."""
+    remaining = []
+    for group in groups:
+        members = tuple(member for member in group.members if member not in vm_ids)
+        if len(members) > group.limit:
+            remaining.append(replace(group, members=members))
+    return remaining
+
+
+def _priority_weights(waiting: Sequence[Waiting]) -> dict[int, int]:
+    """Return the weight of each priority: more than that of all VMs of lower priorities together."""
+    counts = Counter(entry.priority for entry in waiting)
+
+    weight_of = {}
+    total_below = 0
+    for priority in sorted(counts):
+        weight_of[priority] = min(total_below + 1, MAX_PRIORITY_WEIGHT)
+        total_below += counts[priority] * weight_of[priority]
+    return weight_of

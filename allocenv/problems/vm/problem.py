@@ -1,13 +1,9 @@
-"""VM rescheduling as a `Problem`: its parameters, and the glue between the modules of this package.
-
-Instance sets, solvers and drawing are imported when they are used.
-"""
+"""VM rescheduling as a `Problem`: its parameters, and the glue between the modules of this package."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from importlib import import_module
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
@@ -23,92 +19,63 @@ from allocenv.core import (
     Sizes,
     resource_state,
 )
-from allocenv.problems.vm import model
+from allocenv.problems.vm import model, render
 from allocenv.problems.vm.cluster import MAX_COST, Cluster
-from allocenv.problems.vm.objective import LEAST_MOVE, Objective, Rules, coefficients_of, compile_rules
-from allocenv.problems.vm.pending import placeholder_mask
+from allocenv.problems.vm.instance_sets import instance_set
+from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules
+from allocenv.problems.vm.observation import ChunkObserver, FeatureCache
+from allocenv.problems.vm.observation_pending import PendingCache, PendingObserver
+from allocenv.problems.vm.observer import Observer
+from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.placement import Placement
+from allocenv.problems.vm.sources import FixedSource, Source, find_source
 
 if TYPE_CHECKING:
-    from allocenv.problems.vm.render import View
+    from matplotlib.figure import Figure
 
 MAX_MOVES = 1_000_000
-TIE = 0.5  # maximum total price of moves, in least valuable chunks; below 1, so that it only breaks ties
 MAX_PMS = 100_000  # of synthetic clusters
 
-
-class Source(Protocol):
-    """A source of clusters with a common schema (cells, resources), none larger than `limits`."""
-
-    @property
-    def example(self) -> Cluster:
-        """A cluster with the schema of the source."""
-
-    @property
-    def limits(self) -> model.Dimensions:
-        """Upper bounds of the array sizes of all clusters. `terms` is 0 because it depends on the objective."""
-
-    def sample_instance(self, rng: np.random.Generator) -> Cluster: ...
-
-
-@dataclass(frozen=True)
-class Given:
-    """A source that draws from a fixed set of clusters."""
-
-    clusters: tuple[Cluster, ...]
-
-    def __post_init__(self) -> None:
-        schemas = {(c.n_cells, c.cell_resources, c.host_resources) for c in self.clusters}
-        if len(schemas) != 1:
-            raise ValueError(f"Expected clusters with the same cells and resources, got {sorted(schemas)}.")
-
-    @property
-    def example(self) -> Cluster:
-        return self.clusters[0]
-
-    @cached_property
-    def limits(self) -> model.Dimensions:
-        return model.Dimensions(
-            *(max(sizes) for sizes in zip(*(model.dimensions_of(c) for c in self.clusters), strict=True))
-        )
-
-    def sample_instance(self, rng: np.random.Generator) -> Cluster:
-        return self.clusters[int(rng.integers(len(self.clusters)))] if len(self.clusters) > 1 else self.example
+# Move prices of `planning_problem`
+TIE_BREAK_PRICE = 0.5  # of all moves together, in least valuable chunks; below 1, so that it only breaks ties
+MIN_BALANCING_GAIN = 0.1  # of a move, relative to `objective.TYPICAL_MOVE`
 
 
 class Episode(NamedTuple):
-    """B clusters in the middle of an episode."""
+    """The state of B episodes, and what the observer keeps between their observations."""
 
     model: model.State
-    seen: Any  # what the last observation has kept
+    obs_cache: FeatureCache | PendingCache
 
 
 @dataclass(frozen=True)
 class VM(Problem[Episode, Cluster]):
-    """VM rescheduling: at most `max_moves` migrations, so that free cores come in usable chunks.
+    """VM rescheduling: migrate at most `max_moves` VMs so that the free cores come in usable chunks.
 
     Action: (VM, machine * variants + variant): the VM migrates to that machine and NUMA node. The last slot with
         placement 0 stops the episode. An illegal migration does nothing, uses up a step and is penalised.
 
     Observation: slots are VMs, bins are machines, and a cell is a NUMA node. Amounts are in chunks of the objective's
-        first term (16 cores by default) or shares of a capacity. The "left over" of a cell is its free amount modulo a
-        chunk. The objective `pending` has other features: see `problem.feature_names`.
+        first term (16 cores by default) or shares of a capacity. The remainder of a cell is its free amount modulo a
+        chunk, and its distance is the smallest number of VMs that must leave it to complete one more chunk. The
+        objective `pending` has other features: see `problem.feature_names`.
 
-    Rewards: chunks gained (1: one chunk of the objective's most valuable term), minus `move_price` times the VM's cost.
+    Rewards: the chunks gained (1 for a chunk of the objective's most valuable term), minus `move_price` times the VM's
+        cost.
 
     Start: a cluster drawn from `source`, with its current placement.
 
     End: terminated by the stop action, once the objective reaches `goal`, or after `max_moves` steps.
 
     Args:
-        source: `calibrated` (synthetic, `n_pms` machines; other kinds: `MADE_UP` of `instances.py`), `t1` (churned real
-            clusters), `medium`, `large` (real snapshots), a snapshot file, or a `Source`. For the objective `pending`:
-            `calibrated` (synthetic clusters in which VMs wait), a snapshot file, or a `Source`.
-        n_pms: number of machines of a synthetic cluster.
-        max_moves: maximum number of migrations per episode.
-        objective: the objective to minimise, such as `cpu:16`; see `objective.py`.
-        goal: objective value at which the episode ends early.
-        move_price: reward lost per migration and unit of the VM's cost, in chunks.
+        source: `calibrated`, `roomy` or `crowded` (synthetic clusters of `n_pms` machines), `t1` (churned real
+            clusters), `medium` or `large` (real snapshots), a snapshot file, or a `Source`. For the objective
+            `pending`: `calibrated` (synthetic clusters with pending pods), a snapshot file, or a `Source`.
+        n_pms: the number of machines of a synthetic cluster.
+        objective: what to minimise, such as `cpu:16`; see `objective.py`.
+        max_moves: the maximum number of migrations per episode.
+        goal: the value of the objective at which the episode ends early.
+        move_price: the reward lost per migration and unit of the VM's cost, in chunks.
 
     Source: Ding et al., "VMR2L: Virtual Machines Rescheduling Using Reinforcement Learning in Data Centers",
     EuroSys 2025.
@@ -117,7 +84,7 @@ class VM(Problem[Episode, Cluster]):
     may_stop = True
     fully_observable = True
     has_snapshot = True
-
+    sampling_params = ("source", "n_pms")
     minimises = "fragment rate"
 
     source: str | Source = "calibrated"
@@ -132,7 +99,7 @@ class VM(Problem[Episode, Cluster]):
             raise ValueError(f"Expected max_moves from 1 to {MAX_MOVES}, got {self.max_moves}.")
         if not 1 <= self.n_pms <= MAX_PMS:
             raise ValueError(f"Expected n_pms from 1 to {MAX_PMS}, got {self.n_pms}.")
-        Objective.parse(self.objective)
+        Objective.parse(self.objective)  # raises ValueError if it is malformed
         if self.goal is not None and not np.isfinite(self.goal):
             raise ValueError(f"Expected a finite goal, got {self.goal}.")
         if not 0 <= self.move_price <= MAX_COST:
@@ -140,23 +107,22 @@ class VM(Problem[Episode, Cluster]):
 
     @classmethod
     def on(cls, cluster: Cluster, **params: Any) -> "VM":
-        """Return the problem of a single snapshot."""
-        return cls(Given((cluster,)), **params)
+        """Return the problem whose episodes all start from this cluster."""
+        return cls(FixedSource((cluster,)), **params)
+
+    # What follows from the parameters
+
+    @cached_property
+    def places_vms(self) -> bool:
+        """Whether the objective is `pending`, which places waiting VMs."""
+        return Objective.parse(self.objective).pending
 
     @cached_property
     def clusters(self) -> Source:
         """The source of the initial clusters."""
-        if not isinstance(self.source, str):
-            return self.source
-        from allocenv.problems.vm.instance_sets import find_source
-
-        found = find_source(self.source, self.n_pms, self.places_vms)
-        return Given((found,)) if isinstance(found, Cluster) else found
-
-    @cached_property
-    def places_vms(self) -> bool:
-        """Whether the objective is to place waiting VMs."""
-        return Objective.parse(self.objective).pending
+        if isinstance(self.source, str):
+            return find_source(self.source, self.n_pms, self.places_vms)
+        return self.source
 
     @cached_property
     def rules(self) -> Rules:
@@ -164,153 +130,163 @@ class VM(Problem[Episode, Cluster]):
         example = self.clusters.example
         return compile_rules(
             Objective.parse(self.objective),
-            example.n_cells,
-            example.cell_resources,
-            example.host_resources,
-            self.goal,
-            self.move_price,
+            n_cells=example.n_cells,
+            cell_resources=example.cell_resources,
+            host_resources=example.host_resources,
+            goal=self.goal,
+            move_price=self.move_price,
         )
 
     @cached_property
-    def shape(self) -> model.Dimensions:
-        return self.clusters.limits._replace(terms=len(self.rules.term_resource), loads=len(self.rules.load_rows))
+    def dims(self) -> model.Dimensions:
+        """The dimensions of a state that can hold any cluster of the source."""
+        return self.clusters.max_dims._replace(terms=len(self.rules.term_resource), loads=len(self.rules.load_rows))
 
     @cached_property
-    def observer(self) -> Any:
-        """What an agent sees: the `Observer` of `observation.py`, or of `observation_pending.py` where VMs wait."""
-        module = import_module(f"{__package__}.observation{'_pending' if self.places_vms else ''}")
-        return module.Observer(self.rules, self.shape)
+    def observer(self) -> Observer[Any]:
+        """The observer that suits the objective."""
+        if self.places_vms:
+            return PendingObserver(self.rules, self.dims)
+        return ChunkObserver(self.rules, self.dims)
 
     @cached_property
     def sizes(self) -> Sizes:
-        slot, bin, context, placement = map(len, self.observer.features)
-        return Sizes(self.shape.vms + 1, self.shape.pms, self.shape.variants, slot, bin, context, placement)
+        return self.observer.sizes
 
     @property
-    def feature_names(self) -> FeatureNames:
-        return FeatureNames(*self.observer.features)
+    def max_steps(self) -> int:
+        return self.max_moves
 
     @property
     def noop_action(self) -> tuple[int, int]:
-        return self.shape.vms, 0
+        return self.dims.vms, 0
+
+    # Instances
+
+    def sample_instance(self, rng: np.random.Generator) -> Cluster:
+        return self.clusters.sample_instance(rng)
+
+    def for_instances(self, instances: Sequence[Cluster]) -> "VM":
+        return replace(self, source=FixedSource(tuple(instances)))
+
+    def instance_set(self, name: str) -> Iterator[tuple[str, Cluster]]:
+        return instance_set(name, self.places_vms)
+
+    def snapshot(self, instance: Cluster, state: Episode, row: int) -> Cluster:
+        alloc = state.model.alloc
+        return instance.with_placement(alloc.bin_of[row, : instance.n_vms], alloc.variant_of[row, : instance.n_vms])
+
+    # Dynamics
+
+    def allocate_state(self, n_rows: int) -> Episode:
+        return Episode(model.allocate_state(n_rows, self.dims), self.observer.allocate_cache(n_rows))
+
+    def reset_row(self, state: Episode, row: int, instance: Cluster) -> None:
+        model.reset_row(state.model, self.rules, row, instance, self.max_moves)
+        self.observer.reset_row(state.obs_cache, row, instance)
+
+    def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
+        model.step(self.rules, state.model, actions, out, lo, hi)
+
+    def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
+        model.placement_mask(state.model, slots, out, lo, hi)
+
+    def steps_left(self, state: Episode, row: int) -> int:
+        return int(state.model.steps_left[row])
+
+    def check(self, state: Episode, row: int) -> None:
+        resource_state.check(state.model.alloc, row)
+        model.check(self.rules, state.model, row)
+        self.observer.check(state.model, state.obs_cache, row)
+
+    # What agents see
 
     @property
     def slots_persist(self) -> bool:
         return True
 
     @property
-    def max_steps(self) -> int:
-        return self.max_moves
-
-    def steps_left(self, state: Episode, b: int) -> int:
-        return int(state.model.steps_left[b])
-
-    def snapshot(self, instance: Cluster, state: Episode, b: int) -> Cluster:
-        alloc, m = state.model.alloc, instance.n_vms
-        return instance.with_placement(alloc.bin_of[b, :m], alloc.variant_of[b, :m])
-
-    def sort_key(self, costs: Array, rewards: FloatArray) -> tuple[float, ...]:
-        """Return the sort key of a result; lower is better.
-
-        It is the objective by default, and the negative return if moves have a price. With a goal, it is the distance
-        to the goal, then the number of moves, then the objective.
-        """
-        if self.goal is not None:
-            return max(float(costs[-1]) - self.goal, 0.0), float(len(rewards)), float(costs[-1])
-        if self.move_price > 0:
-            return (-float(rewards.sum()),)
-        return (float(costs[-1]),)
-
-    def for_instances(self, instances: Sequence[Cluster]) -> "VM":
-        return replace(self, source=Given(tuple(instances)))
-
-    def instance_set(self, name: str) -> Iterator[tuple[str, Cluster]]:
-        from allocenv.problems.vm.instance_sets import instance_set
-
-        return instance_set(name, self.places_vms)
-
-    def allocate_state(self, n: int) -> Episode:
-        return Episode(model.allocate_state(n, self.shape), self.observer.empty(n))
-
-    sampling_params = ("source", "n_pms")
-
-    def sample_instance(self, rng: np.random.Generator) -> Cluster:
-        return self.clusters.sample_instance(rng)
-
-    def reset_row(self, state: Episode, b: int, instance: Cluster) -> None:
-        model.reset_row(state.model, self.rules, b, instance, self.max_moves)
-        self.observer.fill(state.seen, b, instance)
-
-    def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-        model.step(self.rules, state.model, actions, out, lo, hi)
+    def feature_names(self) -> FeatureNames:
+        return self.observer.feature_names
 
     def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
-        self.observer.observe(*state, out, lo, hi)
-
-    def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
-        model.placement_mask(state.model, slots, out, lo, hi)
+        self.observer.observe(state.model, state.obs_cache, out, lo, hi)
 
     def placement_features(self, state: Episode, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
-        self.observer.placement_features(*state, slots, out, lo, hi)
+        self.observer.placement_features(state.model, state.obs_cache, slots, out, lo, hi)
 
-    def cost(self, state: Episode, b: int) -> float:
-        return float(state.model.now[b])
+    # Results
 
-    def metrics(self, state: Episode, b: int) -> dict[str, float]:
-        s = state.model
+    def cost(self, state: Episode, row: int) -> float:
+        return float(state.model.objective[row])
+
+    def metrics(self, state: Episode, row: int) -> dict[str, float]:
+        objective = state.model.objective[row]
         return {
-            "objective": float(s.now[b]),
-            "gain": float(s.start_objective[b] - s.now[b]),
-            "moves": float(s.n_moves[b]),
-            "emptied": float(s.n_emptied[b]),
-            "illegal": float(s.n_illegal[b]),
+            "objective": float(objective),
+            "gain": float(state.model.start_objective[row] - objective),
+            "moves": float(state.model.n_moves[row]),
+            "emptied": float(state.model.n_emptied[row]),
+            "illegal": float(state.model.n_illegal[row]),
         }
 
-    def explain_illegal(self, instance: Cluster, state: Episode, b: int, slot: int, placement: int) -> str:
-        """Describe an illegal action and the reason why it was refused."""
+    def sort_key(self, costs: Array, rewards: FloatArray) -> tuple[float, ...]:
+        """Return the key by which plans are ranked, lowest first.
+
+        With a goal, it is the gap to the goal, then the number of moves, then the objective. Otherwise it is the
+        negative return if moves have a price, and the objective if they do not.
+        """
+        objective = float(costs[-1])
+        if self.goal is not None:
+            return max(objective - self.goal, 0.0), float(len(rewards)), objective
+        if self.move_price > 0:
+            return (-float(rewards.sum()),)
+        return (objective,)
+
+    def explain_illegal(self, instance: Cluster, state: Episode, row: int, slot: int, placement: int) -> str:
         pm, variant = divmod(placement, self.sizes.variants)
         if slot >= instance.n_vms or pm >= instance.n_pms:
             return f"VM {slot} to PM {pm}: there are {instance.n_vms} VMs and {instance.n_pms} PMs"
+
         move = f"{instance.vm_ids[slot]} to {instance.pm_ids[pm]}"
         if variant >= instance.n_variants[instance.shape_of[slot]]:
             return f"{move}: the VM has no variant {variant}"
-        obstacle = Placement(self.snapshot(instance, state, b), self.rules).obstacle(slot, pm, variant)
-        return f"{move}: {'the episode is over' if obstacle is None else ', '.join(obstacle)}"
 
-    def check(self, state: Episode, b: int) -> None:
-        resource_state.check(state.model.alloc, b)
-        model.check(self.rules, state.model, b)
-        self.observer.check(*state, b)
+        current = Placement(self.snapshot(instance, state, row), self.rules)
+        obstacle = current.obstacle(slot, pm, variant)
+        if obstacle is None:
+            return f"{move}: the episode is over"
+        return f"{move}: {obstacle.status}, {obstacle.detail}"
 
-    def render_text(self, state: Episode, b: int) -> str:
-        from allocenv.problems.vm.render import render_text
+    def render_text(self, state: Episode, row: int) -> str:
+        return render.render_text(render.view_of_row(self.rules, state.model, row, self.clusters.example))
 
-        return render_text(self._view(state, b))
-
-    def render_figure(self, state: Episode, b: int) -> Any:
-        from allocenv.problems.vm.render import render_figure
-
-        return render_figure(self._view(state, b))
-
-    def _view(self, state: Episode, b: int) -> "View":
-        from allocenv.problems.vm.render import view_of_row
-
-        return view_of_row(self.rules, state.model, b, self.clusters.example)
+    def render_figure(self, state: Episode, row: int) -> "Figure":
+        return render.render_figure(render.view_of_row(self.rules, state.model, row, self.clusters.example))
 
 
 def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: float | None = None) -> VM:
-    """Return the planning problem of the cluster: minimise the objective first, then the cost of the moves.
+    """Return the problem that a plan for the cluster solves: minimise the objective, then the cost of the moves.
 
-    If all moves cost the same and the objective is about free chunks, moves get no price, which is faster. Useless
-    moves are then removed from the plan afterwards.
+    Args:
+        cluster: where the plan starts.
+        objective: such as `cpu:16`.
+        max_moves: the maximum number of migrations. Placing a waiting VM does not count as one.
+        goal: the value of the objective that is good enough.
     """
-    waiting = int(placeholder_mask(cluster)[cluster.bin_of].sum())
-    problem = VM.on(cluster, objective=objective, max_moves=max_moves + waiting, goal=goal)
+    n_waiting = int(waiting_mask(cluster).sum())
+    problem = VM.on(cluster, objective=objective, max_moves=max_moves + n_waiting, goal=goal)
+
+    # Searches for chunks are faster without a price. If all moves cost the same, useless ones are removed afterwards.
     costs = cluster.cost[cluster.can_move]
-    if goal is not None or not costs.any() or (Objective.parse(objective).terms and len(np.unique(costs)) == 1):
+    counts_chunks = bool(Objective.parse(objective).terms)
+    if goal is not None or not costs.any() or (counts_chunks and len(np.unique(costs)) == 1):
         return problem
-    if problem.objective == "balance":  # a little less imbalance is not worth a migration
-        return replace(problem, move_price=LEAST_MOVE / float(costs.mean()))
-    worth = coefficients_of(cluster, problem.rules)
-    least = min(value for value in (*worth.chunk.tolist(), worth.emptied, 1.0) if value > 0)
-    return replace(problem, move_price=TIE * least / (max_moves * float(costs.max())))
+
+    if objective == "balance":  # a little less imbalance is not worth a migration
+        return replace(problem, move_price=MIN_BALANCING_GAIN / float(costs.mean()))
+
+    coefficients = coefficients_of(cluster, problem.rules)
+    gains = (*coefficients.chunk.tolist(), coefficients.emptied, 1.0)
+    min_gain = min(gain for gain in gains if gain > 0)
+    return replace(problem, move_price=TIE_BREAK_PRICE * min_gain / (max_moves * float(costs.max())))

@@ -1,25 +1,30 @@
-"""TODO."""
+"""Names and phrases in messages about a cluster."""
 
 from collections.abc import Collection, Iterable, Sequence
 
+_IRREGULAR_SINGULARS = {"are": "is", "have": "has", "may": "may", "must": "must", "can": "can"}
+
 
 def resolve_machine_names(names: Iterable[str], machines: Collection[str]) -> list[str]:
-    """Return the names of machines as `machines` has them: with or without their domain, if only one fits."""
+    """Return the names as `machines` spells them, with or without a DNS domain, and without duplicates.
 
-    def find(name: str) -> str:
-        fitting = [pm for pm in machines if pm.startswith(f"{name}.") or name.startswith(f"{pm}.")]
-        return fitting[0] if len(fitting) == 1 and name not in machines else name
-
-    return list(dict.fromkeys(map(find, names)))
+    A name that matches no machine, or several, is returned unchanged.
+    """
+    resolved = []
+    for name in names:
+        matches = [machine for machine in machines if machine.startswith(f"{name}.") or name.startswith(f"{machine}.")]
+        is_alias = len(matches) == 1 and name not in machines
+        resolved.append(matches[0] if is_alias else name)
+    return list(dict.fromkeys(resolved))
 
 
 def cells_text(cells: Sequence[int]) -> str:
-    """Format cells as `0` or `0+1`; an empty string if there are none."""
+    """Format cells as `0` or `0+1`, or as an empty string if there are none."""
     return "+".join(map(str, cells))
 
 
 def singular(reason: str) -> str:
-    """Return the reason in the singular, to follow "1"."""
+    """Turn a phrase that follows "3 VMs" into one that follows "1 VM": `have their own disk` -> `has its own disk`."""
     verb, _, rest = reason.partition(" ")
-    same = {"are": "is", "have": "has", "may": "may", "must": "must", "can": "can"}
-    return f"{same.get(verb, f'{verb}s')} {rest.replace('their ', 'its ')}"
+    singular_verb = _IRREGULAR_SINGULARS.get(verb, f"{verb}s")
+    return f"{singular_verb} {rest.replace('their ', 'its ')}"

@@ -1,88 +1,57 @@
-"""Simulated annealing over assignments.
+"""Simulated annealing over placements in which at most about `max_moves` VMs are displaced.
 
-A state is an assignment with at most about `max_moves` displaced VMs. Three techniques make the search fast. The guide
-is a smoothed objective that gathers free amounts where a chunk is nearly complete; half of the cycles use it. The toll
-is a price per displaced VM, adjusted until the budget of moves is just used up, so that weak moves are replaced by
-better ones. Places are indexed by free amount (`places.py`).
+Three techniques make the search fast:
 
-VMs of one kind are interchangeable, so a displaced VM only counts if it changes the number of its kind at a place. If a
-displaced VM of the same kind (a twin) is at the place that a VM would leave, the twin leaves instead. If the target is
-the initial place of a displaced twin, the twin returns there and the VM takes the twin's place.
+- The *guide* is a smoothed objective that gathers free amounts where a chunk is nearly complete. Half of the cycles use
+  it.
+- The *toll* is a price per displaced VM. It is adjusted until the budget of moves is just used up, so that weak moves
+  are replaced by better ones.
+- Targets are drawn only from places that may have room (`places.py`).
+
+This module holds the schedule; `annealing_trials.py` makes the moves.
 """
 
 from collections.abc import Callable
-from typing import NamedTuple
 
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.core.resource_state import has_room_in
 from allocenv.core.solver import never
-from allocenv.jit import kernel
-from allocenv.jit.random import make_rng, next_bits
+from allocenv.jit.random import make_rng
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
+from allocenv.problems.vm.solvers.annealing_trials import BEST, AnnealingState, displace_all, run_trials
 from allocenv.problems.vm.solvers.greedy import greedy_moves
-from allocenv.problems.vm.solvers.layout import (
-    ACTIVE,
-    BIN,
-    HOME_BIN,
-    HOME_VARIANT,
-    KIND,
-    SHAPE,
-    VARIANT,
-    Layout,
-    Plan,
-    compact,
-    copied,
-    guided,
-    is_displaced,
-    is_plain,
-    move_gain,
-    other_gain,
-    permits,
-    plan_of,
-    relocate,
-    table_gain,
-    total_worth,
-)
-from allocenv.problems.vm.solvers.ordering import ordered, wanted_moves
-from allocenv.problems.vm.solvers.places import BUCKETS, Places, places_of, put
+from allocenv.problems.vm.solvers.layout import BIN, NO_TABLE, SHAPE, VARIANT, Layout, build_layout, copy_layout
+from allocenv.problems.vm.solvers.moves import EPSILON, N_MOVE_COLUMNS, SearchResult, is_tabular, result_of, total_value
+from allocenv.problems.vm.solvers.ordering import order_on_layout, required_moves
+from allocenv.problems.vm.solvers.places import PlaceIndex, build_place_index
+from allocenv.problems.vm.solvers.sampling import THRESHOLDS
 
-CHUNK = 5_000  # maximum tries between two checks of the clock
-LEAST_CHUNK = 250
-TRIES_A_SECOND = 2e7
-COUNTED_A_SECOND = 1.1e7  # tries per second of the deterministic clock, as on clusters of 280 machines
-EPSILON = 1e-9  # smaller gains are rounding errors
+# The schedule. Amounts are in chunks, and were tuned on churned clusters other than the benchmark's.
+START_TEMPERATURE = 0.08
+END_TEMPERATURE = 0.015
+START_CURVATURE = -0.5  # of the guide; see `_guide_tables`
+END_CURVATURE = -0.1
+CYCLE_KINDS = ((1, True), (2, True), (1, False), (4, False))  # (factor of the start temperature, whether it is guided)
 MAX_CYCLES = 24
-STAGES = 24  # updates of the guide per cycle
+MIN_TRIES_PER_VM = 600  # in one cycle
+GUIDE_UPDATES = 24  # in one cycle
 
-# The schedule. Amounts are in chunks; tuned on churned clusters other than the benchmark's.
-HOT, COLD = 0.08, 0.015  # temperature at the start of a cycle (in some two or four times as high), and at its end
-BEND, LAST_BEND = -0.5, -0.1  # curvature of the guide at the start of a cycle and at its end, see `guided`
-TOLL = 0.3  # initial price per displaced VM
-LEAST_TOLL = 2.0  # minimum toll, in temperatures; avoids aimless moves if the budget is large
-LEARN = 20.0  # adjustment rate of the toll to the use of the budget, per cycle
-SLACK = 4  # displaced VMs allowed above the limit during the search
-CYCLE = 600  # minimum tries per cycle and movable VM
+START_TOLL = 0.3
+MIN_TOLL = 2.0  # in temperatures; prevents aimless moves if the budget is large
+MAX_TOLL = 1.0
+TOLL_RATE = 20.0  # how fast the toll follows the use of the budget, per cycle
+EXTRA_MOVES = 4  # VMs that may be displaced beyond the budget during the search
 
-
-class Tour(NamedTuple):
-    """State of the annealing, apart from the layout."""
-
-    away: LongArray  # [capacity + 1]  the displaced VMs; the last entry is their number
-    rank: LongArray  # [M]  index in `away`, or -1
-    foreign: LongArray  # [N]  displaced VMs currently on the machine
-    missing: LongArray  # [N]  displaced VMs that were on the machine at the start
-    best: LongArray  # [max_moves + 1, 3]  (VM, PM, variant) of the best plan; the last row holds their number
-    worth: Array  # [2] float64  worth minus price, in chunks: current, and of the best plan
-    guide: Array  # [tables, amounts] float64  `tables` smoothed by `guided`
-    touched: LongArray  # [S, V, k, 3]  (table, row, amount) that a VM of the shape changes
-    n_touched: LongArray  # [S]  number of valid rows in `touched`
-    movers: LongArray  # [movers]  VMs whose moves may change the objective
-    threshold: Array  # [1024] float64  -log of evenly spread probabilities
-    random: Array  # [1] uint64
+# Tries are made in batches, between which the clock is read and the schedule advances.
+MAX_BATCH = 5_000
+MIN_BATCH = 250
+TARGET_N_BATCHES = 200  # if the number of tries is given
+TRIES_PER_SECOND = 2e7  # an estimate, for the number of cycles
+COUNTED_TRIES_PER_SECOND = 1.1e7  # under the counted clock; as measured on clusters of 280 machines
+MIN_SEARCH_SHARE = 0.8  # of the time limit
 
 
 def anneal(
@@ -94,321 +63,164 @@ def anneal(
     start: tuple[IntArray, IntArray] | None = None,
     tries: int | None = None,
     stop: Callable[[], bool] = never,
-) -> Plan:
-    """Return the best plan of at most `max_moves` moves found within `seconds` of wall time, or `tries` tries.
+) -> SearchResult:
+    """Return the best plan of at most `max_moves` moves that annealing finds.
 
-    With `tries`, the same seed gives the same plan unless the time limit cuts it short. `start` is an assignment
-    (bin_of, variant_of) to begin with; the plan is at least as good.
+    Args:
+        cluster: where the plan starts.
+        rules: the objective.
+        max_moves: the budget.
+        seconds: the time limit.
+        seed: of the random choices.
+        start: a placement (bin_of, variant_of) to start from, by default the greedy one. The plan is at least as good.
+        tries: the number of moves to try. If it is given, the same seed gives the same plan unless time runs out.
+        stop: ends the search early once it returns True.
 
     Raises:
-        ValueError: max_moves < 1, or a start with more moves than that or over a capacity.
+        ValueError: `max_moves` is below 1, or `start` displaces too many VMs or is not feasible.
     """
-    started = perf_counter()
+    start_time = perf_counter()
     if max_moves < 1:
         raise ValueError(f"Expected max_moves >= 1, got {max_moves}.")
-    home = compact(cluster, rules)
-    layout = copied(home)
-    tour = tour_of(layout, max_moves, seed)
-    begin_at(layout, tour, *(start or _greedy_start(home, max_moves, rules.goal)))
-    places = places_of(cluster, layout)
-    setup = perf_counter() - started
-    until = started + max(seconds - setup, 0.8 * seconds)  # the final steps take about as long as the setup
-    _cool(layout, places, tour, max_moves, rules.goal, until, tries, stop)
-    moves, after = _plan(home, tour, max_moves, rules.goal)
-    return plan_of(after, moves)
+
+    home = build_layout(cluster, rules)
+    layout = copy_layout(home)
+    state = _initial_state(layout, max_moves, seed)
+
+    bin_of, variant_of = start or _greedy_placement(home, max_moves, rules.goal)
+    start_moves = required_moves(layout, bin_of, variant_of)
+    if len(start_moves) > max_moves:
+        raise ValueError(f"Expected a start with at most {max_moves} displaced VMs, got {len(start_moves)}.")
+    if not displace_all(layout, state, start_moves):
+        raise ValueError("Expected a start that keeps every capacity and every placement constraint.")
+    places = build_place_index(cluster, layout)
+
+    setup_seconds = perf_counter() - start_time  # the final steps take about as long
+    deadline = start_time + max(seconds - setup_seconds, MIN_SEARCH_SHARE * seconds)
+    _run_cycles(layout, places, state, max_moves, rules.goal, deadline, tries, stop)
+
+    # Spend the rest of the budget greedily, and put the moves into a legal order.
+    best_moves = state.best_moves[: state.n_displaced[BEST]]
+    final = copy_layout(home)
+    greedy_moves(final, max_moves - len(best_moves), rules.goal, best_moves)
+    moves, reached = order_on_layout(home, final.vms[:, BIN], final.vms[:, VARIANT], max_moves)
+    return result_of(reached, moves)
 
 
-def _greedy_start(home: Layout, max_moves: int, goal: float) -> tuple[LongArray, LongArray]:
-    layout = copied(home)
+def _greedy_placement(home: Layout, max_moves: int, goal: float) -> tuple[LongArray, LongArray]:
+    layout = copy_layout(home)
     greedy_moves(layout, max_moves, goal)
     return layout.vms[:, BIN], layout.vms[:, VARIANT]
 
 
-def _cool(
+def _run_cycles(
     layout: Layout,
-    places: Places,
-    tour: Tour,
+    places: PlaceIndex,
+    state: AnnealingState,
     max_moves: int,
     goal: float,
-    until: float,
-    tries: int | None,
+    deadline: float,
+    max_tries: int | None,
     stop: Callable[[], bool],
 ) -> None:
-    """Anneal in cycles until the time is up, all tries are made or the goal is reached."""
-    started = perf_counter()
-    expected = tries if tries is not None else (until - started) * TRIES_A_SECOND
-    cycles = max(1, min(MAX_CYCLES, int(expected / (CYCLE * max(len(tour.movers), 1)))))
-    done, n, cycle, stage, before, toll, afresh = 0, 0, 0, -1, 0.0, TOLL, False
-    while len(tour.movers) and layout.base - layout.unit * tour.worth[1] > goal:
-        now = perf_counter(n / COUNTED_A_SECOND)
-        share = (now - started) / (until - started) if tries is None else done / tries
-        if now >= until or share >= 1 or stop():
+    """Anneal in cycles, each of which restarts from the best plan, until time or tries run out or the goal is met."""
+    start_time = perf_counter()
+    expected_tries = (deadline - start_time) * TRIES_PER_SECOND if max_tries is None else max_tries
+    tries_per_cycle = MIN_TRIES_PER_VM * max(len(state.candidates), 1)
+    n_cycles = max(1, min(MAX_CYCLES, int(expected_tries / tries_per_cycle)))
+
+    cycle = 0
+    guide_stage = -1
+    toll = START_TOLL
+    n_tries = 0
+    batch_size = 0
+    previous_progress = 0.0
+
+    while len(state.candidates) and layout.base - layout.unit * state.value[BEST] > goal:
+        now = perf_counter(batch_size / COUNTED_TRIES_PER_SECOND)
+        progress = (now - start_time) / (deadline - start_time) if max_tries is None else n_tries / max_tries
+        if now >= deadline or progress >= 1 or stop():
             break
-        if int(share * cycles) > cycle:
+
+        restart = int(progress * n_cycles) > cycle
+        if restart:
             cycle += 1
-            afresh = True
-        phase = share * cycles - cycle
-        hot = HOT * (1, 2, 1, 4)[cycle % 4]
-        temperature = hot * (COLD / hot) ** phase
-        if int(phase * STAGES) != stage:
-            stage = int(phase * STAGES)
-            bend = BEND + (LAST_BEND - BEND) * phase
-            tour.guide[...] = guided(layout, bend if cycle % 4 < 2 else 0.0)
-        n = CHUNK if tries is None else min(CHUNK, max(LEAST_CHUNK, tries // 200), tries - done)
-        crowd = wander(layout, places, tour, n, temperature, toll, max_moves, afresh) / n
-        afresh = False
-        toll += LEARN * (share - before) * cycles * (crowd / max_moves - 1)
-        toll = max(LEAST_TOLL * temperature, min(toll, 1.0))
-        done, before = done + n, share
+        phase = progress * n_cycles - cycle  # from 0 to 1 within the cycle
+
+        heat_factor, is_guided = CYCLE_KINDS[cycle % len(CYCLE_KINDS)]
+        start_temperature = START_TEMPERATURE * heat_factor
+        temperature = start_temperature * (END_TEMPERATURE / start_temperature) ** phase
+
+        if int(phase * GUIDE_UPDATES) != guide_stage:
+            guide_stage = int(phase * GUIDE_UPDATES)
+            curvature = START_CURVATURE + (END_CURVATURE - START_CURVATURE) * phase
+            state.guide[...] = _guide_tables(layout, curvature if is_guided else 0.0)
+
+        batch_size = MAX_BATCH
+        if max_tries is not None:
+            batch_size = min(MAX_BATCH, max(MIN_BATCH, max_tries // TARGET_N_BATCHES), max_tries - n_tries)
+        mean_displaced = run_trials(layout, places, state, batch_size, temperature, toll, max_moves, restart)
+        n_tries += batch_size
+
+        toll += TOLL_RATE * (progress - previous_progress) * n_cycles * (mean_displaced / max_moves - 1)
+        toll = max(MIN_TOLL * temperature, min(toll, MAX_TOLL))
+        previous_progress = progress
 
 
-def _plan(home: Layout, tour: Tour, max_moves: int, goal: float) -> tuple[IntArray, Layout]:
-    """Return the best plan in a legal order, after greedy search has used the remaining budget."""
-    layout = copied(home)
-    best = tour.best[: tour.best[-1, 0]]
-    greedy_moves(layout, max_moves - len(best), goal, best)
-    return ordered(home, layout.vms[:, BIN], layout.vms[:, VARIANT], max_moves)
+def _guide_tables(layout: Layout, curvature: float) -> Array:
+    """Return the layout's tables minus `curvature * r * (1 - r)` chunks, where r is the remainder in chunks."""
+    tables = layout.tables.copy()
+    for (table, chunk), value in zip(layout.table_terms, layout.table_term_value, strict=True):
+        remainder = np.arange(tables.shape[1]) % chunk / chunk
+        tables[table] -= value * curvature * remainder * (1 - remainder)
+    return tables
 
 
-def tour_of(layout: Layout, max_moves: int, seed: int) -> Tour:
-    """Return the initial state, without displaced VMs."""
-    m, n = len(layout.vms), len(layout.room)
-    worth = total_worth(layout)[0]
-    touched, n_touched = _touched(layout)
-    return Tour(
-        away=np.zeros(max_moves + SLACK + 1, np.int64),
-        rank=np.full(m, -1, np.int64),
-        foreign=np.zeros(n, np.int64),
-        missing=np.zeros(n, np.int64),
-        best=np.zeros((max_moves + 1, 3), np.int64),
-        worth=np.array([worth, worth]),
+def _initial_state(layout: Layout, max_moves: int, seed: int) -> AnnealingState:
+    """Return the state in which no VM is displaced."""
+    value, _ = total_value(layout)
+    lookups, n_lookups = _table_lookups(layout)
+    is_inert = np.array([_is_inert(layout, shape) for shape in range(len(layout.demand))], np.bool_)
+
+    return AnnealingState(
+        displaced=np.zeros(max_moves + EXTRA_MOVES, np.int64),
+        position=np.full(len(layout.vms), -1, np.int64),
+        n_guests=np.zeros(len(layout.pms), np.int64),
+        n_absent=np.zeros(len(layout.pms), np.int64),
+        best_moves=np.zeros((max_moves, N_MOVE_COLUMNS), np.int64),
+        n_displaced=np.zeros(2, np.int64),
+        value=np.array([value, value]),
         guide=layout.tables.copy(),
-        touched=touched,
-        n_touched=n_touched,
-        movers=_movers(layout),
-        threshold=-np.log((np.arange(1024) + 0.5) / 1024),
-        random=make_rng(seed),
+        lookups=lookups,
+        n_lookups=n_lookups,
+        candidates=np.flatnonzero(layout.movable & ~is_inert[layout.vms[:, SHAPE]]),
+        thresholds=THRESHOLDS,
+        rng=make_rng(seed),
     )
 
 
-def begin_at(layout: Layout, tour: Tour, bin_of: IntArray, variant_of: IntArray) -> None:
-    """Displace the VMs as given, and record this as the best plan unless the initial placement is better."""
-    wanted = wanted_moves(layout, bin_of, variant_of)
-    max_moves = len(tour.best) - 1
-    if len(wanted) > max_moves:
-        raise ValueError(f"Expected a start with at most {max_moves} displaced VMs, got {len(wanted)}.")
-    if not _displace(layout, tour, wanted):
-        raise ValueError("Expected a start that keeps every capacity and every rule on who may be where.")
+def _table_lookups(layout: Layout) -> tuple[LongArray, LongArray]:
+    """Return `AnnealingState.lookups` and `n_lookups`."""
+    resources = np.flatnonzero(layout.table_of != NO_TABLE)
+    demand = layout.demand[:, :, resources]
+    counts = (demand > 0).sum(axis=2)  # [S, V]
 
-
-def _touched(layout: Layout) -> tuple[LongArray, LongArray]:
-    """Return the (table, row, amount) that each shape changes as each variant [S, V, k, 3], and their number [S]."""
-    rows = np.flatnonzero(layout.table_of >= 0)
-    amounts = layout.demand[:, :, rows]
-    counts = (amounts > 0).sum(axis=2)
-    out = np.zeros((*layout.demand.shape[:2], max(1, int(counts.max(initial=0))), 3), np.int64)
-    for shape, variant, k in zip(*np.nonzero(amounts), strict=True):
-        position = int((amounts[shape, variant, :k] > 0).sum())
-        out[shape, variant, position] = layout.table_of[rows[k]], rows[k], amounts[shape, variant, k]
-    return out, counts.max(axis=1)
-
-
-def _movers(layout: Layout) -> LongArray:
-    """Return the movable VMs whose moves may change the objective."""
-    inert = np.array([_is_inert(layout, s) for s in range(len(layout.demand))], np.bool_)
-    return np.flatnonzero(layout.movable & ~inert[layout.vms[:, SHAPE]])
+    n_shapes, n_variants = counts.shape
+    lookups = np.zeros((n_shapes, n_variants, max(1, int(counts.max(initial=0))), 3), np.int64)
+    for shape, variant in np.argwhere(counts):
+        for i, resource in enumerate(resources[demand[shape, variant] > 0]):
+            lookups[shape, variant, i] = layout.table_of[resource], resource, layout.demand[shape, variant, resource]
+    return lookups, counts.max(axis=1)
 
 
 def _is_inert(layout: Layout, shape: int) -> bool:
-    """Return whether placing a VM of the shape costs the same on every machine."""
-    if not is_plain(layout):
+    """Return whether a VM of the shape costs the same wherever it is, such as one whose size is a whole chunk."""
+    if not is_tabular(layout):
         return False
-    for r in np.flatnonzero(layout.table_of >= 0):
-        table = layout.tables[layout.table_of[r]]
-        for need in np.unique(layout.demand[shape, :, r]):
-            if need > 0 and np.ptp(table[need:] - table[: len(table) - need]) > 1e-9:
+
+    for resource in np.flatnonzero(layout.table_of != NO_TABLE):
+        table = layout.tables[layout.table_of[resource]]
+        for demand in np.unique(layout.demand[shape, :, resource]):
+            if demand > 0 and np.ptp(table[demand:] - table[: len(table) - demand]) > EPSILON:
                 return False
     return True
-
-
-@kernel
-def _displace(x, t, wanted):
-    """Displace the VMs as wanted [n, 3], and record this as the best plan unless the initial placement is better.
-
-    Returns False if it violates a capacity or a rule.
-    """
-    for i in range(wanted.shape[0]):
-        send(x, t, wanted[i, 0], wanted[i, 1], wanted[i, 2])
-    for i in range(wanted.shape[0]):
-        for r in range(x.room.shape[1]):
-            if x.room[wanted[i, 1], r] < 0:
-                return False
-        if not permits(x, wanted[i, 0], wanted[i, 1]):
-            return False
-    worth, price = total_worth(x)
-    t.worth[0] = worth - price
-    if t.worth[0] > t.worth[1]:
-        record(x.vms, t.away, t.best, t.worth)
-    return True
-
-
-@kernel
-def wander(x, p, t, tries, temperature, toll, max_moves, afresh):
-    """Make the tries at one temperature; return the sum of the number of displaced VMs over all tries.
-
-    `afresh`: start from the best plan.
-    """
-    if afresh:
-        back_to_best(x, p, t)
-    last = t.away.size - 1
-    plain = is_plain(x)
-    free_for_all = x.where.allowed.shape[1] == 1 and x.where.group_of.shape[2] == 0
-    crowd = 0
-    for n_try in range(tries):
-        bits = next_bits(t.random)
-        n_away = t.away[last]
-        crowd += n_away
-        if n_away == 0 or n_try & 1:
-            vm = t.movers[(bits >> 8 & 0xFFFFF) * t.movers.size >> 20]
-        else:
-            vm = t.away[(bits >> 8 & 0xFFFFF) * n_away >> 20]
-        shape, source, now = x.vms[vm, SHAPE], x.vms[vm, BIN], x.vms[vm, VARIANT]
-        is_away = is_displaced(x.vms, vm)
-        back = is_away and n_try & 6 == 0
-        if back:
-            pm, variant = x.vms[vm, HOME_BIN], x.vms[vm, HOME_VARIANT]
-        else:
-            i = p.class_of[shape]
-            lo = p.start[i, p.need[shape]]
-            n = p.start[i, BUCKETS] - lo
-            if n == 0:
-                continue
-            place = p.order[i, lo + ((bits >> 28 & 0xFFFFF) * n >> 20)]
-            pm = place >> p.bits[i]
-            variant = place - (pm << p.bits[i])
-        limit = temperature * t.threshold[bits >> 53]
-        more = -1  # lower bound of the change in displaced VMs; exact if no VMs can trade places
-        if t.missing[pm] == 0:
-            if is_away:
-                more = 0
-            elif t.foreign[source] == 0:
-                more = 1
-                if n_away == last:
-                    continue
-        elif not back and (is_away or t.foreign[source] > 0):
-            more = -2
-        if source == pm:
-            if now == variant:
-                continue
-            change = table_gain(x.room, x.demand, x.table_of, t.guide, pm, shape, now, variant)
-        else:
-            change = _guided(x.room, t.guide, t.touched, t.n_touched, source, shape, now, 1)
-            change += _guided(x.room, t.guide, t.touched, t.n_touched, pm, shape, variant, -1)
-        if not plain:
-            if not has_room_in(x.room, x.demand, pm, shape, now if source == pm else -1, variant):
-                continue
-            if source == pm:
-                change += other_gain(x, pm, shape, now, variant)
-            else:
-                change += other_gain(x, source, shape, now, -1) + other_gain(x, pm, shape, -1, variant)
-        if (toll + x.price[vm]) * more - change > limit:
-            continue
-        if not has_room_in(x.room, x.demand, pm, shape, now if source == pm else -1, variant):
-            continue
-        if not is_away and t.foreign[source] > 0:
-            twin = _like(x.vms, t.away, vm, BIN, VARIANT, source, now)
-            if twin >= 0:
-                vm = twin
-                is_away = True
-        if not free_for_all and not permits(x, vm, pm):
-            continue
-        partner = -1
-        if t.missing[pm] > 0:
-            partner = _like(x.vms, t.away, vm, HOME_BIN, HOME_VARIANT, pm, variant)
-        to_pm, to_variant = pm, variant
-        more = -1 if is_away else 0
-        if partner >= 0:  # it returns to its initial place, and the VM takes its current one
-            to_pm, to_variant = x.vms[partner, BIN], x.vms[partner, VARIANT]
-            more -= 1
-        if to_pm != x.vms[vm, HOME_BIN] or to_variant != x.vms[vm, HOME_VARIANT]:
-            more += 1
-        if n_away + more > last or (toll + x.price[vm]) * more - change > limit:
-            continue
-        t.worth[0] += move_gain(x, vm, pm, variant) - x.price[vm] * more
-        if partner >= 0:
-            send(x, t, partner, pm, variant)
-        send(x, t, vm, to_pm, to_variant)
-        put(p, x.room, source)
-        put(p, x.room, pm)
-        if t.worth[0] > t.worth[1] + EPSILON and t.away[last] <= max_moves:
-            record(x.vms, t.away, t.best, t.worth)
-    return crowd
-
-
-@kernel
-def back_to_best(x, p, t):
-    """Return to the best plan."""
-    last = t.away.size - 1
-    while t.away[last] > 0:
-        vm = t.away[0]
-        send(x, t, vm, x.vms[vm, HOME_BIN], x.vms[vm, HOME_VARIANT])
-    for k in range(t.best[t.best.shape[0] - 1, 0]):
-        send(x, t, t.best[k, 0], t.best[k, 1], t.best[k, 2])
-    for pm in range(x.pms.shape[0]):
-        if x.pms[pm, ACTIVE]:
-            put(p, x.room, pm)
-    t.worth[0] = t.worth[1]
-
-
-@kernel
-def _guided(room, guide, touched, n_touched, pm, shape, variant, sign):
-    """Return the guide's gain for a VM of the shape that leaves the machine (sign 1) or arrives with room (sign -1)."""
-    total = 0.0
-    for k in range(n_touched[shape]):
-        table, now = touched[shape, variant, k, 0], room[pm, touched[shape, variant, k, 1]]
-        total += guide[table, now + sign * touched[shape, variant, k, 2]] - guide[table, now]
-    return total
-
-
-@kernel
-def _like(vms, away, vm, bin_column, variant_column, pm, variant):
-    """Return another displaced VM of the same kind with this bin and variant (current or initial), or -1."""
-    for k in range(away[away.size - 1]):
-        other = away[k]
-        same = vms[other, bin_column] == pm and vms[other, variant_column] == variant
-        if same and other != vm and vms[other, KIND] == vms[vm, KIND]:
-            return other
-    return -1
-
-
-@kernel
-def send(x, t, vm, pm, variant):
-    """Move the VM and update the list of displaced VMs."""
-    last = t.away.size - 1
-    home = x.vms[vm, HOME_BIN]
-    if t.rank[vm] >= 0:
-        t.foreign[x.vms[vm, BIN]] -= 1
-        t.missing[home] -= 1
-        t.away[last] -= 1
-        moved = t.away[t.away[last]]
-        t.away[t.rank[vm]] = moved
-        t.rank[moved] = t.rank[vm]
-        t.rank[vm] = -1
-    relocate(x, vm, pm, variant)
-    if is_displaced(x.vms, vm):
-        t.rank[vm] = t.away[last]
-        t.away[t.away[last]] = vm
-        t.away[last] += 1
-        t.foreign[pm] += 1
-        t.missing[home] += 1
-
-
-@kernel
-def record(vms, away, best, worth):
-    """Store the current placement as the best plan."""
-    n_away = away[away.size - 1]
-    worth[1] = worth[0]
-    for k in range(n_away):
-        vm = away[k]
-        best[k, 0], best[k, 1], best[k, 2] = vm, vms[vm, BIN], vms[vm, VARIANT]
-    best[best.shape[0] - 1, 0] = n_away

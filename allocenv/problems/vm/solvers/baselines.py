@@ -1,4 +1,8 @@
-"""Rules that VMR2L was compared with (Ding et al., EuroSys 2025, section 5), for comparison, not for planning."""
+"""The rules that VMR2L was compared with (Ding et al., EuroSys 2025, section 5). The planner does not use them.
+
+Each takes the cluster, the objective, a budget of moves, a time limit and a random generator, and returns legal moves
+(VM, machine, variant), [n, 3].
+"""
 
 from dataclasses import replace
 
@@ -6,213 +10,238 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.core.resource_state import UNPLACED, room_mask
-from allocenv.jit import interpreted
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.core.resource_state import UNPLACED
+from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.constraints import RACK
-from allocenv.problems.vm.constraints import permits as may_run
-from allocenv.problems.vm.objective import Rules, chunks_of, gain_of, term_rows
+from allocenv.problems.vm.objective import Rules, chunks_of, machine_gains, term_rows
 from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.solvers.exact import solve_exact
+from allocenv.problems.vm.solvers.moves import EPSILON, N_MOVE_COLUMNS
 from allocenv.problems.vm.solvers.ordering import order_moves
 
-EPSILON = 1e-9
-BEST_FIT = 1e-6  # weight of best fit relative to gains, for tie-breaking
-permits = interpreted(may_run)
+BEST_FIT_WEIGHT = 1e-6  # relative to gains, so that best fit only breaks ties
+MAX_FAILED_ROUNDS = 10  # in a row, after which `vector_packing` gives up
 
 
-class Scored(Placement):
-    """A placement, with the gains of a VM on all machines at once."""
+class ScoredPlacement(Placement):
+    """A placement that computes gains for all VMs, or for all machines, at once."""
+
+    def total_gain(self) -> float:
+        """Return the gain of all active machines, without the price of moves."""
+        return float(self._current_gains()[self.cluster.active].sum())
 
     def leave_gains(self) -> Array:
-        """Return the gain of removing each VM, minus the price of moving it [M]; -inf if it may not move."""
+        """Return the gain of removing each VM minus the price of moving it, [M]; -inf if it may not move."""
         cluster = self.cluster
         vms = np.flatnonzero(cluster.can_move & (self.bin_of != UNPLACED))
         pms = self.bin_of[vms]
-        back = cluster.demand[cluster.shape_of[vms], self.variant_of[vms]].T
+        released = cluster.demand[cluster.shape_of[vms], self.variant_of[vms]].T
+
         gains = np.full(cluster.n_vms, -np.inf)
-        gains[vms] = self._gain(self.free[:, pms] + back, self.n_held[pms] - 1)
-        gains[vms] -= self._gains()[pms] + self.coefficients.move * cluster.cost[vms]
+        gains[vms] = self._gains_at(self.free[:, pms] + released, self.n_held[pms] - 1)
+        gains[vms] -= self._current_gains()[pms] + self.coefficients.move * cluster.cost[vms]
         return gains
 
     def fragment_gains(self) -> Array:
-        """Return how many chunks' worth of fragments the removal of each VM eliminates [M]; -inf if it may not move.
+        """Return the fragments that removing each VM eliminates, in chunks, [M]; -inf if it may not move.
 
-        This is the gain of removing the VM, minus the gain that the same amount would have without any remainder.
+        This is the gain of removing the VM, minus the gain that its demand would bring without any remainder.
         """
+        rules = self.rules
         demand = self.cluster.demand[self.cluster.shape_of, np.maximum(self.variant_of, 0)]
-        at_best = np.zeros(self.cluster.n_vms)
-        for t, chunk in enumerate(self.coefficients.chunk):
-            size = int(self.rules.term_chunk[t]) * max(int(self.rules.term_nodes[t]), 1)
-            at_best += chunk * demand[:, term_rows(self.rules, t)].sum(1) / size
-        return self.leave_gains() - at_best
+
+        proportional_gains = np.zeros(self.cluster.n_vms)
+        for term, chunk_gain in enumerate(self.coefficients.chunk):
+            chunk_size = int(rules.term_chunk[term]) * max(int(rules.term_nodes[term]), 1)
+            proportional_gains += chunk_gain * demand[:, term_rows(rules, term)].sum(axis=1) / chunk_size
+        return self.leave_gains() - proportional_gains
 
     def entry_gains(self, vm: int) -> Array:
-        """Return the gain of placing an unplaced VM on each machine as each variant [N, V]; -inf if illegal."""
-        cluster, now = self.cluster, self._gains()
-        shape = cluster.shape_of[vm]
-        gains = np.full((cluster.n_pms, cluster.demand.shape[1]), -np.inf)
-        free, demand = self.free, cluster.demand[shape, : cluster.n_variants[shape]]
-        takes = room_mask(demand, free) & permits(self.state.where, 0, vm, UNPLACED, slice(None))
-        for variant, fits in enumerate(takes):
-            gains[fits, variant] = (
-                self._gain(free[:, fits] - demand[variant, :, None], self.n_held[fits] + 1) - now[fits]
-            )
+        """Return the gain of putting an unplaced VM on each machine as each variant, [N, V]; -inf if illegal."""
+        current_gains = self._current_gains()
+        demands = self.cluster.variant_demands(vm)
+
+        gains = np.full((self.cluster.n_pms, self.cluster.demand.shape[1]), -np.inf)
+        for variant, is_legal in enumerate(self.legal_targets(vm)):
+            free_after = self.free[:, is_legal] - demands[variant, :, None]
+            gains[is_legal, variant] = self._gains_at(free_after, self.n_held[is_legal] + 1) - current_gains[is_legal]
         return gains
 
-    def best_place(self, vm: int, but: tuple[int, int] | None = None) -> tuple[int, int, float]:
-        """Return the cheapest machine and variant for an unplaced VM, and its gain (-inf: it fits nowhere).
+    def best_place(self, vm: int, excluded: tuple[int, int] | None = None) -> tuple[int, int, float]:
+        """Return the best machine and variant for an unplaced VM, and the gain there, which is -inf if none is legal.
 
-        Ties are broken by best fit. `but` is a machine and variant to exclude.
+        Ties are broken by best fit. `excluded` is a machine and variant to leave out.
         """
-        entry = self.entry_gains(vm)
-        if but is not None:
-            entry[but] = -np.inf
-        best = int(np.argmax(entry - BEST_FIT * self._spare(vm)))
-        pm, variant = divmod(best, entry.shape[1])
-        return pm, variant, float(entry[pm, variant])
+        gains = self.entry_gains(vm)
+        if excluded is not None:
+            gains[excluded] = -np.inf
 
-    def total(self) -> float:
-        """Return the gain of all active machines, without the price of moves."""
-        return float(self._gains()[self.cluster.active].sum())
+        best = int(np.argmax(gains - BEST_FIT_WEIGHT * self._free_shares_after(vm)))
+        pm, variant = divmod(best, gains.shape[1])
+        return pm, variant, float(gains[pm, variant])
 
-    def _spare(self, vm: int) -> Array:
-        """Return the free share of the first term's resource after placing the VM, by machine and variant [N, V]."""
-        cluster, demand = self.cluster, self.cluster.demand[self.cluster.shape_of[vm]]
-        left, free = np.zeros((cluster.n_pms, len(demand))), self.free
-        for row in term_rows(self.rules, 0):
-            left += np.where(demand[:, row] > 0, free[row][:, None] - demand[:, row], 0)
-        return left / max(int(cluster.capacity.max()), 1)
+    def place_of(self, vm: int) -> tuple[int, int]:
+        """Return the VM's current machine and variant."""
+        return int(self.bin_of[vm]), int(self.variant_of[vm])
 
-    def _gain(self, free: LongArray, held: IntArray) -> Array:
-        return gain_of(self.coefficients, chunks_of(self.rules, free), held)
+    def _free_shares_after(self, vm: int) -> Array:
+        """Return what each placement of the VM would leave free on its cells, as a share, [N, V]."""
+        demand = self.cluster.demand[self.cluster.shape_of[vm]]
+        free_after = np.zeros((self.cluster.n_pms, len(demand)))
+        for resource in term_rows(self.rules, 0):
+            free_after += np.where(demand[:, resource] > 0, self.free[resource][:, None] - demand[:, resource], 0)
+        return free_after / max(int(self.cluster.capacity.max()), 1)
 
-    def _gains(self) -> Array:
-        """Return the current gain of each machine: [N]."""
-        return gain_of(self.coefficients, self.chunks, self.n_held)
+    def _gains_at(self, free: LongArray, n_held: IntArray) -> Array:
+        return machine_gains(self.coefficients, chunks_of(self.rules, free), n_held)
+
+    def _current_gains(self) -> Array:
+        return machine_gains(self.coefficients, self.chunks, self.n_held)
 
 
 def filter_score(cluster: Cluster, rules: Rules, max_moves: int, seconds: float, rng: np.random.Generator) -> IntArray:
-    """Return moves [n, 3] that each take the VM with the most fragments to its cheapest machine, ties by best fit.
+    """Repeatedly move the VM that causes the most fragments to its best machine.
 
-    VMs are tried in that order (random among equals) until a move lowers the objective. The search ends when none does.
-    This is `HA` in the comparison, modelled on the filter and score plugins of the Kubernetes scheduler. Unlike greedy
-    search it never evaluates VM and machine together.
+    VMs are tried in that order, at random among equals, until a move lowers the objective. The search ends when none
+    does. This is `HA` in the paper, modelled on the filter and score plugins of the Kubernetes scheduler. Unlike greedy
+    search, it never evaluates the VM and the machine together.
     """
     deadline = perf_counter() + seconds
-    now = Scored(cluster, rules)
-    moves: list[tuple[int, int, int]] = []
+    placement = ScoredPlacement(cluster, rules)
+
+    moves: list[Move] = []
     while len(moves) < max_moves:
-        move = _next_move(now, deadline, rng)
+        move = _make_first_improving_move(placement, deadline, rng)
         if move is None:
             break
         moves.append(move)
-    return np.array(moves, np.int32).reshape(-1, 3)
+    return np.array(moves, np.int32).reshape(-1, N_MOVE_COLUMNS)
 
 
-def _next_move(now: Scored, deadline: float, rng: np.random.Generator) -> tuple[int, int, int] | None:
-    """Carry out and return the first move that gains. Return None if there is none or time is up."""
-    cluster, leave, fragments = now.cluster, now.leave_gains(), now.fragment_gains()
-    order = np.lexsort((rng.random(len(leave)), -fragments))
+def _make_first_improving_move(placement: ScoredPlacement, deadline: float, rng: np.random.Generator) -> Move | None:
+    cluster = placement.cluster
+    leave_gains = placement.leave_gains()
+    n_movable = int(np.isfinite(leave_gains).sum())
+    order = np.lexsort((rng.random(cluster.n_vms), -placement.fragment_gains()))
+
     tried: set[tuple[int, ...]] = set()
-    for vm in order[: int(np.isfinite(leave).sum())].tolist():
+    for vm in order[:n_movable].tolist():
         if perf_counter() > deadline:
             return None
-        place = int(now.bin_of[vm]), int(now.variant_of[vm])
-        look = (*place, int(cluster.shape_of[vm]), int(cluster.class_of[vm]), *cluster.group_of[vm].tolist())
-        if look in tried:  # a VM with the same possible moves
+
+        source = placement.place_of(vm)
+        key = (*source, int(cluster.shape_of[vm]), int(cluster.class_of[vm]), *cluster.group_of[vm].tolist())
+        if key in tried:  # an earlier VM had exactly the same moves
             continue
-        tried.add(look)
-        now.remove(vm)
-        pm, to, gain = now.best_place(vm, but=place)
-        if leave[vm] + gain > EPSILON:
-            now.place(vm, pm, to)
-            return vm, pm, to
-        now.place(vm, *place)
+        tried.add(key)
+
+        placement.remove(vm)
+        pm, variant, entry_gain = placement.best_place(vm, excluded=source)
+        if leave_gains[vm] + entry_gain > EPSILON:
+            placement.place(vm, pm, variant)
+            return vm, pm, variant
+        placement.place(vm, *source)
     return None
 
 
 def vector_packing(
     cluster: Cluster, rules: Rules, max_moves: int, seconds: float, rng: np.random.Generator, alpha: int = 10
 ) -> IntArray:
-    """Return moves [n, 3] after rounds that each repack at most `alpha` VMs, with at most `max_moves` moves in total.
+    """Repack at most `alpha` VMs per round. This is alpha-VBPP in the paper.
 
-    Each round of alpha-VBPP removes the VMs whose removal eliminates the most fragments and repacks them, largest
-    first, where they cost least: best fit decreasing (Panigrahy et al., "Heuristics for Vector Bin Packing", 2011). A
-    round that does not lower the objective is undone, and the next one draws other VMs among equals. The search ends
-    after ten such rounds in a row.
+    Each round removes the VMs that cause the most fragments and repacks them, largest first, where they cost least:
+    best fit decreasing (Panigrahy et al., "Heuristics for Vector Bin Packing", 2011). A round that does not lower the
+    objective is undone, and the next one draws other VMs among equals.
     """
     deadline = perf_counter() + seconds
-    now = Scored(cluster, rules)
-    moved = np.zeros(cluster.n_vms, np.bool_)
-    failures = 0
-    while failures < 10 and not moved.sum() >= max_moves and perf_counter() < deadline:
-        n = min(alpha, max_moves - int(moved.sum()))
-        vms = _round(now, moved, n, rng)
-        failures = 0 if len(vms) else failures + 1
-        moved[vms] = True
-    return order_moves(cluster, rules, now.bin_of, now.variant_of, max_moves)
+    placement = ScoredPlacement(cluster, rules)
+    has_moved = np.zeros(cluster.n_vms, np.bool_)
+
+    n_failures = 0
+    while n_failures < MAX_FAILED_ROUNDS and has_moved.sum() < max_moves and perf_counter() < deadline:
+        n_vms = min(alpha, max_moves - int(has_moved.sum()))
+        moved_vms = _repack(placement, has_moved, n_vms, rng)
+        has_moved[moved_vms] = True
+        n_failures = 0 if moved_vms else n_failures + 1
+
+    return order_moves(cluster, rules, placement.bin_of, placement.variant_of, max_moves)
 
 
-def _round(now: Scored, moved: BoolArray, n: int, rng: np.random.Generator) -> list[int]:
-    """Remove and repack up to `n` VMs; return those that moved (none if the round gains nothing)."""
-    leave = np.where(moved, -np.inf, now.fragment_gains())
-    order = np.lexsort((rng.random(len(leave)), -leave))[:n]
-    taken = [int(vm) for vm in order if np.isfinite(leave[vm])]
-    before = now.total()
-    places = {vm: (int(now.bin_of[vm]), int(now.variant_of[vm])) for vm in taken}
-    for vm in taken:
-        now.remove(vm)
-    size = now.cluster.shape_demand.sum(1) * np.maximum(now.cluster.shape_nodes, 1)
-    for vm in sorted(taken, key=lambda vm: -int(size[now.cluster.shape_of[vm]])):
-        pm, variant, gain = now.best_place(vm)
+def _repack(placement: ScoredPlacement, has_moved: BoolArray, n_vms: int, rng: np.random.Generator) -> list[int]:
+    """Remove and repack up to `n_vms` VMs. Return those that have moved, or none if the round was undone."""
+    cluster = placement.cluster
+    gain_before = placement.total_gain()
+
+    fragment_gains = np.where(has_moved, -np.inf, placement.fragment_gains())
+    order = np.lexsort((rng.random(cluster.n_vms), -fragment_gains))
+    vms = [vm for vm in order[:n_vms].tolist() if np.isfinite(fragment_gains[vm])]
+    sources = {vm: placement.place_of(vm) for vm in vms}
+    for vm in vms:
+        placement.remove(vm)
+
+    shape_size = cluster.shape_demand.sum(axis=1) * np.maximum(cluster.shape_nodes, 1)
+    for vm in sorted(vms, key=lambda vm: -int(shape_size[cluster.shape_of[vm]])):
+        pm, variant, gain = placement.best_place(vm)
         if not np.isfinite(gain):
             break
-        now.place(vm, pm, variant)
-    gone = [vm for vm in taken if (int(now.bin_of[vm]), int(now.variant_of[vm])) != places[vm]]
-    price = now.coefficients.move * float(now.cluster.cost[gone].sum())
-    if (now.bin_of[taken] >= 0).all() and now.total() - price > before + EPSILON:
-        return gone
-    for vm in gone:
-        if now.bin_of[vm] >= 0:
-            now.remove(vm)
-    for vm in gone:
-        now.place(vm, *places[vm])
+        placement.place(vm, pm, variant)
+
+    moved_vms = [vm for vm in vms if placement.place_of(vm) != sources[vm]]
+    price = placement.coefficients.move * float(cluster.cost[moved_vms].sum())
+    all_placed = (placement.bin_of[vms] != UNPLACED).all()
+    if all_placed and placement.total_gain() - price > gain_before + EPSILON:
+        return moved_vms
+
+    for vm in moved_vms:
+        if placement.bin_of[vm] != UNPLACED:
+            placement.remove(vm)
+    for vm in moved_vms:
+        placement.place(vm, *sources[vm])
     return []
 
 
 def pop(
     cluster: Cluster, rules: Rules, max_moves: int, seconds: float, rng: np.random.Generator, parts: int = 8
 ) -> IntArray:
-    """Return moves [n, 3] that take each part of the cluster to its optimum.
+    """Divide the machines at random into equal parts, and solve each exactly with its share of the moves.
 
-    Machines (with their VMs) are assigned at random to parts of equal size, each with its share of the moves: Narayanan
-    et al., "Solving Large-Scale Granular Resource Allocation Problems Efficiently with POP", SOSP 2021. VMs in groups
-    that span racks do not move.
+    VMs in anti-affinity groups over racks do not move. Source: Narayanan et al., "Solving Large-Scale Granular Resource
+    Allocation Problems Efficiently with POP", SOSP 2021.
     """
     deadline = perf_counter() + seconds
-    bin_of, variant_of = cluster.bin_of.copy(), cluster.variant_of.copy()
-    spans: BoolArray = np.asarray(np.isin(cluster.group_of, np.flatnonzero(cluster.group_scope == RACK)).any(1))
-    parts = max(1, min(parts, cluster.n_pms, max_moves))
-    left = max_moves
-    for i, pms in enumerate(np.array_split(rng.permutation(cluster.n_pms), parts)):
-        share = left // (parts - i)  # moves that a part does not use go to the next
-        pms = np.sort(pms)
+    bin_of = cluster.bin_of.copy()
+    variant_of = cluster.variant_of.copy()
+    rack_groups = np.flatnonzero(cluster.group_scope == RACK)
+    movable = cluster.movable & ~np.isin(cluster.group_of, rack_groups).any(axis=1)
+
+    n_parts = max(1, min(parts, cluster.n_pms, max_moves))
+    moves_left = max_moves  # what one part does not use goes to the next ones
+    for i, shuffled_pms in enumerate(np.array_split(rng.permutation(cluster.n_pms), n_parts)):
+        pms = np.sort(shuffled_pms)
         vms = np.flatnonzero(np.isin(cluster.bin_of, pms))
-        part = replace(cluster.subcluster(pms), movable=cluster.movable[vms] & ~spans[vms])
-        seconds_left = max(deadline - perf_counter(), 0.0) / (parts - i)
-        found = solve_exact(part, _part_rules(cluster, part, rules), share, seconds_left, workers=1)
-        bin_of[vms], variant_of[vms] = pms[found.bin_of], found.variant_of
-        left -= int(((found.bin_of != part.bin_of) | (found.variant_of != part.variant_of)).sum())
+        part = replace(cluster.subcluster(pms), movable=movable[vms])
+
+        parts_left = n_parts - i
+        part_seconds = max(deadline - perf_counter(), 0.0) / parts_left
+        part_rules = _rules_for_part(cluster, part, rules)
+        result = solve_exact(part, part_rules, moves_left // parts_left, part_seconds, workers=1)
+
+        bin_of[vms] = pms[result.bin_of]
+        variant_of[vms] = result.variant_of
+        moves_left -= int(((result.bin_of != part.bin_of) | (result.variant_of != part.variant_of)).sum())
+
     return order_moves(cluster, rules, bin_of, variant_of, max_moves)
 
 
-def _part_rules(cluster: Cluster, part: Cluster, rules: Rules) -> Rules:
-    """Return rules under which a chunk is worth as much in the part as in the whole cluster."""
-    free, mine = ((x.capacity - x.used)[:, x.active].sum(1, dtype=np.int64) for x in (cluster, part))
-    shares = [
-        mine[rows].sum() / max(free[rows].sum(), 1)
-        for rows in (term_rows(rules, t) for t in range(len(rules.term_weight)))
-    ]
-    empty = rules.empty_weight * int(part.active.sum()) / max(int(cluster.active.sum()), 1)
-    return rules._replace(term_weight=rules.term_weight * shares, empty_weight=empty, goal=-np.inf)
+def _rules_for_part(cluster: Cluster, part: Cluster, rules: Rules) -> Rules:
+    """Return rules under which a chunk or an emptied machine is worth as much in the part as in the whole cluster."""
+    cluster_free = (cluster.capacity - cluster.used)[:, cluster.active].sum(axis=1, dtype=np.int64)
+    part_free = (part.capacity - part.used)[:, part.active].sum(axis=1, dtype=np.int64)
+
+    shares = []
+    for term in range(len(rules.term_weight)):
+        rows = term_rows(rules, term)
+        shares.append(part_free[rows].sum() / max(cluster_free[rows].sum(), 1))
+
+    empty_weight = rules.empty_weight * int(part.active.sum()) / max(int(cluster.active.sum()), 1)
+    return rules._replace(term_weight=rules.term_weight * shares, empty_weight=empty_weight, goal=-np.inf)

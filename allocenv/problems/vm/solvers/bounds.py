@@ -1,112 +1,155 @@
-"""TODO."""
+"""A lower bound of the objective by counting.
 
-from typing import TYPE_CHECKING
+It is weaker than that of `exact.py`, but covers every objective and takes well under a second for ten thousand machines.
+The limit on the moves is relaxed by giving moves a price (Lagrangian relaxation). Each machine then chooses on its own
+which VMs leave it. Every price gives a bound, and the best of a few is taken.
+"""
 
 import numpy as np
 
 from allocenv.core import IntArray, LongArray
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.objective import FINE, Rules, chunks_of, coefficients_of, loads_of, objective_of, term_rows
+from allocenv.problems.vm.objective import (
+    LOAD_SCALE,
+    Rules,
+    chunks_of,
+    coefficients_of,
+    loads_of,
+    objective_of,
+    term_rows,
+)
 
-if TYPE_CHECKING:
-    pass
-
-
+MOVE_PRICES = np.array([0.0, 1 / 8, 1 / 6, 1 / 5, 1 / 4, 1 / 3, 2 / 5, 1 / 2, 2 / 3, 1.0, 3 / 2, 2.0])  # in chunks
+N_UTILISATIONS = 16  # tried for the bound of the imbalance
 TOLERANCE = 1e-9
-LEVELS = 16  # tried for the bound of the imbalance
-PRICES = np.array([0.0, 1 / 8, 1 / 6, 1 / 5, 1 / 4, 1 / 3, 2 / 5, 1 / 2, 2 / 3, 1.0, 3 / 2, 2.0])  # chunks a move
 
 
 def lower_bound(cluster: Cluster, rules: Rules, max_moves: int) -> float:
-    """Return a value that no plan of at most `max_moves` moves can go below.
+    """Return a value of the objective that no plan of at most `max_moves` moves can go below."""
+    coefficients = coefficients_of(cluster, rules)
+    capacity = cluster.capacity[:, cluster.active]
+    used = cluster.used[:, cluster.active]
+    free = np.maximum(capacity - used, 0)
+    bound = objective_of(cluster, rules)
 
-    What a VM takes at its new place is, in whole chunks, never less than its demand rounded down. So a move gains at
-    most what the remainder of that demand completes at the old place. For any price of a move, the best choice of VMs
-    to leave each machine on its own gives a bound (Lagrangian relaxation of the limit of moves).
+    for term in np.flatnonzero(coefficients.chunk_value).tolist():
+        rows = term_rows(rules, term)
+        chunk = int(rules.term_chunk[term])
+        n_now = int((free[rows] // chunk).sum())
+        n_if_pooled = int(free[rows].sum()) // chunk
+        n_gained = min(_max_chunks_gained(cluster, rows, chunk, max_moves), n_if_pooled - n_now)
+
+        if rules.term_nodes[term] == 2:  # so far, these were halves of chunks
+            n_gained = (n_now + n_gained) // 2 - int(chunks_of(rules, free)[term].sum())
+        bound -= coefficients.chunk_value[term] * n_gained
+
+    for i, load in enumerate(loads_of(rules, capacity, used).sum(axis=1).tolist()):
+        bound -= coefficients.load_value[i] * max(load - _min_load(cluster, rules.load_rows[i], max_moves), 0)
+
+    if rules.empty_weight:
+        bound -= coefficients.emptied_value * _max_emptied(cluster, max_moves)
+    return float(bound)
+
+
+def _max_chunks_gained(cluster: Cluster, rows: list[int], chunk: int, max_moves: int) -> int:
+    """Return an upper bound of the chunks that the moves can add over the cells in `rows`.
+
+    What a VM takes at its target is, in whole chunks, never less than its demand rounded down. So a move gains at most
+    what the remainder of that demand completes at its source.
     """
-    worth, value = coefficients_of(cluster, rules), objective_of(cluster, rules)
-    free = np.maximum((cluster.capacity - cluster.used)[:, cluster.active], 0).astype(np.int64)
-    for t in np.flatnonzero(worth.value).tolist():
-        rows, chunk = term_rows(rules, t), int(rules.term_chunk[t])
-        fit = int((free[rows] // chunk).sum())
-        gained = min(_most_chunks(cluster, rows, chunk, max_moves), int(free[rows].sum()) // chunk - fit)
-        pairs = (fit + gained) // 2 - int(chunks_of(rules, free)[t].sum())
-        value -= worth.value[t] * (pairs if rules.term_nodes[t] == 2 else gained)
-    capacity, used = (x[:, cluster.active] for x in (cluster.capacity, cluster.used))
-    for i, now in enumerate(loads_of(rules, capacity, used).sum(1)):
-        value -= worth.load_value[i] * max(int(now) - _least_load(cluster, rules.load_rows[i], max_moves), 0)
-    return float(value - worth.emptied_value * (_most_emptied(cluster, max_moves) if rules.empty_weight else 0))
+    vms = np.flatnonzero(cluster.can_move)
+    pm_of = cluster.bin_of[vms]
+    demand = cluster.demand[cluster.shape_of[vms], cluster.variant_of[vms]][:, rows].astype(np.int64)
+    is_wide = (demand > 0).sum(axis=1) > 1
+    if len(rows) > 2 and (demand[is_wide] % chunk).any():
+        return max_moves * int(cluster.capacity.max())  # too many combinations of cells, so no useful bound
+
+    # The remainder of each cell, and what is added to it when 0, 1, 2, ... VMs leave: wide ones, or those of this cell.
+    remainders = (np.maximum(cluster.capacity - cluster.used, 0)[rows] % chunk).astype(np.int64)
+    tables = [remainders, _top_sums(pm_of[is_wide], demand[is_wide].max(axis=1, initial=0) % chunk, cluster.n_pms)]
+    for cell in range(len(rows)):
+        tables.append(_top_sums(pm_of[~is_wide], demand[~is_wide, cell] % chunk, cluster.n_pms))
+
+    # Most machines of a large cluster are alike, so each distinct one is solved only once.
+    distinct, n_machines = np.unique(np.vstack(tables).astype(np.int32), axis=1, return_counts=True)
+    boundaries = np.cumsum([len(table) for table in tables])[:-1]
+    remainders, wide_sums, *cell_sums = np.split(distinct.astype(np.int64), boundaries)
+
+    prices = MOVE_PRICES[:, None]
+    best_values = np.full((len(prices), len(n_machines)), -np.inf)
+    for n_wide, wide_sum in enumerate(wide_sums):
+        values = np.tile(-prices * n_wide, len(n_machines))
+        for remainder, sums in zip(remainders, cell_sums, strict=True):
+            chunks_by_count = (remainder + wide_sum + sums) // chunk  # [VMs that leave this cell, machines]
+            values += np.max([chunks - prices * n_leaving for n_leaving, chunks in enumerate(chunks_by_count)], axis=0)
+        best_values = np.maximum(best_values, values)
+
+    bounds = MOVE_PRICES * max_moves + best_values @ n_machines
+    return int(bounds.min() + TOLERANCE)
 
 
-def _most_emptied(cluster: Cluster, max_moves: int) -> int:
-    """Return how many machines can be emptied at most, by the moves and by the room on all machines."""
-    held, stuck = (np.bincount(cluster.bin_of[vms], minlength=cluster.n_pms) for vms in (..., ~cluster.can_move))
-    chosen = cluster.active & (held > 0) & (stuck == 0)
-    c, cells = len(cluster.cell_resources), cluster.n_cells * len(cluster.cell_resources)
-    capacity, used = (
-        np.vstack([x[:cells].reshape(-1, c, x.shape[1]).sum(0, dtype=np.int64), x[cells:]])  # VMs may change cells
-        for x in (cluster.capacity, cluster.used)
-    )
-    free = (capacity - used)[:, cluster.active].sum(1)
-    needs = np.vstack([held[chosen], capacity[:, chosen]])
-    return min(
-        int(np.searchsorted(np.cumsum(np.sort(each)), room, side="right"))
-        for each, room in zip(needs, [max_moves, *free], strict=True)
-    )
+def _min_load(cluster: Cluster, load_rows: IntArray, max_moves: int) -> float:
+    """Return a lower bound of the total load in one resource after the moves; see `objective.loads_of`.
 
-
-def _least_load(cluster: Cluster, load_rows: IntArray, max_moves: int) -> float:
-    """Return a lower bound of the total load (see `objective.loads_of`) in a resource after `max_moves` moves.
-
-    Machines may take in any part of what others give away. For any price of load, the lowest cost of each machine on
-    its own gives a bound (Lagrangian relaxation of the total load and of the limit of moves).
+    Machines may take in any fraction of what others give away. That the total use stays the same is relaxed too, by a
+    price at which each machine would fill up to a target utilisation.
     """
     rows = load_rows[load_rows >= 0]
-    offered, used = (x[rows][:, cluster.active].sum(0, dtype=np.float64) for x in (cluster.capacity, cluster.used))
+    capacity = cluster.capacity[rows][:, cluster.active].sum(axis=0, dtype=np.float64)
+    used = cluster.used[rows][:, cluster.active].sum(axis=0, dtype=np.float64)
+    mean_utilisation = used.sum() / max(capacity.sum(), 1)
+
     vms = np.flatnonzero(cluster.can_move)
-    takes = cluster.demand[cluster.shape_of[vms], cluster.variant_of[vms]][:, rows].sum(1, dtype=np.int64)
-    left = used - _released(cluster.bin_of[vms], takes, cluster.n_pms)[:, cluster.active]  # [VMs gone, n]
-    gone, mean = np.arange(len(left))[:, None], used.sum() / max(offered.sum(), 1)
-    best = 0.0
-    for level in mean * np.linspace(0.1, 1.0, LEVELS):  # of use, at which load costs as much as it saves
-        after = np.maximum(left, level * offered)
-        cost = after * (after / np.maximum(offered, 1) - 2 * level)
-        for price in PRICES * offered.mean() / LEVELS:  # of a move
-            total = (cost + price * gone).min(0).sum() + 2 * level * used.sum() - price * max_moves
-            best = max(best, float(total))
-    return FINE * best - len(offered)  # loads are rounded down
+    demand = cluster.demand[cluster.shape_of[vms], cluster.variant_of[vms]][:, rows].sum(axis=1, dtype=np.int64)
+    min_used = used - _top_sums(cluster.bin_of[vms], demand, cluster.n_pms)[:, cluster.active]  # [VMs that leave, n]
+    n_leaving = np.arange(len(min_used))[:, None]
+
+    best_bound = 0.0
+    for target in mean_utilisation * np.linspace(0.1, 1.0, N_UTILISATIONS):
+        used_after = np.maximum(min_used, target * capacity)
+        costs = used_after * (used_after / np.maximum(capacity, 1) - 2 * target)
+        for price in MOVE_PRICES * capacity.mean() / N_UTILISATIONS:
+            bound = (costs + price * n_leaving).min(axis=0).sum() + 2 * target * used.sum() - price * max_moves
+            best_bound = max(best_bound, float(bound))
+
+    return LOAD_SCALE * best_bound - len(capacity)  # the load of each machine is rounded down
 
 
-def _most_chunks(cluster: Cluster, rows: list[int], chunk: int, max_moves: int) -> int:
-    """Return how many whole chunks `max_moves` moves can add at most, over the cells in `rows`."""
-    vms = np.flatnonzero(cluster.can_move)
-    takes = cluster.demand[cluster.shape_of[vms], cluster.variant_of[vms]][:, rows].astype(np.int64)
-    wide = (takes > 0).sum(1) > 1
-    if len(rows) > 2 and (takes[wide] % chunk).any():
-        return max_moves * int(cluster.capacity.max())  # too many combinations of cells: no limit
-    # What the machines' free remainder becomes, in each cell [cells, N], without 0, 1, 2, ... of the largest VMs.
-    free = (np.maximum(cluster.capacity - cluster.used, 0)[rows] % chunk).astype(np.int64)
-    both = _released(cluster.bin_of[vms[wide]], takes[wide].max(1, initial=0) % chunk, cluster.n_pms)
-    own = [_released(cluster.bin_of[vms[~wide]], takes[~wide, k] % chunk, cluster.n_pms) for k in range(len(rows))]
-    # Most machines of a large cluster are alike: each kind counts as often as there are machines of it.
-    kinds, count = np.unique(np.vstack([free, both, *own]).astype(np.int32), axis=1, return_counts=True)
-    free, both, *own = np.split(kinds.astype(np.int64), np.cumsum([len(each) for each in (free, both, *own)])[:-1])
-    best = np.full((len(PRICES), len(count)), -np.inf)
-    for d, from_both in enumerate(both):
-        value = np.tile(-PRICES[:, None] * d, len(count))
-        for k, alone in enumerate(own):
-            fits = (free[k] + from_both + alone) // chunk  # [VMs of this cell only, N]
-            value += np.max([fit - PRICES[:, None] * i for i, fit in enumerate(fits)], axis=0)
-        best = np.maximum(best, value)
-    return int((PRICES * max_moves + best @ count).min() + TOLERANCE)
+def _max_emptied(cluster: Cluster, max_moves: int) -> int:
+    """Return an upper bound of the machines that can be emptied, given the moves and the total free resources."""
+    n_held = np.bincount(cluster.bin_of, minlength=cluster.n_pms)
+    n_fixed = np.bincount(cluster.bin_of[~cluster.can_move], minlength=cluster.n_pms)
+    is_candidate = cluster.active & (n_held > 0) & (n_fixed == 0)
+
+    capacity = _pool_cells(cluster, cluster.capacity)
+    total_free = (capacity - _pool_cells(cluster, cluster.used))[:, cluster.active].sum(axis=1)
+
+    # Emptying a machine uses up one move for each of its VMs, and takes its whole capacity out of the free totals.
+    costs = [n_held[is_candidate], *capacity[:, is_candidate]]
+    budgets = [max_moves, *total_free]
+    n_affordable = [
+        int(np.searchsorted(np.cumsum(np.sort(cost)), budget, side="right"))
+        for cost, budget in zip(costs, budgets, strict=True)
+    ]
+    return min(n_affordable)
 
 
-def _released(pm_of: IntArray | LongArray, amount: LongArray, n_pms: int) -> LongArray:
-    """Return the sum of the 0, 1, 2, ... largest amounts of each machine: [most + 1, N]."""
-    pm_of, amount = pm_of[amount > 0], amount[amount > 0]
-    order = np.lexsort((-amount, pm_of))
-    count = np.bincount(pm_of, minlength=n_pms)
-    rank = np.arange(len(order)) - (np.cumsum(count) - count)[pm_of[order]]
-    out = np.zeros((int(count.max(initial=0)) + 1, n_pms), np.int64)
-    out[rank + 1, pm_of[order]] = amount[order]
-    return out.cumsum(0)
+def _pool_cells(cluster: Cluster, amounts: IntArray | LongArray) -> LongArray:
+    """Sum amounts [R, N] over the cells of each machine, since VMs may change cells. The result is [C + P, N]."""
+    by_cell = amounts[: cluster.n_cell_rows].reshape(-1, len(cluster.cell_resources), cluster.n_pms)
+    return np.vstack([by_cell.sum(axis=0, dtype=np.int64), amounts[cluster.n_cell_rows :]])
+
+
+def _top_sums(pm_of: IntArray | LongArray, amounts: LongArray, n_pms: int) -> LongArray:
+    """Return the sums of the 0, 1, 2, ... largest amounts on each machine, [the most on one machine + 1, N]."""
+    pm_of = pm_of[amounts > 0]
+    amounts = amounts[amounts > 0]
+
+    order = np.lexsort((-amounts, pm_of))
+    counts = np.bincount(pm_of, minlength=n_pms)
+    first_of_machine = np.cumsum(counts) - counts
+    rank = np.arange(len(order)) - first_of_machine[pm_of[order]]
+
+    sorted_amounts = np.zeros((int(counts.max(initial=0)) + 1, n_pms), np.int64)
+    sorted_amounts[rank + 1, pm_of[order]] = amounts[order]
+    return sorted_amounts.cumsum(axis=0)

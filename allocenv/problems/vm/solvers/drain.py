@@ -1,55 +1,80 @@
-"""TODO."""
+"""The greedy rule for emptying machines. It uses no kernels, so a first plan does not wait for compilation."""
 
 import numpy as np
 
-from allocenv.core import IntArray
+from allocenv.core import IntArray, LongArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import room_mask
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.placement import Placement
 
 
 def drain(cluster: Cluster, rules: Rules, max_moves: int, seconds: float = np.inf) -> IntArray:
-    """Return moves [n, 3] that empty machines, starting with the fewest VMs; none if emptied machines have no value.
+    """Return moves [n, 3] that empty machines, those with the fewest VMs first.
 
-    The VMs of a machine move, largest first, to their best fit on machines in use. A machine that cannot be emptied
-    keeps all its VMs. There is no kernel, so the first plan does not wait for compilation.
+    The VMs of a machine move, largest first, to their best fit among the machines in use. A machine that cannot be
+    emptied keeps all its VMs. There are no moves if the objective does not value emptied machines.
     """
-    moves: list[tuple[int, int, int]] = []
     if rules.empty_weight == 0:
         return np.zeros((0, 3), np.int32)
-    until = perf_counter() + seconds
-    now, size = Placement(cluster, rules), cluster.demand.max((1, 2))[cluster.shape_of]
-    # What has room nowhere stays so, as machines in use only get fuller. VMs with groups are each of their own kind.
-    kind = np.where((cluster.group_of >= 0).any(1), -1 - np.arange(cluster.n_vms), cluster.shape_of)
-    stuck: set[tuple[int, int]] = set()  # (kind, class)
-    for machine in np.argsort(now.n_held, kind="stable").tolist():
-        if now.objective() <= rules.goal or len(moves) == max_moves or perf_counter() > until:
+
+    deadline = perf_counter() + seconds
+    drainer = _Drainer(cluster, rules)
+    placement = drainer.placement
+    moves: list[Move] = []
+
+    for pm in np.argsort(placement.n_held, kind="stable").tolist():
+        if placement.objective() <= rules.goal or len(moves) == max_moves or perf_counter() > deadline:
             break
-        if not 0 < now.n_held[machine] <= max_moves - len(moves):
-            continue
-        vms = np.flatnonzero(now.bin_of == machine)
-        if not cluster.can_move[vms].all():
-            continue
-        if any(key in stuck for key in zip(kind[vms].tolist(), cluster.class_of[vms].tolist(), strict=True)):
-            continue
-        tried: list[tuple[int, int, int, tuple[int, int]]] = []
-        for vm in vms[np.argsort(-size[vms], kind="stable")].tolist():
-            home = int(machine), int(now.variant_of[vm])
-            now.remove(vm)
-            place = now.best_fit(vm, but=machine)
-            if place is None:
-                now.place(vm, *home)
-                ways = cluster.demand[cluster.shape_of[vm], : cluster.n_variants[cluster.shape_of[vm]]]
-                if not tried and not room_mask(ways, now.free[:, [machine]]).any():
-                    stuck.add((int(kind[vm]), int(cluster.class_of[vm])))
-                break
-            now.place(vm, *place)
-            tried.append((vm, *place, home))
-        if len(tried) == len(vms):
-            moves += [(vm, pm, variant) for vm, pm, variant, _ in tried]
-            continue
-        for vm, _, _, home in reversed(tried):
-            now.move(vm, *home)
+        if 0 < placement.n_held[pm] <= max_moves - len(moves):
+            moves += drainer.try_to_empty(pm)
+
     return np.array(moves, np.int32).reshape(-1, 3)
+
+
+class _Drainer:
+    """A placement whose machines are emptied one at a time."""
+
+    def __init__(self, cluster: Cluster, rules: Rules) -> None:
+        self.cluster = cluster
+        self.placement = Placement(cluster, rules)
+        self.size = cluster.demand.max(axis=(1, 2))[cluster.shape_of]  # [M]
+
+        # Machines in use only get fuller. So once a VM fits nowhere, neither will any other of its shape and class.
+        # That does not hold for members of groups, each of which therefore gets a label of its own.
+        in_group = (cluster.group_of >= 0).any(axis=1)
+        labels = np.where(in_group, -1 - np.arange(cluster.n_vms), cluster.shape_of)
+        self.kind_of = list(zip(labels.tolist(), cluster.class_of.tolist(), strict=True))
+        self.stuck_kinds: set[tuple[int, int]] = set()
+
+    def try_to_empty(self, pm: int) -> list[Move]:
+        """Empty the machine and return the moves, or change nothing and return none."""
+        vms = np.flatnonzero(self.placement.bin_of == pm)
+        if not self.cluster.can_move[vms].all() or any(self.kind_of[vm] in self.stuck_kinds for vm in vms):
+            return []
+        return self._move_all(vms[np.argsort(-self.size[vms], kind="stable")], pm)
+
+    def _move_all(self, vms: LongArray, pm: int) -> list[Move]:
+        placement = self.placement
+        moves: list[Move] = []
+        undo_moves: list[Move] = []
+
+        for vm in vms.tolist():
+            variant = int(placement.variant_of[vm])
+            placement.remove(vm)
+            target = placement.best_fit(vm, excluded_pm=pm)
+
+            if target is None:
+                placement.place(vm, pm, variant)
+                # Its kind is stuck only if no trial move took its room, and its peers cannot come here either.
+                if not moves and not room_mask(self.cluster.variant_demands(vm), placement.free[:, [pm]]).any():
+                    self.stuck_kinds.add(self.kind_of[vm])
+                for move in reversed(undo_moves):
+                    placement.move(*move)
+                return []
+
+            placement.place(vm, *target)
+            moves.append((vm, *target))
+            undo_moves.append((vm, pm, variant))
+        return moves

@@ -1,8 +1,8 @@
-"""Room for waiting VMs by ejection: like the preemption of a scheduler, but the victims move instead of ending.
+"""Room for waiting VMs by ejection: like a scheduler's preemption, but the victims migrate instead of being killed.
 
-For each waiting VM, the important ones first, it finds the machine from which the fewest VMs have to leave, all of
-which find room elsewhere. A victim may in turn eject one VM (ejection chains: Glover, Discrete Applied Mathematics 65,
-1996). It takes milliseconds, and the learned policy imitates it. `room.py` places more VMs, with more moves.
+For each waiting VM, the most important first, it finds the machine from which the fewest VMs must leave, all of which
+find room elsewhere. A victim may in turn eject one VM (ejection chains: Glover, Discrete Applied Mathematics 65, 1996).
+This takes milliseconds, and is what the learned policy imitates. `room.py` places more VMs, with more moves.
 """
 
 from typing import NamedTuple
@@ -11,8 +11,10 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.jit import kernel
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.core.resource_state import NO_ITEM
+from allocenv.jit import kernel, merged
+from allocenv.problems.vm.cluster import Cluster, Move
+from allocenv.problems.vm.model import NO_VARIANT
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.solvers.layout import (
@@ -23,129 +25,195 @@ from allocenv.problems.vm.solvers.layout import (
     SHAPE,
     VARIANT,
     Layout,
-    apply,
-    compact,
-    copied,
+    build_layout,
+    copy_layout,
+)
+from allocenv.problems.vm.solvers.moves import (
+    N_LOG_COLUMNS,
+    N_MOVE_COLUMNS,
+    NO_PM,
+    apply_move,
     is_displaced,
+    is_legal,
+    is_permitted,
     leave_gain,
-    legal,
-    permits,
-    relocate,
+    relocate_and_log,
+    undo_move,
 )
 
-MOST = 3  # VMs that leave a machine for one waiting VM
-LOOKED_AT = 16  # VMs of a machine
-SPARE = 1e-3  # of the score, for a machine's worth of room to spare: fewer moves come first
-Step = tuple[int, int, int]  # VM, PM, variant
+MAX_VICTIMS = 3  # VMs that leave a machine for one waiting VM
+MAX_CANDIDATES = 16  # VMs of a machine that are considered as victims
+MAX_CHAIN = 2 * MAX_VICTIMS + 1  # moves for one waiting VM
+SLACK_WEIGHT = 1e-3  # what a whole machine of unused room counts, in moves; so it only breaks ties
+
+# The standard deviations of the log-normal noise in all tries but the first
+WEIGHT_NOISE = 1.5
+SIZE_NOISE = 0.3
 
 
-class Work(NamedTuple):
-    """Work space, and the room that counts."""
+class Scratch(NamedTuple):
+    """The working arrays of the search for one waiting VM."""
 
-    held: LongArray  # [LOOKED_AT]  VMs of a machine that may leave
-    chosen: LongArray  # [MOST + 1]  those that leave, and the VM that takes their place
-    aside: LongArray  # [1]  a VM that makes room elsewhere
-    steps: LongArray  # [2 MOST + 1, 5]  moves on trial: (VM, PM, variant, previous PM, previous variant)
-    best: LongArray  # [2 MOST + 1, 5]  the best ones so far
-    share: Array  # [R] float64  a unit as a share of the largest machine
+    weight: Array  # [R]  of each resource in the slack, which is the room that a move leaves free on its target
+    candidates: LongArray  # [MAX_CANDIDATES]  the VMs of a machine that may leave
+    choice: LongArray  # [MAX_VICTIMS]  ascending indices into `candidates`
+    victims: LongArray  # [MAX_VICTIMS]  the VMs so chosen
+    second_victim: LongArray  # [1]  a VM that a victim ejects in turn
+    chain: LongArray  # [MAX_CHAIN, N_LOG_COLUMNS]  the moves being tried
+    best_chain: LongArray  # [MAX_CHAIN, 3]
 
 
 def eject(cluster: Cluster, rules: Rules, max_moves: int, tries: int, seconds: float = np.inf) -> IntArray:
-    """Return at most `max_moves` moves (VM, PM, variant) [n, 3]. Each waiting VM is placed as soon as it has room.
+    """Return at most `max_moves` moves (VM, machine, variant), [n, 3], that place each waiting VM once it has room.
 
-    The best of several tries is kept. All but the first choose other machines and another order of equally important
-    VMs, since each resource gets a random weight.
+    The best of several tries is kept. All but the first give the resources random weights, which leads to other
+    machines and to another order of equally important VMs.
     """
-    start, waits, until = compact(cluster, rules), waiting_mask(cluster), perf_counter() + seconds
-    value = {int(vm): float(leave_gain(start, vm)) for vm in np.flatnonzero(waits)}
-    space = _work_space(start, rules)
-    rng, found, most = np.random.default_rng(0), np.zeros((0, 3), np.int32), (0.0, 0)
-    for k in range(tries):
-        weight = space.share * rng.lognormal(0.0, 1.5 * (k > 0), len(space.share))
-        x, work = copied(start), space._replace(share=weight)
-        size = (x.demand[x.vms[:, SHAPE], 0] * weight).max(1) * rng.lognormal(0.0, 0.3 * (k > 0), len(x.vms))
-        moves = _one_by_one(x, work, sorted(value, key=lambda vm: (-value[vm], size[vm])), max_moves, until)
-        gained = sum(value.get(vm, 0.0) for vm, _, _ in moves), -len(moves)
-        if gained > most:
-            found, most = np.array(moves, np.int32), gained
-        if perf_counter() >= until or not value:
+    home = build_layout(cluster, rules)
+    deadline = perf_counter() + seconds
+    value_of = {vm: leave_gain(home, vm) for vm in np.flatnonzero(waiting_mask(cluster)).tolist()}
+    scratch = allocate_scratch(home, rules)
+    rng = np.random.default_rng(0)
+
+    best_moves: list[Move] = []
+    best_score = (0.0, 0)
+    for attempt in range(tries):
+        noise = 0.0 if attempt == 0 else 1.0
+        weight = scratch.weight * rng.lognormal(0.0, WEIGHT_NOISE * noise, len(scratch.weight))
+        size = (home.demand[home.vms[:, SHAPE], 0] * weight).max(axis=1)
+        size *= rng.lognormal(0.0, SIZE_NOISE * noise, cluster.n_vms)
+
+        order = sorted(value_of, key=lambda vm: (-value_of[vm], size[vm]))
+        moves = _place_in_order(copy_layout(home), scratch._replace(weight=weight), order, max_moves, deadline)
+
+        score = (sum(value_of.get(vm, 0.0) for vm, _, _ in moves), -len(moves))
+        if score > best_score:
+            best_moves = moves
+            best_score = score
+        if perf_counter() >= deadline or not value_of:
             break
-    return found
+
+    return np.array(best_moves, np.int32).reshape(-1, N_MOVE_COLUMNS)
 
 
-def _work_space(start: Layout, rules: Rules) -> Work:
-    share = 1 / np.maximum(start.capacity.max(0), 1)
-    share[np.unique(rules.term_resource)] = 0.0  # they only count who waits
-    steps, best = np.empty((2, 2 * MOST + 1, 5), np.int64)
-    return Work(np.empty(LOOKED_AT, np.int64), np.empty(MOST + 1, np.int64), np.empty(1, np.int64), steps, best, share)
+def allocate_scratch(layout: Layout, rules: Rules) -> Scratch:
+    """Return scratch space in which each resource is weighted as a share of the largest machine."""
+    weight = 1 / np.maximum(layout.capacity.max(axis=0), 1)
+    weight[rules.term_resource] = 0.0  # the resources of placeholders
+
+    return Scratch(
+        weight=weight,
+        candidates=np.empty(MAX_CANDIDATES, np.int64),
+        choice=np.empty(MAX_VICTIMS, np.int64),
+        victims=np.empty(MAX_VICTIMS, np.int64),
+        second_victim=np.empty(1, np.int64),
+        chain=np.empty((MAX_CHAIN, N_LOG_COLUMNS), np.int64),
+        best_chain=np.empty((MAX_CHAIN, N_MOVE_COLUMNS), np.int64),
+    )
 
 
-def _one_by_one(x: Layout, work: Work, left: list[int], max_moves: int, until: float) -> list[list[int]]:
-    """Place the waiting VMs in this order, again and again until none finds room; return the moves."""
-    moves: list[list[int]] = []
-    before = len(left) + 1
-    while len(left) < before:  # moves for one VM may have made room for another
-        before, again = len(left), []
-        for vm in left:
-            n = make_way(x, vm, work, max_moves - len(moves)) if perf_counter() < until else 0
-            for step in work.best[:n, :3].tolist():
-                apply(x, *step)
-                moves.append(step)
-            if n == 0:
-                again.append(vm)
-        left = again
+def place_by_ejection(layout: Layout, scratch: Scratch, vm: int, max_moves: int) -> list[Move]:
+    """Place a waiting VM with as few moves as possible, and return them. There are none if it cannot be placed."""
+    n_moves = _find_chain(layout, scratch, vm, max_moves)
+    moves = [(mover, pm, variant) for mover, pm, variant in scratch.best_chain[:n_moves].tolist()]
+    for move in moves:
+        apply_move(layout, *move)
     return moves
 
 
+def _place_in_order(layout: Layout, scratch: Scratch, vms: list[int], max_moves: int, deadline: float) -> list[Move]:
+    """Place the waiting VMs in this order. Passes are repeated, since moves for one VM may make room for another."""
+    moves: list[Move] = []
+    while True:
+        unplaced = []
+        for vm in vms:
+            chain = place_by_ejection(layout, scratch, vm, max_moves - len(moves)) if perf_counter() < deadline else []
+            moves += chain
+            if not chain:
+                unplaced.append(vm)
+
+        if len(unplaced) == len(vms):
+            return moves
+        vms = unplaced
+
+
 @kernel
-def make_way(x, vm, work, limit):
-    """Write the fewest moves that place the VM, at most `limit`, and return their number; 0: there are none."""
-    least, moves = np.inf, 0
-    for count in range(MOST + 1):
-        if count >= limit or 0 < moves <= count + 1:
+def _find_chain(layout: Layout, scratch: Scratch, vm: int, max_moves: int) -> int:
+    """Write the best moves that place the VM into `best_chain`, and return their number, or 0 if there are none."""
+    best_score = np.inf
+    best_length = 0
+
+    for n_victims in range(MAX_VICTIMS + 1):
+        min_length = n_victims + 1
+        if min_length > max_moves or 0 < best_length <= min_length:
             break
-        for pm in range(x.pms.shape[0]):
-            if not x.pms[pm, ACTIVE] or not permits(x, vm, pm):
+
+        for pm in range(layout.pms.shape[0]):
+            if not layout.pms[pm, ACTIVE] or not is_permitted(layout, vm, pm):
                 continue
-            n = 0
-            one = x.pms[pm, FIRST]
-            while one >= 0 and n < LOOKED_AT:
-                if not is_displaced(x.vms, one):
-                    work.held[n] = one
-                    n += 1
-                one = x.vms[one, NEXT]
-            a, b, c = 0, 1, 2  # a choice of `count` of them; the others do not matter
-            while count <= n:
-                work.chosen[0], work.chosen[1], work.chosen[2] = work.held[a], work.held[b], work.held[c]
-                work.chosen[count] = vm
-                if has_room_without(x, vm, pm, work.chosen, count):
-                    score, made = _try(x, pm, work, count, limit, least)
-                    if score < least:
-                        least, moves = score, made
-                if count == 3 and c < n - 1:
-                    c += 1
-                elif count >= 2 and b < n - count + 1:
-                    b += 1
-                    c = b + 1
-                elif count >= 1 and a < n - count:
-                    a += 1
-                    b = a + 1
-                    c = a + 2
-                else:
-                    break
-    return moves
+            n_candidates = _list_candidates(layout, scratch, pm)
+            for i in range(n_victims):
+                scratch.choice[i] = i
+
+            has_choice = n_victims <= n_candidates
+            while has_choice:
+                for i in range(n_victims):
+                    scratch.victims[i] = scratch.candidates[scratch.choice[i]]
+                if _has_room_without(layout, vm, pm, scratch.victims, n_victims):
+                    score, length = _try_chain(layout, scratch, vm, pm, n_victims)
+                    if length <= max_moves and score < best_score:
+                        best_score = score
+                        best_length = length
+                        _keep_chain(scratch, length)
+                has_choice = _next_combination(scratch.choice, n_victims, n_candidates)
+    return best_length
+
+
+@merged
+def _list_candidates(layout: Layout, scratch: Scratch, pm: int) -> int:
+    """List the machine's movable VMs that have not moved yet, and return their number."""
+    n_candidates = 0
+    vm = layout.pms[pm, FIRST]
+    while vm != NO_ITEM and n_candidates < MAX_CANDIDATES:
+        if not is_displaced(layout.vms, vm):
+            scratch.candidates[n_candidates] = vm
+            n_candidates += 1
+        vm = layout.vms[vm, NEXT]
+    return n_candidates
+
+
+@merged
+def _next_combination(choice: LongArray, n_chosen: int, n_total: int) -> bool:
+    """Advance a choice of `n_chosen` out of `n_total` in lexicographic order. Return False if it was the last."""
+    i = n_chosen - 1
+    while i >= 0 and choice[i] == n_total - n_chosen + i:
+        i -= 1
+    if i < 0:
+        return False
+
+    choice[i] += 1
+    for j in range(i + 1, n_chosen):
+        choice[j] = choice[j - 1] + 1
+    return True
+
+
+@merged
+def _keep_chain(scratch: Scratch, length: int) -> None:
+    for i in range(length):
+        for column in range(N_MOVE_COLUMNS):
+            scratch.best_chain[i, column] = scratch.chain[i, column]
 
 
 @kernel
-def has_room_without(x, vm, pm, gone, count):
-    """Return whether the VM has room on the machine once the first `count` VMs of `gone` have left it."""
-    shape = x.vms[vm, SHAPE]
-    for variant in range(x.n_variants[shape]):
+def _has_room_without(layout: Layout, vm: int, pm: int, victims: LongArray, n_victims: int) -> bool:
+    """Return whether the machine has room for the VM once the first `n_victims` of `victims` have left it."""
+    shape = layout.vms[vm, SHAPE]
+    for variant in range(layout.n_variants[shape]):
         fits = True
-        for r in range(x.demand.shape[2]):
-            free = x.room[pm, r] - x.demand[shape, variant, r]
-            for i in range(count):
-                free += x.demand[x.vms[gone[i], SHAPE], x.vms[gone[i], VARIANT], r]
+        for resource in range(layout.demand.shape[2]):
+            free = layout.free[pm, resource] - layout.demand[shape, variant, resource]
+            for i in range(n_victims):
+                free += layout.demand[layout.vms[victims[i], SHAPE], layout.vms[victims[i], VARIANT], resource]
             fits = fits and free >= 0
         if fits:
             return True
@@ -153,94 +221,125 @@ def has_room_without(x, vm, pm, gone, count):
 
 
 @kernel
-def _try(x, pm, work, count, limit, least):
-    """Let the first `count` chosen VMs leave the machine and the next one enter it; then undo all.
+def _try_chain(layout: Layout, scratch: Scratch, vm: int, pm: int, n_victims: int) -> tuple[float, int]:
+    """Move the victims off the machine and the VM onto it, log the moves in `chain`, and undo them.
 
-    Each goes to its tightest fit. If it has none, one VM makes room for it elsewhere. Returns the score, lower is
-    better, and the number of moves. They become the best ones if the score is below `least`.
+    Each victim goes to its tightest fit. If it has none, it may eject another VM.
+
+    Returns:
+        The score, which is lower for better chains and infinite if the chain fails, and the number of moves.
     """
-    steps, n, spare = work.steps, 0, 0.0
-    for i in range(count + 1):
-        vm = work.chosen[i]
-        room = tightest(x, vm, pm, i == count, work.share, steps, n)
-        if room == np.inf and i < count and count < MOST:
-            room = _swap_in(x, vm, pm, work, n, work.chosen[count] if i == count - 1 else -1)
-            n += room < np.inf
-        spare += room
-        if spare == np.inf:
+    length = 0
+    total_slack = 0.0
+
+    for i in range(n_victims):
+        victim = scratch.victims[i]
+        slack = _move_to_tightest(layout, scratch, victim, pm, False, length)
+        if slack == np.inf and n_victims < MAX_VICTIMS:
+            successor = vm if i == n_victims - 1 else NO_ITEM
+            slack = _eject_for_victim(layout, scratch, victim, pm, successor, length)
+            if slack < np.inf:
+                length += 1
+
+        total_slack += slack
+        if slack == np.inf:
             break
-        n += 1
-    score = n + SPARE * spare
-    if n <= limit and score < least:
-        for i in range(n):
-            for column in range(5):
-                work.best[i, column] = steps[i, column]
-    elif n > limit:
-        score = np.inf
-    for i in range(n - 1, -1, -1):
-        relocate(x, steps[i, 0], steps[i, 3], steps[i, 4])
-    return score, n
+        length += 1
+
+    if total_slack < np.inf:
+        total_slack += _move_to_tightest(layout, scratch, vm, pm, True, length)
+        if total_slack < np.inf:
+            length += 1
+
+    for i in range(length - 1, -1, -1):
+        undo_move(layout, scratch.chain, i)
+    return length + SLACK_WEIGHT * total_slack, length
 
 
 @kernel
-def _swap_in(x, vm, pm, work, n, next_):
-    """Let a VM leave another machine than `pm` for its tightest fit, so that the VM may enter it: steps n and n + 1.
+def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, successor: int, position: int) -> float:
+    """Make room for a victim from `pm` by moving a VM off another machine, and move the victim there.
 
-    It may also go to `pm` if the VM `next_` (-1: none) still has room there afterwards. Returns what is left free on
-    both machines in the best case; infinity if there is none.
+    The second VM may take the victim's place on `pm` if the waiting VM `successor` (or NO_ITEM) still fits afterwards.
+    The two moves are logged from `position` onwards. Returns their total slack, or infinity if there are none.
     """
-    least, best, at, into = np.inf, -1, 0, False
-    for again in range(2):  # find the best one, then carry it out
-        for target in range(x.pms.shape[0]):
-            if target == pm or not x.pms[target, ACTIVE] or (again == 1 and target != at):
-                continue
-            one = x.pms[target, FIRST]
-            while one >= 0:
-                work.aside[0] = one
-                fit = x.vms[one, BIN] == target and not is_displaced(x.vms, one) and (again == 0 or one == best)
-                if fit and has_room_without(x, vm, target, work.aside, 1):
-                    for way in range(2):
-                        there = way == 1
-                        if (there and next_ < 0) or (again == 1 and there != into):
-                            continue
-                        spare = tightest(x, one, pm, there, work.share, work.steps, n)
-                        if spare == np.inf:
-                            continue
-                        spare += tightest(x, vm, target, True, work.share, work.steps, n + 1)
-                        if again == 1:
-                            return spare
-                        fits = spare < np.inf and (not there or has_room_without(x, next_, pm, work.aside, 0))
-                        if spare < np.inf:
-                            relocate(x, vm, work.steps[n + 1, 3], work.steps[n + 1, 4])
-                        if fits and spare < least:
-                            least, best, at, into = spare, one, target, there
-                        relocate(x, one, work.steps[n, 3], work.steps[n, 4])
-                one = x.vms[one, NEXT]
-        if best < 0:
-            break
-    return least
+    min_slack = np.inf
+    best_vm = NO_ITEM
+    best_swaps = False
 
-
-@kernel
-def tightest(x, vm, pm, there, share, steps, n):
-    """Move the VM to its tightest fit: on the machine if `there`, else on any other. Return what is left free on it.
-
-    The move is written as the n-th step; infinity: there is none.
-    """
-    shape, least = x.vms[vm, SHAPE], np.inf
-    for target in range(x.pms.shape[0]):
-        if (target == pm) != there:
+    for target in range(layout.pms.shape[0]):
+        if target == pm or not layout.pms[target, ACTIVE]:
             continue
-        for variant in range(x.n_variants[shape]):
-            if not legal(x, vm, target, variant):
+
+        other = layout.pms[target, FIRST]
+        while other != NO_ITEM:
+            scratch.second_victim[0] = other
+            is_at_home = layout.vms[other, BIN] == target and not is_displaced(layout.vms, other)
+            if is_at_home and _has_room_without(layout, victim, target, scratch.second_victim, 1):
+                for swaps in (False, True):
+                    if swaps and successor == NO_ITEM:
+                        continue
+                    slack = _move_pair(layout, scratch, victim, other, pm, swaps, position)
+                    if slack == np.inf:
+                        continue
+
+                    if slack < min_slack and (not swaps or _has_room_without(layout, successor, pm, scratch.victims, 0)):
+                        min_slack = slack
+                        best_vm = other
+                        best_swaps = swaps
+                    undo_move(layout, scratch.chain, position + 1)
+                    undo_move(layout, scratch.chain, position)
+            other = layout.vms[other, NEXT]
+
+    if best_vm == NO_ITEM:
+        return np.inf
+    return _move_pair(layout, scratch, victim, best_vm, pm, best_swaps, position)
+
+
+@kernel
+def _move_pair(layout: Layout, scratch: Scratch, victim: int, other: int, pm: int, swaps: bool, position: int) -> float:
+    """Move `other` away, to `pm` if it `swaps`, and the victim to the machine that it has left.
+
+    Returns the total slack. If that is infinite, nothing has moved.
+    """
+    target = layout.vms[other, BIN]
+    slack = _move_to_tightest(layout, scratch, other, pm, swaps, position)
+    if slack == np.inf:
+        return slack
+
+    slack += _move_to_tightest(layout, scratch, victim, target, True, position + 1)
+    if slack == np.inf:
+        undo_move(layout, scratch.chain, position)
+    return slack
+
+
+@kernel
+def _move_to_tightest(layout: Layout, scratch: Scratch, vm: int, pm: int, onto_pm: bool, position: int) -> float:
+    """Move the VM to its tightest fit: on `pm` if `onto_pm`, and otherwise on any other machine.
+
+    The move is logged at `position` of the chain. Returns its slack, or infinity if there is no legal move.
+    """
+    shape = layout.vms[vm, SHAPE]
+    min_slack = np.inf
+    best_pm = NO_PM
+    best_variant = NO_VARIANT
+
+    for target in range(layout.pms.shape[0]):
+        if (target == pm) != onto_pm:
+            continue
+        for variant in range(layout.n_variants[shape]):
+            if not is_legal(layout, vm, target, variant):
                 continue
-            spare = 0.0
-            for r in range(share.size):
-                spare += share[r] * (x.room[target, r] - x.demand[shape, variant, r])
-            if spare < least:
-                least = spare
-                steps[n, 1], steps[n, 2] = target, variant
-    if least < np.inf:
-        steps[n, 0], steps[n, 3], steps[n, 4] = vm, x.vms[vm, BIN], x.vms[vm, VARIANT]
-        relocate(x, vm, steps[n, 1], steps[n, 2])
-    return least
+
+            slack = 0.0
+            for resource in range(scratch.weight.size):
+                free_after = layout.free[target, resource] - layout.demand[shape, variant, resource]
+                slack += scratch.weight[resource] * free_after
+            if slack < min_slack:
+                min_slack = slack
+                best_pm = target
+                best_variant = variant
+
+    if best_pm != NO_PM:
+        relocate_and_log(layout, scratch.chain, position, vm, best_pm, best_variant)
+    return min_slack

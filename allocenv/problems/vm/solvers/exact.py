@@ -1,11 +1,10 @@
-"""Exact solver: the best assignment within a limit of moves, and lower bounds of its value.
+"""The exact solver: the best placement within a budget of moves, and a bound that proves it.
 
-Column generation (`columns.py`) runs first, if the cluster has a lattice. If a gap remains, a CP-SAT model of the
-complete problem follows (`full_model.py`). `least_objective` is a weaker bound by counting, in well under a second for
-ten thousand machines.
+Column generation (`columns.py`) runs first, if the cluster has a lattice. If a gap remains, the complete CP-SAT model
+follows (`full_model.py`). Small clusters start with that model instead.
 """
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
@@ -13,33 +12,38 @@ from allocenv.core import IntArray, LongArray
 from allocenv.core.clock import perf_counter
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Coefficients, Rules, coefficients_of, objective_of
-from allocenv.problems.vm.solvers.full_model import COARSEST, solve_model
-from allocenv.problems.vm.solvers.kinds import FEW_PLACES, FIXED, Kinds, assignment, counts_of, kinds_of, moves_between
+from allocenv.problems.vm.solvers.columns import ColumnGeneration, Prices
+from allocenv.problems.vm.solvers.full_model import COST_SCALE, ModelResult, solve_model
+from allocenv.problems.vm.solvers.kinds import (
+    FEW_PLACES,
+    FIXED,
+    Kinds,
+    counts_of,
+    kinds_of,
+    moves_between,
+    placement_of,
+)
+from allocenv.problems.vm.solvers.lattice import lattice_of
 
-if TYPE_CHECKING:
-    from allocenv.problems.vm.solvers.columns import Generator, Prices
-
-BOUND_SHARE = 0.6  # of the time, for the bound
-PART = 600  # machines; the bound of a larger cluster begins with the prices of so many
-PART_SHARE = 0.3  # of the time, for these prices
-TOLERANCE = 1e-9  # values closer than this count as equal
+TOLERANCE = 1e-9  # values that are closer than this count as equal
+BOUND_SHARE = 0.6  # of the remaining time, for each computation of a bound
+SAMPLE_PMS = 600  # a larger cluster starts with the prices of a sample of so many machines
+SAMPLE_SHARE = 0.3  # of the remaining time, for these prices
 
 
-class Exact(NamedTuple):
-    """An assignment and its lower bound.
+class ExactResult(NamedTuple):
+    """A placement and a lower bound.
 
-    `value` is what was minimised: the objective plus the price of the moves or, if a goal was given and can be reached,
-    the number of moves. No assignment that displaces at most `max_moves` VMs, and therefore no sequence of as many
-    moves, has a value below `bound`. Reaching the assignment by legal steps may need additional helper moves; the
-    caller has to order the moves.
+    No placement that displaces at most `max_moves` VMs has a value below `bound`, and so neither has any sequence of
+    that many moves. The caller must still order the moves, which may need detours; see `ordering.py`.
     """
 
     bin_of: IntArray  # [M]
     variant_of: IntArray  # [M]
     objective: float
-    value: float
-    bound: float  # -inf: unknown
-    proven: bool  # value and bound agree to 1e-9: nothing better exists
+    value: float  # what was minimised: the number of moves if a goal was reached, else the objective plus their price
+    bound: float  # -inf if unknown
+    proven: bool  # the value meets the bound, so nothing better exists
 
 
 def solve_exact(
@@ -49,199 +53,276 @@ def solve_exact(
     seconds: float,
     start: tuple[IntArray, IntArray] | None = None,
     workers: int = 2,
-) -> Exact:
-    """Return the best assignment that displaces at most `max_moves` VMs, found within `seconds` of wall time.
+) -> ExactResult:
+    """Return the best placement that is found in time.
 
-    `start` (bin_of, variant_of) is a known assignment; the result is at least as good. With a goal in the rules, the
-    solver minimises the number of moves that reach it, or the objective if the goal is out of reach. CP-SAT runs in
-    `workers` threads.
+    If the rules have a goal, the solver minimises the number of moves that reach it. If they have none, or if it is out
+    of reach, the solver minimises the objective plus the price of the moves.
+
+    Args:
+        cluster: where the plan starts.
+        rules: the objective.
+        max_moves: the maximum number of displaced VMs.
+        seconds: the time limit.
+        start: a known placement (bin_of, variant_of). The result is at least as good.
+        workers: CP-SAT's threads.
 
     Raises:
-        ValueError: the objective includes the balance; `max_moves` or `seconds` is negative; `start` displaces more VMs
-            than `max_moves`, moves a VM that may not move, or breaks a capacity.
+        ValueError: the objective includes the balance; `max_moves` is negative; or `start` displaces too many VMs,
+            moves one that may not move, or exceeds a capacity.
     """
     if rules.load_weight:
         raise ValueError("Expected an objective without `balance`, which has no exact solver.")
     if max_moves < 0:
         raise ValueError(f"Expected max_moves >= 0, got {max_moves}.")
-    search = _Search(cluster, rules, max_moves, perf_counter() + seconds, workers)
-    plan = search.plan(search.kinds.before)
+
+    search = _ExactSearch(cluster, rules, max_moves, perf_counter() + seconds, workers)
+    plan = search.evaluate(search.kinds.counts)
     if start is not None:
-        plan = min(plan, search.plan(search.checked(*start)), key=lambda p: p.value)
-    found = search.fewest(plan) if np.isfinite(rules.goal) else None
-    plan, value, bound = found or search.lowest(plan)
-    bin_of, variant_of = assignment(cluster, search.kinds, plan.after)
-    return Exact(bin_of, variant_of, plan.objective, value, bound, value <= bound + TOLERANCE)
+        plan = search.better_plan(plan, search.validate_start(*start))
+
+    if np.isfinite(rules.goal):
+        shortest, min_moves = search.minimise_moves(plan)
+        if shortest is not None:
+            return search.result(shortest, shortest.n_moves, min_moves)
+
+    plan, bound = search.minimise_value(plan)
+    return search.result(plan, plan.value, bound)
 
 
 def cheapest_assignment(
     cluster: Cluster, rules: Rules, max_moves: int, seconds: float, start: tuple[IntArray, IntArray], workers: int = 2
 ) -> tuple[IntArray, IntArray, float]:
-    """Return the assignment (bin_of, variant_of) that the cheapest moves reach and that is as good as `start`.
+    """Find the placement that is as good as `start` and whose moves cost least. The arguments are as for `solve_exact`.
 
-    The third value is a lower bound of the total cost of such moves.
+    Returns:
+        Its `bin_of` and `variant_of`, and a lower bound of the total cost of such moves.
     """
-    goal, costs = objective_of(cluster, rules, *start), np.unique(cluster.cost[cluster.can_move & (cluster.cost > 0)])
-    free = rules._replace(goal=goal, move_price=0.0)
-    if len(costs) < 2 and (cluster.cost[cluster.can_move] > 0).all():  # the fewest moves are the cheapest
-        found = solve_exact(cluster, free, max_moves, seconds, start, workers)
-        return found.bin_of, found.variant_of, found.bound * float(costs.max(initial=0.0)) + TOLERANCE
-    kinds, worth, until = (
-        kinds_of(cluster, rules._replace(move_price=1.0)),
-        coefficients_of(cluster, free),
-        perf_counter(),
+    goal = objective_of(cluster, rules, *start)
+    goal_rules = rules._replace(goal=goal, move_price=0.0)
+
+    costs = np.unique(cluster.cost[cluster.can_move])
+    if len(costs) <= 1 and (costs > 0).all():  # then the fewest moves are the cheapest
+        shortest = solve_exact(cluster, goal_rules, max_moves, seconds, start, workers)
+        return shortest.bin_of, shortest.variant_of, shortest.bound * float(costs.max(initial=0.0)) + TOLERANCE
+
+    kinds = kinds_of(cluster, rules._replace(move_price=1.0))  # with a price, kinds differ in their cost
+    coefficients = coefficients_of(cluster, goal_rules)
+    result = solve_model(
+        cluster,
+        goal_rules,
+        coefficients,
+        kinds,
+        max_moves,
+        deadline=perf_counter() + seconds,
+        hint=counts_of(kinds, *start),
+        goal=(coefficients.base - goal - TOLERANCE) / coefficients.unit,
+        workers=workers,
     )
-    model = solve_model(
-        cluster, free, worth, kinds, max_moves, until + seconds, counts_of(kinds, *start),
-        goal=(worth.base - goal - TOLERANCE) / worth.unit, workers=workers,
-    )  # fmt: skip
-    if model is None:
+    if result is None:
         return *start, 0.0
-    slack = (0.5 * max_moves + 1) / COARSEST  # of rounded costs
-    return *(start if model.after is None else assignment(cluster, kinds, model.after)), model.bound / COARSEST + slack
+
+    bin_of, variant_of = start if result.counts is None else placement_of(cluster, kinds, result.counts)
+    rounding_slack = (0.5 * max_moves + 1) / COST_SCALE
+    return bin_of, variant_of, result.bound / COST_SCALE + rounding_slack
 
 
-class Plan(NamedTuple):
-    """A plan and its key figures."""
-
-    after: LongArray  # [Q, N, V]
+class _Plan(NamedTuple):
+    counts: LongArray  # [Q, N, V]
     objective: float
-    value: float  # objective plus price of the moves
-    moves: int
+    value: float  # the objective plus the price of the moves
+    n_moves: int
 
 
-class _Search:
+class _ExactSearch:
+    """The steps of `solve_exact`. Plans and bounds are in the objective's unit here, but in gains in the models."""
+
     def __init__(self, cluster: Cluster, rules: Rules, max_moves: int, deadline: float, workers: int) -> None:
-        self.cluster, self.rules, self.max_moves, self.deadline = cluster, rules, max_moves, deadline
+        self.cluster = cluster
+        self.rules = rules
+        self.max_moves = max_moves
+        self.deadline = deadline
         self.workers = workers
-        self.worth, self.kinds = coefficients_of(cluster, rules), kinds_of(cluster, rules)
+        self.coefficients = coefficients_of(cluster, rules)
+        self.kinds = kinds_of(cluster, rules)
 
-    def plan(self, after: LongArray) -> Plan:
-        """Return the plan with these counts [Q, N, V]."""
-        moves = moves_between(self.kinds.before, after)
-        objective = objective_of(self.cluster, self.rules, *assignment(self.cluster, self.kinds, after))
-        price = self.worth.unit * self.worth.move * float(moves @ self.kinds.cost)
-        return Plan(after, objective, objective + price, int(moves.sum()))
+    def evaluate(self, counts: LongArray) -> _Plan:
+        moves_per_kind = moves_between(self.kinds.counts, counts)
+        objective = objective_of(self.cluster, self.rules, *placement_of(self.cluster, self.kinds, counts))
+        price = self.coefficients.unit * self.coefficients.move * float(moves_per_kind @ self.kinds.cost)
+        return _Plan(counts, objective, objective + price, int(moves_per_kind.sum()))
 
-    def checked(self, bin_of: IntArray, variant_of: IntArray) -> LongArray:
-        """Validate a given assignment and return its counts."""
-        cluster, fixed = self.cluster, self.kinds.kind_of == FIXED
-        if (bin_of[fixed] != cluster.bin_of[fixed]).any() or (variant_of[fixed] != cluster.variant_of[fixed]).any():
+    def better_plan(self, plan: _Plan, counts: LongArray | None) -> _Plan:
+        """Return the plan with these counts if it has a lower value, and otherwise `plan`."""
+        if counts is None:
+            return plan
+        candidate = self.evaluate(counts)
+        return candidate if candidate.value < plan.value else plan
+
+    def result(self, plan: _Plan, value: float, bound: float) -> ExactResult:
+        bin_of, variant_of = placement_of(self.cluster, self.kinds, plan.counts)
+        bound = min(bound, value)
+        return ExactResult(bin_of, variant_of, plan.objective, value, bound, proven=value <= bound + TOLERANCE)
+
+    def validate_start(self, bin_of: IntArray, variant_of: IntArray) -> LongArray:
+        """Return the counts of a given placement, or raise ValueError if no plan may lead to it."""
+        cluster = self.cluster
+        is_displaced = (bin_of != cluster.bin_of) | (variant_of != cluster.variant_of)
+        if is_displaced[self.kinds.kind_of == FIXED].any():
             raise ValueError("Expected `start` to leave VMs that may not move where they are.")
         if (cluster.with_placement(bin_of, variant_of).used > cluster.capacity).any():
             raise ValueError("Expected `start` to keep every machine within its capacity.")
-        after = counts_of(self.kinds, bin_of, variant_of)
-        moves = int(moves_between(self.kinds.before, after).sum())
-        if moves > self.max_moves:
-            raise ValueError(f"Expected `start` to displace at most {self.max_moves} VMs, it displaces {moves}.")
-        return after
 
-    def lowest(self, plan: Plan) -> tuple[Plan, float, float]:
-        """Minimise the objective plus the price of moves; return the plan, its value and the lower bound."""
+        counts = counts_of(self.kinds, bin_of, variant_of)
+        n_moves = int(moves_between(self.kinds.counts, counts).sum())
+        if n_moves > self.max_moves:
+            raise ValueError(f"Expected `start` to displace at most {self.max_moves} VMs, it displaces {n_moves}.")
+        return counts
+
+    # Without a goal
+
+    def minimise_value(self, plan: _Plan) -> tuple[_Plan, float]:
+        """Return a plan whose value is at most that of the given one, and a lower bound of the value."""
         if len(self.kinds.shape) == 0 or self.max_moves == 0:
-            return plan, plan.value, plan.value
-        worth, bound = self.worth, -np.inf
+            return plan, plan.value
+
+        bound = -np.inf
         if self.kinds.n_places <= FEW_PLACES:
-            plan, bound = self.complete(plan, bound, self.part_of_time(BOUND_SHARE))
-        generator = self.generator() if plan.value > bound + TOLERANCE else None
-        if generator is not None:
-            generator.add_plan(plan.after)
-            first = self.prices_of_part() if self.cluster.n_pms > PART else None
-            enough = (worth.base - plan.value) / worth.unit
-            generator.run(self.max_moves, self.part_of_time(BOUND_SHARE), enough, first)
-            bound = max(bound, worth.base - worth.unit * generator.bound(self.max_moves))
-            if plan.value > bound + TOLERANCE:
-                plan = self.better(plan, self.combined(generator, self.max_moves))
+            plan, bound = self._improve_by_model(plan, bound, self._deadline_after(BOUND_SHARE))
+        if plan.value > bound + TOLERANCE:
+            plan, bound = self._improve_by_columns(plan, bound)
         if plan.value > bound + TOLERANCE and perf_counter() < self.deadline:
-            plan, bound = self.complete(plan, bound, self.deadline)
-        return plan, plan.value, min(bound, plan.value)
+            plan, bound = self._improve_by_model(plan, bound, self.deadline)
+        return plan, bound
 
-    def complete(self, plan: Plan, bound: float, deadline: float) -> tuple[Plan, float]:
-        """Improve the plan and the bound by the complete model."""
-        worth = self.worth
-        found = solve_model(
-            self.cluster, self.rules, worth, self.kinds, self.max_moves, deadline, plan.after,
-            bound=(worth.base - bound) / worth.unit if np.isfinite(bound) else None, workers=self.workers,
-        )  # fmt: skip
-        if found is None:
+    def _improve_by_model(self, plan: _Plan, bound: float, deadline: float) -> tuple[_Plan, float]:
+        max_gain = self._to_gain(bound) if np.isfinite(bound) else None
+        result = self._solve_model(deadline, plan, bound=max_gain)
+        if result is None:
             return plan, bound
-        return self.better(plan, found.after), max(bound, worth.base - worth.unit * found.bound)
+        return self.better_plan(plan, result.counts), max(bound, self._to_objective(result.bound))
 
-    def fewest(self, known: Plan) -> tuple[Plan, float, float] | None:
-        """Minimise the number of moves to the goal; return None if no plan within the limit was found."""
-        worth, goal = self.worth, self.rules.goal + TOLERANCE
-        plan = known if known.objective <= goal else None
-        fewest, most = 0, self.max_moves if plan is None else plan.moves
-        gain = (worth.base - goal) / worth.unit
-        generator = self.generator(free_moves=True)
-        if generator is not None:
-            generator.run(most, self.part_of_time(BOUND_SHARE), gain - TOLERANCE)
-            if generator.bound(most) < gain - TOLERANCE:
-                return None
-            while fewest < most and perf_counter() < self.deadline:  # the fewest moves that the bound allows
-                middle = (fewest + most) // 2
-                generator.run(middle, self.part_of_time(BOUND_SHARE), gain - TOLERANCE)
-                if generator.bound(middle) < gain - TOLERANCE:
-                    fewest = middle + 1
-                else:
-                    most = middle
-            after = self.combined(generator, fewest)
-            if after is not None and self.plan(after).objective <= goal:
-                plan = min(plan or self.plan(after), self.plan(after), key=lambda p: p.moves)
-        bound = float(fewest)
-        if (plan is None or plan.moves > bound) and perf_counter() < self.deadline:
-            found = solve_model(
-                self.cluster, self.rules, worth, self.kinds, self.max_moves, self.deadline, (plan or known).after,
-                goal=gain, bound=fewest, workers=self.workers,
-            )  # fmt: skip
-            if found is not None:
-                bound = max(bound, found.bound)
-                if found.after is not None:
-                    plan = min(plan or self.plan(found.after), self.plan(found.after), key=lambda p: p.moves)
-        return None if plan is None else (plan, plan.moves, min(bound, plan.moves))
+    def _improve_by_columns(self, plan: _Plan, bound: float) -> tuple[_Plan, float]:
+        generation = _column_generation(self.cluster, self.rules, self.coefficients, self.kinds)
+        if generation is None:
+            return plan, bound
 
-    def generator(self, free_moves: bool = False) -> "Generator | None":
-        worth = self.worth._replace(move=0.0) if free_moves else self.worth
-        return _generator(self.cluster, self.rules, worth, self.kinds)
+        generation.add_plan(plan.counts)
+        initial_prices = self._sample_prices() if self.cluster.n_pms > SAMPLE_PMS else None
+        generation.run(self.max_moves, self._deadline_after(BOUND_SHARE), self._to_gain(plan.value), initial_prices)
 
-    def combined(self, generator: "Generator", max_moves: int) -> LongArray | None:
-        """Return the best plan from the columns known, unless it might break a rule that they ignore."""
+        bound = max(bound, self._to_objective(generation.bound(self.max_moves)))
+        if plan.value > bound + TOLERANCE:
+            plan = self.better_plan(plan, self._integer_plan(generation, self.max_moves))
+        return plan, bound
+
+    def _sample_prices(self) -> Prices | None:
+        """Return the best prices for a random sample of the machines, with its share of the moves.
+
+        Any prices give a bound. Those of a sample are nearly as good, and take a fraction of the time.
+        """
+        cluster = self.cluster
+        pms = np.sort(np.random.default_rng(0).choice(cluster.n_pms, SAMPLE_PMS, replace=False))
+        sample_kinds = self.kinds._replace(
+            kind_of=self.kinds.kind_of[np.isin(cluster.bin_of, pms)],
+            may_enter=self.kinds.may_enter[:, pms],
+            counts=self.kinds.counts[:, pms],
+        )
+        generation = _column_generation(cluster.subcluster(pms), self.rules, self.coefficients, sample_kinds)
+        if generation is None:
+            return None
+
+        max_moves = max(round(self.max_moves * SAMPLE_PMS / cluster.n_pms), 1)
+        generation.run(max_moves, self._deadline_after(SAMPLE_SHARE))
+        return generation.best_prices(max_moves) if generation.price_history else None
+
+    # With a goal
+
+    def minimise_moves(self, known: _Plan) -> tuple[_Plan | None, float]:
+        """Return the shortest plan found that reaches the goal, or None, and a lower bound of its number of moves."""
+        goal = self.rules.goal + TOLERANCE
+        goal_gain = self._to_gain(goal)
+        shortest = known if known.objective <= goal else None
+        min_moves = 0
+
+        generation = _column_generation(self.cluster, self.rules, self.coefficients._replace(move=0.0), self.kinds)
+        if generation is not None:
+            max_moves = self.max_moves if shortest is None else shortest.n_moves
+            if not self._may_reach(generation, max_moves, goal_gain):
+                return None, np.inf
+
+            min_moves = self._bisect_moves(generation, max_moves, goal_gain)
+            counts = self._integer_plan(generation, min_moves)
+            if counts is not None and self.evaluate(counts).objective <= goal:
+                shortest = self._shorter_plan(shortest, counts)
+
+        bound = float(min_moves)
+        if (shortest is None or shortest.n_moves > bound) and perf_counter() < self.deadline:
+            result = self._solve_model(self.deadline, shortest or known, goal=goal_gain, bound=min_moves)
+            if result is not None:
+                bound = max(bound, result.bound)
+                if result.counts is not None:
+                    shortest = self._shorter_plan(shortest, result.counts)
+        return shortest, bound
+
+    def _may_reach(self, generation: ColumnGeneration, n_moves: int, gain: float) -> bool:
+        """Return whether the bound allows so many moves to reach the gain."""
+        generation.run(n_moves, self._deadline_after(BOUND_SHARE), gain - TOLERANCE)
+        return generation.bound(n_moves) >= gain - TOLERANCE
+
+    def _bisect_moves(self, generation: ColumnGeneration, max_moves: int, gain: float) -> int:
+        """Return the fewest moves that the bound allows to reach the gain, or fewer if time runs out."""
+        min_moves = 0
+        while min_moves < max_moves and perf_counter() < self.deadline:
+            middle = (min_moves + max_moves) // 2
+            if self._may_reach(generation, middle, gain):
+                max_moves = middle
+            else:
+                min_moves = middle + 1
+        return min_moves
+
+    def _shorter_plan(self, plan: _Plan | None, counts: LongArray) -> _Plan:
+        candidate = self.evaluate(counts)
+        return candidate if plan is None or candidate.n_moves < plan.n_moves else plan
+
+    # Helpers
+
+    def _solve_model(
+        self, deadline: float, hint: _Plan, goal: float | None = None, bound: float | None = None
+    ) -> ModelResult | None:
+        return solve_model(
+            self.cluster,
+            self.rules,
+            self.coefficients,
+            self.kinds,
+            self.max_moves,
+            deadline,
+            hint.counts,
+            goal=goal,
+            bound=bound,
+            workers=self.workers,
+        )
+
+    def _integer_plan(self, generation: ColumnGeneration, max_moves: int) -> LongArray | None:
+        """Return the best plan from the known columns, unless it might break the groups over racks that they ignore."""
         if self.cluster.group_scope.any() or perf_counter() >= self.deadline:
             return None
-        return generator.plan(max_moves, self.deadline)
+        return generation.integer_plan(max_moves, self.deadline)
 
-    def better(self, plan: Plan, after: LongArray | None) -> Plan:
-        """Return the current plan or the new one, whichever has the lower value."""
-        return plan if after is None else min(plan, self.plan(after), key=lambda p: p.value)
-
-    def part_of_time(self, share: float) -> float:
-        """Return the deadline for a share of the remaining time."""
+    def _deadline_after(self, share: float) -> float:
+        """Return the time at which this share of the remaining time has passed."""
         return perf_counter() + share * (self.deadline - perf_counter())
 
-    def prices_of_part(self) -> "Prices | None":
-        """Return the prices of a random part of a large cluster, with its share of the moves.
+    def _to_gain(self, objective: float) -> float:
+        return (self.coefficients.base - objective) / self.coefficients.unit
 
-        Any prices give a bound. Those of a part are nearly as good, at a fraction of the time.
-        """
-        cluster, kinds = self.cluster, self.kinds
-        pms = np.sort(np.random.default_rng(0).choice(cluster.n_pms, PART, replace=False))
-        part = cluster.subcluster(pms)
-        mine = kinds._replace(
-            kind_of=kinds.kind_of[np.isin(cluster.bin_of, pms)],
-            enters=kinds.enters[:, pms],
-            before=kinds.before[:, pms],
-        )
-        generator = _generator(part, self.rules, self.worth, mine)
-        if generator is None:
-            return None
-        moves = max(round(self.max_moves * PART / cluster.n_pms), 1)
-        generator.run(moves, self.part_of_time(PART_SHARE))
-        return generator.tightest(moves) if generator.tried else None
+    def _to_objective(self, gain: float) -> float:
+        return self.coefficients.base - self.coefficients.unit * gain
 
 
-def _generator(cluster: Cluster, rules: Rules, worth: Coefficients, kinds: Kinds) -> "Generator | None":
+def _column_generation(
+    cluster: Cluster, rules: Rules, coefficients: Coefficients, kinds: Kinds
+) -> ColumnGeneration | None:
     """Return the column generation for the cluster, or None if it has no lattice."""
-    from allocenv.problems.vm.solvers.columns import Generator, lattice_of  # small clusters do without its kernels
-
-    lattice = lattice_of(cluster, rules, worth, kinds)
-    return None if lattice is None else Generator(cluster, rules, worth, kinds, lattice)
+    lattice = lattice_of(cluster, rules, coefficients, kinds)
+    return None if lattice is None else ColumnGeneration(cluster, rules, coefficients, kinds, lattice)

@@ -1,14 +1,12 @@
-"""The complete problem as one CP-SAT model: any machine, resource, objective and group. Slower than column generation.
+"""The complete problem as one CP-SAT model, for any machines, resources and groups. It is slower than `columns.py`.
 
-VMs of one kind have the same shape, permitted machines, cost (if moves have a price) and anti-affinity groups. Swapping
-two of them changes nothing, so an assignment is a count per kind, machine and variant, and the model has one integer
-variable for each instead of one binary per VM, machine and variant. The number of moves is the net number of VMs that
-leave each (machine, variant). OR-Tools is imported on first use.
+There is one integer variable for each kind of VM, machine and variant; see `kinds.py`. CP-SAT needs integer
+coefficients, so gains are counted in steps. OR-Tools is slow to import, and is imported on first use.
 """
 
 from fractions import Fraction
 from math import lcm
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 from numba.core.compiler_lock import global_compiler_lock
@@ -17,41 +15,45 @@ from allocenv.core import Array, LongArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.mip import run_cp_sat
 from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.constraints import RACK
 from allocenv.problems.vm.objective import Coefficients, Rules, chunks_of, term_rows
 from allocenv.problems.vm.solvers.kinds import FEW_PLACES, FIXED, Kinds
 from allocenv.utils.pause import paused
 
-MAX_PLACES = 300_000  # of kinds of VMs on machines
-BUILDING = 8e-5  # maximum seconds per place to build the model
-SCALE = 2.0**32  # gains without a common step are rounded to multiples of 1 / SCALE
-COARSEST = 1_000  # largest denominator of a common step of gains
+if TYPE_CHECKING:
+    from ortools.sat.python.cp_model import IntVar, LinearExprT
+
+MAX_PLACES = 300_000  # see `Kinds.n_places`
+BUILD_SECONDS_PER_PLACE = 8e-5  # at most
+
+MAX_DENOMINATOR = 1_000  # of a common step of the gains
+FALLBACK_STEP = 2.0**-32  # gains without a common step are rounded to multiples of this
+COST_SCALE = 1_000  # costs are multiplied by this and rounded
+ROUNDING_SLACK = 1e-6  # keeps rounding errors from tipping a limit over to the next integer
 
 
-def costs_of(kinds: Kinds) -> LongArray:
-    """Return the cost of moving a VM of each kind, in parts of 1 / COARSEST: [Q]."""
-    return np.round(kinds.cost * COARSEST).astype(np.int64)
+class ModelResult(NamedTuple):
+    """The result of one run of CP-SAT."""
+
+    counts: LongArray | None  # [Q, N, V]  of the best plan; None if none was found
+    bound: float  # an upper bound of the gain minus the price or, with a goal, a lower bound of the moves
 
 
-def grid_of(values: Array) -> float:
-    """Return the largest step that divides all values, or 0 if there is none of at least 1/1000."""
-    fractions = [Fraction(float(v)).limit_denominator(COARSEST) for v in values if v != 0]
-    if any(abs(float(f) - v) > 1e-12 for f, v in zip(fractions, (v for v in values if v != 0), strict=True)):
-        return 0.0
-    denominator = lcm(*(f.denominator for f in fractions))
-    return 1.0 / denominator if denominator <= COARSEST else 0.0
-
-
-class Found(NamedTuple):
-    """Result of CP-SAT."""
-
-    after: LongArray | None  # [Q, N, V]  counts of the best plan; None: not found
-    bound: float  # upper bound of gain minus price, or lower bound of the moves to the goal
+def common_step(values: Array) -> float:
+    """Return the largest step `1 / n` that divides all values, or 0 if there is none with n <= MAX_DENOMINATOR."""
+    denominator = 1
+    for value in values.tolist():
+        fraction = Fraction(value).limit_denominator(MAX_DENOMINATOR)
+        if abs(float(fraction) - value) > 1e-12:
+            return 0.0
+        denominator = lcm(denominator, fraction.denominator)
+    return 1.0 / denominator if denominator <= MAX_DENOMINATOR else 0.0
 
 
 def solve_model(
     cluster: Cluster,
     rules: Rules,
-    worth: Coefficients,
+    coefficients: Coefficients,
     kinds: Kinds,
     max_moves: int,
     deadline: float,
@@ -59,261 +61,375 @@ def solve_model(
     goal: float | None = None,
     bound: float | None = None,
     workers: int = 2,
-    emptied: Array | None = None,
+    emptied_gains: Array | None = None,
     budget: float = np.inf,
-) -> Found | None:
-    """Return the plan with the largest gain minus price or, with `goal` (a gain), the fewest moves that reach it.
+) -> ModelResult | None:
+    """Find the plan with the largest gain minus price or, given a goal, the fewest moves that reach it.
 
-    If kinds have costs, moves to the goal are not as few as possible, but cost as little, in parts of 1 / COARSEST.
+    Args:
+        cluster: where the plan starts.
+        rules: the objective.
+        coefficients: its gains and the price of moves.
+        kinds: of the cluster's VMs.
+        max_moves: the maximum number of displaced VMs.
+        deadline: on the clock of `perf_counter`.
+        hint: the counts [Q, N, V] of a plan to start from.
+        goal: a gain to reach. If the kinds have costs, their total times COST_SCALE is minimised instead of the moves.
+        bound: a known value of `ModelResult.bound`.
+        workers: CP-SAT's threads.
+        emptied_gains: the gain of emptying each machine, [N], if machines differ in it.
+        budget: the maximum total cost of the moves.
 
-    `hint` holds the counts [Q, N, V] of a plan to start from; `bound` is a known bound of the same quantity. `emptied`
-    is the gain of emptying each machine [N], if they differ, and `budget` the highest total cost of the moves. Returns
-    None if there are more than 300,000 places for kinds, or so many that building the model would take all the time.
+    Returns:
+        None if the model would be too large, or if building it would take all the time.
     """
-    places = kinds.n_places
-    if places > MAX_PLACES or perf_counter() + places * BUILDING > deadline:
+    n_places = kinds.n_places
+    build_seconds = n_places * BUILD_SECONDS_PER_PLACE
+    if n_places > MAX_PLACES or perf_counter() + build_seconds > deadline:
         return None
     with global_compiler_lock, paused():  # the import does not count against the time limit
         from ortools.sat.python import cp_model  # noqa: F401
-    model = Model(cluster, rules, worth, kinds, max_moves, goal, bound, emptied)
+
+    model = Model(cluster, rules, coefficients, kinds, max_moves, emptied_gains)
+    if goal is None:
+        model.maximise_net_gain(bound)
+    else:
+        model.minimise_cost_to_goal(goal, bound)
     if np.isfinite(budget):
         model.limit_cost(budget)
-    found = model.solve(deadline - perf_counter() - places * BUILDING / 2, hint, workers)
-    if found.after is not None and model.is_proven and places <= FEW_PLACES and goal is None and worth.move == 0:
-        model.keep_gain_and_minimise_moves()  # the fewest of the best plans
-        fewer = model.solve(deadline - perf_counter(), found.after, workers)
-        found = found if fewer.after is None else found._replace(after=fewer.after)
-    return found
+    result = model.solve(deadline - perf_counter() - build_seconds / 2, hint, workers)
+
+    # Among the optimal plans of a small cluster, prefer the shortest.
+    moves_are_free = goal is None and coefficients.move == 0
+    if result.counts is not None and model.is_proven and moves_are_free and n_places <= FEW_PLACES:
+        model.minimise_moves_at_same_gain()
+        shortest = model.solve(deadline - perf_counter(), result.counts, workers)
+        if shortest.counts is not None:
+            result = result._replace(counts=shortest.counts)
+    return result
+
+
+class _Place(NamedTuple):
+    """The variable for the number of VMs of one kind that end on a machine as one variant."""
+
+    kind: int
+    pm: int
+    variant: int
+    n_vms: "IntVar"
+
+
+class _Departure(NamedTuple):
+    """The variable for the number of VMs that leave a place."""
+
+    kind: int
+    variant: int
+    n_initial: int
+    n_leaving: "IntVar"
+
+
+class _Usage(NamedTuple):
+    """What the movable VMs take of one resource of a machine: the weighted sum of `counts`, at most `limit`."""
+
+    counts: list["IntVar"]
+    demands: list[int]
+    limit: int
 
 
 class Model:
-    """The complete model. It maximises gain minus price or, with `goal`, minimises the moves that reach it."""
+    """The variables and constraints. Choose an objective, then call `solve`. For the arguments, see `solve_model`."""
 
     def __init__(
         self,
         cluster: Cluster,
         rules: Rules,
-        worth: Coefficients,
+        coefficients: Coefficients,
         kinds: Kinds,
         max_moves: int,
-        goal: float | None,
-        bound: float | None,
-        emptied: Array | None = None,
+        emptied_gains: Array | None = None,
     ) -> None:
         from ortools.sat.python import cp_model
 
-        self.cp, self.model = cp_model, cp_model.CpModel()
-        self.cluster, self.rules, self.worth, self.kinds = cluster, rules, worth, kinds
-        self.free = cluster.capacity.astype(np.int64) - cluster.used
+        self.model = cp_model.CpModel()
+        self._weighted_sum = cp_model.LinearExpr.weighted_sum
+
+        self.cluster = cluster
+        self.rules = rules
+        self.coefficients = coefficients
+        self.kinds = kinds
+        self.free = cluster.capacity.astype(np.int64) - cluster.used  # [R, N]
         self.demand = cluster.demand[kinds.shape].astype(np.int64)  # [Q, V, R]
-        self.places: list[list[tuple[int, int, Any]]] = [[] for _ in range(cluster.n_pms)]  # (kind, variant, count)
-        self.left: list[tuple[int, Any]] = []  # (kind, number of leaving VMs)
-        # Of each machine: (kind, variant, VMs there, number leaving)
-        self.leaves: list[list[tuple[int, int, int, Any]]] = [[] for _ in range(cluster.n_pms)]
-        self.empty: dict[int, Any] = {}  # machine -> whether it is emptied
-        self.is_priced = emptied is not None
-        self.emptied = np.full(cluster.n_pms, worth.emptied) if emptied is None else emptied
-        grid = grid_of(np.unique([*worth.chunk, *self.emptied, *(worth.move * kinds.cost)]))
-        self.step, self.is_rounded = grid or 1 / SCALE, not grid
+        self.scaled_costs = np.round(kinds.cost * COST_SCALE).astype(np.int64)  # [Q]
+
+        self.has_machine_prices = emptied_gains is not None
+        self.emptied_gains = np.full(cluster.n_pms, coefficients.emptied) if emptied_gains is None else emptied_gains
+        step = common_step(np.unique([*coefficients.chunk, *self.emptied_gains, *(coefficients.move * kinds.cost)]))
+        self.step = step or FALLBACK_STEP
+        self.is_rounded = not step
+
+        self.places: list[list[_Place]] = [[] for _ in range(cluster.n_pms)]
+        self.departures: list[list[_Departure]] = [[] for _ in range(cluster.n_pms)]
+        self.move_terms: list[tuple[int, LinearExprT]] = []  # (kind, number of its VMs that leave one place)
+        self.is_emptied: dict[int, IntVar] = {}  # by machine; only with `has_machine_prices`
+
         self._add_places()
-        self._add_capacity()
+        self._add_capacities()
         self._add_groups()
-        self.gain = self._gain()
-        self.moves = sum(x for _, x in self.left)
-        self.model.add(self.moves <= max_moves)
-        self.goal = goal
-        self.is_proven, self.reached = False, 0  # by the last run
-        if goal is not None:
-            self.model.add(self.gain >= int(np.ceil(goal / self.step - 1e-6)))
-            if bound is not None:
-                self.model.add(self.moves >= int(bound))
-            costs = costs_of(kinds)
-            self.model.minimize(sum(int(costs[q]) * x for q, x in self.left) if costs.any() else self.moves)
+        self.gain = self._build_gain()
+        self.n_moves = sum(n_leaving for _, n_leaving in self.move_terms)
+        self.model.add(self.n_moves <= max_moves)
+
+        self.has_goal = False
+        self.is_proven = False  # by the last run
+        self.last_gain = 0  # of the last run, in steps
+
+    # Objectives
+
+    def maximise_net_gain(self, upper_bound: float | None) -> None:
+        """Maximise the gain minus the price of the moves."""
+        move_price = self.coefficients.move
+        price = 0
+        if move_price:
+            price = sum(self._in_steps(move_price * self.kinds.cost[kind]) * count for kind, count in self.move_terms)
+
+        if upper_bound is not None:
+            limit = upper_bound / self.step + self._max_rounding_error() + ROUNDING_SLACK
+            self.model.add(self.gain - price <= int(np.floor(limit)))
+        self.model.maximize(self.gain - price)
+
+    def minimise_cost_to_goal(self, goal: float, min_moves: float | None) -> None:
+        """Require a gain of `goal`, and minimise the cost of the moves, or their number if they have no cost."""
+        self.has_goal = True
+        self.model.add(self.gain >= int(np.ceil(goal / self.step - ROUNDING_SLACK)))
+        if min_moves is not None:
+            self.model.add(self.n_moves >= int(min_moves))
+
+        if self.scaled_costs.any():
+            self.model.minimize(sum(int(self.scaled_costs[kind]) * count for kind, count in self.move_terms))
         else:
-            price = sum(self._whole(worth.move * kinds.cost[q]) * x for q, x in self.left if worth.move)
-            if bound is not None:
-                self.model.add(self.gain - price <= int(np.floor(bound / self.step + self._rounding() + 1e-6)))
-            self.model.maximize(self.gain - price)
+            self.model.minimize(self.n_moves)
+
+    def minimise_moves_at_same_gain(self) -> None:
+        """Require the gain of the last run, and minimise the number of moves."""
+        self.model.add(self.gain >= self.last_gain)
+        self.model.clear_hints()
+        self.model.minimize(self.n_moves)
 
     def limit_cost(self, budget: float) -> None:
         """Limit the total cost of the moves."""
-        costs = costs_of(self.kinds)[[q for q, _ in self.left]].tolist()
-        self.model.add(
-            self.cp.LinearExpr.weighted_sum([x for _, x in self.left], costs) <= int(budget * COARSEST + 1e-6)
-        )
-        leaving = np.einsum("qnv,q->n", self.kinds.before, np.round(self.kinds.cost * COARSEST))  # implied
-        self.model.add(sum(int(leaving[n]) * empty for n, empty in self.empty.items()) <= int(budget * COARSEST + 1e-6))
+        limit = int(budget * COST_SCALE + ROUNDING_SLACK)
+        counts = [count for _, count in self.move_terms]
+        costs = [int(self.scaled_costs[kind]) for kind, _ in self.move_terms]
+        self.model.add(self._weighted_sum(counts, costs) <= limit)
 
-    def keep_gain_and_minimise_moves(self) -> None:
-        """Require the gain of the last run."""
-        self.model.add(self.gain >= self.reached)
-        self.model.clear_hints()
-        self.model.minimize(self.moves)
+        # Redundant, but it helps the solver: an emptied machine costs all its VMs.
+        emptying_costs = np.einsum("qnv,q->n", self.kinds.counts, self.scaled_costs)
+        self.model.add(sum(int(emptying_costs[pm]) * emptied for pm, emptied in self.is_emptied.items()) <= limit)
 
-    def _whole(self, gain: float) -> int:
-        return round(gain / self.step)
+    # Solving
 
-    def _add_places(self) -> None:
-        """Add the counts of each kind on each machine as each variant, and the numbers of leaving VMs."""
-        kinds, model = self.kinds, self.model
-        supply = kinds.before.sum((1, 2))
-        for q, shape in enumerate(kinds.shape):
-            here = kinds.before[q]
-            everywhere = []
-            for n in np.flatnonzero(kinds.enters[q] | here.any(1)):
-                for v in range(int(self.cluster.n_variants[shape])):
-                    high = int(min(self._most(q, int(n), v), supply[q]) if kinds.enters[q, n] else here[n, v])
-                    if high == 0:
-                        continue
-                    count = model.new_int_var(0, high, "")
-                    self.places[n].append((q, v, count))
-                    everywhere.append(count)
-                    if self.is_priced and high == here[n, v]:
-                        self.left.append((q, high - count))
-                        self.leaves[n].append((q, v, high, None))
-                    elif here[n, v]:
-                        leave = model.new_int_var(0, int(here[n, v]), "")
-                        model.add(count + leave >= int(here[n, v]))
-                        self.left.append((q, leave))
-                        self.leaves[n].append((q, v, int(here[n, v]), leave))
-            model.add(sum(everywhere) == int(supply[q]))
+    def solve(self, seconds: float, hint: LongArray, workers: int) -> ModelResult:
+        """Run CP-SAT, starting from the plan with the counts `hint`, [Q, N, V]."""
+        from ortools.sat.python import cp_model
 
-    def _most(self, q: int, n: int, v: int) -> int:
-        """Return how many VMs of the kind fit on the machine after all other movable VMs have left."""
-        need = self.demand[q, v]
-        room = self.free[:, n] + np.einsum("qv,qvr->r", self.kinds.before[:, n], self.demand)
-        return int((room[need > 0] // need[need > 0]).min(initial=int(self.kinds.before[q].sum())))
-
-    def _use(self, n: int, r: int) -> tuple[list[Any], list[int], int]:
-        """Return the use of resource r on machine n by movable VMs.
-
-        Returns the variables, their sizes, and the amount available to them.
-        """
-        terms = [(x, int(self.demand[q, v, r])) for q, v, x in self.places[n] if self.demand[q, v, r]]
-        now = int(np.einsum("qv,qv->", self.kinds.before[:, n], self.demand[:, :, r]))
-        return [x for x, _ in terms], [a for _, a in terms], int(self.free[r, n]) + now
-
-    def _add_capacity(self) -> None:
-        for n in range(self.cluster.n_pms):
-            for r in range(self.demand.shape[2]):
-                counts, sizes, room = self._use(n, r)
-                if counts:
-                    self.model.add(self.cp.LinearExpr.weighted_sum(counts, sizes) <= room)
-
-    def _gain(self) -> Any:
-        """Return the gain of all machines, in steps."""
-        terms: list[Any] = []
-        weights: list[int] = []
-        constant = 0
-        for n in np.flatnonzero(self.cluster.active):
-            if not self.places[n]:  # nothing can change here
-                gain = self.worth.chunk @ chunks_of(self.rules, self.free[:, [n]])[:, 0]
-                constant += self._whole(float(gain) + self.emptied[n] * float(not (self.cluster.bin_of == n).any()))
-                continue
-            for t, chunk in enumerate(self.worth.chunk):
-                if chunk > 0:
-                    terms.append(self._chunks(int(n), t))
-                    weights.append(self._whole(float(chunk)))
-            if self.emptied[n] and not ((self.cluster.bin_of == n) & (self.kinds.kind_of == FIXED)).any():
-                terms.append(self._emptied(int(n)))
-                weights.append(self._whole(self.emptied[n]))
-        return self.cp.LinearExpr.weighted_sum(terms, weights) + constant
-
-    def _chunks(self, n: int, t: int) -> Any:
-        """Return the chunks of term t on the machine. Maximisation raises the variable to the number that fits."""
-        model, size = self.model, int(self.rules.term_chunk[t])
-        cells = []
-        for r in term_rows(self.rules, t):
-            counts, sizes, room = self._use(n, r)
-            cell = model.new_int_var(0, max(room // size, 0), "")
-            model.add(self.cp.LinearExpr.weighted_sum([*counts, cell], [*sizes, size]) <= room)
-            cells.append(cell)
-        if self.rules.term_nodes[t] != 2:
-            return sum(cells)
-        pairs = model.new_int_var(0, self.cluster.capacity.max().item(), "")
-        model.add(2 * pairs <= sum(cells))
-        for cell in cells:
-            model.add(pairs <= sum(cells) - cell)
-        return pairs
-
-    def _emptied(self, n: int) -> Any:
-        """Return a variable that may only be true if the machine holds no VM."""
-        empty = self.model.new_bool_var("")
-        for r in range(self.demand.shape[2]):  # implied, but makes the linear relaxation tight
-            counts, sizes, room = self._use(n, r)
-            if counts:
-                self.model.add(self.cp.LinearExpr.weighted_sum([*counts, empty], [*sizes, room]) <= room)
-        for q, _, count in self.places[n]:
-            if not self.is_priced or not self.demand[q].any():
-                self.model.add(count == 0).only_enforce_if(empty)
-        if self.is_priced:
-            for _, _, here, leave in self.leaves[n]:
-                if leave is not None:
-                    self.model.add(leave >= here * empty)  # implied as well
-            self.empty[n] = empty
-        return empty
-
-    def _add_groups(self) -> None:
-        """Require that no machine (or rack) that receives a member ends above the group's limit."""
-        cluster, kinds = self.cluster, self.kinds
-        for g, limit in enumerate(cluster.group_limit):
-            domain_of = cluster.rack_of if cluster.group_scope[g] else np.arange(cluster.n_pms)
-            member = (cluster.group_of == g).any(1)
-            now = np.bincount(domain_of[cluster.bin_of[member]], minlength=int(domain_of.max()) + 1)
-            fixed = member & (kinds.kind_of == FIXED)
-            stay = np.bincount(domain_of[cluster.bin_of[fixed]], minlength=len(now))
-            for domain in range(len(now)):
-                mine = [
-                    (q, int(n), v, x)
-                    for n in np.flatnonzero(domain_of == domain)
-                    for q, v, x in self.places[n]
-                    if kinds.groups[q, g]
-                ]
-                self._limit_domain(mine, int(limit), int(now[domain]), int(stay[domain]))
-
-    def _limit_domain(self, mine: list[tuple[int, int, int, Any]], limit: int, now: int, stay: int) -> None:
-        total = sum(x for *_, x in mine)
-        if not mine:
-            return
-        if now <= limit:
-            self.model.add(total + stay <= limit)
-            return
-        comes = self.model.new_bool_var("")  # above its limit from the start: closed to arrivals until below it
-        for q, n, v, x in mine:
-            self.model.add(x <= int(self.kinds.before[q, n, v])).only_enforce_if(~comes)
-        self.model.add(total + stay <= limit).only_enforce_if(comes)
-
-    def solve(self, seconds: float, hint: LongArray, workers: int) -> Found:
-        for n, places in enumerate(self.places):
-            for q, v, x in places:
-                self.model.add_hint(x, int(hint[q, n, v]))
-        for n, empty in self.empty.items():  # only a complete hint is a solution to start from
-            self.model.add_hint(empty, not hint[:, n].any())
-        for n, leaves in enumerate(self.leaves if self.empty else ()):
-            for q, v, here, leave in leaves:
-                if leave is not None:
-                    self.model.add_hint(leave, max(here - int(hint[q, n, v]), 0))
-        solver = self.cp.CpSolver()
+        self._add_hints(hint)
+        solver = cp_model.CpSolver()
         solver.parameters.num_workers = workers
         solver.parameters.random_seed = 0
         status = run_cp_sat(solver, self.model, seconds)
-        if status not in (self.cp.OPTIMAL, self.cp.FEASIBLE, self.cp.INFEASIBLE):  # CP-SAT then reports 0 as bound
-            return Found(None, 0.0 if self.goal is not None else np.inf)
-        bound = float(solver.best_objective_bound)
-        if self.goal is None:
-            bound = (bound + self._rounding()) * self.step
-        if status == self.cp.INFEASIBLE:
-            return Found(None, np.inf if self.goal is not None else -np.inf)
-        self.is_proven, self.reached = status == self.cp.OPTIMAL, solver.value(self.gain)
-        after = np.zeros_like(self.kinds.before)
-        for n, places in enumerate(self.places):
-            for q, v, x in places:
-                after[q, n, v] = solver.value(x)
-        return Found(after, bound)
 
-    def _rounding(self) -> float:
-        """Return the maximum rounding error of the total gain over all machines, in steps."""
+        if status == cp_model.INFEASIBLE:
+            return ModelResult(None, np.inf if self.has_goal else -np.inf)
+        if status not in (cp_model.OPTIMAL, cp_model.FEASIBLE):  # CP-SAT then reports a meaningless bound of 0
+            return ModelResult(None, 0.0 if self.has_goal else np.inf)
+
+        self.is_proven = status == cp_model.OPTIMAL
+        self.last_gain = solver.value(self.gain)
+
+        bound = float(solver.best_objective_bound)
+        if not self.has_goal:
+            bound = (bound + self._max_rounding_error()) * self.step
+
+        counts = np.zeros_like(self.kinds.counts)
+        for places in self.places:
+            for place in places:
+                counts[place.kind, place.pm, place.variant] = solver.value(place.n_vms)
+        return ModelResult(counts, bound)
+
+    def _add_hints(self, counts: LongArray) -> None:
+        for places in self.places:
+            for place in places:
+                self.model.add_hint(place.n_vms, int(counts[place.kind, place.pm, place.variant]))
+        if not self.is_emptied:
+            return
+
+        # CP-SAT starts from a hint only if it is complete.
+        for pm, emptied in self.is_emptied.items():
+            self.model.add_hint(emptied, not counts[:, pm].any())
+        for pm, departures in enumerate(self.departures):
+            for kind, variant, n_initial, n_leaving in departures:
+                self.model.add_hint(n_leaving, max(n_initial - int(counts[kind, pm, variant]), 0))
+
+    # Variables and constraints
+
+    def _add_places(self) -> None:
+        """Add the variables of each kind, and require that all its VMs are somewhere."""
+        kinds = self.kinds
+        for kind, shape in enumerate(kinds.shape):
+            n_total = int(kinds.counts[kind].sum())
+            variables = []
+
+            for pm in np.flatnonzero(kinds.may_enter[kind] | kinds.counts[kind].any(axis=1)).tolist():
+                for variant in range(int(self.cluster.n_variants[shape])):
+                    max_count = int(kinds.counts[kind, pm, variant])
+                    if kinds.may_enter[kind, pm]:
+                        max_count = self._max_count(kind, pm, variant, n_total)
+                    if max_count != 0:
+                        variables.append(self._add_place(kind, pm, variant, max_count))
+
+            self.model.add(sum(variables) == n_total)
+
+    def _add_place(self, kind: int, pm: int, variant: int, max_count: int) -> "IntVar":
+        n_vms = self.model.new_int_var(0, max_count, "")
+        self.places[pm].append(_Place(kind, pm, variant, n_vms))
+
+        n_initial = int(self.kinds.counts[kind, pm, variant])
+        if self.has_machine_prices and n_initial == max_count:  # nothing can arrive, so no variable is needed
+            self.move_terms.append((kind, n_initial - n_vms))
+        elif n_initial:
+            n_leaving = self.model.new_int_var(0, n_initial, "")
+            self.model.add(n_vms + n_leaving >= n_initial)
+            self.move_terms.append((kind, n_leaving))
+            self.departures[pm].append(_Departure(kind, variant, n_initial, n_leaving))
+        return n_vms
+
+    def _max_count(self, kind: int, pm: int, variant: int, n_total: int) -> int:
+        """Return how many of the kind's `n_total` VMs fit on the machine once all other movable VMs have left it."""
+        demand = self.demand[kind, variant]
+        room = self.free[:, pm] + np.einsum("qv,qvr->r", self.kinds.counts[:, pm], self.demand)
+        return int((room[demand > 0] // demand[demand > 0]).min(initial=n_total))
+
+    def _usage(self, pm: int, resource: int) -> _Usage:
+        counts = []
+        demands = []
+        for place in self.places[pm]:
+            demand = int(self.demand[place.kind, place.variant, resource])
+            if demand:
+                counts.append(place.n_vms)
+                demands.append(demand)
+
+        initial_use = int(np.einsum("qv,qv->", self.kinds.counts[:, pm], self.demand[:, :, resource]))
+        return _Usage(counts, demands, limit=int(self.free[resource, pm]) + initial_use)
+
+    def _add_capacities(self) -> None:
+        for pm in range(self.cluster.n_pms):
+            for resource in range(len(self.free)):
+                counts, demands, limit = self._usage(pm, resource)
+                if counts:
+                    self.model.add(self._weighted_sum(counts, demands) <= limit)
+
+    def _add_groups(self) -> None:
+        """Require that no host or rack that receives a member of a group ends above the group's limit."""
+        cluster = self.cluster
+        for group, limit in enumerate(cluster.group_limit.tolist()):
+            domain_of = cluster.rack_of if cluster.group_scope[group] == RACK else np.arange(cluster.n_pms)
+            n_domains = int(domain_of.max()) + 1
+
+            is_member = (cluster.group_of == group).any(axis=1)
+            is_fixed_member = is_member & (self.kinds.kind_of == FIXED)
+            n_initial = np.bincount(domain_of[cluster.bin_of[is_member]], minlength=n_domains)
+            n_fixed = np.bincount(domain_of[cluster.bin_of[is_fixed_member]], minlength=n_domains)
+
+            for domain in range(n_domains):
+                places = []
+                for pm in np.flatnonzero(domain_of == domain):
+                    places += [place for place in self.places[pm] if self.kinds.in_group[place.kind, group]]
+                if places:
+                    self._limit_members(places, limit, int(n_initial[domain]), int(n_fixed[domain]))
+
+    def _limit_members(self, places: list[_Place], limit: int, n_initial: int, n_fixed: int) -> None:
+        n_members = sum(place.n_vms for place in places) + n_fixed
+        if n_initial <= limit:
+            self.model.add(n_members <= limit)
+            return
+
+        # A domain that starts above the limit may stay so, as long as no member arrives.
+        has_arrivals = self.model.new_bool_var("")
+        for kind, pm, variant, n_vms in places:
+            self.model.add(n_vms <= int(self.kinds.counts[kind, pm, variant])).only_enforce_if(~has_arrivals)
+        self.model.add(n_members <= limit).only_enforce_if(has_arrivals)
+
+    # The gain
+
+    def _build_gain(self) -> "LinearExprT":
+        """Return the gain of all active machines, in steps."""
+        terms = []
+        weights = []
+        constant = 0
+
+        for pm in np.flatnonzero(self.cluster.active).tolist():
+            is_on_machine = self.cluster.bin_of == pm
+            if not self.places[pm]:  # nothing can change here
+                chunk_gain = float(self.coefficients.chunk @ chunks_of(self.rules, self.free[:, [pm]])[:, 0])
+                emptied_gain = 0.0 if is_on_machine.any() else self.emptied_gains[pm]
+                constant += self._in_steps(chunk_gain + emptied_gain)
+                continue
+
+            for term, gain in enumerate(self.coefficients.chunk.tolist()):
+                if gain > 0:
+                    terms.append(self._add_chunk_count(pm, term))
+                    weights.append(self._in_steps(gain))
+
+            if self.emptied_gains[pm] and not (is_on_machine & (self.kinds.kind_of == FIXED)).any():
+                terms.append(self._add_emptied_flag(pm))
+                weights.append(self._in_steps(self.emptied_gains[pm]))
+
+        return self._weighted_sum(terms, weights) + constant
+
+    def _add_chunk_count(self, pm: int, term: int) -> "LinearExprT":
+        """Return an expression that is at most the machine's chunks of a term. Maximising raises it to that number."""
+        chunk = int(self.rules.term_chunk[term])
+
+        per_cell = []
+        for resource in term_rows(self.rules, term):
+            counts, demands, limit = self._usage(pm, resource)
+            n_chunks = self.model.new_int_var(0, max(limit // chunk, 0), "")
+            self.model.add(self._weighted_sum([*counts, n_chunks], [*demands, chunk]) <= limit)
+            per_cell.append(n_chunks)
+        if self.rules.term_nodes[term] != 2:
+            return sum(per_cell)
+
+        # The two halves of a chunk must lie on different cells.
+        n_pairs = self.model.new_int_var(0, int(self.cluster.capacity.max()), "")
+        self.model.add(2 * n_pairs <= sum(per_cell))
+        for n_chunks in per_cell:
+            self.model.add(n_pairs <= sum(per_cell) - n_chunks)
+        return n_pairs
+
+    def _add_emptied_flag(self, pm: int) -> "IntVar":
+        """Return a variable that can be true only if the machine holds no VM."""
+        emptied = self.model.new_bool_var("")
+
+        for resource in range(len(self.free)):  # in this form, the linear relaxation is tight
+            counts, demands, limit = self._usage(pm, resource)
+            if counts:
+                self.model.add(self._weighted_sum([*counts, emptied], [*demands, limit]) <= limit)
+
+        for place in self.places[pm]:
+            if not self.has_machine_prices or not self.demand[place.kind].any():
+                self.model.add(place.n_vms == 0).only_enforce_if(emptied)
+
+        if self.has_machine_prices:
+            for departure in self.departures[pm]:  # redundant, but it helps the solver
+                self.model.add(departure.n_leaving >= departure.n_initial * emptied)
+            self.is_emptied[pm] = emptied
+        return emptied
+
+    def _in_steps(self, gain: float) -> int:
+        return round(gain / self.step)
+
+    def _max_rounding_error(self) -> float:
+        """Return by how many steps the rounded gain minus price can differ from the true one."""
         if not self.is_rounded:
             return 0.0
-        chunks = chunks_of(self.rules, self.cluster.capacity.astype(np.int64)).sum()
-        return 0.5 * (float(chunks) + self.cluster.n_pms + len(self.left))
+        max_chunks = chunks_of(self.rules, self.cluster.capacity.astype(np.int64)).sum()
+        return 0.5 * (float(max_chunks) + self.cluster.n_pms + len(self.move_terms))

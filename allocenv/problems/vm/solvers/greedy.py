@@ -1,7 +1,7 @@
-"""Greedy search: repeat the best single move, or empty one machine after the other.
+"""Greedy search: repeat the best single move.
 
-This is the usual baseline (VMR2L's `HA`, EuroSys 2025). VMs of one shape prefer the same machine, so each step finds
-the best machine per shape and adds the gain of removing each VM.
+This is the usual baseline, `HA` in VMR2L (EuroSys 2025). VMs of one profile prefer the same machine. So the search
+keeps the best machines for each profile and the gain of removing each VM, and updates only what a move has changed.
 """
 
 from typing import NamedTuple
@@ -9,11 +9,11 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
-from allocenv.core.resource_state import UNPLACED, has_room_in
+from allocenv.core.resource_state import NO_ITEM, UNPLACED, has_room_in
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.constraints import RACK
-from allocenv.problems.vm.constraints import permits as may_run
+from allocenv.problems.vm.constraints import RACK, permits
+from allocenv.problems.vm.model import NO_VARIANT
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.solvers.layout import (
     ACTIVE,
@@ -22,225 +22,304 @@ from allocenv.problems.vm.solvers.layout import (
     HOME_BIN,
     HOME_VARIANT,
     NEXT,
+    PROFILE,
     SHAPE,
     VARIANT,
-    WANT,
     Layout,
-    Plan,
-    apply,
-    compact,
-    gain,
+    build_layout,
+)
+from allocenv.problems.vm.solvers.moves import (
+    EPSILON,
+    N_MOVE_COLUMNS,
+    NO_PM,
+    SearchResult,
+    apply_move,
     is_displaced,
+    is_legal,
+    is_permitted,
     leave_gain,
-    legal,
+    machine_gain,
     move_gain,
-    permits,
-    plan_of,
-    total_worth,
+    read_move,
+    result_of,
+    total_value,
+    write_move,
 )
 
-EPSILON = 1e-9  # smaller gains are rounding errors
+
+class Profiles(NamedTuple):
+    """The P profiles of the VMs; see `layout.PROFILE`."""
+
+    profile_of: LongArray  # [M]  a contiguous copy of the layout's column, which is faster to scan
+    example_vm: LongArray  # [P]
+    in_rack_group: BoolArray  # [P]  the permitted machines then depend on the rack that the VM is leaving
 
 
-def greedy(cluster: Cluster, rules: Rules, max_moves: int) -> Plan:
-    """Repeat the best legal move until none gains, `max_moves` are made, or the goal is reached."""
-    layout = compact(cluster, rules)
-    return plan_of(layout, greedy_moves(layout, max_moves, rules.goal))
+class Gains(NamedTuple):
+    """The current gains of the parts of all moves, without their prices."""
+
+    enter: Array  # [S, N]  of a VM that enters the machine as its best variant; -inf if there is no room
+    enter_variant: LongArray  # [S, N]
+    leave: Array  # [M]  of the VM leaving its machine
+    switch: Array  # [M]  of the VM switching to its best other variant on the same machine; -inf if there is none
+    switch_variant: LongArray  # [M]
+    best_pm: LongArray  # [P]  the best machine to enter, or NO_PM
+    second_pm: LongArray  # [P]  the second best, for VMs that are on the best one already
+    max_enter: Array  # [P]  an upper bound of the gain of entering any machine
 
 
-def greedy_moves(layout: Layout, max_moves: int, goal: float = -np.inf, first: LongArray | None = None) -> IntArray:
-    """Improve the layout in place until the goal is reached or no move gains; return the moves made: [n, 3].
+def greedy(cluster: Cluster, rules: Rules, max_moves: int) -> SearchResult:
+    """Repeat the best legal move until none gains, `max_moves` have been made, or the goal is reached."""
+    layout = build_layout(cluster, rules)
+    moves = greedy_moves(layout, max_moves, rules.goal)
+    return result_of(layout, moves)
 
-    The moves `first` [m, 3] are carried out before, without a legality check.
+
+def greedy_moves(
+    layout: Layout, max_moves: int, goal: float = -np.inf, initial_moves: LongArray | None = None
+) -> IntArray:
+    """Improve a layout in place as `greedy` does, and return the moves made, [n, 3].
+
+    Args:
+        layout: is changed.
+        max_moves: does not include the initial moves.
+        goal: the value of the objective at which to stop.
+        initial_moves: made first, without checking that they are legal, [m, 3].
     """
-    moves = np.empty((max_moves, 3), np.int32)
-    given = np.zeros((0, 3), np.int64) if first is None else first
-    wanting = _wanting(layout)
-    prospects = _no_prospects(layout, len(wanting.example))
-    n = _climb(layout, prospects, wanting, given, moves, (layout.base - goal) / layout.unit)
-    return moves[:n]
+    if initial_moves is None:
+        initial_moves = np.zeros((0, N_MOVE_COLUMNS), np.int64)
+    profiles = _profiles_of(layout)
+    gains = _allocate_gains(layout, len(profiles.example_vm))
+    goal_value = (layout.base - goal) / layout.unit
+
+    moves = np.empty((max_moves, N_MOVE_COLUMNS), np.int32)
+    n_moves = _climb(layout, gains, profiles, initial_moves, goal_value, moves)
+    return moves[:n_moves]
 
 
-class Wanting(NamedTuple):
-    """One example VM per want (see `compact.WANT`), and which wants need a check of every machine for every VM."""
-
-    of: LongArray  # [M]  want of each VM
-    example: LongArray  # [wants]  index of a VM
-    in_rack_group: BoolArray  # [wants]  in a group with rack scope, for which the VM's own rack counts differently
-
-
-def _wanting(layout: Layout) -> Wanting:
-    example = np.unique(layout.vms[:, WANT], return_index=True)[1]
-    scopes = np.append(layout.where.group_scope[0], -1)[layout.where.group_of[0, example]]
-    return Wanting(layout.vms[:, WANT].copy(), example, (scopes == RACK).any(axis=1))
+def _profiles_of(layout: Layout) -> Profiles:
+    _, example_vm = np.unique(layout.vms[:, PROFILE], return_index=True)
+    has_rack_scope = np.append(layout.constraints.group_scope[0] == RACK, False)  # NO_GROUP selects the last entry
+    in_rack_group = has_rack_scope[layout.constraints.group_of[0, example_vm]].any(axis=1)
+    return Profiles(layout.vms[:, PROFILE].copy(), example_vm, np.asarray(in_rack_group))
 
 
-class Prospects(NamedTuple):
-    """Current gains of entering, leaving and changing cells, without prices."""
-
-    entry: Array  # [S, N] float64  best gain of entering the machine, or -inf: no room
-    entry_variant: LongArray  # [S, N]
-    leave: Array  # [M] float64
-    flip: Array  # [M] float64  best gain of changing cells on the same machine, or -inf
-    flip_variant: LongArray  # [M]
-    best: LongArray  # [wants, 2]  best and second-best machine to enter, or -1
-    most: Array  # [wants] float64  limit of the gain of entering any machine
-
-
-def _no_prospects(layout: Layout, n_wants: int) -> Prospects:
-    shapes, pms, vms = len(layout.demand), len(layout.room), len(layout.vms)
-    return Prospects(
-        entry=np.full((shapes, pms), -np.inf),
-        entry_variant=np.zeros((shapes, pms), np.int64),
-        leave=np.zeros(vms),
-        flip=np.full(vms, -np.inf),
-        flip_variant=np.zeros(vms, np.int64),
-        best=np.full((n_wants, 2), -1, np.int64),
-        most=np.full(n_wants, np.inf),
+def _allocate_gains(layout: Layout, n_profiles: int) -> Gains:
+    n_shapes = len(layout.demand)
+    n_pms = len(layout.pms)
+    n_vms = len(layout.vms)
+    return Gains(
+        enter=np.full((n_shapes, n_pms), -np.inf),
+        enter_variant=np.zeros((n_shapes, n_pms), np.int64),
+        leave=np.zeros(n_vms),
+        switch=np.full(n_vms, -np.inf),
+        switch_variant=np.zeros(n_vms, np.int64),
+        best_pm=np.full(n_profiles, NO_PM, np.int64),
+        second_pm=np.full(n_profiles, NO_PM, np.int64),
+        max_enter=np.full(n_profiles, np.inf),
     )
 
 
 @kernel
-def _climb(x, p, wanting, given, moves, worth_goal):
-    """Repeat the best move until none gains; return the number of moves."""
-    for i in range(given.shape[0]):
-        apply(x, given[i, 0], given[i, 1], given[i, 2])
-    worth = total_worth(x)[0]
-    for pm in range(x.pms.shape[0]):
-        _refresh(x, p, pm)
-    for want in range(wanting.example.size):
-        _find_best(x, p, want, wanting.example[want])
-    for n in range(moves.shape[0]):
-        if worth >= worth_goal - EPSILON:
-            return n
-        vm, pm, variant, total = _best_move(x, p, wanting)
-        if total <= EPSILON:
-            return n
-        moves[n, 0], moves[n, 1], moves[n, 2] = vm, pm, variant
-        worth += move_gain(x, vm, pm, variant)
-        source = x.vms[vm, BIN]
-        apply(x, vm, pm, variant)
-        _refresh(x, p, source)
-        _refresh(x, p, pm)
-        for want in range(wanting.example.size):
-            _update_best(x, p, want, wanting.example[want], vm, source, pm)
-    return moves.shape[0]
+def _climb(
+    layout: Layout, gains: Gains, profiles: Profiles, initial_moves: LongArray, goal_value: float, moves: IntArray
+) -> int:
+    """Fill `moves` with the best move of each turn, and return how many were made."""
+    for i in range(initial_moves.shape[0]):
+        vm, pm, variant = read_move(initial_moves, i)
+        apply_move(layout, vm, pm, variant)
+
+    value, _ = total_value(layout)
+    for pm in range(layout.pms.shape[0]):
+        _refresh_machine(layout, gains, pm)
+    for profile in range(profiles.example_vm.size):
+        _find_best_pms(layout, gains, profile, profiles.example_vm[profile])
+
+    max_moves: int = moves.shape[0]
+    for n_moves in range(max_moves):
+        if value >= goal_value - EPSILON:
+            return n_moves
+        net_gain, vm, pm, variant = _best_move(layout, gains, profiles)
+        if net_gain <= EPSILON:
+            return n_moves
+
+        source = layout.vms[vm, BIN]
+        value += move_gain(layout, vm, pm, variant)
+        apply_move(layout, vm, pm, variant)
+        write_move(moves, n_moves, vm, pm, variant)
+
+        _refresh_machine(layout, gains, source)
+        _refresh_machine(layout, gains, pm)
+        for profile in range(profiles.example_vm.size):
+            _update_best_pms(layout, gains, profile, profiles.example_vm[profile], vm, source, pm)
+    return max_moves
 
 
 @kernel
-def _refresh(x, p, pm):
-    """Recompute all values that depend on the machine."""
-    if not x.pms[pm, ACTIVE]:
-        return
-    refresh_entry(x, pm, p.entry, p.entry_variant)
-    vm = x.pms[pm, FIRST]
-    while vm >= 0:
-        shape, now = x.vms[vm, SHAPE], x.vms[vm, VARIANT]
-        p.leave[vm] = leave_gain(x, vm)
-        p.flip[vm] = -np.inf
-        for variant in range(x.n_variants[shape]):
-            if variant != now and has_room_in(x.room, x.demand, pm, shape, now, variant):
-                worth = gain(x, pm, shape, now, variant)
-                if worth > p.flip[vm]:
-                    p.flip[vm] = worth
-                    p.flip_variant[vm] = variant
-        vm = x.vms[vm, NEXT]
+def _best_move(layout: Layout, gains: Gains, profiles: Profiles) -> tuple[float, int, int, int]:
+    """Return the largest gain minus price of a legal move, and its VM, machine and variant. It is 0 if none gains."""
+    _bound_enter_gains(layout, gains, profiles)
+    best = (0.0, NO_ITEM, NO_PM, NO_VARIANT)
+
+    for vm in range(layout.vms.shape[0]):
+        profile = profiles.profile_of[vm]
+        upper_bound = max(gains.leave[vm] + gains.max_enter[profile], gains.switch[vm]) + layout.price[vm]
+        if upper_bound <= best[0] or not layout.movable[vm]:
+            continue
+
+        source = layout.vms[vm, BIN]
+        displaced = is_displaced(layout.vms, vm)
+        price = 0.0 if displaced else layout.price[vm]
+
+        # Other cells of the same machine
+        net_gain = gains.switch[vm] - price
+        if net_gain > best[0] and is_permitted(layout, vm, source):
+            best = (net_gain, vm, source, gains.switch_variant[vm])
+
+        # Another machine
+        shape = layout.vms[vm, SHAPE]
+        pm = _best_target(layout, gains, profiles, vm, price)
+        if pm != NO_PM:
+            net_gain = gains.leave[vm] + gains.enter[shape, pm] - price
+            if net_gain > best[0]:
+                best = (net_gain, vm, pm, gains.enter_variant[shape, pm])
+
+        # Back home, which refunds the price
+        home = layout.vms[vm, HOME_BIN]
+        home_variant = layout.vms[vm, HOME_VARIANT]
+        if displaced and is_legal(layout, vm, home, home_variant):
+            net_gain = move_gain(layout, vm, home, home_variant) + layout.price[vm]
+            if net_gain > best[0]:
+                best = (net_gain, vm, home, home_variant)
+    return best
 
 
 @merged
-def refresh_entry(x, pm, entry, entry_variant):
-    """Recompute the best gain of entering the machine for each shape [S, N] (-inf: no room), and its variant."""
-    for shape in range(entry.shape[0]):
-        entry[shape, pm] = -np.inf
-        for variant in range(x.n_variants[shape]):
-            if has_room_in(x.room, x.demand, pm, shape, -1, variant):
-                worth = gain(x, pm, shape, -1, variant)
-                if worth > entry[shape, pm]:
-                    entry[shape, pm] = worth
-                    entry_variant[shape, pm] = variant
+def _bound_enter_gains(layout: Layout, gains: Gains, profiles: Profiles) -> None:
+    """Update `max_enter`."""
+    for profile in range(profiles.example_vm.size):
+        shape = layout.vms[profiles.example_vm[profile], SHAPE]
+        if profiles.in_rack_group[profile]:
+            gains.max_enter[profile] = np.inf
+        elif gains.best_pm[profile] == NO_PM:
+            gains.max_enter[profile] = -np.inf
+        else:
+            gains.max_enter[profile] = gains.enter[shape, gains.best_pm[profile]]
+
+
+@merged
+def _best_target(layout: Layout, gains: Gains, profiles: Profiles, vm: int, price: float) -> int:
+    """Return the best other machine for the VM, or NO_PM. Machines that gain nothing net of `price` may be ignored."""
+    profile = profiles.profile_of[vm]
+    source = layout.vms[vm, BIN]
+
+    best_pm: int = gains.best_pm[profile]
+    if best_pm == source:
+        best_pm = gains.second_pm[profile]
+
+    if profiles.in_rack_group[profile]:  # the profile's best machines may not hold for this VM
+        best_pm = NO_PM
+        best_gain = 0.0
+        for pm in range(layout.pms.shape[0]):
+            net_gain = gains.leave[vm] + gains.enter[layout.vms[vm, SHAPE], pm] - price
+            if pm != source and net_gain > best_gain and is_permitted(layout, vm, pm):
+                best_pm = pm
+                best_gain = net_gain
+    return best_pm
 
 
 @kernel
-def _find_best(x, p, want, vm):
-    """Find the two best machines for VMs of the want that come from another machine."""
-    shape = x.vms[vm, SHAPE]
-    first, second = -1, -1
-    for pm in range(x.pms.shape[0]):
-        worth = p.entry[shape, pm]
-        if worth == -np.inf or (second >= 0 and worth <= p.entry[shape, second]):
+def _refresh_machine(layout: Layout, gains: Gains, pm: int) -> None:
+    """Recompute the gains of entering the machine, and those of its VMs."""
+    if not layout.pms[pm, ACTIVE]:
+        return
+
+    for shape in range(gains.enter.shape[0]):
+        gains.enter[shape, pm] = -np.inf
+        for variant in range(layout.n_variants[shape]):
+            if has_room_in(layout.free, layout.demand, pm, shape, NO_VARIANT, variant):
+                gain = machine_gain(layout, pm, shape, NO_VARIANT, variant)
+                if gain > gains.enter[shape, pm]:
+                    gains.enter[shape, pm] = gain
+                    gains.enter_variant[shape, pm] = variant
+
+    vm = layout.pms[pm, FIRST]
+    while vm != NO_ITEM:
+        shape = layout.vms[vm, SHAPE]
+        current = layout.vms[vm, VARIANT]
+        gains.leave[vm] = leave_gain(layout, vm)
+
+        gains.switch[vm] = -np.inf
+        for variant in range(layout.n_variants[shape]):
+            if variant != current and has_room_in(layout.free, layout.demand, pm, shape, current, variant):
+                gain = machine_gain(layout, pm, shape, current, variant)
+                if gain > gains.switch[vm]:
+                    gains.switch[vm] = gain
+                    gains.switch_variant[vm] = variant
+        vm = layout.vms[vm, NEXT]
+
+
+@kernel
+def _find_best_pms(layout: Layout, gains: Gains, profile: int, example_vm: int) -> None:
+    """Find the profile's two best machines from scratch."""
+    shape = layout.vms[example_vm, SHAPE]
+    best = NO_PM
+    second = NO_PM
+
+    for pm in range(layout.pms.shape[0]):
+        gain = gains.enter[shape, pm]
+        if gain == -np.inf or (second >= 0 and gain <= gains.enter[shape, second]):
             continue
-        if not may_run(x.where, 0, vm, UNPLACED, pm):
+        if not permits(layout.constraints, 0, example_vm, UNPLACED, pm):
             continue
-        if first < 0 or worth > p.entry[shape, first]:
-            first, second = pm, first
+        if best < 0 or gain > gains.enter[shape, best]:
+            second = best
+            best = pm
         else:
             second = pm
-    p.best[want, 0], p.best[want, 1] = first, second
+
+    gains.best_pm[profile] = best
+    gains.second_pm[profile] = second
 
 
 @kernel
-def _update_best(x, p, want, vm, moved, source, target):
-    """Update the two best machines after another VM has moved, which changed only its source and its target."""
-    first, second = p.best[want, 0], p.best[want, 1]
-    again = first in (source, target) or second in (source, target)
-    for i in range(x.where.group_of.shape[2]):  # in another rack, the count of a common group changes everywhere
-        group = x.where.group_of[0, vm, i]
-        for j in range(x.where.group_of.shape[2]):
-            again |= group >= 0 and group == x.where.group_of[0, moved, j]
-    if again:
-        _find_best(x, p, want, vm)
+def _update_best_pms(
+    layout: Layout, gains: Gains, profile: int, example_vm: int, moved_vm: int, source: int, target: int
+) -> None:
+    """Update the profile's two best machines after a VM has moved from `source` to `target`."""
+    is_stale = gains.best_pm[profile] in (source, target) or gains.second_pm[profile] in (source, target)
+    if is_stale or _share_group(layout, example_vm, moved_vm):  # a group's count may have changed for whole racks
+        _find_best_pms(layout, gains, profile, example_vm)
         return
-    shape = x.vms[vm, SHAPE]
-    for i in range(2):
-        pm = source if i == 0 else target
-        if p.entry[shape, pm] == -np.inf or not _is_better(p, shape, pm, p.best[want, 1]):
+
+    shape = layout.vms[example_vm, SHAPE]
+    for pm in (source, target):
+        if gains.enter[shape, pm] == -np.inf or not _is_better(gains, shape, pm, gains.second_pm[profile]):
             continue
-        if not may_run(x.where, 0, vm, UNPLACED, pm):
+        if not permits(layout.constraints, 0, example_vm, UNPLACED, pm):
             continue
-        if _is_better(p, shape, pm, p.best[want, 0]):
-            p.best[want, 1], p.best[want, 0] = p.best[want, 0], pm
+        if _is_better(gains, shape, pm, gains.best_pm[profile]):
+            gains.second_pm[profile] = gains.best_pm[profile]
+            gains.best_pm[profile] = pm
         else:
-            p.best[want, 1] = pm
+            gains.second_pm[profile] = pm
+
+
+@merged
+def _share_group(layout: Layout, vm: int, other_vm: int) -> bool:
+    group_of = layout.constraints.group_of
+    shared = False
+    for i in range(group_of.shape[2]):
+        for j in range(group_of.shape[2]):
+            shared |= group_of[0, vm, i] >= 0 and group_of[0, vm, i] == group_of[0, other_vm, j]
+    return shared
 
 
 @inlined
-def _is_better(p, shape, pm, other):
-    """Return whether entering the machine gains more than entering the other (-1: none); the first one wins ties."""
-    if other < 0:
+def _is_better(gains: Gains, shape: int, pm: int, other_pm: int) -> bool:
+    """Return whether entering `pm` gains more than entering `other_pm`. The lower index wins a tie."""
+    if other_pm == NO_PM:
         return True
-    return p.entry[shape, pm] > p.entry[shape, other] or (p.entry[shape, pm] == p.entry[shape, other] and pm < other)
-
-
-@kernel
-def _best_move(x, p, wanting):
-    """Return the legal move (VM, PM, variant) with the largest gain minus price, and that value."""
-    best_vm, best_pm, best_variant, best = -1, -1, -1, 0.0
-    for want in range(wanting.example.size):
-        p.most[want] = -np.inf
-        if wanting.in_rack_group[want]:
-            p.most[want] = np.inf
-        elif p.best[want, 0] >= 0:
-            p.most[want] = p.entry[x.vms[wanting.example[want], SHAPE], p.best[want, 0]]
-    for vm in range(x.vms.shape[0]):
-        if max(p.leave[vm] + p.most[wanting.of[vm]], p.flip[vm]) + x.price[vm] <= best or not x.movable[vm]:
-            continue
-        shape, now, want = x.vms[vm, SHAPE], x.vms[vm, BIN], x.vms[vm, WANT]
-        away = is_displaced(x.vms, vm)
-        price = 0.0 if away else x.price[vm]
-        if p.flip[vm] - price > best and permits(x, vm, now):
-            best_vm, best_pm, best_variant, best = vm, now, p.flip_variant[vm], p.flip[vm] - price
-        if wanting.in_rack_group[want]:  # its own rack counts differently: check every machine
-            for pm in range(x.pms.shape[0]):
-                total = p.leave[vm] + p.entry[shape, pm] - price
-                if pm != now and total > best and permits(x, vm, pm):
-                    best_vm, best_pm, best_variant, best = vm, pm, p.entry_variant[shape, pm], total
-        else:
-            pm = p.best[want, 0] if p.best[want, 0] != now else p.best[want, 1]
-            if pm >= 0 and p.leave[vm] + p.entry[shape, pm] - price > best:
-                total = p.leave[vm] + p.entry[shape, pm] - price
-                best_vm, best_pm, best_variant, best = vm, pm, p.entry_variant[shape, pm], total
-        if away and legal(x, vm, x.vms[vm, HOME_BIN], x.vms[vm, HOME_VARIANT]):
-            total = move_gain(x, vm, x.vms[vm, HOME_BIN], x.vms[vm, HOME_VARIANT]) + x.price[vm]
-            if total > best:
-                best_vm, best_pm, best_variant, best = vm, x.vms[vm, HOME_BIN], x.vms[vm, HOME_VARIANT], total
-    return best_vm, best_pm, best_variant, best
+    gain: float = gains.enter[shape, pm]
+    other_gain: float = gains.enter[shape, other_pm]
+    return gain > other_gain or (gain == other_gain and pm < other_pm)

@@ -1,33 +1,49 @@
-"""Ordering of moves so that every single step is legal and gains come early.
+"""Ordering the moves to a target placement so that each is legal at its turn and gains come early.
 
-Interchangeable VMs that would trade places do not move. The next move is the legal one that begins the
-macro-move (VMs that leave one machine) with the largest gain per move. If none is legal, the moves block
-each other in a cycle. Then other orders are tried, then a VM steps aside temporarily if the budget allows it, and only
-then is the least valuable move dropped.
+A *run* is a series of moves off one machine. The next move is the legal one that starts the run with the largest gain
+per move. If none is legal, the moves block each other in a cycle. Then other orders are tried, then a VM steps aside
+temporarily if the budget allows, and only then is the least valuable move dropped.
 """
+
+from collections import defaultdict
+from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import IntArray, LongArray
+from allocenv.core import BoolArray, IntArray, LongArray
+from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
-from allocenv.jit.random import make_rng, next_bits
+from allocenv.jit.random import KernelRng, make_rng, next_bits
 from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.model import NO_VARIANT
 from allocenv.problems.vm.objective import Rules
-from allocenv.problems.vm.solvers.layout import (
-    BIN,
-    KIND,
-    SHAPE,
-    VARIANT,
-    Layout,
-    apply,
-    compact,
-    copied,
+from allocenv.problems.vm.solvers.layout import BIN, KIND, SHAPE, VARIANT, Layout, build_layout, copy_layout
+from allocenv.problems.vm.solvers.moves import (
+    MOVE_PM,
+    MOVE_VM,
+    N_MOVE_COLUMNS,
+    NO_PM,
+    apply_move,
+    is_legal,
     leave_gain,
-    legal,
     move_gain,
+    read_move,
+    write_move,
 )
 
-ATTEMPTS = 50  # orders tried before a VM steps aside
+N_ATTEMPTS = 50  # orders that are tried before a VM steps aside
+NOISE = 1.0  # in chunks; added to the gains in all attempts but the first
+NOISE_LEVELS = 2**16
+NO_MOVE = -1
+
+
+class Agenda(NamedTuple):
+    """The n moves that are to be ordered."""
+
+    moves: LongArray  # [n, 3]
+    is_open: BoolArray  # [n]  the move has been neither made nor dropped
+    undo_moves: LongArray  # [n, 3]  scratch space for trying runs
+    rng: KernelRng
 
 
 def order_moves(
@@ -37,203 +53,245 @@ def order_moves(
     target_variant: IntArray,
     max_moves: int | None = None,
 ) -> IntArray:
-    """Return moves [n, 3] (VM, PM, variant) that lead to the target, each legal when its turn comes.
+    """Return moves (VM, machine, variant), [n, 3], that lead to a placement and are each legal at their turn.
 
-    Without `max_moves` there are at most as many moves as displaced VMs. If the target cannot be reached
-    within the budget, the final state is as close to it as the moves allow.
+    If the target cannot be reached within the budget, the moves get as close to it as they can.
+
+    Args:
+        cluster: where the moves start.
+        rules: the objective, by whose gains the moves are ordered.
+        target_bin: the machine of each VM, [M].
+        target_variant: its variant, [M].
+        max_moves: the budget; by default, one move for each displaced VM.
 
     Raises:
         ValueError: the target moves a VM that may not move, or to a place that does not exist.
     """
-    return ordered(compact(cluster, rules), target_bin, target_variant, max_moves)[0]
+    moves, _ = order_on_layout(build_layout(cluster, rules), target_bin, target_variant, max_moves)
+    return moves
 
 
-def ordered(
+def order_on_layout(
     layout: Layout,
     target_bin: IntArray | LongArray,
     target_variant: IntArray | LongArray,
     max_moves: int | None = None,
 ) -> tuple[IntArray, Layout]:
-    """Return the ordered moves, and the layout they lead to. The given layout is not modified."""
-    wanted = wanted_moves(layout, target_bin, target_variant)
-    tried = np.empty(wanted.shape, np.int64)
-    budget = len(wanted) if max_moves is None else max_moves
-    random = make_rng(0)
-    if len(wanted) <= budget:
-        for attempt in range(ATTEMPTS):
-            after = copied(layout)
-            moves = np.empty(wanted.shape, np.int32)
-            waiting = np.ones(len(wanted), np.bool_)
-            n = _in_order(after, wanted, waiting, 0.0 if attempt == 0 else 1.0, random, tried, moves)
-            if n == len(wanted):
-                return moves, after
-    after = copied(layout)
-    moves = np.empty((budget, 3), np.int32)
-    n = _by_force(after, wanted, np.ones(len(wanted), np.bool_), random, tried, moves)
-    return moves[:n], after
+    """Return the moves of `order_moves`, and a copy of the layout on which they have been made."""
+    required = required_moves(layout, target_bin, target_variant)
+    n_required = len(required)
+    budget = n_required if max_moves is None else max_moves
+    agenda = Agenda(required, np.ones(n_required, np.bool_), np.empty_like(required), make_rng(0))
+
+    if n_required <= budget:
+        for attempt in range(N_ATTEMPTS):
+            reached = copy_layout(layout)
+            moves = np.empty(required.shape, np.int32)
+            noise = 0.0 if attempt == 0 else NOISE
+            if _order_directly(reached, agenda, noise, moves) == n_required:
+                return moves, reached
+            agenda.is_open[:] = True
+
+    reached = copy_layout(layout)
+    moves = np.empty((budget, N_MOVE_COLUMNS), np.int32)
+    n_moves = _order_with_detours(reached, agenda, moves)
+    return moves[:n_moves], reached
 
 
-def wanted_moves(layout: Layout, target_bin: IntArray | LongArray, target_variant: IntArray | LongArray) -> LongArray:
-    """Return the required moves [n, 3], without interchangeable VMs that would trade places."""
+def required_moves(layout: Layout, target_bin: IntArray | LongArray, target_variant: IntArray | LongArray) -> LongArray:
+    """Return unordered moves [n, 3] that lead to the target, up to the exchange of interchangeable VMs."""
     vms = layout.vms
-    moved = np.flatnonzero((target_bin != vms[:, BIN]) | (target_variant != vms[:, VARIANT]))
-    for vm in moved.tolist():
-        pm, variant = int(target_bin[vm]), int(target_variant[vm])
-        if not layout.movable[vm]:
-            raise ValueError(f"Expected VM {vm} to stay on machine {vms[vm, BIN]}: it may not move.")
-        if not (0 <= pm < len(layout.pms) and 0 <= variant < layout.n_variants[vms[vm, SHAPE]]):
-            raise ValueError(f"Expected a place for VM {vm}, got machine {pm}, variant {variant}.")
-    place = {vm: (int(vms[vm, BIN]), int(vms[vm, VARIANT])) for vm in moved.tolist()}
-    target = {vm: (int(target_bin[vm]), int(target_variant[vm])) for vm in moved.tolist()}
-    arriving: dict[tuple[int, tuple[int, int]], list[int]] = {}
-    for vm, dest in target.items():
-        arriving.setdefault((int(vms[vm, KIND]), dest), []).append(vm)
-    for vm in place:
+    displaced = np.flatnonzero((target_bin != vms[:, BIN]) | (target_variant != vms[:, VARIANT])).tolist()
+    place_of = {vm: (int(vms[vm, BIN]), int(vms[vm, VARIANT])) for vm in displaced}
+    target_of = {vm: (int(target_bin[vm]), int(target_variant[vm])) for vm in displaced}
+
+    arrivals: dict[tuple[int, tuple[int, int]], list[int]] = defaultdict(list)  # (kind, place) -> VMs
+    for vm, target in target_of.items():
+        _validate_target(layout, vm, *target)
+        arrivals[int(vms[vm, KIND]), target].append(vm)
+
+    # If a VM of the same kind would replace a VM, that one stays, and the replacement takes over its target.
+    for vm, place in place_of.items():
         kind = int(vms[vm, KIND])
-        if vm not in target or not arriving.get((kind, place[vm])):
+        if vm not in target_of or not arrivals[kind, place]:
             continue
-        other = arriving[kind, place[vm]].pop()  # takes over the target of `vm`, and `vm` stays
-        dest = target.pop(vm)
-        arriving[kind, dest].remove(vm)
-        if dest == place[other]:
-            del target[other]
+
+        replacement = arrivals[kind, place].pop()
+        target = target_of.pop(vm)
+        arrivals[kind, target].remove(vm)
+        if target == place_of[replacement]:
+            del target_of[replacement]
         else:
-            target[other] = dest
-            arriving[kind, dest].append(other)
-    return np.array([(vm, *dest) for vm, dest in target.items()], np.int64).reshape(-1, 3)
+            target_of[replacement] = target
+            arrivals[kind, target].append(replacement)
+
+    return np.array([(vm, *target) for vm, target in target_of.items()], np.int64).reshape(-1, N_MOVE_COLUMNS)
+
+
+def _validate_target(layout: Layout, vm: int, pm: int, variant: int) -> None:
+    if not layout.movable[vm]:
+        raise ValueError(f"Expected VM {vm} to stay on machine {layout.vms[vm, BIN]}: it may not move.")
+    if not (0 <= pm < len(layout.pms) and 0 <= variant < layout.n_variants[layout.vms[vm, SHAPE]]):
+        raise ValueError(f"Expected a place for VM {vm}, got machine {pm}, variant {variant}.")
 
 
 @kernel
-def _in_order(x, wanted, waiting, noise, random, tried, moves):
-    """Make the waiting moves, best first, until none is legal; return the number of moves made."""
-    n = 0
-    while n < wanted.shape[0]:
-        best = _best_waiting(x, wanted, waiting, noise, random, tried)
-        if best < 0:
+def _order_directly(layout: Layout, agenda: Agenda, noise: float, out: IntArray) -> int:
+    """Make the open moves, best first, until none is legal. Write them into `out`, and return their number."""
+    n_moves = 0
+    while n_moves < agenda.is_open.size:
+        index = _best_open_move(layout, agenda, noise)
+        if index == NO_MOVE:
             break
-        _make(x, wanted, waiting, best, moves, n)
-        n += 1
-    return n
+        _make_move(layout, agenda, index, out, n_moves)
+        n_moves += 1
+    return n_moves
 
 
 @kernel
-def _make(x, wanted, waiting, i, moves, n):
-    """Carry out the i-th wanted move as the n-th of the plan."""
-    apply(x, wanted[i, 0], wanted[i, 1], wanted[i, 2])
-    waiting[i] = False
-    for column in range(3):
-        moves[n, column] = wanted[i, column]
+def _order_with_detours(layout: Layout, agenda: Agenda, out: IntArray) -> int:
+    """Do what `_order_directly` does, but break cycles by detours or by dropping moves. `out` sets the budget."""
+    budget = out.shape[0]
+    n_open = agenda.is_open.size
+    n_moves = 0
+
+    while n_moves < budget and n_open > 0:
+        index = _best_open_move(layout, agenda, 0.0)
+        if index != NO_MOVE:
+            _make_move(layout, agenda, index, out, n_moves)
+            n_moves += 1
+            n_open -= 1
+        elif n_moves + n_open < budget and _step_aside(layout, agenda, out, n_moves):
+            n_moves += 1
+        else:
+            agenda.is_open[_least_valuable_move(layout, agenda)] = False
+            n_open -= 1
+    return n_moves
 
 
 @kernel
-def _best_waiting(x, wanted, waiting, noise, random, tried):
-    """Return the legal waiting move that begins the best macro-move (plus noise), or -1."""
-    best, best_gain = -1, -np.inf
-    for i in range(wanted.shape[0]):
-        vm, pm, variant = wanted[i, 0], wanted[i, 1], wanted[i, 2]
-        if waiting[i] and legal(x, vm, pm, variant):
-            total = _macro_gain(x, wanted, waiting, i, tried)
-            if noise > 0.0:
-                total += noise * (next_bits(random) & 0xFFFF) / 0x10000
-            if total > best_gain:
-                best, best_gain = i, total
-    return best
+def _make_move(layout: Layout, agenda: Agenda, index: int, out: IntArray, position: int) -> None:
+    vm, pm, variant = read_move(agenda.moves, index)
+    apply_move(layout, vm, pm, variant)
+    write_move(out, position, vm, pm, variant)
+    agenda.is_open[index] = False
 
 
 @kernel
-def _macro_gain(x, wanted, waiting, i, tried):
-    """Return the largest mean gain of move i and any number of subsequent legal moves from the same machine.
+def _best_open_move(layout: Layout, agenda: Agenda, noise: float) -> int:
+    """Return the index of the legal open move that starts the best run, or NO_MOVE."""
+    best_index = NO_MOVE
+    best_gain = -np.inf
 
-    Moves from the same cells come first. `tried` [n, 3] stores the previous places of the VMs, to restore them.
-    """
-    source, variant = x.vms[wanted[i, 0], BIN], x.vms[wanted[i, 0], VARIANT]
-    total = _try(x, wanted, i, tried, 0)
-    n, best = 1, total
+    for i in range(agenda.is_open.size):
+        vm, pm, variant = read_move(agenda.moves, i)
+        if not agenda.is_open[i] or not is_legal(layout, vm, pm, variant):
+            continue
+
+        gain = _best_run_gain(layout, agenda, i)
+        if noise > 0.0:
+            gain += noise * (next_bits(agenda.rng) % NOISE_LEVELS) / NOISE_LEVELS
+        if gain > best_gain:
+            best_index = i
+            best_gain = gain
+    return best_index
+
+
+@kernel
+def _best_run_gain(layout: Layout, agenda: Agenda, index: int) -> float:
+    """Return the largest mean gain of a run that starts with this move. Moves off the same cells come first in it."""
+    first_vm = agenda.moves[index, MOVE_VM]
+    source = layout.vms[first_vm, BIN]
+    source_variant = layout.vms[first_vm, VARIANT]
+
+    total_gain = _try_move(layout, agenda, index, 0)
+    best_mean = total_gain
+    length = 1
+
     for same_cells in (True, False):
-        for j in range(wanted.shape[0]):
-            vm = wanted[j, 0]
-            if not waiting[j] or x.vms[vm, BIN] != source or (x.vms[vm, VARIANT] == variant) != same_cells:
+        for i in range(agenda.is_open.size):
+            vm, pm, variant = read_move(agenda.moves, i)
+            if not agenda.is_open[i] or layout.vms[vm, BIN] != source or pm == source:
                 continue
-            if wanted[j, 1] != source and legal(x, vm, wanted[j, 1], wanted[j, 2]):
-                total += _try(x, wanted, j, tried, n)
-                n += 1
-                best = max(best, total / n)
-    for k in range(n - 1, -1, -1):
-        apply(x, tried[k, 0], tried[k, 1], tried[k, 2])
-    return best
+            if (layout.vms[vm, VARIANT] == source_variant) == same_cells and is_legal(layout, vm, pm, variant):
+                total_gain += _try_move(layout, agenda, i, length)
+                length += 1
+                best_mean = max(best_mean, total_gain / length)
+
+    for i in range(length - 1, -1, -1):
+        vm, pm, variant = read_move(agenda.undo_moves, i)
+        apply_move(layout, vm, pm, variant)
+    return best_mean
 
 
 @inlined
-def _try(x, wanted, i, tried, n):
-    """Make the i-th wanted move as the n-th tried one; return its gain."""
-    vm = wanted[i, 0]
-    gain = move_gain(x, vm, wanted[i, 1], wanted[i, 2])
-    tried[n, 0], tried[n, 1], tried[n, 2] = vm, x.vms[vm, BIN], x.vms[vm, VARIANT]
-    apply(x, vm, wanted[i, 1], wanted[i, 2])
+def _try_move(layout: Layout, agenda: Agenda, index: int, position: int) -> float:
+    """Make a move as part of a trial run, note how to undo it, and return its gain."""
+    vm, pm, variant = read_move(agenda.moves, index)
+    gain = move_gain(layout, vm, pm, variant)
+    write_move(agenda.undo_moves, position, vm, layout.vms[vm, BIN], layout.vms[vm, VARIANT])
+    apply_move(layout, vm, pm, variant)
     return gain
 
 
 @kernel
-def _by_force(x, wanted, waiting, random, tried, moves):
-    """Order the moves like `_in_order`, but resolve cycles by helper moves or by dropping moves."""
-    budget = moves.shape[0]
-    n, n_waiting = 0, wanted.shape[0]
-    while n < budget and n_waiting > 0:
-        best = _best_waiting(x, wanted, waiting, 0.0, random, tried)
-        if best >= 0:
-            _make(x, wanted, waiting, best, moves, n)
-            n += 1
-            n_waiting -= 1
+def _step_aside(layout: Layout, agenda: Agenda, out: IntArray, position: int) -> bool:
+    """Move a VM to a temporary place so that another open move becomes legal. Return whether there is such a VM."""
+    for i in range(agenda.is_open.size):
+        if not agenda.is_open[i]:
             continue
-        aside, pm, variant = -1, -1, -1
-        if n + n_waiting < budget:
-            aside, pm, variant = _step_aside(x, wanted, waiting)
-        if aside >= 0:
-            moves[n, 0], moves[n, 1], moves[n, 2] = aside, pm, variant
-            n += 1
-        else:
-            waiting[_least_missed(x, wanted, waiting)] = False
-            n_waiting -= 1
-    return n
+        vm = agenda.moves[i, MOVE_VM]
+        source = layout.vms[vm, BIN]
+        source_variant = layout.vms[vm, VARIANT]
+
+        pm, variant = _best_other_machine(layout, vm)
+        if pm == NO_PM:
+            continue
+
+        apply_move(layout, vm, pm, variant)
+        for j in range(agenda.is_open.size):
+            other_vm, other_pm, other_variant = read_move(agenda.moves, j)
+            if agenda.is_open[j] and j != i and is_legal(layout, other_vm, other_pm, other_variant):
+                write_move(out, position, vm, pm, variant)
+                return True
+        apply_move(layout, vm, source, source_variant)
+    return False
 
 
 @kernel
-def _step_aside(x, wanted, waiting):
-    """Move a waiting VM to a temporary place so that another move becomes legal; return the move, or -1s."""
-    for i in range(wanted.shape[0]):
-        if not waiting[i]:
-            continue
-        vm = wanted[i, 0]
-        source, now = x.vms[vm, BIN], x.vms[vm, VARIANT]
-        best_pm, best_variant, best = -1, -1, -np.inf
-        for pm in range(x.pms.shape[0]):
-            for variant in range(x.n_variants[x.vms[vm, SHAPE]]):
-                if pm != source and legal(x, vm, pm, variant):
-                    total = move_gain(x, vm, pm, variant)
-                    if total > best:
-                        best_pm, best_variant, best = pm, variant, total
-        if best_pm < 0:
-            continue
-        apply(x, vm, best_pm, best_variant)
-        for j in range(wanted.shape[0]):
-            if waiting[j] and j != i and legal(x, wanted[j, 0], wanted[j, 1], wanted[j, 2]):
-                return vm, best_pm, best_variant
-        apply(x, vm, source, now)
-    return -1, -1, -1
+def _best_other_machine(layout: Layout, vm: int) -> tuple[int, int]:
+    """Return the machine and variant of the VM's best legal move off its machine. The machine may be NO_PM."""
+    best_pm = NO_PM
+    best_variant = NO_VARIANT
+    best_gain = -np.inf
+
+    for pm in range(layout.pms.shape[0]):
+        for variant in range(layout.n_variants[layout.vms[vm, SHAPE]]):
+            if pm != layout.vms[vm, BIN] and is_legal(layout, vm, pm, variant):
+                gain = move_gain(layout, vm, pm, variant)
+                if gain > best_gain:
+                    best_pm = pm
+                    best_variant = variant
+                    best_gain = gain
+    return best_pm, best_variant
 
 
 @kernel
-def _least_missed(x, wanted, waiting):
-    """Return the waiting move with the lowest gain of removing its VM that blocks the fewest other moves."""
-    best, best_loss = -1, np.inf
-    for i in range(wanted.shape[0]):
-        if not waiting[i]:
+def _least_valuable_move(layout: Layout, agenda: Agenda) -> int:
+    """Return the open move that is best dropped: its VM gains little by leaving, and few moves need its room."""
+    best_index = NO_MOVE
+    min_loss = np.inf
+
+    for i in range(agenda.is_open.size):
+        if not agenda.is_open[i]:
             continue
-        vm = wanted[i, 0]
-        loss = leave_gain(x, vm)
-        for j in range(wanted.shape[0]):
-            if waiting[j] and j != i and wanted[j, 1] == x.vms[vm, BIN]:
+        vm = agenda.moves[i, MOVE_VM]
+
+        loss = leave_gain(layout, vm)
+        for j in range(agenda.is_open.size):
+            if agenda.is_open[j] and j != i and agenda.moves[j, MOVE_PM] == layout.vms[vm, BIN]:
                 loss += 1.0
-        if loss < best_loss:
-            best, best_loss = i, loss
-    return best
+        if loss < min_loss:
+            best_index = i
+            min_loss = loss
+    return best_index

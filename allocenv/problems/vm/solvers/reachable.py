@@ -1,183 +1,301 @@
-"""TODO."""
+"""Exhaustive search of the placements that legal moves can reach, for waiting VMs in clusters of a few machines.
 
-from typing import TYPE_CHECKING, NamedTuple
+Where machines are nearly full, the best placement is often out of reach, because VMs block each other. The search is
+breadth-first, so the first state that admits the most valuable VMs has the fewest moves. States that differ only by an
+exchange of equal VMs or machines count once.
+"""
+
+from typing import NamedTuple
 
 import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.jit import inlined, kernel
+from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask
-from allocenv.problems.vm.solvers.layout import (
-    BIN,
-    HOME_BIN,
-    KIND,
-    compact,
-    leave_gain,
-    legal,
-    relocate,
-)
+from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, KIND, Layout, build_layout
+from allocenv.problems.vm.solvers.moves import EPSILON, N_MOVE_COLUMNS, NO_PM, is_legal, leave_gain, relocate
 
-if TYPE_CHECKING:
-    pass
-
+REACH_SHARE = 0.3  # of its time limit that a caller gives to this search
 MAX_STATES = 400_000
-MAX_PLACINGS = 20_000  # ways to place the waiting VMs
-MAX_MOVES = 1_000  # possible in one step
-STATES_A_CALL = 500  # between two checks of the clock
-STATES_A_SECOND = 1e5  # of the counted clock
-EPSILON = 1e-9
+MAX_BRANCHING = 1_000  # moves from one state
+MAX_ASSIGNMENTS = 20_000  # ways to place the waiting VMs
+STATES_PER_CHECK = 500  # of the clock
+COUNTED_STATES_PER_SECOND = 1e5
+
+ROOT = 0  # the initial state
+ONLY_VARIANT = 0  # the search takes only clusters in which every VM has one variant
+UNDECIDED = -1
+
+# Indices of `SearchTree.counters`
+N_STATES = 0
+N_EXPANDED = 1
+BEST_STATE = 2
 
 
 class ReachableResult(NamedTuple):
-    """The best placement found. None places as many VMs after fewer moves."""
+    """The best placement found. No placement admits equally valuable VMs with fewer moves."""
 
-    moves: IntArray  # [n, 3]  (VM, PM, variant), then the places of waiting VMs
-    proven: bool  # no placement that so many moves reach is better
+    moves: IntArray  # [n, 3]  the migrations, followed by the moves of the waiting VMs
+    proven: bool  # no reachable placement is better
 
 
-class Tree(NamedTuple):
-    """The states found so far, in the order of their number of moves."""
+class SearchTree(NamedTuple):
+    """The states found so far, in ascending order of their number of moves."""
 
-    movers: LongArray  # [m]  running VMs that may move
-    waiting: LongArray  # [w]
-    pms: LongArray  # [n]  machines without placeholders
-    value: Array  # [w] float64  of placing each waiting VM
-    bins: IntArray  # [MAX_STATES, m]  index in `pms` of each mover
+    movers: LongArray  # [m]  the running VMs that may move
+    waiting: LongArray  # [w]  the waiting VMs, most valuable first
+    value: Array  # [w]  of placing each of them
+    pms: LongArray  # [n]  the active machines, without placeholders
+
+    places: IntArray  # [MAX_STATES, m]  where each mover is, as an index into `pms`
     parent: LongArray  # [MAX_STATES]
-    moved: LongArray  # [MAX_STATES]  index in `movers` of the last VM moved
-    table: Array  # [size] uint64  hash table of the states; 0: free
-    kind: Array  # [M] uint64  random number of each kind of VM
-    hashes: Array  # [N] uint64  of each machine's content in the current state
-    counts: LongArray  # [3]  states, expanded states, best state
-    best: Array  # [1] float64  value of the best state
-    choice: LongArray  # [w]  machine of each waiting VM while they are being placed, or -1
-    placed: LongArray  # [w]  the same in the best state
+    last_mover: LongArray  # [MAX_STATES]  the VM that moved last, as an index into `movers`
+    counters: LongArray  # [3]
+
+    # A machine's hash is a random number for its type plus one for the kind of each VM. A state's key sums them, mixed.
+    kind_hash: Array  # [M] uint64
+    pm_hash: Array  # [N] uint64  in the state being expanded
+    known_keys: Array  # uint64  a hash table in which 0 marks a free slot
+
+    choice: LongArray  # [w]  scratch space of `_admit_waiting`
+    best_value: Array  # [1]
+    best_pms: LongArray  # [w]  the machine of each waiting VM in the best state, or NO_PM
 
 
 def search_reachable(cluster: Cluster, rules: Rules, max_moves: int, seconds: float) -> ReachableResult | None:
-    """Return the best placement found within `seconds`; None if the cluster is too large, or moves differ in cost."""
-    y, waits = compact(cluster, rules), waiting_mask(cluster)
-    movers, waiting = np.flatnonzero(cluster.can_move & ~waits), np.flatnonzero(waits)
-    pms = np.setdiff1d(np.flatnonzero(cluster.active), cluster.bin_of[waits])
-    movers = movers[np.isin(cluster.bin_of[movers], pms)]
-    if len(movers) * len(pms) > MAX_MOVES or (len(pms) + 1.0) ** len(waiting) > MAX_PLACINGS:
+    """Return the best placement within `max_moves` migrations that is found in time.
+
+    Returns None if the cluster is too large, if VMs have several variants, or if their moves differ in cost.
+    """
+    layout = build_layout(cluster, rules)
+    is_waiting = waiting_mask(cluster)
+    waiting = np.flatnonzero(is_waiting)
+    pms = np.setdiff1d(np.flatnonzero(cluster.active), cluster.bin_of[is_waiting])
+    movers = np.flatnonzero(cluster.can_move & ~is_waiting & np.isin(cluster.bin_of, pms))
+
+    branching = len(movers) * len(pms)
+    if branching > MAX_BRANCHING or (len(pms) + 1.0) ** len(waiting) > MAX_ASSIGNMENTS:
         return None
     if cluster.n_variants.max(initial=1) > 1 or len(np.unique(cluster.cost[movers])) > 1:
         return None
-    until, rng = perf_counter() + seconds, np.random.default_rng(0)
-    value = np.array([leave_gain(y, int(vm)) for vm in waiting])
-    order = np.argsort(-value, kind="stable")
-    tree = Tree(
+
+    deadline = perf_counter() + seconds
+    values = np.array([leave_gain(layout, vm) for vm in waiting.tolist()])
+    max_value = float(values.sum()) - EPSILON
+    tree = _plant_tree(cluster, layout, movers, waiting, values, pms)
+    _admit_waiting(layout, tree, ROOT)
+
+    counters = tree.counters
+    depth = 0
+    level_end = 1  # the states before this index are all that `depth` moves can reach
+
+    def is_complete() -> bool:
+        return bool(counters[N_EXPANDED] == counters[N_STATES] or tree.best_value[0] >= max_value or depth >= max_moves)
+
+    while not is_complete() and counters[N_STATES] + branching <= MAX_STATES:
+        _expand_states(layout, tree, min(int(counters[N_EXPANDED]) + STATES_PER_CHECK, level_end))
+        if counters[N_EXPANDED] == level_end:
+            depth += 1
+            level_end = int(counters[N_STATES])
+        if perf_counter(STATES_PER_CHECK / COUNTED_STATES_PER_SECOND) >= deadline:  # last, so that one batch always runs
+            break
+
+    return ReachableResult(_best_moves(tree), is_complete())
+
+
+def _plant_tree(
+    cluster: Cluster, layout: Layout, movers: LongArray, waiting: LongArray, values: Array, pms: LongArray
+) -> SearchTree:
+    """Return the tree that holds only the initial state."""
+    rng = np.random.default_rng(0)
+    kind_hash = _random_hashes(cluster.n_vms, rng)[layout.vms[:, KIND]]
+    pm_hash = _machine_type_hashes(cluster, movers, rng)
+    np.add.at(pm_hash, cluster.bin_of[movers], kind_hash[movers])
+
+    places = np.zeros((MAX_STATES, len(movers)), np.int32)
+    places[ROOT] = np.searchsorted(pms, cluster.bin_of[movers])
+    by_value = np.argsort(-values, kind="stable")
+
+    return SearchTree(
         movers=movers,
-        waiting=waiting[order],
+        waiting=waiting[by_value],
+        value=values[by_value],
         pms=pms,
-        value=value[order],
-        bins=np.zeros((MAX_STATES, len(movers)), np.int32),
+        places=places,
         parent=np.zeros(MAX_STATES, np.int64),
-        moved=np.zeros(MAX_STATES, np.int64),
-        table=np.zeros(4 * MAX_STATES, np.uint64),
-        kind=rng.integers(1, 2**63, len(y.vms), np.uint64)[y.vms[:, KIND]],
-        hashes=_types(cluster, movers, rng),
-        counts=np.array([1, 0, 0]),
-        best=np.zeros(1),
-        choice=np.full(len(waiting), -1),
-        placed=np.full(len(waiting), -1),
+        last_mover=np.zeros(MAX_STATES, np.int64),
+        counters=np.array([1, 0, ROOT]),
+        kind_hash=kind_hash,
+        pm_hash=pm_hash,
+        known_keys=np.zeros(4 * MAX_STATES, np.uint64),
+        choice=np.full(len(waiting), UNDECIDED),
+        best_value=np.zeros(1),
+        best_pms=np.full(len(waiting), NO_PM),
     )
-    tree.bins[0] = np.searchsorted(pms, cluster.bin_of[movers])
-    np.add.at(tree.hashes, cluster.bin_of[movers], tree.kind[movers])
-    place(y, tree, 0)
-    most = float(value.sum()) - EPSILON
-    depth, level = 0, 1  # the first `level` states are all that so many moves reach
-    while tree.counts[1] < tree.counts[0] <= MAX_STATES - len(movers) * len(pms) and tree.best[0] < most:
-        if depth >= max_moves:
-            break
-        expand(y, tree, min(int(tree.counts[1]) + STATES_A_CALL, level))
-        if tree.counts[1] == level:
-            depth, level = depth + 1, int(tree.counts[0])
-        if perf_counter(STATES_A_CALL / STATES_A_SECOND) >= until:  # after the first states, which take no time
-            break
-    proven = tree.counts[1] == tree.counts[0] or tree.best[0] >= most or depth >= max_moves
-    moves = [[int(movers[i]), int(pms[tree.bins[state, i]]), 0] for state, i in _path(tree, int(tree.counts[2]))]
-    moves += [[int(vm), int(pm), 0] for vm, pm in zip(tree.waiting, tree.placed, strict=True) if pm >= 0]
-    return ReachableResult(np.array(moves, np.int32).reshape(-1, 3), bool(proven))
 
 
-def _path(tree: Tree, last: int) -> list[tuple[int, int]]:
-    """Return the states on the way, each with the index of the VM moved."""
-    path, state = [], last
-    while state > 0:
-        path.append((state, int(tree.moved[state])))
-        state = int(tree.parent[state])
-    return path[::-1]
+def _random_hashes(count: int, rng: np.random.Generator) -> Array:
+    return rng.integers(1, 2**63, count, np.uint64)
 
 
-def _types(cluster: Cluster, movers: LongArray, rng: np.random.Generator) -> Array:
-    """Return a random number for each machine, the same for interchangeable ones: [N] uint64."""
-    if len(cluster.group_scope):
-        return rng.integers(1, 2**63, cluster.n_pms, np.uint64)
-    room = (cluster.capacity - cluster.used).astype(np.int64)
+def _machine_type_hashes(cluster: Cluster, movers: LongArray, rng: np.random.Generator) -> Array:
+    """Return a random number for each machine, [N], which is the same for interchangeable machines."""
+    if len(cluster.group_scope):  # with groups, no two machines are assumed to be alike
+        return _random_hashes(cluster.n_pms, rng)
+
+    room = (cluster.capacity - cluster.used).astype(np.int64)  # once the movers have left
     np.add.at(room.T, cluster.bin_of[movers], cluster.demand[cluster.shape_of[movers], cluster.variant_of[movers]])
-    types = np.unique(np.vstack([room, cluster.allowed, cluster.active]), axis=1, return_inverse=True)[1].ravel()
-    return rng.integers(1, 2**63, int(types.max()) + 1, np.uint64)[types]
+
+    _, type_of = np.unique(np.vstack([room, cluster.allowed, cluster.active]), axis=1, return_inverse=True)
+    return _random_hashes(int(type_of.max()) + 1, rng)[type_of.ravel()]
 
 
-@inlined
-def _mixed(x):
-    """Return a hash of the number (splitmix64)."""
-    x ^= x >> np.uint64(30)
-    x *= np.uint64(0xBF58476D1CE4E5B9)
-    x ^= x >> np.uint64(27)
-    x *= np.uint64(0x94D049BB133111EB)
-    return x ^ (x >> np.uint64(31))
+def _best_moves(tree: SearchTree) -> IntArray:
+    """Return the migrations to the best state, followed by the moves of the VMs that it admits."""
+    moves = []
+    state = tree.counters[BEST_STATE]
+    while state != ROOT:
+        mover = tree.last_mover[state]
+        moves.append((tree.movers[mover], tree.pms[tree.places[state, mover]], ONLY_VARIANT))
+        state = tree.parent[state]
+    moves.reverse()
+
+    for vm, pm in zip(tree.waiting, tree.best_pms, strict=True):
+        if pm != NO_PM:
+            moves.append((vm, pm, ONLY_VARIANT))
+    return np.array(moves, np.int32).reshape(-1, N_MOVE_COLUMNS)
 
 
 @kernel
-def expand(y, t, until):
-    """Add the states that one more move reaches from each state up to `until`, while there is room for them."""
-    for state in range(t.counts[1], until):
-        if t.counts[0] + t.movers.size * t.pms.size > t.parent.size:  # it might not hold all new states
+def _expand_states(layout: Layout, tree: SearchTree, end: int) -> None:
+    """Add the successors of the unexpanded states before index `end`, as long as the tree has room for them."""
+    for state in range(tree.counters[N_EXPANDED], end):
+        if tree.counters[N_STATES] + tree.movers.size * tree.pms.size > tree.parent.size:
             return
-        for i in range(t.movers.size):
-            vm, pm = t.movers[i], t.pms[t.bins[state, i]]
-            if y.vms[vm, BIN] != pm:
-                t.hashes[y.vms[vm, BIN]] -= t.kind[vm]
-                t.hashes[pm] += t.kind[vm]
-                relocate(y, vm, pm, 0)
-        whole = np.uint64(0)
-        for k in range(t.pms.size):
-            whole += _mixed(t.hashes[t.pms[k]])
-        for i in range(t.movers.size):
-            vm = t.movers[i]
-            source = y.vms[vm, BIN]
-            without = whole - _mixed(t.hashes[source]) + _mixed(t.hashes[source] - t.kind[vm])
-            for k in range(t.pms.size):
-                pm = t.pms[k]
-                if pm == source or not legal(y, vm, pm, 0):
+        state_key = _load_state(layout, tree, state)
+
+        for mover in range(tree.movers.size):
+            vm = tree.movers[mover]
+            source = layout.vms[vm, BIN]
+            source_hash = tree.pm_hash[source]
+            key_without_vm = state_key - _mix(source_hash) + _mix(source_hash - tree.kind_hash[vm])
+
+            for place in range(tree.pms.size):
+                pm = tree.pms[place]
+                if pm == source or not is_legal(layout, vm, pm, ONLY_VARIANT):
                     continue
-                key = without - _mixed(t.hashes[pm]) + _mixed(t.hashes[pm] + t.kind[vm])
-                if not _is_new(t.table, key):
-                    continue
-                new = t.counts[0]
-                t.counts[0] += 1
-                t.parent[new], t.moved[new] = state, i
-                for j in range(t.movers.size):
-                    t.bins[new, j] = t.bins[state, j]
-                t.bins[new, i] = k
-                relocate(y, vm, pm, 0)
-                for w in range(t.waiting.size):  # only the source has more room than before
-                    if legal(y, t.waiting[w], source, 0):
-                        place(y, t, new)
-                        break
-                relocate(y, vm, source, 0)
-        t.counts[1] = state + 1
+                key = key_without_vm - _mix(tree.pm_hash[pm]) + _mix(tree.pm_hash[pm] + tree.kind_hash[vm])
+                if _insert_key(tree.known_keys, key):
+                    _add_successor(layout, tree, state, mover, place)
+
+        tree.counters[N_EXPANDED] = state + 1
+
+
+@merged
+def _load_state(layout: Layout, tree: SearchTree, state: int) -> np.uint64:
+    """Bring the layout and `pm_hash` into a state, and return its key."""
+    for mover in range(tree.movers.size):
+        vm = tree.movers[mover]
+        pm = tree.pms[tree.places[state, mover]]
+        if layout.vms[vm, BIN] != pm:
+            tree.pm_hash[layout.vms[vm, BIN]] -= tree.kind_hash[vm]
+            tree.pm_hash[pm] += tree.kind_hash[vm]
+            relocate(layout, vm, pm, ONLY_VARIANT)
+
+    key = np.uint64(0)
+    for place in range(tree.pms.size):
+        key += _mix(tree.pm_hash[tree.pms[place]])
+    return key
+
+
+@merged
+def _add_successor(layout: Layout, tree: SearchTree, state: int, mover: int, place: int) -> None:
+    """Add the state that one move reaches from the layout's `state`, and evaluate it."""
+    successor = tree.counters[N_STATES]
+    tree.counters[N_STATES] += 1
+    tree.parent[successor] = state
+    tree.last_mover[successor] = mover
+    for i in range(tree.movers.size):
+        tree.places[successor, i] = tree.places[state, i]
+    tree.places[successor, mover] = place
+
+    vm = tree.movers[mover]
+    source = layout.vms[vm, BIN]
+    relocate(layout, vm, tree.pms[place], ONLY_VARIANT)
+    for i in range(tree.waiting.size):
+        if is_legal(layout, tree.waiting[i], source, ONLY_VARIANT):  # only the source has more room than before
+            _admit_waiting(layout, tree, successor)
+            break
+    relocate(layout, vm, source, ONLY_VARIANT)
+
+
+@kernel
+def _admit_waiting(layout: Layout, tree: SearchTree, state: int) -> None:
+    """Find the most valuable set of waiting VMs that fits, by backtracking, and record it if it is the best so far.
+
+    `choice` holds the last place tried for each VM: an index into `pms`, or one past them if the VM keeps waiting.
+    """
+    keeps_waiting = tree.pms.size
+    placed_value = 0.0
+    undecided_value = 0.0
+    for i in range(tree.waiting.size):
+        tree.choice[i] = UNDECIDED
+        undecided_value += tree.value[i]
+
+    level = 0
+    while level >= 0:
+        vm = tree.waiting[level]
+        place = tree.choice[level]
+
+        # Undo the last choice for this VM.
+        if place != UNDECIDED:
+            undecided_value += tree.value[level]
+            if place < keeps_waiting:
+                relocate(layout, vm, layout.vms[vm, HOME_BIN], ONLY_VARIANT)
+                placed_value -= tree.value[level]
+
+        # Find its next choice, or backtrack.
+        place += 1
+        while place < keeps_waiting and not is_legal(layout, vm, tree.pms[place], ONLY_VARIANT):
+            place += 1
+        if place > keeps_waiting:
+            tree.choice[level] = UNDECIDED
+            level -= 1
+            continue
+
+        tree.choice[level] = place
+        undecided_value -= tree.value[level]
+        if place < keeps_waiting:
+            relocate(layout, vm, tree.pms[place], ONLY_VARIANT)
+            placed_value += tree.value[level]
+
+        if placed_value > tree.best_value[0] + EPSILON:
+            tree.best_value[0] = placed_value
+            tree.counters[BEST_STATE] = state
+            for i in range(tree.waiting.size):
+                is_placed = i <= level and tree.choice[i] < keeps_waiting
+                tree.best_pms[i] = tree.pms[tree.choice[i]] if is_placed else NO_PM
+
+        if level + 1 < tree.waiting.size and placed_value + undecided_value > tree.best_value[0] + EPSILON:
+            level += 1
 
 
 @inlined
-def _is_new(table, key):
-    """Add the key to the table; return whether it was missing."""
+def _mix(bits: np.uint64) -> np.uint64:
+    """Scramble a number with the finaliser of splitmix64."""
+    bits ^= bits >> np.uint64(30)
+    bits *= np.uint64(0xBF58476D1CE4E5B9)
+    bits ^= bits >> np.uint64(27)
+    bits *= np.uint64(0x94D049BB133111EB)
+    return bits ^ (bits >> np.uint64(31))
+
+
+@inlined
+def _insert_key(table: Array, key: np.uint64) -> bool:
+    """Add the key to a hash table with linear probing, and return whether it is new."""
     slot = np.int64(key % np.uint64(table.size))
     while table[slot] != np.uint64(0):
         if table[slot] == key:
@@ -185,42 +303,6 @@ def _is_new(table, key):
         slot += 1
         if slot == table.size:
             slot -= table.size
+
     table[slot] = key
     return True
-
-
-@kernel
-def place(y, t, state):
-    """Place the waiting VMs of the highest total value, by backtracking; record the state if it is the best so far."""
-    n, at, value, rest = t.pms.size, 0, 0.0, 0.0
-    for w in range(t.waiting.size):
-        t.choice[w] = -1  # index in `pms` of the last try; n: left waiting
-        rest += t.value[w]  # of the VMs not decided yet
-    while at >= 0:
-        vm = t.waiting[at]
-        if t.choice[at] >= 0:  # undo it
-            rest += t.value[at]
-            if t.choice[at] < n:
-                relocate(y, vm, y.vms[vm, HOME_BIN], 0)
-                value -= t.value[at]
-        k = t.choice[at] + 1
-        while k < n and not legal(y, vm, t.pms[k], 0):
-            k += 1
-        if k > n:
-            t.choice[at] = -1
-            at -= 1
-            continue
-        t.choice[at] = k
-        rest -= t.value[at]
-        if k < n:
-            relocate(y, vm, t.pms[k], 0)
-            value += t.value[at]
-        if value > t.best[0] + EPSILON:
-            t.best[0], t.counts[2] = value, state
-            for w in range(t.waiting.size):
-                t.placed[w] = t.pms[t.choice[w]] if w <= at and t.choice[w] < n else -1
-        if at + 1 < t.waiting.size and value + rest > t.best[0] + EPSILON:
-            at += 1
-
-
-REACH_SHARE = 0.3  # of the time, for everything that moves can reach

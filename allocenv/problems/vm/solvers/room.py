@@ -1,10 +1,4 @@
-"""Room for waiting VMs: the important ones first, then at the lowest cost of moves.
-
-`make_room` searches by annealing (`packing.py`). `reach` looks at everything that legal moves can reach, for clusters
-of a few machines. Where machines are nearly full, the best assignment is often out of reach: VMs block each other. The
-search is breadth-first, so the first state that places the most waiting VMs has the fewest moves. States that differ
-only in the names of equal VMs and machines count once.
-"""
+"""Room for waiting VMs by annealing (`packing.py`): the most important VMs first, then at the lowest cost of moves."""
 
 from collections.abc import Callable
 
@@ -13,80 +7,90 @@ import numpy as np
 from allocenv.core import IntArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.solver import never
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask
-from allocenv.problems.vm.solvers.layout import (
-    HOME_BIN,
-    HOME_VARIANT,
-    SHAPE,
-    leave_gain,
-    relocate,
-)
+from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, SHAPE, VARIANT
+from allocenv.problems.vm.solvers.moves import N_MOVE_COLUMNS, leave_gain, relocate
+from allocenv.problems.vm.solvers.packing import Packing
 
-FIRST_TRIES, MAX_TRIES = 1_000, 200_000  # per temperature, doubled in every round
+# Tries per temperature. They double with every round.
+MIN_TRIES = 1_000
+MAX_TRIES = 200_000
 
 
 def make_room(
     cluster: Cluster, rules: Rules, max_moves: int, seconds: float, seed: int, stop: Callable[[], bool] = never
 ) -> IntArray:
-    """Return moves (VM, PM, variant) [n, 3] that let waiting VMs run: at most `max_moves`, then one for each of them.
+    """Return at most `max_moves` migrations, followed by one move for each VM that they let in, [n, 3].
 
     A VM of a higher priority comes before any number of VMs of lower ones. The search ends early if nothing is left to
     improve.
     """
-    search = _Room(cluster, rules, max_moves, seed)
-    until, tries = perf_counter() + seconds, FIRST_TRIES
-    while perf_counter() < until and not stop():
-        hopeful = [vm for vm in search.order if search.may_fit(vm)]
-        for vm in hopeful:
-            if search.may_fit(vm):  # a place found for another one may have changed this
-                search.place(vm, tries, until, stop)
-        if not hopeful and len(search.packing.moves) <= 1:
+    search = _RoomSearch(cluster, rules, max_moves, seed)
+    packing = search.packing
+    deadline = perf_counter() + seconds
+
+    n_tries = MIN_TRIES
+    while perf_counter() < deadline and not stop():
+        candidates = [vm for vm in search.waiting if search.may_fit(vm)]
+        for vm in candidates:
+            if search.may_fit(vm):  # placing the previous ones may have changed this
+                search.try_to_place(vm, n_tries, deadline, stop)
+
+        if not candidates and len(packing.moves) <= 1:
             break
-        if not search.packing.divided:
-            search.packing.settle([], search.packing.machines, tries, until, stop)
-        tries = min(2 * tries, MAX_TRIES)
-    return search.plan()
+        if not packing.is_large:  # look for a cheaper way to place the same VMs
+            packing.pack([], packing.machines, n_tries, deadline, stop)
+        n_tries = min(2 * n_tries, MAX_TRIES)
+
+    placements = [search.current_place(vm) for vm in search.waiting if packing.is_placed(vm)]
+    return np.array([*packing.moves, *placements], np.int32).reshape(-1, N_MOVE_COLUMNS)
 
 
-class _Room:
-    """The waiting VMs in their order, and the best packing so far."""
+class _RoomSearch:
+    """The best packing so far, and the waiting VMs in the order in which they are tried."""
 
     def __init__(self, cluster: Cluster, rules: Rules, max_moves: int, seed: int) -> None:
-        from allocenv.problems.vm.solvers.packing import Packing  # `reach` does without
-
-        waits = waiting_mask(cluster)
-        self.packing = Packing(cluster, rules, waits, max_moves, seed)
-        start, size = self.packing.start, self.packing.size
-        self.value = {int(vm): float(leave_gain(start, vm)) for vm in np.flatnonzero(waits)}
-        self.order = sorted(self.value, key=lambda vm: (-self.value[vm], size[vm]))
+        is_waiting = waiting_mask(cluster)
+        self.packing = Packing(cluster, rules, is_waiting, max_moves, seed)
+        self.value_of = {vm: leave_gain(self.packing.start, vm) for vm in np.flatnonzero(is_waiting).tolist()}
+        self.waiting = sorted(self.value_of, key=lambda vm: (-self.value_of[vm], self.packing.size[vm]))
 
     def may_fit(self, vm: int) -> bool:
-        """Return whether the VM waits, and there is enough free room in total once less important VMs give way."""
-        packing, x = self.packing, self.packing.now
-        if packing.is_placed(vm) or not x.where.allowed[0, x.where.class_of[0, vm], packing.machines].any():
+        """Return whether the VM still waits, and the total free room suffices once less important VMs give way."""
+        packing = self.packing
+        layout = packing.current
+        vm_class = layout.constraints.class_of[0, vm]
+        if packing.is_placed(vm) or not layout.constraints.allowed[0, vm_class, packing.machines].any():
             return False
-        free = x.room[np.ix_(packing.machines, packing.rows)].sum(0, dtype=np.int64)
-        for other in self._less_important(vm):
-            free += x.demand[x.vms[other, SHAPE], 0, packing.rows]
-        return bool((x.demand[x.vms[vm, SHAPE], 0, packing.rows] <= free).all())
 
-    def place(self, vm: int, tries: int, until: float, stop: Callable[[], bool]) -> None:
-        """Try to place the VM; less important VMs give way if this succeeds."""
-        packing, x = self.packing, self.packing.now
-        aside = [(one, *x.vms[one, :2].tolist()) for one in self._less_important(vm)]
-        for one, *_ in aside:
-            relocate(x, one, x.vms[one, HOME_BIN], x.vms[one, HOME_VARIANT])
-        if not packing.settle([vm], packing.selection(vm), tries, until, stop):
-            for place in aside:
-                relocate(x, *place)
+        total_free = layout.free[np.ix_(packing.machines, packing.resources)].sum(axis=0, dtype=np.int64)
+        for other in self._less_important(vm):
+            total_free += layout.demand[layout.vms[other, SHAPE], 0, packing.resources]
+
+        demand = layout.demand[layout.vms[vm, SHAPE], 0, packing.resources]
+        return bool((demand <= total_free).all())
+
+    def try_to_place(self, vm: int, n_tries: int, deadline: float, stop: Callable[[], bool]) -> None:
+        """Try to place the VM. If that succeeds, all less important VMs go back to waiting."""
+        packing = self.packing
+        layout = packing.current
+
+        previous_places = [self.current_place(other) for other in self._less_important(vm)]
+        for other, _, _ in previous_places:
+            relocate(layout, other, layout.vms[other, HOME_BIN], layout.vms[other, HOME_VARIANT])
+
+        if not packing.pack([vm], packing.select_machines(vm), n_tries, deadline, stop):
+            for move in previous_places:
+                relocate(layout, *move)
+
+    def current_place(self, vm: int) -> Move:
+        """Return the move that takes the VM to where it is now."""
+        vms = self.packing.current.vms
+        return vm, int(vms[vm, BIN]), int(vms[vm, VARIANT])
 
     def _less_important(self, vm: int) -> list[int]:
-        return [one for one in self.order if self.value[one] < self.value[vm] and self.packing.is_placed(one)]
-
-    def plan(self) -> IntArray:
-        """Return all moves, followed by the places of the VMs that waited."""
-        now = self.packing.now.vms
-        placed = [[vm, *now[vm, :2].tolist()] for vm in self.order if self.packing.is_placed(vm)]
-        return np.array([*self.packing.moves, *placed], np.int32).reshape(-1, 3)
+        """Return the placed VMs of lower priorities."""
+        value = self.value_of[vm]
+        return [other for other in self.waiting if self.value_of[other] < value and self.packing.is_placed(other)]

@@ -1,13 +1,12 @@
-"""Search for machines to empty, where their price is worth the disruption.
+"""The search for machines to empty, where their price is worth the disruption.
 
 Savings and disruption are shares of the cluster's totals, as in Karpenter's "Balanced" consolidation
-(kubernetes-sigs/karpenter, designs/balanced-consolidation.md). A machine is emptied if its share of the price is at
-least `worth` times the share of the disruption that this adds. Unlike Karpenter, the search chooses the machines
-together, and moves VMs of other machines if that makes room.
+(kubernetes-sigs/karpenter, designs/balanced-consolidation.md). The *value* of a plan is its savings minus `min_ratio`
+times its disruption. Unlike Karpenter, the search chooses the machines together, and it also moves VMs of other
+machines if that makes room.
 """
 
 from collections.abc import Callable
-from copy import copy
 from typing import NamedTuple
 
 import numpy as np
@@ -18,34 +17,46 @@ from allocenv.core.mip import run_milp
 from allocenv.core.solver import never
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, coefficients_of
-from allocenv.problems.vm.solvers.layout import BIN, copied
+from allocenv.problems.vm.solvers.full_model import solve_model
+from allocenv.problems.vm.solvers.kinds import counts_of, kinds_of, placement_of
+from allocenv.problems.vm.solvers.layout import BIN
+from allocenv.problems.vm.solvers.moves import EPSILON, MOVE_PM, MOVE_VM, N_MOVE_COLUMNS
 from allocenv.problems.vm.solvers.ordering import order_moves
 from allocenv.problems.vm.solvers.packing import Packing
 
-WORTH = 0.5  # least savings for a unit of disruption, both as shares of the totals; Karpenter's value
-MACHINE_DISRUPTION = 1.0  # of an empty machine, in average moves; as at Karpenter
-TRIES = 300  # per temperature
-RELAXED_SECONDS = 0.2
-SEARCH_SHARE = 0.25  # of the time, before the complete model
-SMALL_SECONDS = 0.05  # before the complete model of a small cluster, which needs no good start
-PLACES = 10_000  # of VMs on machines that the complete model takes in a second
-ROOM_SHARES = (1.0, 0.96, 0.92, 0.85)
-SHARES = (0.9, 1.0)
-TRIES_TOGETHER = 2_000  # per temperature, for several machines at once
-CHOICE_NOISE = 0.2  # of the logarithm of the machines' values
-NOISE = 0.5  # of the logarithm of the ratios, between attempts
-EPSILON = 1e-9
+# Karpenter's values
+DEFAULT_MIN_RATIO = 0.5
+MACHINE_DISRUPTION = 1.0  # of removing an empty machine, in average moves
+
+# The division of the time
+SEARCH_SHARE = 0.25  # for the search, if the complete model follows
+SMALL_SEARCH_SECONDS = 0.05  # before the model of a small cluster, which needs no good start
+MODEL_PLACES_PER_SECOND = 10_000  # combinations of a VM and a place that the complete model can take
+RELAXATION_SECONDS = 0.2
+
+# Tries per temperature
+TRIES_FOR_ONE_MACHINE = 300
+TRIES_FOR_SEVERAL_MACHINES = 2_000
+
+# The shares of the free room that the relaxation may use: at the start, and the range for later attempts
+FIRST_ROOM_SHARES = (1.0, 0.96, 0.92, 0.85)
+ROOM_SHARE_RANGE = (0.9, 1.0)
+
+# The standard deviations of the log-normal noise that varies the later attempts
+VALUE_NOISE = 0.2  # of the machines' values in the relaxation
+RATIO_NOISE = 0.5  # of their ratios of price to cost
+MAX_REOPENED = 2  # machines in one attempt
 
 
 class SavingsPlan(NamedTuple):
     """A plan that empties machines."""
 
-    moves: IntArray  # [n, 3]  (VM, PM, variant), each legal at its turn
-    emptied: IntArray  # [k]  machines, in the order in which they were chosen
-    price: float  # of these machines, less that of empty ones which take their VMs
-    disruption: float  # total cost of the moves
-    gap: float  # how much more another plan could save at most after the price of its disruption; share of all prices
-    seconds: float  # wall time
+    moves: IntArray  # [n, 3]  (VM, machine, variant), each legal at its turn
+    emptied: IntArray  # the machines that it empties
+    price: float  # of these machines, minus that of empty ones that it puts to use
+    disruption: float  # the total cost of the moves
+    gap: float  # how much higher another plan's value could be, as a share of the price of all machines
+    seconds: float  # the wall time of the search
 
 
 def maximise_savings(
@@ -55,227 +66,326 @@ def maximise_savings(
     seconds: float,
     seed: int = 0,
     *,
-    min_ratio: float = WORTH,
+    min_ratio: float = DEFAULT_MIN_RATIO,
     budget: float = np.inf,
     stop: Callable[[], bool] = never,
     exact: bool = True,
 ) -> SavingsPlan:
-    """Empty the machines whose price is worth the disruption, found within `seconds`.
+    """Return the most valuable plan that is found in time.
 
-    `budget` limits the total cost of the moves. `exact`: spend most of the time on the complete model, unless the
-    cluster is too large for it.
+    Args:
+        cluster: must have prices.
+        rules: the objective, by which the moves are ordered.
+        max_moves: the maximum number of moves.
+        seconds: the time limit.
+        seed: of the random choices.
+        min_ratio: the savings that one unit of disruption must bring, both as shares of the cluster's totals.
+        budget: the maximum total cost of the moves.
+        stop: ends the search early once it returns True.
+        exact: give most of the time to the complete model, unless the cluster is too large for it.
     """
-    search = _Savings(cluster, rules, max_moves, seed, min_ratio, budget)
-    began = perf_counter()
-    until = deadline = began + seconds
-    if exact and search.fits_model(seconds):
-        until = began + min(SEARCH_SHARE * seconds, SMALL_SECONDS if search.fits_model(SMALL_SECONDS) else np.inf)
-    start = _State(search.packing, np.bincount(cluster.bin_of, minlength=cluster.n_pms) == 0, [])  # empty ones stay so
-    best, bound = search.empty_more(start, until, stop), np.inf
-    for share in ROOM_SHARES:  # the best choice if VMs could be cut into pieces, with ever more room to spare
-        if share < 1 and (perf_counter() >= until or stop()):
-            break
-        most, chosen = search.relaxed(share)
-        bound = min(bound, most) if share == 1 else bound
-        state = search.empty_more(start, until, stop, first=chosen)
-        best = max(best, state, key=search.value)
-    while len(best.emptied) and search.value(best) < bound - EPSILON and perf_counter() < until and not stop():
-        if search.packing.divided:
-            state = best
-        elif len(chosen := search.relaxed(search.rng.uniform(*SHARES), search.value(best), CHOICE_NOISE)[1]):
-            state = search.emptied_together(start, chosen, until, stop)
-        else:
-            state = search.reopened(best, until)
-        best = max(best, search.empty_more(state, until, stop, NOISE), key=search.value)
-    moves, value = np.array(best.packing.moves, np.int32).reshape(-1, 3), search.value(best)
-    if value < bound - EPSILON and until < deadline and not stop():
-        other, most = search.solved(moves, deadline)
-        bound = min(bound, most)
-        if search.value_of(other) > value + EPSILON:
-            moves, value = other, search.value_of(other)
-    emptied = search.emptied_by(moves)
-    price = search.net_savings(moves, cluster.price)
-    cost = float(cluster.cost[moves[:, 0]].sum())
-    return SavingsPlan(moves, emptied, price, cost, max(bound - value, 0.0), min(perf_counter(), until) - began)
+    search = _SavingsSearch(cluster, rules, max_moves, seed, min_ratio, budget, stop)
+    start_time = perf_counter()
 
+    search_seconds = seconds
+    if exact and _suits_model(cluster, seconds):
+        search_seconds = SEARCH_SHARE * seconds
+        if _suits_model(cluster, SMALL_SEARCH_SECONDS):
+            search_seconds = min(search_seconds, SMALL_SEARCH_SECONDS)
+    search_deadline = start_time + search_seconds
+    deadline = start_time + seconds
 
-def disruption_of(cluster: Cluster) -> float:
-    """Return the disruption of emptying all machines, in the unit of the VMs' costs."""
-    return float(cluster.cost[cluster.active[cluster.bin_of]].sum()) + MACHINE_DISRUPTION * max(
-        int(cluster.active.sum()), 1
+    best, bound = search.run(search_deadline)
+    moves = np.array(best.packing.moves, np.int32).reshape(-1, N_MOVE_COLUMNS)
+    value = search.value(best)
+
+    if value < bound - EPSILON and search_deadline < deadline and not stop():
+        model_moves, model_bound = search.improve_by_model(moves, deadline)
+        model_value = search.value_of_moves(model_moves)
+        bound = min(bound, model_bound)
+        if model_value > value + EPSILON:
+            moves = model_moves
+            value = model_value
+
+    return SavingsPlan(
+        moves=moves,
+        emptied=_emptied_by(cluster, moves),
+        price=_net_savings(cluster, moves, cluster.price),
+        disruption=float(cluster.cost[moves[:, MOVE_VM]].sum()),
+        gap=max(bound - value, 0.0),
+        seconds=min(perf_counter(), search_deadline) - start_time,
     )
 
 
-class _State(NamedTuple):
+def disruption_of(cluster: Cluster) -> float:
+    """Return the disruption of emptying all active machines, in the unit of the VMs' costs."""
+    vm_disruption = float(cluster.cost[cluster.active[cluster.bin_of]].sum())
+    return vm_disruption + MACHINE_DISRUPTION * max(int(cluster.active.sum()), 1)
+
+
+def _suits_model(cluster: Cluster, seconds: float) -> bool:
+    """Return whether the complete model can be built in a small part of this time."""
+    n_places = cluster.n_vms * cluster.n_pms * int(cluster.n_variants.max(initial=1))
+    return n_places < MODEL_PLACES_PER_SECOND * seconds
+
+
+def _emptied_by(cluster: Cluster, moves: IntArray) -> IntArray:
+    """Return the machines that hold VMs now, and none after the moves."""
+    bin_of = cluster.bin_of.copy()
+    bin_of[moves[:, MOVE_VM]] = moves[:, MOVE_PM]  # of several moves of a VM, the last one counts
+    return np.setdiff1d(cluster.bin_of, bin_of)
+
+
+def _net_savings(cluster: Cluster, moves: IntArray, prices: Array) -> float:
+    """Return the price of the machines that the moves empty, minus that of empty ones that they put to use."""
+    opened = np.setdiff1d(cluster.after_moves(moves.tolist()).bin_of, cluster.bin_of)
+    return float(prices[_emptied_by(cluster, moves)].sum() - prices[opened].sum())
+
+
+class _Draft(NamedTuple):
+    """A plan under construction."""
+
     packing: Packing
-    closed: BoolArray  # [N]  emptied machines
-    emptied: list[int]
+    is_closed: BoolArray  # [N]  the machine is empty and must stay so
+    emptied: list[int]  # those of them that the plan has emptied
+
+    def copy(self) -> "_Draft":
+        return _Draft(self.packing.copy(), self.is_closed.copy(), self.emptied.copy())
 
 
-class _Savings:
-    def __init__(self, cluster: Cluster, rules: Rules, max_moves: int, seed: int, worth: float, budget: float) -> None:
-        self.cluster, self.rules, self.worth, self.budget = cluster, rules, worth, budget
+class _SavingsSearch:
+    """The steps of `maximise_savings`."""
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        rules: Rules,
+        max_moves: int,
+        seed: int,
+        min_ratio: float,
+        budget: float,
+        stop: Callable[[], bool],
+    ) -> None:
+        self.cluster = cluster
+        self.rules = rules
+        self.max_moves = max_moves
+        self.min_ratio = min_ratio
+        self.budget = budget
+        self.stop = stop
         self.rng = np.random.default_rng(seed)
-        self.packing = Packing(cluster, rules, np.zeros(cluster.n_vms, np.bool_), max_moves, seed)
-        held = np.bincount(cluster.bin_of, minlength=cluster.n_pms)
-        stuck = np.bincount(cluster.bin_of[~cluster.can_move], minlength=cluster.n_pms)
-        self.candidates: LongArray = np.flatnonzero(cluster.active & (held > 0) & (stuck == 0))
-        self.price: Array = cluster.price / max(float(cluster.price[cluster.active].sum()), EPSILON)
-        self.total = disruption_of(cluster)
 
-    def cost(self, state: _State) -> float:
-        """Return the total cost of the moves."""
-        return float(sum(self.cluster.cost[move[0]] for move in state.packing.moves))
+        self.n_held = np.bincount(cluster.bin_of, minlength=cluster.n_pms)
+        n_fixed = np.bincount(cluster.bin_of[~cluster.can_move], minlength=cluster.n_pms)
+        self.candidates = np.flatnonzero(cluster.active & (self.n_held > 0) & (n_fixed == 0))
+        self.price_share: Array = cluster.price / max(float(cluster.price[cluster.active].sum()), EPSILON)
+        self.total_disruption = disruption_of(cluster)
 
-    def value(self, state: _State) -> float:
-        """Return the savings minus what the disruption is worth; -inf beyond the budget."""
-        cost = self.cost(state)
+        packing = Packing(cluster, rules, np.zeros(cluster.n_vms, np.bool_), max_moves, seed)
+        self.initial = _Draft(packing, is_closed=self.n_held == 0, emptied=[])
+
+    def run(self, deadline: float) -> tuple[_Draft, float]:
+        """Return the best plan found by packing, and an upper bound of the value."""
+        best = self._empty_greedily(self.initial, deadline)
+
+        # Start with the machines that would be best if VMs could be cut into pieces, leaving ever more room to spare.
+        bound = np.inf
+        for room_share in FIRST_ROOM_SHARES:
+            is_true_bound = room_share == 1
+            if not is_true_bound and self._is_out_of_time(deadline):
+                break
+            machines, relaxed_value = self._solve_relaxation(room_share)
+            if is_true_bound:
+                bound = relaxed_value
+            best = max(best, self._empty_greedily(self.initial, deadline, preferred=machines), key=self.value)
+
+        while best.emptied and self.value(best) < bound - EPSILON and not self._is_out_of_time(deadline):
+            draft = self._vary(best, deadline)
+            best = max(best, self._empty_greedily(draft, deadline, RATIO_NOISE), key=self.value)
+        return best, bound
+
+    def value(self, draft: _Draft) -> float:
+        """Return the value of a draft, or -inf if it exceeds the budget."""
+        cost = self._cost(draft)
         if cost > self.budget:
             return -np.inf
-        return float(self.price[state.emptied].sum()) - self.worth * cost / self.total
+        return float(self.price_share[draft.emptied].sum()) - self.min_ratio * cost / self.total_disruption
 
-    def emptied_by(self, moves: IntArray) -> IntArray:
-        """Return the machines that hold VMs now and none after the moves."""
-        after = self.cluster.bin_of.copy()
-        after[moves[:, 0]] = moves[:, 1]  # of several moves of a VM, the last one counts
-        return np.setdiff1d(self.cluster.bin_of, after)
-
-    def value_of(self, moves: IntArray) -> float:
-        """Return the value, as above, of any moves."""
-        cost = float(self.cluster.cost[moves[:, 0]].sum())
-        if cost > self.budget + EPSILON or len(moves) > self.packing.max_moves:
+    def value_of_moves(self, moves: IntArray) -> float:
+        """Return the value of any moves, or -inf if they exceed a limit."""
+        cost = float(self.cluster.cost[moves[:, MOVE_VM]].sum())
+        if cost > self.budget + EPSILON or len(moves) > self.max_moves:
             return -np.inf
-        return self.net_savings(moves, self.price) - self.worth * cost / self.total
+        return _net_savings(self.cluster, moves, self.price_share) - self.min_ratio * cost / self.total_disruption
 
-    def net_savings(self, moves: IntArray, price: Array) -> float:
-        """Return the price of the machines that the moves empty, less that of empty ones which they put to use."""
-        opened = np.setdiff1d(self.cluster.after_moves(moves.tolist()).bin_of, self.cluster.bin_of)
-        return float(price[self.emptied_by(moves)].sum() - price[opened].sum())
+    def improve_by_model(self, moves: IntArray, deadline: float) -> tuple[IntArray, float]:
+        """Return the moves that the complete model finds when it starts from these, and an upper bound of the value."""
+        cluster = self.cluster
+        in_use = self.n_held > 0
+        rules = self.rules._replace(move_price=1.0)  # with a price, kinds differ in their cost
 
-    def fits_model(self, seconds: float) -> bool:
-        """Return whether the complete model can be built in a small part of the time."""
-        return self.cluster.n_vms * self.cluster.n_pms * int(self.cluster.n_variants.max(initial=1)) < PLACES * seconds
-
-    def solved(self, moves: IntArray, deadline: float) -> tuple[IntArray, float]:
-        """Return better moves by the complete model, which starts from these, and an upper bound of their value."""
-        from allocenv.problems.vm.solvers.full_model import solve_model
-        from allocenv.problems.vm.solvers.kinds import assignment, counts_of, kinds_of
-
-        cluster, rules = self.cluster, self.rules._replace(move_price=1.0)  # so that kinds differ in their cost
-        held = np.bincount(cluster.bin_of, minlength=cluster.n_pms) > 0
+        # An empty machine may replace a more expensive one, unless its price is unknown.
         kinds = kinds_of(cluster, rules)
-        # An empty machine may replace a dearer one, unless its price is not known.
-        kinds = kinds._replace(enters=kinds.enters & (held | (self.price > 0)))
-        saved_already = float(self.price[cluster.active & ~held].sum())
-        worth = coefficients_of(cluster, rules)
-        worth = worth._replace(chunk=np.zeros_like(worth.chunk), move=self.worth / self.total)
-        bin_of, variant_of = cluster.bin_of.copy(), cluster.variant_of.copy()
-        for vm, pm, variant in moves:
-            bin_of[vm], variant_of[vm] = pm, variant
-        found = solve_model(
-            cluster, rules, worth, kinds, self.packing.max_moves, deadline, counts_of(kinds, bin_of, variant_of),
-            workers=1, emptied=self.price, budget=self.budget,
-        )  # fmt: skip
-        if found is None or found.after is None:
-            return moves, np.inf if found is None else found.bound - saved_already
-        return order_moves(cluster, self.rules, *assignment(cluster, kinds, found.after)), found.bound - saved_already
+        kinds = kinds._replace(may_enter=kinds.may_enter & (in_use | (self.price_share > 0)))
 
-    def empty_more(
-        self,
-        state: _State,
-        until: float,
-        stop: Callable[[], bool],
-        noise: float = 0.0,
-        first: LongArray | None = None,
-    ) -> _State:
-        """Empty further machines as far as each is worth it: `first`, then the best ratios of price to cost."""
-        value, left = self.value(state), ~state.closed
-        later = ~np.isin(self.candidates, self.candidates if first is None else first)
-        factor = np.exp(self.rng.normal(0.0, noise, len(left)))
-        while perf_counter() < until and not stop():
-            costs = self.least_costs(state)
-            hopeful = left[self.candidates] & self.may_close(state, costs)
-            if not hopeful.any():
+        coefficients = coefficients_of(cluster, rules)
+        move_price = self.min_ratio / self.total_disruption
+        coefficients = coefficients._replace(chunk=np.zeros_like(coefficients.chunk), move=move_price)
+
+        start = cluster.after_moves(moves.tolist())
+        result = solve_model(
+            cluster,
+            rules,
+            coefficients,
+            kinds,
+            self.max_moves,
+            deadline,
+            hint=counts_of(kinds, start.bin_of, start.variant_of),
+            workers=1,
+            emptied_gains=self.price_share,
+            budget=self.budget,
+        )
+        if result is None:
+            return moves, np.inf
+
+        if result.counts is not None:
+            moves = order_moves(cluster, self.rules, *placement_of(cluster, kinds, result.counts))
+        already_saved = float(self.price_share[cluster.active & ~in_use].sum())  # the model counts these machines too
+        return moves, result.bound - already_saved
+
+    def _is_out_of_time(self, deadline: float) -> bool:
+        return perf_counter() >= deadline or self.stop()
+
+    def _cost(self, draft: _Draft) -> float:
+        return float(sum(self.cluster.cost[vm] for vm, _, _ in draft.packing.moves))
+
+    def _empty_greedily(
+        self, draft: _Draft, deadline: float, noise: float = 0.0, preferred: LongArray | None = None
+    ) -> _Draft:
+        """Empty further machines while that raises the value: `preferred` ones first, by their ratio of price to cost."""
+        candidates = self.candidates
+        is_preferred = np.isin(candidates, candidates if preferred is None else preferred)
+        is_untried = ~draft.is_closed
+        noisy_prices = self.price_share * np.exp(self.rng.normal(0.0, noise, self.cluster.n_pms))
+        value = self.value(draft)
+
+        while not self._is_out_of_time(deadline):
+            costs = self._emptying_costs(draft)
+            is_eligible = is_untried[candidates] & self._may_empty(draft, costs)
+            if not is_eligible.any():
                 break
-            score = (self.price * factor / np.maximum(costs, EPSILON))[self.candidates]
-            machine = int(self.candidates[np.lexsort((-score, later, ~hopeful))[0]])
-            left[machine] = False
-            tried = _copied(state)
-            tried.closed[machine] = True
-            tried.emptied.append(machine)
-            held = np.flatnonzero(tried.packing.now.vms[:, BIN] == machine)
-            if len(held):
-                pms = tried.packing.selection(int(held[np.argmax(tried.packing.size[held])]), tried.closed)
-                if not tried.packing.settle(held.tolist(), pms, TRIES, until, stop):
-                    continue
-            if self.value(tried) > value + EPSILON:
-                state, value = tried, self.value(tried)
-        return state
 
-    def emptied_together(self, state: _State, chosen: LongArray, until: float, stop: Callable[[], bool]) -> _State:
-        """Empty these machines at once; return the state unchanged if their VMs find no room."""
-        tried = _copied(state)
-        tried.closed[chosen] = True
-        tried.emptied.extend(chosen.tolist())
-        held = np.flatnonzero(np.isin(tried.packing.now.vms[:, BIN], chosen)).tolist()
-        pms = tried.packing.selection(held[0], tried.closed)
-        return tried if tried.packing.settle(held, pms, TRIES_TOGETHER, until, stop) else state
+            ratios = (noisy_prices / np.maximum(costs, EPSILON))[candidates]
+            pm = int(candidates[np.lexsort((-ratios, ~is_preferred, ~is_eligible))[0]])
+            is_untried[pm] = False
 
-    def least_costs(self, state: _State) -> Array:
-        """Return the cost of the VMs that would have to leave each machine [N]; those that moved there have paid."""
-        vms = state.packing.now.vms
-        at_home = vms[:, BIN] == self.cluster.bin_of
-        costs: Array = np.bincount(vms[:, BIN], self.cluster.cost * at_home, self.cluster.n_pms)
+            extended = self._empty_one(draft, pm, deadline)
+            if extended is not None and self.value(extended) > value + EPSILON:
+                draft = extended
+                value = self.value(extended)
+        return draft
+
+    def _emptying_costs(self, draft: _Draft) -> Array:
+        """Return the cost of the VMs that would have to leave each machine, [N]. Those that moved there have paid."""
+        bin_of = draft.packing.current.vms[:, BIN]
+        is_at_home = bin_of == self.cluster.bin_of
+        costs: Array = np.bincount(bin_of, self.cluster.cost * is_at_home, self.cluster.n_pms)
         return costs
 
-    def may_close(self, state: _State, costs: Array) -> BoolArray:
-        """Return which candidates the budget, their worth and the total room of the others allow to empty."""
-        cluster, chosen = self.cluster, self.candidates
-        room = cluster.capacity[:, cluster.active & ~state.closed].sum(1, dtype=np.int64)
-        spare = room - cluster.used[:, cluster.active].sum(1)
-        found: BoolArray = (cluster.capacity[:, chosen] <= spare[:, None]).all(0)
-        found &= self.cost(state) + costs[chosen] <= self.budget + EPSILON
-        return found & (self.price[chosen] > self.worth * costs[chosen] / self.total)
+    def _may_empty(self, draft: _Draft, emptying_costs: Array) -> BoolArray:
+        """Return for each candidate whether the total free room, the budget and its price allow emptying it."""
+        cluster = self.cluster
+        costs = emptying_costs[self.candidates]
+        open_capacity = cluster.capacity[:, cluster.active & ~draft.is_closed].sum(axis=1, dtype=np.int64)
+        total_free = open_capacity - cluster.used[:, cluster.active].sum(axis=1)
 
-    def reopened(self, state: _State, until: float) -> _State:
-        """Return the state with one or two emptied machines open again, and VMs back on them."""
-        tried = _copied(state)
-        for machine in self.rng.permutation(tried.emptied)[: self.rng.integers(1, 3)].tolist():
-            tried.closed[machine] = False
-            tried.emptied.remove(machine)
-        tried.packing.settle([], tried.packing.selection(0, tried.closed), TRIES, until)
-        return tried
+        has_room = (cluster.capacity[:, self.candidates] <= total_free[:, None]).all(axis=0)
+        is_affordable = self._cost(draft) + costs <= self.budget + EPSILON
+        is_worthwhile = self.price_share[self.candidates] > self.min_ratio * costs / self.total_disruption
+        mask: BoolArray = has_room & is_affordable & is_worthwhile
+        return mask
 
-    def relaxed(self, share: float, above: float = -np.inf, noise: float = 0.0) -> tuple[float, LongArray]:
-        """Return the best choice of machines by total room, and an upper bound of its value.
+    def _empty_one(self, draft: _Draft, pm: int, deadline: float) -> _Draft | None:
+        """Return the draft with one more machine emptied, or None if its VMs find no room."""
+        draft = draft.copy()
+        draft.is_closed[pm] = True
+        draft.emptied.append(pm)
 
-        Every machine needs its own VMs moved, and all of them need room elsewhere, of which `share` can be used.
-        `noise`: of the values, for another choice that is worth more than `above`; none if there is no such choice.
+        packing = draft.packing
+        vms = np.flatnonzero(packing.current.vms[:, BIN] == pm)
+        if len(vms) == 0:
+            return draft
+
+        largest_vm = int(vms[np.argmax(packing.size[vms])])
+        pms = packing.select_machines(largest_vm, draft.is_closed)
+        return draft if packing.pack(vms.tolist(), pms, TRIES_FOR_ONE_MACHINE, deadline, self.stop) else None
+
+    def _vary(self, best: _Draft, deadline: float) -> _Draft:
+        """Return a draft from which `_empty_greedily` may find a better plan than the best."""
+        if best.packing.is_large:
+            return best
+
+        room_share = self.rng.uniform(*ROOM_SHARE_RANGE)
+        machines, _ = self._solve_relaxation(room_share, self.value(best), VALUE_NOISE)
+        if len(machines):
+            return self._empty_together(machines, deadline)
+        return self._reopen_some(best, deadline)
+
+    def _empty_together(self, machines: LongArray, deadline: float) -> _Draft:
+        """Return the draft that empties these machines, or the initial one if their VMs find no room."""
+        draft = self.initial.copy()
+        draft.is_closed[machines] = True
+        draft.emptied.extend(machines.tolist())
+
+        packing = draft.packing
+        vms = np.flatnonzero(np.isin(packing.current.vms[:, BIN], machines)).tolist()
+        pms = packing.select_machines(vms[0], draft.is_closed)
+        return draft if packing.pack(vms, pms, TRIES_FOR_SEVERAL_MACHINES, deadline, self.stop) else self.initial
+
+    def _reopen_some(self, draft: _Draft, deadline: float) -> _Draft:
+        """Return the draft with a few of its emptied machines open again, and VMs back on them."""
+        draft = draft.copy()
+        shuffled = self.rng.permutation(draft.emptied)
+        for pm in shuffled[: self.rng.integers(1, MAX_REOPENED + 1)].tolist():
+            draft.is_closed[pm] = False
+            draft.emptied.remove(pm)
+
+        pms = draft.packing.select_machines(0, draft.is_closed)
+        draft.packing.pack([], pms, TRIES_FOR_ONE_MACHINE, deadline)
+        return draft
+
+    def _solve_relaxation(
+        self, room_share: float, min_value: float = -np.inf, noise: float = 0.0
+    ) -> tuple[LongArray, float]:
+        """Choose the best machines to empty, as if the free room of the cluster were in one piece.
+
+        Args:
+            room_share: the share of that room that may be used.
+            min_value: the choice must be worth more than this. If none is, no machines are returned.
+            noise: varies the machines' values, and so the choice.
+
+        Returns:
+            The machines, and an upper bound of their value.
         """
         from scipy.optimize import Bounds, LinearConstraint
 
-        cluster, chosen = self.cluster, self.candidates
-        if not len(chosen):
-            return 0.0, chosen
-        costs = np.bincount(cluster.bin_of, weights=cluster.cost, minlength=cluster.n_pms)[chosen]
-        free = (cluster.capacity - cluster.used)[:, cluster.active].sum(1, dtype=np.int64)
-        value = self.price[chosen] - self.worth * costs / self.total
-        n_vms = np.bincount(cluster.bin_of, minlength=cluster.n_pms)[chosen]
-        rows = np.vstack([cluster.capacity[:, chosen], n_vms, costs, -value])
-        most = [*(share * free), self.packing.max_moves, self.budget, -above - EPSILON]
-        found = run_milp(
-            -value * np.exp(self.rng.normal(0.0, noise, len(value))),
-            RELAXED_SECONDS,
-            constraints=LinearConstraint(rows, -np.inf, most),
-            integrality=np.ones(len(chosen)),
+        cluster = self.cluster
+        candidates = self.candidates
+        if len(candidates) == 0:
+            return candidates, 0.0
+
+        costs = np.bincount(cluster.bin_of, weights=cluster.cost, minlength=cluster.n_pms)[candidates]
+        values = self.price_share[candidates] - self.min_ratio * costs / self.total_disruption
+        total_free = (cluster.capacity - cluster.used)[:, cluster.active].sum(axis=1, dtype=np.int64)
+
+        matrix = np.vstack([cluster.capacity[:, candidates], self.n_held[candidates], costs, -values])
+        limits = [*(room_share * total_free), self.max_moves, self.budget, -min_value - EPSILON]
+        result = run_milp(
+            -values * np.exp(self.rng.normal(0.0, noise, len(values))),
+            RELAXATION_SECONDS,
+            constraints=LinearConstraint(matrix, -np.inf, limits),
+            integrality=np.ones(len(candidates)),
             bounds=Bounds(0, 1),
         )
-        if found.x is None:
-            return np.inf, chosen[:0]
-        return -float(found.mip_dual_bound), chosen[found.x > 0.5]
-
-
-def _copied(state: _State) -> _State:
-    packing = copy(state.packing)
-    packing.now, packing.start = copied(packing.now), copied(packing.start)
-    return _State(packing, state.closed.copy(), state.emptied.copy())
+        if result.x is None:
+            return candidates[:0], np.inf
+        return candidates[result.x > 0.5], -float(result.mip_dual_bound)

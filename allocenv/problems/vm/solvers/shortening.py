@@ -1,86 +1,139 @@
-"""TODO."""
+"""Cheaper plans that place equally important waiting VMs, by large neighbourhood search (Shaw, CP 1998)."""
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core import LongArray
+from allocenv.core import BoolArray, LongArray
 from allocenv.core.clock import perf_counter
-from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.pending import waiting_mask
-from allocenv.problems.vm.solvers.ejection import Step, _work_space, make_way
-from allocenv.problems.vm.solvers.layout import (
-    BIN,
-    HOME_BIN,
-    HOME_VARIANT,
-    VARIANT,
-    Layout,
-    apply,
-    compact,
-    copied,
-    leave_gain,
-    legal,
-)
-from allocenv.problems.vm.solvers.ordering import ordered
+from allocenv.problems.vm.solvers.ejection import allocate_scratch, place_by_ejection
+from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, VARIANT, Layout, build_layout, copy_layout
+from allocenv.problems.vm.solvers.moves import apply_move, is_legal, leave_gain
+from allocenv.problems.vm.solvers.ordering import order_on_layout
 
-SHORTER_TRIES = 200  # for a cheaper plan
-MOST_AGAIN = 3  # placed VMs that wait again in each of them
+DEFAULT_TRIES = 200
+MAX_UNPLACED = 3  # placed VMs that go back to waiting in one try
+WEIGHT_NOISE = 1.0  # the standard deviation of the log-normal weights of the resources
+
+
+class _Score(NamedTuple):
+    """The key by which plans are compared; lower is better."""
+
+    negative_value: float  # of the placed VMs
+    cost: float  # of the migrations
+    n_migrations: int
 
 
 def shorten_plan(
-    cluster: Cluster, rules: Rules, moves: Sequence[Step], seconds: float, tries: int = SHORTER_TRIES
-) -> list[Step]:
-    """Return moves that let as important VMs run at a lower cost, or the same moves if none are found.
+    cluster: Cluster, rules: Rules, moves: Sequence[Move], seconds: float, tries: int = DEFAULT_TRIES
+) -> list[Move]:
+    """Return moves that place equally important VMs at a lower cost, or the same moves if none are found.
 
-    Large neighbourhood search (Shaw, CP 1998) on the final placement: a few of the placed VMs wait again, all VMs that
-    can return home do so, and room is made again for those that wait.
+    Each try works on the final placement: a few of the placed VMs go back to waiting, every VM that can return home
+    does so, and then room is made again for the waiting ones.
     """
-    home, until, rng = compact(cluster, rules), perf_counter() + seconds, np.random.default_rng(0)
-    waits = waiting_mask(cluster)
-    waiting, running = np.flatnonzero(waits), np.flatnonzero(cluster.can_move & ~waits)
-    value = np.array([leave_gain(home, vm) for vm in waiting.tolist()])
-    now, space, shortest = copied(home), _work_space(home, rules), list(moves)
-    for step in moves:
-        apply(now, *step)
+    search = _Shortening(cluster, rules)
+    deadline = perf_counter() + seconds
 
-    def moved(x: Layout) -> LongArray:
-        places, homes = x.vms[running][:, [BIN, VARIANT]], x.vms[running][:, [HOME_BIN, HOME_VARIANT]]
-        away: LongArray = running[(places != homes).any(1)]
-        return away
+    current = search.layout_after(moves)
+    current_score = search.score_placement(current)
+    best_moves = list(moves)
+    best_score = search.score_plan(moves)  # may be worse than its placement, if it moves a VM twice
 
-    def rank(x: Layout, movers: LongArray) -> tuple[float, float, int]:
-        gained = value[x.vms[waiting, BIN] != x.vms[waiting, HOME_BIN]].sum()
-        return -round(float(gained), 9), round(float(cluster.cost[movers].sum()), 6), len(movers)
-
-    def ranked(x: Layout, steps: Sequence[Step]) -> tuple[float, float, int]:
-        return rank(x, np.array([vm for vm, _, _ in steps if not waits[vm]], np.int64))
-
-    best, least = rank(now, moved(now)), ranked(now, moves)  # a plan may move a VM twice
     for _ in range(tries):
-        if perf_counter() >= until or not least[2]:
+        if perf_counter() >= deadline or best_score.n_migrations == 0:
             break
-        x = copied(now)
-        placed = waiting[x.vms[waiting, BIN] != x.vms[waiting, HOME_BIN]]
-        for vm in rng.permutation(placed)[: rng.integers(1, MOST_AGAIN + 1)].tolist():
-            apply(x, vm, x.vms[vm, HOME_BIN], x.vms[vm, HOME_VARIANT])
-        for vm in rng.permutation(moved(x)).tolist():
-            if legal(x, vm, x.vms[vm, HOME_BIN], x.vms[vm, HOME_VARIANT]):
-                apply(x, vm, x.vms[vm, HOME_BIN], x.vms[vm, HOME_VARIANT])
-        work = space._replace(share=space.share * rng.lognormal(0.0, 1.0, len(space.share)))
-        again = rng.permutation(np.flatnonzero(x.vms[waiting, BIN] == x.vms[waiting, HOME_BIN]))
-        for i in again[np.argsort(-value[again], kind="stable")].tolist():
-            n = make_way(x, int(waiting[i]), work, best[2] - len(moved(x)) + 1)
-            for step in work.best[:n, :3].tolist():
-                apply(x, *step)
-        if rank(x, moved(x)) > best:
+
+        candidate = copy_layout(current)
+        search.destroy(candidate)
+        search.repair(candidate, current_score.n_migrations)
+        score = search.score_placement(candidate)
+        if score > current_score:
             continue
-        now, best = x, rank(x, moved(x))
-        if best < least:
-            steps = [(vm, pm, way) for vm, pm, way in ordered(home, x.vms[:, BIN], x.vms[:, VARIANT])[0].tolist()]
-            after = copied(home)
-            for step in steps:
-                apply(after, *step)
-            if ranked(after, steps) < least:  # otherwise its moves block each other
-                least, shortest = ranked(after, steps), steps
-    return shortest
+        current = candidate
+        current_score = score
+
+        if score < best_score:
+            new_moves = search.moves_to(candidate)
+            plan_score = search.score_plan(new_moves)
+            if plan_score < best_score:  # otherwise its moves block each other
+                best_moves = new_moves
+                best_score = plan_score
+
+    return best_moves
+
+
+class _Shortening:
+    """The steps of `shorten_plan`."""
+
+    def __init__(self, cluster: Cluster, rules: Rules) -> None:
+        self.cluster = cluster
+        self.home = build_layout(cluster, rules)
+        self.scratch = allocate_scratch(self.home, rules)
+        self.rng = np.random.default_rng(0)
+
+        self.is_waiting = waiting_mask(cluster)
+        self.waiting = np.flatnonzero(self.is_waiting)
+        self.running = np.flatnonzero(cluster.can_move & ~self.is_waiting)
+        self.value = np.array([leave_gain(self.home, vm) for vm in self.waiting.tolist()])  # of each waiting VM
+
+    def destroy(self, layout: Layout) -> None:
+        """Send a few placed VMs back to their placeholders, and then every running VM home that has room there."""
+        placed = self.rng.permutation(self.waiting[self._is_placed(layout)])
+        n_unplaced = self.rng.integers(1, MAX_UNPLACED + 1)
+        for vm in placed[:n_unplaced].tolist():
+            apply_move(layout, vm, layout.vms[vm, HOME_BIN], layout.vms[vm, HOME_VARIANT])
+
+        for vm in self.rng.permutation(self._migrated(layout)).tolist():
+            home = layout.vms[vm, HOME_BIN], layout.vms[vm, HOME_VARIANT]
+            if is_legal(layout, vm, *home):
+                apply_move(layout, vm, *home)
+
+    def repair(self, layout: Layout, max_migrations: int) -> None:
+        """Place waiting VMs by ejection, the most important first and equals in random order."""
+        noise = self.rng.lognormal(0.0, WEIGHT_NOISE, len(self.scratch.weight))
+        scratch = self.scratch._replace(weight=self.scratch.weight * noise)
+
+        unplaced = self.rng.permutation(np.flatnonzero(~self._is_placed(layout)))
+        order = unplaced[np.argsort(-self.value[unplaced], kind="stable")]
+        for vm in self.waiting[order].tolist():
+            migrations_left = max_migrations - len(self._migrated(layout))
+            place_by_ejection(layout, scratch, vm, migrations_left + 1)  # placing the VM itself is no migration
+
+    def layout_after(self, moves: Sequence[Move]) -> Layout:
+        layout = copy_layout(self.home)
+        for move in moves:
+            apply_move(layout, *move)
+        return layout
+
+    def moves_to(self, layout: Layout) -> list[Move]:
+        moves, _ = order_on_layout(self.home, layout.vms[:, BIN], layout.vms[:, VARIANT])
+        return [(vm, pm, variant) for vm, pm, variant in moves.tolist()]
+
+    def score_placement(self, layout: Layout) -> _Score:
+        return self._score(layout, self._migrated(layout))
+
+    def score_plan(self, moves: Sequence[Move]) -> _Score:
+        migrated = np.array([vm for vm, _, _ in moves if not self.is_waiting[vm]], np.int64)
+        return self._score(self.layout_after(moves), migrated)
+
+    def _score(self, layout: Layout, migrated: LongArray) -> _Score:
+        value = float(self.value[self._is_placed(layout)].sum())
+        cost = float(self.cluster.cost[migrated].sum())
+        return _Score(-round(value, 9), round(cost, 6), len(migrated))  # rounding errors must not break ties
+
+    def _is_placed(self, layout: Layout) -> BoolArray:
+        """Return whether each of `waiting` has left its placeholder."""
+        mask: BoolArray = layout.vms[self.waiting, BIN] != layout.vms[self.waiting, HOME_BIN]
+        return mask
+
+    def _migrated(self, layout: Layout) -> LongArray:
+        """Return the running VMs that are displaced."""
+        vms = layout.vms[self.running]
+        is_displaced = (vms[:, BIN] != vms[:, HOME_BIN]) | (vms[:, VARIANT] != vms[:, HOME_VARIANT])
+        migrated: LongArray = self.running[is_displaced]
+        return migrated

@@ -1,0 +1,192 @@
+"""A cluster in small integers, as the knapsacks of column generation need it.
+
+The movable VMs' demands for the objective's resource are multiples of a step. So the free amount of a cell is a *level*
+that counts these steps, and a machine is a point on a lattice of one or two levels. Resources that all VMs take in the
+same proportion follow from the level. The others are relaxed: plans are checked against them, but bounds ignore them.
+"""
+
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core import Array, BoolArray, LongArray
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.objective import ON_HOST, Coefficients, Rules, chunks_of, machine_gains
+from allocenv.problems.vm.solvers.kinds import FIXED, Kinds
+
+MAX_POINTS = 6_000  # combinations of levels of one machine
+MAX_WORK = 2e8  # levels times kinds times machines; about a second for each round of pricing
+IMPOSSIBLE = -1e18  # in place of a value
+
+# The parts of a machine that a VM can take
+CELL0 = 0
+CELL1 = 1
+BOTH_CELLS = 2
+N_PARTS = 3
+NO_PART = -1
+
+
+class Lattice(NamedTuple):
+    """The T types of machines, and the Q kinds of VMs in levels. Machines of one type are interchangeable."""
+
+    size: LongArray  # [Q]  the levels that a VM takes on each of its cells
+    part_of: LongArray  # [Q, V]  the part that each variant takes, or NO_PART
+    type_of: LongArray  # [N]  or -1 for an inactive machine
+    level: LongArray  # [T, 2]  of each cell
+    n_held: LongArray  # [T, Q, N_PARTS]
+    may_enter: BoolArray  # [T, Q, N_PARTS]
+    gain_tables: Array  # [tables, levels of cell 0, levels of cell 1]  the gain of a machine
+    table_of: LongArray  # [T]
+
+
+class _Axis(NamedTuple):
+    """The resource whose free amount is the level, and those that VMs take in proportion to it."""
+
+    size: LongArray  # [Q]  the levels that a VM takes on each of its cells
+    rows: LongArray  # [cells, resources]  of `Cluster.capacity`; the first resource is the objective's
+    step: LongArray  # [resources]  the amount of one level
+
+
+def lattice_of(cluster: Cluster, rules: Rules, coefficients: Coefficients, kinds: Kinds) -> Lattice | None:
+    """Return the lattice of a cluster.
+
+    Returns None if the objective involves resources that VMs do not take in proportion, if machines have more than two
+    cells that matter, or if there would be too many levels.
+    """
+    axis = _axis_of(cluster, rules, kinds)
+    if axis is None:
+        return None
+
+    n_cells = len(axis.rows)
+    n_kinds = len(axis.size)
+    active = np.flatnonzero(cluster.active)
+    max_level = int(cluster.capacity[axis.rows[:, 0]][:, active].max(initial=0) // axis.step[0])
+    if (max_level + 1) ** n_cells > MAX_POINTS or float(max_level) * len(active) * n_kinds > MAX_WORK:
+        return None
+
+    # Describe each active machine.
+    free = (cluster.capacity.astype(np.int64) - cluster.used)[:, active]
+    level = np.zeros((len(active), 2), np.int64)
+    level[:, :n_cells] = (free[axis.rows[:, 0]] // axis.step[0]).T
+
+    part_of = _parts_of(cluster, kinds, n_cells)
+    n_held = np.zeros((len(active), n_kinds, N_PARTS), np.int64)
+    for kind, variant in np.argwhere(part_of != NO_PART):
+        n_held[:, kind, part_of[kind, variant]] += kinds.counts[kind, active, variant]
+    can_take_part = (part_of[:, :, None] == np.arange(N_PARTS)).any(axis=1)  # [Q, N_PARTS]
+    may_enter = kinds.may_enter[:, active].T[:, :, None] & can_take_part
+
+    has_fixed_vm = np.bincount(cluster.bin_of[kinds.kind_of == FIXED], minlength=cluster.n_pms)[active] > 0
+    taken = np.einsum("nqp,q->np", n_held, axis.size)  # by the movable VMs, in each part
+    level_if_empty = level + taken[:, :BOTH_CELLS] + taken[:, BOTH_CELLS:]
+    level_if_empty[has_fixed_vm] = max_level + 1  # out of reach
+    gain_tables, table_of = _gain_tables(rules, coefficients, axis, free, level, level_if_empty, max_level)
+
+    # Machines have the same type if they agree in all of this, in the relaxed resources and in the groups' members.
+    relaxed_rows = np.setdiff1d(np.flatnonzero(cluster.demand[kinds.shape].any(axis=(0, 1))), axis.rows)
+    n_members = np.zeros((cluster.n_pms, len(cluster.group_scope)), np.int64)
+    vms, columns = np.nonzero(cluster.group_of >= 0)
+    np.add.at(n_members, (cluster.bin_of[vms], cluster.group_of[vms, columns]), 1)
+
+    traits = [level, n_held, may_enter, table_of, free[relaxed_rows].T, has_fixed_vm, n_members[active]]
+    keys = np.column_stack([trait.reshape(len(active), -1) for trait in traits])
+    _, examples, labels = np.unique(keys, axis=0, return_index=True, return_inverse=True)
+    type_of = np.full(cluster.n_pms, -1, np.int64)
+    type_of[active] = labels.ravel()
+
+    return Lattice(
+        size=axis.size,
+        part_of=part_of,
+        type_of=type_of,
+        level=level[examples],
+        n_held=n_held[examples],
+        may_enter=may_enter[examples],
+        gain_tables=gain_tables,
+        table_of=table_of[examples],
+    )
+
+
+def _axis_of(cluster: Cluster, rules: Rules, kinds: Kinds) -> _Axis | None:
+    """Return an axis on which the objective follows from the levels alone, if there is one."""
+    on_host = rules.term_nodes == ON_HOST
+    if len(kinds.shape) == 0 or on_host.any() != on_host.all():
+        return None
+
+    stride = len(cluster.cell_resources)
+    demand = cluster.shape_demand[kinds.shape].astype(np.int64)  # [Q, C + P]
+    if on_host[0]:
+        if (cluster.n_variants[kinds.shape] > 1).any():
+            return None
+        n_cells = 1
+        first_row = cluster.n_cell_rows
+        demand = demand[:, stride:]
+    else:
+        if cluster.n_cells > 2:
+            return None
+        n_cells = cluster.n_cells
+        first_row = 0
+        demand = demand[:, :stride]
+
+    steps = np.gcd.reduce(demand, axis=0)
+    lead = int(rules.term_resource[0]) - first_row
+    if steps[lead] == 0:
+        return None
+
+    sizes = demand // np.maximum(steps, 1)
+    proportional = np.flatnonzero((sizes == sizes[:, [lead]]).all(axis=0))
+    resources = np.append(lead, proportional[proportional != lead])
+    if not np.isin(rules.term_resource, first_row + resources).all():
+        return None
+
+    rows = first_row + resources + stride * np.arange(n_cells)[:, None]
+    return _Axis(size=sizes[:, lead], rows=rows, step=steps[resources])
+
+
+def _parts_of(cluster: Cluster, kinds: Kinds, n_cells: int) -> LongArray:
+    """Return `Lattice.part_of`."""
+    part_of = np.full((len(kinds.shape), kinds.counts.shape[2]), NO_PART, np.int64)
+    for kind, shape in enumerate(kinds.shape):
+        for variant, cells in enumerate(cluster.variants[int(cluster.shape_nodes[shape])]):
+            if n_cells == 1 or len(cells) == 0:
+                part_of[kind, variant] = CELL0
+            elif len(cells) == 2:
+                part_of[kind, variant] = BOTH_CELLS
+            else:
+                part_of[kind, variant] = cells[0]
+    return part_of
+
+
+def _gain_tables(
+    rules: Rules,
+    coefficients: Coefficients,
+    axis: _Axis,
+    free: LongArray,
+    level: LongArray,
+    level_if_empty: LongArray,
+    max_level: int,
+) -> tuple[Array, LongArray]:
+    """Return the distinct tables of gains, and the table of each machine, given `free` [R, n] and the levels [n, 2]."""
+    n_cells, n_resources = axis.rows.shape
+    rows = axis.rows.ravel()
+    cell_of_row = np.repeat(np.arange(n_cells), n_resources)
+    step_of_row = np.tile(axis.step, n_cells)[:, None]
+
+    # A machine's table depends on what is free at level 0 and, if emptying it gains, on the levels at which it is empty.
+    free_at_zero = free[rows] - step_of_row * level.T[cell_of_row]
+    keys = np.column_stack([free_at_zero.T, level_if_empty * (coefficients.emptied > 0)])
+    distinct_keys, table_of = np.unique(keys, axis=0, return_inverse=True)
+
+    n_levels = max_level + 1
+    points = np.indices((n_levels, n_levels if n_cells == 2 else 1)).reshape(2, -1)
+    tables = np.empty((len(distinct_keys), points.shape[1]))
+
+    for table, key in zip(tables, distinct_keys, strict=True):
+        base_amounts, empty_levels = np.split(key[:, None], [len(rows)])
+        amounts = np.zeros((len(free), points.shape[1]), np.int64)
+        amounts[rows] = base_amounts + step_of_row * points[cell_of_row]
+
+        is_occupied = (points < empty_levels).any(axis=0).astype(np.int64)
+        gains = machine_gains(coefficients, chunks_of(rules, amounts), is_occupied)
+        table[:] = np.where((amounts >= 0).all(axis=0), gains, IMPOSSIBLE)
+
+    return tables.reshape(len(distinct_keys), n_levels, -1), table_of.ravel()

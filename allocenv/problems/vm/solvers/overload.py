@@ -1,0 +1,362 @@
+"""The inner loop of `packing.py`: annealing that removes overloads by relocating and swapping VMs.
+
+It minimises the overload plus a toll on the displaced VMs. A state without overload counts as a plan only if legal
+moves lead to it one after another, possibly with VMs that step aside for a while.
+"""
+
+from typing import NamedTuple
+
+from allocenv.core import Array, BoolArray, LongArray
+from allocenv.jit import inlined, kernel, merged
+from allocenv.jit.random import KernelRng, next_bits
+from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, SHAPE, VARIANT, Layout
+from allocenv.problems.vm.solvers.moves import (
+    EPSILON,
+    MOVE_VM,
+    N_MOVE_COLUMNS,
+    is_displaced,
+    is_legal,
+    is_permitted,
+    relocate,
+    relocate_and_log,
+    undo_move,
+)
+from allocenv.problems.vm.solvers.sampling import INDEX_BITS, THRESHOLD_BITS, choose
+
+# Indices of `Selection.cost`
+CURRENT = 0
+BEST = 1
+
+# Where the fields of a trial start in its random bits
+VM_OFFSET = 0
+TARGET_OFFSET = 20
+THRESHOLD_OFFSET = 40
+PARTNER_VARIANT_OFFSET = 50
+VARIANT_OFFSET = 55
+VARIANT_BITS = 5
+
+# The single bits that choose the kind of trial
+PREFERS_OVERLOADED = 1 << 60
+SWAPS = 1 << 61
+GOES_HOME = 1 << 62
+
+N_PROBES = 8  # for a VM on an overloaded machine
+NO_CHANGE = (-1, 0)  # in place of the shape and variant of a VM that leaves or enters
+
+
+class Selection(NamedTuple):
+    """The machines and VMs of one search, and the best plan found for them."""
+
+    pms: LongArray  # [n]
+    is_selected: BoolArray  # [N]  whether the machine is one of `pms`
+    movers: LongArray  # [m]  the VMs that the search may move
+    is_waiting: BoolArray  # [M]  the VM started on a placeholder, so placing it is not a move
+    relative_cost: Array  # [M]  of displacing the VM; the average is 1
+    resources: LongArray  # [r]  those for which VMs compete
+    weight: Array  # [r]  the overload per missing unit; what an average VM takes weighs 1
+
+    overload: Array  # [N]
+    n_overloaded: LongArray  # [1]
+    cost: Array  # [2]  CURRENT: of the displaced VMs; BEST: of the moves of the best plan
+
+    best_moves: LongArray  # [max_moves, 3]  in a legal order
+    n_best_moves: LongArray  # [1]
+    best_bin: LongArray  # [M]  where the best plan leaves each VM
+    best_variant: LongArray  # [M]
+
+    queue: LongArray  # [m]  scratch space: displaced VMs whose moves are not ordered yet
+    log: LongArray  # [max_moves, N_LOG_COLUMNS]  scratch space: the moves ordered so far
+    thresholds: Array  # `sampling.THRESHOLDS`
+    rng: KernelRng
+
+
+@kernel
+def entry_overloads(layout: Layout, selection: Selection, vm: int, overloads: Array, variants: LongArray) -> None:
+    """Write the least overload of each machine if the VM entered it, and its variant, [N] each.
+
+    `overloads` must start as infinity, which it remains for the machines that the VM may not enter.
+    """
+    shape = layout.vms[vm, SHAPE]
+    for pm in range(layout.pms.shape[0]):
+        if not selection.is_selected[pm] or not is_permitted(layout, vm, pm):
+            continue
+        for variant in range(layout.n_variants[shape]):
+            overload = _overload_after(layout, selection, pm, NO_CHANGE, (shape, variant))
+            if overload < overloads[pm]:
+                overloads[pm] = overload
+                variants[pm] = variant
+
+
+@kernel
+def measure_selection(layout: Layout, selection: Selection) -> None:
+    """Compute the current overloads and cost from scratch."""
+    selection.n_overloaded[0] = 0
+    for i in range(selection.pms.size):
+        pm = selection.pms[i]
+        selection.overload[pm] = _overload_after(layout, selection, pm, NO_CHANGE, NO_CHANGE)
+        selection.n_overloaded[0] += selection.overload[pm] > 0.0
+
+    selection.cost[CURRENT] = 0.0
+    for i in range(selection.movers.size):
+        vm = selection.movers[i]
+        if is_displaced(layout.vms, vm):
+            selection.cost[CURRENT] += selection.relative_cost[vm]
+
+
+@kernel
+def restore_best(layout: Layout, selection: Selection) -> None:
+    """Return every mover to its place in the best plan, or to where it started if there is none."""
+    for i in range(selection.movers.size):
+        vm = selection.movers[i]
+        pm = selection.best_bin[vm]
+        variant = selection.best_variant[vm]
+        if layout.vms[vm, BIN] != pm or layout.vms[vm, VARIANT] != variant:
+            relocate(layout, vm, pm, variant)
+
+
+# Trials
+
+
+@kernel
+def anneal_overload(
+    layout: Layout, start: Layout, selection: Selection, n_trials: int, temperature: float, toll: float
+) -> None:
+    """Relocate and swap VMs at one temperature, and record each better plan.
+
+    Args:
+        layout: the current placement, which is changed.
+        start: the placement from which plans start. Moves are tried on it and undone.
+        selection: must have been measured.
+        n_trials: how many changes to try.
+        temperature: in units of overload.
+        toll: the price of displacing a VM of average cost, in units of overload.
+    """
+    if _may_be_best(selection):
+        _record_if_reachable(layout, start, selection)
+
+    for _ in range(n_trials):
+        bits = next_bits(selection.rng)
+        vm = _choose_vm(layout, selection, bits)
+        max_loss = temperature * selection.thresholds[(bits >> THRESHOLD_OFFSET) & (2**THRESHOLD_BITS - 1)]
+
+        if bits & SWAPS:
+            accepted = _try_swap(layout, selection, vm, bits, toll, max_loss)
+        else:
+            accepted = _try_relocation(layout, selection, vm, bits, toll, max_loss)
+
+        if accepted and _may_be_best(selection):
+            _record_if_reachable(layout, start, selection)
+
+
+@merged
+def _may_be_best(selection: Selection) -> bool:
+    is_cheaper: bool = selection.cost[CURRENT] < selection.cost[BEST] - EPSILON
+    return is_cheaper and selection.n_overloaded[0] == 0
+
+
+@merged
+def _choose_vm(layout: Layout, selection: Selection, bits: int) -> int:
+    """Return a random mover. Half of the trials look for one on an overloaded machine."""
+    n_movers = selection.movers.size
+    index = choose(bits, VM_OFFSET, INDEX_BITS, n_movers)
+
+    if bits & PREFERS_OVERLOADED and selection.n_overloaded[0] > 0:
+        for _ in range(N_PROBES):
+            if selection.overload[layout.vms[selection.movers[index], BIN]] > 0.0:
+                break
+            index += n_movers // N_PROBES + 1
+            if index >= n_movers:
+                index -= n_movers
+
+    vm: int = selection.movers[index]
+    return vm
+
+
+@merged
+def _try_relocation(layout: Layout, selection: Selection, vm: int, bits: int, toll: float, max_loss: float) -> bool:
+    """Move the VM home or to a random place, unless that loses more than `max_loss`. Return whether it moved."""
+    shape = layout.vms[vm, SHAPE]
+    source = layout.vms[vm, BIN]
+
+    if bits & GOES_HOME and is_displaced(layout.vms, vm) and selection.is_selected[layout.vms[vm, HOME_BIN]]:
+        pm = layout.vms[vm, HOME_BIN]
+        variant = layout.vms[vm, HOME_VARIANT]
+    else:
+        pm = selection.pms[choose(bits, TARGET_OFFSET, INDEX_BITS, selection.pms.size)]
+        variant = choose(bits, VARIANT_OFFSET, VARIANT_BITS, layout.n_variants[shape])
+    if pm == source:
+        return False
+
+    extra_cost = _extra_cost(layout, selection, vm, pm, variant)
+    source_overload = _overload_after(layout, selection, source, (shape, layout.vms[vm, VARIANT]), NO_CHANGE)
+    target_overload = _overload_after(layout, selection, pm, NO_CHANGE, (shape, variant))
+    loss = toll * extra_cost + source_overload + target_overload - selection.overload[source] - selection.overload[pm]
+    if loss > max_loss or not is_permitted(layout, vm, pm):
+        return False
+
+    relocate(layout, vm, pm, variant)
+    _set_overload(selection, source, source_overload)
+    _set_overload(selection, pm, target_overload)
+    selection.cost[CURRENT] += extra_cost
+    return True
+
+
+@merged
+def _try_swap(layout: Layout, selection: Selection, vm: int, bits: int, toll: float, max_loss: float) -> bool:
+    """Swap the VM with a random partner, unless that loses more than `max_loss`. Return whether they moved."""
+    partner = selection.movers[choose(bits, TARGET_OFFSET, INDEX_BITS, selection.movers.size)]
+    source = layout.vms[vm, BIN]
+    pm = layout.vms[partner, BIN]
+    if pm == source:
+        return False
+
+    shape = layout.vms[vm, SHAPE]
+    partner_shape = layout.vms[partner, SHAPE]
+    variant = choose(bits, VARIANT_OFFSET, VARIANT_BITS, layout.n_variants[shape])
+    partner_variant = choose(bits, PARTNER_VARIANT_OFFSET, VARIANT_BITS, layout.n_variants[partner_shape])
+
+    extra_cost = _extra_cost(layout, selection, vm, pm, variant)
+    extra_cost += _extra_cost(layout, selection, partner, source, partner_variant)
+
+    vm_before = (shape, layout.vms[vm, VARIANT])
+    partner_before = (partner_shape, layout.vms[partner, VARIANT])
+    source_overload = _overload_after(layout, selection, source, vm_before, (partner_shape, partner_variant))
+    target_overload = _overload_after(layout, selection, pm, partner_before, (shape, variant))
+    loss = toll * extra_cost + source_overload + target_overload - selection.overload[source] - selection.overload[pm]
+    if loss > max_loss or not is_permitted(layout, vm, pm) or not is_permitted(layout, partner, source):
+        return False
+
+    relocate(layout, partner, source, partner_variant)
+    relocate(layout, vm, pm, variant)
+    _set_overload(selection, source, source_overload)
+    _set_overload(selection, pm, target_overload)
+    selection.cost[CURRENT] += extra_cost
+    return True
+
+
+@inlined
+def _overload_after(
+    layout: Layout, selection: Selection, pm: int, leaving: tuple[int, int], entering: tuple[int, int]
+) -> float:
+    """Return the machine's overload after one VM has left and one has entered: (shape, variant) or NO_CHANGE each."""
+    leaving_shape, leaving_variant = leaving
+    entering_shape, entering_variant = entering
+
+    overload = 0.0
+    for i in range(selection.resources.size):
+        resource = selection.resources[i]
+        free = layout.free[pm, resource]
+        if leaving_shape >= 0:
+            free += layout.demand[leaving_shape, leaving_variant, resource]
+        if entering_shape >= 0:
+            free -= layout.demand[entering_shape, entering_variant, resource]
+        if free < 0:
+            overload -= free * selection.weight[i]
+    return overload
+
+
+@inlined
+def _extra_cost(layout: Layout, selection: Selection, vm: int, pm: int, variant: int) -> float:
+    """Return by how much a move raises the cost of the displaced VMs."""
+    extra_cost = 0.0
+    if pm != layout.vms[vm, HOME_BIN] or variant != layout.vms[vm, HOME_VARIANT]:
+        extra_cost += selection.relative_cost[vm]
+    if is_displaced(layout.vms, vm):
+        extra_cost -= selection.relative_cost[vm]
+    return extra_cost
+
+
+@merged
+def _set_overload(selection: Selection, pm: int, overload: float) -> None:
+    selection.n_overloaded[0] += (overload > 0.0) - (selection.overload[pm] > 0.0)
+    selection.overload[pm] = overload
+
+
+# From a placement to a plan
+
+
+@kernel
+def _record_if_reachable(layout: Layout, start: Layout, selection: Selection) -> None:
+    """Record the layout as the best plan if legal moves lead to it from `start`, at a lower cost than the best."""
+    n_queued = 0
+    for i in range(selection.movers.size):
+        vm = selection.movers[i]
+        if is_displaced(layout.vms, vm) and not selection.is_waiting[vm]:
+            selection.queue[n_queued] = vm
+            n_queued += 1
+
+    max_moves = selection.log.shape[0]
+    n_moves = 0
+    while n_queued > 0 and n_moves + n_queued <= max_moves:
+        n_made = _make_legal_moves(layout, start, selection, n_queued, n_moves)
+        n_queued -= n_made
+        n_moves += n_made
+        if n_made == 0:
+            if n_moves + n_queued == max_moves or not _step_aside(layout, start, selection, n_queued, n_moves):
+                break
+            n_moves += 1
+
+    cost = 0.0
+    for i in range(n_moves):
+        cost += selection.relative_cost[selection.log[i, MOVE_VM]]
+    if n_queued == 0 and cost < selection.cost[BEST] - EPSILON:
+        _store_best(layout, selection, n_moves, cost)
+
+    for i in range(n_moves - 1, -1, -1):
+        undo_move(start, selection.log, i)
+
+
+@merged
+def _make_legal_moves(layout: Layout, start: Layout, selection: Selection, n_queued: int, position: int) -> int:
+    """Go through the queue once, moving each VM on `start` to its place in `layout` if that is legal.
+
+    The VMs leave the queue, and their moves are logged from `position` onwards. Returns their number.
+    """
+    n_made = 0
+    i = 0
+    while i < n_queued - n_made:
+        vm = selection.queue[i]
+        pm = layout.vms[vm, BIN]
+        variant = layout.vms[vm, VARIANT]
+        if is_legal(start, vm, pm, variant):
+            relocate_and_log(start, selection.log, position + n_made, vm, pm, variant)
+            n_made += 1
+            selection.queue[i] = selection.queue[n_queued - n_made]
+        else:
+            i += 1
+    return n_made
+
+
+@kernel
+def _step_aside(layout: Layout, start: Layout, selection: Selection, n_queued: int, position: int) -> bool:
+    """Move a queued VM on `start` to a temporary place, so that another can reach its own. Return whether one did."""
+    for i in range(n_queued):
+        vm = selection.queue[i]
+        variant = start.vms[vm, VARIANT]
+
+        for k in range(selection.pms.size):
+            pm = selection.pms[k]
+            if pm == start.vms[vm, BIN] or not is_legal(start, vm, pm, variant):
+                continue
+
+            relocate_and_log(start, selection.log, position, vm, pm, variant)
+            for j in range(n_queued):
+                other = selection.queue[j]
+                if j != i and is_legal(start, other, layout.vms[other, BIN], layout.vms[other, VARIANT]):
+                    return True
+            undo_move(start, selection.log, position)
+    return False
+
+
+@merged
+def _store_best(layout: Layout, selection: Selection, n_moves: int, cost: float) -> None:
+    selection.cost[BEST] = cost
+    selection.n_best_moves[0] = n_moves
+    for i in range(n_moves):
+        for column in range(N_MOVE_COLUMNS):
+            selection.best_moves[i, column] = selection.log[i, column]
+
+    for i in range(selection.movers.size):
+        vm = selection.movers[i]
+        selection.best_bin[vm] = layout.vms[vm, BIN]
+        selection.best_variant[vm] = layout.vms[vm, VARIANT]
