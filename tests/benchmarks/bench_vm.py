@@ -1,4 +1,4 @@
-"""How fast VM rescheduling is on made-up clusters of the size of ByteDance's Medium snapshot (280 machines).
+"""How fast VM rescheduling is on synthetic clusters of the size of ByteDance's Medium snapshot (280 machines).
 
 pytest -o python_files='bench_*.py' tests/benchmarks/bench_vm.py
 """

@@ -73,14 +73,15 @@ class Features:
             (
                 value
                 for vm, value in values.items()
-                if self.places[vm][0] != pm and self.may_run(vm, pm)
+                if self.places[vm][0] != pm
+                and self.may_run(vm, pm)
                 and any(
                     all(need == 0 or need <= left for need, left in zip(self.need(vm, variant), room, strict=True))
                     for variant in range(self.cluster.n_variants[self.cluster.shape_of[vm]])
                 )
             ),
             default=0.0,
-        )  # fmt: skip
+        )
 
     def lack(self, pm, gone=(), come=()):
         if self.first is None:

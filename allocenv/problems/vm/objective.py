@@ -255,7 +255,7 @@ def term_rows(rules: Rules, term: int) -> list[int]:
 
 def resource_of(cluster: Cluster, rules: Rules, term: int) -> str:
     """Return the name of a term's resource."""
-    return cluster.row_names[rules.term_resource[term]]
+    return cluster.row_names[int(rules.term_resource[term])]
 
 
 # The value of the objective in one cluster

@@ -106,7 +106,7 @@ class Scale(NamedTuple):
 
 
 def scale_of(rules: Rules, n_resources: int) -> Scale:
-    """Return the scale of an objective. The second resource is the cell's next one, or else the first host-level one."""
+    """Return the scale of an objective. The second resource is the cell's next one, or the first host-level one."""
     resource = int(rules.term_resource[0])
     stride = rules.n_cell_resources
     n_cell_rows = rules.n_cells * stride

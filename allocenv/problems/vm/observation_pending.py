@@ -2,7 +2,7 @@
 
 `observation.py` measures machines in chunks of one resource. Here there are several waiting VMs instead, each of which
 needs all its resources at once. So the features say which of the VMs that need room would fit on a machine as it is, or
-once one or two VMs have left it. Two lists of VMs need room: those that wait, and *blockers*, which are running VMs that
+once one or two VMs have left it. Two lists of VMs need room: those that wait, and *blockers*, running VMs that
 would let a waiting VM in by leaving but have nowhere to go.
 
 The *value* of a waiting VM is the share of waiting VMs that are not more important, so the most important has 1. A

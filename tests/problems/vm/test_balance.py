@@ -46,9 +46,11 @@ def test_the_bound_is_near_the_plan_where_there_are_many_vms():
     rng = np.random.default_rng(0)
     cluster = cluster_of(*((64, rng.choice([1, 2, 4], 2 + 2 * n).tolist()) for n in range(12)))
     rules = rules_of(cluster, "balance")
-    found, bound, start = anneal(cluster, rules, 8, 10.0, 0, tries=100_000), lower_bound(cluster, rules, 8), (
-        objective_of(cluster, rules)
-    )  # fmt: skip
+    found, bound, start = (
+        anneal(cluster, rules, 8, 10.0, 0, tries=100_000),
+        lower_bound(cluster, rules, 8),
+        (objective_of(cluster, rules)),
+    )
     assert bound <= found.objective < start
     assert found.objective - bound < 0.1 * (start - bound)
 

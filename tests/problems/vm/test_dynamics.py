@@ -9,7 +9,14 @@ from allocenv.core.batch import Batch
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Group
 from allocenv.problems.vm.objective import Objective
-from allocenv.problems.vm.observation import BIN_FEATURES, SLOT_FEATURES
+from allocenv.problems.vm.observation import (
+    PM_FREE,
+    PM_MAX_REMAINDER,
+    PM_MEAN_REMAINDER,
+    VM_CELL_FREE,
+    VM_HAS_MIGRATED,
+    VM_REMAINDER,
+)
 from allocenv.problems.vm.problem import VM as Problem
 from tests.reference.vm_episode_reference import Twin
 from tests.support.vm_small_clusters import OBJECTIVES, snapshots
@@ -218,30 +225,29 @@ def test_emptying_a_machine_is_worth_one_where_that_is_the_objective():
 # What the peers' public code gets wrong (VMR2L's environments); each stays right here.
 
 
-def feature(batch, kind, row, name):
-    names = SLOT_FEATURES if kind == "slots" else BIN_FEATURES
-    return float(getattr(batch.observe(), kind)[0, row, names.index(name)])
+def feature(batch, array, index, column):
+    return float(getattr(batch.observe(), array)[0, index, column])
 
 
 def test_slip_fragment_features_are_right_after_a_move_to_the_second_node():
     pms = [machine("p", 8, 8), machine("q", 16, 16)]
     batch = batch_of(pms, [small("a", "p", 1, 2)], objective="cpu:8")
-    assert feature(batch, "bins", 0, "largest left over") == 6 / 8
+    assert feature(batch, "bins", 0, PM_MAX_REMAINDER) == 6 / 8
     act(batch, slot=0, pm=1, variant=1)
-    assert feature(batch, "bins", 0, "largest left over") == 0
-    assert feature(batch, "bins", 1, "largest left over") == 6 / 8  # 14 free on node 1: one chunk and 6
-    assert feature(batch, "bins", 1, "mean left over") == 3 / 8
+    assert feature(batch, "bins", 0, PM_MAX_REMAINDER) == 0
+    assert feature(batch, "bins", 1, PM_MAX_REMAINDER) == 6 / 8  # 14 free on node 1: one chunk and 6
+    assert feature(batch, "bins", 1, PM_MEAN_REMAINDER) == 3 / 8
     batch.problem.check(batch.state, 0)
 
 
 def test_slip_a_vms_own_features_follow_it():
     pms = [machine("p", 8, 8), machine("q", 16, 16)]
     batch = batch_of(pms, [small("a", "p", 1, 2)], objective="cpu:8")
-    assert feature(batch, "slots", 0, "free share of its cell") == 6 / 8
+    assert feature(batch, "slots", 0, VM_CELL_FREE) == 6 / 8
     act(batch, slot=0, pm=1, variant=0)
-    assert feature(batch, "slots", 0, "free share of its cell") == 14 / 16
-    assert feature(batch, "slots", 0, "left over of its cell") == 6 / 8
-    assert feature(batch, "slots", 0, "has migrated in this episode") == 1
+    assert feature(batch, "slots", 0, VM_CELL_FREE) == 14 / 16
+    assert feature(batch, "slots", 0, VM_REMAINDER) == 6 / 8
+    assert feature(batch, "slots", 0, VM_HAS_MIGRATED) == 1
     assert batch.observe().slot_bin[0, 0] == 1
 
 
@@ -249,8 +255,8 @@ def test_slip_machines_of_any_size_are_scaled_by_their_own_capacity():
     """Nothing assumes 88 cores and 368,776 MB."""
     pms = [machine("p", 3, memory=7), machine("q", 500, memory=11)]
     batch = batch_of(pms, [small("a", "p", 0, 3, memory=7), small("b", "q", 0, 125)], objective="cpu:2")
-    assert feature(batch, "bins", 0, "free share") == 0
-    assert feature(batch, "bins", 1, "free share") == 0.75
+    assert feature(batch, "bins", 0, PM_FREE) == 0
+    assert feature(batch, "bins", 1, PM_FREE) == 0.75
     assert act(batch, slot=0, pm=1)[2] is False
 
 
@@ -283,8 +289,8 @@ def test_the_checks_notice_a_state_that_is_not_kept():
     for array in (
         batch.state.model.alloc.used,
         batch.state.model.n_chunks,
-        batch.state.seen.bins,
-        batch.state.seen.slots,
+        batch.state.obs_cache.bins,
+        batch.state.obs_cache.slots,
     ):
         kept = array.copy()
         array[0].flat[0] += 1

@@ -9,8 +9,8 @@ from allocenv.problems.vm.builder import ClusterError, build_cluster
 from allocenv.problems.vm.cluster import INT_MAX, PM, VM, Group
 from allocenv.problems.vm.objective import Objective, compile_rules
 from allocenv.problems.vm.problem import VM as Rescheduling
-from allocenv.problems.vm.solvers.layout import compact
-from allocenv.problems.vm.solvers.places import BUCKETS, places_of
+from allocenv.problems.vm.solvers.layout import build_layout
+from allocenv.problems.vm.solvers.places import N_BUCKETS, build_place_index
 from allocenv.problems.vm.solvers.registry import SOLVERS
 
 CORES = {"cpu": 16_000}
@@ -44,9 +44,9 @@ def test_places_are_sorted_by_the_largest_cell_where_cells_are_unequal():
     pms = [PM("a", ({"cpu": 1}, {"cpu": 100})), PM("b", ({"cpu": 1}, {"cpu": 100}))]
     cluster = build_cluster("odd", pms, [VM("v", "a", (1,), {"cpu": 99})])
     rules = compile_rules(Objective.parse("cpu:0.001"), 2, ("cpu",), ())
-    places = places_of(cluster, compact(cluster, rules))
-    assert (places.need < BUCKETS).all()
-    assert (places.bucket < BUCKETS).all()
+    places = build_place_index(cluster, build_layout(cluster, rules))
+    assert (places.min_bucket < N_BUCKETS).all()
+    assert (places.bucket < N_BUCKETS).all()
 
 
 ODD = {

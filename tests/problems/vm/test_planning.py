@@ -15,7 +15,7 @@ from allocenv.problems.vm.cluster import VM as Record
 from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.actions import moves_of, target_of
-from allocenv.problems.vm.solvers.registry import SOLVERS, solver
+from allocenv.problems.vm.solvers.registry import SOLVERS, as_solver
 from tests.support.small_clusters import random_cluster
 from tests.support.vm_crowded_clusters import crowded_cluster
 
@@ -158,7 +158,7 @@ def test_planning_goes_on_until_no_cheaper_moves_empty_as_many_machines(first):
     tried = []
 
     def move(vm):
-        return solver(f"move {vm}", lambda *_: tried.append(vm) or [(vm, 1 - vm, 0)])
+        return as_solver(f"move {vm}", lambda *_: tried.append(vm) or [(vm, 1 - vm, 0)])
 
     solvers = {"first": SolverSpec(move(first), "quick"), "second": SolverSpec(move(1 - first), "anytime")}
     with counted():

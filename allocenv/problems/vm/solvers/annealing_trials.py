@@ -233,7 +233,7 @@ def _computed_move_gain(layout: Layout, shape: int, source: int, source_variant:
 def _move_if_accepted(
     layout: Layout, state: AnnealingState, vm: int, pm: int, variant: int, gain: float, toll: float, max_loss: float
 ) -> bool:
-    """Make a legal move unless its exact price exceeds its guided `gain` by more than `max_loss`. Return whether."""
+    """Make a legal move and return True, unless its exact price exceeds `gain` by more than `max_loss`."""
     twin = NO_ITEM
     if state.n_absent[pm] > 0:
         twin = _find_twin(layout.vms, state, vm, HOME_BIN, HOME_VARIANT, pm, variant)

@@ -1,6 +1,6 @@
 """A lower bound of the objective by counting.
 
-It is weaker than that of `exact.py`, but covers every objective and takes well under a second for ten thousand machines.
+It is weaker than that of `exact.py`, but covers every objective and takes well under a second for 10,000 machines.
 The limit on the moves is relaxed by giving moves a price (Lagrangian relaxation). Each machine then chooses on its own
 which VMs leave it. Every price gives a bound, and the best of a few is taken.
 """

@@ -264,7 +264,9 @@ class ColumnGeneration:
         halfway = perf_counter() + (deadline - perf_counter()) / 2
 
         for attempt in range(N_ATTEMPTS if self.step else 0):
-            plan = self._solve_integer(self._columns_within(prices, dual_value - bound), max_moves, bound, bound, halfway)
+            plan = self._solve_integer(
+                self._columns_within(prices, dual_value - bound), max_moves, bound, bound, halfway
+            )
             if plan is not None:
                 return plan.counts
             self._perturb(prices, (attempt + 1) * PRICE_NOISE, halfway)

@@ -283,7 +283,9 @@ def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, su
                     if slack == np.inf:
                         continue
 
-                    if slack < min_slack and (not swaps or _has_room_without(layout, successor, pm, scratch.victims, 0)):
+                    if slack < min_slack and (
+                        not swaps or _has_room_without(layout, successor, pm, scratch.victims, 0)
+                    ):
                         min_slack = slack
                         best_vm = other
                         best_swaps = swaps

@@ -171,7 +171,7 @@ def _gain_tables(
     cell_of_row = np.repeat(np.arange(n_cells), n_resources)
     step_of_row = np.tile(axis.step, n_cells)[:, None]
 
-    # A machine's table depends on what is free at level 0 and, if emptying it gains, on the levels at which it is empty.
+    # A table depends on what is free at level 0 and, if emptying gains, on the levels at which the machine is empty.
     free_at_zero = free[rows] - step_of_row * level.T[cell_of_row]
     keys = np.column_stack([free_at_zero.T, level_if_empty * (coefficients.emptied > 0)])
     distinct_keys, table_of = np.unique(keys, axis=0, return_inverse=True)
@@ -185,7 +185,7 @@ def _gain_tables(
         amounts = np.zeros((len(free), points.shape[1]), np.int64)
         amounts[rows] = base_amounts + step_of_row * points[cell_of_row]
 
-        is_occupied = (points < empty_levels).any(axis=0).astype(np.int64)
+        is_occupied = np.asarray((points < empty_levels).any(axis=0), np.int64)
         gains = machine_gains(coefficients, chunks_of(rules, amounts), is_occupied)
         table[:] = np.where((amounts >= 0).all(axis=0), gains, IMPOSSIBLE)
 

@@ -11,7 +11,6 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import BoolArray, IntArray, LongArray
-from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits
 from allocenv.problems.vm.cluster import Cluster

@@ -146,8 +146,8 @@ def _bucket_of(index: PlaceIndex, free: IntArray, family: int, pm: int, variant:
         if resource >= 0:
             min_free = min(min_free, free[pm, resource])
 
-    bucket: int = min_free >> index.shift[family]
-    return min(bucket, N_BUCKETS - 1)
+    bucket: int = min(min_free >> index.shift[family], N_BUCKETS - 1)
+    return bucket
 
 
 @kernel

@@ -100,7 +100,9 @@ def search_reachable(cluster: Cluster, rules: Rules, max_moves: int, seconds: fl
         if counters[N_EXPANDED] == level_end:
             depth += 1
             level_end = int(counters[N_STATES])
-        if perf_counter(STATES_PER_CHECK / COUNTED_STATES_PER_SECOND) >= deadline:  # last, so that one batch always runs
+        if (
+            perf_counter(STATES_PER_CHECK / COUNTED_STATES_PER_SECOND) >= deadline
+        ):  # last, so that one batch always runs
             break
 
     return ReachableResult(_best_moves(tree), is_complete())

@@ -1,4 +1,4 @@
-"""Random choices for annealing. To save time, one draw of 63 random bits is cut into fields that serve a whole trial."""
+"""Random choices for annealing. To save time, one draw of 63 random bits is cut into fields for a whole trial."""
 
 import numpy as np
 

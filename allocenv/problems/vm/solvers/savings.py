@@ -261,7 +261,7 @@ class _SavingsSearch:
     def _empty_greedily(
         self, draft: _Draft, deadline: float, noise: float = 0.0, preferred: LongArray | None = None
     ) -> _Draft:
-        """Empty further machines while that raises the value: `preferred` ones first, by their ratio of price to cost."""
+        """Empty further machines while that raises the value: `preferred` ones first, then by price over cost."""
         candidates = self.candidates
         is_preferred = np.isin(candidates, candidates if preferred is None else preferred)
         is_untried = ~draft.is_closed

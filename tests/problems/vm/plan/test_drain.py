@@ -19,7 +19,7 @@ from allocenv.problems.vm.plan.summary import summary_line
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.scenarios import close_machines
-from allocenv.problems.vm.solvers.registry import PLACING, SOLVERS
+from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS, SOLVERS
 from tests.support.vm_examples import random_cluster
 
 
@@ -212,7 +212,7 @@ def test_groups_hold_while_their_members_leave() -> None:
 def test_where_only_those_move_that_have_to_leave_no_fewer_moves_are_possible():
     """The search proves nothing, and need not."""
     cluster = build_cluster("x", [pm("a", 8), pm("b", 8)], [vm("v", "a", 2), vm("w", "a", 2)])
-    search = {"room": PLACING["room"]}
+    search = {"room": PENDING_SOLVERS["room"]}
     planned = plan_snapshot(cluster, drain_pms=["a"], seconds=0.2, solvers_for=lambda _: search)
     assert len(planned.document.moves) == 2
     planned = planned._replace(result=replace(planned.result, bound=-np.inf))

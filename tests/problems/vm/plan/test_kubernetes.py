@@ -20,7 +20,7 @@ from allocenv.problems.vm.plan.report import snapshot_lines
 from allocenv.problems.vm.plan.summary import missed_goal
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.problems.vm.solvers.registry import PLACING, SOLVERS
+from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS, SOLVERS
 from allocenv.utils.errors import InputError
 from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.fuzz_kubernetes import refused_steps
@@ -320,7 +320,7 @@ def test_a_goal_is_a_share_or_number_of_machines_to_empty(goal: float, emptied: 
 def test_the_limit_of_moves_is_named_where_it_leaves_a_pod_waiting() -> None:
     """Room on one node needs two moves."""
     items = [A, B, *(pod(f"x-{i}", name) for i, name in enumerate("aabb")), pod("w-1", None, "4")]
-    waits_for = [plan_for(*items, max_moves=limit, solvers=PLACING).pending[0] for limit in (1, 2)]
+    waits_for = [plan_for(*items, max_moves=limit, solvers=PENDING_SOLVERS).pending[0] for limit in (1, 2)]
     assert waits_for[0].reason.startswith("no plan of at most 1 move makes room for it")
     assert waits_for[1].pm is not None
 

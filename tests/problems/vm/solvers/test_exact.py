@@ -6,15 +6,15 @@ import pytest
 from allocenv.core.clock import counted, perf_counter
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
-from allocenv.problems.vm.instance_sets import real_snapshot
 from allocenv.problems.vm.instances import calibrated, churned
 from allocenv.problems.vm.model import allocate_state, dimensions_of, reset_row
 from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules, objective_of
-from allocenv.problems.vm.solvers.columns import lattice_of
 from allocenv.problems.vm.solvers.exact import solve_exact
-from allocenv.problems.vm.solvers.full_model import BUILDING, grid_of, solve_model
-from allocenv.problems.vm.solvers.kinds import assignment, kinds_of, moves_between
+from allocenv.problems.vm.solvers.full_model import BUILD_SECONDS_PER_PLACE, common_step, solve_model
+from allocenv.problems.vm.solvers.kinds import kinds_of, moves_between, placement_of
+from allocenv.problems.vm.solvers.lattice import lattice_of
 from allocenv.problems.vm.solvers.ordering import order_moves
+from allocenv.problems.vm.sources import real_snapshot
 
 
 def cluster_of(pms: int, vms: list[tuple[int, int, int]], cores: int = 16, groups=(), **fields) -> Cluster:
@@ -160,12 +160,12 @@ def test_a_negative_number_of_moves_is_refused():
 def test_equal_vms_are_one_kind_and_counts_move_as_few_as_possible():
     cluster = cluster_of(2, [(0, 0, 4), (0, 0, 4), (1, 0, 4), (1, 1, 8)])
     kinds = kinds_of(cluster, rules_of(cluster))
-    assert kinds.before.sum((1, 2)).tolist() == [3, 1]
-    after = kinds.before.copy()
+    assert kinds.counts.sum((1, 2)).tolist() == [3, 1]
+    after = kinds.counts.copy()
     after[0, 0, 0] -= 1
     after[0, 1, 0] += 1
-    bin_of, variant_of = assignment(cluster, kinds, after)
-    assert (bin_of != cluster.bin_of).sum() == moves_between(kinds.before, after).sum() == 1
+    bin_of, variant_of = placement_of(cluster, kinds, after)
+    assert (bin_of != cluster.bin_of).sum() == moves_between(kinds.counts, after).sum() == 1
     assert (variant_of == cluster.variant_of).all()
 
 
@@ -173,8 +173,8 @@ def test_machines_that_look_the_same_are_one_type():
     cluster = cluster_of(4, [(0, 0, 4), (1, 0, 4), (2, 1, 4)])
     rules = rules_of(cluster)
     lattice = lattice_of(cluster, rules, coefficients_of(cluster, rules), kinds_of(cluster, rules))
-    assert lattice.types[0] == lattice.types[1]
-    assert len(set(lattice.types.tolist())) == 3
+    assert lattice.type_of[0] == lattice.type_of[1]
+    assert len(set(lattice.type_of.tolist())) == 3
     assert lattice.gain.shape[1:] == (5, 5)  # 16 cores in steps of 4
 
 
@@ -190,9 +190,9 @@ def test_three_cells_have_no_lattice_but_are_solved():
 
 
 def test_gains_know_their_common_step():
-    assert grid_of(np.array([1.0, 0.5, 0.25])) == 0.25
-    assert grid_of(np.array([1.0, 2 / 3])) == pytest.approx(1 / 3)
-    assert grid_of(np.array([1.0, np.sqrt(2)])) == 0.0
+    assert common_step(np.array([1.0, 0.5, 0.25])) == 0.25
+    assert common_step(np.array([1.0, 2 / 3])) == pytest.approx(1 / 3)
+    assert common_step(np.array([1.0, np.sqrt(2)])) == 0.0
 
 
 def test_an_objective_is_to_the_last_bit_the_environments():
@@ -200,7 +200,7 @@ def test_an_objective_is_to_the_last_bit_the_environments():
     rules = rules_of(cluster, "0.7*cpu:16 + 0.3*cpu:8x2 + 0.1*empty")
     state = allocate_state(1, dimensions_of(cluster, terms=2))
     reset_row(state, rules, 0, cluster, 1)
-    assert objective_of(cluster, rules, cluster.bin_of, cluster.variant_of) == state.now[0]
+    assert objective_of(cluster, rules, cluster.bin_of, cluster.variant_of) == state.objective[0]
 
 
 @pytest.mark.data
@@ -234,12 +234,12 @@ def test_the_optimum_of_a_churned_cluster_is_proven_and_can_be_put_in_order(seed
 def test_a_model_without_time_proves_nothing():
     cluster = calibrated(60, np.random.default_rng(0))
     rules = rules_of(cluster, "0.7*cpu:16 + 0.3*cpu:64x2")
-    worth, kinds = coefficients_of(cluster, rules), kinds_of(cluster, rules)
-    building = int(kinds.enters.sum()) * kinds.before.shape[2] * BUILDING
+    coefficients, kinds = coefficients_of(cluster, rules), kinds_of(cluster, rules)
+    building = int(kinds.may_enter.sum()) * kinds.counts.shape[2] * BUILD_SECONDS_PER_PLACE
     with counted():
-        found = solve_model(cluster, rules, worth, kinds, 20, 1.01 * building, kinds.before)
+        found = solve_model(cluster, rules, coefficients, kinds, 20, 1.01 * building, kinds.counts)
     assert found is not None
-    assert found.after is not None or found.bound == np.inf  # not 0, which every plan would reach
+    assert found.counts is not None or found.bound == np.inf  # not 0, which every plan would reach
 
 
 def test_the_time_limit_is_kept():

@@ -204,6 +204,13 @@ def test_the_vm_to_make_room_for_is_kept_off_machines_that_would_not_take_it(tmp
             request_room(pods, [size])
 
 
+def test_a_double_numa_vm_fits_on_no_machine_with_a_single_node() -> None:
+    cluster = build_cluster("x", [PM("a", ({"cpu": 16_000},))], [])
+    with_request = request_room(cluster, ["cpu:8x2"])
+    assert "large enough" in with_request.waiting[0].reason
+    assert with_request.with_placeholders is None
+
+
 def test_room_is_kept_until_the_end_and_nothing_tries_to_start_the_vm() -> None:
     pods = [pod("x-1", "a", "2"), pod("x-2", "b", "2"), pod("w-1", None, "9")]
     snapshot = read_kubernetes(Path("x"), json.dumps(listed(node("a"), node("b"), node("c", "1"), *pods)))

@@ -39,11 +39,16 @@ def kinds_at(cluster, bin_of, variant_of):
     """Which kinds of VM are where."""
     return sorted(
         (
-            int(cluster.shape_of[vm]), int(cluster.class_of[vm]), float(cluster.cost[vm]),
-            *cluster.group_of[vm].tolist(), bool(cluster.movable[vm]), int(bin_of[vm]), int(variant_of[vm]),
+            int(cluster.shape_of[vm]),
+            int(cluster.class_of[vm]),
+            float(cluster.cost[vm]),
+            *cluster.group_of[vm].tolist(),
+            bool(cluster.movable[vm]),
+            int(bin_of[vm]),
+            int(variant_of[vm]),
         )
         for vm in range(cluster.n_vms)
-    )  # fmt: skip
+    )
 
 
 def test_interchangeable_vms_that_would_trade_places_stay():

@@ -7,7 +7,7 @@ from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, Cluster
 from allocenv.problems.vm.instances import calibrated
 from allocenv.problems.vm.objective import objective_of
-from allocenv.problems.vm.solvers.baselines import Scored, filter_score, pop, vector_packing
+from allocenv.problems.vm.solvers.baselines import ScoredPlacement, filter_score, pop, vector_packing
 from tests.reference import vm_reference as brute
 from tests.support.vm_crowded_clusters import crowded_cluster, rules_of
 
@@ -60,7 +60,7 @@ def test_one_part_of_pop_is_the_whole_optimum():
 
 def test_leaving_and_coming_back_gains_nothing():
     cluster = crowded_cluster(3)
-    now = Scored(cluster, rules_of(cluster, "cpu:4"))
+    now = ScoredPlacement(cluster, rules_of(cluster, "cpu:4"))
     leave = now.leave_gains()
     for vm in np.flatnonzero(np.isfinite(leave)):
         pm, variant = int(cluster.bin_of[vm]), int(cluster.variant_of[vm])

@@ -6,16 +6,25 @@ import pytest
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, coefficients_of, objective_of
 from allocenv.problems.vm.solvers import exact
-from allocenv.problems.vm.solvers.columns import Generator, lattice_of
+from allocenv.problems.vm.solvers.columns import ColumnGeneration
 from allocenv.problems.vm.solvers.exact import solve_exact
 from allocenv.problems.vm.solvers.kinds import kinds_of
+from allocenv.problems.vm.solvers.lattice import lattice_of
 from tests.reference import vm_reference as brute
 from tests.support.vm_crowded_clusters import crowded_cluster, rules_of
 from tests.support.vm_examples import random_cluster
 
 SECONDS = 20.0
-OBJECTIVES = ["cpu:4", "cpu:4x2", "0.7*cpu:4 + 0.3*cpu:8x2", "memory:3", "0.5*cpu:4 + 0.5*memory:4", "empty",
-              "cpu:3 + 0.5*empty", "cpu:4"]  # fmt: skip
+OBJECTIVES = [
+    "cpu:4",
+    "cpu:4x2",
+    "0.7*cpu:4 + 0.3*cpu:8x2",
+    "memory:3",
+    "0.5*cpu:4 + 0.5*memory:4",
+    "empty",
+    "cpu:3 + 0.5*empty",
+    "cpu:4",
+]
 
 
 def places(result) -> brute.Places:
@@ -57,7 +66,7 @@ def test_exact_finds_the_best_assignment_with_resources_of_the_machine(seed):
 
 @pytest.mark.parametrize("seed", range(100, 116))
 def test_the_full_model_alone_finds_the_best_assignment(seed, monkeypatch):
-    monkeypatch.setattr(exact, "_generator", lambda *_: None)
+    monkeypatch.setattr(exact, "_column_generation", lambda *_: None)
     cluster, objective, price, max_moves = case(seed)
     expect_best(cluster, rules_of(cluster, objective, move_price=price), max_moves)
 
@@ -66,15 +75,15 @@ def test_the_full_model_alone_finds_the_best_assignment(seed, monkeypatch):
 def test_the_bound_of_columns_is_never_above_the_best_assignment(seed):
     cluster, objective, price, max_moves = case(seed)
     rules = rules_of(cluster, objective, move_price=price)
-    worth, kinds = coefficients_of(cluster, rules), kinds_of(cluster, rules)
-    lattice = lattice_of(cluster, rules, worth, kinds)
+    coefficients, kinds = coefficients_of(cluster, rules), kinds_of(cluster, rules)
+    lattice = lattice_of(cluster, rules, coefficients, kinds)
     if lattice is None:
         return
-    generator = Generator(cluster, rules, worth, kinds, lattice)
+    generator = ColumnGeneration(cluster, rules, coefficients, kinds, lattice)
     generator.run(max_moves, np.inf)
     for moves in range(max_moves + 1):  # the prices for one limit of moves bound the plans within any other
         best = brute.lowest(cluster, rules, brute.after_displacing(cluster, moves))
-        assert worth.base - worth.unit * generator.bound(moves) <= best + 1e-9
+        assert coefficients.base - coefficients.unit * generator.bound(moves) <= best + 1e-9
 
 
 @pytest.mark.parametrize("seed", range(300, 330))
