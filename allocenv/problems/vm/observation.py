@@ -300,7 +300,7 @@ def _describe_vm_cells(scale: Scale, state: State, row: int, vm: int, features: 
 # Machines
 
 
-@kernel
+@inlined
 def _describe_machine(scale: Scale, state: State, cache: FeatureCache, row: int, pm: int, features: FloatArray) -> None:
     """Write the features of a machine, [G], and the histogram buckets of its cells."""
     alloc = state.alloc

@@ -12,7 +12,7 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import kernel, merged
+from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.vm.cluster import Cluster, Move
 from allocenv.problems.vm.model import NO_VARIANT
 from allocenv.problems.vm.objective import Rules
@@ -204,7 +204,7 @@ def _keep_chain(scratch: Scratch, length: int) -> None:
             scratch.best_chain[i, column] = scratch.chain[i, column]
 
 
-@kernel
+@inlined
 def _has_room_without(layout: Layout, vm: int, pm: int, victims: LongArray, n_victims: int) -> bool:
     """Return whether the machine has room for the VM once the first `n_victims` of `victims` have left it."""
     shape = layout.vms[vm, SHAPE]
@@ -298,7 +298,7 @@ def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, su
     return _move_pair(layout, scratch, victim, best_vm, pm, best_swaps, position)
 
 
-@kernel
+@inlined
 def _move_pair(layout: Layout, scratch: Scratch, victim: int, other: int, pm: int, swaps: bool, position: int) -> float:
     """Move `other` away, to `pm` if it `swaps`, and the victim to the machine that it has left.
 

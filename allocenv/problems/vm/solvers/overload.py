@@ -21,7 +21,7 @@ from allocenv.problems.vm.solvers.moves import (
     relocate_and_log,
     undo_move,
 )
-from allocenv.problems.vm.solvers.sampling import INDEX_BITS, THRESHOLD_BITS, choose
+from allocenv.problems.vm.solvers.sampling import INDEX_BITS, THRESHOLD_BITS, bit_field, choose
 
 # Indices of `Selection.cost`
 CURRENT = 0
@@ -137,7 +137,7 @@ def anneal_overload(
     for _ in range(n_trials):
         bits = next_bits(selection.rng)
         vm = _choose_vm(layout, selection, bits)
-        max_loss = temperature * selection.thresholds[(bits >> THRESHOLD_OFFSET) & (2**THRESHOLD_BITS - 1)]
+        max_loss = temperature * selection.thresholds[bit_field(bits, THRESHOLD_OFFSET, THRESHOLD_BITS)]
 
         if bits & SWAPS:
             accepted = _try_swap(layout, selection, vm, bits, toll, max_loss)

@@ -13,7 +13,12 @@ THRESHOLDS = -np.log((np.arange(2**THRESHOLD_BITS) + 0.5) / 2**THRESHOLD_BITS)
 
 
 @merged
+def bit_field(bits: int, offset: int, width: int) -> int:
+    """Return the `width` bits from position `offset` upwards."""
+    return (bits >> offset) & ((1 << width) - 1)
+
+
+@merged
 def choose(bits: int, offset: int, width: int, n_choices: int) -> int:
-    """Return a number from 0 to `n_choices - 1`, using the `width` bits from position `offset` upwards."""
-    field = (bits >> offset) & ((1 << width) - 1)
-    return (field * n_choices) >> width
+    """Return a number from 0 to `n_choices - 1`, using a `bit_field`."""
+    return (bit_field(bits, offset, width) * n_choices) >> width
