@@ -47,10 +47,18 @@ class Twin:
             for c, a, p, r in zip(mission.cost, mission.ability, mission.xy, mission.rate, strict=True)
         ]
         self.queue = [
-            Job(i, float(mission.value[i]), [int(v) for v in mission.need[i]], tuple(map(float, mission.task_xy[i])),
-                float(mission.work[i]), float(mission.arrival[i]), float(mission.task_rate[i]), int(mission.owner[i]))
+            Job(
+                i,
+                float(mission.value[i]),
+                [int(v) for v in mission.need[i]],
+                tuple(map(float, mission.task_xy[i])),
+                float(mission.work[i]),
+                float(mission.arrival[i]),
+                float(mission.task_rate[i]),
+                int(mission.owner[i]),
+            )
             for i in range(mission.n_tasks)
-        ]  # fmt: skip
+        ]
         self.total = mission.n_tasks
         self.slots = [None] * mission.slots
         self.now, self.net, self.done, self.over, self.makespan = 0.0, 0.0, 0, False, FAR
