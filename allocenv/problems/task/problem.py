@@ -434,4 +434,5 @@ def _load_row(state: Episode, row: int, saved: Mapping[str, Array]) -> None:
     for name, array in named_arrays(state):
         value = saved[name]
         overlap = tuple(slice(min(lengths)) for lengths in zip(array.shape[1:], value.shape, strict=True))
-        array[(row, *overlap)] = value[overlap]
+        destination = array[row, ...]  # a view, even of a single number
+        destination[overlap] = value[overlap]

@@ -190,7 +190,7 @@ def _fitness(round_: _Round, assignment: LongArray) -> float:
 @merged
 def _tournament(fitness: Array, bits: int) -> int:
     """Return the fittest of three individuals, which the random bits choose."""
-    winner = (bits & CONTESTANT_MASK) % fitness.size
+    winner: int = (bits & CONTESTANT_MASK) % fitness.size
     second = (bits >> CONTESTANT_BITS & CONTESTANT_MASK) % fitness.size
     third = (bits >> 2 * CONTESTANT_BITS) % fitness.size
 

@@ -18,6 +18,7 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.solver import never
 from allocenv.jit import kernel, merged
 from allocenv.jit.random import make_rng
+from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.solvers.routing.data import ProblemData, problem_data
 from allocenv.problems.task.solvers.routing.draws import RESOLUTION, below, uniform
 from allocenv.problems.task.solvers.routing.insertion import InsertionParams, insert_pool
@@ -265,7 +266,7 @@ def _pool_unserved(data: ProblemData, solution: Solution, take_all: bool) -> int
     first_rank = 0 if take_all else below(solution.rng, n_tasks)
     max_size = n_tasks if take_all else MAX_RETRIED
 
-    pool_size = 0
+    pool_size = as_index(0)
     for i in range(n_tasks):
         task = data.by_value[(first_rank + i) % n_tasks]
         if pool_size < max_size and solution.position[task] == LEFT_OUT:

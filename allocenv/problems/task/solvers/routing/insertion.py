@@ -5,6 +5,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.jit import kernel, merged
+from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.solvers.routing.data import ProblemData
 from allocenv.problems.task.solvers.routing.draws import uniform
 from allocenv.problems.task.solvers.routing.solution import LEFT_OUT, Solution, update_times
@@ -179,7 +180,7 @@ def _best_for_team(
 def _sample_candidates(data: ProblemData, solution: Solution, task: int, blink_rate: float) -> int:
     """Write the task's candidates, a few of them skipped at random, and return their number. Reset `insert_at`."""
     skip_rate = 0.0 if data.travel_weight == 0.0 else CANDIDATE_BLINK_FACTOR * blink_rate
-    n_candidates = 0
+    n_candidates = as_index(0)
     for entity in range(solution.free_at.size):
         solution.insert_at[entity] = 0
         if data.is_candidate[task, entity] and uniform(solution.rng) >= skip_rate:

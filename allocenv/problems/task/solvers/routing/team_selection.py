@@ -9,6 +9,7 @@ import numpy as np
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel, merged
 from allocenv.jit.random import next_bits
+from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.solvers.routing.data import ProblemData
 from allocenv.problems.task.solvers.routing.solution import Solution
 
@@ -108,7 +109,7 @@ def _cover_earliest(
 def _drop_redundant(data: ProblemData, solution: Solution, task: int, n_candidates: int) -> None:
     """Drop redundant members, most expensive first."""
     while True:
-        redundant = NO_ITEM
+        redundant = as_index(NO_ITEM)
         max_cost = -np.inf
         for i in range(n_candidates):
             entity = solution.candidates[i]
@@ -140,7 +141,7 @@ def _insertion_cost(
         if solution.member[entity]:
             start = max(start, solution.arrival[entity])
 
-    cost = 0.0
+    cost: float = 0.0
     all_done = 0.0
     for i in range(n_candidates):
         entity = solution.candidates[i]
@@ -151,7 +152,8 @@ def _insertion_cost(
             cost += delay_weight * max(0.0, done - solution.done_without[entity])
 
     cost += delay_weight * data.urgency[task] * start
-    cost += max(0.0, all_done - solution.makespan[0])
+    makespan: float = solution.makespan[0]
+    cost += max(0.0, all_done - makespan)
     return cost
 
 
