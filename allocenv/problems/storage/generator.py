@@ -68,14 +68,17 @@ def generate(workload: str | Workload, rng: np.random.Generator) -> Trace:
 
     uniforms = rng.random((n_requests, 4))
     extent_of = np.empty(n_requests, np.int64)
-    _choose_extents(targets, extents, uniforms, np.zeros(n_extents, np.bool_), np.empty(n_extents, np.int64), extent_of)
+    is_touched = np.zeros(n_extents, np.bool_)
+    touched = np.empty(n_extents, np.int64)
+    _choose_extents(targets, extents, uniforms, is_touched, touched, extent_of)
+
     is_write = np.empty(n_requests, np.bool_)
     _choose_operations(targets.write_share, extents.is_write_mostly, uniforms, extent_of, is_write)
 
     mean_gap_ns = 1e9 / workload.per_second
-    gaps = rng.exponential(mean_gap_ns, n_requests) * rng.lognormal(
-        -0.5, 1.0, n_requests
-    )  # bursts; the factor's mean is 1
+    gaps = rng.exponential(mean_gap_ns, n_requests)
+    gaps *= rng.lognormal(-0.5, 1.0, n_requests)  # makes arrivals bursty; the factor's mean is 1
+
     return Trace.from_bytes(
         workload.name,
         time=np.cumsum(gaps).astype(np.int64),

@@ -2,7 +2,7 @@
 
 The parameter `reward` of `Storage` selects one of two:
     latency: minus the `total_cost` that the action adds.
-    hindsight: what an admission will gain, judged by the later requests of the trace.
+    hindsight: what an admission will gain, computed from the later requests of the trace.
 
 Evaluations do not depend on the reward: they report `Storage.cost`.
 """

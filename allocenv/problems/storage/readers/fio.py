@@ -83,9 +83,8 @@ def read_fio(path: str | os.PathLike[str]) -> tuple[list[Measurement], list[tupl
 
     maybe_buffered = [measurement for measurement in measurements if not measurement.direct]
     if any(map(_is_as_fast_as_memory, maybe_buffered)):
-        left_out += [
-            (measurement.job, "measured the page cache: direct=1 is missing") for measurement in maybe_buffered
-        ]
+        for measurement in maybe_buffered:
+            left_out.append((measurement.job, "measured the page cache: direct=1 is missing"))
         measurements = [measurement for measurement in measurements if measurement.direct]
     return measurements, left_out
 

@@ -35,9 +35,8 @@ OTHER_OPERATION = -1  # such as a flush or a discard
 UNKNOWN_OPERATION = -2
 
 # The status of a line or a field. Those from MISSING_FIELD on are errors.
-OK, EMPTY_LINE, NOT_A_REQUEST, MISSING_FIELD, EXTRA_FIELD, NOT_A_NUMBER, TOO_LARGE, NOT_AN_OPERATION, NOT_A_DATE = (
-    range(9)
-)
+OK, EMPTY_LINE, NOT_A_REQUEST = range(3)
+MISSING_FIELD, EXTRA_FIELD, NOT_A_NUMBER, TOO_LARGE, NOT_AN_OPERATION, NOT_A_DATE = range(3, 9)
 
 # The entries of the array that describes a line's error
 ERROR_LINE, ERROR_STATUS, ERROR_COLUMN, ERROR_BEGIN, ERROR_END = range(5)
@@ -159,7 +158,8 @@ def _parse_line(
     for column in range(len(types)):
         begin, end, position = _next_field(text, position, separator)
         if not has_more_fields or (separator == SPACE and begin == end):
-            return MISSING_FIELD if column < n_required else OK, column, begin, end
+            status = MISSING_FIELD if column < n_required else OK
+            return status, column, begin, end
         if separator != SPACE:
             has_more_fields = text[position] == separator
             position += has_more_fields
@@ -311,7 +311,7 @@ def parse_number(text: Array, begin: int, end: int, scale: int) -> tuple[int, in
         if value > MAX_INT64_TENTH:
             return value, TOO_LARGE
         value *= 10
-    return -value if is_negative else value, OK
+    return (-value if is_negative else value), OK
 
 
 @inlined
@@ -327,7 +327,7 @@ def _parse_exponent(text: Array, begin: int, end: int) -> tuple[int, int]:
         if not _is_digit(text[position]):
             return 0, NOT_A_NUMBER
         exponent = 10 * exponent + (text[position] - ZERO)
-    return -exponent if is_negative else exponent, OK
+    return (-exponent if is_negative else exponent), OK
 
 
 @kernel
