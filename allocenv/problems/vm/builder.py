@@ -265,7 +265,7 @@ def _build_memberships(source: str, groups: Sequence[Group], vm_index: Mapping[s
 def _collect_pin_reasons(vms: Sequence[VM], pms: Sequence[PM]) -> dict[str, str]:
     """Return why each VM that may not move is pinned, by its id."""
     inactive = {pm.id for pm in pms if not pm.active}
-    on_inactive = {vm.id: vm.pin_reason or "run on a machine that takes no others" for vm in vms if vm.pm in inactive}
+    on_inactive = {vm.id: vm.pin_reason or "run on a cordoned or disabled machine" for vm in vms if vm.pm in inactive}
     immovable = {vm.id: vm.pin_reason or "are marked as not movable" for vm in vms if not vm.movable}
     return on_inactive | immovable
 

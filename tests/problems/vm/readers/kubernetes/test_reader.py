@@ -116,7 +116,7 @@ def test_the_sample_means_what_it_says() -> None:
     assert demand["shop/cache"] == [0, 0, 0, 0, 0, 1]
     assert cluster.pin_reasons == {
         "shop/web-1": "may run on no other node by their own rules",
-        "shop/web-2": "run on a machine that takes no others",
+        "shop/web-2": "run on a cordoned or disabled machine",
         "ml/train-1": "may run on no other node by their own rules",
         "shop/cache": "hold an emptyDir or hostPath",
     }
