@@ -148,7 +148,7 @@ def write_observation(
 # Legal actions
 
 
-@inlined
+@merged
 def _write_request_mask(
     requests: Requests,
     rules: Rules,
@@ -221,7 +221,7 @@ def _write_device_features(
         features[6] = min(written[row, device] / (rules.max_write_rate[device] * wear_period), 1.0)
 
 
-@inlined
+@merged
 def _write_context(
     rules: Rules, params: EpisodeParams, state: State, progress: Progress, context: FloatArray, row: int
 ) -> None:
@@ -395,7 +395,7 @@ def _encode_count(count: int) -> float:
     return min(level, COUNT_LEVELS - 1) / (COUNT_LEVELS - 1)
 
 
-@inlined
+@merged
 def _encode_interval(request: int, earlier_request: int) -> float:
     if earlier_request == NEVER:
         return 1.0
