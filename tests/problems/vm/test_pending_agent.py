@@ -73,7 +73,7 @@ def test_in_every_cluster_drawn_somebody_waits(n_pms):
         assert place.any()
         assert set(np.bincount(cluster.bin_of, minlength=len(place))[place]) == {1}
         assert (cluster.used <= cluster.capacity).all()
-        assert all(a <= b for a, b in zip((cluster.n_vms, cluster.n_pms), problem.shape, strict=False))
+        assert all(a <= b for a, b in zip((cluster.n_vms, cluster.n_pms), problem.dims, strict=False))
 
 
 def test_one_move_is_found_where_it_is_enough():
@@ -124,5 +124,5 @@ def test_the_shipped_agent_lets_more_pods_run_than_the_default_scheduler_with_pr
 
 def test_the_agent_for_other_objectives_is_not_offered_for_this_one():
     pending, chunks = (pretrained_solvers(VM(objective=name, n_pms=4)) for name in ("pending", "cpu:16"))
-    widths = [each["two_stage_pruned"].solver.network.embed_bin.shape for each in (pending, chunks)]
+    widths = [each["two_stage_pruned"].solver.network.weights.embed_bin.shape for each in (pending, chunks)]
     assert widths[0] != widths[1]
