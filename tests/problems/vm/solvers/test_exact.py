@@ -175,7 +175,7 @@ def test_machines_that_look_the_same_are_one_type():
     lattice = lattice_of(cluster, rules, coefficients_of(cluster, rules), kinds_of(cluster, rules))
     assert lattice.type_of[0] == lattice.type_of[1]
     assert len(set(lattice.type_of.tolist())) == 3
-    assert lattice.gain.shape[1:] == (5, 5)  # 16 cores in steps of 4
+    assert lattice.gain_tables.shape[1:] == (5, 5)  # 16 cores in steps of 4
 
 
 def test_three_cells_have_no_lattice_but_are_solved():
