@@ -7,7 +7,7 @@ These kernels take the fields of `Rules` and `State` that they need, under the s
 """
 
 from allocenv.core import Array, IntArray, LongArray
-from allocenv.jit import inlined, kernel
+from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.system import WEAR_CREDIT_US
 
 UNLIMITED_PAGES = 2.0**62  # stands for infinity, which cannot be converted to an integer
@@ -44,7 +44,7 @@ def next_target(
     return target
 
 
-@inlined
+@merged
 def writable_room(
     capacity: LongArray, max_write_rate: Array, used: IntArray, written: LongArray, clock: Array, row: int, device: int
 ) -> int:

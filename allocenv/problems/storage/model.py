@@ -299,7 +299,7 @@ def _record_access(state: State, row: int, first_page: int, n_pages: int, reques
     fast_pages[row] += n_on_fastest
 
 
-@inlined
+@merged
 def _count_missing(bin_of: IntArray, row: int, first_page: int, n_pages: int, target: int) -> int:
     """Return how many of the pages are not on the target; 0 for STAY."""
     n_missing = 0

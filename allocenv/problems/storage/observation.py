@@ -242,7 +242,7 @@ def _write_context(
 # Slots and their placements
 
 
-@kernel
+@merged
 def _write_admission_slot(
     requests: Requests,
     rules: Rules,
