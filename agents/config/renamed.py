@@ -15,6 +15,7 @@ RENAMED_KEYS = {
     "agent_params.lessons": "agent_params.imitation_variants",
     "agent_params.imitation_wander": "agent_params.imitation_rollin_prob",
     "agent_params.course": "agent_params.fitness",
+    "agent_params.fitness.missions": "agent_params.fitness.n_instances",
     "agent_params.fitness.haste": "agent_params.fitness.travel_weight",
     "agent_params.least_step_size": "agent_params.min_step_size",
     "agent_params.unit_steps": "agent_params.steps_per_iteration",

@@ -64,7 +64,7 @@ class EvolutionAgent(Trainable):
     def episodes_played(self) -> int:
         """Return the number of episodes in all generations so far."""
         n_candidates = self.strategy.population_size + 1  # the mean plays too
-        return self.strategy.generation * n_candidates * self.fitness.missions
+        return self.strategy.generation * n_candidates * self.fitness.n_instances
 
     def run_generation(self) -> None:
         """Evaluate a population on new instances, and update the distribution."""

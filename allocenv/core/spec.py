@@ -22,14 +22,14 @@ class FitnessFunction(Protocol):
     """A family of policies with n weights each, and their returns: what the agent `evolution` optimises."""
 
     @property
-    def missions(self) -> int:
+    def n_instances(self) -> int:
         """The number of instances on which `returns` evaluates each weight vector."""
 
     def start(self) -> Array:
         """Return the initial weights, [n]."""
 
     def returns(self, population: Array, rng: np.random.Generator, /) -> Array:
-        """Return what each weight vector of a population [P, n] earns on the same new instances, [P, missions]."""
+        """Return what each weight vector of a population [P, n] earns on the same new instances, [P, n_instances]."""
 
     def unflatten(self, weights: Array, /) -> Mapping[str, Array]:
         """Return the weights [n] as named arrays, for saving."""

@@ -5,11 +5,12 @@ from typing import TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from allocenv.jit.decorators import kernel
+from allocenv.jit.decorators import inlined, kernel, merged
 
 KernelRng: TypeAlias = NDArray[np.uint64]  # [1]
 
 XORSHIFT_MULTIPLIER = 2685821657736338717
+UNIFORM_STEP = 1.0 / (1 << 53)  # turns 53 random bits into a number in [0, 1)
 
 
 def make_rng(seed: int) -> KernelRng:
@@ -30,3 +31,17 @@ def next_bits(rng: KernelRng) -> int:
 
     scrambled = state * np.uint64(XORSHIFT_MULTIPLIER)
     return np.int64(scrambled >> np.uint64(1))  # type: ignore[return-value]
+
+
+@merged
+def uniform(rng: KernelRng) -> float:
+    """Return a number in [0, 1), from the highest 53 of 63 random bits."""
+    return (next_bits(rng) >> 10) * UNIFORM_STEP
+
+
+@inlined
+def standard_normal(rng: KernelRng) -> float:
+    """Return a sample of the standard normal distribution (Box and Muller 1958)."""
+    radius_uniform = uniform(rng) + UNIFORM_STEP  # above 0, for the logarithm
+    angle_uniform = uniform(rng)
+    return float(np.sqrt(-2.0 * np.log(radius_uniform)) * np.cos(2.0 * np.pi * angle_uniform))

@@ -21,8 +21,10 @@ def plan_command(
     history: Annotated[
         Path,
         typer.Option(
+            "--history",
+            "--input",
             help="Rollout history as CSV, JSON or Parquet: prompt_id, correct (or pass_rate) and rollouts for each "
-            "visit, or prompt_id, reward, step for each rollout; or the folder of TRL's or verl's rollout logs."
+            "visit, or prompt_id, reward, step for each rollout; or the folder of TRL's or verl's rollout logs.",
         ),
     ],
     total: Annotated[int, typer.Option(min=1, help="Rollouts to allocate to the prompts of the history.")],

@@ -11,7 +11,10 @@ import typer
 from allocenv.cli import options
 from allocenv.cli.evaluate import evaluate_episodes
 
-TraceName = Annotated[str, typer.Option(help="Trace file or name from `allocenv list storage`, such as cloudphysics.")]
+TraceName = Annotated[
+    str,
+    typer.Option("--trace", "--input", help="Trace file or name from `allocenv list storage`, such as cloudphysics."),
+]
 Format = Annotated[
     str | None,
     typer.Option(

@@ -26,7 +26,7 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import inlined, kernel, merged
-from allocenv.jit.random import XORSHIFT_MULTIPLIER, KernelRng, next_bits
+from allocenv.jit.random import XORSHIFT_MULTIPLIER, next_bits, standard_normal
 
 
 class SimulatorParams(NamedTuple):
@@ -305,17 +305,8 @@ def sample_tokens(state: LearnerState, row: int) -> None:
         n_wrong = n_rollouts - n_correct
         mean_tokens = state.length[row, state.prompt[row, slot]] * (n_correct + WRONG_ANSWER_LENGTH * n_wrong)
 
-        factor = 1.0 + ROLLOUT_LENGTH_STD * _standard_normal(state.rng[row]) / np.sqrt(n_rollouts)
+        factor = 1.0 + ROLLOUT_LENGTH_STD * standard_normal(state.rng[row]) / np.sqrt(n_rollouts)
         state.tokens[row, slot] = mean_tokens * max(factor, MIN_LENGTH_FACTOR)
-
-
-@inlined
-def _standard_normal(rng: KernelRng) -> float:
-    """Return a normal variable by the Box-Muller transform, from two uniform ones of 53 bits."""
-    resolution = 1.0 / (1 << 53)
-    first_uniform = ((next_bits(rng) >> 10) + 1) * resolution  # above 0, for the logarithm
-    second_uniform = (next_bits(rng) >> 10) * resolution
-    return float(np.sqrt(-2.0 * np.log(first_uniform)) * np.cos(2.0 * np.pi * second_uniform))
 
 
 # Learning

@@ -8,14 +8,11 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.jit import inlined, kernel, merged
-from allocenv.jit.random import next_bits
+from allocenv.jit.random import standard_normal
 from allocenv.problems.storage.devices import MEAN_SQRT_DISTANCE, READ, WRITE, Timing
 from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import FREE, Rules
 from allocenv.problems.storage.trace import Requests
-
-UNIFORM_STEP = 1.0 / (1 << 53)  # turns 53 random bits into a number in [0, 1)
-
 
 # Service times
 
@@ -66,11 +63,8 @@ def _add_seek_and_noise(
 
 @kernel
 def _lognormal_factor(noise: Array, row: int, sigma: float) -> float:
-    """Draw a lognormal factor of mean 1 (Box and Muller 1958)."""
-    u1 = ((next_bits(noise[row]) >> 10) + 1) * UNIFORM_STEP  # above 0, for the logarithm
-    u2 = (next_bits(noise[row]) >> 10) * UNIFORM_STEP
-    normal = np.sqrt(-2.0 * np.log(u1)) * np.cos(2.0 * np.pi * u2)
-
+    """Draw a lognormal factor of mean 1."""
+    normal = standard_normal(noise[row])
     factor: float = np.exp(sigma * normal - sigma * sigma / 2.0)
     return factor
 

@@ -1,7 +1,5 @@
 """Text and figures of a running mission: a map of entities and tasks, and the slots with their teams."""
 
-import math
-from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -102,19 +100,3 @@ def _draw_coverage(axes: "Axes", state: State, row: int) -> None:
     axes.set_xlim(0, 1)
     axes.invert_yaxis()
     axes.set_xlabel("share of the need committed\n(blue: the team has left)", fontsize=9)
-
-
-def render_episode(rules: Rules, states: Sequence[State], n_panels: int = 6) -> "Figure":
-    """Return maps of evenly spaced states of one episode. `states` are copies in the order of time, with one row."""
-    from matplotlib.figure import Figure
-
-    shown = np.unique(np.linspace(0, len(states) - 1, n_panels).astype(int)).tolist()
-    n_columns = min(3, len(shown))
-    n_lines = math.ceil(len(shown) / n_columns)
-    figure = Figure(figsize=(4 * n_columns, 3.4 * n_lines), layout="constrained")
-
-    for panel, index in enumerate(shown, 1):
-        axes = figure.add_subplot(n_lines, n_columns, panel)
-        _draw_map(axes, states[index], 0)
-        axes.set_title(_headline(rules, states[index], 0), fontsize=6)
-    return figure

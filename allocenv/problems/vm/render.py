@@ -12,7 +12,7 @@ import numpy as np
 
 from allocenv.core import BoolArray, LongArray
 from allocenv.problems.vm.fragmentation import View, view_of_row
-from allocenv.problems.vm.phrases import count_of
+from allocenv.problems.vm.text import count_of
 from allocenv.utils.plotting import DPI
 
 if TYPE_CHECKING:

@@ -28,3 +28,16 @@ def singular(reason: str) -> str:
     verb, _, rest = reason.partition(" ")
     singular_verb = _IRREGULAR_SINGULARS.get(verb, f"{verb}s")
     return f"{singular_verb} {rest.replace('their ', 'its ')}"
+
+
+def count_of(count: int, noun: str) -> str:
+    """Return a count with its noun: `1 move`, `2 moves`."""
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+
+
+def short_list(names: Sequence[str], max_names: int = 5) -> str:
+    """Return the first names and the number of the others: `a, b, c and 4 more`."""
+    listed = ", ".join(names[:max_names])
+    if len(names) <= max_names:
+        return listed
+    return f"{listed} and {len(names) - max_names} more"

@@ -15,7 +15,7 @@ def small(**changes):
         "agent": "evolution",
         "params": {"n_tasks": 6, "action": "entity"},
         "train": {"total_steps": 90, "figures": False, "checkpoint_every": 30},
-        "agent_params": {"population": 4, "step_size": 0.2, "fitness": {"missions": 6, "patience": 0.05}},
+        "agent_params": {"population": 4, "step_size": 0.2, "fitness": {"n_instances": 6, "patience": 0.05}},
     }
     return RunConfig.from_dict(values | changes)
 

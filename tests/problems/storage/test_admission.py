@@ -163,7 +163,7 @@ def test_only_mode_admission_has_a_course():
         AdmissionFitness(
             Storage(mode="placement"),
         )
-    course = AdmissionFitness(Storage(mode="admission", episode=300, warm=300), missions=2)
+    course = AdmissionFitness(Storage(mode="admission", episode=300, warm=300), n_instances=2)
     start = course.start()
     returns = course.returns(np.stack([start, -start]), np.random.default_rng(0))
     assert returns.shape == (2, 2)

@@ -23,14 +23,14 @@ class AdmissionFitness:
 
     Args:
         problem: must be in mode `admission`.
-        missions: the number of windows in each generation.
+        n_instances: the number of windows in each generation.
         devices: the combinations of devices to choose from.
         shares: the capacities of the fastest device to choose from, as shares of the window's pages.
         decay: the penalty on the squared distance from the initial weights, which are good on any trace.
     """
 
     problem: Storage
-    missions: int = 8
+    n_instances: int = 8
     devices: tuple[str, ...] = ("H&M", "H&L_SSD")
     shares: tuple[float, ...] = (0.02, 0.05, 0.1)
     decay: float = 0.02
@@ -38,8 +38,8 @@ class AdmissionFitness:
     def __post_init__(self) -> None:
         if self.problem.mode != "admission":
             raise ValueError(f"expected mode `admission`, got {self.problem.mode!r}")
-        if not 1 <= self.missions <= MAX_WINDOWS:
-            raise ValueError(f"expected missions from 1 to {MAX_WINDOWS}, got {self.missions}")
+        if not 1 <= self.n_instances <= MAX_WINDOWS:
+            raise ValueError(f"expected n_instances from 1 to {MAX_WINDOWS}, got {self.n_instances}")
 
         for devices in self.devices:
             for share in self.shares:
@@ -53,9 +53,9 @@ class AdmissionFitness:
         return weights
 
     def returns(self, population: Array, rng: np.random.Generator) -> Array:
-        """Return the share of the latency that each weight vector [P, F] saves, minus its penalty, [P, missions]."""
-        savings = np.zeros((len(population), self.missions))
-        for i in range(self.missions):
+        """Return the share of the latency that each weight vector [P, F] saves, minus its penalty, [P, n_instances]."""
+        savings = np.zeros((len(population), self.n_instances))
+        for i in range(self.n_instances):
             window = self.problem.sample_instance(rng)
             system = self._sample_system(rng)
 

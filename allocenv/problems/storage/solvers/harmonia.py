@@ -18,7 +18,7 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
-from allocenv.jit.random import KernelRng, make_rng, next_bits
+from allocenv.jit.random import KernelRng, make_rng, next_bits, uniform
 from allocenv.problems.storage.devices import READ
 from allocenv.problems.storage.model import STAY, may_migrate, migrate, serve
 from allocenv.problems.storage.simulation import Simulation
@@ -40,7 +40,6 @@ from allocenv.problems.storage.solvers.replay_buffer import (
     empty_buffer,
     set_next_obs,
 )
-from allocenv.problems.storage.solvers.sampling import uniform
 from allocenv.problems.storage.state import NEVER, State
 from allocenv.problems.storage.system import Rules, System
 from allocenv.problems.storage.trace import Requests, Trace

@@ -17,7 +17,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.jit import inlined, kernel
-from allocenv.jit.random import KernelRng, make_rng, next_bits
+from allocenv.jit.random import KernelRng, make_rng, next_bits, uniform
 from allocenv.problems.storage.devices import READ
 from allocenv.problems.storage.model import serve
 from allocenv.problems.storage.simulation import Simulation
@@ -32,7 +32,6 @@ from allocenv.problems.storage.solvers.q_learning import (
     update_acting_weights,
 )
 from allocenv.problems.storage.solvers.replay_buffer import ReplayBuffer, add_transition, empty_buffer, set_next_obs
-from allocenv.problems.storage.solvers.sampling import uniform
 from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import Rules, System
 from allocenv.problems.storage.trace import Requests, Trace

@@ -9,10 +9,10 @@ from allocenv.core import Array, LongArray
 from allocenv.problems.vm.cluster import VM, Cluster
 from allocenv.problems.vm.fragmentation import count_moved, view_of_clusters
 from allocenv.problems.vm.objective import ChunkTerm, Objective, Rules
-from allocenv.problems.vm.phrases import count_of
 from allocenv.problems.vm.plan.picture import is_bookkeeping
 from allocenv.problems.vm.plan.transfers import Transfer, rules_for, touched_machines
 from allocenv.problems.vm.render import render_figure
+from allocenv.problems.vm.text import count_of
 from allocenv.problems.vm.units import UNITS
 from allocenv.utils.plotting import DPI
 

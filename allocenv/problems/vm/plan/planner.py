@@ -11,7 +11,7 @@ from allocenv.core.clock import perf_counter
 from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.pending import placeholder_mask
-from allocenv.problems.vm.phrases import count_of, vm_noun
+from allocenv.problems.vm.phrases import vm_noun
 from allocenv.problems.vm.plan.assembly import make_plan
 from allocenv.problems.vm.plan.consolidation import empty_by_price, empty_by_size, machine_sizes
 from allocenv.problems.vm.plan.document import HOST_CAP, WAVE_CAP, Pending, Plan
@@ -34,7 +34,7 @@ from allocenv.problems.vm.scenarios import avoid_machines, close_machines, evacu
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.registry import solvers_for as default_solvers
 from allocenv.problems.vm.solvers.savings import SavingsPlan
-from allocenv.problems.vm.text import resolve_machine_names
+from allocenv.problems.vm.text import count_of, resolve_machine_names
 
 # Shares of the time limit, and the least time however short the limit is.
 MAX_PREPARATION_SHARE = 0.5  # the choice of an objective and the repairs shorten the search by at most this

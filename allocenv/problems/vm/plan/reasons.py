@@ -7,9 +7,9 @@ from allocenv.core.resource_state import room_mask
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules, resource_of
 from allocenv.problems.vm.pending import is_placeholder
-from allocenv.problems.vm.phrases import count_of
 from allocenv.problems.vm.plan.document import DRAIN_PREFIX
 from allocenv.problems.vm.plan.effects import WHOLE_MACHINE, ChunkChange, MoveEffect
+from allocenv.problems.vm.text import count_of
 from allocenv.problems.vm.units import amount_text
 
 _UNIT_ADJECTIVES = {"cpu": "core", "memory": "GiB memory"}  # as in "a 16-core chunk"

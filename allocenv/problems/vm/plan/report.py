@@ -10,10 +10,10 @@ from rich.table import Table
 from rich.text import Text
 
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.phrases import short_list, vm_noun
+from allocenv.problems.vm.phrases import vm_noun
 from allocenv.problems.vm.plan.document import DRAIN_PREFIX, Move, Plan
 from allocenv.problems.vm.readers.pinning import ALLOW_SWITCHES
-from allocenv.problems.vm.text import cells_text, singular
+from allocenv.problems.vm.text import cells_text, short_list, singular
 
 # Exit statuses of `allocenv plan vm`.
 EXIT_MOVE_FAILS = 1

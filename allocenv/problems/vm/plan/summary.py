@@ -2,9 +2,10 @@
 
 import numpy as np
 
-from allocenv.problems.vm.phrases import count_of, vm_noun
+from allocenv.problems.vm.phrases import vm_noun
 from allocenv.problems.vm.plan.planner import SnapshotPlan
 from allocenv.problems.vm.plan.transfers import MIN_GAIN
+from allocenv.problems.vm.text import count_of
 
 PROVEN_GAP = 1e-6  # share of the price; a smaller gap to the bound counts as a proof
 

@@ -3,10 +3,10 @@
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from allocenv.problems.vm.phrases import short_list
 from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.placement_rules import Overload, PlacementRule
 from allocenv.problems.vm.plan.document import Violation
+from allocenv.problems.vm.text import short_list
 
 
 def find_violations(final: Placement) -> tuple[Violation, ...]:

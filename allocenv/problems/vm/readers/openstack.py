@@ -21,7 +21,6 @@ from pathlib import Path
 
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Waiting
 from allocenv.problems.vm.pending import build_with_waiting
-from allocenv.problems.vm.phrases import short_list
 from allocenv.problems.vm.placement_rules import PlacementRule, on_one_machine
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.openstack_lists import (
@@ -44,7 +43,7 @@ from allocenv.problems.vm.readers.overcommit import (
     raise_oversold_capacity,
 )
 from allocenv.problems.vm.readers.pinning import SHUT_OFF, lifted_reasons
-from allocenv.problems.vm.text import singular
+from allocenv.problems.vm.text import short_list, singular
 from allocenv.problems.vm.units import UNITS
 
 LIVE_STATUSES = ("ACTIVE", "PAUSED")  # Nova migrates such a server without stopping it

@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from allocenv.problems.vm.cluster import INT_MAX, VM, Cluster, Group, Overcommit
-from allocenv.problems.vm.phrases import short_list
 from allocenv.problems.vm.placement_rules import PlacementRule, on_one_machine
 from allocenv.problems.vm.readers.fields import Row
 from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
@@ -26,6 +25,7 @@ from allocenv.problems.vm.readers.rvtools_sheets import (
     parse_percentage,
     read_sheets,
 )
+from allocenv.problems.vm.text import short_list
 from allocenv.problems.vm.units import UNITS
 
 RULE_KINDS_COLUMN = "Cluster rule(s)"

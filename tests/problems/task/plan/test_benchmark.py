@@ -2,13 +2,11 @@
 
 import csv
 import json
-from copy import deepcopy
 from pathlib import Path
 
 import numpy as np
 import pytest
 
-from allocenv.core.batch import Batch
 from allocenv.core.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
@@ -16,9 +14,7 @@ from allocenv.problems.task.plan.benchmark import IMPOSSIBLE, actions_to_plan
 from allocenv.problems.task.plan.options import PlanOptions
 from allocenv.problems.task.plan.planner import run_plan
 from allocenv.problems.task.problem import Task
-from allocenv.problems.task.render import render_episode
 from allocenv.utils.errors import InputError
-from allocenv.utils.plotting import to_png
 
 ENTITIES = "id,cost,ability_1,x,y\nann,1,4,0,0\nbob,8,4,0,0\n"
 TASKS = "id,value,need_1,x,y\nroof,10,4,2,0\nmoon,99,50,0,0\n"
@@ -43,14 +39,6 @@ def test_a_plan_adds_up_to_what_the_environment_pays():
     plan = actions_to_plan(held, mission, solution.actions, source="here")
     assert plan.net == pytest.approx(-solution.objective)
     assert len(plan.services) + len(plan.unserved) == 8
-
-    batch = Batch(held, 1)
-    batch.load([mission])
-    states = []
-    for action in solution.actions:
-        batch.step(action[None])
-        states.append(deepcopy(batch.state.model))
-    assert to_png(render_episode(held.rules, states)).startswith(b"\x89PNG")
 
 
 def test_a_benchmark_is_planned_by_its_own_rules_only_where_it_is_named(tmp_path: Path, capsys):

@@ -16,7 +16,7 @@ from typing_extensions import Self
 
 from allocenv.core import Array, LongArray
 from allocenv.jit import inlined, kernel, merged
-from allocenv.jit.random import KernelRng, make_rng, next_bits
+from allocenv.jit.random import KernelRng, make_rng, next_bits, uniform
 from allocenv.problems.storage.costs import access_us, eviction_us, saving_us
 from allocenv.problems.storage.devices import READ, WRITE
 from allocenv.problems.storage.model import STAY, serve
@@ -47,7 +47,7 @@ from allocenv.problems.storage.solvers.foresight.selection import (
     update_leader,
 )
 from allocenv.problems.storage.solvers.foresight.value_rule import Decision, admits_by_value
-from allocenv.problems.storage.solvers.sampling import random_page, uniform
+from allocenv.problems.storage.solvers.sampling import random_page
 from allocenv.problems.storage.state import State, empty_state, reset_state
 from allocenv.problems.storage.system import FREE, Rules, System
 from allocenv.problems.storage.trace import Requests, Trace

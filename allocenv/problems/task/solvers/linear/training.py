@@ -21,7 +21,7 @@ NEED_FACTOR_RANGE = (0.4, 4.0)
 MIN_RETURN_UNIT = 0.05  # as a share of the value of all tasks, so that hard missions do not dominate the fitness
 
 SETTING_RANGES = {
-    "missions": (1, 10_000),
+    "n_instances": (1, 10_000),
     "varied": (0, 1),
     "patience": (0, 100),
     "travel_weight": (0, 100),
@@ -37,7 +37,7 @@ class TeamFitness:
 
     Args:
         problem: must have `action="entity"`, and teams that leave together.
-        missions: how many missions each generation is evaluated on.
+        n_instances: how many missions each generation is evaluated on.
         varied: the share of them that differ from the problem's own in their numbers of entities, slots and tasks, and
             in the size of their needs. They teach the policy to use the features pressure and load.
         start_at: the initial weights: `patience` for those of the patience rule, or `pretrained`.
@@ -47,7 +47,7 @@ class TeamFitness:
     """
 
     problem: Task
-    missions: int = 24
+    n_instances: int = 24
     varied: float = 0.0
     start_at: str = "patience"
     patience: float = 0.3
@@ -71,9 +71,9 @@ class TeamFitness:
         return patience_weights(self.patience, self.travel_weight, self.slot_time)
 
     def returns(self, population: Array, rng: np.random.Generator) -> Array:
-        """Return each weight vector's net values on new missions, relative to the first vector's, [P, missions]."""
-        n_varied = round(self.varied * self.missions)
-        missions = [self.problem.sample_instance(rng) for _ in range(self.missions - n_varied)]
+        """Return each weight vector's net values on new missions, relative to the first vector's, [P, n_instances]."""
+        n_varied = round(self.varied * self.n_instances)
+        missions = [self.problem.sample_instance(rng) for _ in range(self.n_instances - n_varied)]
         missions += [self.sample_varied_mission(rng) for _ in range(n_varied)]
 
         nets = net_values(self.problem, missions, population)

@@ -203,7 +203,7 @@ def test_a_wrong_file_is_named(tmp_path):
 
 
 def test_training_starts_at_patience_and_varies_sizes_and_load():
-    fitness = TeamFitness(Task(n_tasks=4, action="entity"), missions=4, varied=0.5)
+    fitness = TeamFitness(Task(n_tasks=4, action="entity"), n_instances=4, varied=0.5)
     np.testing.assert_array_equal(fitness.start(), patience_weights())
     np.testing.assert_array_equal(
         TeamFitness(Task(n_tasks=4, action="entity"), start_at="pretrained").start(), pretrained_weights("rbf")
