@@ -296,7 +296,7 @@ def test_an_evaluation_that_cannot_be_made_is_one_line(fails, arguments, message
         ('problem = "vm"\nagent = "ppo"\n[params]\nn_pms = 0', "n_pms from 1 to"),
         ('problem = "vm"\nagent = "ppo"\n[params]\nobjective = "disk:1"', "one of cpu, memory, got 'disk'"),
         ('problem = "vm"\nagent = "ppo"\n[params]\nsource = "nowhere.json"', "Expected a source among"),
-        ('problem = "vm"\nagent = "ppo"\n[train]\ndevice = "abacus"', "Expected a device such as cpu"),
+        ('problem = "vm"\nagent = "ppo"\n[train]\ndevice = "abacus"', "expected a device such as cpu"),
     ],
 )
 def test_a_training_that_cannot_begin_is_one_line_and_no_run(fails, tmp_path, text, message):
