@@ -12,8 +12,6 @@ from allocenv.cli import options
 from allocenv.cli.evaluate import evaluate_episodes
 
 TraceName = Annotated[
-    str, typer.Option("--trace", "--input", help="Trace file or name from `allocenv list storage`, such as cloudphysics.")
-]
     str,
     typer.Option("--trace", "--input", help="Trace file or name from `allocenv list storage`, such as cloudphysics."),
 ]
