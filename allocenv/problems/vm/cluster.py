@@ -217,8 +217,8 @@ class Cluster:
         """The rules of `spreads` that count a VM, by its index."""
         rules: dict[int, list[PlacementRule]] = {}
         for rule in self.spreads:
-            for vm_id in rule.counted:
-                if vm_id not in rule.daemons:
+            for vm_id in rule.neighbour_vms:
+                if vm_id not in rule.daemon_hosts:
                     rules.setdefault(self.vm_index[vm_id], []).append(rule)
         return rules
 
@@ -306,7 +306,7 @@ def broken_groups(cluster: Cluster) -> list[PlacementRule]:
             name=f"{kind} ({cluster.group_names[group]})",
             vms=members,
             domain_of=dict(zip(cluster.pm_ids, map(str, domains_by_scope[scope]), strict=True)),
-            counted=members,
+            neighbour_vms=members,
             max_neighbours=int(cluster.group_limit[group]) - 1,
         )
         rules.append(rule)

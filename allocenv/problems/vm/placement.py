@@ -187,7 +187,7 @@ class Placement:
         pm_id = cluster.pm_ids[pm]
 
         for rule in cluster.spreads_of.get(vm, ()):
-            members = [name for name in rule.counted if name not in rule.daemons]
+            members = [name for name in rule.neighbour_vms if name not in rule.daemon_hosts]
             pm_of = {name: cluster.pm_ids[self.bin_of[cluster.vm_index[name]]] for name in members}
             pm_of[vm_id] = pm_id
             if vm_id in rule.violations(pm_of):

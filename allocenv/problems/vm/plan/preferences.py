@@ -28,7 +28,7 @@ def broken_preferences(final: Placement) -> BrokenPreferences:
 
     broken = defaultdict[str, list[str]](list)
     for rule in cluster.preferences:
-        is_untouched = targets.keys().isdisjoint(rule.vms) and targets.keys().isdisjoint(rule.counted)
+        is_untouched = targets.keys().isdisjoint(rule.vms) and targets.keys().isdisjoint(rule.neighbour_vms)
         if not is_untouched:
             broken[rule.name] += sorted(rule.satisfied_vms(before) - rule.satisfied_vms(after))
     return {name: tuple(vms) for name, vms in broken.items() if vms}
@@ -79,7 +79,7 @@ def _possible_targets(final: Placement, vm: int, variant: int) -> list[int]:
 
 def _is_involved(cluster: Cluster, vm: int, broken: BrokenPreferences) -> bool:
     vm_id = cluster.vm_ids[vm]
-    return any(vm_id in rule.vms or vm_id in rule.counted for rule in cluster.preferences if rule.name in broken)
+    return any(vm_id in rule.vms or vm_id in rule.neighbour_vms for rule in cluster.preferences if rule.name in broken)
 
 
 def _count_vms(broken: BrokenPreferences) -> int:

@@ -95,7 +95,7 @@ def _confine_to_domains(cluster: Cluster) -> Cluster:
     for rule in cluster.spreads:
         domains = np.array([rule.domain_of.get(pm) for pm in cluster.pm_ids])
         in_overfull_domain = rule.violations(pm_of)
-        for vm_id in set(rule.counted).difference(rule.daemons):
+        for vm_id in set(rule.neighbour_vms).difference(rule.daemon_hosts):
             vm = cluster.vm_index[vm_id]
             if vm_id in in_overfull_domain:
                 allowed_by_vm[vm][:] = False
@@ -163,7 +163,7 @@ class _RepairSearch:
 
         self.preferences_of = defaultdict[str, list[PlacementRule]](list)
         for preference in cluster.preferences:
-            for vm_id in {*preference.vms, *preference.counted}:
+            for vm_id in {*preference.vms, *preference.neighbour_vms}:
                 self.preferences_of[vm_id].append(preference)
 
     def repair_rule(self, rule: PlacementRule, make_room: bool) -> None:
@@ -192,9 +192,9 @@ class _RepairSearch:
         The worst violations come first, then VMs on machines to drain, on overloaded machines, and the cheapest.
         """
         cluster = self.cluster
-        domains = {rule.domain_of.get(self.pm_of.get(vm_id) or rule.daemons[vm_id]) for vm_id in violations}
-        neighbours = [vm_id for vm_id in rule.counted if rule.domain_of.get(self.pm_of.get(vm_id, "")) in domains]
-        vm_ids = {*violations, *neighbours}.difference(rule.daemons)
+        domains = {rule.domain_of.get(self.pm_of.get(vm_id) or rule.daemon_hosts[vm_id]) for vm_id in violations}
+        neighbours = [vm_id for vm_id in rule.neighbour_vms if rule.domain_of.get(self.pm_of.get(vm_id, "")) in domains]
+        vm_ids = {*violations, *neighbours}.difference(rule.daemon_hosts)
 
         def priority(vm: int) -> tuple[float, bool, bool, float, int]:
             home = cluster.bin_of[vm]

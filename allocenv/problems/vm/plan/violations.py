@@ -38,7 +38,7 @@ def excess_load(placement: Placement, overload: Overload) -> int:
 def _describe(rule: PlacementRule, vms: Sequence[str], pm_of: Mapping[str, str]) -> str:
     by_machine = defaultdict[str, list[str]](list)
     for vm in vms:
-        by_machine[pm_of.get(vm) or rule.daemons[vm]].append(vm)
+        by_machine[pm_of.get(vm) or rule.daemon_hosts[vm]].append(vm)
 
     places = [f"{short_list(names)} on {pm}" for pm, names in by_machine.items()]
     return f"{rule.name}: {short_list(places)}"

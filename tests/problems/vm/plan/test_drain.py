@@ -191,7 +191,10 @@ def test_preferences_are_kept_where_that_costs_nothing_and_else_told() -> None:
     [
         ({"max_neighbours": 0}, {"z"}),
         ({"min_neighbours": 1}, {"x", "y"}),
-        ({"max_neighbours": 0, "spread_over": 2}, {"x", "y", "z"}),  # two and one: one more than in the emptiest part
+        (
+            {"max_neighbours": 0, "n_spread_domains": 2},
+            {"x", "y", "z"},
+        ),  # two and one: one more than in the emptiest part
     ],
 )
 def test_a_preference_holds_for_some_vms(rule: dict, kept: set[str]) -> None:

@@ -122,7 +122,7 @@ class InterPodRules:
         vms = tuple(pod.id for pod in subjects if self._node_of.get(pod.id) in domain_of)
         counted = tuple(pod.id for pod in matches if pod.id in self._node_of)
         daemons = {pod_id: self._node_of[pod_id] for pod_id in (*vms, *counted) if pod_id in self._background}
-        return PlacementRule(name, vms, domain_of, counted, daemons=daemons)
+        return PlacementRule(name, vms, domain_of, counted, daemon_hosts=daemons)
 
     def _record_if_broken(self, rule: PlacementRule) -> bool:
         """Record the rule if it is broken, and return whether it is."""
@@ -229,9 +229,11 @@ class InterPodRules:
             if counts_itself and all(pod.node for pod in matches):
                 repairable[spread] = replace(rule, vms=ids_of(pod for pod in subjects if not pod.terminating))
                 if is_broken:
-                    uneven_pods.update(rule.counted)
+                    uneven_pods.update(rule.neighbour_vms)
 
-        untranslated = {spread: rule for spread, rule in repairable.items() if uneven_pods.intersection(rule.counted)}
+        untranslated = {
+            spread: rule for spread, rule in repairable.items() if uneven_pods.intersection(rule.neighbour_vms)
+        }
         self.untranslated_spreads += untranslated.values()
         self.restrictions.is_tightened |= bool(untranslated)
         return set(untranslated)
@@ -248,7 +250,7 @@ class InterPodRules:
             self._placement_rule(name, counted_subjects, matches, spread.key),
             domain_of=domain_of,
             max_neighbours=spread.max_skew - int(counts_itself),
-            spread_over=n_domains if n_domains >= spread.min_domains else 0,
+            n_spread_domains=n_domains if n_domains >= spread.min_domains else 0,
         )
 
     def _spread_domains(self, spread: SpreadConstraint) -> dict[str, str]:

@@ -46,7 +46,7 @@ def scheduling_preferences(topology: Topology) -> Iterator[PlacementRule]:
         if kind is _Kind.AFFINITY:
             yield replace(rule, min_neighbours=1)
         elif kind is _Kind.SPREAD:
-            yield replace(rule, max_neighbours=max_skew - 1, spread_over=len(set(domain_of.values())))
+            yield replace(rule, max_neighbours=max_skew - 1, n_spread_domains=len(set(domain_of.values())))
         else:
             yield replace(rule, domain_of=_domains_of_all_nodes(topology, term.key), max_neighbours=0)
 

@@ -126,7 +126,7 @@ class _Converter:
         self.inter_pod = InterPodRules(self.topology, background | self.pin_reasons.keys(), background)
         self.restrictions = self.inter_pod.restrictions
         self.pin_reasons |= self.restrictions.pin_reasons
-        self.unevenly_spread = {pod_id for rule in self.inter_pod.untranslated_spreads for pod_id in rule.counted}
+        self.unevenly_spread = {pod_id for rule in self.inter_pod.untranslated_spreads for pod_id in rule.neighbour_vms}
 
         self._permitted_by_rules: dict[str, NodeSet] = {}
         self._permitted_by_template: dict[Template, NodeSet] = {}
