@@ -36,7 +36,7 @@ test: setup  ## run the tests; ARGS='-m data' only those that need real data
 	PATH="$$PATH:$(CURDIR)/$(VENV)/kubernetes/bin" $(BIN)/python -m pytest -q -n 2 --dist loadgroup $(ARGS)
 
 kernels: setup  ## the dynamics tests with bounds checks, and a plan on the fallback for other versions of numba
-	NUMBA_BOUNDSCHECK=1 $(BIN)/python -m pytest -q tests/core/test_resource_state.py tests/problems/*/test_*dynamics.py
+	NUMBA_BOUNDSCHECK=1 $(BIN)/python -m pytest -q tests/core/test_resource_state.py tests/problems/*/test_dynamics.py
 	.ci/fallback task
 
 check: setup  ## ruff, mypy, import contracts
