@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from allocenv.core.batch import Batch
-from allocenv.problems.vm.instances import calibrated
+from allocenv.problems.vm.instances import calibrated_cluster
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.exact import solve_exact
@@ -18,7 +18,7 @@ ROWS, MOVES = 16, 50
 
 @pytest.fixture(scope="module")
 def cluster():
-    return calibrated(280, np.random.default_rng(0))
+    return calibrated_cluster(280, np.random.default_rng(0))
 
 
 @pytest.fixture
@@ -68,7 +68,7 @@ def test_greedy(benchmark, batch, cluster):
 
 
 def test_a_million_tries_of_annealing(benchmark, batch, cluster):
-    benchmark.pedantic(lambda: anneal(cluster, batch.problem.rules, MOVES, 60.0, 0, tries=10**6), rounds=5)
+    benchmark.pedantic(lambda: anneal(cluster, batch.problem.rules, MOVES, 60.0, 0, max_trials=10**6), rounds=5)
 
 
 def test_the_optimum_and_its_proof(benchmark, batch, cluster):

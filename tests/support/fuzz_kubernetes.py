@@ -54,7 +54,7 @@ def refused_steps(seed: int, count: Counter[str], mutated: bool = False) -> list
         return []
     problem = planning_problem(cluster, objective, 20)
     target = problem if searched is cluster else planning_problem(searched, "pending", 20)
-    found = anneal(searched, target.rules, 20, 60.0, seed, tries=2000)
+    found = anneal(searched, target.rules, 20, 60.0, seed, max_trials=2000)
     moves = place_waiting_last(searched, [tuple(map(int, m)) for m in found.moves])
     plan = make_plan(cluster, problem.rules, objective, moves)
     count["pods driven out"] += sum(move.from_pm in drained for move in plan.moves)

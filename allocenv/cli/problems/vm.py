@@ -344,12 +344,12 @@ def generate_command(
     seed: Annotated[int, typer.Option(min=0, help="Random seed.")] = 0,
 ) -> None:
     """Generate a synthetic cluster snapshot, calibrated to ByteDance's clusters."""
-    from allocenv.problems.vm.instances import CALIBRATIONS, calibrated
+    from allocenv.problems.vm.instances import CALIBRATIONS, calibrated_cluster
     from allocenv.problems.vm.readers.bytedance import write_bytedance
 
     if kind not in CALIBRATIONS:
         raise ValueError(f"--kind: expected one of {', '.join(CALIBRATIONS)}, got {kind!r}.")
 
-    cluster = calibrated(machines, np.random.default_rng(seed), CALIBRATIONS[kind])
+    cluster = calibrated_cluster(machines, np.random.default_rng(seed), CALIBRATIONS[kind])
     write_atomically(out, write_bytedance(cluster))
     typer.echo(f"Written: {out} ({cluster.n_pms} PMs, {cluster.n_vms} VMs)")

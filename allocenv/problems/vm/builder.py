@@ -157,7 +157,9 @@ def _build_vm_arrays(
 ) -> _VMArrays:
     """Group the VMs into shapes, and find the machine and variant of each."""
     shape_index: dict[tuple[int, ...], int] = {}  # (number of cells, *demand) -> shape
-    validated: dict[Hashable, tuple[int, int]] = {}  # shape and variant; most VMs are alike, so few need validating
+    shape_and_variant_cache: dict[
+        Hashable, tuple[int, int]
+    ] = {}  # shape and variant; most VMs are alike, so few need validating
     shape_of = []
     bin_of = []
     variant_of = []
@@ -169,13 +171,13 @@ def _build_vm_arrays(
         n_host_cells = len(pms[pm].cells)
 
         key = (n_host_cells, vm.cells, tuple(vm.per_cell.items()), tuple(vm.per_host.items()))
-        if key not in validated:
+        if key not in shape_and_variant_cache:
             cells, demand = _validate_vm(source, vm, n_host_cells, schema)
             shape = shape_index.setdefault((len(cells), *demand), len(shape_index))
             variant = list(combinations(range(schema.n_cells), len(cells))).index(cells)
-            validated[key] = shape, variant
+            shape_and_variant_cache[key] = shape, variant
 
-        shape, variant = validated[key]
+        shape, variant = shape_and_variant_cache[key]
         shape_of.append(shape)
         bin_of.append(pm)
         variant_of.append(variant)

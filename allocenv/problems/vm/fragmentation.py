@@ -18,7 +18,7 @@ UNIT_NAMES = {"cpu": "core", "memory": "GiB", "gpu": "GPU"}
 MAX_BINS = 16  # of the histogram of remainders
 
 
-class View(NamedTuple):
+class FragmentationView(NamedTuple):
     """The free amounts of the first term's resource on K cells of N machines, in stored units."""
 
     before: LongArray  # [K, N]
@@ -71,14 +71,14 @@ class View(NamedTuple):
         return _divide_up(self.chunk, MAX_BINS)
 
 
-def view_of_clusters(before: Cluster, rules: Rules, after: Cluster) -> View:
+def view_of_clusters(before: Cluster, rules: Rules, after: Cluster) -> FragmentationView:
     """Return the view of a cluster and of the same cluster after its migrations."""
     return _make_view(
         rules, before, before.capacity, before.used, after.used, before.active, count_moved(before, after)
     )
 
 
-def view_of_row(rules: Rules, state: State, row: int, example: Cluster) -> View:
+def view_of_row(rules: Rules, state: State, row: int, example: Cluster) -> FragmentationView:
     """Return the view of a row of a batch, at the start of its episode and now.
 
     Args:
@@ -110,7 +110,7 @@ def _make_view(
     used_after: IntArray | LongArray,
     active: BoolArray,
     n_moves: int,
-) -> View:
+) -> FragmentationView:
     """Return the view of machines with these amounts of all resources: [R, N]."""
     rows = term_rows(rules, 0)
     resource = resource_of(example, rules, 0)
@@ -123,7 +123,7 @@ def _make_view(
     else:
         cells_name = "NUMA nodes"
 
-    return View(
+    return FragmentationView(
         before=capacity[rows].astype(np.int64) - used_before[rows],
         after=capacity[rows].astype(np.int64) - used_after[rows],
         has_cell=capacity[rows] > 0,

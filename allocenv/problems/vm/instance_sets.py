@@ -6,8 +6,8 @@ import numpy as np
 
 from allocenv.core.instance_sets import bare_name
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.instances import calibrated, churned
-from allocenv.problems.vm.overfull import Overfull
+from allocenv.problems.vm.instances import calibrated_cluster, churned_cluster
+from allocenv.problems.vm.overfull import OverfullSource
 from allocenv.problems.vm.sources import REAL_SNAPSHOTS, real_snapshot
 
 VERSION = 1  # raise this whenever the instances of a set change
@@ -42,16 +42,16 @@ def instance_set(name: str, places_vms: bool = False) -> Iterator[tuple[str, Clu
     if name == "default":
         for index in range(N_SYNTHETIC):
             rng = np.random.default_rng([SYNTHETIC_SEED, index])
-            yield f"default-{index}", calibrated(DEFAULT_N_PMS, rng)
+            yield f"default-{index}", calibrated_cluster(DEFAULT_N_PMS, rng)
     elif name == "pending":
         for index in range(N_SYNTHETIC):
             rng = np.random.default_rng([SYNTHETIC_SEED, index])
             n_pms = PENDING_N_PMS[index % len(PENDING_N_PMS)]
-            yield f"pending-{index}", Overfull(n_pms).sample_instance(rng)
+            yield f"pending-{index}", OverfullSource(n_pms).sample_instance(rng)
     elif name in CHURN_SEEDS:
         medium = real_snapshot("medium")
         for seed in CHURN_SEEDS[name]:
-            yield f"{name}-{seed}", churned(medium, np.random.default_rng(seed))
+            yield f"{name}-{seed}", churned_cluster(medium, np.random.default_rng(seed))
     elif name in REAL_SNAPSHOTS:
         yield name, real_snapshot(name)
     else:

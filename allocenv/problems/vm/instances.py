@@ -40,7 +40,7 @@ NODES_PER_PM = 2
 CORES_PER_NODE = 44
 MIB_PER_NODE = 184_388
 PMS_PER_RACK = 28
-RESERVED_SHARE = 0.17  # of the machines, which hold only VMs larger than half a node before the churn
+RESERVED_FRACTION = 0.17  # of the machines, which hold only VMs larger than half a node before the churn
 
 CHURN_ATTEMPTS = 1_000
 CALIBRATION_ATTEMPTS = 40
@@ -56,7 +56,7 @@ class Churn(NamedTuple):
     of VMR2L.
     """
 
-    departures: float = 0.215  # the probability that a VM departs
+    departure_prob: float = 0.215  # the probability that a VM departs
     utilisation: float = MEDIUM_UTILISATION  # the minimum for the cores of the active machines at the end
     tolerance: float = 0.02  # the maximum distance of the fragment rate from TARGET_RATE; inf for any rate
 
@@ -70,16 +70,16 @@ class Calibration(NamedTuple):
 
     utilisation: float = MEDIUM_UTILISATION  # the minimum for the cores of all machines
     memory_per_core: int = 2_048  # in MiB
-    empty_share: float = 0.0  # of the machines, which stay empty
-    departures: float = 0.215  # the probability that a VM departs; raised if the utilisation requires it
+    empty_fraction: float = 0.0  # of the machines, which stay empty
+    departure_prob: float = 0.215  # the probability that a VM departs; raised if the utilisation requires it
     tolerance: float = 0.03  # as for `Churn`; widened by sqrt(100 / machines) below 100 machines
 
 
 #: The kinds of synthetic clusters. All but the first add variety to training.
 CALIBRATIONS = {
     "calibrated": Calibration(),
-    "roomy": Calibration(utilisation=0.82, memory_per_core=4096, empty_share=0.05, tolerance=np.inf),
-    "crowded": Calibration(utilisation=0.94, departures=0.1, tolerance=np.inf),
+    "roomy": Calibration(utilisation=0.82, memory_per_core=4096, empty_fraction=0.05, tolerance=np.inf),
+    "crowded": Calibration(utilisation=0.94, departure_prob=0.1, tolerance=np.inf),
 }
 
 
@@ -100,7 +100,7 @@ class _Machines(NamedTuple):
     cpu_rows: IntArray  # [K]  the resources that are the cores of each cell
 
 
-def churned(base: Cluster, rng: np.random.Generator) -> Cluster:
+def churned_cluster(base: Cluster, rng: np.random.Generator) -> Cluster:
     """Churn a snapshot, retrying until its fragment rate is near TARGET_RATE.
 
     Arrivals have the sizes of the snapshot's VMs, at the same frequencies. The remaining VMs keep their ids. Arrivals
@@ -119,21 +119,23 @@ def churned(base: Cluster, rng: np.random.Generator) -> Cluster:
     return cluster
 
 
-def calibrated(n_pms: int, rng: np.random.Generator, calibration: Calibration = CALIBRATIONS["calibrated"]) -> Cluster:
+def calibrated_cluster(
+    n_pms: int, rng: np.random.Generator, calibration: Calibration = CALIBRATIONS["calibrated"]
+) -> Cluster:
     """Generate a synthetic cluster of `n_pms` machines. If no attempt reaches TARGET_RATE, the nearest is returned."""
     pool = _flavour_pool()
-    full = _full_cluster(n_pms, pool, calibration, rng)
+    full_cluster = _full_cluster(n_pms, pool, calibration, rng)
 
-    cpu_rows = _cpu_rows(full)
-    full_utilisation = float(full.used[cpu_rows].sum() / _total_cores(full))
-    utilisation = min(calibration.utilisation / (1 - calibration.empty_share), 1.0)
+    cpu_rows = _cpu_rows(full_cluster)
+    full_utilisation = float(full_cluster.used[cpu_rows].sum() / _total_cores(full_cluster))
+    utilisation = min(calibration.utilisation / (1 - calibration.empty_fraction), 1.0)
     churn = Churn(
-        departures=max(calibration.departures, min(1 - utilisation / full_utilisation, 1.0)),
+        departure_prob=max(calibration.departure_prob, min(1 - utilisation / full_utilisation, 1.0)),
         utilisation=utilisation,
         tolerance=calibration.tolerance * max(1.0, (100 / n_pms) ** 0.5),
     )
 
-    cluster, _ = _churn_to_target(full, pool, churn, CALIBRATION_ATTEMPTS, rng)
+    cluster, _ = _churn_to_target(full_cluster, pool, churn, CALIBRATION_ATTEMPTS, rng)
     return replace(cluster, active=np.ones(n_pms, np.bool_), vm_ids=tuple(f"vm_{i}" for i in range(cluster.n_vms)))
 
 
@@ -153,7 +155,7 @@ def _churn_to_target(
     best = None
     best_rate = np.inf
     for _ in range(n_attempts):
-        survivors = np.flatnonzero(rng.random(base.n_vms) >= churn.departures)
+        survivors = np.flatnonzero(rng.random(base.n_vms) >= churn.departure_prob)
         free = base.capacity.T.astype(np.int64)
         np.subtract.at(free, base.bin_of[survivors], base.demand[base.shape_of[survivors], base.variant_of[survivors]])
 
@@ -345,30 +347,30 @@ def _flavour_pool() -> IntArray:
 
 def _full_cluster(n_pms: int, pool: IntArray, calibration: Calibration, rng: np.random.Generator) -> Cluster:
     """Return machines that are filled to the brim. Those that must stay empty are inactive."""
-    empty = _empty_cluster(n_pms, calibration.memory_per_core)
+    empty_cluster = _empty_cluster(n_pms, calibration.memory_per_core)
     rng.random(n_pms)  # unused since all machines are alike, but the published instances depend on this draw
 
     shuffled = rng.permutation(n_pms)
-    n_empty = round(calibration.empty_share * n_pms)
-    n_reserved = round(RESERVED_SHARE * (n_pms - n_empty))
+    n_empty = round(calibration.empty_fraction * n_pms)
+    n_reserved = round(RESERVED_FRACTION * (n_pms - n_empty))
     active = np.ones(n_pms, np.bool_)
     active[shuffled[:n_empty]] = False
-    reserved = np.zeros(n_pms, np.bool_)
-    reserved[shuffled[n_empty : n_empty + n_reserved]] = True
+    is_reserved = np.zeros(n_pms, np.bool_)
+    is_reserved[shuffled[n_empty : n_empty + n_reserved]] = True
 
-    free = empty.capacity.T.astype(np.int64)
-    cpu_rows = _cpu_rows(empty)
+    free = empty_cluster.capacity.T.astype(np.int64)
+    cpu_rows = _cpu_rows(empty_cluster)
     batches = []
-    if reserved.any():
+    if is_reserved.any():
         is_large = 2 * np.array(FLAVOURS)[:, 1] > CORES_PER_NODE
-        batches.append(_fill(empty, _Machines(free, reserved, cpu_rows), pool[is_large[pool]], 0, rng))
-    batches.append(_fill(empty, _Machines(free, active & ~reserved, cpu_rows), pool, 0, rng))
+        batches.append(_fill(empty_cluster, _Machines(free, is_reserved, cpu_rows), pool[is_large[pool]], 0, rng))
+    batches.append(_fill(empty_cluster, _Machines(free, active & ~is_reserved, cpu_rows), pool, 0, rng))
 
     bin_of = np.concatenate([batch.bin_of for batch in batches])
     by_machine = np.argsort(bin_of, kind="stable")
     n_vms = len(bin_of)
     return replace(
-        empty,
+        empty_cluster,
         active=active,
         vm_ids=("",) * n_vms,
         shape_of=np.concatenate([batch.shape_of for batch in batches])[by_machine],

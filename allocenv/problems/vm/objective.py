@@ -272,10 +272,10 @@ class Coefficients(NamedTuple):
     emptied_value: float  # its decrease per emptied active machine
     load_value: Array  # [L]  its increase per unit of load; see `loads_of`
     unit: float  # the largest value of a chunk, an emptied machine or a typical balancing move
-    chunk: Array  # [T]  the gain per chunk
-    emptied: float  # the gain per emptied active machine
-    load: Array  # [L]  the loss per unit of load
-    move: float  # the loss per move and unit of the VM's cost
+    chunk_gain: Array  # [T]  the gain per chunk
+    emptied_gain: float  # the gain per emptied active machine
+    load_loss: Array  # [L]  the loss per unit of load
+    move_price: float  # the loss per move and unit of the VM's cost
 
 
 def coefficients_of(cluster: Cluster, rules: Rules) -> Coefficients:
@@ -315,10 +315,10 @@ def coefficients_from(rules: Rules, capacity: IntArray | LongArray, free: IntArr
         emptied_value=emptied_value,
         load_value=load_value,
         unit=unit,
-        chunk=chunk_value / unit,
-        emptied=emptied_value / unit,
-        load=load_value / unit,
-        move=rules.move_price,
+        chunk_gain=chunk_value / unit,
+        emptied_gain=emptied_value / unit,
+        load_loss=load_value / unit,
+        move_price=rules.move_price,
     )
 
 
@@ -359,7 +359,7 @@ def loads_of(rules: Rules, capacity: IntArray | LongArray, used: IntArray | Long
 
 def machine_gains(coefficients: Coefficients, n_chunks: LongArray, n_held: IntArray | LongArray) -> Array:
     """Return the gain of each machine, [n], given its chunks [T, n] and its number of VMs [n]. Loads are ignored."""
-    gains: Array = coefficients.chunk @ n_chunks + coefficients.emptied * (n_held == 0)
+    gains: Array = coefficients.chunk_gain @ n_chunks + coefficients.emptied_gain * (n_held == 0)
     return gains
 
 

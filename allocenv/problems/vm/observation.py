@@ -44,7 +44,7 @@ VM_LEAVE_GAIN = SLOT_FEATURES.add("chunks gained on its machine if it leaves, / 
 VM_REMAINDER_AFTER = SLOT_FEATURES.add("the remainder of its cell once it has left")
 VM_DISTANCE = SLOT_FEATURES.add("the distance of its cell once it has left, / 8 (1: never)")
 VM_CELL_FREE = SLOT_FEATURES.add("the free share of its cell")
-VM_SECOND_SHARE = SLOT_FEATURES.add("the share of its cell's second resource that it takes")
+VM_SECOND_FRACTION = SLOT_FEATURES.add("the share of its cell's second resource that it takes")
 VM_HAS_MIGRATED = SLOT_FEATURES.add("it has migrated in this episode")
 VM_PRICE = SLOT_FEATURES.add("the price of migrating it, in chunks, / 2")
 IS_STOP_SLOT = SLOT_FEATURES.add("this is the stop slot")
@@ -68,7 +68,7 @@ STEPS_LEFT = CONTEXT_FEATURES.add("steps left / 50 (up to 2), / 2")
 STEPS_LEFT_PER_PM = CONTEXT_FEATURES.add("steps left per machine (up to 2), / 2")
 OBJECTIVE = CONTEXT_FEATURES.add("the objective")
 IMPROVEMENT = CONTEXT_FEATURES.add("its decrease since the start")
-CHUNK_SHARE = CONTEXT_FEATURES.add("a chunk as a share of a cell's mean capacity (up to 4), / 4")
+CHUNK_FRACTION = CONTEXT_FEATURES.add("a chunk as a share of a cell's mean capacity (up to 4), / 4")
 CLUSTER_FREE = CONTEXT_FEATURES.add("the free share of the cluster")
 CLUSTER_SIZE = CONTEXT_FEATURES.add("log2 of the number of machines, / 10")
 GAP_TO_GOAL = CONTEXT_FEATURES.add("the objective minus the goal (0: no goal)")
@@ -294,7 +294,7 @@ def _describe_vm_cells(scale: Scale, state: State, row: int, vm: int, features: 
     features[VM_CELL_FREE] = free / alloc.capacity[row, resource, pm]
 
     second = scale.second_resource + first_cell * scale.second_stride
-    features[VM_SECOND_SHARE] = alloc.demand[row, shape, variant, second] / max(alloc.capacity[row, second, pm], 1)
+    features[VM_SECOND_FRACTION] = alloc.demand[row, shape, variant, second] / max(alloc.capacity[row, second, pm], 1)
 
 
 # Machines
@@ -388,7 +388,7 @@ def _describe_cluster(
                 total_free += _free(alloc, row, resource, pm)
                 features[HISTOGRAM + bucket] += 1.0
 
-    features[CHUNK_SHARE] = min(scale.chunk * max(n_cells, 1) / max(total_capacity, 1), 4.0) / 4.0
+    features[CHUNK_FRACTION] = min(scale.chunk * max(n_cells, 1) / max(total_capacity, 1), 4.0) / 4.0
     features[CLUSTER_FREE] = total_free / max(total_capacity, 1)
     for bucket in range(N_BUCKETS):
         features[HISTOGRAM + bucket] /= max(n_cells, 1)
@@ -491,7 +491,7 @@ def _describe_target(
 
 
 @kernel
-def _distance_to_chunk(scale: Scale, state: State, row: int, pm: int, cell: int, departed: int) -> int:
+def _distance_to_chunk(scale: Scale, state: State, row: int, pm: int, cell: int, departed_vm: int) -> int:
     """Return how many movable VMs must leave the cell to complete one more chunk, up to MAX_DISTANCE.
 
     Only a VM's size modulo a chunk helps, so VMs leave in descending order of that. The VM `departed` (or NO_ITEM) is
@@ -502,21 +502,21 @@ def _distance_to_chunk(scale: Scale, state: State, row: int, pm: int, cell: int,
     resource = scale.resource + cell * scale.stride
 
     remainder = max(_free(alloc, row, resource, pm), 0) % chunk
-    if departed != NO_ITEM:
-        remainder += _demand(alloc, row, departed, resource) % chunk
+    if departed_vm != NO_ITEM:
+        remainder += _demand(alloc, row, departed_vm, resource) % chunk
         if remainder >= chunk:
             remainder -= chunk
 
     # A kernel cannot allocate a sorted list, so each pass finds the successor of the VM that left last.
     last_size = chunk
     last_vm = NO_ITEM
-    for n_left in range(1, MAX_DISTANCE):
+    for n_departures in range(1, MAX_DISTANCE):
         next_size = 0
         next_vm = NO_ITEM
 
         vm = alloc.first_held[row, pm]
         while vm != NO_ITEM:
-            if vm != departed and state.movable[row, vm]:
+            if vm != departed_vm and state.movable[row, vm]:
                 size = _demand(alloc, row, vm, resource) % chunk
                 follows_last = size < last_size or (size == last_size and vm > last_vm)
                 if follows_last and (size > next_size or (size == next_size and vm < next_vm)):
@@ -528,7 +528,7 @@ def _distance_to_chunk(scale: Scale, state: State, row: int, pm: int, cell: int,
             break
         remainder += next_size
         if remainder >= chunk:
-            return n_left
+            return n_departures
         last_size = next_size
         last_vm = next_vm
 

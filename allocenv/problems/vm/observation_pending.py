@@ -455,18 +455,18 @@ def _list_blockers(state: State, cache: PendingCache, row: int) -> None:
 
 
 @kernel
-def _insert_sorted(cache: PendingCache, row: int, which: int, vm: int, key: float) -> None:
+def _insert_sorted(cache: PendingCache, row: int, list_id: int, vm: int, key: float) -> None:
     """Insert a VM into the list `which`, in descending order of the key. A full list drops its last entry."""
-    vms = cache.listed_vms[row, which]
-    keys = cache.listed_values[row, which]
+    vms = cache.listed_vms[row, list_id]
+    keys = cache.listed_values[row, list_id]
 
-    position = cache.n_listed[row, which]
+    position = cache.n_listed[row, list_id]
     if position == MAX_LISTED:
         position -= 1
         if keys[position] >= key:
             return
     else:
-        cache.n_listed[row, which] += 1
+        cache.n_listed[row, list_id] += 1
 
     while position > 0 and keys[position - 1] < key:
         vms[position] = vms[position - 1]
@@ -513,12 +513,12 @@ def _release(state: State, cache: PendingCache, row: int, vm: int, sign: int) ->
 
 
 @kernel
-def _best_admitted(state: State, cache: PendingCache, row: int, which: int, pm: int) -> float:
+def _best_admitted(state: State, cache: PendingCache, row: int, list_id: int, pm: int) -> float:
     """Return the highest value in the list `which` of a VM that fits into `room` and may run on the machine, or 0."""
     alloc = state.alloc
 
-    for i in range(cache.n_listed[row, which]):
-        vm = cache.listed_vms[row, which, i]
+    for i in range(cache.n_listed[row, list_id]):
+        vm = cache.listed_vms[row, list_id, i]
         shape = alloc.shape_of[row, vm]
         source = alloc.bin_of[row, vm]
         if source == pm:
@@ -530,7 +530,7 @@ def _best_admitted(state: State, cache: PendingCache, row: int, which: int, pm: 
                 demand = alloc.demand[row, shape, variant, resource]
                 fits = fits and (demand == 0 or demand <= cache.room[row, resource])
             if fits and permits(state.constraints, row, vm, source, pm):
-                value: float = cache.listed_values[row, which, i]
+                value: float = cache.listed_values[row, list_id, i]
                 return value
     return 0.0
 

@@ -27,7 +27,7 @@ TIE_NOISE = 1e-9  # breaks the scheduler's ties at random
 
 
 @dataclass(frozen=True)
-class Overfull:
+class OverfullSource:
     """A source of clusters that are too full: a scheduler has placed pods as they came, and some are still pending.
 
     In half of the clusters, the machines differ in size. In half, the important pods came first, as if they had
@@ -91,8 +91,8 @@ class Overfull:
         size = rng.choice(MACHINE_SIZES, self.n_pms) if machines_differ else np.ones(self.n_pms)
 
         total_capacity = demand.sum(axis=0) / rng.uniform(*UTILISATION)
-        shares = total_capacity * (size / size.sum())[:, None]
-        capacity: LongArray = np.maximum(np.ceil(shares).astype(np.int64), demand.max(axis=0))
+        proportional_capacity = total_capacity * (size / size.sum())[:, None]
+        capacity: LongArray = np.maximum(np.ceil(proportional_capacity).astype(np.int64), demand.max(axis=0))
         return capacity
 
     def _build(self, demand: LongArray, capacity: LongArray, priority: LongArray, pm_of: LongArray) -> Cluster:
@@ -131,10 +131,10 @@ def _schedule(demand: LongArray, capacity: LongArray, order: LongArray, rng: np.
     for pod in order:
         free_after = free - demand[pod]
         fits = (free_after >= 0).all(axis=1)
-        free_share = (free_after / capacity).sum(axis=1) + TIE_NOISE * rng.random(len(capacity))
+        free_fraction = (free_after / capacity).sum(axis=1) + TIE_NOISE * rng.random(len(capacity))
 
         if fits.any():
-            pm = int(np.where(fits, free_share, -1.0).argmax())
+            pm = int(np.where(fits, free_fraction, -1.0).argmax())
             pm_of[pod] = pm
             free[pm] = free_after[pm]
     return pm_of

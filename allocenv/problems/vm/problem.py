@@ -287,6 +287,6 @@ def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: flo
         return replace(problem, move_price=MIN_BALANCING_GAIN / float(costs.mean()))
 
     coefficients = coefficients_of(cluster, problem.rules)
-    gains = (*coefficients.chunk.tolist(), coefficients.emptied, 1.0)
+    gains = (*coefficients.chunk_gain.tolist(), coefficients.emptied_gain, 1.0)
     min_gain = min(gain for gain in gains if gain > 0)
     return replace(problem, move_price=TIE_BREAK_PRICE * min_gain / (max_moves * float(costs.max())))

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from allocenv.core import BoolArray, LongArray
-from allocenv.problems.vm.fragmentation import View, view_of_row
+from allocenv.problems.vm.fragmentation import FragmentationView, view_of_row
 from allocenv.problems.vm.text import count_of
 from allocenv.utils.plotting import DPI
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
     from matplotlib.typing import ColorType
 
-__all__ = ["View", "headline", "render_figure", "render_text", "view_of_row"]
+__all__ = ["FragmentationView", "headline", "render_figure", "render_text", "view_of_row"]
 
 MAX_SHADED_CHUNKS = 3  # cells with at least this many whole chunks get the darkest blue
 REMAINDER_COLOURS = ("#f4f4f4", "#fde3c8", "#fdbe85", "#f58025", "#a63603")  # from none to almost a chunk
@@ -35,7 +35,7 @@ MACHINE_GAP = 0.5
 PANEL_ASPECT = 1.45  # width divided by height
 
 
-def render_text(view: View) -> str:
+def render_text(view: FragmentationView) -> str:
     """Render the cluster as five lines: fragment rate, chunks, and a histogram of the remainders."""
     labels = view.bin_labels()
     before = view.histogram(view.before)
@@ -55,13 +55,13 @@ def render_text(view: View) -> str:
     return "\n".join(lines)
 
 
-def headline(view: View) -> str:
+def headline(view: FragmentationView) -> str:
     """Return a one-line summary of the change in the fragment rate."""
     change = f"{view.fragment_rate(view.before):.4f} -> {view.fragment_rate(view.after):.4f}"
     return f"{_chunk_name(view)} fragment rate {change}, {count_of(view.n_moves, 'move')}"
 
 
-def render_figure(view: View) -> "Figure":
+def render_figure(view: FragmentationView) -> "Figure":
     """Draw every machine before and after, and a histogram of the remainders.
 
     A machine is a block with one row per cell. The left half of a row shows the remainder (orange), the right half the
@@ -88,17 +88,17 @@ def render_figure(view: View) -> "Figure":
     return figure
 
 
-def _chunk_name(view: View) -> str:
+def _chunk_name(view: FragmentationView) -> str:
     name = f"{view.chunk_size / view.unit:g}-{view.unit_name}"
     return f"{name} (on two cells)" if view.cells_per_chunk == 2 else name
 
 
-def _units_name(view: View) -> str:
+def _units_name(view: FragmentationView) -> str:
     return view.unit_name if view.unit_name == "GiB" else f"{view.unit_name}s"
 
 
 def _draw_machines(
-    axes: "Axes", view: View, free: LongArray, order: LongArray, outlined: BoolArray, title: str
+    axes: "Axes", view: FragmentationView, free: LongArray, order: LongArray, is_outlined: BoolArray, title: str
 ) -> None:
     """Draw the machines in a grid, in this order, with the free amounts [K, N]."""
     from matplotlib.collections import PolyCollection
@@ -117,7 +117,7 @@ def _draw_machines(
         row, column = divmod(position, n_columns)
         x = column * x_pitch
         y = row * y_pitch
-        if outlined[pm]:
+        if is_outlined[pm]:
             outlines.append(_corners(x, y, MACHINE_WIDTH, n_cells))
         for cell in np.flatnonzero(view.has_cell[:, pm]):
             squares += [_corners(x, y + cell, 1, 1), _corners(x + 1, y + cell, 1, 1)]
@@ -141,7 +141,7 @@ def _corners(x: float, y: float, width: float, height: float) -> list[tuple[floa
     return [(x, y), (x + width, y), (x + width, y + height), (x, y + height)]
 
 
-def _cell_colours(view: View, free: int, active: bool) -> "tuple[ColorType, ColorType]":
+def _cell_colours(view: FragmentationView, free: int, active: bool) -> "tuple[ColorType, ColorType]":
     """Return the colours of a cell's remainder and of its whole chunks."""
     if not active:
         return INACTIVE_COLOUR, INACTIVE_COLOUR
@@ -166,7 +166,7 @@ def _colormap(colours: tuple[str, ...]) -> "Colormap":
     return LinearSegmentedColormap.from_list("", colours)
 
 
-def _draw_histogram(axes: "Axes", view: View) -> None:
+def _draw_histogram(axes: "Axes", view: FragmentationView) -> None:
     """Draw the histogram of cells with a remainder. The title gives the number of the others, usually the majority."""
     before = view.histogram(view.before)
     after = view.histogram(view.after)
@@ -184,14 +184,16 @@ def _draw_histogram(axes: "Axes", view: View) -> None:
     axes.legend(frameon=False, fontsize=9)
 
 
-def _draw_legend(axes: "Axes", view: View) -> None:
+def _draw_legend(axes: "Axes", view: FragmentationView) -> None:
     """Draw the colour scales of the two halves of a cell."""
     axes.set_axis_off()
     axes.set_xlim(0, 10)
     axes.set_ylim(0, 7)
 
     chunk_in_units = view.chunk / view.unit
-    remainders = [(f"{chunk_in_units * share:.3g}", _shade(REMAINDER_COLOURS, share)) for share in (0, 0.25, 0.5, 0.75)]
+    remainders = [
+        (f"{chunk_in_units * fraction:.3g}", _shade(REMAINDER_COLOURS, fraction)) for fraction in (0, 0.25, 0.5, 0.75)
+    ]
     _draw_scale(axes, 5.6, f"left half of a cell: {_units_name(view)} left over", remainders)
 
     chunks = [(str(n_chunks), _chunk_colour(n_chunks)) for n_chunks in range(MAX_SHADED_CHUNKS)]

@@ -9,9 +9,9 @@ from typing import Protocol
 import numpy as np
 
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.instances import CALIBRATIONS, calibrated, churned
+from allocenv.problems.vm.instances import CALIBRATIONS, calibrated_cluster, churned_cluster
 from allocenv.problems.vm.model import Dimensions, dimensions_of
-from allocenv.problems.vm.overfull import Overfull
+from allocenv.problems.vm.overfull import OverfullSource
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.paths import data_file
 
@@ -99,7 +99,7 @@ def find_source(name: str, n_pms: int, places_vms: bool = False) -> Source:
         return _find_pending_source(name, n_pms)
 
     if name in CALIBRATIONS:
-        generate = partial(calibrated, n_pms, calibration=CALIBRATIONS[name])
+        generate = partial(calibrated_cluster, n_pms, calibration=CALIBRATIONS[name])
         return GeneratedSource(generate(np.random.default_rng(0)), generate)
     if name == "t1":
         medium = real_snapshot("medium")
@@ -124,7 +124,7 @@ def real_snapshot(name: str) -> Cluster:
 
 def _find_pending_source(name: str, n_pms: int) -> Source:
     if name == "calibrated":
-        return Overfull(n_pms)
+        return OverfullSource(n_pms)
     if not Path(name).exists():
         raise ValueError(f"Expected the source calibrated or a file for the objective 'pending', got {name!r}.")
 
@@ -134,7 +134,7 @@ def _find_pending_source(name: str, n_pms: int) -> Source:
 
 def _churn_for_training(base: Cluster, rng: np.random.Generator) -> Cluster:
     # Without a new seed, row 0 of a batch could draw the evaluation set T1: NumPy treats [seed, 0] like `seed`.
-    return churned(base, np.random.default_rng(rng.integers(2**63)))
+    return churned_cluster(base, np.random.default_rng(rng.integers(2**63)))
 
 
 @cache

@@ -37,7 +37,7 @@ def test_no_plan_is_below_the_bound_and_search_finds_the_best_of_all_assignments
     rules = rules_of(cluster, "balance")
     best = brute.lowest(cluster, rules, brute.after_sequences(cluster, moves))
     assert lower_bound(cluster, rules, moves) <= best + 1e-9
-    found = anneal(cluster, rules, moves, 10.0, 0, tries=20_000)
+    found = anneal(cluster, rules, moves, 10.0, 0, max_trials=20_000)
     assert found.objective == pytest.approx(best, abs=1e-9)
     assert greedy(cluster, rules, moves).objective >= best - 1e-9
 
@@ -47,7 +47,7 @@ def test_the_bound_is_near_the_plan_where_there_are_many_vms():
     cluster = cluster_of(*((64, rng.choice([1, 2, 4], 2 + 2 * n).tolist()) for n in range(12)))
     rules = rules_of(cluster, "balance")
     found, bound, start = (
-        anneal(cluster, rules, 8, 10.0, 0, tries=100_000),
+        anneal(cluster, rules, 8, 10.0, 0, max_trials=100_000),
         lower_bound(cluster, rules, 8),
         (objective_of(cluster, rules)),
     )

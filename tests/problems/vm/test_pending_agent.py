@@ -97,7 +97,7 @@ def search(cluster, rules):
 
 
 def ejections(cluster, rules):
-    return eject(cluster, rules, 10, tries=1)
+    return eject(cluster, rules, 10, n_attempts=1)
 
 
 def test_the_expert_places_important_vms_and_moves_others_only_for_them():

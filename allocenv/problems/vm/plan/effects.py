@@ -71,7 +71,7 @@ def apply_move(placement: Placement, vm: int, target: int, variant: int) -> Move
 
 def _chunk_changes(placement: Placement, free_before: dict[int, LongArray]) -> Iterator[ChunkChange]:
     for term in range(len(placement.rules.term_chunk)):
-        if placement.coefficients.chunk[term] == 0:  # observed, but no part of the objective
+        if placement.coefficients.chunk_gain[term] == 0:  # observed, but no part of the objective
             continue
         for pm, before in free_before.items():
             if placement.cluster.active[pm]:

@@ -106,5 +106,5 @@ def _can_improve(cluster: Cluster, objective: str, max_moves: int) -> bool:
         return True
 
     tries = max(MIN_PROBE_TRIES, PROBE_TRIES_PER_VM * int(np.count_nonzero(cluster.can_move)))
-    result = anneal(cluster, rules, min(max_moves, cluster.n_vms), PROBE_SECONDS, seed=0, tries=tries)
+    result = anneal(cluster, rules, min(max_moves, cluster.n_vms), PROBE_SECONDS, seed=0, max_trials=tries)
     return result.objective < any_gain.goal

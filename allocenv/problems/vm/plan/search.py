@@ -28,7 +28,7 @@ from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.exact import cheapest_assignment
 from allocenv.problems.vm.solvers.kinds import is_small
 from allocenv.problems.vm.solvers.ordering import order_moves
-from allocenv.problems.vm.solvers.reachable import REACH_SHARE, search_reachable
+from allocenv.problems.vm.solvers.reachable import REACHABLE_TIME_FRACTION, search_reachable
 from allocenv.problems.vm.solvers.savings import SavingsPlan
 from allocenv.problems.vm.solvers.shortening import shorten_plan
 
@@ -180,7 +180,7 @@ def _cheapest_equivalent(
     if is_pending.any():
         start_time = perf_counter()
         n_migrations = sum(not is_pending[vm] for vm, _, _ in transfers)
-        exhaustive = search_reachable(cluster, rules, n_migrations, REACH_SHARE * seconds)
+        exhaustive = search_reachable(cluster, rules, n_migrations, REACHABLE_TIME_FRACTION * seconds)
         if exhaustive is not None and exhaustive.proven:
             return to_transfers(exhaustive.moves), True
 

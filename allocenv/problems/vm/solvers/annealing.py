@@ -36,22 +36,22 @@ START_CURVATURE = -0.5  # of the guide; see `_guide_tables`
 END_CURVATURE = -0.1
 CYCLE_KINDS = ((1, True), (2, True), (1, False), (4, False))  # (factor of the start temperature, whether it is guided)
 MAX_CYCLES = 24
-MIN_TRIES_PER_VM = 600  # in one cycle
+MIN_TRIALS_PER_VM = 600  # in one cycle
 GUIDE_UPDATES = 24  # in one cycle
 
-START_TOLL = 0.3
-MIN_TOLL = 2.0  # in temperatures; prevents aimless moves if the budget is large
-MAX_TOLL = 1.0
-TOLL_RATE = 20.0  # how fast the toll follows the use of the budget, per cycle
+START_MOVE_PENALTY = 0.3
+MIN_MOVE_PENALTY = 2.0  # in temperatures; prevents aimless moves if the budget is large
+MAX_MOVE_PENALTY = 1.0
+PENALTY_ADAPTATION_RATE = 20.0  # how fast the toll follows the use of the budget, per cycle
 EXTRA_MOVES = 4  # VMs that may be displaced beyond the budget during the search
 
 # Tries are made in batches, between which the clock is read and the schedule advances.
 MAX_BATCH = 5_000
 MIN_BATCH = 250
 TARGET_N_BATCHES = 200  # if the number of tries is given
-TRIES_PER_SECOND = 2e7  # an estimate, for the number of cycles
-COUNTED_TRIES_PER_SECOND = 1.1e7  # under the counted clock; as measured on clusters of 280 machines
-MIN_SEARCH_SHARE = 0.8  # of the time limit
+TRIALS_PER_SECOND = 2e7  # an estimate, for the number of cycles
+COUNTED_TRIALS_PER_SECOND = 1.1e7  # under the counted clock; as measured on clusters of 280 machines
+MIN_SEARCH_FRACTION = 0.8  # of the time limit
 
 
 def anneal(
@@ -61,7 +61,7 @@ def anneal(
     seconds: float,
     seed: int,
     start: tuple[IntArray, IntArray] | None = None,
-    tries: int | None = None,
+    max_trials: int | None = None,
     stop: Callable[[], bool] = never,
 ) -> SearchResult:
     """Return the best plan of at most `max_moves` moves that annealing finds.
@@ -96,8 +96,8 @@ def anneal(
     places = build_place_index(cluster, layout)
 
     setup_seconds = perf_counter() - start_time  # the final steps take about as long
-    deadline = start_time + max(seconds - setup_seconds, MIN_SEARCH_SHARE * seconds)
-    _run_cycles(layout, places, state, max_moves, rules.goal, deadline, tries, stop)
+    deadline = start_time + max(seconds - setup_seconds, MIN_SEARCH_FRACTION * seconds)
+    _run_cycles(layout, places, state, max_moves, rules.goal, deadline, max_trials, stop)
 
     # Spend the rest of the budget greedily, and put the moves into a legal order.
     best_moves = state.best_moves[: state.n_displaced[BEST]]
@@ -120,25 +120,25 @@ def _run_cycles(
     max_moves: int,
     goal: float,
     deadline: float,
-    max_tries: int | None,
+    max_trials: int | None,
     stop: Callable[[], bool],
 ) -> None:
     """Anneal in cycles, each of which restarts from the best plan, until time or tries run out or the goal is met."""
     start_time = perf_counter()
-    expected_tries = (deadline - start_time) * TRIES_PER_SECOND if max_tries is None else max_tries
-    tries_per_cycle = MIN_TRIES_PER_VM * max(len(state.candidates), 1)
-    n_cycles = max(1, min(MAX_CYCLES, int(expected_tries / tries_per_cycle)))
+    expected_trials = (deadline - start_time) * TRIALS_PER_SECOND if max_trials is None else max_trials
+    trials_per_cycle = MIN_TRIALS_PER_VM * max(len(state.candidates), 1)
+    n_cycles = max(1, min(MAX_CYCLES, int(expected_trials / trials_per_cycle)))
 
     cycle = 0
     guide_stage = -1
-    toll = START_TOLL
-    n_tries = 0
+    move_penalty = START_MOVE_PENALTY
+    n_trials = 0
     batch_size = 0
     previous_progress = 0.0
 
     while len(state.candidates) and layout.base - layout.unit * state.value[BEST] > goal:
-        now = perf_counter(batch_size / COUNTED_TRIES_PER_SECOND)
-        progress = (now - start_time) / (deadline - start_time) if max_tries is None else n_tries / max_tries
+        now = perf_counter(batch_size / COUNTED_TRIALS_PER_SECOND)
+        progress = (now - start_time) / (deadline - start_time) if max_trials is None else n_trials / max_trials
         if now >= deadline or progress >= 1 or stop():
             break
 
@@ -157,13 +157,15 @@ def _run_cycles(
             state.guide[...] = _guide_tables(layout, curvature if is_guided else 0.0)
 
         batch_size = MAX_BATCH
-        if max_tries is not None:
-            batch_size = min(MAX_BATCH, max(MIN_BATCH, max_tries // TARGET_N_BATCHES), max_tries - n_tries)
-        mean_displaced = run_trials(layout, places, state, batch_size, temperature, toll, max_moves, restart)
-        n_tries += batch_size
+        if max_trials is not None:
+            batch_size = min(MAX_BATCH, max(MIN_BATCH, max_trials // TARGET_N_BATCHES), max_trials - n_trials)
+        mean_displaced = run_trials(layout, places, state, batch_size, temperature, move_penalty, max_moves, restart)
+        n_trials += batch_size
 
-        toll += TOLL_RATE * (progress - previous_progress) * n_cycles * (mean_displaced / max_moves - 1)
-        toll = max(MIN_TOLL * temperature, min(toll, MAX_TOLL))
+        move_penalty += (
+            PENALTY_ADAPTATION_RATE * (progress - previous_progress) * n_cycles * (mean_displaced / max_moves - 1)
+        )
+        move_penalty = max(MIN_MOVE_PENALTY * temperature, min(move_penalty, MAX_MOVE_PENALTY))
         previous_progress = progress
 
 
@@ -185,8 +187,8 @@ def _initial_state(layout: Layout, max_moves: int, seed: int) -> AnnealingState:
     return AnnealingState(
         displaced=np.zeros(max_moves + EXTRA_MOVES, np.int64),
         position=np.full(len(layout.vms), -1, np.int64),
-        n_guests=np.zeros(len(layout.pms), np.int64),
-        n_absent=np.zeros(len(layout.pms), np.int64),
+        n_displaced_on=np.zeros(len(layout.pms), np.int64),
+        n_displaced_from=np.zeros(len(layout.pms), np.int64),
         best_moves=np.zeros((max_moves, N_MOVE_COLUMNS), np.int64),
         n_displaced=np.zeros(2, np.int64),
         value=np.array([value, value]),

@@ -49,8 +49,8 @@ class AnnealingState(NamedTuple):
 
     displaced: LongArray  # [the most that may be displaced]  the displaced VMs
     position: LongArray  # [M]  the VM's index in `displaced`, or -1
-    n_guests: LongArray  # [N]  displaced VMs that are on the machine
-    n_absent: LongArray  # [N]  displaced VMs whose home is on the machine
+    n_displaced_on: LongArray  # [N]  displaced VMs that are on the machine
+    n_displaced_from: LongArray  # [N]  displaced VMs whose home is on the machine
     best_moves: LongArray  # [max_moves, 3]  the displaced VMs of the best plan, with their places
     n_displaced: LongArray  # [2]  CURRENT and BEST
     value: Array  # [2]  the value minus the price of the displaced VMs: CURRENT and BEST
@@ -91,7 +91,7 @@ def run_trials(
     state: AnnealingState,
     n_trials: int,
     temperature: float,
-    toll: float,
+    move_penalty: float,
     max_moves: int,
     restart: bool,
 ) -> float:
@@ -157,20 +157,20 @@ def run_trials(
                 continue
             gain += _computed_move_gain(layout, shape, source, source_variant, pm, variant)
 
-        max_loss = temperature * state.thresholds[bits >> THRESHOLD_OFFSET]
-        if (toll + layout.price[vm]) * min_increase - gain > max_loss:
+        accept_threshold = temperature * state.thresholds[bits >> THRESHOLD_OFFSET]
+        if (move_penalty + layout.price[vm]) * min_increase - gain > accept_threshold:
             continue
         if not has_room_in(layout.free, layout.demand, pm, shape, leaving, variant):
             continue
 
-        if not displaced and state.n_guests[source] > 0:
+        if not displaced and state.n_displaced_on[source] > 0:
             twin = _find_twin(layout.vms, state, vm, BIN, VARIANT, source, source_variant)
             if twin != NO_ITEM:
                 vm = twin
         if constrained and not is_permitted(layout, vm, pm):
             continue
 
-        if _move_if_accepted(layout, state, vm, pm, variant, gain, toll, max_loss):
+        if _move_if_accepted(layout, state, vm, pm, variant, gain, move_penalty, accept_threshold):
             update_places(places, layout.free, source)
             update_places(places, layout.free, pm)
             if state.value[CURRENT] > state.value[BEST] + EPSILON and state.n_displaced[CURRENT] <= max_moves:
@@ -182,12 +182,12 @@ def run_trials(
 @merged
 def _min_increase(state: AnnealingState, source: int, pm: int, displaced: bool, goes_home: bool) -> int:
     """Return a lower bound of the increase in displaced VMs by a move. It is exact where there can be no twins."""
-    if state.n_absent[pm] == 0:  # the target is no VM's home
+    if state.n_displaced_from[pm] == 0:  # the target is no VM's home
         if displaced:
             return 0
-        if state.n_guests[source] == 0:
+        if state.n_displaced_on[source] == 0:
             return 1
-    elif not goes_home and (displaced or state.n_guests[source] > 0):
+    elif not goes_home and (displaced or state.n_displaced_on[source] > 0):
         return -2
     return -1
 
@@ -231,11 +231,18 @@ def _computed_move_gain(layout: Layout, shape: int, source: int, source_variant:
 
 @merged
 def _move_if_accepted(
-    layout: Layout, state: AnnealingState, vm: int, pm: int, variant: int, gain: float, toll: float, max_loss: float
+    layout: Layout,
+    state: AnnealingState,
+    vm: int,
+    pm: int,
+    variant: int,
+    gain: float,
+    move_penalty: float,
+    accept_threshold: float,
 ) -> bool:
-    """Make a legal move and return True, unless its exact price exceeds `gain` by more than `max_loss`."""
+    """Make a legal move and return True, unless its exact price exceeds `gain` by more than `accept_threshold`."""
     twin = NO_ITEM
-    if state.n_absent[pm] > 0:
+    if state.n_displaced_from[pm] > 0:
         twin = _find_twin(layout.vms, state, vm, HOME_BIN, HOME_VARIANT, pm, variant)
 
     increase = -1 if state.position[vm] >= 0 else 0  # in the number of displaced VMs
@@ -250,7 +257,7 @@ def _move_if_accepted(
 
     if state.n_displaced[CURRENT] + increase > state.displaced.size:
         return False
-    if (toll + layout.price[vm]) * increase - gain > max_loss:
+    if (move_penalty + layout.price[vm]) * increase - gain > accept_threshold:
         return False
 
     state.value[CURRENT] += move_gain(layout, vm, pm, variant) - layout.price[vm] * increase
@@ -279,8 +286,8 @@ def _displace(layout: Layout, state: AnnealingState, vm: int, pm: int, variant: 
     home = layout.vms[vm, HOME_BIN]
 
     if state.position[vm] >= 0:  # remove it from the list, whose last VM fills the gap
-        state.n_guests[layout.vms[vm, BIN]] -= 1
-        state.n_absent[home] -= 1
+        state.n_displaced_on[layout.vms[vm, BIN]] -= 1
+        state.n_displaced_from[home] -= 1
         state.n_displaced[CURRENT] -= 1
         last_vm = state.displaced[state.n_displaced[CURRENT]]
         state.displaced[state.position[vm]] = last_vm
@@ -293,8 +300,8 @@ def _displace(layout: Layout, state: AnnealingState, vm: int, pm: int, variant: 
         state.position[vm] = state.n_displaced[CURRENT]
         state.displaced[state.n_displaced[CURRENT]] = vm
         state.n_displaced[CURRENT] += 1
-        state.n_guests[pm] += 1
-        state.n_absent[home] += 1
+        state.n_displaced_on[pm] += 1
+        state.n_displaced_from[home] += 1
 
 
 @kernel

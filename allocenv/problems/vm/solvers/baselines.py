@@ -39,7 +39,7 @@ class ScoredPlacement(Placement):
 
         gains = np.full(cluster.n_vms, -np.inf)
         gains[vms] = self._gains_at(self.free[:, pms] + released, self.n_held[pms] - 1)
-        gains[vms] -= self._current_gains()[pms] + self.coefficients.move * cluster.cost[vms]
+        gains[vms] -= self._current_gains()[pms] + self.coefficients.move_price * cluster.cost[vms]
         return gains
 
     def fragment_gains(self) -> Array:
@@ -51,7 +51,7 @@ class ScoredPlacement(Placement):
         demand = self.cluster.demand[self.cluster.shape_of, np.maximum(self.variant_of, 0)]
 
         proportional_gains = np.zeros(self.cluster.n_vms)
-        for term, chunk_gain in enumerate(self.coefficients.chunk):
+        for term, chunk_gain in enumerate(self.coefficients.chunk_gain):
             chunk_size = int(rules.term_chunk[term]) * max(int(rules.term_nodes[term]), 1)
             proportional_gains += chunk_gain * demand[:, term_rows(rules, term)].sum(axis=1) / chunk_size
         return self.leave_gains() - proportional_gains
@@ -76,7 +76,7 @@ class ScoredPlacement(Placement):
         if excluded is not None:
             gains[excluded] = -np.inf
 
-        best = int(np.argmax(gains - BEST_FIT_WEIGHT * self._free_shares_after(vm)))
+        best = int(np.argmax(gains - BEST_FIT_WEIGHT * self._free_fractions_after(vm)))
         pm, variant = divmod(best, gains.shape[1])
         return pm, variant, float(gains[pm, variant])
 
@@ -84,7 +84,7 @@ class ScoredPlacement(Placement):
         """Return the VM's current machine and variant."""
         return int(self.bin_of[vm]), int(self.variant_of[vm])
 
-    def _free_shares_after(self, vm: int) -> Array:
+    def _free_fractions_after(self, vm: int) -> Array:
         """Return what each placement of the VM would leave free on its cells, as a share, [N, V]."""
         demand = self.cluster.demand[self.cluster.shape_of[vm]]
         free_after = np.zeros((self.cluster.n_pms, len(demand)))
@@ -124,16 +124,16 @@ def _make_first_improving_move(placement: ScoredPlacement, deadline: float, rng:
     n_movable = int(np.isfinite(leave_gains).sum())
     order = np.lexsort((rng.random(cluster.n_vms), -placement.fragment_gains()))
 
-    tried: set[tuple[int, ...]] = set()
+    tried_keys: set[tuple[int, ...]] = set()
     for vm in order[:n_movable].tolist():
         if perf_counter() > deadline:
             return None
 
         source = placement.place_of(vm)
         key = (*source, int(cluster.shape_of[vm]), int(cluster.class_of[vm]), *cluster.group_of[vm].tolist())
-        if key in tried:  # an earlier VM had exactly the same moves
+        if key in tried_keys:  # an earlier VM had exactly the same moves
             continue
-        tried.add(key)
+        tried_keys.add(key)
 
         placement.remove(vm)
         pm, variant, entry_gain = placement.best_place(vm, excluded=source)
@@ -187,7 +187,7 @@ def _repack(placement: ScoredPlacement, has_moved: BoolArray, n_vms: int, rng: n
         placement.place(vm, pm, variant)
 
     moved_vms = [vm for vm in vms if placement.place_of(vm) != sources[vm]]
-    price = placement.coefficients.move * float(cluster.cost[moved_vms].sum())
+    price = placement.coefficients.move_price * float(cluster.cost[moved_vms].sum())
     all_placed = (placement.bin_of[vms] != UNPLACED).all()
     if all_placed and placement.total_gain() - price > gain_before + EPSILON:
         return moved_vms
@@ -238,10 +238,10 @@ def _rules_for_part(cluster: Cluster, part: Cluster, rules: Rules) -> Rules:
     cluster_free = (cluster.capacity - cluster.used)[:, cluster.active].sum(axis=1, dtype=np.int64)
     part_free = (part.capacity - part.used)[:, part.active].sum(axis=1, dtype=np.int64)
 
-    shares = []
+    free_fractions = []
     for term in range(len(rules.term_weight)):
         rows = term_rows(rules, term)
-        shares.append(part_free[rows].sum() / max(cluster_free[rows].sum(), 1))
+        free_fractions.append(part_free[rows].sum() / max(cluster_free[rows].sum(), 1))
 
     empty_weight = rules.empty_weight * int(part.active.sum()) / max(int(cluster.active.sum()), 1)
-    return rules._replace(term_weight=rules.term_weight * shares, empty_weight=empty_weight, goal=-np.inf)
+    return rules._replace(term_weight=rules.term_weight * free_fractions, empty_weight=empty_weight, goal=-np.inf)

@@ -88,15 +88,17 @@ class ColumnGeneration:
         self.kinds = kinds
         self.lattice = lattice
 
-        self.move_prices = coefficients.move * kinds.cost  # [Q]
-        self.step = common_step(np.array([*coefficients.chunk, coefficients.emptied, *self.move_prices]))  # or 0
+        self.move_prices = coefficients.move_price * kinds.cost  # [Q]
+        self.step = common_step(
+            np.array([*coefficients.chunk_gain, coefficients.emptied_gain, *self.move_prices])
+        )  # or 0
         self.price_history: list[Prices] = []
         self._rng = np.random.default_rng(0)
 
         # One machine represents each type.
         active = np.flatnonzero(lattice.type_of >= 0)
-        _, first, n_machines = np.unique(lattice.type_of[active], return_index=True, return_counts=True)
-        examples = active[first]
+        _, first_of_type, n_machines = np.unique(lattice.type_of[active], return_index=True, return_counts=True)
+        examples = active[first_of_type]
         self.n_machines: LongArray = n_machines  # [T]
         self.n_types = len(n_machines)
         self._free = (cluster.capacity.astype(np.int64) - cluster.used)[:, examples]  # [R, T]
@@ -197,17 +199,17 @@ class ColumnGeneration:
     def add_columns(self, pm_types: LongArray, changes: LongArray) -> int:
         """Add those of the changes [n, Q, N_PARTS] that are new and feasible, and return their number."""
         keys = [pm_type.tobytes() + change.tobytes() for pm_type, change in zip(pm_types, changes, strict=True)]
-        new = [i for i, key in enumerate(keys) if key not in self._known_keys]
+        new_indices = [i for i, key in enumerate(keys) if key not in self._known_keys]
         self._known_keys.update(keys)
-        pm_types = pm_types[new]
-        changes = changes[new]
+        pm_types = pm_types[new_indices]
+        changes = changes[new_indices]
 
         # Pricing has relaxed some resources and all groups, so they are checked here.
         free = self._free[:, pm_types].copy()
         for kind, variant in np.argwhere(self.lattice.part_of != NO_PART):
             demand = self.cluster.demand[self.kinds.shape[kind], variant].astype(np.int64)
             free -= demand[:, None] * changes[:, kind, self.lattice.part_of[kind, variant]]
-        is_feasible = (free >= 0).all(axis=0) & self._keeps_host_groups(pm_types, changes)
+        is_feasible = (free >= 0).all(axis=0) & self._respects_host_groups(pm_types, changes)
 
         pm_types = pm_types[is_feasible]
         changes = changes[is_feasible]
@@ -236,7 +238,7 @@ class ColumnGeneration:
         changed = np.flatnonzero(changes.any(axis=(1, 2)))
         self.add_columns(self.lattice.type_of[changed], changes[changed])
 
-    def _keeps_host_groups(self, pm_types: LongArray, changes: LongArray) -> BoolArray:
+    def _respects_host_groups(self, pm_types: LongArray, changes: LongArray) -> BoolArray:
         """Return whether each change respects the anti-affinity groups over hosts, [n]."""
         is_permitted = np.ones(len(pm_types), np.bool_)
         for group in np.flatnonzero(self.cluster.group_scope == HOST):

@@ -63,7 +63,7 @@ class Scratch(NamedTuple):
     best_chain: LongArray  # [MAX_CHAIN, 3]
 
 
-def eject(cluster: Cluster, rules: Rules, max_moves: int, tries: int, seconds: float = np.inf) -> IntArray:
+def eject(cluster: Cluster, rules: Rules, max_moves: int, n_attempts: int, seconds: float = np.inf) -> IntArray:
     """Return at most `max_moves` moves (VM, machine, variant), [n, 3], that place each waiting VM once it has room.
 
     The best of several tries is kept. All but the first give the resources random weights, which leads to other
@@ -77,7 +77,7 @@ def eject(cluster: Cluster, rules: Rules, max_moves: int, tries: int, seconds: f
 
     best_moves: list[Move] = []
     best_score = (0.0, 0)
-    for attempt in range(tries):
+    for attempt in range(n_attempts):
         noise = 0.0 if attempt == 0 else 1.0
         weight = scratch.weight * rng.lognormal(0.0, WEIGHT_NOISE * noise, len(scratch.weight))
         size = (home.demand[home.vms[:, SHAPE], 0] * weight).max(axis=1)
@@ -115,7 +115,7 @@ def allocate_scratch(layout: Layout, rules: Rules) -> Scratch:
 def place_by_ejection(layout: Layout, scratch: Scratch, vm: int, max_moves: int) -> list[Move]:
     """Place a waiting VM with as few moves as possible, and return them. There are none if it cannot be placed."""
     n_moves = _find_chain(layout, scratch, vm, max_moves)
-    moves = [(mover, pm, variant) for mover, pm, variant in scratch.best_chain[:n_moves].tolist()]
+    moves = [(moved_vm, pm, variant) for moved_vm, pm, variant in scratch.best_chain[:n_moves].tolist()]
     for move in moves:
         apply_move(layout, *move)
     return moves
@@ -236,8 +236,8 @@ def _try_chain(layout: Layout, scratch: Scratch, vm: int, pm: int, n_victims: in
         victim = scratch.victims[i]
         slack = _move_to_tightest(layout, scratch, victim, pm, False, length)
         if slack == np.inf and n_victims < MAX_VICTIMS:
-            successor = vm if i == n_victims - 1 else NO_ITEM
-            slack = _eject_for_victim(layout, scratch, victim, pm, successor, length)
+            waiting_vm = vm if i == n_victims - 1 else NO_ITEM
+            slack = _eject_for_victim(layout, scratch, victim, pm, waiting_vm, length)
             if slack < np.inf:
                 length += 1
 
@@ -257,7 +257,7 @@ def _try_chain(layout: Layout, scratch: Scratch, vm: int, pm: int, n_victims: in
 
 
 @kernel
-def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, successor: int, position: int) -> float:
+def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, waiting_vm: int, position: int) -> float:
     """Make room for a victim from `pm` by moving a VM off another machine, and move the victim there.
 
     The second VM may take the victim's place on `pm` if the waiting VM `successor` (or NO_ITEM) still fits afterwards.
@@ -265,7 +265,7 @@ def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, su
     """
     min_slack = np.inf
     best_vm = NO_ITEM
-    best_swaps = False
+    best_is_swap = False
 
     for target in range(layout.pms.shape[0]):
         if target == pm or not layout.pms[target, ACTIVE]:
@@ -276,36 +276,38 @@ def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, su
             scratch.second_victim[0] = other
             is_at_home = layout.vms[other, BIN] == target and not is_displaced(layout.vms, other)
             if is_at_home and _has_room_without(layout, victim, target, scratch.second_victim, 1):
-                for swaps in (False, True):
-                    if swaps and successor == NO_ITEM:
+                for is_swap in (False, True):
+                    if is_swap and waiting_vm == NO_ITEM:
                         continue
-                    slack = _move_pair(layout, scratch, victim, other, pm, swaps, position)
+                    slack = _move_pair(layout, scratch, victim, other, pm, is_swap, position)
                     if slack == np.inf:
                         continue
 
                     if slack < min_slack and (
-                        not swaps or _has_room_without(layout, successor, pm, scratch.victims, 0)
+                        not is_swap or _has_room_without(layout, waiting_vm, pm, scratch.victims, 0)
                     ):
                         min_slack = slack
                         best_vm = other
-                        best_swaps = swaps
+                        best_is_swap = is_swap
                     undo_move(layout, scratch.chain, position + 1)
                     undo_move(layout, scratch.chain, position)
             other = layout.vms[other, NEXT]
 
     if best_vm == NO_ITEM:
         return np.inf
-    return _move_pair(layout, scratch, victim, best_vm, pm, best_swaps, position)
+    return _move_pair(layout, scratch, victim, best_vm, pm, best_is_swap, position)
 
 
 @inlined
-def _move_pair(layout: Layout, scratch: Scratch, victim: int, other: int, pm: int, swaps: bool, position: int) -> float:
+def _move_pair(
+    layout: Layout, scratch: Scratch, victim: int, other: int, pm: int, is_swap: bool, position: int
+) -> float:
     """Move `other` away, to `pm` if it `swaps`, and the victim to the machine that it has left.
 
     Returns the total slack. If that is infinite, nothing has moved.
     """
     target = layout.vms[other, BIN]
-    slack = _move_to_tightest(layout, scratch, other, pm, swaps, position)
+    slack = _move_to_tightest(layout, scratch, other, pm, is_swap, position)
     if slack == np.inf:
         return slack
 

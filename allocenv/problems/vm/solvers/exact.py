@@ -26,9 +26,9 @@ from allocenv.problems.vm.solvers.kinds import (
 from allocenv.problems.vm.solvers.lattice import lattice_of
 
 TOLERANCE = 1e-9  # values that are closer than this count as equal
-BOUND_SHARE = 0.6  # of the remaining time, for each computation of a bound
+BOUND_TIME_FRACTION = 0.6  # of the remaining time, for each computation of a bound
 SAMPLE_PMS = 600  # a larger cluster starts with the prices of a sample of so many machines
-SAMPLE_SHARE = 0.3  # of the remaining time, for these prices
+SAMPLE_TIME_FRACTION = 0.3  # of the remaining time, for these prices
 
 
 class ExactResult(NamedTuple):
@@ -149,7 +149,7 @@ class _ExactSearch:
     def evaluate(self, counts: LongArray) -> _Plan:
         moves_per_kind = moves_between(self.kinds.counts, counts)
         objective = objective_of(self.cluster, self.rules, *placement_of(self.cluster, self.kinds, counts))
-        price = self.coefficients.unit * self.coefficients.move * float(moves_per_kind @ self.kinds.cost)
+        price = self.coefficients.unit * self.coefficients.move_price * float(moves_per_kind @ self.kinds.cost)
         return _Plan(counts, objective, objective + price, int(moves_per_kind.sum()))
 
     def better_plan(self, plan: _Plan, counts: LongArray | None) -> _Plan:
@@ -188,7 +188,7 @@ class _ExactSearch:
 
         bound = -np.inf
         if self.kinds.n_places <= FEW_PLACES:
-            plan, bound = self._improve_by_model(plan, bound, self._deadline_after(BOUND_SHARE))
+            plan, bound = self._improve_by_model(plan, bound, self._deadline_after(BOUND_TIME_FRACTION))
         if plan.value > bound + TOLERANCE:
             plan, bound = self._improve_by_columns(plan, bound)
         if plan.value > bound + TOLERANCE and perf_counter() < self.deadline:
@@ -209,7 +209,9 @@ class _ExactSearch:
 
         generation.add_plan(plan.counts)
         initial_prices = self._sample_prices() if self.cluster.n_pms > SAMPLE_PMS else None
-        generation.run(self.max_moves, self._deadline_after(BOUND_SHARE), self._to_gain(plan.value), initial_prices)
+        generation.run(
+            self.max_moves, self._deadline_after(BOUND_TIME_FRACTION), self._to_gain(plan.value), initial_prices
+        )
 
         bound = max(bound, self._to_objective(generation.bound(self.max_moves)))
         if plan.value > bound + TOLERANCE:
@@ -233,19 +235,21 @@ class _ExactSearch:
             return None
 
         max_moves = max(round(self.max_moves * SAMPLE_PMS / cluster.n_pms), 1)
-        generation.run(max_moves, self._deadline_after(SAMPLE_SHARE))
+        generation.run(max_moves, self._deadline_after(SAMPLE_TIME_FRACTION))
         return generation.best_prices(max_moves) if generation.price_history else None
 
     # With a goal
 
-    def minimise_moves(self, known: _Plan) -> tuple[_Plan | None, float]:
+    def minimise_moves(self, known_plan: _Plan) -> tuple[_Plan | None, float]:
         """Return the shortest plan found that reaches the goal, or None, and a lower bound of its number of moves."""
         goal = self.rules.goal + TOLERANCE
         goal_gain = self._to_gain(goal)
-        shortest = known if known.objective <= goal else None
+        shortest = known_plan if known_plan.objective <= goal else None
         min_moves = 0
 
-        generation = _column_generation(self.cluster, self.rules, self.coefficients._replace(move=0.0), self.kinds)
+        generation = _column_generation(
+            self.cluster, self.rules, self.coefficients._replace(move_price=0.0), self.kinds
+        )
         if generation is not None:
             max_moves = self.max_moves if shortest is None else shortest.n_moves
             if not self._may_reach(generation, max_moves, goal_gain):
@@ -258,7 +262,7 @@ class _ExactSearch:
 
         bound = float(min_moves)
         if (shortest is None or shortest.n_moves > bound) and perf_counter() < self.deadline:
-            result = self._solve_model(self.deadline, shortest or known, goal=goal_gain, bound=min_moves)
+            result = self._solve_model(self.deadline, shortest or known_plan, goal=goal_gain, bound=min_moves)
             if result is not None:
                 bound = max(bound, result.bound)
                 if result.counts is not None:
@@ -267,7 +271,7 @@ class _ExactSearch:
 
     def _may_reach(self, generation: ColumnGeneration, n_moves: int, gain: float) -> bool:
         """Return whether the bound allows so many moves to reach the gain."""
-        generation.run(n_moves, self._deadline_after(BOUND_SHARE), gain - TOLERANCE)
+        generation.run(n_moves, self._deadline_after(BOUND_TIME_FRACTION), gain - TOLERANCE)
         return generation.bound(n_moves) >= gain - TOLERANCE
 
     def _bisect_moves(self, generation: ColumnGeneration, max_moves: int, gain: float) -> int:
@@ -309,9 +313,9 @@ class _ExactSearch:
             return None
         return generation.integer_plan(max_moves, self.deadline)
 
-    def _deadline_after(self, share: float) -> float:
+    def _deadline_after(self, fraction: float) -> float:
         """Return the time at which this share of the remaining time has passed."""
-        return perf_counter() + share * (self.deadline - perf_counter())
+        return perf_counter() + fraction * (self.deadline - perf_counter())
 
     def _to_gain(self, objective: float) -> float:
         return (self.coefficients.base - objective) / self.coefficients.unit

@@ -100,7 +100,7 @@ def solve_model(
     result = model.solve(deadline - perf_counter() - build_seconds / 2, hint, workers)
 
     # Among the optimal plans of a small cluster, prefer the shortest.
-    moves_are_free = goal is None and coefficients.move == 0
+    moves_are_free = goal is None and coefficients.move_price == 0
     if result.counts is not None and model.is_proven and moves_are_free and n_places <= FEW_PLACES:
         model.minimise_moves_at_same_gain()
         shortest = model.solve(deadline - perf_counter(), result.counts, workers)
@@ -161,8 +161,12 @@ class Model:
         self.scaled_costs = np.round(kinds.cost * COST_SCALE).astype(np.int64)  # [Q]
 
         self.has_machine_prices = emptied_gains is not None
-        self.emptied_gains = np.full(cluster.n_pms, coefficients.emptied) if emptied_gains is None else emptied_gains
-        step = common_step(np.unique([*coefficients.chunk, *self.emptied_gains, *(coefficients.move * kinds.cost)]))
+        self.emptied_gains = (
+            np.full(cluster.n_pms, coefficients.emptied_gain) if emptied_gains is None else emptied_gains
+        )
+        step = common_step(
+            np.unique([*coefficients.chunk_gain, *self.emptied_gains, *(coefficients.move_price * kinds.cost)])
+        )
         self.step = step or FALLBACK_STEP
         self.is_rounded = not step
 
@@ -186,7 +190,7 @@ class Model:
 
     def maximise_net_gain(self, upper_bound: float | None) -> None:
         """Maximise the gain minus the price of the moves."""
-        move_price = self.coefficients.move
+        move_price = self.coefficients.move_price
         price = 0
         if move_price:
             price = sum(self._in_steps(move_price * self.kinds.cost[kind]) * count for kind, count in self.move_terms)
@@ -369,12 +373,12 @@ class Model:
         for pm in np.flatnonzero(self.cluster.active).tolist():
             is_on_machine = self.cluster.bin_of == pm
             if not self.places[pm]:  # nothing can change here
-                chunk_gain = float(self.coefficients.chunk @ chunks_of(self.rules, self.free[:, [pm]])[:, 0])
+                chunk_gain = float(self.coefficients.chunk_gain @ chunks_of(self.rules, self.free[:, [pm]])[:, 0])
                 emptied_gain = 0.0 if is_on_machine.any() else self.emptied_gains[pm]
                 constant += self._in_steps(chunk_gain + emptied_gain)
                 continue
 
-            for term, gain in enumerate(self.coefficients.chunk.tolist()):
+            for term, gain in enumerate(self.coefficients.chunk_gain.tolist()):
                 if gain > 0:
                     terms.append(self._add_chunk_count(pm, term))
                     weights.append(self._in_steps(gain))

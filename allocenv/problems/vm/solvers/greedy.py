@@ -93,7 +93,7 @@ def greedy_moves(
     goal_value = (layout.base - goal) / layout.unit
 
     moves = np.empty((max_moves, N_MOVE_COLUMNS), np.int32)
-    n_moves = _climb(layout, gains, profiles, initial_moves, goal_value, moves)
+    n_moves = _hill_climb(layout, gains, profiles, initial_moves, goal_value, moves)
     return moves[:n_moves]
 
 
@@ -121,7 +121,7 @@ def _allocate_gains(layout: Layout, n_profiles: int) -> Gains:
 
 
 @kernel
-def _climb(
+def _hill_climb(
     layout: Layout, gains: Gains, profiles: Profiles, initial_moves: LongArray, goal_value: float, moves: IntArray
 ) -> int:
     """Fill `moves` with the best move of each turn, and return how many were made."""

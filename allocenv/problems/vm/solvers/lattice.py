@@ -77,8 +77,8 @@ def lattice_of(cluster: Cluster, rules: Rules, coefficients: Coefficients, kinds
     may_enter = kinds.may_enter[:, active].T[:, :, None] & can_take_part
 
     has_fixed_vm = np.bincount(cluster.bin_of[kinds.kind_of == FIXED], minlength=cluster.n_pms)[active] > 0
-    taken = np.einsum("nqp,q->np", n_held, axis.size)  # by the movable VMs, in each part
-    level_if_empty = level + taken[:, :BOTH_CELLS] + taken[:, BOTH_CELLS:]
+    levels_taken = np.einsum("nqp,q->np", n_held, axis.size)  # by the movable VMs, in each part
+    level_if_empty = level + levels_taken[:, :BOTH_CELLS] + levels_taken[:, BOTH_CELLS:]
     level_if_empty[has_fixed_vm] = max_level + 1  # out of reach
     gain_tables, table_of = _gain_tables(rules, coefficients, axis, free, level, level_if_empty, max_level)
 
@@ -128,18 +128,18 @@ def _axis_of(cluster: Cluster, rules: Rules, kinds: Kinds) -> _Axis | None:
         demand = demand[:, :stride]
 
     steps = np.gcd.reduce(demand, axis=0)
-    lead = int(rules.term_resource[0]) - first_row
-    if steps[lead] == 0:
+    lead_resource = int(rules.term_resource[0]) - first_row
+    if steps[lead_resource] == 0:
         return None
 
     sizes = demand // np.maximum(steps, 1)
-    proportional = np.flatnonzero((sizes == sizes[:, [lead]]).all(axis=0))
-    resources = np.append(lead, proportional[proportional != lead])
+    proportional = np.flatnonzero((sizes == sizes[:, [lead_resource]]).all(axis=0))
+    resources = np.append(lead_resource, proportional[proportional != lead_resource])
     if not np.isin(rules.term_resource, first_row + resources).all():
         return None
 
     rows = first_row + resources + stride * np.arange(n_cells)[:, None]
-    return _Axis(size=sizes[:, lead], rows=rows, step=steps[resources])
+    return _Axis(size=sizes[:, lead_resource], rows=rows, step=steps[resources])
 
 
 def _parts_of(cluster: Cluster, kinds: Kinds, n_cells: int) -> LongArray:
@@ -173,7 +173,7 @@ def _gain_tables(
 
     # A table depends on what is free at level 0 and, if emptying gains, on the levels at which the machine is empty.
     free_at_zero = free[rows] - step_of_row * level.T[cell_of_row]
-    keys = np.column_stack([free_at_zero.T, level_if_empty * (coefficients.emptied > 0)])
+    keys = np.column_stack([free_at_zero.T, level_if_empty * (coefficients.emptied_gain > 0)])
     distinct_keys, table_of = np.unique(keys, axis=0, return_inverse=True)
 
     n_levels = max_level + 1

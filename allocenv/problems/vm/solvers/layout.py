@@ -90,14 +90,14 @@ def build_layout(cluster: Cluster, rules: Rules) -> Layout:
     capacity = np.ascontiguousarray((cluster.capacity // divisors[:, None]).T, np.int32)
     free = np.ascontiguousarray(((cluster.capacity - cluster.used) // divisors[:, None]).T, np.int32)
 
-    has_value = coefficients.chunk > 0
+    has_value = coefficients.chunk_gain > 0
     single_terms = np.flatnonzero(has_value & (rules.term_nodes != 2))
     pair_terms = np.flatnonzero(has_value & (rules.term_nodes == 2))
 
     table_of = _assign_tables(rules, single_terms, len(divisors))
     resources = rules.term_resource[single_terms]
     table_terms = np.stack([table_of[resources], rules.term_chunk[single_terms] // divisors[resources]], axis=1)
-    table_term_value = coefficients.chunk[single_terms]
+    table_term_value = coefficients.chunk_gain[single_terms]
 
     vms, pms = _build_vms_and_pms(cluster)
     return Layout(
@@ -115,10 +115,10 @@ def build_layout(cluster: Cluster, rules: Rules) -> Layout:
         table_terms=table_terms,
         table_term_value=table_term_value,
         pair_terms=_build_pair_terms(rules, divisors, pair_terms),
-        pair_value=coefficients.chunk[pair_terms],
+        pair_value=coefficients.chunk_gain[pair_terms],
         load_rows=rules.load_rows,
-        load_loss=coefficients.load,
-        emptied_value=coefficients.emptied,
+        load_loss=coefficients.load_loss,
+        emptied_value=coefficients.emptied_gain,
         unit=coefficients.unit,
         base=coefficients.base,
     )

@@ -38,12 +38,12 @@ class NearestChunk:
     Args:
         size_weight: preference for small VMs, which fit into more gaps.
         distance_weight: preference for targets that are far from freeing a chunk themselves.
-        left_over_weight: preference for targets that the VM fills tightly.
+        remainder_weight: preference for targets that the VM fills tightly.
     """
 
     size_weight: float = 1.0
     distance_weight: float = 1.0
-    left_over_weight: float = 0.1
+    remainder_weight: float = 0.1
 
     def __call__(self, batch: Batch) -> IntArray:
         """Return one action per row, [B, 2]."""
@@ -69,7 +69,7 @@ class NearestChunk:
         scores: FloatArray = (
             PRIORITY * placements[..., TOTAL_GAIN]
             + self.distance_weight * placements[..., TARGET_DISTANCE]
-            - self.left_over_weight * placements[..., TARGET_REMAINDER_AFTER]
+            - self.remainder_weight * placements[..., TARGET_REMAINDER_AFTER]
         )
         return scores
 

@@ -36,7 +36,7 @@ NOISE_LEVELS = 2**16
 NO_MOVE = -1
 
 
-class Agenda(NamedTuple):
+class MoveQueue(NamedTuple):
     """The n moves that are to be ordered."""
 
     moves: LongArray  # [n, 3]
@@ -80,20 +80,20 @@ def order_on_layout(
     required = required_moves(layout, target_bin, target_variant)
     n_required = len(required)
     budget = n_required if max_moves is None else max_moves
-    agenda = Agenda(required, np.ones(n_required, np.bool_), np.empty_like(required), make_rng(0))
+    queue = MoveQueue(required, np.ones(n_required, np.bool_), np.empty_like(required), make_rng(0))
 
     if n_required <= budget:
         for attempt in range(N_ATTEMPTS):
             reached = copy_layout(layout)
             moves = np.empty(required.shape, np.int32)
             noise = 0.0 if attempt == 0 else NOISE
-            if _order_directly(reached, agenda, noise, moves) == n_required:
+            if _order_directly(reached, queue, noise, moves) == n_required:
                 return moves, reached
-            agenda.is_open[:] = True
+            queue.is_open[:] = True
 
     reached = copy_layout(layout)
     moves = np.empty((budget, N_MOVE_COLUMNS), np.int32)
-    n_moves = _order_with_detours(reached, agenda, moves)
+    n_moves = _order_with_detours(reached, queue, moves)
     return moves[:n_moves], reached
 
 
@@ -135,61 +135,61 @@ def _validate_target(layout: Layout, vm: int, pm: int, variant: int) -> None:
 
 
 @kernel
-def _order_directly(layout: Layout, agenda: Agenda, noise: float, out: IntArray) -> int:
+def _order_directly(layout: Layout, queue: MoveQueue, noise: float, out: IntArray) -> int:
     """Make the open moves, best first, until none is legal. Write them into `out`, and return their number."""
     n_moves = 0
-    while n_moves < agenda.is_open.size:
-        index = _best_open_move(layout, agenda, noise)
+    while n_moves < queue.is_open.size:
+        index = _best_open_move(layout, queue, noise)
         if index == NO_MOVE:
             break
-        _make_move(layout, agenda, index, out, n_moves)
+        _make_move(layout, queue, index, out, n_moves)
         n_moves += 1
     return n_moves
 
 
 @kernel
-def _order_with_detours(layout: Layout, agenda: Agenda, out: IntArray) -> int:
+def _order_with_detours(layout: Layout, queue: MoveQueue, out: IntArray) -> int:
     """Do what `_order_directly` does, but break cycles by detours or by dropping moves. `out` sets the budget."""
     budget = out.shape[0]
-    n_open = agenda.is_open.size
+    n_open = queue.is_open.size
     n_moves = 0
 
     while n_moves < budget and n_open > 0:
-        index = _best_open_move(layout, agenda, 0.0)
+        index = _best_open_move(layout, queue, 0.0)
         if index != NO_MOVE:
-            _make_move(layout, agenda, index, out, n_moves)
+            _make_move(layout, queue, index, out, n_moves)
             n_moves += 1
             n_open -= 1
-        elif n_moves + n_open < budget and _step_aside(layout, agenda, out, n_moves):
+        elif n_moves + n_open < budget and _make_detour(layout, queue, out, n_moves):
             n_moves += 1
         else:
-            agenda.is_open[_least_valuable_move(layout, agenda)] = False
+            queue.is_open[_least_valuable_move(layout, queue)] = False
             n_open -= 1
     return n_moves
 
 
 @kernel
-def _make_move(layout: Layout, agenda: Agenda, index: int, out: IntArray, position: int) -> None:
-    vm, pm, variant = read_move(agenda.moves, index)
+def _make_move(layout: Layout, queue: MoveQueue, index: int, out: IntArray, position: int) -> None:
+    vm, pm, variant = read_move(queue.moves, index)
     apply_move(layout, vm, pm, variant)
     write_move(out, position, vm, pm, variant)
-    agenda.is_open[index] = False
+    queue.is_open[index] = False
 
 
 @kernel
-def _best_open_move(layout: Layout, agenda: Agenda, noise: float) -> int:
+def _best_open_move(layout: Layout, queue: MoveQueue, noise: float) -> int:
     """Return the index of the legal open move that starts the best run, or NO_MOVE."""
     best_index = NO_MOVE
     best_gain = -np.inf
 
-    for i in range(agenda.is_open.size):
-        vm, pm, variant = read_move(agenda.moves, i)
-        if not agenda.is_open[i] or not is_legal(layout, vm, pm, variant):
+    for i in range(queue.is_open.size):
+        vm, pm, variant = read_move(queue.moves, i)
+        if not queue.is_open[i] or not is_legal(layout, vm, pm, variant):
             continue
 
-        gain = _best_run_gain(layout, agenda, i)
+        gain = _best_run_gain(layout, queue, i)
         if noise > 0.0:
-            gain += noise * (next_bits(agenda.rng) % NOISE_LEVELS) / NOISE_LEVELS
+            gain += noise * (next_bits(queue.rng) % NOISE_LEVELS) / NOISE_LEVELS
         if gain > best_gain:
             best_index = i
             best_gain = gain
@@ -197,49 +197,49 @@ def _best_open_move(layout: Layout, agenda: Agenda, noise: float) -> int:
 
 
 @kernel
-def _best_run_gain(layout: Layout, agenda: Agenda, index: int) -> float:
+def _best_run_gain(layout: Layout, queue: MoveQueue, index: int) -> float:
     """Return the largest mean gain of a run that starts with this move. Moves off the same cells come first in it."""
-    first_vm = agenda.moves[index, MOVE_VM]
+    first_vm = queue.moves[index, MOVE_VM]
     source = layout.vms[first_vm, BIN]
     source_variant = layout.vms[first_vm, VARIANT]
 
-    total_gain = _try_move(layout, agenda, index, 0)
+    total_gain = _try_move(layout, queue, index, 0)
     best_mean = total_gain
     length = 1
 
     for same_cells in (True, False):
-        for i in range(agenda.is_open.size):
-            vm, pm, variant = read_move(agenda.moves, i)
-            if not agenda.is_open[i] or layout.vms[vm, BIN] != source or pm == source:
+        for i in range(queue.is_open.size):
+            vm, pm, variant = read_move(queue.moves, i)
+            if not queue.is_open[i] or layout.vms[vm, BIN] != source or pm == source:
                 continue
             if (layout.vms[vm, VARIANT] == source_variant) == same_cells and is_legal(layout, vm, pm, variant):
-                total_gain += _try_move(layout, agenda, i, length)
+                total_gain += _try_move(layout, queue, i, length)
                 length += 1
                 best_mean = max(best_mean, total_gain / length)
 
     for i in range(length - 1, -1, -1):
-        vm, pm, variant = read_move(agenda.undo_moves, i)
+        vm, pm, variant = read_move(queue.undo_moves, i)
         apply_move(layout, vm, pm, variant)
     return best_mean
 
 
 @inlined
-def _try_move(layout: Layout, agenda: Agenda, index: int, position: int) -> float:
+def _try_move(layout: Layout, queue: MoveQueue, index: int, position: int) -> float:
     """Make a move as part of a trial run, note how to undo it, and return its gain."""
-    vm, pm, variant = read_move(agenda.moves, index)
+    vm, pm, variant = read_move(queue.moves, index)
     gain = move_gain(layout, vm, pm, variant)
-    write_move(agenda.undo_moves, position, vm, layout.vms[vm, BIN], layout.vms[vm, VARIANT])
+    write_move(queue.undo_moves, position, vm, layout.vms[vm, BIN], layout.vms[vm, VARIANT])
     apply_move(layout, vm, pm, variant)
     return gain
 
 
 @kernel
-def _step_aside(layout: Layout, agenda: Agenda, out: IntArray, position: int) -> bool:
+def _make_detour(layout: Layout, queue: MoveQueue, out: IntArray, position: int) -> bool:
     """Move a VM to a temporary place so that another open move becomes legal. Return whether there is such a VM."""
-    for i in range(agenda.is_open.size):
-        if not agenda.is_open[i]:
+    for i in range(queue.is_open.size):
+        if not queue.is_open[i]:
             continue
-        vm = agenda.moves[i, MOVE_VM]
+        vm = queue.moves[i, MOVE_VM]
         source = layout.vms[vm, BIN]
         source_variant = layout.vms[vm, VARIANT]
 
@@ -248,9 +248,9 @@ def _step_aside(layout: Layout, agenda: Agenda, out: IntArray, position: int) ->
             continue
 
         apply_move(layout, vm, pm, variant)
-        for j in range(agenda.is_open.size):
-            other_vm, other_pm, other_variant = read_move(agenda.moves, j)
-            if agenda.is_open[j] and j != i and is_legal(layout, other_vm, other_pm, other_variant):
+        for j in range(queue.is_open.size):
+            other_vm, other_pm, other_variant = read_move(queue.moves, j)
+            if queue.is_open[j] and j != i and is_legal(layout, other_vm, other_pm, other_variant):
                 write_move(out, position, vm, pm, variant)
                 return True
         apply_move(layout, vm, source, source_variant)
@@ -276,19 +276,19 @@ def _best_other_machine(layout: Layout, vm: int) -> tuple[int, int]:
 
 
 @kernel
-def _least_valuable_move(layout: Layout, agenda: Agenda) -> int:
+def _least_valuable_move(layout: Layout, queue: MoveQueue) -> int:
     """Return the open move that is best dropped: its VM gains little by leaving, and few moves need its room."""
     best_index = NO_MOVE
     min_loss = np.inf
 
-    for i in range(agenda.is_open.size):
-        if not agenda.is_open[i]:
+    for i in range(queue.is_open.size):
+        if not queue.is_open[i]:
             continue
-        vm = agenda.moves[i, MOVE_VM]
+        vm = queue.moves[i, MOVE_VM]
 
         loss = leave_gain(layout, vm)
-        for j in range(agenda.is_open.size):
-            if agenda.is_open[j] and j != i and agenda.moves[j, MOVE_PM] == layout.vms[vm, BIN]:
+        for j in range(queue.is_open.size):
+            if queue.is_open[j] and j != i and queue.moves[j, MOVE_PM] == layout.vms[vm, BIN]:
                 loss += 1.0
         if loss < min_loss:
             best_index = i

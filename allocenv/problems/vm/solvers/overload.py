@@ -23,7 +23,7 @@ from allocenv.problems.vm.solvers.moves import (
 )
 from allocenv.problems.vm.solvers.sampling import INDEX_BITS, THRESHOLD_BITS, bit_field, choose
 
-# Indices of `Selection.cost`
+# Indices of `Subproblem.cost`
 CURRENT = 0
 BEST = 1
 
@@ -36,20 +36,20 @@ VARIANT_OFFSET = 55
 VARIANT_BITS = 5
 
 # The single bits that choose the kind of trial
-PREFERS_OVERLOADED = 1 << 60
-SWAPS = 1 << 61
-GOES_HOME = 1 << 62
+PREFER_OVERLOADED_BIT = 1 << 60
+SWAP_BIT = 1 << 61
+GO_HOME_BIT = 1 << 62
 
 N_PROBES = 8  # for a VM on an overloaded machine
 NO_CHANGE = (-1, 0)  # in place of the shape and variant of a VM that leaves or enters
 
 
-class Selection(NamedTuple):
+class Subproblem(NamedTuple):
     """The machines and VMs of one search, and the best plan found for them."""
 
     pms: LongArray  # [n]
     is_selected: BoolArray  # [N]  whether the machine is one of `pms`
-    movers: LongArray  # [m]  the VMs that the search may move
+    movable_vms: LongArray  # [m]  the VMs that the search may move
     is_waiting: BoolArray  # [M]  the VM started on a placeholder, so placing it is not a move
     relative_cost: Array  # [M]  of displacing the VM; the average is 1
     resources: LongArray  # [r]  those for which VMs compete
@@ -71,45 +71,47 @@ class Selection(NamedTuple):
 
 
 @kernel
-def entry_overloads(layout: Layout, selection: Selection, vm: int, overloads: Array, variants: LongArray) -> None:
+def compute_insertion_overloads(
+    layout: Layout, subproblem: Subproblem, vm: int, overloads: Array, variants: LongArray
+) -> None:
     """Write the least overload of each machine if the VM entered it, and its variant, [N] each.
 
     `overloads` must start as infinity, which it remains for the machines that the VM may not enter.
     """
     shape = layout.vms[vm, SHAPE]
     for pm in range(layout.pms.shape[0]):
-        if not selection.is_selected[pm] or not is_permitted(layout, vm, pm):
+        if not subproblem.is_selected[pm] or not is_permitted(layout, vm, pm):
             continue
         for variant in range(layout.n_variants[shape]):
-            overload = _overload_after(layout, selection, pm, NO_CHANGE, (shape, variant))
+            overload = _overload_after(layout, subproblem, pm, NO_CHANGE, (shape, variant))
             if overload < overloads[pm]:
                 overloads[pm] = overload
                 variants[pm] = variant
 
 
 @kernel
-def measure_selection(layout: Layout, selection: Selection) -> None:
+def recompute_totals(layout: Layout, subproblem: Subproblem) -> None:
     """Compute the current overloads and cost from scratch."""
-    selection.n_overloaded[0] = 0
-    for i in range(selection.pms.size):
-        pm = selection.pms[i]
-        selection.overload[pm] = _overload_after(layout, selection, pm, NO_CHANGE, NO_CHANGE)
-        selection.n_overloaded[0] += selection.overload[pm] > 0.0
+    subproblem.n_overloaded[0] = 0
+    for i in range(subproblem.pms.size):
+        pm = subproblem.pms[i]
+        subproblem.overload[pm] = _overload_after(layout, subproblem, pm, NO_CHANGE, NO_CHANGE)
+        subproblem.n_overloaded[0] += subproblem.overload[pm] > 0.0
 
-    selection.cost[CURRENT] = 0.0
-    for i in range(selection.movers.size):
-        vm = selection.movers[i]
+    subproblem.cost[CURRENT] = 0.0
+    for i in range(subproblem.movable_vms.size):
+        vm = subproblem.movable_vms[i]
         if is_displaced(layout.vms, vm):
-            selection.cost[CURRENT] += selection.relative_cost[vm]
+            subproblem.cost[CURRENT] += subproblem.relative_cost[vm]
 
 
 @kernel
-def restore_best(layout: Layout, selection: Selection) -> None:
+def restore_best(layout: Layout, subproblem: Subproblem) -> None:
     """Return every mover to its place in the best plan, or to where it started if there is none."""
-    for i in range(selection.movers.size):
-        vm = selection.movers[i]
-        pm = selection.best_bin[vm]
-        variant = selection.best_variant[vm]
+    for i in range(subproblem.movable_vms.size):
+        vm = subproblem.movable_vms[i]
+        pm = subproblem.best_bin[vm]
+        variant = subproblem.best_variant[vm]
         if layout.vms[vm, BIN] != pm or layout.vms[vm, VARIANT] != variant:
             relocate(layout, vm, pm, variant)
 
@@ -119,7 +121,7 @@ def restore_best(layout: Layout, selection: Selection) -> None:
 
 @kernel
 def anneal_overload(
-    layout: Layout, start: Layout, selection: Selection, n_trials: int, temperature: float, toll: float
+    layout: Layout, start: Layout, subproblem: Subproblem, n_trials: int, temperature: float, move_penalty: float
 ) -> None:
     """Relocate and swap VMs at one temperature, and record each better plan.
 
@@ -131,80 +133,90 @@ def anneal_overload(
         temperature: in units of overload.
         toll: the price of displacing a VM of average cost, in units of overload.
     """
-    if _may_be_best(selection):
-        _record_if_reachable(layout, start, selection)
+    if _may_be_best(subproblem):
+        _record_if_reachable(layout, start, subproblem)
 
     for _ in range(n_trials):
-        bits = next_bits(selection.rng)
-        vm = _choose_vm(layout, selection, bits)
-        max_loss = temperature * selection.thresholds[bit_field(bits, THRESHOLD_OFFSET, THRESHOLD_BITS)]
+        bits = next_bits(subproblem.rng)
+        vm = _choose_vm(layout, subproblem, bits)
+        accept_threshold = temperature * subproblem.thresholds[bit_field(bits, THRESHOLD_OFFSET, THRESHOLD_BITS)]
 
-        if bits & SWAPS:
-            accepted = _try_swap(layout, selection, vm, bits, toll, max_loss)
+        if bits & SWAP_BIT:
+            accepted = _try_swap(layout, subproblem, vm, bits, move_penalty, accept_threshold)
         else:
-            accepted = _try_relocation(layout, selection, vm, bits, toll, max_loss)
+            accepted = _try_relocation(layout, subproblem, vm, bits, move_penalty, accept_threshold)
 
-        if accepted and _may_be_best(selection):
-            _record_if_reachable(layout, start, selection)
-
-
-@merged
-def _may_be_best(selection: Selection) -> bool:
-    is_cheaper: bool = selection.cost[CURRENT] < selection.cost[BEST] - EPSILON
-    return is_cheaper and selection.n_overloaded[0] == 0
+        if accepted and _may_be_best(subproblem):
+            _record_if_reachable(layout, start, subproblem)
 
 
 @merged
-def _choose_vm(layout: Layout, selection: Selection, bits: int) -> int:
+def _may_be_best(subproblem: Subproblem) -> bool:
+    is_cheaper: bool = subproblem.cost[CURRENT] < subproblem.cost[BEST] - EPSILON
+    return is_cheaper and subproblem.n_overloaded[0] == 0
+
+
+@merged
+def _choose_vm(layout: Layout, subproblem: Subproblem, bits: int) -> int:
     """Return a random mover. Half of the trials look for one on an overloaded machine."""
-    n_movers = selection.movers.size
-    index = choose(bits, VM_OFFSET, INDEX_BITS, n_movers)
+    n_movable = subproblem.movable_vms.size
+    index = choose(bits, VM_OFFSET, INDEX_BITS, n_movable)
 
-    if bits & PREFERS_OVERLOADED and selection.n_overloaded[0] > 0:
+    if bits & PREFER_OVERLOADED_BIT and subproblem.n_overloaded[0] > 0:
         for _ in range(N_PROBES):
-            if selection.overload[layout.vms[selection.movers[index], BIN]] > 0.0:
+            if subproblem.overload[layout.vms[subproblem.movable_vms[index], BIN]] > 0.0:
                 break
-            index += n_movers // N_PROBES + 1
-            if index >= n_movers:
-                index -= n_movers
+            index += n_movable // N_PROBES + 1
+            if index >= n_movable:
+                index -= n_movable
 
-    vm: int = selection.movers[index]
+    vm: int = subproblem.movable_vms[index]
     return vm
 
 
 @merged
-def _try_relocation(layout: Layout, selection: Selection, vm: int, bits: int, toll: float, max_loss: float) -> bool:
-    """Move the VM home or to a random place, unless that loses more than `max_loss`. Return whether it moved."""
+def _try_relocation(
+    layout: Layout, subproblem: Subproblem, vm: int, bits: int, move_penalty: float, accept_threshold: float
+) -> bool:
+    """Move the VM home or to a random place if the Metropolis criterion accepts that. Return whether it moved."""
     shape = layout.vms[vm, SHAPE]
     source = layout.vms[vm, BIN]
 
-    if bits & GOES_HOME and is_displaced(layout.vms, vm) and selection.is_selected[layout.vms[vm, HOME_BIN]]:
+    if bits & GO_HOME_BIT and is_displaced(layout.vms, vm) and subproblem.is_selected[layout.vms[vm, HOME_BIN]]:
         pm = layout.vms[vm, HOME_BIN]
         variant = layout.vms[vm, HOME_VARIANT]
     else:
-        pm = selection.pms[choose(bits, TARGET_OFFSET, INDEX_BITS, selection.pms.size)]
+        pm = subproblem.pms[choose(bits, TARGET_OFFSET, INDEX_BITS, subproblem.pms.size)]
         variant = choose(bits, VARIANT_OFFSET, VARIANT_BITS, layout.n_variants[shape])
     if pm == source:
         return False
 
-    extra_cost = _extra_cost(layout, selection, vm, pm, variant)
-    source_overload = _overload_after(layout, selection, source, (shape, layout.vms[vm, VARIANT]), NO_CHANGE)
-    target_overload = _overload_after(layout, selection, pm, NO_CHANGE, (shape, variant))
-    loss = toll * extra_cost + source_overload + target_overload - selection.overload[source] - selection.overload[pm]
-    if loss > max_loss or not is_permitted(layout, vm, pm):
+    extra_cost = _extra_cost(layout, subproblem, vm, pm, variant)
+    source_overload = _overload_after(layout, subproblem, source, (shape, layout.vms[vm, VARIANT]), NO_CHANGE)
+    target_overload = _overload_after(layout, subproblem, pm, NO_CHANGE, (shape, variant))
+    delta = (
+        move_penalty * extra_cost
+        + source_overload
+        + target_overload
+        - subproblem.overload[source]
+        - subproblem.overload[pm]
+    )
+    if delta > accept_threshold or not is_permitted(layout, vm, pm):
         return False
 
     relocate(layout, vm, pm, variant)
-    _set_overload(selection, source, source_overload)
-    _set_overload(selection, pm, target_overload)
-    selection.cost[CURRENT] += extra_cost
+    _set_overload(subproblem, source, source_overload)
+    _set_overload(subproblem, pm, target_overload)
+    subproblem.cost[CURRENT] += extra_cost
     return True
 
 
 @merged
-def _try_swap(layout: Layout, selection: Selection, vm: int, bits: int, toll: float, max_loss: float) -> bool:
-    """Swap the VM with a random partner, unless that loses more than `max_loss`. Return whether they moved."""
-    partner = selection.movers[choose(bits, TARGET_OFFSET, INDEX_BITS, selection.movers.size)]
+def _try_swap(
+    layout: Layout, subproblem: Subproblem, vm: int, bits: int, move_penalty: float, accept_threshold: float
+) -> bool:
+    """Swap the VM with a random partner if the Metropolis criterion accepts that. Return whether they moved."""
+    partner = subproblem.movable_vms[choose(bits, TARGET_OFFSET, INDEX_BITS, subproblem.movable_vms.size)]
     source = layout.vms[vm, BIN]
     pm = layout.vms[partner, BIN]
     if pm == source:
@@ -215,148 +227,154 @@ def _try_swap(layout: Layout, selection: Selection, vm: int, bits: int, toll: fl
     variant = choose(bits, VARIANT_OFFSET, VARIANT_BITS, layout.n_variants[shape])
     partner_variant = choose(bits, PARTNER_VARIANT_OFFSET, VARIANT_BITS, layout.n_variants[partner_shape])
 
-    extra_cost = _extra_cost(layout, selection, vm, pm, variant)
-    extra_cost += _extra_cost(layout, selection, partner, source, partner_variant)
+    extra_cost = _extra_cost(layout, subproblem, vm, pm, variant)
+    extra_cost += _extra_cost(layout, subproblem, partner, source, partner_variant)
 
     vm_before = (shape, layout.vms[vm, VARIANT])
     partner_before = (partner_shape, layout.vms[partner, VARIANT])
-    source_overload = _overload_after(layout, selection, source, vm_before, (partner_shape, partner_variant))
-    target_overload = _overload_after(layout, selection, pm, partner_before, (shape, variant))
-    loss = toll * extra_cost + source_overload + target_overload - selection.overload[source] - selection.overload[pm]
-    if loss > max_loss or not is_permitted(layout, vm, pm) or not is_permitted(layout, partner, source):
+    source_overload = _overload_after(layout, subproblem, source, vm_before, (partner_shape, partner_variant))
+    target_overload = _overload_after(layout, subproblem, pm, partner_before, (shape, variant))
+    delta = (
+        move_penalty * extra_cost
+        + source_overload
+        + target_overload
+        - subproblem.overload[source]
+        - subproblem.overload[pm]
+    )
+    if delta > accept_threshold or not is_permitted(layout, vm, pm) or not is_permitted(layout, partner, source):
         return False
 
     relocate(layout, partner, source, partner_variant)
     relocate(layout, vm, pm, variant)
-    _set_overload(selection, source, source_overload)
-    _set_overload(selection, pm, target_overload)
-    selection.cost[CURRENT] += extra_cost
+    _set_overload(subproblem, source, source_overload)
+    _set_overload(subproblem, pm, target_overload)
+    subproblem.cost[CURRENT] += extra_cost
     return True
 
 
 @inlined
 def _overload_after(
-    layout: Layout, selection: Selection, pm: int, leaving: tuple[int, int], entering: tuple[int, int]
+    layout: Layout, subproblem: Subproblem, pm: int, leaving: tuple[int, int], entering: tuple[int, int]
 ) -> float:
     """Return the machine's overload after one VM has left and one has entered: (shape, variant) or NO_CHANGE each."""
     leaving_shape, leaving_variant = leaving
     entering_shape, entering_variant = entering
 
     overload = 0.0
-    for i in range(selection.resources.size):
-        resource = selection.resources[i]
+    for i in range(subproblem.resources.size):
+        resource = subproblem.resources[i]
         free = layout.free[pm, resource]
         if leaving_shape >= 0:
             free += layout.demand[leaving_shape, leaving_variant, resource]
         if entering_shape >= 0:
             free -= layout.demand[entering_shape, entering_variant, resource]
         if free < 0:
-            overload -= free * selection.weight[i]
+            overload -= free * subproblem.weight[i]
     return overload
 
 
 @inlined
-def _extra_cost(layout: Layout, selection: Selection, vm: int, pm: int, variant: int) -> float:
+def _extra_cost(layout: Layout, subproblem: Subproblem, vm: int, pm: int, variant: int) -> float:
     """Return by how much a move raises the cost of the displaced VMs."""
     extra_cost = 0.0
     if pm != layout.vms[vm, HOME_BIN] or variant != layout.vms[vm, HOME_VARIANT]:
-        extra_cost += selection.relative_cost[vm]
+        extra_cost += subproblem.relative_cost[vm]
     if is_displaced(layout.vms, vm):
-        extra_cost -= selection.relative_cost[vm]
+        extra_cost -= subproblem.relative_cost[vm]
     return extra_cost
 
 
 @merged
-def _set_overload(selection: Selection, pm: int, overload: float) -> None:
-    selection.n_overloaded[0] += (overload > 0.0) - (selection.overload[pm] > 0.0)
-    selection.overload[pm] = overload
+def _set_overload(subproblem: Subproblem, pm: int, overload: float) -> None:
+    subproblem.n_overloaded[0] += (overload > 0.0) - (subproblem.overload[pm] > 0.0)
+    subproblem.overload[pm] = overload
 
 
 # From a placement to a plan
 
 
 @kernel
-def _record_if_reachable(layout: Layout, start: Layout, selection: Selection) -> None:
+def _record_if_reachable(layout: Layout, start: Layout, subproblem: Subproblem) -> None:
     """Record the layout as the best plan if legal moves lead to it from `start`, at a lower cost than the best."""
     n_queued = 0
-    for i in range(selection.movers.size):
-        vm = selection.movers[i]
-        if is_displaced(layout.vms, vm) and not selection.is_waiting[vm]:
-            selection.queue[n_queued] = vm
+    for i in range(subproblem.movable_vms.size):
+        vm = subproblem.movable_vms[i]
+        if is_displaced(layout.vms, vm) and not subproblem.is_waiting[vm]:
+            subproblem.queue[n_queued] = vm
             n_queued += 1
 
-    max_moves = selection.log.shape[0]
+    max_moves = subproblem.log.shape[0]
     n_moves = 0
     while n_queued > 0 and n_moves + n_queued <= max_moves:
-        n_made = _make_legal_moves(layout, start, selection, n_queued, n_moves)
-        n_queued -= n_made
-        n_moves += n_made
-        if n_made == 0:
-            if n_moves + n_queued == max_moves or not _step_aside(layout, start, selection, n_queued, n_moves):
+        n_moved = _make_legal_moves(layout, start, subproblem, n_queued, n_moves)
+        n_queued -= n_moved
+        n_moves += n_moved
+        if n_moved == 0:
+            if n_moves + n_queued == max_moves or not _make_detour(layout, start, subproblem, n_queued, n_moves):
                 break
             n_moves += 1
 
     cost = 0.0
     for i in range(n_moves):
-        cost += selection.relative_cost[selection.log[i, MOVE_VM]]
-    if n_queued == 0 and cost < selection.cost[BEST] - EPSILON:
-        _store_best(layout, selection, n_moves, cost)
+        cost += subproblem.relative_cost[subproblem.log[i, MOVE_VM]]
+    if n_queued == 0 and cost < subproblem.cost[BEST] - EPSILON:
+        _store_best(layout, subproblem, n_moves, cost)
 
     for i in range(n_moves - 1, -1, -1):
-        undo_move(start, selection.log, i)
+        undo_move(start, subproblem.log, i)
 
 
 @merged
-def _make_legal_moves(layout: Layout, start: Layout, selection: Selection, n_queued: int, position: int) -> int:
+def _make_legal_moves(layout: Layout, start: Layout, subproblem: Subproblem, n_queued: int, position: int) -> int:
     """Go through the queue once, moving each VM on `start` to its place in `layout` if that is legal.
 
     The VMs leave the queue, and their moves are logged from `position` onwards. Returns their number.
     """
-    n_made = 0
+    n_moved = 0
     i = 0
-    while i < n_queued - n_made:
-        vm = selection.queue[i]
+    while i < n_queued - n_moved:
+        vm = subproblem.queue[i]
         pm = layout.vms[vm, BIN]
         variant = layout.vms[vm, VARIANT]
         if is_legal(start, vm, pm, variant):
-            relocate_and_log(start, selection.log, position + n_made, vm, pm, variant)
-            n_made += 1
-            selection.queue[i] = selection.queue[n_queued - n_made]
+            relocate_and_log(start, subproblem.log, position + n_moved, vm, pm, variant)
+            n_moved += 1
+            subproblem.queue[i] = subproblem.queue[n_queued - n_moved]
         else:
             i += 1
-    return n_made
+    return n_moved
 
 
 @kernel
-def _step_aside(layout: Layout, start: Layout, selection: Selection, n_queued: int, position: int) -> bool:
+def _make_detour(layout: Layout, start: Layout, subproblem: Subproblem, n_queued: int, position: int) -> bool:
     """Move a queued VM on `start` to a temporary place, so that another can reach its own. Return whether one did."""
     for i in range(n_queued):
-        vm = selection.queue[i]
+        vm = subproblem.queue[i]
         variant = start.vms[vm, VARIANT]
 
-        for k in range(selection.pms.size):
-            pm = selection.pms[k]
+        for k in range(subproblem.pms.size):
+            pm = subproblem.pms[k]
             if pm == start.vms[vm, BIN] or not is_legal(start, vm, pm, variant):
                 continue
 
-            relocate_and_log(start, selection.log, position, vm, pm, variant)
+            relocate_and_log(start, subproblem.log, position, vm, pm, variant)
             for j in range(n_queued):
-                other = selection.queue[j]
+                other = subproblem.queue[j]
                 if j != i and is_legal(start, other, layout.vms[other, BIN], layout.vms[other, VARIANT]):
                     return True
-            undo_move(start, selection.log, position)
+            undo_move(start, subproblem.log, position)
     return False
 
 
 @merged
-def _store_best(layout: Layout, selection: Selection, n_moves: int, cost: float) -> None:
-    selection.cost[BEST] = cost
-    selection.n_best_moves[0] = n_moves
+def _store_best(layout: Layout, subproblem: Subproblem, n_moves: int, cost: float) -> None:
+    subproblem.cost[BEST] = cost
+    subproblem.n_best_moves[0] = n_moves
     for i in range(n_moves):
         for column in range(N_MOVE_COLUMNS):
-            selection.best_moves[i, column] = selection.log[i, column]
+            subproblem.best_moves[i, column] = subproblem.log[i, column]
 
-    for i in range(selection.movers.size):
-        vm = selection.movers[i]
-        selection.best_bin[vm] = layout.vms[vm, BIN]
-        selection.best_variant[vm] = layout.vms[vm, VARIANT]
+    for i in range(subproblem.movable_vms.size):
+        vm = subproblem.movable_vms[i]
+        subproblem.best_bin[vm] = layout.vms[vm, BIN]
+        subproblem.best_variant[vm] = layout.vms[vm, VARIANT]

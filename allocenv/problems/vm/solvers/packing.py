@@ -22,10 +22,10 @@ from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, VAR
 from allocenv.problems.vm.solvers.moves import EPSILON, N_LOG_COLUMNS, N_MOVE_COLUMNS, relocate
 from allocenv.problems.vm.solvers.overload import (
     BEST,
-    Selection,
+    Subproblem,
     anneal_overload,
-    entry_overloads,
-    measure_selection,
+    compute_insertion_overloads,
+    recompute_totals,
     restore_best,
 )
 from allocenv.problems.vm.solvers.sampling import THRESHOLDS
@@ -36,10 +36,10 @@ MAX_MACHINES = 64  # in a selection
 N_TEMPERATURES = 20
 START_TEMPERATURE = 0.3
 END_TEMPERATURE = 0.01
-TOLL = 0.15  # the price of displacing a VM of average cost
+MOVE_PENALTY = 0.15  # the price of displacing a VM of average cost
 
 MIN_COST = 1e-3  # of a move, relative to the average; otherwise free moves would be made needlessly
-COUNTED_TRIES_PER_SECOND = 8e6
+COUNTED_TRIALS_PER_SECOND = 8e6
 
 
 class Packing:
@@ -108,85 +108,85 @@ class Packing:
         if len(pms) <= MAX_MACHINES:
             return pms
 
-        overloads, _ = self._entry_overloads(self._selection([], pms), vm)
+        overloads, _ = self._insertion_overloads(self._build_subproblem([], pms), vm)
         ranking = pms[np.argsort(overloads[pms], kind="stable")]
         half = MAX_MACHINES // 2
         random_half = self.rng.choice(ranking[half:], half, replace=False)
         return np.sort(np.append(ranking[:half], random_half))
 
     def pack(
-        self, vms: Sequence[int], pms: LongArray, n_tries: int, deadline: float, stop: Callable[[], bool] = never
+        self, vms: Sequence[int], pms: LongArray, n_trials: int, deadline: float, stop: Callable[[], bool] = never
     ) -> bool:
         """Find places on the machines for the VMs. Return False, and change nothing, if that fails.
 
         Args:
             vms: the VMs to place. If there are none, the search looks for cheaper moves that keep all VMs placed.
             pms: the machines that may change.
-            n_tries: per temperature.
+            n_trials: per temperature.
             deadline: on the clock of `perf_counter`.
             stop: ends the search early once it returns True.
         """
-        selection = self._selection(vms, pms)
-        if len(selection.movers) == 0:
+        subproblem = self._build_subproblem(vms, pms)
+        if len(subproblem.movable_vms) == 0:
             return False
-        if not self._force_in(selection, vms):
-            restore_best(self.current, selection)
+        if not self._force_in(subproblem, vms):
+            restore_best(self.current, subproblem)
             return False
 
-        measure_selection(self.current, selection)
+        recompute_totals(self.current, subproblem)
         cost_to_beat = np.inf if len(vms) else self._open_cost
-        selection.cost[BEST] = cost_to_beat
+        subproblem.cost[BEST] = cost_to_beat
 
         for stage in range(N_TEMPERATURES):
             progress = stage / (N_TEMPERATURES - 1)
             temperature = START_TEMPERATURE * (END_TEMPERATURE / START_TEMPERATURE) ** progress
-            anneal_overload(self.current, self.start, selection, n_tries, temperature, TOLL)
-            if perf_counter(n_tries / COUNTED_TRIES_PER_SECOND) >= deadline or stop():
+            anneal_overload(self.current, self.start, subproblem, n_trials, temperature, MOVE_PENALTY)
+            if perf_counter(n_trials / COUNTED_TRIALS_PER_SECOND) >= deadline or stop():
                 break
 
-        restore_best(self.current, selection)
-        if selection.cost[BEST] >= cost_to_beat:
+        restore_best(self.current, subproblem)
+        if subproblem.cost[BEST] >= cost_to_beat:
             return False
 
-        best_moves = selection.best_moves[: selection.n_best_moves[0]]
+        best_moves = subproblem.best_moves[: subproblem.n_best_moves[0]]
         self._open_moves = [(vm, pm, variant) for vm, pm, variant in best_moves.tolist()]
-        self._open_cost = float(selection.cost[BEST])
+        self._open_cost = float(subproblem.cost[BEST])
         if self.is_large:
             self._commit()
         return True
 
-    def _force_in(self, selection: Selection, vms: Sequence[int]) -> bool:
+    def _force_in(self, subproblem: Subproblem, vms: Sequence[int]) -> bool:
         """Put each VM, largest first, where it causes the least overload. Return False if one is permitted nowhere."""
         for vm in sorted(vms, key=lambda vm: -self.size[vm]):
-            overloads, variants = self._entry_overloads(selection, vm)
+            overloads, variants = self._insertion_overloads(subproblem, vm)
             pm = int(np.argmin(overloads))
             if overloads[pm] == np.inf:
                 return False
             relocate(self.current, vm, pm, int(variants[pm]))
         return True
 
-    def _entry_overloads(self, selection: Selection, vm: int) -> tuple[Array, LongArray]:
+    def _insertion_overloads(self, subproblem: Subproblem, vm: int) -> tuple[Array, LongArray]:
         n_pms = len(self.current.pms)
         overloads = np.full(n_pms, np.inf)
         variants = np.zeros(n_pms, np.int64)
-        entry_overloads(self.current, selection, vm, overloads, variants)
+        compute_insertion_overloads(self.current, subproblem, vm, overloads, variants)
         return overloads, variants
 
-    def _selection(self, vms: Sequence[int], pms: LongArray) -> Selection:
+    def _build_subproblem(self, vms: Sequence[int], pms: LongArray) -> Subproblem:
         """Return the state of a search in which these VMs, and those on the machines, may move."""
         layout = self.current
         is_selected = np.zeros(len(layout.pms), np.bool_)
         is_selected[pms] = True
 
-        is_mover = layout.movable & is_selected[layout.vms[:, BIN]]
-        is_mover[list(vms)] = True
-        movers = np.flatnonzero(is_mover)
+        is_movable = layout.movable & is_selected[layout.vms[:, BIN]]
+        is_movable[list(vms)] = True
+        movable_vms = np.flatnonzero(is_movable)
         moves_left = self.max_moves - len(self._committed_moves)
 
-        return Selection(
+        return Subproblem(
             pms=pms,
             is_selected=is_selected,
-            movers=movers,
+            movable_vms=movable_vms,
             is_waiting=self.is_waiting,
             relative_cost=self.relative_cost,
             resources=self.resources,
@@ -198,7 +198,7 @@ class Packing:
             n_best_moves=np.zeros(1, np.int64),
             best_bin=layout.vms[:, BIN].copy(),
             best_variant=layout.vms[:, VARIANT].copy(),
-            queue=np.zeros(len(movers), np.int64),
+            queue=np.zeros(len(movable_vms), np.int64),
             log=np.zeros((moves_left, N_LOG_COLUMNS), np.int64),
             thresholds=THRESHOLDS,
             rng=self.kernel_rng,

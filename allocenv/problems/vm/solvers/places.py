@@ -85,14 +85,14 @@ def _scarcest_resource(cluster: Cluster, n_cells: int) -> tuple[int, int]:
     """Return the most utilised resource of VMs that take so many cells: its row on cell 0, and its stride."""
     capacity = np.maximum(cluster.capacity[:, cluster.active].sum(axis=1, dtype=np.int64), 1)
     utilisation = cluster.used[:, cluster.active].sum(axis=1) / capacity
-    of_cells = utilisation[: cluster.n_cell_rows]
-    of_hosts = utilisation[cluster.n_cell_rows :]
+    cell_utilisation = utilisation[: cluster.n_cell_rows]
+    host_utilisation = utilisation[cluster.n_cell_rows :]
 
     stride = len(cluster.cell_resources)
     if n_cells > 0 and stride > 0:
-        return int(of_cells.reshape(-1, stride).sum(axis=0).argmax()), stride
-    if len(of_hosts):
-        return cluster.n_cell_rows + int(of_hosts.argmax()), 0
+        return int(cell_utilisation.reshape(-1, stride).sum(axis=0).argmax()), stride
+    if len(host_utilisation):
+        return cluster.n_cell_rows + int(host_utilisation.argmax()), 0
     return NO_RESOURCE, 0
 
 

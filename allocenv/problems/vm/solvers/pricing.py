@@ -17,20 +17,20 @@ from allocenv.problems.vm.solvers.lattice import BOTH_CELLS, CELL0, CELL1, IMPOS
 class _Knapsacks(NamedTuple):
     """The prices, and the working arrays for one machine."""
 
-    price: Array  # [Q]
-    toll: Array  # [Q]
+    kind_price: Array  # [Q]
+    move_price: Array  # [Q]
     tables: Array  # [N_PARTS, Q + 1, offsets]  the best value of a change in the first q kinds with each offset
     frontier: LongArray  # [N_PARTS, offsets]  the offsets that are not dominated, in descending order
     frontier_size: LongArray  # [N_PARTS]
 
 
-def best_changes(lattice: Lattice, price: Array, toll: Array) -> tuple[Array, LongArray]:
+def best_changes(lattice: Lattice, kind_price: Array, move_price: Array) -> tuple[Array, LongArray]:
     """Find the most valuable change of each type of machine.
 
     Args:
         lattice: the T types of machines and the Q kinds of VMs.
-        price: what an arriving VM of each kind costs, and what a leaving one earns, [Q].
-        toll: what a leaving VM pays in addition, [Q].
+        kind_price: what an arriving VM of each kind costs, and what a leaving one earns, [Q].
+        move_price: what a leaving VM pays in addition, [Q].
 
     Returns:
         The machine's gain after the change minus these payments, [T], and the change as arriving minus leaving VMs,
@@ -40,8 +40,8 @@ def best_changes(lattice: Lattice, price: Array, toll: Array) -> tuple[Array, Lo
     n_kinds = len(lattice.size)
     n_offsets = 2 * lattice.gain_tables.shape[1] - 1
     knapsacks = _Knapsacks(
-        price=price,
-        toll=toll,
+        kind_price=kind_price,
+        move_price=move_price,
         tables=np.empty((N_PARTS, n_kinds + 1, n_offsets)),
         frontier=np.empty((N_PARTS, n_offsets), np.int64),
         frontier_size=np.empty(N_PARTS, np.int64),
@@ -82,7 +82,7 @@ def _fill_table(lattice: Lattice, knapsacks: _Knapsacks, pm_type: int, part: int
 
         size = lattice.size[kind]
         n_held = lattice.n_held[pm_type, kind, part]
-        price = knapsacks.price[kind]
+        kind_price = knapsacks.kind_price[kind]
         if size == 0:
             continue
 
@@ -90,13 +90,13 @@ def _fill_table(lattice: Lattice, knapsacks: _Knapsacks, pm_type: int, part: int
             for offset in range(max_offset + 1):
                 if before[offset] > IMPOSSIBLE:
                     for n_leaving in range(1, min(n_held, (max_offset - offset) // size) + 1):
-                        value = before[offset] + n_leaving * (price - knapsacks.toll[kind])
+                        value = before[offset] + n_leaving * (kind_price - knapsacks.move_price[kind])
                         after[offset + n_leaving * size] = max(after[offset + n_leaving * size], value)
 
         if lattice.may_enter[pm_type, kind, part]:  # any number of VMs arrive
             for offset in range(max_offset, size - 1, -1):
                 if after[offset] > IMPOSSIBLE:
-                    after[offset - size] = max(after[offset - size], after[offset] - price)
+                    after[offset - size] = max(after[offset - size], after[offset] - kind_price)
 
 
 @kernel
@@ -161,20 +161,20 @@ def _trace_back(
 
     for kind in range(lattice.size.size - 1, -1, -1):
         size = lattice.size[kind]
-        price = knapsacks.price[kind]
+        kind_price = knapsacks.kind_price[kind]
         best_count = 0
         best_value = table[kind, offset]
 
         if size > 0:
             for n_leaving in range(1, min(lattice.n_held[pm_type, kind, part], offset // size) + 1):
-                value = table[kind, offset - n_leaving * size] + n_leaving * (price - knapsacks.toll[kind])
+                value = table[kind, offset - n_leaving * size] + n_leaving * (kind_price - knapsacks.move_price[kind])
                 if value > best_value:
                     best_count = -n_leaving
                     best_value = value
 
         if size > 0 and lattice.may_enter[pm_type, kind, part]:
             for n_arriving in range(1, (max_offset - offset) // size + 1):
-                value = table[kind, offset + n_arriving * size] - n_arriving * price
+                value = table[kind, offset + n_arriving * size] - n_arriving * kind_price
                 if value > best_value:
                     best_count = n_arriving
                     best_value = value

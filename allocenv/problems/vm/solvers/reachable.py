@@ -18,7 +18,7 @@ from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, KIND, Layout, build_layout
 from allocenv.problems.vm.solvers.moves import EPSILON, N_MOVE_COLUMNS, NO_PM, is_legal, leave_gain, relocate
 
-REACH_SHARE = 0.3  # of its time limit that a caller gives to this search
+REACHABLE_TIME_FRACTION = 0.3  # of its time limit that a caller gives to this search
 MAX_STATES = 400_000
 MAX_BRANCHING = 1_000  # moves from one state
 MAX_ASSIGNMENTS = 20_000  # ways to place the waiting VMs
@@ -45,14 +45,14 @@ class ReachableResult(NamedTuple):
 class SearchTree(NamedTuple):
     """The states found so far, in ascending order of their number of moves."""
 
-    movers: LongArray  # [m]  the running VMs that may move
+    movable_vms: LongArray  # [m]  the running VMs that may move
     waiting: LongArray  # [w]  the waiting VMs, most valuable first
     value: Array  # [w]  of placing each of them
     pms: LongArray  # [n]  the active machines, without placeholders
 
     places: IntArray  # [MAX_STATES, m]  where each mover is, as an index into `pms`
     parent: LongArray  # [MAX_STATES]
-    last_mover: LongArray  # [MAX_STATES]  the VM that moved last, as an index into `movers`
+    last_moved: LongArray  # [MAX_STATES]  the VM that moved last, as an index into `movable_vms`
     counters: LongArray  # [3]
 
     # A machine's hash is a random number for its type plus one for the kind of each VM. A state's key sums them, mixed.
@@ -74,18 +74,18 @@ def search_reachable(cluster: Cluster, rules: Rules, max_moves: int, seconds: fl
     is_waiting = waiting_mask(cluster)
     waiting = np.flatnonzero(is_waiting)
     pms = np.setdiff1d(np.flatnonzero(cluster.active), cluster.bin_of[is_waiting])
-    movers = np.flatnonzero(cluster.can_move & ~is_waiting & np.isin(cluster.bin_of, pms))
+    movable_vms = np.flatnonzero(cluster.can_move & ~is_waiting & np.isin(cluster.bin_of, pms))
 
-    branching = len(movers) * len(pms)
+    branching = len(movable_vms) * len(pms)
     if branching > MAX_BRANCHING or (len(pms) + 1.0) ** len(waiting) > MAX_ASSIGNMENTS:
         return None
-    if cluster.n_variants.max(initial=1) > 1 or len(np.unique(cluster.cost[movers])) > 1:
+    if cluster.n_variants.max(initial=1) > 1 or len(np.unique(cluster.cost[movable_vms])) > 1:
         return None
 
     deadline = perf_counter() + seconds
     values = np.array([leave_gain(layout, vm) for vm in waiting.tolist()])
     max_value = float(values.sum()) - EPSILON
-    tree = _plant_tree(cluster, layout, movers, waiting, values, pms)
+    tree = _initial_tree(cluster, layout, movable_vms, waiting, values, pms)
     _admit_waiting(layout, tree, ROOT)
 
     counters = tree.counters
@@ -108,27 +108,27 @@ def search_reachable(cluster: Cluster, rules: Rules, max_moves: int, seconds: fl
     return ReachableResult(_best_moves(tree), is_complete())
 
 
-def _plant_tree(
-    cluster: Cluster, layout: Layout, movers: LongArray, waiting: LongArray, values: Array, pms: LongArray
+def _initial_tree(
+    cluster: Cluster, layout: Layout, movable_vms: LongArray, waiting: LongArray, values: Array, pms: LongArray
 ) -> SearchTree:
     """Return the tree that holds only the initial state."""
     rng = np.random.default_rng(0)
     kind_hash = _random_hashes(cluster.n_vms, rng)[layout.vms[:, KIND]]
-    pm_hash = _machine_type_hashes(cluster, movers, rng)
-    np.add.at(pm_hash, cluster.bin_of[movers], kind_hash[movers])
+    pm_hash = _machine_type_hashes(cluster, movable_vms, rng)
+    np.add.at(pm_hash, cluster.bin_of[movable_vms], kind_hash[movable_vms])
 
-    places = np.zeros((MAX_STATES, len(movers)), np.int32)
-    places[ROOT] = np.searchsorted(pms, cluster.bin_of[movers])
+    places = np.zeros((MAX_STATES, len(movable_vms)), np.int32)
+    places[ROOT] = np.searchsorted(pms, cluster.bin_of[movable_vms])
     by_value = np.argsort(-values, kind="stable")
 
     return SearchTree(
-        movers=movers,
+        movable_vms=movable_vms,
         waiting=waiting[by_value],
         value=values[by_value],
         pms=pms,
         places=places,
         parent=np.zeros(MAX_STATES, np.int64),
-        last_mover=np.zeros(MAX_STATES, np.int64),
+        last_moved=np.zeros(MAX_STATES, np.int64),
         counters=np.array([1, 0, ROOT]),
         kind_hash=kind_hash,
         pm_hash=pm_hash,
@@ -143,13 +143,17 @@ def _random_hashes(count: int, rng: np.random.Generator) -> Array:
     return rng.integers(1, 2**63, count, np.uint64)
 
 
-def _machine_type_hashes(cluster: Cluster, movers: LongArray, rng: np.random.Generator) -> Array:
+def _machine_type_hashes(cluster: Cluster, movable_vms: LongArray, rng: np.random.Generator) -> Array:
     """Return a random number for each machine, [N], which is the same for interchangeable machines."""
     if len(cluster.group_scope):  # with groups, no two machines are assumed to be alike
         return _random_hashes(cluster.n_pms, rng)
 
-    room = (cluster.capacity - cluster.used).astype(np.int64)  # once the movers have left
-    np.add.at(room.T, cluster.bin_of[movers], cluster.demand[cluster.shape_of[movers], cluster.variant_of[movers]])
+    room = (cluster.capacity - cluster.used).astype(np.int64)  # once the movable_vms have left
+    np.add.at(
+        room.T,
+        cluster.bin_of[movable_vms],
+        cluster.demand[cluster.shape_of[movable_vms], cluster.variant_of[movable_vms]],
+    )
 
     _, type_of = np.unique(np.vstack([room, cluster.allowed, cluster.active]), axis=1, return_inverse=True)
     return _random_hashes(int(type_of.max()) + 1, rng)[type_of.ravel()]
@@ -160,8 +164,8 @@ def _best_moves(tree: SearchTree) -> IntArray:
     moves = []
     state = tree.counters[BEST_STATE]
     while state != ROOT:
-        mover = tree.last_mover[state]
-        moves.append((tree.movers[mover], tree.pms[tree.places[state, mover]], ONLY_VARIANT))
+        vm_index = tree.last_moved[state]
+        moves.append((tree.movable_vms[vm_index], tree.pms[tree.places[state, vm_index]], ONLY_VARIANT))
         state = tree.parent[state]
     moves.reverse()
 
@@ -175,23 +179,23 @@ def _best_moves(tree: SearchTree) -> IntArray:
 def _expand_states(layout: Layout, tree: SearchTree, end: int) -> None:
     """Add the successors of the unexpanded states before index `end`, as long as the tree has room for them."""
     for state in range(tree.counters[N_EXPANDED], end):
-        if tree.counters[N_STATES] + tree.movers.size * tree.pms.size > tree.parent.size:
+        if tree.counters[N_STATES] + tree.movable_vms.size * tree.pms.size > tree.parent.size:
             return
         state_key = _load_state(layout, tree, state)
 
-        for mover in range(tree.movers.size):
-            vm = tree.movers[mover]
+        for vm_index in range(tree.movable_vms.size):
+            vm = tree.movable_vms[vm_index]
             source = layout.vms[vm, BIN]
             source_hash = tree.pm_hash[source]
             key_without_vm = state_key - _mix(source_hash) + _mix(source_hash - tree.kind_hash[vm])
 
-            for place in range(tree.pms.size):
-                pm = tree.pms[place]
+            for pm_index in range(tree.pms.size):
+                pm = tree.pms[pm_index]
                 if pm == source or not is_legal(layout, vm, pm, ONLY_VARIANT):
                     continue
                 key = key_without_vm - _mix(tree.pm_hash[pm]) + _mix(tree.pm_hash[pm] + tree.kind_hash[vm])
                 if _insert_key(tree.known_keys, key):
-                    _add_successor(layout, tree, state, mover, place)
+                    _add_successor(layout, tree, state, vm_index, pm_index)
 
         tree.counters[N_EXPANDED] = state + 1
 
@@ -199,34 +203,34 @@ def _expand_states(layout: Layout, tree: SearchTree, end: int) -> None:
 @merged
 def _load_state(layout: Layout, tree: SearchTree, state: int) -> np.uint64:
     """Bring the layout and `pm_hash` into a state, and return its key."""
-    for mover in range(tree.movers.size):
-        vm = tree.movers[mover]
-        pm = tree.pms[tree.places[state, mover]]
+    for vm_index in range(tree.movable_vms.size):
+        vm = tree.movable_vms[vm_index]
+        pm = tree.pms[tree.places[state, vm_index]]
         if layout.vms[vm, BIN] != pm:
             tree.pm_hash[layout.vms[vm, BIN]] -= tree.kind_hash[vm]
             tree.pm_hash[pm] += tree.kind_hash[vm]
             relocate(layout, vm, pm, ONLY_VARIANT)
 
     key = np.uint64(0)
-    for place in range(tree.pms.size):
-        key += _mix(tree.pm_hash[tree.pms[place]])
+    for pm_index in range(tree.pms.size):
+        key += _mix(tree.pm_hash[tree.pms[pm_index]])
     return key
 
 
 @merged
-def _add_successor(layout: Layout, tree: SearchTree, state: int, mover: int, place: int) -> None:
+def _add_successor(layout: Layout, tree: SearchTree, state: int, vm_index: int, pm_index: int) -> None:
     """Add the state that one move reaches from the layout's `state`, and evaluate it."""
     successor = tree.counters[N_STATES]
     tree.counters[N_STATES] += 1
     tree.parent[successor] = state
-    tree.last_mover[successor] = mover
-    for i in range(tree.movers.size):
+    tree.last_moved[successor] = vm_index
+    for i in range(tree.movable_vms.size):
         tree.places[successor, i] = tree.places[state, i]
-    tree.places[successor, mover] = place
+    tree.places[successor, vm_index] = pm_index
 
-    vm = tree.movers[mover]
+    vm = tree.movable_vms[vm_index]
     source = layout.vms[vm, BIN]
-    relocate(layout, vm, tree.pms[place], ONLY_VARIANT)
+    relocate(layout, vm, tree.pms[pm_index], ONLY_VARIANT)
     for i in range(tree.waiting.size):
         if is_legal(layout, tree.waiting[i], source, ONLY_VARIANT):  # only the source has more room than before
             _admit_waiting(layout, tree, successor)
@@ -240,7 +244,7 @@ def _admit_waiting(layout: Layout, tree: SearchTree, state: int) -> None:
 
     `choice` holds the last place tried for each VM: an index into `pms`, or one past them if the VM keeps waiting.
     """
-    keeps_waiting = tree.pms.size
+    no_placement = tree.pms.size
     placed_value = 0.0
     undecided_value = 0.0
     for i in range(tree.waiting.size):
@@ -250,35 +254,35 @@ def _admit_waiting(layout: Layout, tree: SearchTree, state: int) -> None:
     level = 0
     while level >= 0:
         vm = tree.waiting[level]
-        place = tree.choice[level]
+        pm_index = tree.choice[level]
 
         # Undo the last choice for this VM.
-        if place != UNDECIDED:
+        if pm_index != UNDECIDED:
             undecided_value += tree.value[level]
-            if place < keeps_waiting:
+            if pm_index < no_placement:
                 relocate(layout, vm, layout.vms[vm, HOME_BIN], ONLY_VARIANT)
                 placed_value -= tree.value[level]
 
         # Find its next choice, or backtrack.
-        place += 1
-        while place < keeps_waiting and not is_legal(layout, vm, tree.pms[place], ONLY_VARIANT):
-            place += 1
-        if place > keeps_waiting:
+        pm_index += 1
+        while pm_index < no_placement and not is_legal(layout, vm, tree.pms[pm_index], ONLY_VARIANT):
+            pm_index += 1
+        if pm_index > no_placement:
             tree.choice[level] = UNDECIDED
             level -= 1
             continue
 
-        tree.choice[level] = place
+        tree.choice[level] = pm_index
         undecided_value -= tree.value[level]
-        if place < keeps_waiting:
-            relocate(layout, vm, tree.pms[place], ONLY_VARIANT)
+        if pm_index < no_placement:
+            relocate(layout, vm, tree.pms[pm_index], ONLY_VARIANT)
             placed_value += tree.value[level]
 
         if placed_value > tree.best_value[0] + EPSILON:
             tree.best_value[0] = placed_value
             tree.counters[BEST_STATE] = state
             for i in range(tree.waiting.size):
-                is_placed = i <= level and tree.choice[i] < keeps_waiting
+                is_placed = i <= level and tree.choice[i] < no_placement
                 tree.best_pms[i] = tree.pms[tree.choice[i]] if is_placed else NO_PM
 
         if level + 1 < tree.waiting.size and placed_value + undecided_value > tree.best_value[0] + EPSILON:

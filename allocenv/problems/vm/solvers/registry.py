@@ -23,15 +23,15 @@ from allocenv.problems.vm.solvers.exact import TOLERANCE, solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.solvers.nearest_chunk import NearestChunk
 from allocenv.problems.vm.solvers.ordering import order_moves
-from allocenv.problems.vm.solvers.reachable import REACH_SHARE, search_reachable
+from allocenv.problems.vm.solvers.reachable import REACHABLE_TIME_FRACTION, search_reachable
 from allocenv.problems.vm.solvers.room import make_room
 from allocenv.problems.vm.solvers.savings import disruption_of, maximise_savings
 
 # The attempt to prove that no more waiting VMs can be placed
-PROOF_SHARE = 0.5  # of the time
+PROOF_TIME_FRACTION = 0.5  # of the time
 MAX_PMS_FOR_PROOF = 6
 
-EXPERT_TRIES = 12  # of ejection
+EXPERT_ATTEMPTS = 12  # of ejection
 EXPERT_SECONDS = 0.1  # of the counted clock. Few plans need more, but their proofs would take half of a training run.
 
 #: Returns legal moves (VM, machine, variant), [n, 3].
@@ -76,7 +76,7 @@ def _emptying(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray
         options.draw_seed(),
         min_ratio=min_ratio,
         stop=options.stop,
-        exact=False,
+        use_full_model=False,
     )
     return plan.moves
 
@@ -92,10 +92,10 @@ def _solve_exactly(problem: VM, cluster: Cluster, options: SolverOptions) -> Sol
 
     solution = options.start or SOLVERS["greedy"].solver(problem, cluster, options)
     moves = moves_of(problem, solution.actions)
-    known = cluster.after_moves(moves.tolist())
-    result = solve_exact(cluster, rules, max_moves, options.seconds, (known.bin_of, known.variant_of))
+    start_cluster = cluster.after_moves(moves.tolist())
+    result = solve_exact(cluster, rules, max_moves, options.seconds, (start_cluster.bin_of, start_cluster.variant_of))
 
-    if (result.bin_of != known.bin_of).any() or (result.variant_of != known.variant_of).any():
+    if (result.bin_of != start_cluster.bin_of).any() or (result.variant_of != start_cluster.variant_of).any():
         moves = order_moves(cluster, rules, result.bin_of, result.variant_of)[:max_moves]
         solution = best_solution(problem, cluster, actions_of(problem, moves), "exact", start_time, solution)
 
@@ -121,7 +121,7 @@ def _baseline_spec(name: str, baseline: Baseline) -> SolverSpec:
 
 
 def _ejection(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
-    return eject(cluster, problem.rules, problem.max_moves, tries=1, seconds=options.seconds)
+    return eject(cluster, problem.rules, problem.max_moves, n_attempts=1, seconds=options.seconds)
 
 
 def _room(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
@@ -132,12 +132,14 @@ def _room(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
 def _place_exactly(problem: VM, cluster: Cluster, options: SolverOptions) -> Solution:
     """Search exhaustively for a share of the time. Unless that proves a plan optimal, the rest goes to `room`."""
     start_time = perf_counter()
-    result = search_reachable(cluster, problem.rules, _max_migrations(problem, cluster), REACH_SHARE * options.seconds)
+    result = search_reachable(
+        cluster, problem.rules, _max_migrations(problem, cluster), REACHABLE_TIME_FRACTION * options.seconds
+    )
 
     if result is not None:
         actions = actions_of(problem, result.moves)
         solution = best_solution(problem, cluster, actions, "exact", start_time, options.start)
-        if result.proven or _is_unbeatable(problem, cluster, actions, PROOF_SHARE * options.seconds):
+        if result.proven or _is_unbeatable(problem, cluster, actions, PROOF_TIME_FRACTION * options.seconds):
             return replace(solution, optimal=True)
         options = options._replace(start=solution)
 
@@ -204,7 +206,7 @@ def solvers_for(problem: VM) -> dict[str, SolverSpec]:
 def expert(problem: VM, cluster: Cluster, max_steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
     """Return the actions [n, 2] and rewards [n] of a plan to imitate. It is usually optimal, unless VMs are waiting."""
     if problem.places_vms:
-        moves = eject(cluster, problem.rules, max_steps, EXPERT_TRIES)
+        moves = eject(cluster, problem.rules, max_steps, EXPERT_ATTEMPTS)
     else:
         with counted():
             result = solve_exact(cluster, problem.rules, max_steps, EXPERT_SECONDS, workers=1)

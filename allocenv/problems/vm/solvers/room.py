@@ -15,8 +15,8 @@ from allocenv.problems.vm.solvers.moves import N_MOVE_COLUMNS, leave_gain, reloc
 from allocenv.problems.vm.solvers.packing import Packing
 
 # Tries per temperature. They double with every round.
-MIN_TRIES = 1_000
-MAX_TRIES = 200_000
+MIN_TRIALS = 1_000
+MAX_TRIALS = 200_000
 
 
 def make_room(
@@ -31,18 +31,18 @@ def make_room(
     packing = search.packing
     deadline = perf_counter() + seconds
 
-    n_tries = MIN_TRIES
+    n_trials = MIN_TRIALS
     while perf_counter() < deadline and not stop():
         candidates = [vm for vm in search.waiting if search.may_fit(vm)]
         for vm in candidates:
             if search.may_fit(vm):  # placing the previous ones may have changed this
-                search.try_to_place(vm, n_tries, deadline, stop)
+                search.try_to_place(vm, n_trials, deadline, stop)
 
         if not candidates and len(packing.moves) <= 1:
             break
         if not packing.is_large:  # look for a cheaper way to place the same VMs
-            packing.pack([], packing.machines, n_tries, deadline, stop)
-        n_tries = min(2 * n_tries, MAX_TRIES)
+            packing.pack([], packing.machines, n_trials, deadline, stop)
+        n_trials = min(2 * n_trials, MAX_TRIALS)
 
     placements = [search.current_place(vm) for vm in search.waiting if packing.is_placed(vm)]
     return np.array([*packing.moves, *placements], np.int32).reshape(-1, N_MOVE_COLUMNS)
@@ -72,7 +72,7 @@ class _RoomSearch:
         demand = layout.demand[layout.vms[vm, SHAPE], 0, packing.resources]
         return bool((demand <= total_free).all())
 
-    def try_to_place(self, vm: int, n_tries: int, deadline: float, stop: Callable[[], bool]) -> None:
+    def try_to_place(self, vm: int, n_trials: int, deadline: float, stop: Callable[[], bool]) -> None:
         """Try to place the VM. If that succeeds, all less important VMs go back to waiting."""
         packing = self.packing
         layout = packing.current
@@ -81,7 +81,7 @@ class _RoomSearch:
         for other, _, _ in previous_places:
             relocate(layout, other, layout.vms[other, HOME_BIN], layout.vms[other, HOME_VARIANT])
 
-        if not packing.pack([vm], packing.select_machines(vm), n_tries, deadline, stop):
+        if not packing.pack([vm], packing.select_machines(vm), n_trials, deadline, stop):
             for move in previous_places:
                 relocate(layout, *move)
 

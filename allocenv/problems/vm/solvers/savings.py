@@ -29,18 +29,18 @@ DEFAULT_MIN_RATIO = 0.5
 MACHINE_DISRUPTION = 1.0  # of removing an empty machine, in average moves
 
 # The division of the time
-SEARCH_SHARE = 0.25  # for the search, if the complete model follows
+SEARCH_TIME_FRACTION = 0.25  # for the search, if the complete model follows
 SMALL_SEARCH_SECONDS = 0.05  # before the model of a small cluster, which needs no good start
 MODEL_PLACES_PER_SECOND = 10_000  # combinations of a VM and a place that the complete model can take
 RELAXATION_SECONDS = 0.2
 
 # Tries per temperature
-TRIES_FOR_ONE_MACHINE = 300
-TRIES_FOR_SEVERAL_MACHINES = 2_000
+TRIALS_FOR_ONE_MACHINE = 300
+TRIALS_FOR_SEVERAL_MACHINES = 2_000
 
 # The shares of the free room that the relaxation may use: at the start, and the range for later attempts
-FIRST_ROOM_SHARES = (1.0, 0.96, 0.92, 0.85)
-ROOM_SHARE_RANGE = (0.9, 1.0)
+FIRST_ROOM_FRACTIONS = (1.0, 0.96, 0.92, 0.85)
+ROOM_FRACTION_RANGE = (0.9, 1.0)
 
 # The standard deviations of the log-normal noise that varies the later attempts
 VALUE_NOISE = 0.2  # of the machines' values in the relaxation
@@ -69,7 +69,7 @@ def maximise_savings(
     min_ratio: float = DEFAULT_MIN_RATIO,
     budget: float = np.inf,
     stop: Callable[[], bool] = never,
-    exact: bool = True,
+    use_full_model: bool = True,
 ) -> SavingsPlan:
     """Return the most valuable plan that is found in time.
 
@@ -82,15 +82,15 @@ def maximise_savings(
         min_ratio: the savings that one unit of disruption must bring, both as shares of the cluster's totals.
         budget: the maximum total cost of the moves.
         stop: ends the search early once it returns True.
-        exact: give most of the time to the complete model, unless the cluster is too large for it.
+        use_full_model: give most of the time to the complete model, unless the cluster is too large for it.
     """
     search = _SavingsSearch(cluster, rules, max_moves, seed, min_ratio, budget, stop)
     start_time = perf_counter()
 
     search_seconds = seconds
-    if exact and _suits_model(cluster, seconds):
-        search_seconds = SEARCH_SHARE * seconds
-        if _suits_model(cluster, SMALL_SEARCH_SECONDS):
+    if use_full_model and _fits_full_model(cluster, seconds):
+        search_seconds = SEARCH_TIME_FRACTION * seconds
+        if _fits_full_model(cluster, SMALL_SEARCH_SECONDS):
             search_seconds = min(search_seconds, SMALL_SEARCH_SECONDS)
     search_deadline = start_time + search_seconds
     deadline = start_time + seconds
@@ -109,7 +109,7 @@ def maximise_savings(
 
     return SavingsPlan(
         moves=moves,
-        emptied=_emptied_by(cluster, moves),
+        emptied=_emptied_machines(cluster, moves),
         price=_net_savings(cluster, moves, cluster.price),
         disruption=float(cluster.cost[moves[:, MOVE_VM]].sum()),
         gap=max(bound - value, 0.0),
@@ -123,13 +123,13 @@ def disruption_of(cluster: Cluster) -> float:
     return vm_disruption + MACHINE_DISRUPTION * max(int(cluster.active.sum()), 1)
 
 
-def _suits_model(cluster: Cluster, seconds: float) -> bool:
+def _fits_full_model(cluster: Cluster, seconds: float) -> bool:
     """Return whether the complete model can be built in a small part of this time."""
     n_places = cluster.n_vms * cluster.n_pms * int(cluster.n_variants.max(initial=1))
     return n_places < MODEL_PLACES_PER_SECOND * seconds
 
 
-def _emptied_by(cluster: Cluster, moves: IntArray) -> IntArray:
+def _emptied_machines(cluster: Cluster, moves: IntArray) -> IntArray:
     """Return the machines that hold VMs now, and none after the moves."""
     bin_of = cluster.bin_of.copy()
     bin_of[moves[:, MOVE_VM]] = moves[:, MOVE_PM]  # of several moves of a VM, the last one counts
@@ -139,7 +139,7 @@ def _emptied_by(cluster: Cluster, moves: IntArray) -> IntArray:
 def _net_savings(cluster: Cluster, moves: IntArray, prices: Array) -> float:
     """Return the price of the machines that the moves empty, minus that of empty ones that they put to use."""
     opened = np.setdiff1d(cluster.after_moves(moves.tolist()).bin_of, cluster.bin_of)
-    return float(prices[_emptied_by(cluster, moves)].sum() - prices[opened].sum())
+    return float(prices[_emptied_machines(cluster, moves)].sum() - prices[opened].sum())
 
 
 class _Draft(NamedTuple):
@@ -177,7 +177,7 @@ class _SavingsSearch:
         self.n_held = np.bincount(cluster.bin_of, minlength=cluster.n_pms)
         n_fixed = np.bincount(cluster.bin_of[~cluster.can_move], minlength=cluster.n_pms)
         self.candidates = np.flatnonzero(cluster.active & (self.n_held > 0) & (n_fixed == 0))
-        self.price_share: Array = cluster.price / max(float(cluster.price[cluster.active].sum()), EPSILON)
+        self.relative_price: Array = cluster.price / max(float(cluster.price[cluster.active].sum()), EPSILON)
         self.total_disruption = disruption_of(cluster)
 
         packing = Packing(cluster, rules, np.zeros(cluster.n_vms, np.bool_), max_moves, seed)
@@ -189,17 +189,17 @@ class _SavingsSearch:
 
         # Start with the machines that would be best if VMs could be cut into pieces, leaving ever more room to spare.
         bound = np.inf
-        for room_share in FIRST_ROOM_SHARES:
-            is_true_bound = room_share == 1
+        for room_fraction in FIRST_ROOM_FRACTIONS:
+            is_true_bound = room_fraction == 1
             if not is_true_bound and self._is_out_of_time(deadline):
                 break
-            machines, relaxed_value = self._solve_relaxation(room_share)
+            machines, relaxed_value = self._solve_relaxation(room_fraction)
             if is_true_bound:
                 bound = relaxed_value
             best = max(best, self._empty_greedily(self.initial, deadline, preferred=machines), key=self.value)
 
         while best.emptied and self.value(best) < bound - EPSILON and not self._is_out_of_time(deadline):
-            draft = self._vary(best, deadline)
+            draft = self._perturb(best, deadline)
             best = max(best, self._empty_greedily(draft, deadline, RATIO_NOISE), key=self.value)
         return best, bound
 
@@ -208,14 +208,14 @@ class _SavingsSearch:
         cost = self._cost(draft)
         if cost > self.budget:
             return -np.inf
-        return float(self.price_share[draft.emptied].sum()) - self.min_ratio * cost / self.total_disruption
+        return float(self.relative_price[draft.emptied].sum()) - self.min_ratio * cost / self.total_disruption
 
     def value_of_moves(self, moves: IntArray) -> float:
         """Return the value of any moves, or -inf if they exceed a limit."""
         cost = float(self.cluster.cost[moves[:, MOVE_VM]].sum())
         if cost > self.budget + EPSILON or len(moves) > self.max_moves:
             return -np.inf
-        return _net_savings(self.cluster, moves, self.price_share) - self.min_ratio * cost / self.total_disruption
+        return _net_savings(self.cluster, moves, self.relative_price) - self.min_ratio * cost / self.total_disruption
 
     def improve_by_model(self, moves: IntArray, deadline: float) -> tuple[IntArray, float]:
         """Return the moves that the complete model finds when it starts from these, and an upper bound of the value."""
@@ -225,11 +225,11 @@ class _SavingsSearch:
 
         # An empty machine may replace a more expensive one, unless its price is unknown.
         kinds = kinds_of(cluster, rules)
-        kinds = kinds._replace(may_enter=kinds.may_enter & (in_use | (self.price_share > 0)))
+        kinds = kinds._replace(may_enter=kinds.may_enter & (in_use | (self.relative_price > 0)))
 
         coefficients = coefficients_of(cluster, rules)
         move_price = self.min_ratio / self.total_disruption
-        coefficients = coefficients._replace(chunk=np.zeros_like(coefficients.chunk), move=move_price)
+        coefficients = coefficients._replace(chunk_gain=np.zeros_like(coefficients.chunk_gain), move_price=move_price)
 
         start = cluster.after_moves(moves.tolist())
         result = solve_model(
@@ -241,7 +241,7 @@ class _SavingsSearch:
             deadline,
             hint=counts_of(kinds, start.bin_of, start.variant_of),
             workers=1,
-            emptied_gains=self.price_share,
+            emptied_gains=self.relative_price,
             budget=self.budget,
         )
         if result is None:
@@ -249,7 +249,9 @@ class _SavingsSearch:
 
         if result.counts is not None:
             moves = order_moves(cluster, self.rules, *placement_of(cluster, kinds, result.counts))
-        already_saved = float(self.price_share[cluster.active & ~in_use].sum())  # the model counts these machines too
+        already_saved = float(
+            self.relative_price[cluster.active & ~in_use].sum()
+        )  # the model counts these machines too
         return moves, result.bound - already_saved
 
     def _is_out_of_time(self, deadline: float) -> bool:
@@ -265,12 +267,12 @@ class _SavingsSearch:
         candidates = self.candidates
         is_preferred = np.isin(candidates, candidates if preferred is None else preferred)
         is_untried = ~draft.is_closed
-        noisy_prices = self.price_share * np.exp(self.rng.normal(0.0, noise, self.cluster.n_pms))
+        noisy_prices = self.relative_price * np.exp(self.rng.normal(0.0, noise, self.cluster.n_pms))
         value = self.value(draft)
 
         while not self._is_out_of_time(deadline):
             costs = self._emptying_costs(draft)
-            is_eligible = is_untried[candidates] & self._may_empty(draft, costs)
+            is_eligible = is_untried[candidates] & self._viable_candidates(draft, costs)
             if not is_eligible.any():
                 break
 
@@ -291,7 +293,7 @@ class _SavingsSearch:
         costs: Array = np.bincount(bin_of, self.cluster.cost * is_at_home, self.cluster.n_pms)
         return costs
 
-    def _may_empty(self, draft: _Draft, emptying_costs: Array) -> BoolArray:
+    def _viable_candidates(self, draft: _Draft, emptying_costs: Array) -> BoolArray:
         """Return for each candidate whether the total free room, the budget and its price allow emptying it."""
         cluster = self.cluster
         costs = emptying_costs[self.candidates]
@@ -300,7 +302,7 @@ class _SavingsSearch:
 
         has_room = (cluster.capacity[:, self.candidates] <= total_free[:, None]).all(axis=0)
         is_affordable = self._cost(draft) + costs <= self.budget + EPSILON
-        is_worthwhile = self.price_share[self.candidates] > self.min_ratio * costs / self.total_disruption
+        is_worthwhile = self.relative_price[self.candidates] > self.min_ratio * costs / self.total_disruption
         mask: BoolArray = has_room & is_affordable & is_worthwhile
         return mask
 
@@ -317,15 +319,15 @@ class _SavingsSearch:
 
         largest_vm = int(vms[np.argmax(packing.size[vms])])
         pms = packing.select_machines(largest_vm, draft.is_closed)
-        return draft if packing.pack(vms.tolist(), pms, TRIES_FOR_ONE_MACHINE, deadline, self.stop) else None
+        return draft if packing.pack(vms.tolist(), pms, TRIALS_FOR_ONE_MACHINE, deadline, self.stop) else None
 
-    def _vary(self, best: _Draft, deadline: float) -> _Draft:
+    def _perturb(self, best: _Draft, deadline: float) -> _Draft:
         """Return a draft from which `_empty_greedily` may find a better plan than the best."""
         if best.packing.is_large:
             return best
 
-        room_share = self.rng.uniform(*ROOM_SHARE_RANGE)
-        machines, _ = self._solve_relaxation(room_share, self.value(best), VALUE_NOISE)
+        room_fraction = self.rng.uniform(*ROOM_FRACTION_RANGE)
+        machines, _ = self._solve_relaxation(room_fraction, self.value(best), VALUE_NOISE)
         if len(machines):
             return self._empty_together(machines, deadline)
         return self._reopen_some(best, deadline)
@@ -339,7 +341,7 @@ class _SavingsSearch:
         packing = draft.packing
         vms = np.flatnonzero(np.isin(packing.current.vms[:, BIN], machines)).tolist()
         pms = packing.select_machines(vms[0], draft.is_closed)
-        return draft if packing.pack(vms, pms, TRIES_FOR_SEVERAL_MACHINES, deadline, self.stop) else self.initial
+        return draft if packing.pack(vms, pms, TRIALS_FOR_SEVERAL_MACHINES, deadline, self.stop) else self.initial
 
     def _reopen_some(self, draft: _Draft, deadline: float) -> _Draft:
         """Return the draft with a few of its emptied machines open again, and VMs back on them."""
@@ -350,16 +352,16 @@ class _SavingsSearch:
             draft.emptied.remove(pm)
 
         pms = draft.packing.select_machines(0, draft.is_closed)
-        draft.packing.pack([], pms, TRIES_FOR_ONE_MACHINE, deadline)
+        draft.packing.pack([], pms, TRIALS_FOR_ONE_MACHINE, deadline)
         return draft
 
     def _solve_relaxation(
-        self, room_share: float, min_value: float = -np.inf, noise: float = 0.0
+        self, room_fraction: float, min_value: float = -np.inf, noise: float = 0.0
     ) -> tuple[LongArray, float]:
         """Choose the best machines to empty, as if the free room of the cluster were in one piece.
 
         Args:
-            room_share: the share of that room that may be used.
+            room_fraction: the share of that room that may be used.
             min_value: the choice must be worth more than this. If none is, no machines are returned.
             noise: varies the machines' values, and so the choice.
 
@@ -374,11 +376,11 @@ class _SavingsSearch:
             return candidates, 0.0
 
         costs = np.bincount(cluster.bin_of, weights=cluster.cost, minlength=cluster.n_pms)[candidates]
-        values = self.price_share[candidates] - self.min_ratio * costs / self.total_disruption
+        values = self.relative_price[candidates] - self.min_ratio * costs / self.total_disruption
         total_free = (cluster.capacity - cluster.used)[:, cluster.active].sum(axis=1, dtype=np.int64)
 
         matrix = np.vstack([cluster.capacity[:, candidates], self.n_held[candidates], costs, -values])
-        limits = [*(room_share * total_free), self.max_moves, self.budget, -min_value - EPSILON]
+        limits = [*(room_fraction * total_free), self.max_moves, self.budget, -min_value - EPSILON]
         result = run_milp(
             -values * np.exp(self.rng.normal(0.0, noise, len(values))),
             RELAXATION_SECONDS,

@@ -15,7 +15,7 @@ from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, VAR
 from allocenv.problems.vm.solvers.moves import apply_move, is_legal, leave_gain
 from allocenv.problems.vm.solvers.ordering import order_on_layout
 
-DEFAULT_TRIES = 200
+DEFAULT_ITERATIONS = 200
 MAX_UNPLACED = 3  # placed VMs that go back to waiting in one try
 WEIGHT_NOISE = 1.0  # the standard deviation of the log-normal weights of the resources
 
@@ -29,14 +29,14 @@ class _Score(NamedTuple):
 
 
 def shorten_plan(
-    cluster: Cluster, rules: Rules, moves: Sequence[Move], seconds: float, tries: int = DEFAULT_TRIES
+    cluster: Cluster, rules: Rules, moves: Sequence[Move], seconds: float, n_iterations: int = DEFAULT_ITERATIONS
 ) -> list[Move]:
     """Return moves that place equally important VMs at a lower cost, or the same moves if none are found.
 
     Each try works on the final placement: a few of the placed VMs go back to waiting, every VM that can return home
     does so, and then room is made again for the waiting ones.
     """
-    search = _Shortening(cluster, rules)
+    search = _PlanShortener(cluster, rules)
     deadline = perf_counter() + seconds
 
     current = search.layout_after(moves)
@@ -44,7 +44,7 @@ def shorten_plan(
     best_moves = list(moves)
     best_score = search.score_plan(moves)  # may be worse than its placement, if it moves a VM twice
 
-    for _ in range(tries):
+    for _ in range(n_iterations):
         if perf_counter() >= deadline or best_score.n_migrations == 0:
             break
 
@@ -67,7 +67,7 @@ def shorten_plan(
     return best_moves
 
 
-class _Shortening:
+class _PlanShortener:
     """The steps of `shorten_plan`."""
 
     def __init__(self, cluster: Cluster, rules: Rules) -> None:

@@ -5,7 +5,7 @@ import pytest
 
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, Cluster
-from allocenv.problems.vm.instances import calibrated
+from allocenv.problems.vm.instances import calibrated_cluster
 from allocenv.problems.vm.objective import objective_of
 from allocenv.problems.vm.solvers.baselines import ScoredPlacement, filter_score, pop, vector_packing
 from tests.reference import vm_reference as brute
@@ -30,7 +30,7 @@ def test_every_move_is_legal_and_the_objective_does_not_rise(baseline, seed):
 
 @pytest.mark.parametrize("baseline", EVERY)
 def test_the_same_seed_gives_the_same_moves(baseline):
-    cluster = calibrated(20, np.random.default_rng(1))
+    cluster = calibrated_cluster(20, np.random.default_rng(1))
     rules = rules_of(cluster, "cpu:16")
     first, second = (baseline(cluster, rules, 6, 30.0, np.random.default_rng(5)) for _ in range(2))
     assert first.tolist() == second.tolist()
@@ -52,7 +52,7 @@ def rate_after(baseline, cluster: Cluster, max_moves: int, **options) -> float:
 
 
 def test_one_part_of_pop_is_the_whole_optimum():
-    cluster = calibrated(30, np.random.default_rng(3))
+    cluster = calibrated_cluster(30, np.random.default_rng(3))
     whole = rate_after(pop, cluster, 8, parts=1)
     assert whole <= rate_after(pop, cluster, 8, parts=4) + 1e-9
     assert whole <= rate_after(filter_score, cluster, 8) + 1e-9

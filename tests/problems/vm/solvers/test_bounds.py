@@ -5,7 +5,7 @@ import pytest
 
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
-from allocenv.problems.vm.instances import calibrated
+from allocenv.problems.vm.instances import calibrated_cluster
 from allocenv.problems.vm.objective import objective_of
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.exact import solve_exact
@@ -30,7 +30,7 @@ def test_the_optimum_is_never_below_the_bound(objective):
 
 
 def test_greedy_is_proven_optimal_where_there_is_choice():
-    cluster = calibrated(300, np.random.default_rng(0))
+    cluster = calibrated_cluster(300, np.random.default_rng(0))
     rules = rules_of(cluster, "cpu:16")
     assert greedy(cluster, rules, 10).objective == pytest.approx(lower_bound(cluster, rules, 10), abs=1e-9)
 

@@ -6,7 +6,7 @@ import pytest
 from allocenv.core.clock import counted, perf_counter
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
-from allocenv.problems.vm.instances import calibrated, churned
+from allocenv.problems.vm.instances import calibrated_cluster, churned_cluster
 from allocenv.problems.vm.model import allocate_state, dimensions_of, reset_row
 from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules, objective_of
 from allocenv.problems.vm.solvers.exact import solve_exact
@@ -221,7 +221,7 @@ def test_the_optimum_of_a_real_cluster_is_proven(name, max_moves, rate):
 @pytest.mark.parametrize("seed", [1000, 1001])
 @pytest.mark.parametrize("max_moves", [10, 50])
 def test_the_optimum_of_a_churned_cluster_is_proven_and_can_be_put_in_order(seed, max_moves):
-    cluster = churned(real_snapshot("medium"), np.random.default_rng(seed))
+    cluster = churned_cluster(real_snapshot("medium"), np.random.default_rng(seed))
     rules = rules_of(cluster)
     found = solve_exact(cluster, rules, max_moves, 60.0)
     assert found.proven
@@ -232,7 +232,7 @@ def test_the_optimum_of_a_churned_cluster_is_proven_and_can_be_put_in_order(seed
 
 
 def test_a_model_without_time_proves_nothing():
-    cluster = calibrated(60, np.random.default_rng(0))
+    cluster = calibrated_cluster(60, np.random.default_rng(0))
     rules = rules_of(cluster, "0.7*cpu:16 + 0.3*cpu:64x2")
     coefficients, kinds = coefficients_of(cluster, rules), kinds_of(cluster, rules)
     building = int(kinds.may_enter.sum()) * kinds.counts.shape[2] * BUILD_SECONDS_PER_PLACE
@@ -243,7 +243,7 @@ def test_a_model_without_time_proves_nothing():
 
 
 def test_the_time_limit_is_kept():
-    cluster = calibrated(100, np.random.default_rng(0))
+    cluster = calibrated_cluster(100, np.random.default_rng(0))
     rules = rules_of(cluster, "0.7*cpu:16 + 0.3*cpu:64x2")
     with counted():
         found = solve_exact(cluster, rules, 20, 0.5)

@@ -131,7 +131,7 @@ def test_room_is_made_by_legal_moves_whatever_waits_and_runs(seed: int) -> None:
         return
     rules = planning_problem(cluster, "pending", 20).rules
     moves = make_room(cluster, rules, 20, 0.02, seed)
-    fewer = np.array(shorten_plan(cluster, rules, moves.tolist(), 60.0, tries=20), np.int32).reshape(-1, 3)
+    fewer = np.array(shorten_plan(cluster, rules, moves.tolist(), 60.0, n_iterations=20), np.int32).reshape(-1, 3)
     assert replayed(cluster, rules, fewer) <= replayed(cluster, rules, moves) + 1e-9
     assert cluster.cost[fewer[:, 0]].sum() <= cluster.cost[moves[:, 0]].sum() + 1e-3
 

@@ -44,7 +44,9 @@ def test_moves_are_legal_and_bounds_hold_on_machines_of_any_kind(seed: int) -> N
     rng = np.random.default_rng(seed)
     found = replace(random_cluster(rng, 5, 12, 1 + seed % 2), price=rng.uniform(0.1, 1.0, 5))
     rules = planning_problem(found, "empty", 20).rules
-    ours, quick = (maximise_savings(found, rules, 20, 1.0, min_ratio=0.1, exact=exact) for exact in (True, False))
+    ours, quick = (
+        maximise_savings(found, rules, 20, 1.0, min_ratio=0.1, use_full_model=exact) for exact in (True, False)
+    )
     now = Placement(found, rules)
     for vm, pm, variant in ours.moves.tolist():
         assert now.obstacle(vm, pm, variant) is None
