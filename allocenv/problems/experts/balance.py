@@ -1,4 +1,4 @@
-"""How a placement spreads load over the GPUs. A placement [P] names the expert in each slot, GPU by GPU."""
+"""GPU loads and imbalance under a placement. A placement [P] lists the expert in each slot, GPU by GPU."""
 
 import numpy as np
 
@@ -24,22 +24,22 @@ def sum_by_gpu(slot_loads: Array, n_gpus: int) -> Array:
     return totals
 
 
-def loads_under(loads: Array, placement: IntArray, n_gpus: int) -> Array:
-    """Return the load of each GPU, [G], if experts with these loads [E] are placed so."""
+def gpu_loads_for(loads: Array, placement: IntArray, n_gpus: int) -> Array:
+    """Return the load of each GPU, [G], given the expert loads [E] and a placement [P]."""
     replica_loads = loads / np.bincount(placement, minlength=len(loads))
     return sum_by_gpu(replica_loads[placement], n_gpus)
 
 
 def imbalance(loads: Array, placement: IntArray, n_gpus: int) -> float:
     """Return the load of the hottest GPU divided by the mean, for the loads [E] of one layer; 1 if all are zero."""
-    totals = loads_under(loads, placement, n_gpus)
+    totals = gpu_loads_for(loads, placement, n_gpus)
     if not totals.any():
         return 1.0
     return float(totals.max() / totals.mean())
 
 
 def smooth_max(gpu_loads: Array) -> Array:
-    """Return the 16-norm mean over the last axis. It is close to the hottest GPU's load, but every hot GPU counts."""
+    """Return the power mean of order 16 over the last axis: close to the maximum, but sensitive to every hot GPU."""
     mean: Array = (gpu_loads**NORM_ORDER).mean(axis=-1) ** (1 / NORM_ORDER)
     return mean
 
@@ -47,7 +47,7 @@ def smooth_max(gpu_loads: Array) -> Array:
 def align_slots(current: IntArray, placement: IntArray, n_gpus: int) -> IntArray:
     """Return `placement` reordered within each GPU, so that experts that stay there keep their slot in `current`.
 
-    The loads of the GPUs are the same, but fewer weights have to be copied.
+    The GPU loads are unchanged, but fewer weights have to be copied.
     """
     aligned = placement.copy()
     for slots in np.arange(len(current)).reshape(n_gpus, -1):

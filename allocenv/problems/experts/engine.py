@@ -1,6 +1,6 @@
-"""Expert rebalancing inside a serving engine: a policy that copies few experts, in place of EPLB.
+"""Expert rebalancing inside a serving engine: a drop-in replacement for EPLB that copies few experts.
 
-vLLM (0.23 and later), in a plugin of the group `vllm.general_plugins`, which every worker loads:
+vLLM (0.23 and later), in a `vllm.general_plugins` plugin, which every worker loads:
 
     from vllm.distributed.eplb.policy import EPLB_POLICIES
     EPLB_POLICIES["default"] = FewCopies
@@ -11,7 +11,7 @@ SGLang (0.5), before the engine starts:
     from sglang.srt.eplb.expert_location import get_global_expert_location_metadata as metadata
     eplb_algorithms.rebalance_experts = for_sglang(lambda: metadata() and metadata().physical_to_logical_map)
 
-Tensors are PyTorch's, but this module does not import it.
+Inputs and outputs are PyTorch tensors, but this module does not import torch.
 """
 
 from collections.abc import Callable
@@ -33,12 +33,17 @@ Tensor: TypeAlias = Any  # torch.Tensor; problems may not import torch, even for
 
 
 class FewCopies:
-    """A policy for vLLM that gives new weights to at most `max_copies` slots per layer, as long as that works.
+    """A vLLM rebalancing policy that normally copies at most `max_copies` experts per layer.
 
-    A layer is placed from scratch, with about as many copies as EPLB makes, if it has no valid placement yet, or if
-    further calls would not bring its imbalance (hottest GPU / mean) within `tolerance` of EPLB's. That happens where
-    hot groups share a node. While a layer is in the order that engines start with, `first_tolerance` applies instead,
-    because that cost is paid only once. A subclass that sets both to `math.inf` keeps to the limit.
+    A layer is instead placed from scratch, with about as many copies as EPLB makes, if it has no valid placement yet,
+    or if further calls would not bring its imbalance (hottest GPU / mean) close to EPLB's. The latter happens when hot
+    groups share a node. To enforce the copy limit strictly, set both tolerances to `math.inf` in a subclass.
+
+    Attributes:
+        max_copies: the maximum number of slots per layer that get new weights in one call.
+        tolerance: how far the imbalance may exceed EPLB's before the layer is placed from scratch.
+        first_tolerance: the tolerance while a layer still has the engine's initial placement. It is stricter, because
+            that cost is paid only once.
     """
 
     max_copies = 64
@@ -55,17 +60,17 @@ class FewCopies:
         num_ranks: int,
         old_global_expert_indices: Tensor | None = None,
     ) -> Tensor:
-        """Return the expert in each slot, [layers, slots]. The signature is vLLM's.
+        """Return the expert in each slot, [layers, slots]. The signature matches vLLM's.
 
         Args:
             weight: the loads, [layers, experts].
             num_replicas: the number of slots in a layer.
-            num_groups: the number of groups of experts in the router.
+            num_groups: the number of expert groups in the router.
             num_nodes: the number of nodes.
             num_ranks: the number of GPUs.
             old_global_expert_indices: the current placement, [layers, slots], if there is one.
         """
-        if num_groups % num_nodes:  # EPLB ignores nodes then, too
+        if num_groups % num_nodes:  # EPLB also ignores nodes in this case
             deployment = Deployment(num_replicas, num_ranks)
         else:
             deployment = Deployment(num_replicas, num_ranks, num_groups, num_nodes)
@@ -100,13 +105,13 @@ class FewCopies:
 
 
 def for_sglang(
-    current: Callable[[], Tensor | None], policy: type[FewCopies] = FewCopies
+    get_placement: Callable[[], Tensor | None], policy: type[FewCopies] = FewCopies
 ) -> Callable[..., tuple[Tensor, Tensor, Tensor]]:
     """Return a function with the signature of SGLang's `rebalance_experts`.
 
     Args:
-        current: returns the current placement, [layers, slots], or None if there is none yet.
-        policy: `FewCopies`, or a subclass with other limits.
+        get_placement: returns the current placement, [layers, slots], or None if there is none yet.
+        policy: `FewCopies`, or a subclass with different limits.
     """
 
     def rebalance_experts(
@@ -120,7 +125,9 @@ def for_sglang(
         """Return the expert in each slot, the slots of each expert, and its number of replicas."""
         loads = tokens_per_expert.sum(dim=0)
         n_gpus = num_physical_experts // num_local_physical_experts
-        placement = policy.rebalance_experts(loads, num_physical_experts, num_groups or 1, num_nodes, n_gpus, current())
+        placement = policy.rebalance_experts(
+            loads, num_physical_experts, num_groups or 1, num_nodes, n_gpus, get_placement()
+        )
 
         slots_of_expert, n_replicas = _invert(placement.cpu().numpy(), n_experts=loads.shape[1])
         return placement, placement.new_tensor(slots_of_expert), placement.new_tensor(n_replicas)
@@ -129,7 +136,7 @@ def for_sglang(
 
 
 def _invert(placement: LongArray, n_experts: int) -> tuple[LongArray, LongArray]:
-    """Return each expert's slots, [layers, experts, spare + 1], padded with -1, and their number, [layers, experts]."""
+    """Return each expert's slots, [layers, experts, max replicas], padded with -1, and the replica counts."""
     n_layers, n_slots = placement.shape
     max_replicas = n_slots - n_experts + 1
     slots_of_expert = np.full((n_layers, n_experts, max_replicas), -1)

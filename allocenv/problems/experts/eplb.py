@@ -1,8 +1,8 @@
-"""Placement from scratch, rebuilt from the description of DeepSeek's EPLB (github.com/deepseek-ai/EPLB).
+"""A reimplementation of DeepSeek's EPLB (github.com/deepseek-ai/EPLB), which places experts from scratch.
 
-EPLB is the default of current serving engines. It gives every spare slot to the expert with the heaviest replicas, then
-packs the replicas onto GPUs, heaviest first. It ignores the current placement, so nearly every slot gets new weights.
-It is both a baseline and the origin of the placements that generated instances start from.
+EPLB is the default in current serving engines. It gives each redundant slot to the expert with the heaviest replicas,
+then packs the replicas onto GPUs, heaviest first. It ignores the current placement, so nearly every slot gets new
+weights. We use it as a baseline, and to create the initial placements of generated instances.
 """
 
 from heapq import heapify, heappop, heappush, heapreplace
@@ -15,7 +15,7 @@ from allocenv.core import Array, IntArray, LongArray
 def eplb(loads: Array, n_slots: int, n_gpus: int, n_groups: int = 1, n_nodes: int = 1) -> IntArray:
     """Return the expert in each slot, [P], for the loads [E] of one layer.
 
-    If the groups of experts divide evenly among the nodes, each group is put on one node ("hierarchical" in EPLB).
+    If the expert groups divide evenly among the nodes, each group is put on one node ("hierarchical" in EPLB).
     """
     if n_groups % n_nodes:
         n_groups = 1
@@ -39,7 +39,7 @@ def eplb(loads: Array, n_slots: int, n_gpus: int, n_groups: int = 1, n_nodes: in
 
 
 def replicate(loads: Array, n_slots: int) -> LongArray:
-    """Return the numbers of replicas [E] that fill the slots and make the heaviest replica as light as possible."""
+    """Return the replica counts [E] that fill the slots and make the heaviest replica as light as possible."""
     n_replicas = [1] * len(loads)
     heaviest_first = [(-load, expert) for expert, load in enumerate(loads.tolist())]
     heapify(heaviest_first)
@@ -53,7 +53,7 @@ def replicate(loads: Array, n_slots: int) -> LongArray:
 
 
 def _pack_evenly(weights: Array, n_bins: int) -> LongArray:
-    """Return the bin of each item. All bins get equally many: heaviest first, into the lightest bin with room."""
+    """Return the bin of each item, with equal counts per bin. The heaviest item goes to the lightest bin with room."""
     bin_of = np.zeros(len(weights), np.int64)
     room = [len(weights) // n_bins] * n_bins
     lightest_first = [(0.0, bin_index) for bin_index in range(n_bins)]

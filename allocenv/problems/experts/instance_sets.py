@@ -9,10 +9,10 @@ from allocenv.problems.experts.eplb import eplb
 from allocenv.problems.experts.model import Layer
 
 LOG_LOAD_STD = 0.85  # as in the counts in issue 22 of github.com/deepseek-ai/EPLB
-DRIFT_CORRELATIONS = {"small": 0.95, "large": 0.8}  # of the loads' logarithms between two rebalances
+DRIFT_CORRELATIONS = {"small": 0.95, "large": 0.8}  # correlation of the log loads between two rebalances
 
-VERSION = 1  # raised whenever the content of a set changes
-SEEDS = {"default": 700_000, "validation": 700_001}  # training uses smaller ones
+VERSION = 1  # incremented whenever the content of a set changes
+SEEDS = {"default": 700_000, "validation": 700_001}  # training uses smaller seeds
 LAYERS_PER_DRIFT = 12
 INSTANCE_SETS = {
     "default": f"{LAYERS_PER_DRIFT} layers after a small drift of the loads and {LAYERS_PER_DRIFT} after a large one",
@@ -23,17 +23,17 @@ INSTANCE_SETS = {
 def sample_layer(rng: np.random.Generator, n_experts: int, n_slots: int, n_gpus: int, correlation: float) -> Layer:
     """Return a layer with log-normal loads, which EPLB has balanced for earlier loads.
 
-    `correlation` is that between the logarithms of the earlier and the present loads.
+    `correlation` is the correlation between the earlier and the present log loads.
     """
     earlier, noise = rng.normal(size=(2, n_experts))
     present = correlation * earlier + np.sqrt(1.0 - correlation**2) * noise
 
     current = eplb(np.exp(LOG_LOAD_STD * earlier), n_slots, n_gpus)
-    return Layer(loads=np.exp(LOG_LOAD_STD * present), held=current, placement=current)
+    return Layer(loads=np.exp(LOG_LOAD_STD * present), current=current, placement=current)
 
 
 def instance_set(name: str, n_experts: int, n_slots: int, n_gpus: int) -> Iterator[tuple[str, Layer]]:
-    """Yield the label and the layer of each member of a set.
+    """Yield (label, layer) for each instance in the named set.
 
     Raises:
         ValueError: the name or its version is unknown.

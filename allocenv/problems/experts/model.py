@@ -1,8 +1,8 @@
 """State, legal actions and transitions of expert placement. Start reading here.
 
-A layer has P slots for replicas of its E experts, equally many on each of G GPUs. The tokens of an expert spread evenly
-over its replicas. In the terms of the core, a replica is an item and a GPU is a bin. Every slot is always full, so
-there is no capacity to account for, and the state is the map from slot to expert. The model is plain NumPy.
+A layer has P slots for replicas of its E experts, divided evenly among G GPUs. An expert's tokens are spread evenly
+over its replicas. In `allocenv.core` terms, a replica is an item and a GPU is a bin. Every slot is always full, so
+there is no capacity to track, and the state is just the map from slot to expert. The model is plain NumPy.
 """
 
 from typing import NamedTuple
@@ -16,18 +16,18 @@ from allocenv.problems.experts.balance import gpu_of_slots, replicas_on_gpus, su
 class Layer(NamedTuple):
     """An instance: one mixture-of-experts layer at a rebalance."""
 
-    loads: Array  # [E]  tokens of each expert
-    held: IntArray  # [P]  the current placement: the expert whose weights each slot holds
+    loads: Array  # [E]  token count per expert
+    current: IntArray  # [P]  the expert in each slot before the rebalance
     placement: IntArray  # [P]  the expert in each slot as planned so far
 
 
 class State(NamedTuple):
-    """B layers."""
+    """The state of a batch of B layers."""
 
-    loads: Array  # [B, E]  of each expert, in units of the mean load of a GPU
+    loads: Array  # [B, E]  expert loads, normalised by the mean GPU load
     current: IntArray  # [B, P]  the expert in each slot before the rebalance
     placement: IntArray  # [B, P]  the expert in each slot as planned so far
-    n_replicas: LongArray  # [B, E]  in `placement`
+    n_replicas: LongArray  # [B, E]  replica counts in `placement`
     n_changed: LongArray  # [B]  slots that get new weights
     stopped: BoolArray  # [B]
     steps: LongArray  # [B]
@@ -50,9 +50,9 @@ def copy_expert(state: State, row: int, source: int, target: int) -> None:
 
 
 def legal_targets(state: State, row: int, sources: LongArray, max_copies: int) -> BoolArray:
-    """Return the slots [n, P] that may get the expert of each of the slots `sources` [n].
+    """Return a mask [n, P] of the legal target slots for each source slot in `sources` [n].
 
-    A target must hold another expert, and at most `max_copies` slots may differ from the current placement afterwards.
+    A target must hold a different expert, and at most `max_copies` slots may differ from `current` afterwards.
     """
     placement = state.placement[row]
     current = state.current[row]
@@ -89,20 +89,20 @@ def gpu_loads_after(state: State, row: int, source: int, n_gpus: int) -> Array:
     n_replicas = state.n_replicas[row]
     expert = placement[source]
     gpu_of = gpu_of_slots(len(placement), n_gpus)
-    on_gpu = replicas_on_gpus(placement, len(loads), n_gpus)
+    replicas_per_gpu = replicas_on_gpus(placement, len(loads), n_gpus)
 
-    # For each target, the new load of one replica of the copied and of the displaced expert. An exchange keeps both.
+    # Per-replica loads of the copied and the displaced expert, for each target. An exchange changes neither.
     before = slot_loads(state, row)
     replaces = n_replicas[placement] > 1
     copied_load = np.where(replaces, loads[expert] / (n_replicas[expert] + 1), before[source])
     displaced_load = np.where(replaces, loads[placement] / np.maximum(n_replicas[placement] - 1, 1), before)
 
-    # First the replicas of both experts get their new loads where they are ...
-    after: Array = on_gpu[expert] * (copied_load - before[source])[:, None]
-    after += on_gpu[placement] * (displaced_load - before)[:, None]
+    # First update the loads of both experts' existing replicas ...
+    after: Array = replicas_per_gpu[expert] * (copied_load - before[source])[:, None]
+    after += replicas_per_gpu[placement] * (displaced_load - before)[:, None]
     after += gpu_loads(state, row, n_gpus)
 
-    # ... then the target changes its expert, and in an exchange the source does too.
+    # ... then change the expert in the target slot and, for an exchange, in the source slot too.
     after[np.arange(len(placement)), gpu_of] += copied_load - displaced_load
     after[:, gpu_of[source]] += np.where(replaces, 0.0, displaced_load - copied_load)
     return after

@@ -1,4 +1,4 @@
-"""The observation of expert placement. No feature depends on the sizes of the layer."""
+"""Observations for expert placement. The features are independent of the layer's size."""
 
 import numpy as np
 
@@ -55,7 +55,7 @@ def observe_row(state: State, row: int, n_gpus: int, max_copies: int, out: Obser
     out.context[row, 0] = excess.max()
     out.context[row, 1] = 1.0 - state.n_changed[row] / max_copies
 
-    # Only close to the limit can a slot be without a legal target.
+    # A slot can only run out of legal targets when the copy budget is nearly used up.
     out.slot_mask[row] = not state.stopped[row]
     if state.n_changed[row] > max_copies - MAX_CHANGES_PER_ACTION:
         out.slot_mask[row, :n_slots] = legal_targets(state, row, np.arange(n_slots), max_copies).any(axis=1)

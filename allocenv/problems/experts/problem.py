@@ -22,17 +22,17 @@ MIN_VALUES = {"experts": 2, "spare": 0, "gpus": 2, "max_copies": 1}
 
 @dataclass(frozen=True)
 class Experts(Problem[State, Layer]):
-    """Place the experts of a mixture-of-experts layer on GPUs, with few copies of weights over the network.
+    """Place the experts of a mixture-of-experts layer on GPUs while copying few weights over the network.
 
-    The GPUs work in lockstep, so the hottest one sets the pace. Loads drift with the traffic, and every slot that gets
-    another expert has to be sent its weights.
+    The GPUs work in lockstep, so the hottest one sets the pace. Loads drift with the traffic, and assigning a new
+    expert to a slot means copying that expert's weights.
 
-    Action: a slot, and the slot (GPU and position) that gets a replica of its expert. An expert that would lose its
-        only replica moves to the first slot. The last slot stops.
+    Action: a source slot and a target slot (GPU and position), which gets a replica of the source's expert. If the
+        displaced expert has no other replica, it moves to the source slot. Choosing the last slot stops the episode.
 
-    Observation: slots are the places for replicas of experts, and bins are the GPUs.
+    Observation: each slot holds one expert replica, and the bins are the GPUs.
 
-    Rewards: the decrease in the hottest GPU's load, in units of the mean load of a GPU.
+    Rewards: the decrease in the hottest GPU's load, normalised by the mean GPU load.
 
     Start: a layer that was balanced for earlier loads, which have drifted since.
 
@@ -69,7 +69,7 @@ class Experts(Problem[State, Layer]):
 
     @property
     def slots(self) -> int:
-        """The number of slots for replicas, P. The stop action has the slot after them."""
+        """The number of replica slots, P. The stop action uses one more slot, with index P."""
         return self.experts + self.spare
 
     @cached_property
@@ -108,7 +108,7 @@ class Experts(Problem[State, Layer]):
 
     def for_instances(self, instances: Sequence[Layer]) -> Self:
         n_experts = len(instances[0].loads)
-        n_slots = len(instances[0].held)
+        n_slots = len(instances[0].current)
         return replace(self, experts=n_experts, spare=n_slots - n_experts)
 
     def snapshot(self, instance: Layer, state: State, row: int) -> Layer:
@@ -129,10 +129,10 @@ class Experts(Problem[State, Layer]):
 
     def reset_row(self, state: State, row: int, instance: Layer) -> None:
         state.loads[row] = instance.loads * self.gpus / instance.loads.sum()
-        state.current[row] = instance.held
+        state.current[row] = instance.current
         state.placement[row] = instance.placement
         state.n_replicas[row] = np.bincount(instance.placement, minlength=self.experts)
-        state.n_changed[row] = np.count_nonzero(instance.placement != instance.held)
+        state.n_changed[row] = np.count_nonzero(instance.placement != instance.current)
         state.stopped[row] = False
         state.steps[row] = 0
 

@@ -1,8 +1,8 @@
-"""A picture of the load of each GPU, before the rebalance and as planned."""
+"""A bar chart of the GPU loads before and after the rebalance."""
 
 from typing import TYPE_CHECKING
 
-from allocenv.problems.experts.balance import loads_under
+from allocenv.problems.experts.balance import gpu_loads_for
 from allocenv.problems.experts.model import State, gpu_loads
 
 if TYPE_CHECKING:
@@ -13,7 +13,7 @@ def plot_gpu_loads(state: State, row: int, n_gpus: int, title: str) -> "Figure":
     """Return a bar chart of one row."""
     from matplotlib.figure import Figure
 
-    before = loads_under(state.loads[row], state.current[row], n_gpus)
+    before = gpu_loads_for(state.loads[row], state.current[row], n_gpus)
     planned = gpu_loads(state, row, n_gpus)
 
     figure = Figure(figsize=(7, 3), layout="constrained")

@@ -1,4 +1,4 @@
-"""The solvers, expert and instance sets of expert placement."""
+"""The `ProblemSpec` for expert placement: solvers, imitation expert and instance sets."""
 
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.experts.instance_sets import INSTANCE_SETS, VERSION

@@ -8,7 +8,7 @@ from allocenv.core import IntArray
 
 
 class Deployment(NamedTuple):
-    """The sizes of an expert-parallel layer. Each group of consecutive experts has to lie on one node."""
+    """The dimensions of an expert-parallel layer. Each group of consecutive experts must stay on one node."""
 
     slots: int
     gpus: int
@@ -16,7 +16,7 @@ class Deployment(NamedTuple):
     nodes: int = 1
 
     def splits_groups(self, placement: IntArray) -> bool:
-        """Return whether the placement [P] has a group on several nodes."""
+        """Return whether the placement [P] spreads any group over several nodes."""
         n_experts = placement.max() + 1
         group_of_slot = placement * self.groups // n_experts
         groups_per_node = [len(np.unique(groups)) for groups in np.split(group_of_slot, self.nodes)]

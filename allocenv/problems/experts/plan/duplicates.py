@@ -1,4 +1,4 @@
-"""Duplicates: second replicas of an expert on one GPU. They take up a slot and move no load to another GPU."""
+"""Duplicates: extra replicas of an expert on the same GPU. They take up a slot without spreading any load."""
 
 import numpy as np
 
@@ -14,7 +14,7 @@ def duplicate_slots(placement: IntArray, n_gpus: int) -> LongArray:
 
 
 def remove_duplicates(loads: Array, placement: IntArray, n_gpus: int, max_copies: int) -> IntArray:
-    """Return the placement [P] with other experts in its duplicate slots, changing at most `max_copies` slots.
+    """Return the placement [P] with its duplicates replaced by other experts, changing at most `max_copies` slots.
 
     Each duplicate is replaced, or exchanged with a slot of another GPU, whichever balances the loads [E] better.
     Duplicates remain if a GPU has more slots than there are experts.
@@ -48,33 +48,33 @@ def remove_duplicates(loads: Array, placement: IntArray, n_gpus: int, max_copies
 
 
 def _score_exchanges(loads: Array, placement: IntArray, n_gpus: int, slot: int) -> Array:
-    """Return `smooth_max` after an exchange of the slot with each slot, [P]; infinity where that makes a duplicate."""
+    """Return `smooth_max` after exchanging `slot` with each slot, [P]; infinity where that creates a duplicate."""
     gpu_of = gpu_of_slots(len(placement), n_gpus)
     gpu = gpu_of[slot]
     expert = placement[slot]
-    on_gpu = replicas_on_gpus(placement, len(loads), n_gpus)
+    replicas_per_gpu = replicas_on_gpus(placement, len(loads), n_gpus)
     one_hot = np.eye(n_gpus)
 
-    replica_loads = loads / on_gpu.sum(axis=1)
+    replica_loads = loads / replicas_per_gpu.sum(axis=1)
     load_differences = replica_loads[placement] - replica_loads[expert]
     changes = load_differences[:, None] * (one_hot[gpu] - one_hot[gpu_of])  # [P, G]
 
-    scores = smooth_max(replica_loads @ on_gpu + changes)
-    scores[(on_gpu[placement, gpu] > 0) | (on_gpu[expert, gpu_of] > 0)] = np.inf
+    scores = smooth_max(replica_loads @ replicas_per_gpu + changes)
+    scores[(replicas_per_gpu[placement, gpu] > 0) | (replicas_per_gpu[expert, gpu_of] > 0)] = np.inf
     return scores
 
 
 def _score_replacements(loads: Array, placement: IntArray, n_gpus: int, slot: int) -> Array:
-    """Return `smooth_max` with each expert in the slot, [E]; infinity where that makes a duplicate."""
+    """Return `smooth_max` after putting each expert in `slot`, [E]; infinity where that creates a duplicate."""
     gpu = gpu_of_slots(len(placement), n_gpus)[slot]
-    on_gpu = replicas_on_gpus(placement, len(loads), n_gpus)
-    on_gpu[placement[slot], gpu] -= 1
-    n_replicas = on_gpu.sum(axis=1)
+    replicas_per_gpu = replicas_on_gpus(placement, len(loads), n_gpus)
+    replicas_per_gpu[placement[slot], gpu] -= 1
+    n_replicas = replicas_per_gpu.sum(axis=1)
 
-    # Each expert's load on each GPU, [E, G]: while the slot is empty, and if that expert gets it.
-    without_slot = on_gpu * (loads / n_replicas)[:, None]
-    with_slot = (on_gpu + np.eye(n_gpus)[gpu]) * (loads / (n_replicas + 1))[:, None]
+    # Each expert's load on each GPU, [E, G], without and with a replica in the slot.
+    without_slot = replicas_per_gpu * (loads / n_replicas)[:, None]
+    with_slot = (replicas_per_gpu + np.eye(n_gpus)[gpu]) * (loads / (n_replicas + 1))[:, None]
 
     scores = smooth_max(without_slot.sum(axis=0) - without_slot + with_slot)
-    scores[on_gpu[:, gpu] > 0] = np.inf
+    scores[replicas_per_gpu[:, gpu] > 0] = np.inf
     return scores

@@ -10,7 +10,7 @@ from allocenv.problems.experts.readers.placement import PLACEMENT_KEY
 from allocenv.utils.console import report_console
 from allocenv.utils.io import write_atomically
 
-# The sizes of DeepSeek-V3.
+# The dimensions of DeepSeek-V3.
 N_EXPERTS = 256
 N_SLOTS = 288
 N_GPUS = 32
@@ -30,7 +30,7 @@ def run_generate(out: Path, n_layers: int, drift: str, seed: int) -> None:
     write_atomically(loads_path, "\n".join(lines) + "\n")
 
     placement_path = out / "placement.json"
-    placements = [layer.held.tolist() for layer in layers]
+    placements = [layer.current.tolist() for layer in layers]
     write_atomically(placement_path, json.dumps({PLACEMENT_KEY: placements}) + "\n")
 
     command = f"allocenv plan experts --input {loads_path} --current {placement_path} --gpus {N_GPUS}"

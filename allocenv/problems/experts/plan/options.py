@@ -8,12 +8,12 @@ DEFAULT_MAX_COPIES = 64
 
 
 class PlanOptions(NamedTuple):
-    """The options of `allocenv plan experts`, which its help describes."""
+    """The options of `allocenv plan experts`; see the command's help."""
 
     gpus: int
-    spare: int
+    redundant_slots: int
     max_copies: int | None  # None: DEFAULT_MAX_COPIES if there is a current placement, otherwise no limit
-    enough: float
+    target_imbalance: float
     groups: int = 1
     nodes: int = 1
 
@@ -28,13 +28,17 @@ class PlanOptions(NamedTuple):
         _validate_divides("--nodes", self.nodes, self.gpus, "GPUs")
         _validate_divides("--nodes", self.nodes, self.groups, "groups (--groups)")
 
-        n_spare = n_slots - n_experts
-        if self.spare not in (0, n_spare):
-            raise ValueError(f"--spare: expected {n_spare}, as --current has, got {self.spare}. Leave out one of them.")
+        n_redundant = n_slots - n_experts
+        if self.redundant_slots not in (0, n_redundant):
+            raise ValueError(
+                f"--spare: expected {n_redundant} to match --current, got {self.redundant_slots}. Omit one of the two."
+            )
 
-        max_spare = self.gpus * n_experts // self.nodes - n_experts
-        if self.spare > max_spare:
-            raise ValueError(f"--spare: expected at most {max_spare}, got {n_spare}: a GPU would hold an expert twice.")
+        max_redundant = self.gpus * n_experts // self.nodes - n_experts
+        if self.redundant_slots > max_redundant:
+            raise ValueError(
+                f"--spare: expected at most {max_redundant}, got {n_redundant}: a GPU would hold an expert twice."
+            )
 
         return Deployment(n_slots, self.gpus, self.groups, self.nodes)
 

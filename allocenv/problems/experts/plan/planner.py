@@ -18,6 +18,7 @@ from allocenv.problems.experts.plan.report import print_report
 from allocenv.problems.experts.plan.result import MethodResult, ModelPlan, write_plan
 from allocenv.problems.experts.readers.loads import read_loads
 from allocenv.problems.experts.readers.placement import initial_placement, read_placement
+from allocenv.utils.io import validate_folder
 
 
 def run_plan(loads_path: Path, current_path: Path | None, options: PlanOptions, out: Path) -> None:
@@ -27,14 +28,13 @@ def run_plan(loads_path: Path, current_path: Path | None, options: PlanOptions, 
         InputError: a file is invalid.
         ValueError: the options do not fit the files.
     """
-    if out.exists() and not out.is_dir():
-        raise ValueError(f"--out: expected a folder, got {out}, which is a file.")
+    validate_folder(out)
 
     loads, layer_numbers = read_loads(loads_path)
     n_experts = loads.shape[1]
 
     if current_path is None:
-        model_placement = initial_placement(max(layer_numbers) + 1, n_experts + options.spare, n_experts)
+        model_placement = initial_placement(max(layer_numbers) + 1, n_experts + options.redundant_slots, n_experts)
     else:
         model_placement = read_placement(current_path, layer_numbers, n_experts)
         if options.max_copies is None:
@@ -49,10 +49,10 @@ def plan_model(loads: Array, layer_numbers: list[int], model_placement: IntArray
     """Return the plan for all layers that have loads.
 
     Args:
-        loads: the tokens of each expert, [L, E].
+        loads: the token count per expert, [L, E].
         layer_numbers: the row of each of these layers in `model_placement`.
-        model_placement: the current expert in each slot, [layers of the model, P].
-        options: here, `max_copies=None` means that there is no limit.
+        model_placement: the current expert in each slot, [model layers, P].
+        options: the plan options. Here `max_copies=None` means no limit.
 
     Raises:
         ValueError: the options do not fit the layers.
@@ -62,7 +62,7 @@ def plan_model(loads: Array, layer_numbers: list[int], model_placement: IntArray
     n_gpus = deployment.gpus
 
     unchanged = MethodResult(current, _imbalances(loads, current, n_gpus), cpu_ms=0.0)
-    by_eplb = _run_method(partial(_place_by_eplb, deployment=deployment), loads, current, n_gpus)
+    eplb_result = _run_method(partial(_place_by_eplb, deployment=deployment), loads, current, n_gpus)
     planned = _run_method(partial(_place_layer, deployment=deployment, options=options), loads, current, n_gpus)
 
     new_model_placement = model_placement.copy()
@@ -78,7 +78,7 @@ def plan_model(loads: Array, layer_numbers: list[int], model_placement: IntArray
         deployment=deployment,
         layer_numbers=layer_numbers,
         unchanged=unchanged,
-        eplb=by_eplb,
+        eplb=eplb_result,
         planned=planned,
         model_placement=new_model_placement,
         load_warnings=load_warnings(loads, n_gpus),
@@ -87,22 +87,26 @@ def plan_model(loads: Array, layer_numbers: list[int], model_placement: IntArray
 
 
 def _place_layer(loads: Array, current: IntArray, deployment: Deployment, options: PlanOptions) -> IntArray:
-    """Return the placement [P] of one layer. Raises ValueError if the limit on copies allows no valid one."""
+    """Return the placement [P] for one layer. Raises ValueError if no valid one fits within the copy limit."""
     if not loads.any():
         return current
     max_copies = options.max_copies or deployment.slots
 
     if options.max_copies is None or deployment.splits_groups(current):
-        placement = align_slots(current, place_from_scratch(loads, deployment, options.enough), deployment.gpus)
+        placement = align_slots(
+            current, place_from_scratch(loads, deployment, options.target_imbalance), deployment.gpus
+        )
         if np.count_nonzero(placement != current) > max_copies:
             raise ValueError(
                 f"--max-copies: expected {deployment.slots}, got {max_copies}: the current placement has groups of "
-                "experts on several nodes, and has to be made anew. Leave out --nodes if groups may be split."
+                "experts on several nodes and must be rebuilt. Omit --nodes if groups may be split."
             )
         return placement
 
-    placement = place_incrementally(loads, current, deployment, max_copies, options.enough)
-    from_scratch = from_scratch_if_better(loads, current, placement, deployment, enough=options.enough)
+    placement = place_incrementally(loads, current, deployment, max_copies, options.target_imbalance)
+    from_scratch = from_scratch_if_better(
+        loads, current, placement, deployment, target_imbalance=options.target_imbalance
+    )
     if from_scratch is not None and np.count_nonzero(from_scratch != current) <= max_copies:
         return from_scratch
     return placement
@@ -113,13 +117,13 @@ def _place_by_eplb(loads: Array, current: IntArray, deployment: Deployment) -> I
 
 
 def _run_method(
-    place: Callable[[Array, IntArray], IntArray], loads: Array, current: IntArray, n_gpus: int
+    place_fn: Callable[[Array, IntArray], IntArray], loads: Array, current: IntArray, n_gpus: int
 ) -> MethodResult:
-    """Place and time all layers with a function of one layer's loads and current placement."""
-    place(loads[0], current[0])  # loading compiled code must not count
+    """Run `place_fn(layer_loads, layer_placement)` on every layer, and measure its CPU time."""
+    place_fn(loads[0], current[0])  # warm-up, so that loading the kernels is not timed
 
     start_time = time.process_time()
-    placements = np.array([place(loads[i], current[i]) for i in range(len(loads))])
+    placements = np.array([place_fn(loads[i], current[i]) for i in range(len(loads))])
     cpu_ms = 1e3 * (time.process_time() - start_time) / len(loads)
 
     return MethodResult(placements, _imbalances(loads, placements, n_gpus), cpu_ms)

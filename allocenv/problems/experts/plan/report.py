@@ -1,4 +1,4 @@
-"""What `allocenv plan experts` prints."""
+"""The console report of `allocenv plan experts`."""
 
 from pathlib import Path
 
@@ -61,12 +61,12 @@ def _notes(plan: ModelPlan) -> list[str]:
     max_copies = plan.options.max_copies
     n_slots = plan.deployment.slots
 
-    acceptable = np.maximum(plan.eplb.imbalances + TOLERANCE, plan.options.enough)
+    acceptable = np.maximum(plan.eplb.imbalances + TOLERANCE, plan.options.target_imbalance)
     n_worse = np.count_nonzero(plan.planned.imbalances > acceptable)
     if max_copies is None:
         notes.append("Without --current this is a placement to load at start-up, so copies are not limited.")
     elif n_worse and max_copies < n_slots:
-        notes.append(f"{n_worse} layers stay hotter than with EPLB; --max-copies {n_slots} places them anew.")
+        notes.append(f"{n_worse} layers stay hotter than with EPLB; --max-copies {n_slots} places them from scratch.")
 
     n_model_layers = len(plan.model_placement)
     n_without_loads = n_model_layers - len(plan.layer_numbers)

@@ -1,4 +1,4 @@
-"""The result of `allocenv plan experts`, and its files."""
+"""The result of `allocenv plan experts` and its output files."""
 
 import json
 from dataclasses import dataclass
@@ -21,11 +21,11 @@ COPY_INSTRUCTIONS = (
 
 
 class MethodResult(NamedTuple):
-    """What one method makes of the L layers that have loads."""
+    """One method's result on the L layers that have loads."""
 
     placements: IntArray  # [L, P]
     imbalances: Array  # [L]
-    cpu_ms: float  # per layer
+    cpu_ms: float  # mean CPU time per layer
 
 
 @dataclass(frozen=True)
@@ -34,12 +34,12 @@ class ModelPlan:
 
     options: PlanOptions
     deployment: Deployment
-    layer_numbers: list[int]  # of the L layers that have loads
+    layer_numbers: list[int]  # model indices of the L layers that have loads
     unchanged: MethodResult
     eplb: MethodResult
     planned: MethodResult
-    # [layers of the model, P]. SGLang finds a layer's row by its number in the model, even if the first layers are
-    # dense. So there is a row for every number up to the last layer with loads.
+    # [model layers, P]. SGLang indexes rows by layer number, even if the first layers are dense, so there is a row for
+    # every layer up to the last one with loads.
     model_placement: IntArray
     load_warnings: list[str]
     placement_warnings: list[str]

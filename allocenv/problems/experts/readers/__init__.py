@@ -1,1 +1,1 @@
-"""Readers of expert loads and placements, from CSV and JSON."""
+"""CSV and JSON readers for expert loads and placements."""

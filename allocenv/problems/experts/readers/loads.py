@@ -1,10 +1,10 @@
-"""Reader of expert loads: the tokens that each expert of each layer received.
+"""Reader for expert loads: the number of tokens routed to each expert in each layer.
 
 The file is CSV or JSON, in one of these forms:
 
 - wide: one row per layer. A header may name the experts, and a first column `layer` may number the layers.
-- long: a table with the columns `layer,expert,tokens`. Rows of the same layer and expert are added up.
-- windows: a JSON array [windows, layers, experts], whose windows are added up.
+- long: a table with the columns `layer,expert,tokens`. Rows with the same layer and expert are summed.
+- windows: a JSON array [windows, layers, experts], which is summed over the windows.
 
 JSON may be an object with the key `logical_count`, as in SGLang's files.
 """
@@ -22,7 +22,7 @@ LOADS_KEY = "logical_count"
 MAX_LAYERS = 10_000
 
 LONG_COLUMNS = ["layer", "expert", "tokens"]
-SUMMED_COLUMNS = {"rank", "step", "window"}  # a long table may have these too
+SUMMED_COLUMNS = {"rank", "step", "window"}  # optional columns in the long form
 COLUMN_ALIASES = {
     "layer_idx": "layer",
     "layer_id": "layer",
@@ -37,7 +37,7 @@ COLUMN_ALIASES = {
 
 
 def read_loads(path: Path) -> tuple[Array, list[int]]:
-    """Return the tokens of each expert, [layers, experts], and the number of each layer in the model.
+    """Return the token counts, [layers, experts], and each layer's index in the model.
 
     Raises:
         InputError: the file is invalid, or all its loads are zero.
@@ -122,7 +122,7 @@ def _header(rows: Rows) -> list[str]:
 
 
 def _are_numbered(names: list[str]) -> bool:
-    """Return whether three or more names end with 0, 1, 2 and so on, as those of experts do."""
+    """Return whether there are at least three names and they end in 0, 1, 2 and so on, like expert columns."""
     for index, name in enumerate(names):
         suffix = re.search(r"\d+$", name)
         if suffix is None or int(suffix[0]) != index:

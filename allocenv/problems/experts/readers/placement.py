@@ -1,4 +1,4 @@
-"""Reader of placements: CSV or JSON with one row per layer, which names the expert in each slot.
+"""Reader for placements: CSV or JSON with one row per layer, listing the expert in each slot.
 
 JSON may be an object with the key `physical_to_logical_map`, as in SGLang's files.
 """
@@ -15,22 +15,22 @@ PLACEMENT_KEY = "physical_to_logical_map"
 
 
 def initial_placement(n_layers: int, n_slots: int, n_experts: int) -> IntArray:
-    """Return the placement that serving engines start with, [layers, slots]: the experts in order, then again."""
+    """Return a serving engine's initial placement, [layers, slots]: the experts in index order, wrapping around."""
     layer = np.arange(n_slots, dtype=np.int32) % n_experts
     return np.tile(layer, (n_layers, 1))
 
 
 def read_placement(path: Path, layer_numbers: list[int], n_experts: int) -> IntArray:
-    """Return the expert in each slot, [layers of the model, slots].
+    """Return the expert in each slot, [model layers, slots].
 
     Args:
-        path: has a row for each layer of the model, or only for those with loads. Then the other layers get
-            `initial_placement`.
+        path: a file with a row for every model layer, or only for the layers with loads. In the latter case the other
+            layers get `initial_placement`.
         layer_numbers: the layers that have loads.
-        n_experts: in each layer.
+        n_experts: the number of experts per layer.
 
     Raises:
-        InputError: the file is invalid, or has another number of rows.
+        InputError: the file is invalid, or has the wrong number of rows.
     """
     matrix = to_matrix(path, read_rows(path, PLACEMENT_KEY))
     _validate_layer_count(path, len(matrix), layer_numbers)
@@ -50,9 +50,9 @@ def read_placement(path: Path, layer_numbers: list[int], n_experts: int) -> IntA
 def _validate_layer_count(path: Path, n_rows: int, layer_numbers: list[int]) -> None:
     if n_rows == len(layer_numbers):
         return
-    expected = f"{len(layer_numbers)}, as the loads have"
+    expected = f"{len(layer_numbers)}, to match the loads"
 
-    # Without gaps, the loads may not be numbered at all. Then nothing says which rows of a longer placement they mean.
+    # Gapless layer numbers may just be row indices, which cannot be matched to the rows of a longer placement.
     last_layer = max(layer_numbers)
     has_gaps = last_layer >= len(layer_numbers)
     if has_gaps:
@@ -68,7 +68,7 @@ def _validate_experts(path: Path, layer: int, experts: Array, n_experts: int) ->
 
     unknown = experts[(experts % 1 != 0) | (experts >= n_experts)]
     if len(unknown) > 0:
-        raise InputError(str(path), field, unknown[0], f"experts from 0 to {n_experts - 1}, as the loads have")
+        raise InputError(str(path), field, unknown[0], f"experts from 0 to {n_experts - 1}, to match the loads")
 
     missing = np.setdiff1d(np.arange(n_experts), experts)
     if len(missing) > 0:

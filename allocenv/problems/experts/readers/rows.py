@@ -1,4 +1,4 @@
-"""Rows of numbers from a CSV or JSON file: the part that the readers of loads and of placements share."""
+"""CSV and JSON parsing shared by the load and placement readers."""
 
 import json
 from pathlib import Path
@@ -23,7 +23,7 @@ def read_rows(path: Path, key: str) -> Rows:
 
     Args:
         path: a CSV or JSON file. A JSON list of records becomes a table with a header.
-        key: where the rows are, if the file holds a JSON object.
+        key: the key that holds the rows, if the file is a JSON object.
 
     Raises:
         InputError: the file cannot be read, or does not consist of rows.
@@ -42,9 +42,9 @@ def to_matrix(path: Path, rows: Rows, first_row: int = 1) -> Array:
     """Return the rows as a matrix of non-negative numbers. If each row is itself a matrix (a window), return their sum.
 
     Args:
-        path: the file, for messages.
-        rows: from `read_rows`.
-        first_row: the number of `rows[0]` in the file, for messages.
+        path: the source file, for error messages.
+        rows: the result of `read_rows`.
+        first_row: the file's row number for `rows[0]`, for error messages.
 
     Raises:
         InputError: there are no rows, they differ in length, or a cell is not a non-negative number.

@@ -6,7 +6,7 @@ from allocenv.core import IntArray
 
 
 def actions_to(start: IntArray, goal: IntArray) -> IntArray:
-    """Return actions [n, 2] that lead from one placement [P] to another, at most one for each slot that differs."""
+    """Return actions [n, 2] that turn the placement `start` [P] into `goal`, at most one per differing slot."""
     placement = start.copy()
     n_replicas = np.bincount(placement)
     wrong_slots = np.flatnonzero(placement != goal).tolist()

@@ -8,12 +8,12 @@ from allocenv.problems.experts.balance import gpu_of_slots, smooth_max
 from allocenv.problems.experts.model import State, gpu_loads, gpu_loads_after, legal_targets
 from allocenv.problems.experts.problem import Experts
 
-TIE_DECIMALS = 10  # actions that are equal to so many decimals count as equal, and the first one is taken
+TIE_DECIMALS = 10  # scores are rounded to this many decimals; ties go to the first action
 MIN_IMPROVEMENT = 1e-9
 
 
 def greedy(batch: Batch[Experts], only_coldest: bool = False) -> IntArray:
-    """Copy or exchange the expert of the hottest GPU that lowers `smooth_max` most, and stop when none lowers it.
+    """Relieve the hottest GPU with the copy or exchange that lowers `smooth_max` most, or stop if none does.
 
     No GPU gets a second replica of an expert.
 

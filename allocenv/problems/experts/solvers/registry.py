@@ -1,4 +1,4 @@
-"""The solvers of expert placement by name: two greedy rules, EPLB and local search."""
+"""Named solvers for expert placement: two greedy rules, EPLB and local search."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -20,15 +20,15 @@ from allocenv.problems.experts.solvers.actions import actions_to
 from allocenv.problems.experts.solvers.greedy import greedy
 from allocenv.problems.experts.solvers.search import DEFAULT_ROUNDS, rebalance
 
-ROUNDS_PER_SECOND = 400.0  # of the search, on the counted clock
+ROUNDS_PER_SECOND = 400.0  # search speed on the counted clock
 
 PlacementFunction: TypeAlias = Callable[[Experts, Layer, SolverOptions], IntArray]
 
 
 def _place_by_eplb(problem: Experts, layer: Layer, options: SolverOptions) -> IntArray:
-    """Return EPLB's placement, or the unchanged one if EPLB's takes too many copies."""
-    placement = align_slots(layer.held, eplb(layer.loads, problem.slots, problem.gpus), problem.gpus)
-    if np.count_nonzero(placement != layer.held) > problem.max_copies:
+    """Return EPLB's placement, or the existing one if EPLB needs too many copies."""
+    placement = align_slots(layer.current, eplb(layer.loads, problem.slots, problem.gpus), problem.gpus)
+    if np.count_nonzero(placement != layer.current) > problem.max_copies:
         return layer.placement
     return placement
 
@@ -40,25 +40,27 @@ def _place_by_search(problem: Experts, layer: Layer, options: SolverOptions) -> 
 
     while True:
         seed = options.draw_seed()
-        best = rebalance(layer.loads, layer.held, problem.gpus, problem.max_copies, start=best, enough=0.0, seed=seed)
+        best = rebalance(
+            layer.loads, layer.current, problem.gpus, problem.max_copies, start=best, target_imbalance=0.0, seed=seed
+        )
         if perf_counter(DEFAULT_ROUNDS / ROUNDS_PER_SECOND) >= deadline or options.stop():
             return best
 
 
 def _lower_bound(problem: Experts, layer: Layer) -> float:
-    """Return a bound on the imbalance: the hottest GPU has at least the mean load and the heaviest replica's."""
+    """Return a lower bound on the imbalance, from the mean load and the heaviest replica."""
     replica_loads = layer.loads / replicate(layer.loads, problem.slots)
     return max(1.0, float(replica_loads.max() * problem.gpus / layer.loads.sum()))
 
 
-def _placement_solver(name: str, place: PlacementFunction) -> Solver:
-    """Return a solver whose actions lead to the placement that a function returns."""
+def _placement_solver(name: str, place_fn: PlacementFunction) -> Solver:
+    """Wrap a function that returns a placement as a solver that returns actions."""
 
     def solve(problem: Experts, layer: Layer, options: SolverOptions) -> Solution:
         start_time = perf_counter()
-        actions = actions_to(layer.placement, place(problem, layer, options))
+        actions = actions_to(layer.placement, place_fn(problem, layer, options))
 
-        # From the middle of an episode, the way to a placement can exceed the limit on copies.
+        # When starting mid-episode, the intermediate placements can exceed the copy limit.
         illegal = replay(problem, layer, actions).illegal
         if illegal.any():
             actions = actions[: int(illegal.argmax())]
@@ -83,7 +85,7 @@ SOLVERS = {
 
 
 def solvers_for(problem: Experts) -> dict[str, SolverSpec]:
-    """Return the solvers by name. They suit every setting of the problem."""
+    """Return the solvers by name. All of them support any problem parameters."""
     return SOLVERS
 
 

@@ -1,9 +1,9 @@
-"""Local search for a balanced placement that needs few copies of weights.
+"""Local search for a balanced placement that needs few weight copies.
 
 A greedy descent relieves the hottest GPU step by step. Then some of its changes are undone at random, and the descent
 continues from there ("ruin and recreate", Schrimpf et al. 2000), as often as time allows.
 
-The descent minimises a penalty, the sum of the GPUs' loads to the power of 16, which the hottest GPUs dominate.
+The descent minimises a penalty: the sum of the 16th powers of the GPU loads, which is dominated by the hottest GPUs.
 """
 
 from typing import NamedTuple
@@ -15,16 +15,16 @@ from allocenv.jit import inlined, kernel, merged
 from allocenv.jit.random import KernelRng, make_rng, next_bits
 from allocenv.problems.experts.balance import align_slots, gpu_of_slots
 
-DEFAULT_ROUNDS = 4  # of ruin and recreate; a layer of 288 slots takes 5 to 10 ms
-DEFAULT_ENOUGH = 1.005  # the imbalance below which further copies cost more than they gain
-UNDO_ONE_IN = 4  # the ruin step undoes one in so many changes
-MIN_IMPROVEMENT = 1e-8  # of the penalty, relative
-TIE_TOLERANCE = 1e-9  # moves whose penalties differ by less count as equal, and the first one is taken
+DEFAULT_ROUNDS = 4  # ruin-and-recreate rounds; a layer of 288 slots takes 5 to 10 ms
+DEFAULT_TARGET_IMBALANCE = 1.005  # below this, further copies cost more than they gain
+UNDO_ONE_IN = 4  # the ruin step undoes each change with probability 1 / UNDO_ONE_IN
+MIN_IMPROVEMENT = 1e-8  # minimum relative decrease in the penalty
+TIE_TOLERANCE = 1e-9  # relative; ties go to the first move
 NO_SLOT = -1
 
 
 class SearchState(NamedTuple):
-    """One layer during the search. Loads are in units of the mean load of a GPU."""
+    """One layer during the search. Loads are normalised by the mean GPU load."""
 
     loads: Array  # [E]
     current: IntArray  # [P]  the expert whose weights each slot holds
@@ -35,7 +35,7 @@ class SearchState(NamedTuple):
 
     # `_recount` derives these from `placement`.
     n_replicas: LongArray  # [E]
-    on_gpu: IntArray  # [E, G]  replicas of each expert on each GPU
+    replicas_per_gpu: IntArray  # [E, G]  replicas of each expert on each GPU
     slot_loads: Array  # [P]
     gpu_loads: Array  # [G]
 
@@ -47,7 +47,7 @@ def rebalance(
     max_copies: int,
     start: IntArray | None = None,
     rounds: int = DEFAULT_ROUNDS,
-    enough: float = DEFAULT_ENOUGH,
+    target_imbalance: float = DEFAULT_TARGET_IMBALANCE,
     seed: int = 0,
 ) -> IntArray:
     """Return a placement [P] whose hottest GPU is cooler than in `start`, or `start` if the search finds none.
@@ -55,14 +55,14 @@ def rebalance(
     No step puts an expert on a GPU that already has it.
 
     Args:
-        loads: the tokens of each expert, [E].
+        loads: the token count per expert, [E].
         current: the expert whose weights each slot holds, [P].
         n_gpus: the number of GPUs that share the slots.
         max_copies: the maximum number of slots that may differ from `current`.
-        start: the placement to begin with, which must be within that limit; by default `current`.
-        rounds: how often to ruin and recreate after the first descent.
-        enough: the imbalance (hottest GPU / mean) at which to stop.
-        seed: of the ruin steps.
+        start: the initial placement, which must be within that limit; defaults to `current`.
+        rounds: the number of ruin-and-recreate rounds after the first descent.
+        target_imbalance: the imbalance (hottest GPU / mean) at which to stop.
+        seed: the random seed for the ruin steps.
     """
     if not loads.any():
         return current
@@ -79,25 +79,25 @@ def rebalance(
         best=start.astype(np.int32),
         placement=start.astype(np.int32),
         n_replicas=np.zeros(n_experts, np.int64),
-        on_gpu=np.zeros((n_experts, n_gpus), np.int32),
+        replicas_per_gpu=np.zeros((n_experts, n_gpus), np.int32),
         slot_loads=np.zeros(n_slots),
         gpu_loads=np.zeros(n_gpus),
     )
 
-    _ruin_and_recreate(state, max_copies, rounds, enough)
+    _ruin_and_recreate(state, max_copies, rounds, target_imbalance)
     return align_slots(state.current, state.best, n_gpus)
 
 
 @kernel
-def _ruin_and_recreate(state: SearchState, max_copies: int, rounds: int, enough: float) -> None:
+def _ruin_and_recreate(state: SearchState, max_copies: int, rounds: int, target_imbalance: float) -> None:
     """Search from `state.placement`, and leave the result in `state.best`."""
-    best_load = _descend(state, max_copies, enough, _recount(state))
+    best_load = _descend(state, max_copies, target_imbalance, _recount(state))
 
     for _ in range(rounds):
-        if best_load <= enough:
+        if best_load <= target_imbalance:
             break
         _ruin(state)
-        best_load = _descend(state, max_copies, enough, best_load)
+        best_load = _descend(state, max_copies, target_imbalance, best_load)
 
 
 @merged
@@ -109,7 +109,7 @@ def _ruin(state: SearchState) -> None:
 
     for slot in range(len(state.placement)):
         original = state.current[slot]
-        has_left_gpu = state.on_gpu[original, state.gpu_of[slot]] == 0
+        has_left_gpu = state.replicas_per_gpu[original, state.gpu_of[slot]] == 0
         if has_left_gpu and next_bits(state.rng) % UNDO_ONE_IN == 0:
             source = 0
             while state.placement[source] != original:
@@ -118,18 +118,18 @@ def _ruin(state: SearchState) -> None:
 
 
 @kernel
-def _descend(state: SearchState, max_copies: int, enough: float, best_load: float) -> float:
+def _descend(state: SearchState, max_copies: int, target_imbalance: float, best_load: float) -> float:
     """Make the best move until none lowers the penalty or the balance is good enough.
 
     Args:
-        best_load: the hottest GPU's load in `state.best`, which is replaced by any cooler placement on the way.
+        best_load: the hottest GPU's load in `state.best`. Any cooler placement found replaces `state.best`.
 
     Returns:
         The hottest GPU's load in `state.best` afterwards.
     """
     max_load = _recount(state)
 
-    while max_load > enough:
+    while max_load > target_imbalance:
         source, target = _best_move(state, max_copies)
         if source == NO_SLOT:
             break
@@ -145,7 +145,7 @@ def _descend(state: SearchState, max_copies: int, enough: float, best_load: floa
 
 @inlined
 def _best_move(state: SearchState, max_copies: int) -> tuple[int, int]:
-    """Return the source on the hottest GPU and the target that lower the penalty most, or NO_SLOT twice."""
+    """Return the (source, target) move from the hottest GPU that lowers the penalty most, or (NO_SLOT, NO_SLOT)."""
     n_slots = len(state.placement)
     n_gpus = len(state.gpu_loads)
     slots_per_gpu = n_slots // n_gpus
@@ -168,7 +168,7 @@ def _best_move(state: SearchState, max_copies: int) -> tuple[int, int]:
     for source in range(hottest * slots_per_gpu, (hottest + 1) * slots_per_gpu):
         expert = state.placement[source]
         for target in range(n_slots):
-            if state.on_gpu[expert, state.gpu_of[target]] > 0:
+            if state.replicas_per_gpu[expert, state.gpu_of[target]] > 0:
                 continue
 
             displaced = state.placement[target]
@@ -211,7 +211,7 @@ def _penalty_after_exchange(state: SearchState, source: int, target: int, penalt
 
 @merged
 def _penalty_after_replacement(state: SearchState, source: int, target: int, penalty: float) -> float:
-    """Return the penalty after a further replica of the source's expert replaces a redundant one in the target."""
+    """Return the penalty after a new replica of the source's expert replaces a redundant replica in the target."""
     expert = state.placement[source]
     displaced = state.placement[target]
     target_gpu = state.gpu_of[target]
@@ -223,8 +223,8 @@ def _penalty_after_replacement(state: SearchState, source: int, target: int, pen
 
     new_penalty = penalty
     for gpu in range(len(state.gpu_loads)):
-        n_copied = state.on_gpu[expert, gpu]
-        n_displaced = state.on_gpu[displaced, gpu]
+        n_copied = state.replicas_per_gpu[expert, gpu]
+        n_displaced = state.replicas_per_gpu[displaced, gpu]
         if n_copied + n_displaced > 0:
             load = state.gpu_loads[gpu] + n_copied * copied_change + n_displaced * displaced_change
             if gpu == target_gpu:
@@ -253,17 +253,17 @@ def _copy_expert(state: SearchState, source: int, target: int) -> float:
 
 @kernel
 def _recount(state: SearchState) -> float:
-    """Update the arrays that follow from the placement, and return the load of the hottest GPU."""
+    """Recompute the arrays derived from the placement, and return the load of the hottest GPU."""
     n_slots = len(state.placement)
     n_gpus = len(state.gpu_loads)
 
     for expert in range(len(state.loads)):
         state.n_replicas[expert] = 0
         for gpu in range(n_gpus):
-            state.on_gpu[expert, gpu] = 0
+            state.replicas_per_gpu[expert, gpu] = 0
     for slot in range(n_slots):
         state.n_replicas[state.placement[slot]] += 1
-        state.on_gpu[state.placement[slot], state.gpu_of[slot]] += 1
+        state.replicas_per_gpu[state.placement[slot], state.gpu_of[slot]] += 1
 
     for gpu in range(n_gpus):
         state.gpu_loads[gpu] = 0.0

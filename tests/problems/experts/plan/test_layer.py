@@ -93,7 +93,9 @@ def test_an_engine_separates_hot_groups_unless_its_limit_is_strict():
 
 def test_the_command_keeps_its_limit_and_says_where_more_copies_help(tmp_path):
     current = np.tile(np.arange(256), (4, 1))
-    assert "--max-copies 256 places them anew" in run(HOT_GROUPS, tmp_path, "--gpus 32 --groups 8 --nodes 4", current)
+    assert "--max-copies 256 places them from scratch" in run(
+        HOT_GROUPS, tmp_path, "--gpus 32 --groups 8 --nodes 4", current
+    )
     assert (written(tmp_path) != current).sum(axis=1).max() <= 64
 
 
