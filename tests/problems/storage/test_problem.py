@@ -9,7 +9,7 @@ from allocenv.core.replay import replay
 from allocenv.heuristics import random_legal
 from allocenv.problems.storage.instance_sets import FixedWindows, Window, second_half_windows
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.solvers.episode_rules import RULES, play
+from allocenv.problems.storage.solvers.episode_rules import RULES, run_rule
 from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 
 SEQUENCE = [0, 1, 2, 0, 1, 0]  # pages, one a request
@@ -214,7 +214,7 @@ def test_the_default_instances_need_no_data_and_do_not_overlap():
 def test_every_rule_plays_a_window_to_its_end_legally(mode, rule):
     problem = Storage(mode=mode, episode=60)
     window = problem.sample_instance(np.random.default_rng(0))
-    played = replay(problem, window, play(problem, window, RULES[rule], np.random.default_rng(0)).actions)
+    played = replay(problem, window, run_rule(problem, window, RULES[rule], np.random.default_rng(0)).actions)
     assert not played.illegal.any()
     assert len(played.rewards) >= 60
 
@@ -224,7 +224,7 @@ def test_a_plan_is_the_best_of_the_rules():
     window = problem.sample_instance(np.random.default_rng(0))
     found = allocenv.plan(problem, window, seconds=20, workers=1)
     ends = [
-        play(problem, window, rule, np.random.default_rng(0)).cost
+        run_rule(problem, window, rule, np.random.default_rng(0)).cost
         for name, rule in RULES.items()
         if name in ("in_place", "lru")
     ]

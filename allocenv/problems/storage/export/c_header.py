@@ -12,12 +12,12 @@ UNSAFE_IN_COMMENT = re.compile(r"[^ -~]|[*/]{2}|\\|\?\?")
 HEADER = Template("""\
 /* $name.h: where to place the blocks of a request. Made by allocenv; do not edit.
  *
- * C99, integers only: no heap, no floating point and no library, so that it also fits into a driver. Trained on
+ * C99, integers only: no heap, no floating point and no libraries, so it can be used in a driver. Trained on
  * $origin
- * With other devices or capacities it may be slower than no policy: train it again for them.
+ * On other devices or capacities it may be slower than using no policy; retrain it for them.
  *
- *     ${name}_tier tier = ${name}_tier_of(capacity);      // of the fastest device, in pages
- *     ${name}_page page = ${name}_new_page(device);       // 8 bytes for every page
+ *     ${name}_tier tier = ${name}_tier_of(capacity);      // capacity of the fastest device, in pages
+ *     ${name}_page page = ${name}_new_page(device);       // 8 bytes per page
  *
  *     now++;                                              // counts requests
  *     device = ${name}_place(&tier, free_pages, now, page, pages_of_request, is_write);
@@ -25,8 +25,8 @@ HEADER = Template("""\
  *         page = ${name}_moved(page, device, now);        // for each page of the request
  *     page = ${name}_touched(page, now);                  // for each page of the request, always
  *
- * `page` of ${name}_place is the request's first one. Devices are numbered from 0, the fastest.
- * When one is full, its least recently used pages move to the next slower one.
+ * Pass the request's first page to ${name}_place. Devices are numbered from 0, the fastest.
+ * When a device is full, its least recently used pages move to the next slower one.
  */
 #ifndef ${NAME}_H
 #define ${NAME}_H
@@ -40,8 +40,8 @@ HEADER = Template("""\
 #define ${NAME}_DEVICES $devices
 #define ${NAME}_FEATURES $features
 
-/* The device for binned features: type, size, access interval, accesses, free share, device, move interval.
- * Each score is relative to that of device 0. */
+/* Choose a device from the binned features: type, size, access interval, accesses, free fraction, device and move
+ * interval. Scores are relative to device 0. */
 static inline int ${name}_decide($parameters)
 {
     int32_t score, best_score = 0;
@@ -55,9 +55,9 @@ static inline int ${name}_choose(const uint8_t bins[${NAME}_FEATURES])
     return ${name}_decide($all_bins);
 }
 
-/* The metadata of a page: bits 0-2 device, 3 was ever moved, 4-20 accesses, 21-41 and 42-63 the low bits of the
- * requests of its last move and last access. Stamps wrap: a page idle for over four million requests can look
- * recent, unless ${name}_refreshed is called for every page at least once in a million requests. */
+/* Page metadata. Bits 0-2: device; 3: ever moved; 4-20: access count; 21-41: time of last move; 42-63: time of last
+ * access. Times are the low bits of the request counter and wrap around: a page idle for over four million requests
+ * can look recent, unless ${name}_refreshed is called for every page at least once per million requests. */
 typedef struct {
     uint64_t bits;
 } ${name}_page;
@@ -131,7 +131,7 @@ static inline ${name}_page ${name}_refreshed(${name}_page page, uint32_t now)
     return ${name}_packed(${name}_device(page), moved, ${name}_count(page), (uint32_t)(page.bits >> 21), access);
 }
 
-/* The numbers of free pages from which one eighth of the fastest device is free, two eighths, and so on. */
+/* The free-page counts at which the fastest device is one eighth free, two eighths free, and so on. */
 typedef struct {
     uint32_t at_least[7];
 } ${name}_tier;
@@ -165,7 +165,7 @@ static inline uint32_t ${name}_size_bin(uint32_t pages)
     return bin < 7 ? bin : 7;
 }
 
-/* The value itself below 8, then four bins per power of two: 63 for the greatest count. */
+/* The value itself below 8, then four bins per power of two, up to 63 for the maximum count. */
 static inline uint32_t ${name}_count_bin(uint32_t value)
 {
     uint32_t octave = ${name}_log2(value | 4) - 2;
@@ -186,7 +186,7 @@ static inline uint32_t ${name}_free_bin(const ${name}_tier *fastest, uint32_t fr
     return bin + (free_pages >= fastest->at_least[bin]);
 }
 
-/* The device for a request. Call it before ${name}_touched. */
+/* Choose the device for a request. Call this before ${name}_touched. */
 static inline int ${name}_place(const ${name}_tier *fastest, uint32_t free_pages, uint32_t now, ${name}_page page,
                                 uint32_t pages, int is_write)
 {
@@ -205,7 +205,7 @@ def render_header(policy: PlacementPolicy, name: str = "placement", origin: str 
     """Return the text of the header.
 
     Args:
-        policy: its weights become constants in the code.
+        policy: the policy, whose weights become constants in the code.
         name: a C identifier that prefixes every name in the header.
         origin: a description of the training data, for the header's first comment.
 

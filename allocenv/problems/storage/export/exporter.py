@@ -1,7 +1,7 @@
 """`allocenv export storage`: train a placement policy, evaluate it as exported, and write it as a C header.
 
-A policy is written only if it is good on requests that it was not trained on. It must be faster than leaving all pages
-on the slowest device, and about as fast as the selective LRU that is best on those very requests.
+A policy is written only if it performs well on held-out requests. It must be faster than leaving all pages on the
+slowest device, and about as fast as selective LRU tuned on those same requests.
 """
 
 from pathlib import Path
@@ -22,11 +22,11 @@ from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.io import write_atomically
 
 TIE_TOLERANCE = 0.01  # smaller relative differences may be noise
-HINDSIGHT_ALLOWANCE = 0.05  # what LRU may gain by being tuned on the requests on which it is evaluated
+HINDSIGHT_ALLOWANCE = 0.05  # the advantage allowed to LRU for being tuned on the evaluation requests
 
 
 class ExportOptions(NamedTuple):
-    """The options of `allocenv export storage`, which its help describes."""
+    """The options of `allocenv export storage`; see the command's help."""
 
     source: TraceOptions | None
     weights: Path | None
@@ -58,7 +58,7 @@ def run_export(options: ExportOptions) -> None:
     """Train or read a policy, print its latency if there is a trace, and write its files.
 
     Raises:
-        ValueError: an option is wrong, or a simpler rule is faster and `force` is not set. Nothing is written then.
+        ValueError: an option is invalid, or a simpler rule is faster and `force` is not set. No files are written.
     """
     validate_name(options.name)
 
@@ -87,7 +87,9 @@ def _export_new_policy(source: TraceOptions, options: ExportOptions) -> None:
     first_half, _ = trace.halves()
 
     with progress_bar(report_console()) as show:
-        policy = train_placement(first_half, system, options.seed, lambda share: show("searching for a policy", share))
+        policy = train_placement(
+            first_half, system, options.seed, lambda fraction: show("searching for a policy", fraction)
+        )
     _report_and_validate(policy, trace, system, options)
 
     weights_path = options.out / f"{options.name}.json"
@@ -103,12 +105,12 @@ def _export_saved_policy(weights: Path, options: ExportOptions) -> None:
     policy = load_policy(weights)
 
     if options.source is None:
-        typer.echo("Not evaluated: to see the policy's latency, give the --trace and --devices that it is for.")
+        typer.echo("Not evaluated: to see the policy's latency, pass the --trace and --devices it was trained for.")
     else:
         system = System.from_names(options.devices, parse_shares(options.fast))
         _report_and_validate(policy, options.source.read().trace, system, options)
 
-    _write_header(policy, f"what {weights.name} was trained on", options)
+    _write_header(policy, f"the training data of {weights.name}", options)
 
 
 def _report_and_validate(policy: PlacementPolicy, trace: Trace, system: System, options: ExportOptions) -> None:
@@ -123,7 +125,7 @@ def _report_and_validate(policy: PlacementPolicy, trace: Trace, system: System, 
 
     if not result.is_good and not options.force:
         raise ValueError(
-            "Nothing is written: a simpler rule does better on this trace. Use that rule, or write the policy anyway "
+            "Nothing was written: a simpler rule does better on this trace. Use that rule, or write the policy anyway "
             "with --force."
         )
 

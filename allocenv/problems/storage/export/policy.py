@@ -1,4 +1,4 @@
-"""The policy that is exported: each device gets a score that is linear in the binned features of a request.
+"""The exported policy: each device gets a score that is linear in the request's binned features.
 
 The features are Harmonia's (arXiv 2503.20507, table 1). The weights are integers, so that the C header, NumPy and the
 simulator choose the same device in every state.
@@ -22,15 +22,15 @@ from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import read_text, write_atomically
 
-# With these limits, a score of 7 features in up to 64 bins fits 32 bits.
+# With these limits, a score over 7 features with up to 64 bins fits in 32 bits.
 MAX_WEIGHT = 1 << 21
 MAX_BIAS = 1 << 30
 MAX_DEVICES = 8  # the header stores a page's device in three bits
-TINY = 1e-300  # avoids division by zero
+EPSILON = 1e-300  # avoids division by zero
 
 
 class PlacementPolicy(NamedTuple):
-    """The scores of D - 1 slower devices, relative to the fastest one, on F features. Ties go to the faster device."""
+    """Linear scores for the D - 1 slower devices, relative to the fastest, over F features. Ties go to the faster."""
 
     weights: IntArray  # [D - 1, F]
     bias: IntArray  # [D - 1]
@@ -42,13 +42,13 @@ class PlacementPolicy(NamedTuple):
 
 
 def quantise(parameters: Array) -> PlacementPolicy:
-    """Return the integer policy for real parameters [D - 1, F + 1]: weights of features from 0 to 1, then the bias."""
+    """Convert float parameters [D - 1, F + 1] (weights for features in [0, 1], then the bias) to an integer policy."""
     n_bins = harmonia_bin_counts(len(parameters) + 1)
     weights = parameters[:, :-1] / (n_bins - 1)
     bias = parameters[:, -1]
 
-    largest_weight = max(float(np.abs(weights).max()), TINY)
-    largest_bias = max(float(np.abs(bias).max()), TINY)
+    largest_weight = max(float(np.abs(weights).max()), EPSILON)
+    largest_bias = max(float(np.abs(bias).max()), EPSILON)
     scale = min(MAX_WEIGHT / largest_weight, MAX_BIAS / largest_bias)
     return PlacementPolicy(np.rint(scale * weights).astype(np.int32), np.rint(scale * bias).astype(np.int32))
 
@@ -68,7 +68,7 @@ def save_policy(policy: PlacementPolicy, path: str | os.PathLike[str]) -> None:
 
 
 def load_policy(path: str | os.PathLike[str]) -> PlacementPolicy:
-    """Read a file that `save_policy` wrote.
+    """Load a policy written by `save_policy`.
 
     Raises:
         InputError: the file is unreadable or damaged, or does not hold a policy.
@@ -113,7 +113,7 @@ class ExportedReplayer:
     """An exported policy as a `Replayer`. It acts as the C header would in a driver.
 
     Raises:
-        ValueError: the policy is for another number of devices.
+        ValueError: the policy is for a different number of devices.
     """
 
     def __init__(self, policy: PlacementPolicy, system: System) -> None:
@@ -132,7 +132,7 @@ class ExportedReplayer:
 def _replay(
     requests: Requests, rules: Rules, state: State, row: int, policy: PlacementPolicy, obs: Array, latencies: Array
 ) -> None:
-    """Serve the next requests and write their latencies. `obs`, [F], is a buffer."""
+    """Serve the next requests and write their latencies. `obs` [F] is scratch space."""
     for i in range(latencies.size):
         request = state.next_request[row]
         first_page = requests.first_page[request]

@@ -1,4 +1,4 @@
-"""Training of a `PlacementPolicy` by the cross-entropy method: sample policies, simulate each, and refit to the best.
+"""Trains a `PlacementPolicy` with the cross-entropy method: sample policies, simulate each, and refit to the best.
 
 The search begins with the best rule on a single feature, such as a limit on the size or on the number of accesses. It
 minimises latency itself, including the cost of moves, so it needs no reward function.
@@ -18,14 +18,14 @@ from allocenv.problems.storage.solvers.binned_features import harmonia_bin_count
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import Trace
 
-THRESHOLDS = np.arange(0.07, 1, 0.15)  # of the initial rules, on a feature that ranges from 0 to 1
-SLOPES = (10.0, -10.0)  # of the initial rules
+THRESHOLDS = np.arange(0.07, 1, 0.15)  # initial rule thresholds, for a feature in [0, 1]
+SLOPES = (10.0, -10.0)  # initial rule slopes
 N_GENERATIONS = 10
 POPULATION_SIZE = 20
 N_ELITES = 5
 INITIAL_STD = 2.0
 EXTRA_STD = 0.1  # added after each generation, so that the search does not collapse
-MAX_REQUESTS = 50_000  # so many at the end of the trace are enough
+MAX_REQUESTS = 50_000  # only this many requests from the end of the trace are used
 
 
 def train_placement(
@@ -36,8 +36,8 @@ def train_placement(
     Args:
         trace: the training data; pass `trace.halves()[0]` to evaluate on the second half.
         system: the devices and their accounting.
-        seed: of the search.
-        progress: called with the share of the search that is done.
+        seed: the random seed for the search.
+        progress: called with the completed fraction of the search.
 
     Raises:
         ValueError: the trace is too short.
@@ -48,7 +48,7 @@ def train_placement(
         )
 
     trace = trace.part(max(0, len(trace) - MAX_REQUESTS), len(trace))
-    n_warmup = len(trace) // 3  # fills the fastest device, as it will be in use
+    n_warmup = len(trace) // 3  # fills the fastest device, so that we measure the steady state
     rng = np.random.default_rng(seed)
 
     initial_rules = _single_feature_rules(len(system.devices))
@@ -65,15 +65,22 @@ def train_placement(
                 progress(n_done / n_total)
         return latencies
 
-    latencies = mean_latencies(initial_rules)
-    best = initial_rules[latencies.argmin()]
+    return quantise(_cross_entropy_search(mean_latencies, initial_rules, rng))
+
+
+def _cross_entropy_search(
+    latency_fn: Callable[[Array], Array], initial_rules: Array, rng: np.random.Generator
+) -> Array:
+    """Return the best parameters found, starting from the best initial rule. `latency_fn` scores a population."""
+    latencies = latency_fn(initial_rules)
+    best: Array = initial_rules[latencies.argmin()]
     best_latency = latencies.min()
     mean = best
     std = np.full(best.shape, INITIAL_STD)
 
     for _ in range(N_GENERATIONS):
         population = rng.normal(mean, std, (POPULATION_SIZE, *best.shape))
-        latencies = mean_latencies(population)
+        latencies = latency_fn(population)
         if latencies.min() < best_latency:
             best = population[latencies.argmin()]
             best_latency = latencies.min()
@@ -82,13 +89,13 @@ def train_placement(
         mean = elites.mean(axis=0)
         std = elites.std(axis=0) + EXTRA_STD
 
-    return quantise(best)
+    return best
 
 
 def _single_feature_rules(n_devices: int) -> Array:
     """Return the parameters [N, D - 1, F + 1] of rules with a threshold on one feature.
 
-    Such a rule admits, for example, only small requests or only frequently used pages. Others go to the slowest device.
+    For example, a rule might admit only small requests. Everything else goes to the slowest device.
     """
     n_features = len(harmonia_bin_counts(n_devices))
     rules = []

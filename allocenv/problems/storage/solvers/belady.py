@@ -1,8 +1,8 @@
 """Belady's rule with a price on moves: an oracle that knows the whole trace.
 
-Belady (IBM Systems Journal 1966) keeps the pages that are used next, and bypasses those that are used again later than
-all pages held. This minimises misses. If moves have a cost, a page should be admitted only if it is used often enough
-to pay for it: at least `min_uses` more times, with at most `max_distance` page accesses from each use to the next.
+Belady's rule (IBM Systems Journal 1966) keeps the pages that are needed soonest, and bypasses any page needed later
+than all resident ones. This minimises misses. If moves have a cost, a page should be admitted only if it is used often
+enough to pay for the move: at least `min_uses` more times, with at most `max_distance` page accesses between uses.
 """
 
 from itertools import product
@@ -20,16 +20,16 @@ from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import Rules, System
 from allocenv.problems.storage.trace import Requests, Trace
 
-# The settings that tuning tries.
-MAX_DISTANCES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0)  # in capacities of the fastest device
+# The tuning grid.
+MAX_DISTANCES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0)  # in multiples of the fastest device's capacity
 MIN_USES = (1, 2, 3, 4, 6, 10, 16)
 
 ANY_DISTANCE = 2**62
-MAX_COUNTED_USES = 127  # fits an int8
+MAX_COUNTED_USES = 127  # fits in an int8
 
 
 class Future(NamedTuple):
-    """What follows each of the P page accesses of a trace with T requests."""
+    """Look-ahead tables for a trace with T requests and P page accesses."""
 
     first_access: LongArray  # [T + 1]  the first page access of each request
     next_access: IntArray  # [P]  the next access to the same page, or P if there is none
@@ -38,9 +38,9 @@ class Future(NamedTuple):
 
 
 class BeladyState(NamedTuple):
-    """The oracle during a simulation. L is the length of the longest request."""
+    """The oracle's state during a simulation. L is the length of the longest request."""
 
-    heap: PageHeap  # the pages on the fastest device; the top one is used again last
+    heap: PageHeap  # the pages on the fastest device, with the furthest next use on top
     later_uses: Array  # [P]  from `count_later_uses`
     min_uses: int
     targets: IntArray  # [L]  the device for each page of the current request
@@ -48,7 +48,7 @@ class BeladyState(NamedTuple):
 
 
 def future_of(trace: Trace) -> Future:
-    """Return the future of a trace. All oracles on that trace can share it."""
+    """Return the look-ahead tables for a trace. All oracles on that trace can share them."""
     accesses = trace.page_accesses
     n_pages = trace.requests.n_pages
 
@@ -71,12 +71,12 @@ def count_later_uses(future: Future, max_distance: int) -> Array:
 
 
 class Belady:
-    """A `Replayer` of a whole trace. With the default arguments it is Belady's rule with bypass.
+    """A `Replayer` for a whole trace. With the default arguments it is Belady's rule with bypass.
 
     Args:
-        future: of the simulated trace.
-        max_distance: a use counts if at most this many page accesses lie between it and the one before.
-        min_uses: the number of later uses from which a page is admitted.
+        future: the look-ahead tables for the simulated trace.
+        max_distance: the maximum number of page accesses between two uses for the later one to count.
+        min_uses: the minimum number of later uses for a page to be admitted.
     """
 
     tiers_only = True
@@ -89,7 +89,7 @@ class Belady:
         self._oracle: BeladyState | None = None
 
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
-        """Serve the next requests. Raises ValueError for another trace, or if another policy served earlier ones."""
+        """Serve the next requests. Raises ValueError for a different trace, or if the simulation has started."""
         if self._oracle is None:
             self._oracle = self._start(simulation)
 
@@ -115,9 +115,9 @@ def tuned_belady(trace: Trace, system: System, begin: int | None = None) -> Bela
     """Return the oracle whose settings give the lowest latency.
 
     Args:
-        trace: simulated from its first request on, once for each setting.
+        trace: the trace, which is simulated from the start once per setting.
         system: the devices and their accounting.
-        begin: the first request that counts; by default the middle of the trace.
+        begin: the first request to measure; defaults to the middle of the trace.
     """
     future = future_of(trace)
     capacity = int(system.rules(trace).capacity[0])
@@ -132,7 +132,7 @@ def tuned_belady(trace: Trace, system: System, begin: int | None = None) -> Bela
 
 @kernel
 def _find_next_accesses(accesses: IntArray, upcoming: IntArray, out: IntArray) -> None:
-    """Fill `out` [P] backwards. `upcoming` [M] tracks the earliest access to each page that has been passed."""
+    """Fill `out` [P] backwards. `upcoming` [M] tracks the earliest access to each page seen so far."""
     for i in range(len(accesses) - 1, -1, -1):
         out[i] = upcoming[accesses[i]]
         upcoming[accesses[i]] = i
@@ -185,9 +185,9 @@ def _choose_targets(
     n_pages: int,
     first_access: int,
 ) -> int:
-    """Write the `targets` of a request's pages and the `victims` that make room for them; return how many of those.
+    """Write the request's `targets` and the `victims` that make room for them. Return the number of victims.
 
-    A page replaces the held page with the latest next use if its own next use is earlier.
+    A page replaces the resident page with the furthest next use if its own next use is earlier.
     """
     heap = oracle.heap
     targets = oracle.targets
@@ -232,7 +232,7 @@ def _choose_targets(
 def _synchronise_heap(
     state: State, row: int, oracle: BeladyState, first_page: int, n_pages: int, n_victims: int
 ) -> None:
-    """Make the heap match the fastest device after a request, because endurance may have prevented a move."""
+    """Make the heap match the fastest device after a request, since an endurance limit may have blocked a move."""
     heap = oracle.heap
     for k in range(n_victims):
         if state.alloc.bin_of[row, oracle.victims[k]] == 0:

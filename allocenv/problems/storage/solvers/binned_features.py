@@ -1,4 +1,4 @@
-"""The observations of Sibyl and Harmonia. Each feature is the number of a bin, and fits a byte."""
+"""Observations for Sibyl and Harmonia. Each feature is a bin index that fits in a byte."""
 
 import numpy as np
 
@@ -14,18 +14,18 @@ N_FREE_BINS = 8
 
 
 def sibyl_bin_counts(n_devices: int) -> LongArray:
-    """Return the number of bins of each of Sibyl's features, [F].
+    """Return the number of bins for each of Sibyl's features, [F].
 
-    They are: size, is write, access interval, access count, the free share of every device but the last, and device.
+    Features: size, is write, access interval, access count, free fraction of each device but the last, and device.
     """
-    free_shares = [N_FREE_BINS] * (n_devices - 1)
-    return np.array([N_SIZE_BINS, 2, N_COUNT_BINS, N_COUNT_BINS, *free_shares, n_devices], np.int64)
+    free_bins = [N_FREE_BINS] * (n_devices - 1)
+    return np.array([N_SIZE_BINS, 2, N_COUNT_BINS, N_COUNT_BINS, *free_bins, n_devices], np.int64)
 
 
 def harmonia_bin_counts(n_devices: int) -> LongArray:
-    """Return the number of bins of each of Harmonia's features, [7].
+    """Return the number of bins for each of Harmonia's features, [7].
 
-    They are: is write, size, access interval, access count, the fastest device's free share, device, and move interval.
+    Features: is write, size, access interval, access count, free fraction of device 0, device, and move interval.
     """
     return np.array([2, N_SIZE_BINS, N_COUNT_BINS, N_COUNT_BINS, N_FREE_BINS, n_devices, N_COUNT_BINS], np.int64)
 
@@ -59,8 +59,8 @@ def interval_bin(request: int, earlier_request: int) -> int:
 
 
 @inlined
-def free_share_bin(rules: Rules, state: State, row: int, device: int) -> int:
-    """Return the device's free share in eighths, rounded down, up to 7."""
+def free_fraction_bin(rules: Rules, state: State, row: int, device: int) -> int:
+    """Return the device's free fraction in eighths, rounded down and capped at 7."""
     n_free = rules.capacity[device] - state.alloc.used[row, 0, device]
     eighths: int = N_FREE_BINS * n_free // rules.capacity[device]
     return min(eighths, N_FREE_BINS - 1)
@@ -78,7 +78,7 @@ def observe_for_sibyl(requests: Requests, rules: Rules, state: State, row: int, 
     out[2] = interval_bin(request, state.last_access[row, page])
     out[3] = count_bin(state.accesses[row, page])
     for device in range(slowest):
-        out[4 + device] = free_share_bin(rules, state, row, device)
+        out[4 + device] = free_fraction_bin(rules, state, row, device)
     out[4 + slowest] = state.alloc.bin_of[row, page]
 
 
@@ -93,6 +93,6 @@ def observe_for_harmonia(
     out[1] = request_size_bin
     out[2] = interval_bin(request, state.last_access[row, page])
     out[3] = count_bin(state.accesses[row, page])
-    out[4] = free_share_bin(rules, state, row, 0)
+    out[4] = free_fraction_bin(rules, state, row, 0)
     out[5] = state.alloc.bin_of[row, page]
     out[6] = interval_bin(request, state.last_move[row, page])

@@ -22,19 +22,21 @@ MIN_PROBABILITY = 1e-30  # keeps the logarithm finite
 
 
 class Distributions(NamedTuple):
-    """Buffers for two distributions over the atoms."""
+    """Buffers for distributions over the atoms."""
 
-    predicted: Array  # [N_ATOMS]
-    target: Array  # [N_ATOMS]
+    predicted: Array  # [N_ATOMS]  the return distribution of the action taken
+    target: Array  # [N_ATOMS]  the projected Bellman target
+    next_state: Array  # [N_ATOMS]  the return distribution of the greedy action in the next state
+    scratch: Array  # [N_ATOMS]  working space for `greedy_c51_action`
 
     @classmethod
     def zeros(cls) -> "Distributions":
-        return cls(np.zeros(N_ATOMS), np.zeros(N_ATOMS))
+        return cls(np.zeros(N_ATOMS), np.zeros(N_ATOMS), np.zeros(N_ATOMS), np.zeros(N_ATOMS))
 
 
 @inlined
 def expected_return(activations: Array, begin: int, scratch: Array) -> float:
-    """Return the expected return, as a share of `max_return`, of the action whose logits start at `begin`."""
+    """Return the expected return, as a fraction of `max_return`, of the action whose logits start at `begin`."""
     logits = activations[begin : begin + N_ATOMS]
     for k in range(N_ATOMS):
         scratch[k] = fast_exp(logits[k])
@@ -79,7 +81,7 @@ def _softmax(activations: Array, begin: int, out: Array) -> None:
 
 @kernel
 def project(reward: float, gamma: float, max_return: float, probabilities: Array, out: Array) -> None:
-    """Write the distribution of `reward + gamma * return` over the atoms, given the probabilities of the return."""
+    """Project the distribution of `reward + gamma * return` onto the atoms, given the return's `probabilities`."""
     for k in range(N_ATOMS):
         out[k] = 0.0
 
@@ -87,11 +89,11 @@ def project(reward: float, gamma: float, max_return: float, probabilities: Array
     for k in range(N_ATOMS):
         position = min(max((reward + gamma * k * spacing) / spacing, 0.0), N_ATOMS - 1.0)
         lower_atom = int(position)
-        upper_share = position - lower_atom
+        upper_weight = position - lower_atom
 
-        out[lower_atom] += (1.0 - upper_share) * probabilities[k]
-        if upper_share > 0.0:
-            out[lower_atom + 1] += upper_share * probabilities[k]
+        out[lower_atom] += (1.0 - upper_weight) * probabilities[k]
+        if upper_weight > 0.0:
+            out[lower_atom + 1] += upper_weight * probabilities[k]
 
 
 @kernel
@@ -108,16 +110,16 @@ def c51_step(
     """Take one gradient step on a batch of transitions, and return the mean cross-entropy before it."""
     network = q_net.network
     outputs_begin = first_output(network)
-    predicted, target = distributions
+    predicted, target, next_state, scratch = distributions
 
     loss = 0.0
     for _ in range(batch_size):
         i = sample_transition(buffer, rng)
 
         forward_acting(q_net, buffer.next_obs[i])
-        next_action = greedy_c51_action(network, predicted)
-        _softmax(network.activations, outputs_begin + next_action * N_ATOMS, predicted)
-        project(buffer.reward[i], gamma, max_return, predicted, target)
+        next_action = greedy_c51_action(network, scratch)
+        _softmax(network.activations, outputs_begin + next_action * N_ATOMS, next_state)
+        project(buffer.reward[i], gamma, max_return, next_state, target)
 
         forward_training(q_net, buffer.obs[i])
         first_logit = buffer.action[i] * N_ATOMS

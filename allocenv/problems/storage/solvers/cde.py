@@ -1,6 +1,6 @@
 """Cold-data eviction (CDE): hot or random writes go to the fastest device, and all others to the slowest.
 
-Reads are served where their pages are, so a trace without writes stays on the slowest device.
+Reads are served in place, so a trace without writes stays on the slowest device.
 
 Source: Matsui et al., Proc. IEEE 2017, as run by Sibyl (ISCA 2022, section 7).
 """
@@ -18,7 +18,7 @@ from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import Rules, System
 from allocenv.problems.storage.trace import Requests, Trace
 
-# The settings that tuning tries.
+# The tuning grid.
 RANDOM_KIB = (4, 16, 64)
 HOT_WRITES = (2, 4)
 
@@ -27,14 +27,14 @@ class CDE:
     """Cold-data eviction, as a `Replayer`.
 
     Args:
-        random_kib: a write is random if it has at most this size, or does not continue the previous request.
-        hot_writes: a page is hot from this number of writes on, including the current one.
+        random_kib: a write counts as random if it is at most this large, or does not continue the previous request.
+        hot_writes: a page counts as hot once it has this many writes, including the current one.
     """
 
     def __init__(self, random_kib: int = 16, hot_writes: int = 4) -> None:
         self.random_kib = random_kib
         self.hot_writes = hot_writes
-        self._n_writes: IntArray | None = None  # [M]  the writes that began at each page
+        self._n_writes: IntArray | None = None  # [M]  the number of writes starting at each page
 
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
         trace = simulation.trace

@@ -1,6 +1,6 @@
 """Simple rules that act in the environment, on one window at a time.
 
-A planner knows the window's future, so it chooses the best rule in hindsight. Only `oracle_reuse` itself looks ahead.
+A planner knows the window's future, so it can pick the best rule in hindsight. Only `oracle_reuse` itself looks ahead.
 """
 
 from collections import Counter
@@ -84,10 +84,10 @@ def as_solver(rule: Rule, name: str) -> PolicySolver:
     return PolicySolver(lambda problem, rng: as_policy(rule, rng), name)
 
 
-def play(
+def run_rule(
     problem: Storage, window: Window, rule: Rule, rng: np.random.Generator, max_steps: int | None = None
 ) -> Rollout:
-    """Return an episode, or its first steps, under a rule."""
+    """Run a rule for one episode, or for at most `max_steps` steps."""
     (episode,) = rollout(problem, [window], as_policy(rule, rng), max_steps)
     return episode
 
@@ -109,7 +109,7 @@ def oracle_reuse(problem: Storage, window: Window, options: SolverOptions) -> So
 
 
 def _count_later_uses(window: Window) -> LongArray:
-    """Return for each request of the window how many later ones have the same first page."""
+    """For each request in the window, return the number of later requests with the same first page."""
     first_pages = window.trace.requests.first_page[window.begin : window.end].tolist()
     uses_left = Counter(first_pages)
 
@@ -121,7 +121,7 @@ def _count_later_uses(window: Window) -> LongArray:
 
 
 def _admit_marked(window: Window, is_admitted: BoolArray) -> Rule:
-    """Return LRU that admits exactly the marked requests of the window."""
+    """Return an LRU rule that admits exactly the marked requests in the window."""
 
     def rule(batch: Batch[Storage], obs: Observation, rng: np.random.Generator) -> Action:
         position = int(batch.state.model.next_request[0]) - window.begin

@@ -1,4 +1,4 @@
-"""The fitness function by which the agent `evolution` trains the weights of the policy `admission`."""
+"""The fitness function that the `evolution` agent uses to train the `admission` policy."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -22,11 +22,11 @@ class AdmissionFitness:
     """The time that a policy saves on windows of the problem's traces, on randomly chosen systems.
 
     Args:
-        problem: must be in mode `admission`.
+        problem: a storage problem in `admission` mode.
         n_instances: the number of windows in each generation.
-        devices: the combinations of devices to choose from.
-        shares: the capacities of the fastest device to choose from, as shares of the window's pages.
-        decay: the penalty on the squared distance from the initial weights, which are good on any trace.
+        devices: the device combinations to sample from.
+        shares: the fastest-device capacities to sample from, as fractions of the window's pages.
+        decay: the L2 penalty on the distance from the initial weights, which work well on any trace.
     """
 
     problem: Storage
@@ -43,7 +43,7 @@ class AdmissionFitness:
 
         for devices in self.devices:
             for share in self.shares:
-                System.from_names(devices, (share,))  # raises now, instead of during training
+                System.from_names(devices, (share,))  # fail now rather than during training
 
     def start(self) -> Array:
         """Return the initial weights [F]. They admit a request whose expected gain is 1.5 times its cost."""
@@ -53,15 +53,15 @@ class AdmissionFitness:
         return weights
 
     def returns(self, population: Array, rng: np.random.Generator) -> Array:
-        """Return the share of the latency that each weight vector [P, F] saves, minus its penalty, [P, n_instances]."""
+        """Return the fraction of latency saved by each weight vector [P, F], minus its penalty, [P, n_instances]."""
         savings = np.zeros((len(population), self.n_instances))
         for i in range(self.n_instances):
             window = self.problem.sample_instance(rng)
             system = self._sample_system(rng)
 
-            # `head` drops the pages outside the window, so that capacities are shares of the window's pages.
+            # `head` drops the pages outside the window, so that capacities are relative to the window's pages.
             trace = window.trace.part(window.begin - window.warm, window.end).head(window.warm + len(window))
-            savings[:, i] = [_saved_share(weights, trace, window.warm, system) for weights in population]
+            savings[:, i] = [_saved_fraction(weights, trace, window.warm, system) for weights in population]
 
         penalty: Array = self.decay * ((population - self.start()) ** 2).sum(axis=1, keepdims=True)
         return savings - penalty
@@ -81,8 +81,8 @@ class AdmissionFitness:
         return replace(self.problem.system, devices=devices, shares=(share,))
 
 
-def _saved_share(weights: Array, trace: Trace, begin: int, system: System) -> float:
-    """Return the latency saved from request `begin` on, as a share of the latency on the slowest device."""
+def _saved_fraction(weights: Array, trace: Trace, begin: int, system: System) -> float:
+    """Return the latency saved from request `begin` onwards, as a fraction of the slowest device's latency."""
     measured_requests = trace.part(begin, len(trace)).requests
     slowest = len(system.devices) - 1
     baseline_us = float(idle_latency_us(measured_requests, system.rules(trace).timing, slowest).mean())

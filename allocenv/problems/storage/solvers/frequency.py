@@ -1,4 +1,4 @@
-"""The rule `frequency`: admit a request if its pages are used more often than the page that would make room.
+"""The `frequency` rule: admit a request if its pages are used more often than the page it would evict.
 
 Each page has an access count that decays exponentially. The rule learns nothing and ignores the devices' speeds.
 
@@ -22,18 +22,19 @@ from allocenv.problems.storage.state import NEVER, State
 from allocenv.problems.storage.system import Rules
 from allocenv.problems.storage.trace import Requests, Trace
 
-NEIGHBOUR_AGE = 0.25  # a neighbour is evicted with the victim if it has at least this share of the victim's age
+# A neighbour is evicted along with the victim if its age is at least this fraction of the victim's.
+MIN_NEIGHBOUR_AGE_FRACTION = 0.25
 
 
 class Settings(NamedTuple):
     """Parameters of the rule. A request's frequency is the mean count of its missing pages, plus 1 for a write."""
 
-    half_life: float  # of the counts, in page accesses per page that the fastest device holds
-    margin: float  # by which the frequency must exceed the count of the least recently used page
-    threshold: float  # frequency that suffices while the fastest device has room
+    half_life: float  # the counts' half-life in page accesses, as a multiple of the fastest device's capacity
+    margin: float  # how far the frequency must exceed the least recently used page's count
+    threshold: float  # the minimum frequency while the fastest device still has room
 
 
-# The best on the set `validation` and on its whole traces: `python -m tests.benchmarks.tune_rules storage`.
+# Tuned on the `validation` windows and their whole traces: `python -m tests.benchmarks.tune_rules storage`.
 WINDOW_SETTINGS = Settings(half_life=8.0, margin=2.0, threshold=2.5)
 TRACE_SETTINGS = Settings(half_life=8.0, margin=3.0, threshold=2.5)
 
@@ -41,10 +42,10 @@ TRACE_SETTINGS = Settings(half_life=8.0, margin=3.0, threshold=2.5)
 class Counts(NamedTuple):
     """Decaying access counts of M pages."""
 
-    value: Array  # [M]  as of the page's last access
+    value: Array  # [M]  the count as of the page's last access
     updated: Array  # [M]  the clock at that access
-    clock: Array  # [1]  in half-lives
-    next_request: LongArray  # [1]  the first that has not been counted
+    clock: Array  # [1]  the current time, in half-lives
+    next_request: LongArray  # [1]  the first request not yet counted
 
     @classmethod
     def zeros(cls, n_pages: int, first_request: int = 0) -> "Counts":
@@ -52,7 +53,7 @@ class Counts(NamedTuple):
 
 
 class FrequencyReplayer:
-    """The rule on a whole trace, as a `Replayer`. Old neighbours are evicted with each victim, by one I/O."""
+    """The rule as a `Replayer` for a whole trace. Each victim's old neighbours are evicted in the same I/O."""
 
     tiers_only = True
 
@@ -68,14 +69,14 @@ class FrequencyReplayer:
 
 
 class FrequencyPolicy:
-    """The rule in mode `admission`, for a batch of one window. The environment chooses the victims."""
+    """The rule in `admission` mode, for a batch of one window. The environment chooses the victims."""
 
     def __init__(self, window: Window, settings: Settings = WINDOW_SETTINGS) -> None:
         self.settings = settings
         self._counts = Counts.zeros(window.trace.n_pages, window.begin - window.warm)
 
     def __call__(self, batch: Batch[Storage]) -> IntArray:
-        """Return the action: [1, 2]."""
+        """Return the action, [1, 2]."""
         problem = batch.problem
         trace = problem.prepared_traces[batch.state.progress.trace_index[0]]
         is_running = problem.steps_left(batch.state, 0) > 0
@@ -140,7 +141,7 @@ def _may_evict(requests: Requests, state: State, evicted_for: LongArray, page: i
 def _run_around(requests: Requests, state: State, evicted_for: LongArray, victim: int) -> tuple[int, int]:
     """Return the range of adjacent pages that are evicted with the victim."""
     address = requests.address
-    min_age = NEIGHBOUR_AGE * (state.next_request[0] - state.last_access[0, victim])
+    min_age = MIN_NEIGHBOUR_AGE_FRACTION * (state.next_request[0] - state.last_access[0, victim])
     begin = victim
     end = victim + 1
 
@@ -159,10 +160,10 @@ def _run_around(requests: Requests, state: State, evicted_for: LongArray, victim
 
 @kernel
 def _choose_victims(requests: Requests, rules: Rules, state: State, evicted_for: LongArray) -> int:
-    """Put the pages that make room for the next request last in the LRU list; return the places left free after it.
+    """Move the next request's victims to the end of the LRU list. Return the number of surplus slots freed.
 
     Args:
-        evicted_for: [M]  the last request for which each page was chosen.
+        evicted_for: the last request for which each page was chosen as a victim, [M].
     """
     request = state.next_request[0]
     n_free = rules.capacity[0] - state.alloc.used[0, 0, 0]

@@ -5,7 +5,7 @@ swish units, which learns as in Sibyl. The placement agent chooses the device of
 for the first time; other reads stay in place. Its reward is 1 / latency. The agents do not communicate: they observe
 the same system and are rewarded by the same latencies.
 
-Where the paper gives no details, the choices are those of `sibyl.py`, and each round of training has 8 batches.
+Details that the paper leaves open follow `sibyl.py`, with 8 batches per training round.
 
 Source: arXiv 2503.20507, version 4.
 """
@@ -44,13 +44,13 @@ from allocenv.problems.storage.state import NEVER, State
 from allocenv.problems.storage.system import Rules, System
 from allocenv.problems.storage.trace import Requests, Trace
 
-PLACEMENT = Hyperparameters(hidden_sizes=(10,), gamma=0.9, learning_rate=1e-3)
-MIGRATION = Hyperparameters(hidden_sizes=(10,), gamma=0.1, learning_rate=1e-2, batch_size=256)
+PLACEMENT_PARAMS = Hyperparameters(hidden_sizes=(10,), gamma=0.9, learning_rate=1e-3)
+MIGRATION_PARAMS = Hyperparameters(hidden_sizes=(10,), gamma=0.1, learning_rate=1e-2, batch_size=256)
 
-MIGRATION_PERIOD = 50  # the paper's n: the requests after a batch of migrations that determine its reward
-MAX_CANDIDATES = 10  # the paper's x: the pages in a batch
-COLD_CANDIDATES = 5  # so many of them are least recently used pages
-QUEUE_LENGTH = 64  # the recently accessed pages on slower devices, from which the other candidates come
+MIGRATION_PERIOD = 50  # the paper's n: a migration batch is rewarded by the latency of this many requests
+MAX_CANDIDATES = 10  # the paper's x: the number of pages in a batch
+COLD_CANDIDATES = 5  # how many of the candidates are least recently used pages
+QUEUE_LENGTH = 64  # the other candidates come from this many recent accesses to slower devices
 MOVE_PENALTY = 1.0  # in units of the best reward; divided by the page's access interval plus its move interval
 SIZE_BITS = 3  # `last_request` holds the size bin in its lowest bits, and the write flag above them
 
@@ -62,7 +62,7 @@ class PlacementAgent(NamedTuple):
     buffer: ReplayBuffer
     epsilon: float
     gamma: float
-    obs: Array  # [F] uint8  of the current request
+    obs: Array  # [F] uint8  the current request's features
 
 
 class MigrationAgent(NamedTuple):
@@ -78,13 +78,13 @@ class MigrationAgent(NamedTuple):
     obs: Annotated[Array, "X F", np.uint8]
     action: Annotated[LongArray, "X"]
     penalty: Annotated[Array, "X"]
-    n_requests: Annotated[LongArray, "1"]  # since the batch
-    total_latency: Annotated[Array, "1"]  # of those requests, plus what the batch itself was charged
+    n_requests: Annotated[LongArray, "1"]  # requests served since the batch
+    total_latency: Annotated[Array, "1"]  # their total latency, plus the time charged for the batch itself
 
     queue: Annotated[IntArray, "Q"]  # a ring buffer of pages that were accessed on slower devices
     n_queued: Annotated[LongArray, "1"]  # including the pages that have been overwritten
     last_request: Annotated[Array, "M", np.uint8]  # the size and type of the last request to each page
-    next_obs: Annotated[Array, "F", np.uint8]  # a buffer
+    next_obs: Annotated[Array, "F", np.uint8]  # scratch space
 
 
 class HarmoniaState(NamedTuple):
@@ -92,7 +92,7 @@ class HarmoniaState(NamedTuple):
 
     placement: PlacementAgent
     migration: MigrationAgent
-    n_served: LongArray  # [1]  requests
+    n_served: LongArray  # [1]  the number of requests served
     rng: KernelRng
 
 
@@ -100,10 +100,10 @@ class Harmonia:
     """A `Replayer` that learns online, starting from random weights.
 
     Args:
-        trace: gives the number of pages.
-        system: gives the number of devices.
-        seed: determines the initial weights, the exploration and the batches.
-        placement: the settings of the placement agent. Its `train_period` holds for both agents.
+        trace: the trace; only its page count is used.
+        system: the storage system; only its device count is used.
+        seed: the seed for the initial weights, exploration and batch sampling.
+        placement: the settings of the placement agent. Its `train_period` applies to both agents.
         migration: the settings of the migration agent.
     """
 
@@ -114,8 +114,8 @@ class Harmonia:
         trace: Trace,
         system: System,
         seed: int = 0,
-        placement: Hyperparameters = PLACEMENT,
-        migration: Hyperparameters = MIGRATION,
+        placement: Hyperparameters = PLACEMENT_PARAMS,
+        migration: Hyperparameters = MIGRATION_PARAMS,
     ) -> None:
         self.placement_params = placement
         self.migration_params = migration
@@ -180,7 +180,7 @@ def _new_migration_agent(
 
 @kernel
 def _replay(requests: Requests, rules: Rules, state: State, row: int, agents: HarmoniaState, latencies: Array) -> None:
-    """Serve the next requests, with a batch of migrations after every MIGRATION_PERIOD of them."""
+    """Serve the next requests, migrating a batch of pages every MIGRATION_PERIOD requests."""
     placement = agents.placement
     migration = agents.migration
     rng = agents.rng
@@ -223,7 +223,7 @@ def _epsilon_greedy(q_net: QNetwork, obs: Array, epsilon: float, n_devices: int,
 
 @inlined
 def _record_request(requests: Requests, state: State, row: int, agent: MigrationAgent, request_size_bin: int) -> None:
-    """Note the next request's size and type for its pages, and queue those that are not on the fastest device."""
+    """Record the next request's size and type for its pages, and queue those that are not on the fastest device."""
     request = state.next_request[row]
     first_page = requests.first_page[request]
     size_and_type = request_size_bin | (requests.is_write[request] << SIZE_BITS)
@@ -281,7 +281,7 @@ def _observe_candidate(rules: Rules, state: State, row: int, agent: MigrationAge
 
 @inlined
 def _reward_batch(rules: Rules, state: State, row: int, agent: MigrationAgent) -> None:
-    """Store a transition for each candidate of the last batch, rewarded by the latency of the requests since."""
+    """Store a transition for each candidate in the last batch, rewarded by the latency of subsequent requests."""
     if agent.n_requests[0] == 0:
         return
 

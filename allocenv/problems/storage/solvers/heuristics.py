@@ -1,7 +1,7 @@
 """The simplest policies: a fixed device, and LRU with selective admission.
 
-Selective LRU is what caches offer. A request is either admitted to the fastest device as a whole, or served where its
-pages are. The minimum number of hits resembles Open CAS's `nhit`, the sequential cut-off that of bcache, and random
+Selective LRU is what production caches offer. A request is either admitted to the fastest device as a whole, or served
+in place. The minimum hit count resembles Open CAS's `nhit`, and the sequential cut-off resembles bcache's. Random
 admission is the simplest rule of all (discussed by Einziger et al., TinyLFU).
 """
 
@@ -20,7 +20,7 @@ from allocenv.problems.storage.trace import Requests, Trace
 
 NO_CUTOFF = 1 << 30
 
-# The settings that tuning tries.
+# The tuning grid.
 PROBABILITIES = (0.01, 0.02, 0.05, 0.1, 0.2)
 HITS = (1, 2, 4, 8, 16, 32)
 CUTOFFS = (NO_CUTOFF, 1024, 256, 64, 16)  # pages; the first one wins ties
@@ -48,10 +48,10 @@ class AdmissionRule(NamedTuple):
 
     hits: int = 0  # the minimum number of earlier requests that touched its first page
     probability: float = 1.0
-    cutoff: int = NO_CUTOFF  # the maximum pages of a sequential run, up to and including this request
+    cutoff: int = NO_CUTOFF  # the maximum length of a sequential run in pages, including this request
 
     def describe(self, page_bytes: int) -> str:
-        """Return the rule in words."""
+        """Return a readable description of the rule."""
         conditions = []
         if self.probability < 1:
             conditions.append(f"{self.probability:.0%} of the requests")
@@ -84,7 +84,7 @@ class SelectiveLru:
 def _replay_selective(
     requests: Requests, rules: Rules, state: State, row: int, rule: AdmissionRule, rng: KernelRng, latencies: Array
 ) -> None:
-    run_length = 0  # pages of the current sequential run
+    run_length = 0  # the length of the current sequential run, in pages
     previous_end = -1  # the address after the previous request
 
     for i in range(latencies.size):
@@ -110,14 +110,14 @@ def _admits(rule: AdmissionRule, n_hits: int, run_length: int, rng: KernelRng) -
 def tune_admission_rule(trace: Trace, system: System, begin: int = 0, seed: int = 0) -> AdmissionRule:
     """Return the rule that gives selective LRU the lowest mean latency.
 
-    Tuning first simulates each condition alone. Then it combines the best one with the others: a cut-off goes with
-    either a probability or a number of hits.
+    Tuning first simulates each condition alone. It then combines the best one with the others: a cut-off can be paired
+    with either a probability or a hit count.
 
     Args:
         trace: the trace to tune on; pass `trace.halves()[0]` to keep the second half unseen.
         system: the devices and their accounting.
-        begin: the first request that counts; earlier ones only fill the devices.
-        seed: of random admission.
+        begin: the first request to measure; earlier ones only warm up the devices.
+        seed: the seed for random admission.
     """
 
     @cache
@@ -143,5 +143,5 @@ def lru_tuned_on_first_half(trace: Trace, system: System, seed: int = 0) -> Sele
 
 
 def lru_tuned_in_hindsight(trace: Trace, system: System, seed: int = 0) -> SelectiveLru:
-    """Return selective LRU with the best rule for the second half, on which it is evaluated: an oracle."""
+    """Return selective LRU tuned on the second half, where it is also evaluated. This makes it an oracle."""
     return SelectiveLru(tune_admission_rule(trace, system, begin=len(trace) // 2, seed=seed))

@@ -16,7 +16,7 @@ from allocenv.problems.storage.system import Rules
 from allocenv.problems.storage.trace import Requests, Trace
 
 EPOCHS_PER_TRACE = 100
-MIN_EPOCH_LENGTH = 1_000  # requests; the range of lengths that the paper tries
+MIN_EPOCH_LENGTH = 1_000  # in requests; the limits span the range tried in the paper
 MAX_EPOCH_LENGTH = 10_000
 
 
@@ -29,11 +29,11 @@ class HPS:
     """Epoch-based migration, as a `Replayer`.
 
     At the end of an epoch, the most used pages move to the fastest device and the least used ones make room, both in
-    the background. Access counts are halved after each epoch. In between, requests are served where their pages are.
+    the background. Access counts are halved after each epoch. In between, requests are served in place.
 
     Args:
-        length: the requests in an epoch, counted from the first request of the trace.
-        threshold: pages with up to this count are not promoted.
+        length: the number of requests per epoch, counted from the start of the trace.
+        threshold: the access count that a page must exceed to be promoted.
     """
 
     tiers_only = True
@@ -70,7 +70,7 @@ class HPS:
 
 
 def choose_swaps(scores: Array, on_fastest: BoolArray, capacity: int) -> tuple[IntArray, IntArray]:
-    """Return the pages to promote, best first, and for each the page that makes room for it or NO_ITEM.
+    """Return the pages to promote, best first, and the page to demote for each (NO_ITEM if there is a free slot).
 
     Pages with a score [M] of 0 or less are not promoted, and a page replaces only one with a lower score.
     """
@@ -79,8 +79,8 @@ def choose_swaps(scores: Array, on_fastest: BoolArray, capacity: int) -> tuple[I
     residents = np.flatnonzero(on_fastest)
     residents = residents[np.argsort(scores[residents], kind="stable")]
 
-    free_places = np.full(capacity - len(residents), NO_ITEM)
-    demoted = np.concatenate([free_places, residents])[: len(candidates)]
+    free_slots = np.full(capacity - len(residents), NO_ITEM)
+    demoted = np.concatenate([free_slots, residents])[: len(candidates)]
     promoted = candidates[: len(demoted)]
 
     improves = (demoted == NO_ITEM) | (scores[promoted] > scores[demoted])
@@ -89,7 +89,7 @@ def choose_swaps(scores: Array, on_fastest: BoolArray, capacity: int) -> tuple[I
 
 @kernel
 def _swap(requests: Requests, rules: Rules, state: State, row: int, promoted: IntArray, demoted: IntArray) -> None:
-    """Migrate the pages of `choose_swaps`, as far as endurance and bandwidth allow."""
+    """Apply the swaps from `choose_swaps`, as far as endurance and bandwidth allow."""
     for i in range(len(promoted)):
         if demoted[i] != NO_ITEM and may_migrate(rules, state, row, demoted[i], 1):
             migrate(requests, rules, state, row, demoted[i], 1)

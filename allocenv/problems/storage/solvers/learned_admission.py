@@ -1,4 +1,4 @@
-"""The policy `admission`: a linear function of `admission.FEATURES` decides which requests are admitted."""
+"""The `admission` policy: a linear function of `admission.FEATURES` decides which requests are admitted."""
 
 from dataclasses import dataclass
 from importlib.resources import files
@@ -20,8 +20,8 @@ from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import Rules
 from allocenv.problems.storage.trace import Requests
 
-MAX_EXCESS_SHARE = 0.02  # admission pauses while latency exceeds that of the slowest device alone by more than this
-GUARD_WINDOW = 50_000  # the requests over which that excess is measured
+MAX_EXCESS_FRACTION = 0.02  # pause admission while latency exceeds the slow-only baseline by this fraction
+GUARD_WINDOW = 50_000  # the window for measuring that excess, in requests
 
 
 def pretrained_weights() -> Array:
@@ -34,15 +34,15 @@ def pretrained_weights() -> Array:
 class Guard(NamedTuple):
     """Decaying sums of latency, in microseconds, which show whether admission does more harm than good."""
 
-    baseline_us: Array  # [1]  if all pages had stayed on the slowest device
-    excess_us: Array  # [1]  the real latency minus that
+    baseline_us: Array  # [1]  the latency if all pages had stayed on the slowest device
+    excess_us: Array  # [1]  the actual latency minus the baseline
 
 
 class LearnedAdmission:
     """A `Replayer` that admits requests with a positive score, and pauses while that makes the system slower.
 
     Args:
-        weights: of the features, [F]; by default the pretrained ones.
+        weights: the feature weights, [F]; defaults to the pretrained weights.
     """
 
     tiers_only = True
@@ -75,7 +75,7 @@ class LearnedAdmission:
 
 @dataclass(frozen=True)
 class AdmissionPolicy:
-    """The same decision as a `Policy` for the environment in mode `admission`. It never pauses."""
+    """The same admission rule as a `Policy` for the environment in `admission` mode. It never pauses."""
 
     weights: Array  # [F]
 
@@ -101,14 +101,14 @@ def _replay(
     guard: Guard,
     latencies: Array,
 ) -> None:
-    """Serve the next requests and write their latencies. `features`, [F], is a buffer."""
+    """Serve the next requests and write their latencies. `features` [F] is scratch space."""
     for i in range(latencies.size):
         request = state.next_request[row]
         record_accesses(requests, rules, state, counts, row)
 
         target = STAY
         spare = 0
-        is_paused = guard.excess_us[0] > MAX_EXCESS_SHARE * guard.baseline_us[0]
+        is_paused = guard.excess_us[0] > MAX_EXCESS_FRACTION * guard.baseline_us[0]
         if not is_paused and can_admit(requests, rules, state, row):
             write_admission_features(requests, rules, state, counts, row, features)
             score = 0.0

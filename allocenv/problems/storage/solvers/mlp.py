@@ -1,7 +1,7 @@
-"""A multilayer perceptron with swish activations and its training by Adam, inside kernels.
+"""A multilayer perceptron with swish activations and an Adam optimiser, for use inside kernels.
 
-Everything lives in flat arrays. The weights are stored layer by layer: first a layer's matrix, by input and then by
-output, then its biases. The arrays over units begin with the inputs and end with the outputs. The last layer is linear.
+Everything lives in flat arrays. The weights are stored layer by layer: the [inputs, outputs] matrix in row-major
+order, then the biases. Per-unit arrays begin with the inputs and end with the outputs. The last layer is linear.
 """
 
 from itertools import pairwise
@@ -13,7 +13,7 @@ import numpy as np
 from allocenv.core import Array, LongArray
 from allocenv.jit import inlined, kernel, merged
 
-# The defaults of Adam (Kingma and Ba 2015).
+# Adam's default hyperparameters (Kingma and Ba 2015).
 ADAM_BETA1 = 0.9
 ADAM_BETA2 = 0.999
 ADAM_EPSILON = 1e-8
@@ -22,27 +22,27 @@ LOG2_E = 1.4426950408889634
 LN_2 = 0.6931471805599453
 MAX_EXPONENT = 690.0
 ROUNDING_SHIFT = 1.5 * 2.0**52  # adding it rounds a float64 to an integer, which is then in its lowest bits
-EXPONENT_BIAS = 1023  # of a float64
+EXPONENT_BIAS = 1023  # the IEEE 754 bias for float64
 MANTISSA_BITS = 52
 
 
 class Network(NamedTuple):
-    """A perceptron with two sets of W weights, and the buffers for its U units."""
+    """An MLP with two sets of W weights, and buffers for its U units."""
 
     sizes: LongArray  # [layers + 1]  inputs, hidden units, outputs
-    training_weights: Array  # [W]  changed by every step of Adam
+    training_weights: Array  # [W]  updated by every Adam step
     acting_weights: Array  # [W]  used for decisions; the owner updates them from the training weights
     gradient: Array  # [W]
-    first_moment: Array  # [W]  of Adam
+    first_moment: Array  # [W]  Adam's moment estimates
     second_moment: Array  # [W]
-    n_steps: LongArray  # [1]  of Adam
+    n_steps: LongArray  # [1]  the number of Adam steps taken
     preactivations: Array  # [U]
     activations: Array  # [U]
-    deltas: Array  # [U]  the derivatives of the loss by the preactivations
+    deltas: Array  # [U]  the gradient of the loss with respect to the preactivations
 
 
 def new_network(sizes: LongArray, rng: np.random.Generator) -> Network:
-    """Return a network whose two sets of weights are equal and random."""
+    """Return a randomly initialised network whose acting weights equal its training weights."""
     weights = glorot_weights(sizes, rng)
     n_units = int(sizes.sum())
     return Network(
@@ -71,7 +71,7 @@ def glorot_weights(sizes: LongArray, rng: np.random.Generator) -> Array:
 
 @inlined
 def fast_exp(x: float) -> float:
-    """Return e**x to 11 digits, with x clipped to ±690. Unlike with `math.exp`, a loop over it is vectorised."""
+    """Return e**x to 11 digits, with x clipped to ±690. Unlike `math.exp`, it can be vectorised in a loop."""
     # e**x = 2**n * e**r, where n is a whole number and |r| <= ln(2) / 2.
     x = min(max(x, -MAX_EXPONENT), MAX_EXPONENT)
     shifted_n = x * LOG2_E + ROUNDING_SHIFT
@@ -88,7 +88,7 @@ def fast_exp(x: float) -> float:
 
 @inlined
 def swish(preactivations: Array, activations: Array, begin: int, n_units: int) -> None:
-    """Activate the units from `begin` on by z * sigmoid(z) (Ramachandran et al. 2017)."""
+    """Apply z * sigmoid(z) (Ramachandran et al. 2017) to `n_units` units, starting at `begin`."""
     z = preactivations[begin : begin + n_units]
     out = activations[begin : begin + n_units]
     for k in range(n_units):
@@ -114,7 +114,7 @@ def _affine(weights: Array, inputs: Array, out: Array) -> None:
 
 @inlined
 def forward_from(sizes: LongArray, weights: Array, preactivations: Array, activations: Array, first_layer: int) -> None:
-    """Run the layers from `first_layer` on, whose inputs are in `activations`."""
+    """Run the layers from `first_layer` onwards. That layer's inputs must already be in `activations`."""
     last_layer = sizes.size - 2
     weights_begin = 0
     inputs_begin = 0
@@ -145,7 +145,7 @@ def forward(sizes: LongArray, weights: Array, preactivations: Array, activations
 
 @merged
 def first_output(network: Network) -> int:
-    """Return the index of the first output in the arrays over units."""
+    """Return the index of the first output in the per-unit arrays."""
     n_outputs: int = network.sizes[network.sizes.size - 1]
     return network.activations.size - n_outputs
 
@@ -201,7 +201,7 @@ def backward(network: Network, lo: int, hi: int) -> None:
 
 @kernel
 def adam_step(network: Network, learning_rate: float) -> None:
-    """Update the training weights by one step of Adam, and clear the gradient."""
+    """Apply one Adam step to the training weights, and clear the gradient."""
     weights = network.training_weights
     gradient = network.gradient
     first_moment = network.first_moment

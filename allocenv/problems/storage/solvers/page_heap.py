@@ -1,4 +1,4 @@
-"""A max-heap of pages inside kernels, from which any page can be removed."""
+"""A max-heap of pages that supports removing any page, for use inside kernels."""
 
 from typing import Annotated, NamedTuple
 
@@ -10,16 +10,16 @@ NOT_IN_HEAP = -1
 
 
 class PageHeap(NamedTuple):
-    """Up to C of M pages, with the page of the largest key in `pages[0]`."""
+    """A heap of up to C out of M pages. `pages[0]` has the largest key."""
 
     pages: Annotated[IntArray, "C"]
-    position: Annotated[IntArray, "M"]  # in `pages`, or NOT_IN_HEAP
+    position: Annotated[IntArray, "M"]  # each page's index in `pages`, or NOT_IN_HEAP
     key: Annotated[LongArray, "M"]
     size: Annotated[LongArray, "1"]
 
 
 def empty_heap(n_pages: int, capacity: int) -> PageHeap:
-    """Return a heap with room for `capacity` of the pages."""
+    """Return an empty heap with room for `capacity` out of `n_pages` pages."""
     heap = allocate_arrays(PageHeap, C=capacity, M=n_pages)
     heap.position[:] = NOT_IN_HEAP
     return heap
@@ -47,7 +47,7 @@ def remove(heap: PageHeap, page: int) -> None:
 
 @inlined
 def increase_key(heap: PageHeap, page: int, key: int) -> None:
-    """Set the key of any page. For one in the heap, it must not decrease."""
+    """Set a page's key. If the page is in the heap, the key must not decrease."""
     heap.key[page] = key
     if heap.position[page] != NOT_IN_HEAP:
         _sift_up(heap, heap.position[page], page)

@@ -1,4 +1,4 @@
-"""Deep Q-learning on binned features inside kernels: what Sibyl and Harmonia share.
+"""Deep Q-learning on binned features inside kernels, shared by Sibyl and Harmonia.
 
 An agent has acting weights and training weights. The training weights learn from batches of the replay buffer, with the
 acting weights as their target network. After each period, the acting weights are replaced by the training weights
@@ -36,8 +36,8 @@ class Hyperparameters:
     epsilon: float = 0.001  # the probability of a random action
     batch_size: int = 128
     buffer_size: int = 1000  # transitions
-    train_period: int = 1000  # the requests between two rounds of training
-    gradient_steps: int = 8  # in each round
+    train_period: int = 1000  # requests between training rounds
+    gradient_steps: int = 8  # gradient steps per round
 
 
 class QNetwork(NamedTuple):
@@ -48,14 +48,14 @@ class QNetwork(NamedTuple):
 
     network: Network
     n_bins: LongArray  # [F]
-    table: Array  # [sum(n_bins), H]  what each bin of each feature adds to the first layer
+    table: Array  # [sum(n_bins), H]  each feature bin's contribution to the first layer
     table_offset: LongArray  # [F]  the first row of each feature
 
 
 def new_q_network(
     n_bins: LongArray, hidden_sizes: tuple[int, ...], n_outputs: int, rng: np.random.Generator
 ) -> QNetwork:
-    """Return a Q-network with random weights, for features with these numbers of bins, [F]."""
+    """Return a randomly initialised Q-network. `n_bins` [F] is the number of bins per feature."""
     sizes = np.array([len(n_bins), *hidden_sizes, n_outputs], np.int64)
     q_net = QNetwork(
         network=new_network(sizes, rng),
@@ -69,7 +69,7 @@ def new_q_network(
 
 @kernel
 def update_acting_weights(q_net: QNetwork) -> None:
-    """Replace the acting weights by the training weights, and tabulate their first layer."""
+    """Copy the training weights to the acting weights, and tabulate their first layer."""
     weights = q_net.network.acting_weights
     for i in range(weights.size):
         weights[i] = q_net.network.training_weights[i]
@@ -81,7 +81,7 @@ def update_acting_weights(q_net: QNetwork) -> None:
             value = bin_index / (q_net.n_bins[feature] - 1)
             table_row = q_net.table_offset[feature] + bin_index
             for k in range(n_units):
-                bias = weights[n_features * n_units + k] if feature == 0 else 0.0  # the sum must hold it once
+                bias = weights[n_features * n_units + k] if feature == 0 else 0.0  # add the bias only once
                 q_net.table[table_row, k] = bias + value * weights[feature * n_units + k]
 
 
@@ -107,7 +107,7 @@ def forward_acting(q_net: QNetwork, obs: Array) -> None:
 
 @inlined
 def forward_training(q_net: QNetwork, obs: Array) -> None:
-    """Run the training weights on binned features, [F], which are scaled to the range from 0 to 1."""
+    """Run the training weights on binned features, [F], after scaling them to [0, 1]."""
     network = q_net.network
     for feature in range(obs.size):
         value = obs[feature] / (q_net.n_bins[feature] - 1)
@@ -156,22 +156,22 @@ def dqn_step(
 
 
 def serve_and_train(
-    latencies: Array, n_served: int, period: int, serve: Callable[[Array], None], train: Callable[[], None]
+    latencies: Array, n_served: int, period: int, serve_fn: Callable[[Array], None], train_fn: Callable[[], None]
 ) -> None:
-    """Serve the next requests, and train after every `period` requests of the agent's life.
+    """Serve the next requests, and train whenever the agent's total request count reaches a multiple of `period`.
 
     Args:
-        latencies: receives the latency of each request.
-        n_served: how many requests the agent has served before.
-        period: the requests between two calls of `train`.
-        serve: serves as many requests as the part of `latencies` that it is given has room for.
-        train: runs one round of training.
+        latencies: the output array, with one entry per request to serve.
+        n_served: the number of requests the agent has served so far.
+        period: the number of requests between training rounds.
+        serve_fn: serves one request per entry of the given slice of `latencies`.
+        train_fn: runs one training round.
     """
     while len(latencies) > 0:
         chunk_size = min(period - n_served % period, len(latencies))
-        serve(latencies[:chunk_size])
+        serve_fn(latencies[:chunk_size])
         latencies = latencies[chunk_size:]
 
         n_served += chunk_size
         if n_served % period == 0:
-            train()
+            train_fn()

@@ -1,4 +1,4 @@
-"""The methods of hybrid storage by name: policies that replay whole traces, and solvers of the environment."""
+"""Named methods for hybrid storage: policies that replay whole traces, and solvers for the environment."""
 
 import numpy as np
 
@@ -11,7 +11,7 @@ from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.solvers.belady import tuned_belady
 from allocenv.problems.storage.solvers.cde import tuned_cde
-from allocenv.problems.storage.solvers.episode_rules import RULES, as_solver, oracle_reuse, play
+from allocenv.problems.storage.solvers.episode_rules import RULES, as_solver, oracle_reuse, run_rule
 from allocenv.problems.storage.solvers.foresight.agent import Foresight
 from allocenv.problems.storage.solvers.frequency import FrequencyPolicy, FrequencyReplayer
 from allocenv.problems.storage.solvers.harmonia import Harmonia
@@ -28,7 +28,7 @@ from allocenv.problems.storage.solvers.learned_admission import AdmissionPolicy,
 from allocenv.problems.storage.solvers.s3_fifo import S3Fifo
 from allocenv.problems.storage.solvers.sibyl import Sibyl
 
-#: The policies of `allocenv evaluate storage --trace`. `make(trace, system, seed)` returns a `simulation.Replayer`.
+#: The policies for `allocenv evaluate storage --trace`. `make(trace, system, seed)` returns a `simulation.Replayer`.
 POLICIES = {
     "slow_only": MethodSpec(
         make=lambda trace, system, seed: FixedTarget(STAY),
@@ -105,13 +105,13 @@ def _pretrained_policy(problem: Storage, rng: np.random.Generator) -> AdmissionP
     return AdmissionPolicy(pretrained_weights())
 
 
-#: The solvers of the environment in every mode.
+#: Solvers available in every mode.
 SOLVERS = {
     **{name: SolverSpec(as_solver(rule, name), "quick") for name, rule in RULES.items()},
     "oracle_reuse": SolverSpec(oracle_reuse, "none"),
 }
 
-#: The further solvers in mode `admission`.
+#: Additional solvers for `admission` mode.
 ADMISSION_SOLVERS = {
     "admission": SolverSpec(PolicySolver(_pretrained_policy), "quick", learned=True),
     "frequency": SolverSpec(_solve_by_frequency, "quick"),
@@ -126,10 +126,10 @@ def solvers_for(problem: Storage) -> dict[str, SolverSpec]:
 
 
 def expert(problem: Storage, window: Window, max_steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
-    """Return the actions [n, 2] and rewards [n] to imitate: those of the policy `admission`, or of the best rule."""
+    """Return actions [n, 2] and rewards [n] to imitate, from the `admission` policy or else the best simple rule."""
     if problem.mode == "admission":
         (best,) = rollout(problem, [window], _pretrained_policy(problem, rng), max_steps)
     else:
-        episodes = [play(problem, window, rule, np.random.default_rng(0), max_steps) for rule in RULES.values()]
+        episodes = [run_rule(problem, window, rule, np.random.default_rng(0), max_steps) for rule in RULES.values()]
         best = min(episodes, key=lambda episode: episode.cost)
     return best.actions, best.rewards

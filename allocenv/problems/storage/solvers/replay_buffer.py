@@ -9,7 +9,7 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import inlined
 from allocenv.jit.random import KernelRng, next_bits
 
-MIN_TRANSITIONS = 2  # to sample from: the newest one does not count
+MIN_TRANSITIONS = 2  # the minimum needed for sampling, since the newest transition is incomplete
 
 
 class ReplayBuffer(NamedTuple):

@@ -1,10 +1,10 @@
 """S3-FIFO: new pages enter a small FIFO queue, and those that are used again move on to a main FIFO queue.
 
-The sizes are libCacheSim's: 10 % of the capacity for the small queue, 90 % for the main queue, and 90 % for the ghosts
-of the small queue. Below a capacity of 20, where libCacheSim admits nothing, the small queue holds one page.
+Queue sizes follow libCacheSim: 10 % of the capacity for the small queue, 90 % for the main queue, and 90 % for the
+ghost queue. Below a capacity of 20, where libCacheSim admits nothing, the small queue holds one page.
 
-On tiers an eviction costs more than in a cache: there is no other copy, so the page must be written to a slower device.
-A page that enters and leaves within one request does not move.
+Eviction costs more in tiered storage than in a cache: there is no other copy, so the page must be written to a slower
+device. A page that enters and leaves within one request does not move.
 
 Source: Yang et al., "FIFO Queues are All You Need for Cache Eviction", SOSP 2023, algorithm 1.
 """
@@ -26,8 +26,8 @@ from allocenv.problems.storage.trace import Requests
 
 N_QUEUES = 4
 NO_QUEUE, SMALL, MAIN, GHOSTS = range(N_QUEUES)  # ghosts are remembered, but not on the fastest device
-GHOST_SHARE = 0.9
-MAX_HITS = 3  # the paper counts in two bits
+GHOST_FRACTION = 0.9
+MAX_HITS = 3  # the paper uses a two-bit counter
 HITS_TO_MAIN = 2
 
 
@@ -52,7 +52,7 @@ def empty_queues(n_pages: int, capacity: int, max_request_pages: int) -> Queues:
 
     queues.max_size[SMALL] = max(1, capacity // 10)
     queues.max_size[MAIN] = capacity - queues.max_size[SMALL]
-    queues.max_size[GHOSTS] = int(GHOST_SHARE * capacity)
+    queues.max_size[GHOSTS] = int(GHOST_FRACTION * capacity)
     return queues
 
 
@@ -110,7 +110,7 @@ def _replay(requests: Requests, rules: Rules, state: State, row: int, queues: Qu
 
 @kernel
 def access(queues: Queues, page: int) -> int:
-    """Record an access to a page, which is held afterwards. Return the page evicted for it, or NO_ITEM."""
+    """Record an access to a page, which is then resident. Return the page evicted to make room, or NO_ITEM."""
     queue = queues.queue_of[page]
     if queue in (SMALL, MAIN):
         queues.hits[page] = min(queues.hits[page] + 1, MAX_HITS)
@@ -161,7 +161,7 @@ def _pop_oldest(queues: Queues, queue: int) -> int:
 
 @kernel
 def _append(queues: Queues, page: int, queue: int) -> None:
-    """Make a page that is in no queue the newest of this one."""
+    """Append a page to a queue as its newest entry. The page must not be in any queue."""
     sentinel = len(queues.queue_of) + queue
     newest = queues.older[sentinel]
     queues.older[page] = newest

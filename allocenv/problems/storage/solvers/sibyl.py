@@ -1,12 +1,12 @@
 """Sibyl: an agent that chooses the device of each request, and learns online by categorical Q-learning.
 
-As published: six binned features (one more for each further device), hidden layers of 20 and 30 swish units, and 51
-atoms for each device. The reward is 1 / latency, in microseconds, minus a penalty for evictions. Every 1000 requests it
-learns on 8 batches of 128 from the last 1000 transitions. Reads are placed like writes: their pages move to the target.
+As published: six binned features (plus one per additional device), hidden layers of 20 and 30 swish units, and 51
+atoms per device. The reward is 1 / latency, in microseconds, minus a penalty for evictions. Every 1000 requests it
+trains on 8 batches of 128 from the last 1000 transitions. Reads are placed like writes: their pages move to the target.
 
-Where the paper gives no details: rewards are scaled so that reading a page from the idle fastest device gives
-1 - gamma. Returns then range from 0 to 1, and untried actions start near the middle. The optimiser is Adam, the initial
-weights are Glorot's, and the acting network is the target network.
+Details that the paper leaves open: rewards are scaled so that reading a page from the idle fastest device gives
+1 - gamma. Returns then range from 0 to 1, and untried actions start near the middle. We use Adam, Glorot
+initialisation, and the acting network as the target network.
 
 Source: Singh et al., "Sibyl: Adaptive and Extensible Data Placement in Hybrid Storage Systems", ISCA 2022.
 """
@@ -36,7 +36,7 @@ from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import Rules, System
 from allocenv.problems.storage.trace import Requests, Trace
 
-PUBLISHED = Hyperparameters(hidden_sizes=(20, 30), gamma=0.9, learning_rate=1e-4)
+PUBLISHED_PARAMS = Hyperparameters(hidden_sizes=(20, 30), gamma=0.9, learning_rate=1e-4)
 EVICTION_PENALTY = 0.001  # subtracted from the reward for each microsecond of eviction (section 5)
 MAX_RETURN = 1.0
 
@@ -47,7 +47,7 @@ class SibylState(NamedTuple):
     q_net: QNetwork
     buffer: ReplayBuffer
     distributions: Distributions
-    obs: Array  # [F] uint8  of the current request
+    obs: Array  # [F] uint8  the current request's features
     rng: KernelRng
 
 
@@ -55,13 +55,13 @@ class Sibyl:
     """A `Replayer` that learns online, starting from random weights.
 
     Args:
-        trace: not used; all policies are made from the same arguments.
-        system: gives the number of devices.
-        seed: determines the initial weights, the exploration and the batches.
-        params: by default those of the paper.
+        trace: unused; accepted so that all policies share one constructor signature.
+        system: the storage system; only its device count is used.
+        seed: the seed for the initial weights, exploration and batch sampling.
+        params: the hyperparameters; defaults to the paper's.
     """
 
-    def __init__(self, trace: Trace, system: System, seed: int = 0, params: Hyperparameters = PUBLISHED) -> None:
+    def __init__(self, trace: Trace, system: System, seed: int = 0, params: Hyperparameters = PUBLISHED_PARAMS) -> None:
         n_devices = len(system.devices)
         n_bins = sibyl_bin_counts(n_devices)
 
@@ -129,7 +129,7 @@ def _replay(
             device = next_bits(rng) % rules.capacity.size
         else:
             forward_acting(agent.q_net, obs)
-            device = greedy_c51_action(agent.q_net.network, agent.distributions.predicted)
+            device = greedy_c51_action(agent.q_net.network, agent.distributions.scratch)
 
         latencies[i] = serve(requests, rules, state, row, device)
         add_transition(agent.buffer, obs, device, _last_reward(rules, state, row, gamma))

@@ -294,7 +294,7 @@ def test_a_policy_that_loses_is_written_only_when_told_to(export, toy):
     always[0, -1] = -1.0  # every request to the fastest device, which has room for a tenth of the pages
     save_policy(quantise(always), "always.json")
     wanted = ("--weights", "always.json", "--trace", toy, "--out", "o")
-    with pytest.raises(ValueError, match="Nothing is written: a simpler rule"):
+    with pytest.raises(ValueError, match="Nothing was written: a simpler rule"):
         export(*wanted)
     assert not Path("o").exists()
     assert "Mean latency" in export(*wanted, "--force")
@@ -311,7 +311,7 @@ def test_where_nothing_comes_again_no_policy_is_written(export):
     write_trace(
         Trace.from_bytes("once", None, pages * 8192, np.full(4000, 4096), np.zeros(4000, bool)), "once.csv", "msr"
     )
-    with pytest.raises(ValueError, match="Nothing is written"):
+    with pytest.raises(ValueError, match="Nothing was written"):
         export("--trace", "once.csv", "--out", "o")
 
 

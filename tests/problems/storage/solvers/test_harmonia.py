@@ -9,13 +9,13 @@ from allocenv.core.resource_state import check
 from allocenv.jit.random import make_rng
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.binned_features import harmonia_bin_counts
-from allocenv.problems.storage.solvers.harmonia import MIGRATION, PLACEMENT, Harmonia
+from allocenv.problems.storage.solvers.harmonia import MIGRATION_PARAMS, PLACEMENT_PARAMS, Harmonia
 from allocenv.problems.storage.solvers.q_learning import dqn_step, new_q_network, update_acting_weights
 from allocenv.problems.storage.solvers.replay_buffer import empty_buffer
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import Trace
 
-EAGER = replace(PLACEMENT, learning_rate=1e-2, epsilon=0.05)  # than published: the toys are short
+EAGER = replace(PLACEMENT_PARAMS, learning_rate=1e-2, epsilon=0.05)  # than published: the toys are short
 
 
 def trace_of(pages, write):
@@ -44,7 +44,9 @@ def always(q_net, device):
 
 def frozen(trace, system, place, migrate):
     """Both agents want one device each."""
-    harmonia = Harmonia(trace, system, 0, replace(PLACEMENT, epsilon=0.0), replace(MIGRATION, epsilon=0.0))
+    harmonia = Harmonia(
+        trace, system, 0, replace(PLACEMENT_PARAMS, epsilon=0.0), replace(MIGRATION_PARAMS, epsilon=0.0)
+    )
     always(harmonia.state.placement.q_net, place)
     always(harmonia.state.migration.q_net, migrate)
     return harmonia
@@ -85,7 +87,7 @@ def test_a_batch_earns_the_latencies_that_follow_it_less_a_penalty():
     earned = 10 * 50 / (50 * 10 + 47) - 1 / (1 + 51)
     assert buffer.n_added[0] == 1
     assert buffer.action[0] == 0
-    assert buffer.reward[0] == pytest.approx((1 - MIGRATION.gamma) * earned)
+    assert buffer.reward[0] == pytest.approx((1 - MIGRATION_PARAMS.gamma) * earned)
     # 50 accesses: 50 = 6 * 2**3 and a rest, bin 4 * 3 + 6
     assert buffer.obs[0].tolist() == [0, 0, 1, 18, 7, 1, 63]
 

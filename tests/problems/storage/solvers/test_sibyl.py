@@ -7,13 +7,13 @@ import pytest
 
 from allocenv.problems.storage.model import serve
 from allocenv.problems.storage.simulation import Simulation
-from allocenv.problems.storage.solvers.sibyl import PUBLISHED, Sibyl
+from allocenv.problems.storage.solvers.sibyl import PUBLISHED_PARAMS, Sibyl
 from allocenv.problems.storage.state import empty_state, reset_state
 from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import Trace
 from tests.reference.sibyl_reference import SlowSibyl, reward
 
-EAGER = replace(PUBLISHED, learning_rate=3e-3, epsilon=0.05)  # than published: the toys are short
+EAGER = replace(PUBLISHED_PARAMS, learning_rate=3e-3, epsilon=0.05)  # than published: the toys are short
 
 
 def random_trace(requests, pages, seed=0):
@@ -32,7 +32,7 @@ def round_robin(requests, pages):
 def test_it_does_what_its_slow_twin_does(accounting):
     trace = random_trace(400, 40)
     system = System.from_names("H&M&L_SSD", shares=(0.1, 0.3), accounting=accounting)
-    sibyl = Sibyl(trace, system, 3, replace(PUBLISHED, epsilon=0.0))
+    sibyl = Sibyl(trace, system, 3, replace(PUBLISHED_PARAMS, epsilon=0.0))
     Simulation(trace, system).run(sibyl)
     rules, state, buffer = system.rules(trace), empty_state(1, trace.n_pages, 3), sibyl.state.buffer
     q_net = sibyl.state.q_net

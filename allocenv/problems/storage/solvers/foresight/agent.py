@@ -1,12 +1,14 @@
 """Foresight: our online agent for hybrid storage.
 
-It learns how much time each page will save (`predictor.py`). It runs rules that admit by these values with different
-caution (`value_rule.py`), and strong simple rules, each in a shadow: a simulation of the same devices beside the real
-ones. It follows the rule that has done best recently (`selection.py`). If the value rules trail, it is selective LRU.
+- It learns to predict how much time each page will save (`predictor.py`).
+- Its candidate rules are value rules, which admit pages by these predictions with varying caution (`value_rule.py`),
+  and strong selective-LRU baselines. Each runs in a shadow: a simulated copy of the real devices.
+- The real devices follow whichever rule has done best recently (`selection.py`), so the agent falls back to selective
+  LRU when the value rules do worse.
 
-Sources: an index by the rent of a place (Whittle 1988), relaxed Belady by learning (LRB, Song et al., NSDI 2020),
-sampled eviction (Redis), cleaning by cost and benefit (Rosenblum and Ousterhout, SOSP 1991), and shadow simulation
-(Waldspurger et al., USENIX ATC 2017). Here, values are in time saved instead of hits.
+Sources: rent-based indices (Whittle 1988), learned relaxed Belady (LRB, Song et al., NSDI 2020), sampled eviction
+(Redis), cost-benefit cleaning (Rosenblum and Ousterhout, SOSP 1991), and shadow simulation (Waldspurger et al.,
+USENIX ATC 2017). Our values measure time saved rather than hits.
 """
 
 from typing import NamedTuple
@@ -46,44 +48,43 @@ from allocenv.problems.storage.solvers.foresight.selection import (
     new_scoreboard,
     update_leader,
 )
-from allocenv.problems.storage.solvers.foresight.value_rule import Decision, admits_by_value
-from allocenv.problems.storage.solvers.sampling import random_page
+from allocenv.problems.storage.solvers.foresight.value_rule import Decision, admits_by_value, random_page
 from allocenv.problems.storage.state import State, empty_state, reset_state
 from allocenv.problems.storage.system import FREE, Rules, System
 from allocenv.problems.storage.trace import Requests, Trace
 
-PRETRAINING_REQUESTS = 40_000  # a shorter first half is repeated,
-MAX_PRETRAINING_PASSES = 4  # but at most so often
+PRETRAINING_REQUESTS = 40_000  # a shorter first half is replayed several times
+MAX_PRETRAINING_PASSES = 4
 
-TRAIN_PERIOD = 16  # the requests between two gradient steps,
-WARMUP_TRAIN_PERIOD = 2  # and the same during the first steps
+TRAIN_PERIOD = 16  # requests per gradient step
+WARMUP_TRAIN_PERIOD = 2  # requests per gradient step for the first WARMUP_STEPS steps
 WARMUP_STEPS = 8_000
 
 FALLBACK_RULE = 0  # stands in for the value rules until the predictor is ready
-REQUEST_SIZE_WINDOW = 1_000.0  # the requests over which their mean size is taken
-MAX_PAGE_DRAWS = 64  # to find a page on the fastest device
+REQUEST_SIZE_WINDOW = 1_000.0  # averaging window for the request size, in requests
+MAX_PAGE_DRAWS = 64  # attempts to sample a page on the fastest device
 MIN_SAVING_US = 1.0  # avoids division by zero between equal devices
 
 
 class ForesightState(NamedTuple):
-    """The state of the agent with E rules, apart from its shadows, predictor and history."""
+    """The agent's state for E rules, excluding its shadows, predictor and history."""
 
     table: RuleTable
     board: Scoreboard
     decision: Decision
-    prices: Array  # [E, D - 1, 2]  under each rule
+    prices: Array  # [E, D - 1, 2]  slot prices under each rule; see `prices.py`
     previous_end: LongArray  # [1]  the address after the last request
     mean_request_pages: Array  # [1]
     rng: KernelRng
 
 
 class Foresight:
-    """A `Replayer` that learns online, for the pages of one trace. It reads no request before serving it.
+    """A `Replayer` that learns online on one trace, without looking ahead.
 
     Args:
-        trace: gives the number of pages.
+        trace: the trace; only its page count is used.
         system: the devices and their accounting.
-        seed: of the initial weights and of all random draws.
+        seed: the seed for the initial weights and all random draws.
         rules: the rules to run in shadows. The first one must be selective LRU.
     """
 
@@ -110,10 +111,10 @@ class Foresight:
     def trained_on_first_half(
         cls, trace: Trace, system: System, seed: int = 0, rules: tuple[Rule, ...] = DEFAULT_RULES
     ) -> Self:
-        """Return an agent that has learned on the first half of the trace, ready to start again at its beginning.
+        """Return an agent pretrained on the first half of the trace, and reset to replay it from the start.
 
-        It first follows the rule whose shadow did best in the second quarter, because it is expensive to change the
-        contents of a device that another rule has filled.
+        The initial leader is the rule whose shadow did best in the second quarter, because replacing the contents of a
+        device that another rule has filled is expensive.
         """
         agent = cls(trace, system, seed, rules)
         half = len(trace) // 2
@@ -172,7 +173,7 @@ def _read_saving_us(rules: Rules) -> float:
 
 
 def _max_relative_cost(rules: Rules) -> float:
-    """Return the largest ratio of cost to saving for moving up one device, relative to that for moving up all the way.
+    """Return the worst cost-to-saving ratio of a one-device promotion, relative to a promotion to the fastest device.
 
     It is 1 for two devices.
     """
@@ -212,7 +213,7 @@ def _replay(
             if is_ready(predictor):
                 train_step(predictor, agent.rng)
 
-        # All rules share one draw for random admission, so that chance does not tell them apart.
+        # All rules share one draw for random admission, so that differences between them are not due to luck.
         draw = uniform(agent.rng)
         for rule in range(agent.table.kind.size):
             target = _choose_target(requests, rules, shadows, rule, rule, predictor, history, agent, draw)

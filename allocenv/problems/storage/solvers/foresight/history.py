@@ -1,6 +1,6 @@
 """The access history of all pages, and the features of a page that the predictor sees.
 
-Time is counted in page accesses. A region is a group of pages whose numbers differ only in their lowest bits.
+Time is measured in page accesses. A region is a group of pages whose numbers differ only in their lowest bits.
 """
 
 from math import exp, log1p
@@ -14,33 +14,35 @@ from allocenv.jit import inlined
 
 FEATURES = (
     "time since the last access, log",
-    "recent accesses, with a time constant of a tenth of the fast capacity, log",
-    "the same with one capacity",
-    "the same with six",
-    "the same with thirty",
+    "recent accesses, time constant 0.1 x fast capacity, log",
+    "recent accesses, time constant 1 x fast capacity, log",
+    "recent accesses, time constant 6 x fast capacity, log",
+    "recent accesses, time constant 30 x fast capacity, log",
     "recent accesses to its region of 16 pages, log",
-    "the same for its region of 256 pages",
+    "recent accesses to its region of 256 pages, log",
     "time between the last two accesses, log",
     "the interval before that, log",
     "the last access was a write",
     "pages of the last request, log",
     "the last request was sequential",
     "all accesses, log",
-    "share of repeats among the recent accesses to its region of 16 pages",
-    "the same for its region of 256 pages",
-    "the same for all pages",
-    "the rent of a place on the fastest device, log",
+    "repeat rate in its region of 16 pages",
+    "repeat rate in its region of 256 pages",
+    "repeat rate over all pages",
+    "the rent per slot on the fastest device, log",
     "the bound on a page's value after its next access, log",
 )
-TIME_CONSTANTS = (0.1, 1.0, 6.0, 30.0)  # of each page's counters, in capacities of the fastest device
-GLOBAL_TIME_CONSTANT = 0  # the index of the one for the counters of all pages,
-REGION_TIME_CONSTANT = 1  # of the one for the counters of regions,
-REPEAT_TIME_CONSTANT = 2  # and of the one within which a further access to a page is a repeat
+TIME_CONSTANTS = (0.1, 1.0, 6.0, 30.0)  # for the per-page counters, in multiples of the fastest device's capacity
+
+# Indices into TIME_CONSTANTS.
+GLOBAL_TIME_CONSTANT = 0  # for the global counters
+REGION_TIME_CONSTANT = 1  # for the region counters
+REPEAT_TIME_CONSTANT = 2  # a second access within this time counts as a repeat
 
 SMALL_REGION_BITS = 4
 LARGE_REGION_BITS = 8
 MAX_INTERVAL = 1 << 24  # also stands for a page that was never accessed
-PRIOR_WEIGHT = 0.5  # in accesses: a region's share of repeats is shrunk towards that of the next larger one
+PRIOR_WEIGHT = 0.5  # in accesses; shrinks a region's repeat rate towards the enclosing region's
 
 # The columns of `History.last_request`.
 N_REQUEST_FEATURES = 5
@@ -56,11 +58,11 @@ class RegionCounts(NamedTuple):
 
 
 class History(NamedTuple):
-    """The accesses so far to M pages, with C time constants."""
+    """The access history of M pages, with C time constants."""
 
     clock: Annotated[LongArray, "1"]
     time_constants: Annotated[Array, "C"]
-    last_access: Annotated[LongArray, "M"]  # or -MAX_INTERVAL
+    last_access: Annotated[LongArray, "M"]  # -MAX_INTERVAL if never accessed
     n_accesses: Annotated[LongArray, "M"]
     recent_accesses: Annotated[Array, "M C"]  # decaying counts, as of the last access
     last_request: Annotated[Array, "M K"]  # features of the last request to the page, already scaled
@@ -125,7 +127,7 @@ def _count_access(counts: RegionCounts, region: int, is_repeat: float, now: int,
 
 @inlined
 def write_page_features(history: History, page: int, view_features: Array, out: Array) -> None:
-    """Write the current `FEATURES` of a page. The last two are `view_features`. The divisors bring each near 1."""
+    """Write a page's current `FEATURES`, each scaled to about 1. The last two are copied from `view_features`."""
     now = history.clock[0]
     age = now - history.last_access[page]
     time_constants = history.time_constants
@@ -147,17 +149,17 @@ def write_page_features(history: History, page: int, view_features: Array, out: 
         out[7 + i] = history.last_request[page, i]
     out[12] = log1p(history.n_accesses[page]) / 4
 
-    global_share = history.global_repeats[0] / max(history.global_accesses[0], 1.0)
-    large_share = _repeat_share(large, large_region, global_share)
-    out[13] = _repeat_share(small, small_region, large_share)
-    out[14] = large_share
-    out[15] = global_share
+    global_rate = history.global_repeats[0] / max(history.global_accesses[0], 1.0)
+    large_rate = _repeat_rate(large, large_region, global_rate)
+    out[13] = _repeat_rate(small, small_region, large_rate)
+    out[14] = large_rate
+    out[15] = global_rate
 
     out[16] = view_features[0]
     out[17] = view_features[1]
 
 
 @inlined
-def _repeat_share(counts: RegionCounts, region: int, prior: float) -> float:
-    share: float = (counts.repeats[region] + PRIOR_WEIGHT * prior) / (counts.accesses[region] + PRIOR_WEIGHT)
-    return share
+def _repeat_rate(counts: RegionCounts, region: int, prior: float) -> float:
+    rate: float = (counts.repeats[region] + PRIOR_WEIGHT * prior) / (counts.accesses[region] + PRIOR_WEIGHT)
+    return rate

@@ -1,12 +1,15 @@
-"""The value of a page on the fastest device, in microseconds, learned online from the pages' next accesses.
+"""Online prediction of a page's value: the microseconds saved by keeping it on the fastest device.
 
-A place on that device has a rent, as in Whittle's index for restless bandits (1988). A page's value is its share of the
-time that its next request saves, minus the rent until then, plus its value after that access. The last term is bounded
-by a multiple of the cost of promotion, because a page that is not there could still be promoted then. A page that is
-not accessed for a while has the value that it has after that time, or none, because it may be evicted.
+Each slot on that device costs rent, as in Whittle's index for restless bandits (1988). Training labels are:
 
-One perceptron learns from these labels (temporal differences; Sutton 1988) for several views. A view is a rent and a
-bound, and both are inputs of the network. Time is counted in page accesses.
+- If the page is accessed again: its part of the time saved on that request, minus the rent until then, plus its value
+  after the access. The last term is capped at a multiple of the promotion cost, because an absent page could still be
+  promoted at that point.
+- If it is not accessed for a while: its value at the end of the wait (at least zero, since it could be evicted),
+  minus the rent.
+
+A single MLP learns these labels by temporal differences (Sutton 1988) for several views. A view is a (rent, bound)
+pair, and both are network inputs. Time is measured in page accesses.
 """
 
 from typing import Annotated, NamedTuple
@@ -24,8 +27,8 @@ from allocenv.problems.storage.solvers.mlp import Network, adam_step, backward, 
 class View(NamedTuple):
     """One definition of a page's value."""
 
-    rent: float  # of a place for as many page accesses as there are places, in units of what one access saves
-    bound: float  # on a page's value after its next access, in units of what the most cautious rule requires
+    rent: float  # cost of holding a slot for `capacity` page accesses, in units of the saving per access
+    bound: float  # cap on a page's value after its next access, relative to the most cautious rule's threshold
 
 
 VIEWS = (
@@ -34,20 +37,20 @@ VIEWS = (
     View(rent=0.2, bound=0.5),  # more precise near the decision threshold, and coarser for frequently used pages
 )
 
-HORIZON = 12.0  # in capacities of the fastest device; see `Predictor.horizon`
-LABEL_DELAY = 1.5  # in capacities of the fastest device
-MAX_PENDING = 1 << 16  # samples that wait for their label
-MAX_LABELLED = 1 << 16  # samples that are kept for training
-MIN_LABELLED = 2_000  # samples before the predictor is used
-STALE_AGE_GROWTH = 0.25  # a value is predicted again once the page's age has grown by this share
+HORIZON = 12.0  # in multiples of the fastest device's capacity; see `Predictor.horizon`
+LABEL_DELAY = 1.5  # in multiples of the fastest device's capacity
+MAX_PENDING = 1 << 16  # samples waiting for a label
+MAX_LABELLED = 1 << 16  # samples kept for training
+MIN_LABELLED = 2_000  # samples required before the predictor is used
+STALE_AGE_GROWTH = 0.25  # a prediction is refreshed once the page's age has grown by this fraction
 
 HIDDEN_SIZES = (24, 24)
 BATCH_SIZE = 64
 LEARNING_RATE = 2e-3
 LEARNING_RATE_HALVING_STEPS = 2_000.0
-MIN_LEARNING_RATE_SHARE = 0.1
+MIN_LEARNING_RATE_FRACTION = 0.1
 MAX_ERROR = 20.0  # larger errors are clipped, as in the Huber loss
-AVERAGING_HALVING_STEPS = 10.0  # the acting weights are a moving average of the training weights, at first a short one
+AVERAGING_HALVING_STEPS = 10.0  # the acting weights are a moving average of the training weights, with a decaying rate
 MIN_AVERAGING_RATE = 0.005
 
 NO_SAMPLE = -1
@@ -73,12 +76,12 @@ class Predictor(NamedTuple):
 
     network: Network
     pending: PendingSamples
-    horizon: float  # an eviction that is due after this time has the weight 1/e
+    horizon: float  # an eviction this far in the future is discounted by 1/e
     label_delay: float  # the time from taking a sample to labelling it
-    unit_us: float  # what an output of 1 stands for
+    unit_us: float  # microseconds per unit of network output
 
-    rent_us: Annotated[Array, "V"]  # what a place costs per page access
-    bound: Annotated[Array, "V"]  # on a page's value after its next access, in multiples of the cost of promotion
+    rent_us: Annotated[Array, "V"]  # the rent per slot and page access
+    bound: Annotated[Array, "V"]  # cap on a page's value after its next access, in multiples of the promotion cost
     view_features: Annotated[Array, "V 2"]
 
     features: Annotated[Array, "R F"]  # a ring buffer of labelled samples
@@ -86,7 +89,7 @@ class Predictor(NamedTuple):
     n_labelled: Annotated[LongArray, "1"]  # including the samples that have been overwritten
 
     value_us: Annotated[Array, "V M"]
-    predicted_at: Annotated[LongArray, "V M"]  # or NEVER_PREDICTED
+    predicted_at: Annotated[LongArray, "V M"]  # the time of each prediction, or NEVER_PREDICTED
 
 
 def new_predictor(
@@ -95,12 +98,12 @@ def new_predictor(
     """Return an untrained predictor.
 
     Args:
-        n_pages: of the trace.
-        capacity: of the fastest device, in pages.
-        unit_us: the time that one access saves there.
-        max_caution: the multiple of the cost of promotion that the most cautious rule requires a page to save.
-        rng: for the initial weights.
-        n_views: how many of the `VIEWS` are learned, from the first one on.
+        n_pages: the number of pages in the trace.
+        capacity: the capacity of the fastest device, in pages.
+        unit_us: the time saved by one access on the fastest device.
+        max_caution: the saving that the most cautious rule requires, as a multiple of the promotion cost.
+        rng: the generator for the initial weights.
+        n_views: the number of views to learn, taken from the start of `VIEWS`.
     """
     views = np.array(VIEWS[:n_views])
     rents, bounds = views.T
@@ -121,7 +124,7 @@ def new_predictor(
 
 
 def restart_predictor(predictor: Predictor) -> None:
-    """Drop the pending samples and the predictions, for a new history. What was learned stays."""
+    """Drop the pending samples and cached predictions for a new history, keeping the weights and training data."""
     predictor.pending.n_added[0] = 0
     predictor.pending.n_removed[0] = 0
     predictor.pending.newest[:] = NO_SAMPLE
@@ -136,7 +139,7 @@ def is_ready(predictor: Predictor) -> bool:
 
 @inlined
 def page_value(predictor: Predictor, history: History, page: int, view: int) -> float:
-    """Return the value of a page. It is predicted again if the page was accessed, or has aged much, since last time."""
+    """Return a page's value. The cached prediction is refreshed if the page has been accessed or has aged a lot."""
     now = history.clock[0]
     last_access = history.last_access[page]
     predicted_at = predictor.predicted_at[view, page]
@@ -161,7 +164,7 @@ def _predict(predictor: Predictor, history: History, page: int, view: int) -> fl
 
 @inlined
 def samples_are_due(predictor: Predictor, history: History) -> bool:
-    """Return whether it is time for two more samples. At this rate, the pending ones fill half of their buffer."""
+    """Return whether it is time for two more samples. The rate keeps the pending buffer about half full."""
     pending = predictor.pending
     capacity = pending.page.size
     n_added = pending.n_added[0]
@@ -193,11 +196,11 @@ def add_sample(predictor: Predictor, history: History, page: int, view: int) -> 
 def label_accessed_pages(
     predictor: Predictor, history: History, first_page: int, n_pages: int, saved_us: float, promotion_us: float
 ) -> None:
-    """Label the pending samples of the pages of a request that `history` has just recorded.
+    """Label the pending samples for the pages in the request that `history` has just recorded.
 
     Args:
         saved_us: the time that the request saves on the fastest device.
-        promotion_us: the cost of moving its pages there. It is negative if a write gains by going there.
+        promotion_us: the cost of moving its pages there; negative for a write that is faster there.
     """
     pending = predictor.pending
 
@@ -221,7 +224,7 @@ def label_accessed_pages(
 
 @kernel
 def collect_samples(predictor: Predictor, history: History) -> None:
-    """Move the samples that have waited long enough to the training data. Label those of pages without an access."""
+    """Move samples that have waited long enough to the training data, labelling any whose page was not accessed."""
     pending = predictor.pending
 
     while pending.n_removed[0] < pending.n_added[0]:
@@ -261,7 +264,7 @@ def _unlink_oldest(pending: PendingSamples, page: int, oldest: int) -> None:
 
 @kernel
 def train_step(predictor: Predictor, rng: KernelRng) -> None:
-    """Take one step of Adam on a batch of labelled samples, and update the acting weights."""
+    """Take one Adam step on a batch of labelled samples, and update the acting weights."""
     network = predictor.network
     output = network.activations.size - 1
     n_samples = min(predictor.n_labelled[0], predictor.labels.size)
@@ -278,7 +281,7 @@ def train_step(predictor: Predictor, rng: KernelRng) -> None:
         backward(network, 0, 1)
 
     decay = 1.0 / (1.0 + network.n_steps[0] / LEARNING_RATE_HALVING_STEPS)
-    adam_step(network, LEARNING_RATE * max(MIN_LEARNING_RATE_SHARE, decay))
+    adam_step(network, LEARNING_RATE * max(MIN_LEARNING_RATE_FRACTION, decay))
 
     averaging_rate = max(MIN_AVERAGING_RATE, 1.0 / (1.0 + network.n_steps[0] / AVERAGING_HALVING_STEPS))
     for i in range(network.acting_weights.size):

@@ -1,6 +1,7 @@
-"""The price of a place on each device but the last: what it has recently cost to free one, in microseconds.
+"""Slot prices: the recent cost, in microseconds, of freeing one slot on each device but the last.
 
-Prices are an array [D - 1, 2]. Its columns are the time of the moves, and the value that the evicted page still had.
+A slot is the room for one page. Prices are an array [D - 1, 2], whose columns are the time spent on moves and the
+evicted page's remaining value.
 """
 
 from math import exp
@@ -14,29 +15,30 @@ from allocenv.problems.storage.devices import WRITE
 from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import FREE, Rules
 
-MOVES, LOST_VALUE = range(2)
+MOVE_TIME, LOST_VALUE = range(2)
 UPDATE_RATE = 0.02  # the weight of the newest evicted run in the moving average
 
 
 def initial_prices(rules: Rules) -> Array:
-    """Return the prices before any eviction: the time to evict a single page of no value."""
+    """Return the prices before any eviction: the time to evict a single page with no value."""
     n_upper_devices = len(rules.capacity) - 1
     prices = np.zeros((n_upper_devices, 2))
-    prices[:, MOVES] = [eviction_us(rules, device, 1) for device in range(n_upper_devices)]
+    prices[:, MOVE_TIME] = [eviction_us(rules, device, 1) for device in range(n_upper_devices)]
     return prices
 
 
 @inlined
 def update_price(rules: Rules, prices: Array, device: int, n_pages: int, lost_us: float) -> None:
-    """Update a device's price with a run of pages that would have saved `lost_us` in all."""
-    prices[device, MOVES] += UPDATE_RATE * (eviction_us(rules, device, n_pages) / n_pages - prices[device, MOVES])
+    """Update a device's price after evicting a run of pages that would have saved `lost_us` in total."""
+    move_us = eviction_us(rules, device, n_pages) / n_pages
+    prices[device, MOVE_TIME] += UPDATE_RATE * (move_us - prices[device, MOVE_TIME])
     prices[device, LOST_VALUE] += UPDATE_RATE * (lost_us / n_pages - prices[device, LOST_VALUE])
 
 
 @inlined
-def place_moves_us(rules: Rules, prices: Array, device: int, n_pages: float) -> float:
-    """Return the time of the moves that free one place, for a request that needs `n_pages` places."""
-    recent_us: float = prices[device, MOVES]
+def slot_move_us(rules: Rules, prices: Array, device: int, n_pages: float) -> float:
+    """Return the move time to free one slot, for a request that needs `n_pages` slots."""
+    recent_us: float = prices[device, MOVE_TIME]
     return min(recent_us, eviction_us(rules, device, n_pages) / n_pages)
 
 
@@ -46,15 +48,15 @@ def promotion_us(rules: Rules, prices: Array, op: int, n_pages: int) -> float:
     if rules.accounting == FREE:
         return 0.0
 
-    time_us = access_us(rules, 0, WRITE, n_pages, False) + n_pages * place_moves_us(rules, prices, 0, n_pages)
-    if op == WRITE:  # it goes there instead of to the slowest device
+    time_us = access_us(rules, 0, WRITE, n_pages, False) + n_pages * slot_move_us(rules, prices, 0, n_pages)
+    if op == WRITE:  # the write to the slowest device is no longer needed
         time_us -= access_us(rules, rules.capacity.size - 1, WRITE, n_pages, False)
     return time_us
 
 
 @inlined
 def eviction_discount(rules: Rules, state: State, row: int, device: int, horizon: float, clock: int) -> float:
-    """Return the weight of an eviction that is due once the device is full: 1 if it is full, and less the later it is.
+    """Return the discount on an eviction that only happens once the device is full: 1 if it already is, else less.
 
     The device is assumed to keep filling at its average rate over the `clock` page accesses so far.
     """

@@ -1,4 +1,4 @@
-"""The rules that Foresight can follow, and its choice among them by their results in shadow simulations."""
+"""Foresight's candidate rules, and how it selects one based on their shadow simulations."""
 
 from math import exp, isnan, sqrt
 from typing import NamedTuple
@@ -12,7 +12,7 @@ from allocenv.problems.storage.costs import saving_us
 from allocenv.problems.storage.devices import READ
 from allocenv.problems.storage.solvers.foresight.history import History
 from allocenv.problems.storage.solvers.foresight.predictor import VIEWS, Predictor, page_value
-from allocenv.problems.storage.solvers.foresight.prices import LOST_VALUE, eviction_discount, place_moves_us
+from allocenv.problems.storage.solvers.foresight.prices import LOST_VALUE, eviction_discount, slot_move_us
 from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import CHARGED, Rules
 
@@ -25,19 +25,19 @@ MIN_WINDOW = 2_000  # requests; the short window is the fast capacity in pages, 
 MAX_WINDOW = 10_000
 MIN_COMPARISONS_PER_WINDOW = 4
 MAX_COMPARISONS_PER_WINDOW = 8
-MAX_VALUATIONS_PER_REQUEST = 200  # of the pages of each shadow; this makes comparisons rarer on large devices
-SWITCH_MARGIN = 2.3  # the relative advantage that a rule needs to take over, times the root of the requests compared
+MAX_VALUATIONS_PER_REQUEST = 200  # page valuations per shadow; this makes comparisons rarer on large devices
+SWITCH_MARGIN = 2.3  # a rule takes over at a relative advantage of SWITCH_MARGIN / sqrt(requests compared)
 
 
 class Rule(NamedTuple):
     """An admission rule: by predicted values, or selective LRU."""
 
     kind: int
-    caution: float = 0.0  # BY_VALUE: the factor on the cost of moves
+    caution: float = 0.0  # BY_VALUE: the multiplier on move costs
     view: int = 0  # BY_VALUE: an index in `VIEWS`
     hits: int = 0  # SELECTIVE_LRU: the minimum number of earlier accesses to the request's first page
-    probability: float = 0.0  # SELECTIVE_LRU: of admitting a request with enough hits
-    handicap: float = 1.0  # the factor on the rule's latency when rules are compared
+    probability: float = 0.0  # SELECTIVE_LRU: the probability of admitting a request with enough hits
+    handicap: float = 1.0  # the multiplier on the rule's latency when rules are compared
 
 
 # LRU must be clearly better to take over: it does badly with the pages that value rules left behind, and vice versa.
@@ -74,12 +74,12 @@ class Scoreboard(NamedTuple):
     """The recent results of E rules, in microseconds. Sums decay over the SHORT and the LONG window."""
 
     window: float  # the length of the short window, in requests
-    period: int  # the requests between two comparisons
+    period: int  # requests between comparisons
     leader: LongArray  # [1]  the rule that the real system follows
-    n_served: LongArray  # [1]  requests
+    n_served: LongArray  # [1]  the number of requests served
     scores: Array  # [2, E]  each shadow's latency, minus the growth in the value of its devices
     real_latency: Array  # [2]
-    device_value: Array  # [E]  of each shadow at the last comparison, or NaN
+    device_value: Array  # [E]  each shadow's value at the last comparison, or NaN
 
 
 def new_scoreboard(rules: Rules, n_rules: int) -> Scoreboard:
@@ -116,9 +116,9 @@ def credit_investments(
     prices: Array,
     mean_request_pages: float,
 ) -> None:
-    """Credit each rule with the growth in the value of its devices, since rules that invest in moves look bad at first.
+    """Credit each rule with the growth in its devices' value, since rules that invest in moves look bad at first.
 
-    `prices` are those of each rule, [E, D - 1, 2].
+    `prices` holds each rule's slot prices, [E, D - 1, 2].
     """
     for rule in range(board.device_value.size):
         value_us = device_value_us(rules, shadows, rule, predictor, history, prices[rule], mean_request_pages)
@@ -139,7 +139,7 @@ def device_value_us(
     prices: Array,
     mean_request_pages: float,
 ) -> float:
-    """Return the time that a row's devices will save, by the pages that they hold and by their free places."""
+    """Return the future time savings of a row's devices, from both their pages and their free slots."""
     tightest_view = predictor.rent_us.size - 1
     total_us = 0.0
 
@@ -151,19 +151,19 @@ def device_value_us(
             page = state.alloc.next_held[row, page]
         total_us += pages_us * saving_us(rules, device, READ, 1, False) / saving_us(rules, 0, READ, 1, False)
 
-        # Each free place saves an eviction.
+        # Each free slot saves an eviction.
         if rules.accounting == CHARGED:
             n_free = rules.capacity[device] - state.alloc.used[row, 0, device]
             discount = eviction_discount(rules, state, row, device, predictor.horizon, history.clock[0])
-            place_us = place_moves_us(rules, prices, device, mean_request_pages) + prices[device, LOST_VALUE]
-            total_us += n_free * discount * place_us
+            slot_price_us = slot_move_us(rules, prices, device, mean_request_pages) + prices[device, LOST_VALUE]
+            total_us += n_free * discount * slot_price_us
 
     return total_us
 
 
 @inlined
 def update_leader(table: RuleTable, board: Scoreboard) -> None:
-    """Switch to another rule if it is better by more than chance explains."""
+    """Switch to another rule if its advantage is too large to be noise."""
     for span in (LONG, SHORT):
         window = board.window if span == SHORT else LONG_WINDOW_FACTOR * board.window
         n_compared = window * (1.0 - exp(-board.n_served[0] / window))

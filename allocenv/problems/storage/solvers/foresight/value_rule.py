@@ -1,8 +1,8 @@
 """Admission and eviction by predicted page values.
 
-A request is admitted if its pages will save more than the cost of the moves, times the rule's caution, plus what the
-evicted pages would have saved. Adjacent pages are evicted by one I/O, so a place costs much less if a run of them goes.
-Among the runs around some random pages of the device, the one with the lowest cost per place is evicted.
+A request is admitted if its pages will save more than the move cost, times the rule's caution, plus what the evicted
+pages would have saved. Adjacent pages are evicted in a single I/O, so evicting a whole run is much cheaper per slot.
+Eviction samples a few pages on the device, grows a run around each, and picks the run with the lowest cost per slot.
 """
 
 from math import inf
@@ -12,7 +12,7 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.core.resource_state import touch_last
-from allocenv.jit import inlined, kernel
+from allocenv.jit import inlined, kernel, merged
 from allocenv.jit.random import KernelRng, next_bits
 from allocenv.problems.storage.admission import MAX_RUN_PAGES
 from allocenv.problems.storage.costs import access_us, eviction_us, saving_us
@@ -22,25 +22,24 @@ from allocenv.problems.storage.solvers.foresight.predictor import Predictor, pag
 from allocenv.problems.storage.solvers.foresight.prices import (
     LOST_VALUE,
     eviction_discount,
-    place_moves_us,
+    slot_move_us,
     update_price,
 )
-from allocenv.problems.storage.solvers.sampling import random_page
 from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import FREE, Rules
 from allocenv.problems.storage.trace import Requests
 
 N_CANDIDATE_RUNS = 16
-DRAWS_PER_CANDIDATE = 64  # at most; a draw fails if the page is not on the device
-PROBE_ONE_IN = 8  # of the requests that find free places, one in so many updates the price
+DRAWS_PER_CANDIDATE = 64  # a draw fails if the page is not on the device
+PROBE_ONE_IN = 8  # a request that finds free slots updates the price with probability 1 / PROBE_ONE_IN
 
 
 class Decision(NamedTuple):
     """The working memory of the current admission decision."""
 
-    number: LongArray  # [1]  counts the decisions
+    number: LongArray  # [1]  the index of the current decision
     protected_in: LongArray  # [M]  the last decision in which the page was requested or already chosen for eviction
-    n_spare: LongArray  # [1]  how many more pages are evicted than the request needs: `spare` of `model.serve`
+    n_spare: LongArray  # [1]  pages evicted beyond what the request needs; passed to `model.serve`
 
     @classmethod
     def zeros(cls, n_pages: int) -> "Decision":
@@ -49,7 +48,7 @@ class Decision(NamedTuple):
 
 @inlined
 def begin_decision(decision: Decision, first_page: int, n_pages: int) -> None:
-    """Begin the decision about a request, and protect its pages from eviction."""
+    """Start the decision for a request, and protect its pages from eviction."""
     decision.number[0] += 1
     decision.protected_in[first_page : first_page + n_pages] = decision.number[0]
 
@@ -71,13 +70,13 @@ def admits_by_value(
 ) -> bool:
     """Return whether the next request should move to the device.
 
-    If so, the pages to evict are at the end of the device's LRU list. The request is charged only for the places that
-    it needs; `decision.n_spare` counts the others.
+    If so, the pages to evict have been moved to the end of the device's LRU list. The request is charged only for the
+    slots it needs; `decision.n_spare` counts the rest.
 
     Args:
-        caution: the factor on the cost of moves.
-        view: the index of the view in which pages are valued.
-        prices: of a place, which are updated.
+        caution: the multiplier on move costs.
+        view: the index of the view used to value pages.
+        prices: the slot prices, [D - 1, 2], updated in place.
     """
     request = state.next_request[row]
     first_page = requests.first_page[request]
@@ -96,31 +95,31 @@ def admits_by_value(
 
     # Values assume that a whole request moves from the slowest device to the fastest. Scale them to this move.
     gain_us = 0.0
-    device_share = 0.0
+    saving_fraction = 0.0
     full_saving_us = saving_us(rules, 0, op, n_pages, False)
     if full_saving_us > 0.0:
         speedup_us = _speedup_us(rules, state, row, first_page, n_pages, op, device, n_missing)
         gain_us = total_value_us * speedup_us / full_saving_us
-        device_share = saving_us(rules, device, op, n_pages, False) / full_saving_us
+        saving_fraction = saving_us(rules, device, op, n_pages, False) / full_saving_us
 
     move_weight = 0.0 if rules.accounting == FREE else caution
     cost_us = access_us(rules, device, WRITE, n_missing, False)
-    if op == WRITE:  # it goes to this device instead of the slowest
+    if op == WRITE:  # the write to the slowest device is no longer needed
         cost_us -= access_us(rules, rules.capacity.size - 1, WRITE, n_missing, False)
 
     begin_decision(decision, first_page, n_pages)
     n_free = rules.capacity[device] - state.alloc.used[row, 0, device]
     n_to_evict = max(n_missing - n_free, 0)
 
-    # Pages that find a free place cause an eviction later, at the usual price.
+    # Pages that take a free slot cause an eviction later, at the current price.
     if n_to_evict < n_missing:
         probe_price(requests, rules, state, row, move_weight, view, predictor, history, device, prices, decision, rng)
         discount = eviction_discount(rules, state, row, device, predictor.horizon, history.clock[0])
         n_later_evictions = (n_missing - n_to_evict) * discount
-        cost_us += n_later_evictions * place_moves_us(rules, prices, device, n_missing)
-        gain_us -= n_later_evictions * prices[device, LOST_VALUE] * device_share
+        cost_us += n_later_evictions * slot_move_us(rules, prices, device, n_missing)
+        gain_us -= n_later_evictions * prices[device, LOST_VALUE] * saving_fraction
 
-    # The others need victims now. Stop looking once the admission cannot pay.
+    # The others need victims now. Stop looking once the admission can no longer pay off.
     n_evicted = 0
     while n_evicted < n_to_evict and gain_us > move_weight * cost_us:
         begin, end, lost_us = cheapest_run(
@@ -131,9 +130,9 @@ def admits_by_value(
             return False
         update_price(rules, prices, device, run_length, lost_us)
 
-        needed_share = min(run_length, n_to_evict - n_evicted) / run_length
-        cost_us += needed_share * eviction_us(rules, device, run_length)
-        gain_us -= needed_share * lost_us * device_share
+        needed_fraction = min(run_length, n_to_evict - n_evicted) / run_length
+        cost_us += needed_fraction * eviction_us(rules, device, run_length)
+        gain_us -= needed_fraction * lost_us * saving_fraction
 
         for page in range(end - 1, begin - 1, -1):
             touch_last(state.alloc, row, page)
@@ -148,9 +147,9 @@ def admits_by_value(
 def _speedup_us(
     rules: Rules, state: State, row: int, first_page: int, n_pages: int, op: int, target: int, n_missing: int
 ) -> float:
-    """Return how much faster such a request is once its missing pages are on the target device.
+    """Return how much faster the request would be with its missing pages on the target device.
 
-    A request waits for its slowest page, so its last missing pages bring the saving of the whole request.
+    A request waits for its slowest page, so moving the last missing pages unlocks the whole request's saving.
     """
     before_us = 0.0
     after_us = 0.0
@@ -185,7 +184,7 @@ def probe_price(
     decision: Decision,
     rng: KernelRng,
 ) -> None:
-    """Now and then, update the price by the run that would be evicted. Otherwise a high price would stay forever."""
+    """Occasionally update the price from a hypothetical eviction. Otherwise a high price would never come down."""
     if next_bits(rng) % PROBE_ONE_IN == 0 and state.alloc.used[row, 0, device] > 0:
         begin, end, lost_us = cheapest_run(
             requests, rules, state, row, move_weight, view, predictor, history, device, decision, rng
@@ -208,12 +207,12 @@ def cheapest_run(
     decision: Decision,
     rng: KernelRng,
 ) -> tuple[int, int, float]:
-    """Return the run of unprotected pages with the lowest cost per place, among those around some random pages.
+    """Return the run of unprotected pages with the lowest cost per slot, among runs around randomly sampled pages.
 
-    The cost is the value of the pages, plus the time of the moves with a weight of at most 1.
+    The cost is the value of the pages plus the move time, which is weighted by `move_weight` capped at 1.
 
     Returns:
-        Its first page, the page after its last, and the time that its pages would save. It is empty if none was found.
+        The run's first page, one past its last page, and the time its pages would save. Empty if none was found.
     """
     best_cost = inf
     best_begin = 0
@@ -229,9 +228,9 @@ def cheapest_run(
         begin, end, value_us = _run_around(
             requests, rules, state, row, page, view, predictor, history, device, decision
         )
-        cost_per_place = (min(move_weight, 1.0) * eviction_us(rules, device, end - begin) + value_us) / (end - begin)
-        if cost_per_place < best_cost:
-            best_cost = cost_per_place
+        cost_per_slot = (min(move_weight, 1.0) * eviction_us(rules, device, end - begin) + value_us) / (end - begin)
+        if cost_per_slot < best_cost:
+            best_cost = cost_per_slot
             best_begin = begin
             best_end = end
             best_value_us = value_us
@@ -256,7 +255,7 @@ def _run_around(
     device: int,
     decision: Decision,
 ) -> tuple[int, int, float]:
-    """Return the range and the value of the run around a page. It grows while a neighbour lowers the cost per place."""
+    """Grow a run around a page while a neighbour lowers the cost per slot. Return its begin, end and value."""
     first_page_us = 0.0
     extra_page_us = 0.0
     if rules.accounting != FREE:
@@ -297,3 +296,9 @@ def _run_around(
 @inlined
 def _may_evict(state: State, row: int, page: int, device: int, decision: Decision) -> bool:
     return bool(state.alloc.bin_of[row, page] == device and decision.protected_in[page] != decision.number[0])
+
+
+@merged
+def random_page(rng: KernelRng, n_pages: int) -> int:
+    """Return a page number below `n_pages`, without using the generator's weak low bits."""
+    return (next_bits(rng) >> 5) % n_pages

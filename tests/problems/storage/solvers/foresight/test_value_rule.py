@@ -10,7 +10,7 @@ from allocenv.problems.storage.admission import MAX_RUN_PAGES
 from allocenv.problems.storage.model import serve
 from allocenv.problems.storage.solvers.foresight.history import empty_history
 from allocenv.problems.storage.solvers.foresight.predictor import new_predictor
-from allocenv.problems.storage.solvers.foresight.prices import initial_prices, place_moves_us, update_price
+from allocenv.problems.storage.solvers.foresight.prices import initial_prices, slot_move_us, update_price
 from allocenv.problems.storage.solvers.foresight.value_rule import (
     Decision,
     admits_by_value,
@@ -131,8 +131,8 @@ def test_a_price_is_what_places_cost_lately():
     for _ in range(500):
         update_price(rules, price, 0, 4, 12.0)
     np.testing.assert_allclose(price, [[(ONE + 3 * FURTHER) / 4, 3.0]], rtol=1e-3)
-    assert place_moves_us(rules, price, 0, 1) == price[0, 0]
-    assert place_moves_us(rules, price, 0, 8) == pytest.approx((ONE + 7 * FURTHER) / 8)  # many at once cost no more
+    assert slot_move_us(rules, price, 0, 1) == price[0, 0]
+    assert slot_move_us(rules, price, 0, 8) == pytest.approx((ONE + 7 * FURTHER) / 8)  # many at once cost no more
 
 
 def test_who_finds_a_free_place_looks_now_and_then_at_what_places_cost():
