@@ -1,4 +1,4 @@
-"""Heuristic policies that work on any problem. A problem's own, faster ones are in its folder `solvers`."""
+"""Heuristic policies that work on any problem. Faster, problem-specific ones are in each problem's `solvers`."""
 
 from collections.abc import Callable
 

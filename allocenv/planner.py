@@ -23,7 +23,7 @@ from allocenv.core.solver import BOUND_TOLERANCE, Solution, Solver, SolverOption
 from allocenv.utils.errors import one_line
 
 MIN_EXACT_SECONDS = 0.5  # with a shorter time limit, an exact solver is not worth starting
-WARM_START_SHARE = 0.15  # of the time limit, for search before the exact solver starts
+WARM_START_FRACTION = 0.15  # fraction of the time limit spent on search before the exact solver starts
 MAX_WARM_START_SECONDS = 1.0
 RANK_TOLERANCE = 1e-12  # a smaller improvement is rounding noise
 
@@ -37,11 +37,11 @@ Listener = Callable[[float, str, float], None]  # called with the seconds, solve
 
 
 class NoPlanError(ValueError):
-    """The solvers gave no answer. An empty plan in its place would claim that there is nothing to gain."""
+    """The solvers produced no plan. Returning an empty plan instead would wrongly suggest there is nothing to gain."""
 
 
 class OutOfTimeError(NoPlanError):
-    """No solver is broken, but the time limit was too short for a plan."""
+    """No solver failed, but the time limit was too short to find a plan."""
 
 
 @dataclass
@@ -141,12 +141,12 @@ class _Portfolio:
             self.best_rank = (0.0, *problem.sort_key(unchanged.costs, unchanged.rewards))
 
     def run(self) -> PlanResult:
-        for name in self._with_role("quick"):
+        for name in self._solvers_with_role("quick"):
             self._solve(_Job(name, 0, self._seconds_left()))
 
-        exact_solvers = self._with_role("exact")
+        exact_solvers = self._solvers_with_role("exact")
         if exact_solvers and self.time_limit >= MIN_EXACT_SECONDS:
-            warm_start_seconds = min(WARM_START_SHARE * self.time_limit, MAX_WARM_START_SECONDS)
+            warm_start_seconds = min(WARM_START_FRACTION * self.time_limit, MAX_WARM_START_SECONDS)
             # If the quick solvers took longer than that, the instance is so large that the bound needs all the time.
             if self.time_limit - self._seconds_left() < warm_start_seconds:
                 self._search(min(warm_start_seconds, self._seconds_left()))
@@ -154,12 +154,12 @@ class _Portfolio:
         else:
             self._search(self._seconds_left())
 
-        # An interrupt puts the clock far forward.
+        # An interrupt moves the clock far forward, so cap the duration.
         self.result.seconds = min(perf_counter() - self.start_time, self.time_limit)
-        self._validate_answered()
+        self._validate_result()
         return self.result
 
-    def _with_role(self, role: str) -> list[str]:
+    def _solvers_with_role(self, role: str) -> list[str]:
         return [name for name, spec in self.solvers.items() if spec.role == role]
 
     def _seconds_left(self) -> float:
@@ -167,7 +167,7 @@ class _Portfolio:
 
     def _search(self, seconds: float) -> None:
         """Run the anytime solvers on all workers, repeating them if there are more workers than solvers."""
-        searches = self._with_role("anytime")
+        searches = self._solvers_with_role("anytime")
         if not searches or seconds <= 0:
             return
 
@@ -179,14 +179,14 @@ class _Portfolio:
         """Run the exact solver until the time limit or a proof, with search on one more worker."""
         jobs = [_Job(name, 0, self._seconds_left())]
 
-        searches = self._with_role("anytime")
+        searches = self._solvers_with_role("anytime")
         if searches and self.workers > 1:
             jobs.append(_Job(searches[0], SEARCH_BESIDE_EXACT_STREAM, self._seconds_left()))
         self._run_in_threads(jobs, len(jobs))
 
     def _run_in_threads(self, jobs: Sequence[_Job], n_threads: int) -> None:
         with ThreadPoolExecutor(n_threads) as pool:
-            # The context carries the choice of clock into the threads.
+            # Copy the context so that the threads use the same clock.
             futures = [pool.submit(copy_context().run, self._solve, job) for job in jobs]
             for future in futures:
                 future.result()
@@ -215,7 +215,7 @@ class _Portfolio:
             _log.debug("Solver %s", job.name, exc_info=True)
 
     def _offer(self, name: str, solution: Solution) -> None:
-        """Keep a solver's solution and bound where they are better than the known ones."""
+        """Update the incumbent and the best bound with a solver's result."""
         is_incumbent = solution.actions is self.result.solution.actions
         if solution.optimal or not is_incumbent:
             self._keep_if_better(name, solution)
@@ -249,7 +249,7 @@ class _Portfolio:
                 if self.listener is not None:
                     self.listener(elapsed, name, cost)
 
-    def _validate_answered(self) -> None:
+    def _validate_result(self) -> None:
         """Raise NoPlanError if the plan may be empty only because solvers failed or ran out of time."""
         if self.result.history or self.result.proven:
             return

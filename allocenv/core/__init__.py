@@ -1,4 +1,4 @@
-"""What all problems share: the `Problem` interface, the resource state, batches, rollouts and results."""
+"""Building blocks shared by all problems: the `Problem` interface, resource state, batches, rollouts and results."""
 
 from allocenv.core.observation import FeatureNames, Observation, Sizes
 from allocenv.core.problem import Outcome, Problem

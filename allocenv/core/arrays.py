@@ -19,7 +19,7 @@ class _ArrayField(NamedTuple):
 
 
 def allocate_arrays(record_class: type[Record], /, **sizes: int) -> Record:
-    """Return a NamedTuple of zero arrays, with the shapes and types that its annotations give.
+    """Return a NamedTuple of zero-filled arrays, with shapes and dtypes taken from its annotations.
 
     Example:
         >>> class Queue(NamedTuple):
@@ -75,7 +75,7 @@ def copy_arrays(state: State) -> dict[str, Array]:
 
 
 def load_arrays(state: State, saved: dict[str, Array]) -> None:
-    """Write what `copy_arrays` returned into the state, in place. Raises ValueError if fields or shapes differ."""
+    """Load the result of `copy_arrays` into the state, in place. Raises ValueError if fields or shapes differ."""
     arrays = dict(named_arrays(state))
     if arrays.keys() != saved.keys():
         differing = sorted(arrays.keys() ^ saved.keys())

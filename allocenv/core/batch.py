@@ -1,4 +1,4 @@
-"""A batch of episodes of one problem, stepped together. No other module uses threads to step episodes."""
+"""A batch of episodes of one problem, stepped together. This is the only module that steps episodes in threads."""
 
 import itertools
 from collections.abc import Callable, Iterable, Sequence
@@ -23,10 +23,10 @@ class Batch(Generic[ProblemT]):
     for bit, and neither the batch size nor the number of threads changes a row.
 
     Args:
-        problem: the problem of all episodes.
+        problem: the problem shared by all episodes.
         n: the number of rows, B.
-        seed: of the rows' generators.
-        threads: how many threads share the rows. Only compiled problems gain from more than one.
+        seed: the base seed for the per-row generators.
+        threads: the number of threads to split the rows across. Only compiled problems benefit from more than one.
     """
 
     def __init__(self, problem: ProblemT, n: int, seed: int = 0, threads: int = 1) -> None:
@@ -40,7 +40,7 @@ class Batch(Generic[ProblemT]):
         self.state: State = problem.allocate_state(n)
         self.outcome = Outcome.zeros(n)
 
-        # Checked here, because the planner would report an error in `step` as the failure of each solver.
+        # Check this early: the planner would report an error in `step` as a failure of every solver.
         uses_default_step = type(problem).step is Problem.step
         if uses_default_step and not hasattr(self.state, "steps"):
             name = type(problem).__name__
@@ -83,7 +83,7 @@ class Batch(Generic[ProblemT]):
                 raise ValueError(f"Expected an instance of this problem: {hint} ({error}).") from error
 
     def step(self, actions: IntArray) -> Outcome:
-        """Carry out one action (slot, placement) per row, [B, 2]. The next step overwrites the returned arrays."""
+        """Apply one action (slot, placement) per row, [B, 2]. The next step overwrites the returned arrays."""
         actions = np.ascontiguousarray(actions, np.int32)
         if actions.shape != (self.n, 2):
             raise ValueError(f"Expected actions of shape ({self.n}, 2), got {actions.shape}.")
@@ -92,7 +92,7 @@ class Batch(Generic[ProblemT]):
         return self.outcome
 
     def step_rows(self, actions: IntArray, rows: Array) -> Outcome:
-        """Carry out the actions [B, 2] only in these rows, given in ascending order. The other outcomes are zero."""
+        """Apply the actions [B, 2] only in `rows`, which must be ascending. The other rows' outcomes are zero."""
         if len(rows) == self.n:
             return self.step(actions)
 
@@ -102,8 +102,8 @@ class Batch(Generic[ProblemT]):
             return self.outcome
 
         gaps = np.flatnonzero(np.diff(rows) > 1) + 1
-        for consecutive in np.split(rows, gaps):
-            self.problem.step(self.state, actions, self.outcome, int(consecutive[0]), int(consecutive[-1]) + 1)
+        for block in np.split(rows, gaps):
+            self.problem.step(self.state, actions, self.outcome, int(block[0]), int(block[-1]) + 1)
         return self.outcome
 
     def observe(self) -> Observation:
@@ -113,11 +113,11 @@ class Batch(Generic[ProblemT]):
         return obs
 
     def observe_into(self, out: Observation) -> None:
-        """Write the observation into arrays that are as `Observation.zeros` returns them."""
+        """Write the observation into `out`, which must be cleared as by `Observation.zeros`."""
         self._for_all_rows(self.problem.observe, self.state, out)
 
     def refresh_observation(self, obs: Observation, rows: Iterable[int]) -> None:
-        """Update these rows of an observation in place, such as after `restart`."""
+        """Update the given rows of an observation in place, for example after `restart`."""
         empty_row = Observation.zeros(1, self.problem.sizes)
         for row in rows:
             for array, empty in zip(obs, empty_row, strict=True):
@@ -125,13 +125,13 @@ class Batch(Generic[ProblemT]):
             self.problem.observe(self.state, obs, row, row + 1)
 
     def placement_mask(self, slots: IntArray) -> BoolArray:
-        """Return the legal placements, [B, N * V], of each row's chosen slot, [B]."""
+        """Return the mask of legal placements, [B, N * V], for each row's chosen slot, [B]."""
         mask = np.zeros((self.n, self.problem.sizes.placements), np.bool_)
         self._for_all_rows(self.problem.placement_mask, self.state, self._as_slots(slots), mask)
         return mask
 
     def placement_features(self, slots: IntArray) -> FloatArray:
-        """Return the features of each placement, [B, N * V, P], of each row's chosen slot, [B]."""
+        """Return the placement features, [B, N * V, P], for each row's chosen slot, [B]."""
         sizes = self.problem.sizes
         features = np.zeros((self.n, sizes.placements, sizes.placement_features), np.float32)
         self._for_all_rows(self.problem.placement_features, self.state, self._as_slots(slots), features)
@@ -142,7 +142,7 @@ class Batch(Generic[ProblemT]):
         return np.array([self.problem.cost(self.state, row) for row in range(self.n)])
 
     def state_dict(self) -> dict[str, Any]:
-        """Return a copy of everything that determines the future: the arrays and the generators."""
+        """Return a copy of everything needed to resume: the state arrays and the generator states."""
         return {"state": copy_arrays(self.state), "rngs": [rng.bit_generator.state for rng in self.rngs]}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:

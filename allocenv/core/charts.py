@@ -1,4 +1,4 @@
-"""The common look of the charts that compare methods."""
+"""Shared styling for charts that compare methods."""
 
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 COLOURS = ("#1f5fa8", "#f58025", "#2e8b57", "#b03060", "#7a5ca8", "#8c6d31", "#3fb6c6", "#888888")
-GREY = "#555555"  # for the line that the others are compared with
+GREY = "#555555"  # for the baseline
 
 
 def panels(title: str, n: int = 1) -> "tuple[Figure, list[Axes]]":
@@ -30,19 +30,19 @@ def panels(title: str, n: int = 1) -> "tuple[Figure, list[Axes]]":
     return figure, charts
 
 
-def plot_lines(axes: "Axes", x: Array, lines: Mapping[str, Array], plain: str = "", marker: str = "") -> None:
-    """Plot one line per method. Those of oracles are dashed.
+def plot_lines(axes: "Axes", x: Array, lines: Mapping[str, Array], baseline: str = "", marker: str = "") -> None:
+    """Plot one line per method. Oracles are dashed.
 
     Args:
-        axes: the chart.
-        x: the positions, [n].
-        lines: the values of each method, [n].
-        plain: the method that the others are compared with; its line is grey and dotted.
-        marker: as in matplotlib.
+        axes: the axes to draw on.
+        x: the x values, [n].
+        lines: the y values of each method, [n].
+        baseline: the name of the reference method, which is drawn grey and dotted.
+        marker: a matplotlib marker style.
     """
     colours = iter(COLOURS)
     for name, y in lines.items():
-        if name == plain:
+        if name == baseline:
             colour = GREY
             style = ":"
         else:

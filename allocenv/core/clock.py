@@ -1,10 +1,10 @@
-"""The clock for time limits: the machine's, or a counted one that makes results reproducible.
+"""The clock for time limits: either wall time, or a counted clock that makes results reproducible.
 
 A search that stops after a second of wall time gives a different result on every run. Evaluations therefore use the
-`counted` clock: each check advances it by the time that the work since the last check takes on the reference machine
-(2 x AMD EPYC). A limit is then the same amount of work everywhere. The actual time is measured separately.
+`counted` clock: each call advances it by the time the preceding work would take on the reference machine
+(2 x AMD EPYC). A time limit then means the same amount of work on every machine. Actual time is measured separately.
 
-Neither clock runs while kernels are compiled, which happens once per machine.
+Both clocks pause while kernels are being compiled, which happens once per machine.
 """
 
 import os
@@ -29,22 +29,22 @@ _SECONDS_PER_UNIT = {"ms": 1e-3, "s": 1.0, "m": 60.0, "": 1.0}
 
 @dataclass
 class _Seconds:
-    """A number of seconds that several threads share."""
+    """A mutable number of seconds, shared between threads."""
 
     value: float = 0.0
 
 
 _counted_time: ContextVar[_Seconds | None] = ContextVar("counted_time", default=None)
-_skipped_time = _Seconds()  # by which interrupts have put the machine's clock forward
+_skipped_time = _Seconds()  # how far interrupts have moved the wall clock forward
 _interrupt_callbacks: set[Callable[[], None]] = set()
 
 
 def perf_counter(step: float = SECONDS_PER_CHECK) -> float:
-    """Return the seconds of the clock in use, like `time.perf_counter`.
+    """Return the current time of the active clock in seconds, like `time.perf_counter`.
 
     Args:
-        step: the seconds that the work since the last check takes on the reference machine. The counted clock advances
-            by this much, and the machine's ignores it.
+        step: how many seconds the work since the last call takes on the reference machine. The counted clock advances
+            by this amount; the wall clock ignores it.
     """
     counted_time = _counted_time.get()
     if counted_time is None:
@@ -71,9 +71,9 @@ def is_counted() -> bool:
 
 @contextmanager
 def ended_by_interrupt() -> Iterator[None]:
-    """Let the first interrupt (Ctrl-C) end all time limits, so that searches return the best that they have found.
+    """Make the first Ctrl-C expire all time limits, so that searches return their best result so far.
 
-    A second one interrupts as usual.
+    A second Ctrl-C raises KeyboardInterrupt as usual.
     """
     previous_handler = signal.getsignal(signal.SIGINT)
     is_main_thread = threading.current_thread() is threading.main_thread()
@@ -97,7 +97,7 @@ def ended_by_interrupt() -> Iterator[None]:
 
 @contextmanager
 def on_interrupt(callback: Callable[[], None]) -> Iterator[None]:
-    """Call back if an interrupt ends the time limits during this block; for solvers that have a clock of their own."""
+    """Call `callback` if Ctrl-C expires the time limits inside this block. For solvers that keep their own time."""
     _interrupt_callbacks.add(callback)
     try:
         yield
@@ -106,10 +106,10 @@ def on_interrupt(callback: Callable[[], None]) -> Iterator[None]:
 
 
 def parse_seconds(text: str) -> float:
-    """Parse the time limit of a command: `5s`, `500ms`, `2m` or a plain number of seconds.
+    """Parse a command-line time limit: `5s`, `500ms`, `2m` or a plain number of seconds.
 
     Raises:
-        ValueError: it is none of these, or is not positive.
+        ValueError: the text is not a valid positive duration.
     """
     match = _DURATION.fullmatch(text)
     seconds = float(match["number"]) * _SECONDS_PER_UNIT[match["unit"]] if match else 0.0

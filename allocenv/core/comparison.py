@@ -1,4 +1,4 @@
-"""A problem's own comparison of methods on recorded data, such as a trace. `allocenv.evaluation` runs it."""
+"""Problem-specific comparisons of methods on recorded data, such as a trace. `allocenv.evaluation` runs them."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -12,16 +12,16 @@ from allocenv.core.solver import ORACLE
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-Progress: TypeAlias = Callable[[float], None]  # receives the share of a run that is done
+Progress: TypeAlias = Callable[[float], None]  # called with the completed fraction of a run
 
 
 class MethodSpec(NamedTuple):
-    """The registry entry of a policy or a rule. If it knows the future, its name must start with `oracle_`."""
+    """The registry entry for a policy or rule. Methods that see the future must be named `oracle_...`."""
 
-    make: Callable[..., Any]  # builds it for one run; the arguments depend on the problem
+    make: Callable[..., Any]  # builds the method for one run; the arguments depend on the problem
     description: str
     learned: bool = False
-    trained_before: bool = False  # on the first half of the data, so only the second half can evaluate it
+    trained_before: bool = False  # trained on the first half of the data, so evaluated only on the second
 
     def kind(self, name: str) -> str:
         """Return the kind of the method that is registered under this name: `oracle`, `agent` or `rule`."""
@@ -48,15 +48,15 @@ class Picture(NamedTuple):
 
 @dataclass(frozen=True)
 class Comparison:
-    """Several methods on the same data, under the same rules.
+    """A comparison of several methods on the same data, under the same rules.
 
     Args:
-        results: without rows yet. Its `kinds` name the methods, and its `columns` are those of the table.
+        results: an empty `Results` template. Its `kinds` list the methods, and its `columns` define the table.
         run: runs the named method with a seed, and reports its progress.
-        draw: returns the pictures of the finished results, by file name.
-        prepare: compiles what the named method needs, so that this is not timed.
-        complete: returns the rows with the metrics that compare one row with another.
-        warn: returns, by method, why its results do not count.
+        draw: returns the pictures for the finished results, keyed by file name.
+        prepare: compiles the named method's kernels in advance, so that compilation is not timed.
+        complete: returns the rows with cross-row metrics added.
+        warn: returns a warning for each method whose results are not valid.
     """
 
     results: Results
@@ -68,7 +68,7 @@ class Comparison:
 
 
 def leaders(results: Results, always: Sequence[str] = (), count: int = 8) -> list[str]:
-    """Return at most `count` methods to draw: those in `always` that took part, then the best of the others."""
+    """Return at most `count` methods to plot: those in `always` that were run, then the best of the rest."""
 
     def mean_objective(method: str) -> float:
         return float(np.mean([row.objective for row in results.rows if row.method == method]))

@@ -7,10 +7,10 @@ from typing_extensions import Self
 
 
 class Immutable:
-    """A frozen dataclass whose cached properties depend on its fields alone.
+    """Base class for frozen dataclasses whose cached properties depend only on their fields.
 
-    A copy is the object itself, so copying an environment copies neither traces nor compiled code. A pickle holds only
-    the fields; cached properties are recomputed on demand.
+    Copying returns the same object, so copying an environment duplicates neither traces nor compiled code. Pickling
+    stores only the fields; cached properties are recomputed on demand.
     """
 
     def __copy__(self) -> Self:

@@ -1,12 +1,12 @@
 """Names and versions of the fixed instance sets on which methods are evaluated.
 
-A set is called `t1`, or `t1-v1` where only that version will do. A problem raises its version whenever the content of
-a set changes, so that results of different versions are never confused.
+A set is named `t1`, or `t1-v1` to require a specific version. A problem increments its version whenever the content
+of a set changes, so that results from different versions are never confused.
 """
 
 import re
 
-# The sets of a problem that defines none. Training uses smaller seeds, so it never sees these instances.
+# Default sets for problems that define none. Training uses smaller seeds, so it never sees these instances.
 INSTANCE_SEEDS = {"default": 500_000, "validation": 900_000}
 INSTANCES_PER_SET = 20
 
@@ -17,7 +17,7 @@ def bare_name(name: str, version: int) -> str:
     """Return the name of a set without its version.
 
     Raises:
-        ValueError: the name asks for another version than the installed one, `version`.
+        ValueError: the name specifies a version other than the installed `version`.
     """
     match = _VERSIONED_NAME.fullmatch(name)
     if match is None:

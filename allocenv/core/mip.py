@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     from scipy.optimize import OptimizeResult
 
 MIN_SECONDS = 0.01
-MAX_WALL_SECONDS = 3_600.0  # a safeguard under the counted clock, whose own limit is an amount of work
-NODES_PER_SECOND = 200.0  # of branch and bound, under the counted clock
+MAX_WALL_SECONDS = 3_600.0  # wall-time safeguard under the counted clock, which only limits work
+NODES_PER_SECOND = 200.0  # branch-and-bound speed on the counted clock
 
 
 def run_cp_sat(solver: "CpSolver", model: "CpModel", seconds: float) -> Any:
@@ -40,7 +40,7 @@ def run_milp(cost: Array, seconds: float, **arguments: Any) -> "OptimizeResult":
 
     Args:
         cost: the coefficients to minimise, [n].
-        seconds: the time limit. Under the counted clock it becomes a limit on the nodes.
+        seconds: the time limit. Under the counted clock it is converted to a node limit.
         arguments: `constraints`, `integrality` and `bounds`, as in SciPy.
     """
     from scipy.optimize import milp
@@ -51,7 +51,7 @@ def run_milp(cost: Array, seconds: float, **arguments: Any) -> "OptimizeResult":
         options["time_limit"] = MAX_WALL_SECONDS
         options["node_limit"] = max(1, round(NODES_PER_SECOND * seconds))
 
-    with silence_c_stdout():  # HiGHS prints lines that no option turns off
+    with silence_c_stdout():  # HiGHS prints output that no option disables
         result = milp(cost, options=options, **arguments)
 
     perf_counter((result.mip_node_count or 0) / NODES_PER_SECOND + SECONDS_PER_CHECK)

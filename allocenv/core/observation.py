@@ -1,4 +1,4 @@
-"""What an agent observes, in the same form for every problem: features of slots, of bins and of the context."""
+"""The observation format shared by all problems: slot features, bin features and context features."""
 
 from typing import NamedTuple
 
@@ -46,7 +46,7 @@ class Observation(NamedTuple):
 
     @classmethod
     def zeros(cls, n_rows: int, sizes: Sizes) -> "Observation":
-        """Return an observation for `Problem.observe` to write into: no features, no legal slot, no item in a bin."""
+        """Return an empty observation for `Problem.observe` to fill: zero features, no legal slots, no placed items."""
         slot_bin = np.empty((n_rows, sizes.slots), np.int32)
         slot_bin.fill(NO_BIN)  # faster than `np.full`, and this runs in every step
         return cls(

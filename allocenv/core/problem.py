@@ -1,4 +1,4 @@
-"""The base class of all problems. Environments, agents, evaluation and planning use nothing else of a problem.
+"""The base class for all problems, and the only interface that environments, agents, evaluation and planning use.
 
 An action is a pair (slot, placement). A slot is an item as the agent sees it, and a placement is
 `bin * n_variants + variant`. The state holds B episodes, one per row. Methods that take `lo` and `hi` work on the rows
@@ -30,7 +30,7 @@ class Outcome(NamedTuple):
     """The result of one step in each row."""
 
     rewards: FloatArray  # [B]
-    terminated: BoolArray  # [B]  the episode has ended by the problem's own rule
+    terminated: BoolArray  # [B]  the episode reached a terminal state
     truncated: BoolArray  # [B]  the episode was cut off
     illegal: BoolArray  # [B]  the action was illegal, so it was penalised and had no effect
 
@@ -48,26 +48,26 @@ class Outcome(NamedTuple):
 class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     """An allocation problem: its instances, legal actions and their effects.
 
-    A subclass is a frozen dataclass whose fields are the problem's parameters. It defines the abstract members, and
-    either `act` and `is_over` or, for speed, `step`. Everything else is optional. Solvers and experts are not part of
-    a problem: see `ProblemSpec`.
+    A subclass is a frozen dataclass whose fields are the problem's parameters. It must define the abstract members,
+    plus either `act` and `is_over` or, for speed, `step`. Everything else is optional. Solvers and experts are
+    registered separately: see `ProblemSpec`.
 
     The type parameters are the state, a NamedTuple of arrays [B, ...], and the instance.
     """
 
     #: Whether `noop_action` may end a plan early. Otherwise a plan has to finish its episode.
     may_stop: ClassVar[bool] = False
-    #: Whether an agent sees the whole instance from the start. Otherwise, keeping the best of several plans for one
-    #: instance is hindsight.
+    #: Whether an agent sees the whole instance from the start. If not, keeping the best of several plans for one
+    #: instance counts as hindsight.
     fully_observable: ClassVar[bool] = False
-    #: Whether different instances can be parts of the same data, like the windows of a trace. See `overlap`.
+    #: Whether different instances can share data, like windows of the same trace. See `overlap`.
     instances_share_data: ClassVar[bool] = False
     #: Whether the problem defines `snapshot`.
     has_snapshot: ClassVar[bool] = False
-    #: The parameters that only `sample_instance` uses. They are refused with a fixed instance set.
+    #: The parameters that only `sample_instance` uses. They cannot be combined with a fixed instance set.
     sampling_params: ClassVar[tuple[str, ...]] = ()
 
-    # What every problem defines
+    # Required members
 
     @property
     @abstractmethod
@@ -106,23 +106,23 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     # Dynamics
 
     def act(self, state: StateT, row: int, slot: int, placement: int, /) -> None:
-        """Carry out a legal action in one row."""
+        """Apply a legal action in one row."""
         raise self._not_defined("act", "an environment")
 
     def is_over(self, state: StateT, row: int, /) -> bool:
-        """Return whether the row's episode has ended by the problem's own rule."""
+        """Return whether the row's episode has reached a terminal state."""
         raise self._not_defined("is_over", "an environment")
 
     def step(self, state: StateT, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-        """Carry out one action in each row. An illegal action has no effect and is penalised.
+        """Apply one action in each row. An illegal action has no effect and is penalised.
 
-        This default calls `act`, and rewards the decrease in `cost`. It counts the steps in the state's field `steps`,
-        [B], which `reset_row` must set to 0.
+        The default implementation calls `act` and rewards the decrease in `cost`. It counts steps in the state's
+        `steps` field, [B], which `reset_row` must set to 0.
 
         Args:
-            state: changed in place.
+            state: the batch state, modified in place.
             actions: (slot, placement) for each row, [B, 2].
-            out: receives the results.
+            out: the outcome arrays to write into.
             lo: the first row.
             hi: one past the last row.
         """
@@ -163,21 +163,21 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     def check(self, state: StateT, row: int, /) -> None:
         """Raise ValueError if the row breaks an invariant. Tests call this after every step."""
 
-    # What agents see
+    # Observations
 
     @property
     def slots_persist(self) -> bool:
-        """Whether a slot stands for the same item throughout an episode."""
+        """Whether a slot refers to the same item throughout an episode."""
         return False
 
     @property
     def has_stop_slot(self) -> bool:
-        """Whether the slot of `noop_action` is reserved for it, and stands for no item."""
+        """Whether `noop_action` has a dedicated slot that holds no item."""
         return self.may_stop and self.slots_persist
 
     @property
     def agent_slots(self) -> Mapping[str, tuple[int, ...]]:
-        """The slots of each agent in the PettingZoo environment; empty for the default division."""
+        """The slots assigned to each agent in the PettingZoo environment; empty for the default split."""
         return {}
 
     @property
@@ -195,10 +195,10 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return self
 
     def instance_set(self, name: str) -> Iterator[tuple[str, InstanceT]]:
-        """Yield the label and the instance of each member of a fixed evaluation set.
+        """Yield (label, instance) for each instance in a fixed evaluation set.
 
         Raises:
-            ValueError: there is no set of this name.
+            ValueError: there is no set with this name.
         """
         set_name = bare_name(name, version=1)
         if set_name not in INSTANCE_SEEDS:
@@ -215,7 +215,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     def resample_future(self, instance: InstanceT, rng: np.random.Generator) -> InstanceT | None:
         """Return an instance that starts the same but has a different hidden future, or None if that is not possible.
 
-        Evaluations use it to find methods that read what an agent could not observe.
+        Evaluations use this to detect methods that read information an agent could not observe.
         """
         return None
 
@@ -227,7 +227,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
 
     @property
     def minimises(self) -> str:
-        """What `cost` measures, in words. A class attribute will do if it does not depend on the parameters."""
+        """A short description of `cost`. Use a class attribute if it does not depend on the parameters."""
         return "objective"
 
     def metrics(self, state: StateT, row: int, /) -> dict[str, float]:
@@ -235,11 +235,11 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return {"objective": self.cost(state, row)}
 
     def sort_key(self, costs: Array, rewards: FloatArray) -> tuple[float, ...]:
-        """Return the key by which plans are ranked, lowest first, from the costs [n + 1] and rewards [n] of a plan."""
+        """Return a plan's sort key (lower is better), given its costs [n + 1] and rewards [n]."""
         return (float(costs[-1]),)
 
     def explain_illegal(self, instance: InstanceT, state: StateT, row: int, slot: int, placement: int, /) -> str:
-        """Return a description of an illegal action and of the rule that it breaks."""
+        """Return a message describing an illegal action and the rule it breaks."""
         sizes = self.sizes
         bin_index, variant = divmod(placement, sizes.variants)
         action = f"slot {slot} to bin {bin_index}"

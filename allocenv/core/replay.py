@@ -1,4 +1,4 @@
-"""Replay of a plan in the environment, which alone decides whether the plan is legal and what it achieves."""
+"""Replaying a plan in the environment, which is the sole authority on its legality and its objective."""
 
 from typing import NamedTuple
 
@@ -12,18 +12,18 @@ from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray
 
 
 class Replay(NamedTuple):
-    """The objective and the reward along a sequence of n actions."""
+    """The objective values and rewards along a sequence of n actions."""
 
-    costs: Array  # [n + 1]  the first is before any action
+    costs: Array  # [n + 1]  starting with the cost before any action
     rewards: FloatArray  # [n]
     illegal: BoolArray  # [n]
-    metrics: dict[str, float]  # at the end
-    refused: str = ""  # why this is not a valid plan; empty if it is one
+    metrics: dict[str, float]  # final metrics
+    refused: str = ""  # why the plan is invalid; empty if it is valid
     cut_off: bool = False  # `max_steps` ended an episode that had to be finished
 
 
 def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
-    """Carry out the actions [n, 2] in order, starting from the instance.
+    """Apply the actions [n, 2] in order, starting from the instance.
 
     Raises:
         ValueError: the problem's `cost` is NaN at some point.
@@ -72,12 +72,12 @@ def best_solution(
     """Return a solver's actions as a solution, unless the incumbent ranks at least as well.
 
     Args:
-        problem: replays and ranks both plans.
-        instance: where they start.
+        problem: the problem used to replay and rank both plans.
+        instance: the instance that both plans start from.
         actions: the solver's plan, [n, 2].
-        name: of the solver.
+        name: the solver's name.
         start_time: the value of `clock.perf_counter` when the solver started.
-        incumbent: the solution that it was given to start from, if any.
+        incumbent: the solver's warm-start solution, if any.
     """
     candidate = replay(problem, instance, actions)
 

@@ -1,10 +1,10 @@
-"""The resource state that the four allocation problems share: the bin of each item and the room left in each bin.
+"""The resource state shared by the four allocation problems: each item's bin and each bin's free capacity.
 
 Axes: B rows, M items, N bins, R resources, K shapes (items of one shape are interchangeable) and V variants (the ways
 in which a bin can hold a shape, such as on one NUMA node or on two).
 
-The items of each bin form a doubly linked list, with the most recently placed or touched item in front. So a bin's
-items can be visited without a scan of all items, and the list doubles as the LRU order of a cache.
+Each bin's items form a doubly linked list, with the most recently placed or touched item at the front. This lets
+kernels iterate over one bin without scanning all items, and doubles as the LRU order of a cache.
 """
 
 from typing import NamedTuple
@@ -14,28 +14,28 @@ import numpy as np
 from allocenv.core.types import Array, BoolArray, IntArray, LongArray
 from allocenv.jit import inlined, kernel
 
-UNPLACED = -1  # in place of a bin or a variant
-NO_ITEM = -1  # in place of an item
+UNPLACED = -1  # sentinel for a bin or variant index
+NO_ITEM = -1  # sentinel for an item index
 
 
 class ResourceState(NamedTuple):
-    """The resource state of B episodes. Only the functions of this module change where items are.
+    """The resource state of B episodes. Item placements must only be changed through this module's functions.
 
     A row may use fewer than M items, N bins and K shapes; `n_items` and `n_bins` count the real ones.
     """
 
-    capacity: IntArray  # [B, R, N]     what each bin offers
-    used: IntArray  # [B, R, N]     the sum of the demands that it holds
-    demand: IntArray  # [B, K, V, R]  what a shape takes when it is held as a variant
-    n_variants: IntArray  # [B, K]        the shape has the variants 0 to n - 1
-    shape_of: IntArray  # [B, M]
-    bin_of: IntArray  # [B, M]        or UNPLACED
-    variant_of: IntArray  # [B, M]        or UNPLACED
+    capacity: IntArray  # [B, R, N]     each bin's capacity
+    used: IntArray  # [B, R, N]     the total demand placed in each bin
+    demand: IntArray  # [B, K, V, R]  the demand of each shape in each variant
+    n_variants: IntArray  # [B, K]        the number of variants of each shape
+    shape_of: IntArray  # [B, M]        each item's shape
+    bin_of: IntArray  # [B, M]        each item's bin, or UNPLACED
+    variant_of: IntArray  # [B, M]        each item's variant, or UNPLACED
     n_held: IntArray  # [B, N]        the number of items in the bin
     first_held: IntArray  # [B, N]        the front of the bin's list, or NO_ITEM
-    last_held: IntArray  # [B, N]        its back, or NO_ITEM
+    last_held: IntArray  # [B, N]        the back of the bin's list, or NO_ITEM
     next_held: IntArray  # [B, M]        the next item in the list, or NO_ITEM
-    prev_held: IntArray  # [B, M]        the previous one, or NO_ITEM
+    prev_held: IntArray  # [B, M]        the previous item in the list, or NO_ITEM
     n_items: IntArray  # [B]
     n_bins: IntArray  # [B]
 
@@ -67,7 +67,7 @@ def empty_resource_state(n: int, items: int, bins: int, resources: int, shapes: 
     )
 
 
-# Whether an item fits
+# Capacity checks
 
 
 @inlined
@@ -85,7 +85,7 @@ def has_room(state: ResourceState, row: int, shape: int, dest: int, variant: int
 
 @inlined
 def fits(state: ResourceState, row: int, item: int, dest: int, variant: int) -> bool:
-    """Return whether the bin `dest` has room for the item, counting what the item itself takes there now as free."""
+    """Return whether the bin `dest` has room for the item, treating the item's own current usage as free."""
     shape = state.shape_of[row, item]
     if state.bin_of[row, item] != dest:
         return has_room(state, row, shape, dest, variant)
@@ -103,15 +103,15 @@ def fits(state: ResourceState, row: int, item: int, dest: int, variant: int) -> 
 
 @kernel
 def has_room_in(free: Array, demand: Array, dest: int, shape: int, leaving: int, arriving: int) -> bool:
-    """Return whether a bin has room for an item, like `has_room`, but from plain tables, as searches keep them.
+    """Like `has_room`, but on the plain tables that search algorithms keep.
 
     Args:
-        free: what each bin has left, [N, R].
-        demand: what each shape takes, in the same unit, [K, V, R].
-        dest: the bin.
+        free: each bin's free capacity, [N, R].
+        demand: each shape's demand, in the same unit, [K, V, R].
+        dest: the destination bin.
         shape: the item's shape.
-        leaving: the variant of an item of this shape that leaves the bin first, or UNPLACED.
-        arriving: the variant as which the item would be held.
+        leaving: the variant of a same-shaped item that leaves the bin first, or UNPLACED.
+        arriving: the variant in which the item would be placed.
     """
     for resource in range(demand.shape[2]):
         need = demand[shape, arriving, resource]
@@ -124,10 +124,10 @@ def has_room_in(free: Array, demand: Array, dest: int, shape: int, leaving: int,
 
 
 def room_mask(demand: IntArray | LongArray, free: IntArray | LongArray) -> BoolArray:
-    """Return whether each demand [..., R] fits into what each bin has free [R, N], as a mask [..., N]."""
+    """Return a mask [..., N] of the bins whose free capacity [R, N] can hold each demand [..., R]."""
     mask = np.ones((*demand.shape[:-1], free.shape[1]), np.bool_)
-    for resource, spare in enumerate(np.maximum(free, 0)):  # an overfull bin still has room for a demand of 0
-        mask &= demand[..., resource, None] <= spare
+    for resource, available in enumerate(np.maximum(free, 0)):  # an overfull bin still has room for a demand of 0
+        mask &= demand[..., resource, None] <= available
     return mask
 
 
@@ -173,9 +173,9 @@ def move(state: ResourceState, row: int, item: int, dest: int, variant: int) -> 
 
 @inlined
 def move_run(state: ResourceState, row: int, front: int, back: int, count: int, dest: int) -> None:
-    """Move a run of `count` neighbours in a bin's list, from `front` to `back`, to the front of the bin `dest`.
+    """Move `count` consecutive list entries, from `front` to `back`, to the front of the bin `dest`.
 
-    They must have one shape and one variant, which they keep. The caller must ensure that they fit.
+    The items must share a shape and a variant, which they keep. The caller must ensure that they fit.
     """
     source = state.bin_of[row, front]
     shape = state.shape_of[row, front]
@@ -197,14 +197,14 @@ def move_run(state: ResourceState, row: int, front: int, back: int, count: int, 
         item = state.next_held[row, item]
 
 
-# The order of a bin's list
+# List order
 
 
 @inlined
 def touch(state: ResourceState, row: int, first: int, count: int) -> None:
     """Move the placed items `first` to `first + count - 1`, one after another, to the front of their bins' lists.
 
-    Items that are neighbours already, such as those that were last touched together, move as one run.
+    Items that are already adjacent in the list, such as those last touched together, move as one run.
     """
     item = first
     while item < first + count:
@@ -231,7 +231,7 @@ def touch_last(state: ResourceState, row: int, item: int) -> None:
 
 @inlined
 def run_front(state: ResourceState, row: int, item: int, end: int) -> int:
-    """Return the last of `item`, `item + 1`, ... below `end` such that each is directly in front of its predecessor."""
+    """Follow `item`, `item + 1`, ... (below `end`) while each is directly ahead of the last; return the frontmost."""
     while item + 1 < end and state.next_held[row, item + 1] == item:
         item += 1
     return item
@@ -291,8 +291,8 @@ def place_all(state: ResourceState, row: int, bin_of: IntArray, variant_of: IntA
     """Place all items of a row, as `place` would one by one. The caller must ensure that they fit.
 
     Args:
-        state: its shapes and demands must be set.
-        row: is cleared first.
+        state: the resource state, with shapes and demands already set.
+        row: the row to fill, which is cleared first.
         bin_of: the bin of each item, [n_items].
         variant_of: the variant of each item, [n_items].
     """
@@ -318,7 +318,7 @@ def place_all(state: ResourceState, row: int, bin_of: IntArray, variant_of: IntA
 def fill_one_bin(state: ResourceState, row: int, n_items: int, capacity: Array, dest: int) -> None:
     """Reset a row to `n_items` items of size 1, as if they had been placed in the bin `dest` one after another.
 
-    There is one resource, of which the bins offer `capacity`, [n_bins].
+    There is a single resource, and `capacity` [n_bins] gives each bin's capacity.
     """
     _clear_without_compiling(state, row)
 
@@ -340,11 +340,11 @@ def fill_one_bin(state: ResourceState, row: int, n_items: int, capacity: Array, 
 
 
 def links_of(bin_of: IntArray | LongArray, n_bins: int) -> tuple[LongArray, LongArray, LongArray, LongArray]:
-    """Return the bins' lists, given the bin of each item, [M]. Each list starts with its highest item.
+    """Build the bins' linked lists from each item's bin, [M]. Each list starts with its highest-numbered item.
 
     Returns:
-        The first item of each bin [N], the next of each item [M], the last of each bin [N] and the previous of each
-        item [M]; NO_ITEM where there is none.
+        Each bin's first item [N], each item's successor [M], each bin's last item [N] and each item's
+        predecessor [M], with NO_ITEM where there is none.
     """
     order = np.argsort(bin_of, kind="stable")
     sorted_bins = bin_of[order]
@@ -365,7 +365,7 @@ def links_of(bin_of: IntArray | LongArray, n_bins: int) -> tuple[LongArray, Long
 
 
 def _clear_without_compiling(state: ResourceState, row: int) -> None:
-    """Do what `clear` does in NumPy, which spares callers in Python the time to compile it."""
+    """The NumPy equivalent of `clear`, which saves Python callers the compilation time."""
     state.used[row] = 0
     state.n_held[row] = 0
     for placement in (state.bin_of, state.variant_of):
@@ -386,7 +386,7 @@ def check(state: ResourceState, row: int) -> None:
 def check_links(state: ResourceState, row: int) -> None:
     """Raise ValueError unless `used` is the sum of the placed demands and every list agrees with `bin_of`.
 
-    This is the whole check for covering problems, in which `used` may exceed `capacity`.
+    Covering problems use this instead of `check`, because their `used` may exceed `capacity`.
     """
     used = np.zeros_like(state.used[row])
     for item in range(int(state.n_items[row])):
@@ -397,10 +397,10 @@ def check_links(state: ResourceState, row: int) -> None:
 
     for bin_index in range(int(state.n_bins[row])):
         linked = _linked_items(state, row, bin_index)
-        held = np.flatnonzero(state.bin_of[row, : state.n_items[row]] == bin_index)
+        items_in_bin = np.flatnonzero(state.bin_of[row, : state.n_items[row]] == bin_index)
         last = linked[-1] if linked else NO_ITEM
 
-        _require(sorted(linked) == held.tolist(), row, f"the links of bin {bin_index} name the items it holds")
+        _require(sorted(linked) == items_in_bin.tolist(), row, f"the links of bin {bin_index} name the items it holds")
         _require(len(linked) == state.n_held[row, bin_index], row, f"`n_held` counts the items of bin {bin_index}")
         _require(last == state.last_held[row, bin_index], row, f"`last_held` ends the list of bin {bin_index}")
 

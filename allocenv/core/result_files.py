@@ -1,4 +1,4 @@
-"""The files of an evaluation: results.json, which can be read back, and its rows as CSV and Parquet."""
+"""Evaluation output files: results.json, which can be read back, and its rows as CSV and Parquet."""
 
 import csv
 import io
@@ -22,8 +22,8 @@ FORMAT = "allocenv-results-2"
 FILE = "results.json"
 PICTURE = "picture.png"  # the first instance under the best plan
 
-# JSON has neither NaN nor infinity, so the file has null in their place.
-_NULL_MEANS = {
+# JSON has neither NaN nor infinity, so these values are stored as null.
+_NULL_VALUES = {
     "start": math.nan,
     "wall": math.nan,
     "cpu": math.nan,
@@ -32,8 +32,8 @@ _NULL_MEANS = {
     "limit": math.inf,
 }
 
-_FORMER_FORMAT = "allocenv-results-1"
-_FORMER_KEYS = {"contender": "method", "figures": "metrics", "figure": "metric"}
+_LEGACY_FORMAT = "allocenv-results-1"
+_LEGACY_KEYS = {"contender": "method", "figures": "metrics", "figure": "metric"}
 
 
 def write_results(results: Results, folder: Path) -> list[Path]:
@@ -51,17 +51,17 @@ def write_results(results: Results, folder: Path) -> list[Path]:
 
 
 def read_results(path: Path) -> Results:
-    """Read what `write_results` wrote. The path is the folder, or results.json itself.
+    """Read results saved by `write_results`. The path is either the folder or results.json itself.
 
     Raises:
-        InputError: the file is missing or damaged, or has another format.
+        InputError: the file is missing, corrupt or in an unknown format.
     """
     file = path / FILE if path.is_dir() else path
     source = str(file)
     document = read_json_object(file)
 
     file_format = document.get("format")
-    if file_format not in (FORMAT, _FORMER_FORMAT):
+    if file_format not in (FORMAT, _LEGACY_FORMAT):
         raise InputError(source, "format", file_format, f"{FORMAT!r}, as `allocenv evaluate --out` writes it")
 
     values = {key: value for key, value in document.items() if key not in ("format", CHECKSUM)}
@@ -78,7 +78,7 @@ def read_results(path: Path) -> Results:
     results = convert(values, Results, source)
     _validate_complete(results.rows, source)
 
-    # Last, because the other checks can say which field is wrong.
+    # Verify the checksum last, because the other checks can name the faulty field.
     verify_checksum(document, source)
     return results
 
@@ -120,9 +120,9 @@ def _with_nulls(record: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _restore(record: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a row or a column of the file with today's keys, and with NaN or infinity in place of None."""
+    """Return a stored row or column with legacy keys renamed, and None converted back to NaN or infinity."""
     return {
-        _FORMER_KEYS.get(key, key): _NULL_MEANS.get(key) if value is None else value for key, value in record.items()
+        _LEGACY_KEYS.get(key, key): _NULL_VALUES.get(key) if value is None else value for key, value in record.items()
     }
 
 

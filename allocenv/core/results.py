@@ -14,12 +14,12 @@ class Row:
     method: str
     instance: str
     start: float  # the objective before any action; NaN if unknown
-    objective: float  # after the plan, as the environment computes it
+    objective: float  # the objective after the plan, as computed by the environment
     bound: float  # the lower bound that this method has proven, or -inf
     decisions: int
     legal: bool  # the environment accepted every action
     wall: float  # seconds; NaN if not measured
-    cpu: float  # seconds of all threads; NaN if not measured
+    cpu: float  # CPU seconds over all threads; NaN if not measured
     seed: int = 0
     limit: float = np.inf  # the time limit, in seconds of the counted clock
     peak_mb: float = np.nan  # peak memory beyond what was in use before, in 10**6 bytes
@@ -33,7 +33,7 @@ class Row:
         return asdict(self)
 
     def to_flat_dict(self) -> dict[str, Any]:
-        """Return one line of a table: a column for each metric, and no curves."""
+        """Return a flat table row, with one column per metric and no curves."""
         values = self.to_dict()
         del values["metrics"], values["curves"]
         return values | {f"metric_{name}": value for name, value in self.metrics.items()}
@@ -41,7 +41,7 @@ class Row:
 
 @dataclass(frozen=True)
 class Column:
-    """A column of a problem's own table: the mean of a metric over the seeds, with half its 95 % interval."""
+    """A column in a problem-specific table: a metric's mean over seeds, plus the half-width of its 95 % interval."""
 
     header: str
     metric: str  # a key of `Row.metrics`
@@ -57,17 +57,17 @@ class Results:
 
     problem: str
     instances: str  # the name of the set
-    objective: str  # what is minimised, in words
+    objective: str  # a short description of the objective
     rows: Sequence[Row]
     kinds: Mapping[str, str]  # method -> its kind, such as "rule" or "agent"
-    warnings: Mapping[str, str] = field(default_factory=dict)  # method -> why its results do not count
+    warnings: Mapping[str, str] = field(default_factory=dict)  # method -> why its results are not valid
     fingerprints: Mapping[str, str] = field(default_factory=dict)  # instance -> content hash
     params: Mapping[str, Any] = field(default_factory=dict)  # the problem's parameters that differ from the defaults
     provenance: Mapping[str, Any] = field(default_factory=dict)
     pictures: Mapping[str, str] = field(default_factory=dict)  # name of a PNG file beside the results -> caption
     details: Mapping[str, Any] = field(default_factory=dict)  # data specific to this kind of comparison
-    columns: tuple[Column, ...] = ()  # the problem's own table, which replaces the general one
-    note: str = ""  # explains these columns
+    columns: tuple[Column, ...] = ()  # a problem-specific table that replaces the default one
+    note: str = ""  # an explanation of these columns
 
     @property
     def methods(self) -> list[str]:
@@ -90,7 +90,7 @@ class Results:
         return str(self.provenance.get("command", ""))
 
     def n_runs(self, method: str) -> int:
-        """Return the number of training runs that a method stands for."""
+        """Return the number of training runs evaluated for a method."""
         return len({row.run for row in self.rows if row.method == method})
 
     def final(self) -> "Results":

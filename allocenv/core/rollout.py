@@ -1,4 +1,4 @@
-"""Policies, and running them to the end of an episode."""
+"""The policy interface, and rollouts of a policy over whole episodes."""
 
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple, Protocol
@@ -27,9 +27,9 @@ class Rollout(NamedTuple):
 
     actions: IntArray  # [n, 2]
     rewards: FloatArray  # [n]
-    metrics: dict[str, float]  # at the end
+    metrics: dict[str, float]  # final metrics
     cost: float  # the objective at the end
-    valid: bool  # every action was legal, and the episode was finished if the problem demands it
+    valid: bool  # every action was legal, and the episode finished if the problem requires that
 
 
 def rollout(
@@ -42,9 +42,9 @@ def rollout(
     """Run a policy for one episode on each instance, all in one batch.
 
     Args:
-        problem: must have room for the instances; see `Problem.for_instances`.
-        instances: where the episodes start.
-        policy: chooses the actions.
+        problem: a problem large enough for the instances; see `Problem.for_instances`.
+        instances: the starting instance of each episode.
+        policy: the policy that chooses the actions.
         steps: the maximum number of steps; by default the problem's `max_steps`.
         stop: called before each step; all episodes end once it returns True.
     """
@@ -90,13 +90,13 @@ def rollout(
 class PolicySolver:
     """A solver that runs a policy for one episode. The objective is infinite if that episode is not a valid plan.
 
-    A wall-time limit cuts the episode short only where the fragment cannot pass for a result: if there is a known
-    solution to return instead, or if an unfinished episode is invalid anyway. Under the counted clock, whose limits are
-    meant for searches, the episode always runs to the end.
+    A wall-time limit cuts the episode short only if the partial episode cannot be mistaken for a result: when there is
+    a warm-start solution to return instead, or when an unfinished episode is invalid anyway. Under the counted clock,
+    whose limits are meant for searches, the episode always runs to the end.
 
     Args:
         make: returns the policy for one run, given the problem and a random generator.
-        name: the solution's `found_by`.
+        name: the solver name reported in `Solution.found_by`.
     """
 
     def __init__(self, make: Callable[[Any, np.random.Generator], Policy], name: str = "") -> None:

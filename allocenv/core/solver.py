@@ -8,7 +8,7 @@ import numpy as np
 
 from allocenv.core.types import Instance, IntArray
 
-ORACLE = "oracle_"  # the prefix of the names of policies and solvers that know the future
+ORACLE = "oracle_"  # name prefix for policies and solvers that see the future
 BOUND_TOLERANCE = 1e-9  # an objective this close to a lower bound is optimal
 
 
@@ -16,15 +16,15 @@ BOUND_TOLERANCE = 1e-9  # an objective this close to a lower bound is optimal
 class Solution:
     """A plan of legal actions, with its objective and a lower bound."""
 
-    actions: IntArray  # [n, 2]  (slot, placement), each legal at its turn
-    objective: float  # after the last action, as the environment computes it
+    actions: IntArray  # [n, 2]  (slot, placement), each legal when applied in order
+    objective: float  # the final objective, as computed by the environment
     bound: float = -np.inf  # no plan has a lower objective; -inf if unknown
     found_by: str = ""  # the name of the solver
     seconds: float = 0.0  # wall time until it was found
-    optimal: bool = False  # proven optimal by other means than `bound`
+    optimal: bool = False  # proven optimal by some means other than `bound`
 
     def __post_init__(self) -> None:
-        if self.bound is None:  # a user's solver may mean "unknown" by it
+        if self.bound is None:  # user-defined solvers may pass None for "unknown"
             object.__setattr__(self, "bound", -np.inf)
 
     @property
@@ -34,20 +34,20 @@ class Solution:
 
 
 def never() -> bool:
-    """Return False: the stopping criterion of a solver that runs until its time limit."""
+    """Return False. This is the default `stop` callback, which lets a solver run until its time limit."""
     return False
 
 
 class SolverOptions(NamedTuple):
-    """The options of one run of a solver."""
+    """The options for one solver run."""
 
     seconds: float  # the time limit
     rng: np.random.Generator
-    start: Solution | None = None  # a known solution; the result must be at least as good
+    start: Solution | None = None  # a warm-start solution; the result must be at least as good
     stop: Callable[[], bool] = never  # the solver ends early once this returns True
 
     def draw_seed(self) -> int:
-        """Draw a seed from the generator, for code that takes one."""
+        """Draw an integer seed from the generator, for code that cannot take a generator."""
         return int(self.rng.integers(2**31))
 
 
@@ -61,12 +61,15 @@ class Solver(Protocol):
 class SolverSpec(NamedTuple):
     """A solver and its role in the planner's portfolio.
 
-    `quick` solvers run first, once. `anytime` solvers use all the time available, on any number of threads with
-    different seeds. An `exact` solver starts from the best solution so far and may prove it optimal. A solver with the
-    role `none` takes part only in evaluations.
+    The roles are:
+
+    - `quick`: runs first, once.
+    - `anytime`: uses all the available time, on any number of threads with different seeds.
+    - `exact`: starts from the best solution so far, and may prove it optimal.
+    - `none`: takes part only in evaluations.
     """
 
     solver: Solver
     role: Literal["quick", "anytime", "exact", "none"]
-    learned: bool = False  # it uses trained weights
-    reference: bool = False  # a rule outside the portfolio that may still be a reference line in TensorBoard
+    learned: bool = False  # whether the solver uses trained weights
+    reference: bool = False  # whether it may be a TensorBoard baseline even though it is not in the portfolio

@@ -1,6 +1,6 @@
-"""What comes with a problem: its solvers, its expert and its named instance sets.
+"""`ProblemSpec` bundles a problem with its solvers, imitation expert and named instance sets.
 
-These import the problem, so they cannot be members of it.
+These import the problem, so they cannot be attributes of the problem class.
 """
 
 from collections.abc import Callable, Mapping
@@ -19,7 +19,7 @@ Expert: TypeAlias = Callable[[ProblemT, Instance, int, np.random.Generator], tup
 
 
 class FitnessFunction(Protocol):
-    """A family of policies with n weights each, and their returns: what the agent `evolution` optimises."""
+    """A family of policies with n weights each, and their returns. The `evolution` agent optimises the weights."""
 
     @property
     def n_instances(self) -> int:
@@ -29,7 +29,7 @@ class FitnessFunction(Protocol):
         """Return the initial weights, [n]."""
 
     def returns(self, population: Array, rng: np.random.Generator, /) -> Array:
-        """Return what each weight vector of a population [P, n] earns on the same new instances, [P, n_instances]."""
+        """Evaluate a population [P, n] on shared, newly sampled instances, and return the returns [P, n_instances]."""
 
     def unflatten(self, weights: Array, /) -> Mapping[str, Array]:
         """Return the weights [n] as named arrays, for saving."""
@@ -46,14 +46,14 @@ class ProblemSpec(Generic[ProblemT]):
     """A problem with its solvers and training aids. Pass one to `allocenv.register`; subclasses inherit it.
 
     Args:
-        problem: the class.
-        solvers: returns the solvers of a problem by name. They join evaluations and the planner.
-        expert: what the two-stage agent imitates. It is called as `expert(problem, instance, max_steps, rng)` and
-            returns the actions [n, 2] and rewards [n] of a good plan. The same `rng` must give the same plan.
-        fitness: builds what the agent `evolution` optimises, from a problem and the config's `agent_params.fitness`.
-        instance_sets: a description of each name that `Problem.instance_set` takes; empty for the default sets.
-        instance_set_version: raised whenever the content of a set changes.
-        catalogue: further tables for `allocenv list PROBLEM`, as title -> name -> description.
+        problem: the problem class.
+        solvers: a function that returns a problem's solvers by name, for evaluations and the planner.
+        expert: the expert that the two-stage agent imitates. `expert(problem, instance, max_steps, rng)` returns the
+            actions [n, 2] and rewards [n] of a good plan. The same `rng` must give the same plan.
+        fitness: builds the `evolution` agent's `FitnessFunction` from a problem and `agent_params.fitness`.
+        instance_sets: a description of each name that `Problem.instance_set` accepts; empty for the default sets.
+        instance_set_version: the version of the sets; increment it whenever their content changes.
+        catalogue: extra tables for `allocenv list PROBLEM`, as title -> name -> description.
     """
 
     problem: type[ProblemT]

@@ -1,4 +1,4 @@
-"""Names for the types of arrays, states and instances.
+"""Type aliases for arrays, states and instances.
 
 Shapes are written with these axis letters: B rows of a batch, S slots, M items, N bins, V variants, R resources and
 K item shapes.

@@ -1,7 +1,7 @@
 """The registry of problems: their names, Gymnasium ids and specs.
 
-A problem of your own needs no entry here. Wherever a problem is named, `module:Class` names it too, and an entry point
-in the group `allocenv.problems` gives it a short name.
+User-defined problems need no entry here. `module:Class` is accepted wherever a problem name is, and an entry point in
+the `allocenv.problems` group provides a short name.
 """
 
 from collections.abc import Iterator, Mapping
@@ -22,17 +22,17 @@ from allocenv.utils.spelling import did_you_mean
 
 
 class BuiltInProblem(NamedTuple):
-    """An entry of the registry. Classes and specs are given as `module:name`, so that listing them imports nothing."""
+    """A registry entry. Classes and specs are given as `module:name`, so that listing them imports nothing."""
 
     class_path: str
     spec_path: str
     env_name: str  # the Gymnasium id, without the namespace
-    config: str = ""  # what `allocenv train PROBLEM` uses
-    two_step: bool = True  # whether there is an id for the two-step form; a problem with one slot needs none
+    config: str = ""  # the default config for `allocenv train PROBLEM`
+    two_step: bool = True  # whether to register a two-step variant; single-slot problems need none
 
     @property
     def two_step_env_name(self) -> str:
-        """The name of the form that takes the slot and the placement in two steps, each with its exact mask."""
+        """The id of the variant that chooses the slot and the placement in two steps, each with an exact mask."""
         return self.env_name.replace("-v", "-TwoStep-v")
 
 
@@ -76,7 +76,7 @@ REGISTRY = {
     ),
 }
 
-# Members of `Problem` before version 0.3. A class that still has one would otherwise lose it in silence.
+# Members of `Problem` before version 0.3. We reject them, because they would otherwise be silently ignored.
 _RENAMED_MEMBERS = {"draw": "sample_instance", "empty": "allocate_state", "fill": "reset_row"}
 _MOVED_TO_SPEC = ("solvers", "expert")
 
@@ -106,7 +106,7 @@ class _ProblemClasses(Mapping[str, type[Problem]]):
         return isinstance(name, str) and _class_path(name) is not None
 
     def find(self, name: str) -> type[Problem]:
-        """Return the class of a problem that a user has named.
+        """Return the problem class for a user-supplied name.
 
         Raises:
             ValueError: the name is unknown, or the class cannot be imported or is not a problem.
@@ -121,20 +121,20 @@ PROBLEMS = _ProblemClasses()
 
 
 def make_problem(name: str, **params: Any) -> Problem:
-    """Return the problem of this name with these parameters. Raises ValueError for an unknown name."""
+    """Create the named problem with the given parameters. Raises ValueError for an unknown name."""
     return PROBLEMS.find(name)(**params)
 
 
 def register(spec: ProblemSpec[Any]) -> None:
-    """Attach solvers or an expert to a problem of your own. Call this in the module that defines the class."""
+    """Attach solvers or an expert to a user-defined problem. Call this in the module that defines the class."""
     _user_specs[spec.problem] = spec
 
 
 def spec_of(problem: Problem | type[Problem]) -> ProblemSpec:
-    """Return the spec of a problem, or else that of its closest base class, or else an empty one.
+    """Return a problem's spec, falling back to its closest base class's spec and then to an empty one.
 
     Raises:
-        ValueError: the class defines what belongs in its spec.
+        ValueError: the class defines a member that belongs in its spec.
     """
     problem_class = problem if isinstance(problem, type) else type(problem)
     for member in _MOVED_TO_SPEC:
@@ -153,7 +153,7 @@ def spec_of(problem: Problem | type[Problem]) -> ProblemSpec:
 
 
 def solvers_of(problem: Problem) -> dict[str, SolverSpec]:
-    """Return the problem's solvers by name. A user's problem also gets the general heuristics."""
+    """Return the problem's solvers by name. User-defined problems also get the general heuristics."""
     spec = spec_of(problem)
     own_solvers = spec.solvers(problem) if spec.solvers else {}
 
@@ -171,13 +171,13 @@ def built_in(problem_class: type[Problem]) -> str | None:
 
 
 def are_related(first: type[Problem], second: type[Problem]) -> bool:
-    """Return whether two problems are or extend the same one, so that they can share agents if their sizes agree."""
+    """Return whether two problems have a concrete base in common, so they can share agents if their sizes match."""
     common_bases = set(first.__mro__) & set(second.__mro__)
     return any(issubclass(base, Problem) and not isabstract(base) for base in common_bases)
 
 
 def register_environments() -> None:
-    """Register every built-in problem with Gymnasium, if that is installed: the rollout allocator does without it."""
+    """Register every built-in problem with Gymnasium, if installed. The rollout allocator works without it."""
     if find_spec("gymnasium") is None:
         return
 
@@ -214,7 +214,7 @@ def _plugin_class_paths() -> dict[str, str]:
 
 
 def _import_user_problem(class_path: str) -> type[Problem]:
-    """Import a user's class and check that it is a complete problem. Raises ValueError."""
+    """Import a user-defined problem class. Raises ValueError unless it is a complete problem."""
     imported = import_object(class_path)
     if not (isinstance(imported, type) and issubclass(imported, Problem)):
         raise ValueError(f"{class_path}: expected a subclass of allocenv.Problem, got {imported!r}.")

@@ -1,1 +1,1 @@
-"""Helpers that know nothing of allocation: files, errors, hashes, the console."""
+"""General-purpose helpers for files, errors, hashes and the console."""

@@ -1,4 +1,4 @@
-"""Suppression of what compiled libraries print."""
+"""Suppressing console output from compiled libraries."""
 
 import ctypes
 import os
@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 class _Streams(NamedTuple):
     variable: ctypes.c_void_p  # C's global `stdout`
-    original: int  # the FILE pointer that it holds at first
+    original: int  # its original FILE pointer
     null: int  # a FILE pointer to the null device
 
 
@@ -18,7 +18,7 @@ class _Streams(NamedTuple):
 def silence_c_stdout() -> Iterator[None]:
     """Discard what is printed to C's `stdout`. This works with glibc only, and does nothing elsewhere.
 
-    The file descriptor is left alone, so what Python prints in other threads is not lost.
+    The file descriptor is left alone, so Python output from other threads is not lost.
     """
     streams = _open_streams()
     if streams is None:

@@ -1,4 +1,4 @@
-"""Checksums inside the JSON documents that we write and read back, where a changed digit would go unnoticed."""
+"""Checksums embedded in the JSON files we write and read back, to detect otherwise silent corruption."""
 
 import json
 from collections.abc import Collection, Mapping
@@ -18,9 +18,9 @@ def with_checksum(document: Mapping[str, Any], editable: Collection[str] = ()) -
 
 
 def verify_checksum(document: Mapping[str, Any], source: str, editable: Collection[str] = ()) -> None:
-    """Raise InputError if a document has changed since `with_checksum`. One without a checksum is accepted."""
+    """Raise InputError if a document has changed since `with_checksum`. Documents without a checksum are accepted."""
     if CHECKSUM in document and document[CHECKSUM] != _checksum_of(document, editable):
-        expected = f'that of the content: the file is damaged (if you edited it, delete its field "{CHECKSUM}")'
+        expected = f'a matching checksum: the file is damaged (if you edited it, delete its field "{CHECKSUM}")'
         raise InputError(source, CHECKSUM, document[CHECKSUM], expected)
 
 
@@ -41,7 +41,7 @@ def read_verified(path: str | Path, editable: Collection[str] = ()) -> dict[str,
 
 
 def _checksum_of(document: Mapping[str, Any], editable: Collection[str]) -> str:
-    """Return a checksum that survives reformatting: other indentation, sorted keys, or 1 for 1.0 as jq writes it."""
+    """Return a checksum that survives reformatting, such as re-indenting, sorting keys, or jq writing 1.0 as 1."""
     text = json.dumps({key: value for key, value in document.items() if key not in (CHECKSUM, *editable)})
     content = json.loads(text, parse_float=_plain_number)
     return checksum(json.dumps(content, sort_keys=True))

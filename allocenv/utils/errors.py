@@ -16,9 +16,9 @@ class InputError(ValueError):
     """An error in an input file. Its message is "SOURCE: FIELD: found VALUE, expected EXPECTED."
 
     Args:
-        source: the file.
-        field: the place in it, such as a key or a line.
-        found: the offending value; a long one is shortened.
+        source: the file name.
+        field: the location in the file, such as a key or a line.
+        found: the offending value, which is shortened if it is long.
         expected: what would be valid, and what to do about it.
     """
 

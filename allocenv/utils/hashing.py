@@ -26,11 +26,11 @@ def checksum(content: str | Path) -> str:
 def fingerprint(value: object) -> str:
     """Return the content hash of a value, as 16 hexadecimal digits.
 
-    The value may hold arrays, numbers, strings and dataclasses, and collections of them. Dataclass fields with
+    The value may contain arrays, numbers, strings, dataclasses and collections of these. Dataclass fields with
     `compare=False` are ignored.
 
     Raises:
-        TypeError: the value holds anything else.
+        TypeError: the value contains any other type.
     """
     digest = blake2b(digest_size=DIGEST_BYTES)
     _update(digest, value)

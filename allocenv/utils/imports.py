@@ -1,4 +1,4 @@
-"""Import of a user's own classes and functions by `module:name`."""
+"""Importing user-defined classes and functions by `module:name`."""
 
 import importlib
 import re
@@ -15,7 +15,7 @@ def is_import_path(text: str) -> bool:
 
 
 def import_object(path: str) -> Any:
-    """Return the object `module:name`; the module may be a file in the working folder.
+    """Return the object `module:name`. The module may be a file in the working directory.
 
     Raises:
         ValueError: there is no such module or name.
@@ -24,7 +24,7 @@ def import_object(path: str) -> Any:
         raise ValueError(f"{path}: expected module:name, such as my_file:MyClass.")
 
     if "" not in sys.path:
-        sys.path.insert(0, "")  # as `python` itself does, but a console script does not
+        sys.path.insert(0, "")  # `python` does this itself, but console scripts do not
     importlib.invalidate_caches()  # a notebook may have written the file a moment ago
 
     try:
@@ -39,7 +39,7 @@ def import_subclass(path: str, *bases: type) -> Any:
     The check keeps a config file from calling an arbitrary function with arguments of its choice.
 
     Raises:
-        ValueError: it cannot be imported, or is something else.
+        ValueError: the object cannot be imported, or is not such a subclass.
     """
     imported = import_object(path)
     if not (isinstance(imported, type) and issubclass(imported, bases)):

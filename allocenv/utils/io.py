@@ -1,4 +1,4 @@
-"""Reading of input files in the encodings and compressions that people use, and atomic writing."""
+"""Reading input files in common encodings and compression formats, and writing files atomically."""
 
 import gzip
 import json
@@ -15,16 +15,16 @@ from typing import Any
 
 from allocenv.utils.errors import InputError
 
-MAX_BYTES = 1 << 30  # of decompressed text; a few compressed kilobytes could otherwise fill the memory
+MAX_BYTES = 1 << 30  # limit on decompressed size, to guard against decompression bombs
 
 _GZIP_MAGIC = b"\x1f\x8b"
 _XZ_MAGIC = b"\xfd7zXZ\x00"
 _ZIP_MAGIC = b"PK"
-_CONTROL_CHARACTERS = re.compile(rb"[\x00-\x08\x0e-\x1f]")  # no text has these
+_CONTROL_CHARACTERS = re.compile(rb"[\x00-\x08\x0e-\x1f]")  # these indicate binary data
 
 
 def read_content(path: str | os.PathLike[str]) -> bytes:
-    """Return the content of a file, decompressed if it starts like gzip or xz, whatever its name.
+    """Return the content of a file. gzip and xz data is detected by its magic bytes and decompressed.
 
     Raises:
         InputError: the file is missing, unreadable, truncated, or larger than `MAX_BYTES`.
@@ -33,7 +33,7 @@ def read_content(path: str | os.PathLike[str]) -> bytes:
     try:
         data = decompress(Path(source).read_bytes())
     except (EOFError, gzip.BadGzipFile, zlib.error, lzma.LZMAError) as error:
-        raise InputError(source, "packed data", str(error), "a whole gzip or xz file") from None
+        raise InputError(source, "compressed data", str(error), "a complete gzip or xz file") from None
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
         raise InputError(source, "file", reason, "a file that can be read") from None
@@ -49,7 +49,7 @@ def read_text(path: str | os.PathLike[str]) -> str:
 
 
 def read_json_object(path: str | os.PathLike[str]) -> dict[str, Any]:
-    """Return the JSON object in a file that allocenv wrote. Raises InputError if it is missing or holds none."""
+    """Return the JSON object in a file written by allocenv. Raises InputError if the file is missing or invalid."""
     text = read_text(path)
     try:
         document = json.loads(text)
@@ -65,7 +65,7 @@ def decode_text(source: str, data: bytes) -> str:
     """Decode the content of the file `source`: UTF-8, UTF-16 with a byte order mark, or Windows-1252.
 
     Raises:
-        InputError: it is not text, or is damaged.
+        InputError: the data is not text, or is corrupt.
     """
     is_utf16 = data.startswith((BOM_UTF16_LE, BOM_UTF16_BE))
     try:
@@ -73,7 +73,7 @@ def decode_text(source: str, data: bytes) -> str:
     except UnicodeDecodeError as error:
         position = error.start
 
-    # Valid UTF-8 letters before the error would mean damaged UTF-8, not another encoding.
+    # Valid non-ASCII characters before the error would indicate corrupt UTF-8 rather than another encoding.
     if data[:position].isascii() and not _CONTROL_CHARACTERS.search(data):
         with suppress(UnicodeDecodeError):
             return data.decode("cp1252")
@@ -106,7 +106,7 @@ def compress(name: str, content: bytes) -> bytes:
 
 
 def write_atomically(path: str | os.PathLike[str], content: str | bytes) -> None:
-    """Write a file under a temporary name and rename it, so that readers never see a part of it. Creates the folder."""
+    """Write a file via a temporary name, so that readers never see partial content. Creates the parent folder."""
     path = Path(path)
     path.parent.mkdir(parents=True, exist_ok=True)
     data = content.encode("utf-8") if isinstance(content, str) else content

@@ -1,4 +1,4 @@
-"""The folders for real data and for compiled kernels."""
+"""The locations of downloaded datasets and compiled kernels."""
 
 import os
 import stat
@@ -11,7 +11,7 @@ APP_NAME = "allocenv"
 
 
 class MissingData(FileNotFoundError):
-    """Real data is not on this machine. The message says how to get it."""
+    """A dataset is missing from this machine. The message says how to get it."""
 
     def __init__(self, path: str) -> None:
         super().__init__(f"{path}: not in {data_folder()}. Run `allocenv data get {path}`, or set ALLOCENV_DATA.")
@@ -22,7 +22,7 @@ class MissingData(FileNotFoundError):
 
 
 def data_folder() -> Path:
-    """Return the folder for real data, which may not exist: `$ALLOCENV_DATA`, or else one in the user's data folder."""
+    """Return the dataset folder, which may not exist: `$ALLOCENV_DATA`, or else the user's data directory."""
     configured = os.environ.get("ALLOCENV_DATA")
     return Path(configured) if configured else user_data_path(APP_NAME, appauthor=False)
 
@@ -62,7 +62,7 @@ def _exists_or_can_be_created(folder: Path) -> bool:
 
 
 def _private_temporary_folder() -> Path | None:
-    """Return a temporary folder that only this user can write, since kernels are unpickled; None if there is none."""
+    """Return a temporary folder that only this user can write to, or None. Kernels are pickles, so this matters."""
     if not hasattr(os, "getuid"):
         return None
 

@@ -1,4 +1,4 @@
-"""An account of the time spent compiling or loading kernels, which counts against no time limit and no solver."""
+"""Tracks the time spent compiling or loading kernels, which is excluded from time limits and solver timings."""
 
 import threading
 import time
@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 
 class _WallTime(NamedTuple):
-    """Replaced as a whole, so that other threads can read it without the lock."""
+    """Accumulated pause time. It is replaced as a whole, so that other threads can read it without the lock."""
 
-    finished: float  # the seconds of all pauses that have ended
+    finished: float  # total seconds of all completed pauses
     since: float | None  # when the current pause began, if there is one
 
 
@@ -18,7 +18,7 @@ class _Pauses:
     """The pauses of this process. Use `with paused(): ...` to add one."""
 
     def __init__(self) -> None:
-        self.cpu = 0.0  # the processor seconds of all pauses that have ended
+        self.cpu = 0.0  # total CPU seconds of all completed pauses
         self._wall = _WallTime(0.0, None)
         self._paused_threads: set[int] = set()
         self._lock = threading.Lock()
@@ -30,7 +30,7 @@ class _Pauses:
 
     @contextmanager
     def __call__(self) -> Iterator[None]:
-        """Stop the clock in all threads. Pauses may be nested, and those of several threads may overlap."""
+        """Stop the clock in all threads. Pauses may be nested, and may overlap across threads."""
         thread = threading.get_ident()
         if thread in self._paused_threads:
             yield

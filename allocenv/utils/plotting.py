@@ -35,5 +35,5 @@ def to_pixels(figure: "Figure") -> NDArray[np.uint8]:
 
 
 def prepare_drawing() -> None:
-    """Import matplotlib in the background. That takes a second, during which a search can run in compiled code."""
+    """Import matplotlib in the background, so that the one-second import overlaps with a compiled search."""
     Thread(target=import_module, args=("matplotlib.figure",), daemon=True).start()

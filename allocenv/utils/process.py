@@ -1,4 +1,4 @@
-"""A function call in a forked process. Unlike with an executor, it need not be picklable, and it can be killed."""
+"""Running a function in a forked process. Unlike an executor's task, it need not be picklable and can be killed."""
 
 import multiprocessing
 import signal
@@ -11,9 +11,9 @@ T = TypeVar("T")
 
 
 class Background(Generic[T]):
-    """A call that starts at once in a forked process. Where there is no fork, it runs when `result` is called.
+    """A call that starts immediately in a forked process. On platforms without fork, it runs inside `result`.
 
-    Use it as a context manager: leaving the block ends the process.
+    Use it as a context manager: leaving the block kills the process.
     """
 
     def __init__(self, function: Callable[[], T]) -> None:
@@ -27,7 +27,7 @@ class Background(Generic[T]):
             sender.close()
 
     def is_done(self, seconds: float) -> bool:
-        """Wait for at most `seconds`, and return whether it is time to call `result`."""
+        """Wait for at most `seconds`, and return whether `result` is ready to be called."""
         return self.process is None or self.receiver.poll(seconds)
 
     def result(self) -> T:
@@ -57,8 +57,8 @@ class Background(Generic[T]):
             self.process.join()
 
     def _run(self, sender: Connection) -> None:
-        """Call the function in the child process, and send its value and its error."""
-        signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the parent, which ends this process
+        """Call the function in the child process, and send back its return value or exception."""
+        signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C and kills this process
         self.receiver.close()
 
         value = None

@@ -10,11 +10,11 @@ _RESET_PEAK_MEMORY = "5"  # see clear_refs in proc(5)
 
 
 class Usage:
-    """A context manager that measures its block, apart from compiling.
+    """A context manager that measures the time and memory used by its block, excluding compilation time.
 
     Attributes:
         wall: the elapsed seconds.
-        cpu: the processor seconds of all threads.
+        cpu: the CPU seconds over all threads.
         peak_mb: the peak memory beyond what was in use before, in 10**6 bytes; NaN except on Linux.
     """
 

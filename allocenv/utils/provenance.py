@@ -1,4 +1,4 @@
-"""Where a result comes from: the command, the code, the versions and the machine."""
+"""Provenance of a result: the command, code, package versions and machine that produced it."""
 
 import os
 import platform
@@ -32,7 +32,7 @@ def provenance() -> dict[str, Any]:
 
 
 def machine() -> str:
-    """Return the number and model of the processors, to print with measurements."""
+    """Return the CPU count and model, to print alongside measurements."""
     with suppress(OSError):
         for line in Path("/proc/cpuinfo").read_text().splitlines():
             if line.startswith("model name"):
@@ -42,7 +42,7 @@ def machine() -> str:
 
 @cache
 def code_fingerprint() -> str:
-    """Return a hash of our sources and weights and of the numerical packages' versions, as 32 hexadecimal digits."""
+    """Return a 32-digit hex hash of our sources, pretrained weights and numerical package versions."""
     digest = blake2b(digest_size=16)
     for name, path in sorted(_source_files().items()):
         digest.update(f"{name}:{path.stat().st_size};".encode())
@@ -65,7 +65,7 @@ def _source_files() -> dict[str, Path]:
 
 
 def _command() -> str:
-    """Return the command that started this process: ours, or a user's script."""
+    """Return the command line that started this process, whether `allocenv` or a user's script."""
     program = Path(sys.argv[0])
     is_allocenv = program.stem == "allocenv" or program.parts[-2:] == ("allocenv", "__main__.py")
     launcher = ["allocenv"] if is_allocenv else ["python", program.name]
@@ -80,9 +80,9 @@ def _version(package: str) -> str | None:
 
 
 def _commit() -> str | None:
-    """Return the commit of the source, with `+` appended if files differ from it; None outside a repository."""
+    """Return the current commit, with `+` appended if there are uncommitted changes; None outside a repository."""
     try:
-        _git("ls-files", "--error-unmatch", Path(__file__).name)  # an installed copy may lie in another repository
+        _git("ls-files", "--error-unmatch", Path(__file__).name)  # an installed copy may sit inside another repository
         commit = _git("rev-parse", "HEAD")
         changes = _git("status", "--porcelain", "--untracked-files=no")
     except (OSError, subprocess.CalledProcessError):

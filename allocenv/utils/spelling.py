@@ -5,7 +5,7 @@ from difflib import get_close_matches
 
 
 def closest_name(name: str, known: Iterable[str], cutoff: float = 0.4) -> str:
-    """Return the closest known name, ignoring case; an empty string if none is as similar as `cutoff` (0 to 1)."""
+    """Return the closest known name, ignoring case, or an empty string if no similarity reaches `cutoff` (0 to 1)."""
     by_folded = {candidate.casefold(): candidate for candidate in known}
     matches = get_close_matches(name.casefold(), list(by_folded), n=1, cutoff=cutoff)
     return by_folded[matches[0]] if matches else ""
@@ -18,7 +18,7 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
 
 
 def parse_names(text: str, known: Iterable[str], option: str) -> tuple[str, ...]:
-    """Return the names in a comma-separated list, each once, or all known names for `all`.
+    """Return the unique names in a comma-separated list, or all known names for `all`.
 
     Raises:
         ValueError: a name is unknown, or there is none. The message begins with `option`.

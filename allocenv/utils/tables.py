@@ -1,4 +1,4 @@
-"""Reader of tables as people export them: CSV with commas, semicolons or tabs, in the encodings of spreadsheets."""
+"""Reader for tables exported from spreadsheets: CSV with commas, semicolons or tabs."""
 
 import csv
 import re
@@ -11,7 +11,7 @@ from allocenv.utils.errors import InputError
 
 MAX_HEADER_LENGTH = 1 << 16
 
-_SEPARATOR_LINE = re.compile(r'"?sep=(.)')  # Excel's way to name the separator
+_SEPARATOR_LINE = re.compile(r'"?sep=(.)')  # Excel's separator declaration
 _QUOTED = re.compile(r'"[^"]*"')
 _DECIMAL_COMMA = re.compile(r"([+-]?(?:\d+|\d{1,3}(?:\.\d{3})+)),(\d+)")
 
@@ -31,12 +31,12 @@ def separator_of(text: str) -> str:
 
 
 def read_cells(source: str, text: str, as_written: bool = False) -> Iterator[tuple[int, list[str]]]:
-    """Yield the line number and the cells of each record, stripped and in Unicode's NFC. Empty lines are skipped.
+    """Yield (line number, cells) for each non-empty record. Cells are stripped and normalised to Unicode NFC.
 
     Args:
-        source: the name of the file, for errors.
-        text: its content.
-        as_written: keep decimal commas. Otherwise they become points, in tables that commas do not separate.
+        source: the file name, for error messages.
+        text: the file's content.
+        as_written: whether to keep decimal commas. By default they become points, unless the separator is a comma.
 
     Raises:
         InputError: a quotation mark is missing or misplaced.
@@ -61,7 +61,7 @@ def read_cells(source: str, text: str, as_written: bool = False) -> Iterator[tup
 
 
 def read_records(source: str, text: str, as_written: bool = False) -> Iterator[tuple[int, dict[str, str]]]:
-    """Yield the line number and the cells by column of each record below the header, as `read_cells` does.
+    """Like `read_cells`, but yield each record below the header as a mapping from column name to cell.
 
     Columns without a name are left out.
 
@@ -81,10 +81,10 @@ def read_records(source: str, text: str, as_written: bool = False) -> Iterator[t
 
 
 def with_decimal_point(cell: str) -> str:
-    """Return a number with a decimal comma as one with a point; other text unchanged."""
+    """Convert a decimal comma in a number to a decimal point. Other text is returned unchanged."""
     match = _DECIMAL_COMMA.fullmatch(cell)
     if match is None:
         return cell
 
-    integer_part = match[1].replace(".", "")  # points separate the thousands
+    integer_part = match[1].replace(".", "")  # drop thousands separators
     return f"{integer_part}.{match[2]}"

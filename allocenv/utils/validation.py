@@ -30,8 +30,8 @@ def convert(data: Any, target: type[T], source: str, prefix: str = "", error_cla
     Args:
         data: dictionaries, lists and scalars.
         target: a dataclass or any other type that msgspec supports. `Annotated[int, msgspec.Meta(ge=1)]` adds a range.
-        source: the name of the file, for errors.
-        prefix: the place of `data` within the file, such as `train`.
+        source: the file name, for error messages.
+        prefix: the location of `data` within the file, such as `train`.
         error_class: the subclass of InputError to raise.
 
     Raises:
@@ -65,7 +65,7 @@ def _type_in_words(match: re.Match[str]) -> str:
 
 
 def _value_at(data: Any, path: str) -> Any:
-    """Return the value at a path such as `.rows[0].seed`. msgspec omits the keys of mappings, so it ends at one."""
+    """Return the value at a path such as `.rows[0].seed`. Stops at a mapping, because msgspec omits its keys."""
     for step in _PATH_STEP.finditer(path):
         if step["key"]:
             data = data[step["key"]]

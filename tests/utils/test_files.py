@@ -56,9 +56,9 @@ def test_text_is_read_in_the_encodings_of_windows(tmp_path: Path, encoding: str)
     ("content", "expected"),
     [
         (None, "No such file or directory"),
-        (gzip.compress(b"x" * 1000, mtime=0)[:-9], "a whole gzip or xz file"),
-        (b"\x1f\x8b", "a whole gzip or xz file"),
-        (b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x03\xff\xff\xff", "a whole gzip or xz file"),
+        (gzip.compress(b"x" * 1000, mtime=0)[:-9], "a complete gzip or xz file"),
+        (b"\x1f\x8b", "a complete gzip or xz file"),
+        (b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x03\xff\xff\xff", "a complete gzip or xz file"),
         (b"abc\xff\x00def", "byte 3"),
         ("Müller, Hô".encode()[:-1], "byte 10"),
     ],
