@@ -1,4 +1,4 @@
-"""Everything that learns. README.md in this folder is the guide to training."""
+"""Learning agents. See README.md in this folder for the training guide."""
 
 # In a checkout, this folder can also be imported as `agents`. That would load every module a second time, and its
 # classes would differ from those in `allocenv.agents`.

@@ -1,4 +1,4 @@
-"""The interface of agents that act on observations, however they were trained.
+"""The inference interface shared by all agents, however they were trained.
 
 B is the number of environments.
 """
@@ -16,9 +16,9 @@ from allocenv.wrappers.conversion import as_dict, as_pairs, one_slot_choices
 from allocenv.wrappers.single import AllocEnv, make
 from allocenv.wrappers.two_step import NO_CHOICE, PLACEMENT, TwoStepBatch, is_two_step
 
-#: The observations of B environments: every array has B rows.
+#: A batch of observations from B environments: every array has B rows.
 Observations: TypeAlias = Mapping[str, Array]
-#: What an agent remembers from one step to the next, such as an LSTM's state; None if it has no memory.
+#: An agent's recurrent state, such as an LSTM's hidden state; None for stateless agents.
 AgentState: TypeAlias = Any
 
 
@@ -26,10 +26,10 @@ class Agent(ABC):
     """A policy that chooses actions from observations, like a Stable-Baselines3 model. `allocenv.load` returns one.
 
     Args:
-        name: for tables and messages.
+        name: the name shown in tables and messages.
     """
 
-    #: The form of the environment that it acts in; see `allocenv.make`.
+    #: Whether the agent expects the two-step environment; see `allocenv.make`.
     two_step: bool | None = None
 
     def __init__(self, name: str) -> None:
@@ -48,16 +48,16 @@ class Agent(ABC):
         """Choose the next action. The action mask is read from the observation.
 
         Args:
-            obs: an observation of `allocenv.make`, or B of them from a vector environment.
-            state: what the last call returned. Only agents with memory use it.
-            episode_start: whether each episode has just begun, [B]. Only agents with memory use it.
-            deterministic: take the most likely action instead of a sample.
+            obs: a single observation from `allocenv.make`, or a batch of B from a vector environment.
+            state: the state returned by the previous call. Stateless agents ignore it.
+            episode_start: whether each episode has just begun, [B]. Stateless agents ignore it.
+            deterministic: whether to take the most likely action instead of sampling.
 
         Returns:
-            The action, or B of them, and the state for the next call.
+            The action (or B actions for a batch), and the state for the next call.
 
         Raises:
-            ValueError: the agent does not fit the observation. The message gives both shapes.
+            ValueError: the observation's shapes do not match the agent's.
         """
         if not isinstance(obs, Mapping) or "context" not in obs:
             raise ValueError(f"{self.name}: expected the dictionary that allocenv observes, got {type(obs).__name__}.")
@@ -79,12 +79,12 @@ class Agent(ABC):
     def act(
         self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
     ) -> tuple[Array, AgentState]:
-        """Return B actions and the next state for B observations. The arguments are those of `predict`."""
+        """Return B actions and the next state for B observations. See `predict` for the arguments."""
 
     def make_env(self, problem: str | Problem | None = None, **params: Any) -> AllocEnv:
-        """Create a Gymnasium environment for this agent. The arguments are those of `allocenv.make`.
+        """Create a Gymnasium environment for this agent. See `allocenv.make` for the arguments.
 
-        Runs and pretrained agents know their problem and its parameters, which `params` overrides.
+        Runs and pretrained agents default to their training problem and parameters; `params` overrides these.
         """
         if problem is None:
             raise ValueError(f"{self.name}: expected a problem, such as make_env('vm'): this agent does not name one.")
@@ -94,32 +94,32 @@ class Agent(ABC):
         """Return a policy for new episodes of a `Batch`. It chooses the same actions as `predict`."""
         return ObservationPolicy(self)
 
-    # What evaluations ask about an agent. The defaults suit an agent of which nothing is known.
+    # Evaluation metadata. The defaults apply to agents whose training is unknown.
 
     def training_params(self, problem_class: type[Problem]) -> dict[str, Any] | None:
-        """Return the problem's parameters in the user's run that this agent comes from; None for other agents."""
+        """Return the problem parameters used in training, or None unless the agent comes from a user's run."""
         return None
 
     def required_params(self, problem_class: type[Problem]) -> dict[str, Any]:
-        """Return the problem's parameters that pretrained weights are meant for."""
+        """Return the problem parameters that the agent's pretrained weights require."""
         return {}
 
     def has_fixed_sizes(self, problem: Problem) -> bool:
-        """Return whether it is known to act only on this problem's numbers of slots and bins."""
+        """Return whether the agent is known to require a fixed number of slots and bins."""
         return False
 
     def was_trained_on(self, problem: Problem, instances: Sequence[Instance]) -> bool:
-        """Return whether its training is known to have used one of these instances."""
+        """Return whether the agent is known to have been trained on any of these instances."""
         return False
 
     @property
     def fingerprint(self) -> str | None:
-        """A hash of everything that determines its actions; None if that is unknown, as it is for a user's code."""
+        """A hash of everything that determines the agent's actions; None if unknown, as for user-defined code."""
         return None
 
 
 class ObservationPolicy:
-    """A policy for one episode of a batch that shows an agent only what its Gymnasium environment would."""
+    """A `Batch` policy that gives an agent the same observations as its Gymnasium environment. Use one per episode."""
 
     def __init__(self, agent: Agent, deterministic: bool = True) -> None:
         self.agent = agent

@@ -1,4 +1,4 @@
-"""The interface through which every agent is trained: phases to run, a state to save and a policy to evaluate."""
+"""The training interface shared by all agents: phases to run, state to save and a policy to evaluate."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
@@ -24,11 +24,11 @@ class Phase:
     """One phase of training, such as imitation or PPO. A checkpoint can be taken between any two of its iterations.
 
     Args:
-        name: shown in the progress bar.
-        run_iteration: collects some experience and learns from it, such as one rollout and its update.
-        steps_done: returns the steps of experience learned from so far. It must depend only on the agent's
-            `state_dict`, because a resumed run reads it to know where to continue.
-        total_steps: the phase ends when `steps_done` reaches this.
+        name: the label shown in the progress bar.
+        run_iteration: a function that collects experience and learns from it, such as one rollout and update.
+        steps_done: a function that returns the number of steps completed. It must depend only on the agent's
+            `state_dict`, because a resumed run uses it to decide where to continue.
+        total_steps: the number of steps after which the phase ends.
     """
 
     name: str
@@ -46,17 +46,17 @@ class Trainable(ABC):
     """An agent that learns to act on a problem. Its constructor builds the networks and the environments.
 
     Args:
-        config: of the run.
+        config: the training configuration.
         problem: the problem to train on.
-        logger: receives the metrics for TensorBoard.
+        logger: the logger for TensorBoard metrics.
     """
 
-    #: The frozen dataclass of the config's table [agent_params]. `Annotated[int, msgspec.Meta(ge=1)]` gives a field a
+    #: The frozen dataclass for the [agent_params] config table. `Annotated[int, msgspec.Meta(ge=1)]` gives a field a
     #: range; `allocenv.agents.config.bounds` has the common ones.
     Params: ClassVar[type[Any]]
     #: Whether the latest checkpoint counts as the best, whatever its validation score.
     latest_is_best: ClassVar[bool] = False
-    #: The keys of [train] that have no effect on this agent. A config that sets one is refused.
+    #: The [train] keys that have no effect on this agent. A config that sets one is rejected.
     unused_settings: ClassVar[tuple[str, ...]] = ()
 
     def __init__(self, config: RunConfig, problem: Problem, logger: "Logger") -> None:
@@ -87,7 +87,7 @@ class Trainable(ABC):
 
     @abstractmethod
     def state_dict(self) -> dict[str, Any]:
-        """Return everything that determines further training, except the global generators of Python, NumPy and torch.
+        """Return everything needed to resume training, except the global RNG state of Python, NumPy and torch.
 
         The entry `weights` must be the result of `weights()`.
         """
@@ -98,17 +98,17 @@ class Trainable(ABC):
 
     @abstractmethod
     def weights(self) -> Weights:
-        """Return the tensors that acting needs."""
+        """Return the tensors needed for inference."""
 
     @abstractmethod
     def load_weights(self, weights: Weights) -> None:
-        """Load the result of `weights`, to act or to fine-tune."""
+        """Load tensors returned by `weights`, for inference or fine-tuning."""
 
     def close(self) -> None:  # noqa: B027 (most agents hold nothing to release)
         """Release threads and files."""
 
 
-#: Builds the agent of a config, in this process (`build_agent`) or on a cluster.
+#: A function that builds a config's agent, in this process (`build_agent`) or on a cluster.
 AgentBuilder: TypeAlias = Callable[[RunConfig, Problem, "Logger"], Trainable]
 
 
@@ -127,7 +127,7 @@ def current_phase(phases: Iterable[Phase]) -> Phase | None:
 
 
 def total_steps_done(phases: Iterable[Phase]) -> int:
-    """Return the steps of all phases together. Curves and checkpoints are numbered by it."""
+    """Return the step count over all phases, which is used to index curves and checkpoints."""
     return sum(phase.steps_done() for phase in phases)
 
 

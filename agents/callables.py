@@ -1,4 +1,4 @@
-"""A user's function, torch module or object with `predict` as an agent. Each is shown one observation at a time."""
+"""Agent wrappers for user-defined functions, torch modules and predictors, called on one observation at a time."""
 
 import operator
 import traceback
@@ -35,7 +35,7 @@ class FunctionAgent(Agent):
 
 
 class Predictor(Protocol):
-    """An object with the method `predict` of a Stable-Baselines3 model."""
+    """An object with a Stable-Baselines3-style `predict` method."""
 
     def predict(
         self, obs: Mapping[str, Array], /, *, state: AgentState, episode_start: Array, deterministic: bool
@@ -44,7 +44,7 @@ class Predictor(Protocol):
 
 
 class PredictorAgent(Agent):
-    """An object with `predict`. The agent's state is the list of the predictor's states in each environment."""
+    """An object with a `predict` method. The agent's state is a list with one predictor state per environment."""
 
     def __init__(self, predictor: Predictor, name: str) -> None:
         super().__init__(name)
@@ -134,7 +134,7 @@ def _unbatch(obs: Observations) -> list[dict[str, Array]]:
 
 
 def _call_user_code(name: str, function: Callable[..., Any], obs: Mapping[str, HasShape], **kwargs: object) -> Any:
-    """Call a user's function on an observation. If it fails, raise a ValueError that says where and on what shapes."""
+    """Call a user-defined function. Errors are re-raised as ValueError with the location and observation shapes."""
     try:
         return function(obs, **kwargs)
     except Exception as error:
@@ -149,7 +149,7 @@ def _call_user_code(name: str, function: Callable[..., Any], obs: Mapping[str, H
 
 
 def _as_action(name: str, output: Any) -> int:
-    """Return an integer, or an array or tensor that holds exactly one, as an int."""
+    """Convert an integer, or a single-element array or tensor, to an int."""
     try:
         scalar = output.item() if hasattr(output, "item") else output
         return operator.index(scalar)

@@ -25,7 +25,7 @@ from allocenv.utils.io import write_atomically
 
 @dataclass
 class _FolderContents:
-    """What could be read from the folders, and why the rest could not."""
+    """The results read from the folders, and error messages for those that could not be read."""
 
     evaluations: list[SavedEvaluation] = field(default_factory=list)
     runs: list[TrainingRun] = field(default_factory=list)
@@ -41,11 +41,11 @@ def compare_folders(
     Evaluations on the same instances share a table. A folder that cannot be read is reported and skipped.
 
     Args:
-        folders: written by `evaluate`, `train` or `tune`, or folders above those.
+        folders: output folders of `evaluate`, `train` or `tune`, or their parent folders.
         reference: the baseline for paired differences, in the evaluations that include this method.
-        html: the file for the report.
-        markdown: a file for the evaluations' tables.
-        latex: another file for them.
+        html: the output path of the report.
+        markdown: an optional output path for the evaluation tables as Markdown.
+        latex: an optional output path for the evaluation tables as LaTeX.
 
     Raises:
         ValueError: no folder can be read, or the reference is not among the methods.
@@ -88,12 +88,12 @@ def _read_folders(folders: Sequence[Path]) -> _FolderContents:
 
 
 def _find_result_folders(folders: Sequence[Path]) -> list[Path]:
-    """Return the folders without duplicates. One that only holds others, such as `runs`, is replaced by those."""
+    """Return the distinct result folders. A parent folder such as `runs` is expanded to the results it contains."""
     result_folders = []
     for folder in folders:
         candidates = {file.parent for name in (CONFIG_FILE, TRIALS_TABLE, RESULTS_FILE) for file in folder.rglob(name)}
 
-        # A search contains the runs of its trials, which are not shown separately.
+        # A search folder contains one run per trial; these are not shown separately.
         outermost = [candidate for candidate in sorted(candidates) if candidates.isdisjoint(candidate.parents)]
         result_folders += outermost or [folder]
     return list(dict.fromkeys(result_folders))

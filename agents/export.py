@@ -33,9 +33,9 @@ def export_run(run: Path, which: str, name: str, folder: Path, only: Sequence[st
     Args:
         run: the run folder.
         which: the checkpoint: `best`, `last` or `step-N`.
-        name: of the two files.
-        folder: where to write them.
-        only: parameters of the problem that must have their training values for the weights to be used.
+        name: the stem of both file names.
+        folder: the output folder.
+        only: problem parameters that must keep their training values for the weights to be used.
 
     Raises:
         ValueError: the folder is not a run, or its problem lacks one of the parameters.

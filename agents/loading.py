@@ -16,7 +16,7 @@ from allocenv.utils.imports import import_object, is_import_path
 
 
 def load(source: object) -> Agent:
-    """Return the agent that a path, a name or an object stands for. `allocenv.load` lists the kinds of source."""
+    """Load an agent from a path, a name or an object. See `allocenv.load` for the supported sources."""
     if isinstance(source, str | os.PathLike):
         return _load_by_name(os.fspath(source))
 
@@ -25,7 +25,7 @@ def load(source: object) -> Agent:
 
 
 def _load_by_name(name: str) -> Agent:
-    """Return the agent at a path, the pretrained agent of this name, or the object `module:name`."""
+    """Load an agent from a path, a pretrained agent's name, or a `module:name` import path."""
     files = find_agent_files(name)
     if files is not None:
         return _load_files(files)

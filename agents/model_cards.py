@@ -1,4 +1,4 @@
-"""The pretrained agents in the folder `pretrained`.
+"""The pretrained agents in the `pretrained` folder.
 
 Each is a file `NAME.safetensors` with a model card `NAME.json`, which documents its training and its results.
 `allocenv export weights` writes both.
@@ -14,10 +14,10 @@ ModelCard: TypeAlias = dict[str, Any]
 
 
 class Requirements(TypedDict):
-    """What a problem must have in common with the training for pretrained weights to be used on it."""
+    """The conditions that a problem must meet for pretrained weights to be used on it."""
 
-    params: dict[str, Any]  # values of the problem's parameters
-    sizes: dict[str, int]  # values of fields of `Sizes`
+    params: dict[str, Any]  # required problem parameters
+    sizes: dict[str, int]  # required `Sizes` fields
 
 
 def model_cards() -> dict[str, ModelCard]:

@@ -36,14 +36,14 @@ def run_plan(
     """Plan an instance, write the actions and a picture of the result, and print a summary.
 
     Args:
-        problem_name: such as `best_of_n`, or `module:Class`.
+        problem_name: a registered problem such as `best_of_n`, or `module:Class`.
         params: the parameters of the problem.
         set_name: the instance set.
         index: the position of the instance in the set.
         seconds: the wall-time limit.
         seed: the seed of all solvers.
-        out: the folder for the files.
-        agent: joins the solvers. The parameters that it was trained with then become the defaults.
+        out: the output folder.
+        agent: an agent to run alongside the solvers. Its training parameters become the defaults.
 
     Raises:
         ValueError: an unknown problem, parameter or instance set, an index beyond the last instance, or no plan.
@@ -77,10 +77,10 @@ def run_plan(
 
 def _instance_at(problem: Problem, set_name: str, index: int) -> tuple[str, Instance]:
     """Return the label and the instance at a position of a set."""
-    labelled = next(islice(instances_of(problem, set_name), index, None), None)
-    if labelled is None:
+    labelled_instance = next(islice(instances_of(problem, set_name), index, None), None)
+    if labelled_instance is None:
         raise ValueError(f"--number: expected an instance of {set_name!r}, got {index}; it has fewer.")
-    return labelled
+    return labelled_instance
 
 
 def _agent_spec(agent: Agent, problem: Problem, instance: Instance, seed: int) -> SolverSpec:
@@ -90,7 +90,7 @@ def _agent_spec(agent: Agent, problem: Problem, instance: Instance, seed: int) -
     if sampler is not None:
         return SolverSpec(sampler, "anytime", learned=True)
 
-    # An agent's first step is slow because of all that it loads, so the episode runs before the time limit starts.
+    # An agent's first step is slow due to lazy loading, so its episode is played before the clock starts.
     solution = episode_solver(agent)(problem, instance, SolverOptions(np.inf, np.random.default_rng(seed)))
     return SolverSpec(lambda problem, instance, options: solution, "quick", learned=True)
 

@@ -1,7 +1,7 @@
 """The agents that a config can name.
 
-They are listed as `module:Class`, like Gymnasium's entry points: their modules import torch, which takes seconds, and
-the config, which looks them up here.
+They are listed as `module:Class` strings, like Gymnasium's entry points, and imported lazily. Their modules import
+torch, which takes seconds, and the config package, which in turn imports this module.
 """
 
 from pkgutil import resolve_name
@@ -16,7 +16,7 @@ AGENTS = {
     "evolution": "allocenv.agents.evolution.agent:EvolutionAgent",
 }
 
-#: Agents that used to be built in, and the algorithms to name instead.
+#: Agents that used to be built in, and their replacements.
 FORMER_AGENTS = {
     "a2c": "stable_baselines3:A2C",
     "dqn": "stable_baselines3:DQN",

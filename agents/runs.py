@@ -19,13 +19,13 @@ MANIFEST_FILE = "run.json"
 RESULTS_FILE = "results.json"
 CHECKPOINTS_FOLDER = "checkpoints"
 TENSORBOARD_FOLDER = "tensorboard"
-BASELINES_FOLDER = "baselines"  # of a run that does not share them
+BASELINES_FOLDER = "baselines"  # used by runs that do not share their baselines
 
 _SEED_SUFFIX = re.compile(r"-seed[0-9]+")
 
 
 def is_run(folder: Path) -> bool:
-    """Return whether a training has written to this folder."""
+    """Return whether this folder contains a training run."""
     if not (folder / CONFIG_FILE).is_file():
         return False
     return (folder / MANIFEST_FILE).exists() or (folder / CHECKPOINTS_FOLDER).exists()
@@ -44,10 +44,10 @@ def without_seed(name: str) -> str:
 
 
 def group_seeds(recipes: Sequence[Hashable], seeds: Sequence[int], paths: Sequence[Path]) -> list[list[int]]:
-    """Return the indices of the runs of each experiment. No group has a seed twice.
+    """Return the run indices of each experiment. Seeds within a group are unique.
 
-    Runs with the same recipe form one experiment. But if a recipe has a seed twice, it was repeated, perhaps with other
-    code. Its runs are then told apart by their paths too.
+    Runs with the same recipe form one experiment. If a recipe has a duplicate seed, the experiment was repeated,
+    perhaps with different code, so its runs are also grouped by path.
 
     Args:
         recipes: each run's `RunConfig.recipe`.
@@ -63,7 +63,7 @@ def group_seeds(recipes: Sequence[Hashable], seeds: Sequence[int], paths: Sequen
         location = without_seed(str(path)) if recipe in repeated_recipes else None
         experiment = (recipe, location)
 
-        # If even the paths are the same, the second run with a seed starts a second group.
+        # If the paths match too, a duplicate seed starts a new group.
         occurrences[experiment, seed] += 1
         repetition = occurrences[experiment, seed]
         groups[experiment, repetition].append(index)
@@ -77,7 +77,7 @@ def group_names(groups: Sequence[Sequence[int]], names: Sequence[str], paths: Se
     Args:
         groups: the result of `group_seeds`.
         names: each run's name. A group is named after its first run, without the seed if it has several.
-        paths: each run's folder. Groups of the same name get the parts in which their paths differ, or else a number.
+        paths: each run's folder. Duplicate names are disambiguated by the differing path components, or by a number.
     """
     first_paths = [paths[group[0]] for group in groups]
 
@@ -90,7 +90,7 @@ def group_names(groups: Sequence[Sequence[int]], names: Sequence[str], paths: Se
 
 
 def _add_distinct_path_parts(names: Sequence[str], paths: Sequence[Path]) -> list[str]:
-    """Append to each name the parts of its path that not all paths with this name share."""
+    """Append to each duplicate name the path components that distinguish it from the others."""
     paths_by_name = defaultdict(list)
     for name, path in zip(names, paths, strict=True):
         paths_by_name[name].append(path)

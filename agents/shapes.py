@@ -1,4 +1,4 @@
-"""The shapes of observations, for telling whether an agent fits an environment and for saying why not."""
+"""Observation shape helpers, for checking that an agent fits an environment and reporting mismatches."""
 
 from collections.abc import Mapping
 from typing import Protocol
@@ -41,9 +41,9 @@ def describe_problem_shapes(problem: Problem) -> str:
 
 
 def shape_mismatch(
-    name: str, expected: str, actual: str, advice: str = "Use the parameters of its training."
+    name: str, expected: str, actual: str, advice: str = "Use the parameters it was trained with."
 ) -> ValueError:
-    """Return the error for the agent `name`, which expects other shapes than the environment has."""
+    """Return the error for an agent whose expected observation shapes differ from the environment's."""
     return ValueError(f"{name}: the agent expects {expected}, but the environment has {actual}. {advice}")
 
 

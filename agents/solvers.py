@@ -19,7 +19,7 @@ def episode_solver(agent: Agent) -> Solver:
 def sampling_solver(agent: Agent, problem: Problem) -> Solver | None:
     """Return the solver that keeps the best of many trajectories of a two-stage agent.
 
-    There is none for other agents, nor where part of an instance is hidden: keeping the best would be hindsight.
+    Returns None for other agents, and for partially observable problems, where keeping the best would be hindsight.
     """
     if not problem.fully_observable:
         return None

@@ -1,4 +1,4 @@
-"""Finding the files of an agent from the path or the name that a user gives."""
+"""Resolving a user-supplied path or name to an agent's files."""
 
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -9,15 +9,15 @@ from allocenv.utils.spelling import did_you_mean
 
 
 class AgentFiles(NamedTuple):
-    """Where an agent is stored: in a run folder, in a .safetensors file, or in a .zip file of Stable-Baselines3."""
+    """Where an agent is stored: a run folder, a .safetensors file, or a Stable-Baselines3 .zip file."""
 
     kind: Literal["run", "safetensors", "sb3"]
     path: Path
-    checkpoint: str = "best"  # of a run
+    checkpoint: str = "best"  # only used for runs
 
 
 def find_agent_files(source: str) -> AgentFiles | None:
-    """Return the files that a path or the name of a pretrained agent stands for; None if there are none."""
+    """Resolve a path or a pretrained agent's name to its files; None if there are none."""
     path = Path(source).expanduser()
     if is_run(path):
         return AgentFiles("run", path)
@@ -37,14 +37,14 @@ def find_agent_files(source: str) -> AgentFiles | None:
 
 
 def source_hint(source: str) -> str:
-    """Return what the user may have meant by a source without files, to append to a sentence."""
+    """Return a hint to append to the error message for a source that could not be found."""
     path = Path(source).expanduser()
 
     runs = find_runs(path)
     if runs:
         return f"; name one of the runs in it, such as {runs[0]}"
 
-    if Path(f"{path}.zip").is_file():  # it can run code, so it is opened only if it is named in full
+    if Path(f"{path}.zip").is_file():  # loading a .zip can run code, so the extension is never added implicitly
         return f" (did you mean `{path}.zip`?)"
     if path.exists():
         return ""

@@ -1,4 +1,4 @@
-"""Agents that allocenv trained: a config and weights, from a run or an exported file. Neither holds any code."""
+"""Agents trained by allocenv, loaded from a run or an exported file. Only a config and weights are stored, not code."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -30,13 +30,13 @@ from allocenv.wrappers.spaces import two_step_space
 
 
 class TrainedAgent(Agent):
-    """An agent that `allocenv.train` produced. Its network is built when it first meets a problem or an observation.
+    """An agent produced by `allocenv.train`. Its network is built lazily, once the problem is known.
 
     Args:
-        config: of its training.
-        weights: its tensors by name.
-        name: for tables and messages.
-        card: the model card of a pretrained agent; None for a user's.
+        config: the training configuration.
+        weights: the network's tensors by name.
+        name: the name shown in tables and messages.
+        card: the model card of a pretrained agent; None for user-trained agents.
     """
 
     def __init__(self, config: RunConfig, weights: Weights, name: str, card: ModelCard | None = None) -> None:
@@ -46,10 +46,10 @@ class TrainedAgent(Agent):
         self.card = card
 
         self._trainables: dict[tuple[str, Sizes], Trainable] = {}  # by the problem's name and sizes
-        self._actors: dict[tuple[int, ...], Agent] = {}  # by the observation's `feature_counts`
+        self._actors: dict[tuple[int, ...], Agent] = {}  # keyed by the observation's `feature_counts`
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # The networks that it has built hold environments, so they are not pickled.
+        # The cached networks hold environments, so they are not pickled.
         return TrainedAgent, (self.config, self.weights, self.name, self.card)
 
     @classmethod
@@ -69,7 +69,7 @@ class TrainedAgent(Agent):
 
     @classmethod
     def from_weights(cls, file: Path) -> "TrainedAgent":
-        """Read a .safetensors file and the card beside it, as `allocenv export weights` writes them.
+        """Read a .safetensors file and its model card, as written by `allocenv export weights`.
 
         Raises:
             InputError: a file is missing or damaged.
@@ -79,7 +79,7 @@ class TrainedAgent(Agent):
         card_file = file.with_suffix(".json")
         tables = card.get("config")
         if not isinstance(tables, dict):
-            raise InputError(str(card_file), "config", tables, "a card of `allocenv export weights`")
+            raise InputError(str(card_file), "config", tables, "a card written by `allocenv export weights`")
 
         config = RunConfig.from_dict(upgrade_keys(tables), source=str(card_file))
         is_pretrained = file.parent.samefile(PRETRAINED_FOLDER)
@@ -87,7 +87,7 @@ class TrainedAgent(Agent):
 
     @cached_property
     def configs(self) -> list[RunConfig]:
-        """A config for each problem that it acts on. Only a generalist has several."""
+        """One training config per supported problem. Only a generalist has more than one."""
         if self.config.agent != "generalist":
             return [self.config]
 
@@ -95,7 +95,7 @@ class TrainedAgent(Agent):
         return [replace(self.config, problem=member.problem, params=member.params) for member in members]
 
     def config_for(self, problem_class: type[Problem]) -> RunConfig:
-        """Return the config of its training on this kind of problem. Raises ValueError if there was none."""
+        """Return the training config for a problem class. Raises ValueError if the agent was not trained on it."""
         for config in self.configs:
             if are_related(PROBLEMS[config.problem], problem_class):
                 return config
@@ -105,7 +105,7 @@ class TrainedAgent(Agent):
         raise ValueError(f"{self.name}: problem: found {trained_problems!r}, expected {expected!r}.")
 
     def build(self, problem: Problem | None = None) -> Trainable:
-        """Return the training agent with these weights for a problem, by default that of its training.
+        """Return a `Trainable` with these weights for the given problem (default: the training problem).
 
         Raises:
             ValueError: the weights do not fit the problem.
@@ -139,7 +139,7 @@ class TrainedAgent(Agent):
             params = default_params | params
         return super().make_env(problem, **params)
 
-    # What evaluations ask about it
+    # Evaluation metadata
 
     def training_params(self, problem_class: type[Problem]) -> dict[str, Any] | None:
         if self.card is not None:
@@ -155,11 +155,11 @@ class TrainedAgent(Agent):
         if requirements is not None:
             return dict(requirements["params"])
 
-        # If the card states none, all parameters of the training are required, except those that only shape instances.
+        # Without explicit requirements, require every training parameter except those that only affect sampling.
         return {name: value for name, value in config.params.items() if name not in problem_class.sampling_params}
 
     def has_fixed_sizes(self, problem: Problem) -> bool:
-        has_custom_policy = getattr(self.config.agent_params, "policy", None) is not None  # only SB3 agents can
+        has_custom_policy = getattr(self.config.agent_params, "policy", None) is not None  # SB3 agents only
         return has_custom_policy and self.build(problem).actor().has_fixed_sizes(problem)
 
     def was_trained_on(self, problem: Problem, instances: Sequence[Instance]) -> bool:
@@ -168,28 +168,30 @@ class TrainedAgent(Agent):
 
     @property
     def fingerprint(self) -> str:
-        """A hash of its config and weights."""
+        """A hash of the agent's config and weights."""
         arrays = {name: tensor.numpy() for name, tensor in self.weights.items()}
         return fingerprint((self.config.to_toml(), arrays))
 
     def _build_trainable(self, config: RunConfig, problem: Problem) -> Trainable:
-        with preserve_rng_state():  # building an agent seeds the global generators
-            trainable = build_agent(config.for_acting(), problem, Logger(folder=None, output_formats=[]))
-
+        trainable = _build_untrained(config, problem)
         try:
             trainable.load_weights(match_weights(self.weights, trainable.weights()))
-        except ValueError as error:
-            training_problem = config.make_problem()
-            if problem.sizes == training_problem.sizes:
-                message = f"{self.name}: the network or the features have changed since its training: {error}."
-                raise ValueError(message) from None
-
-            self.build(training_problem)  # raises the error above if the weights do not even fit this
+        except ValueError:
+            self._validate_weights(config)
             raise self._shape_mismatch([config], describe_problem_shapes(problem)) from None
         return trainable
 
+    def _validate_weights(self, config: RunConfig) -> None:
+        """Raise ValueError if the weights no longer fit even the problem they were trained on."""
+        trainable = _build_untrained(config, config.make_problem())
+        try:
+            trainable.load_weights(match_weights(self.weights, trainable.weights()))
+        except ValueError as error:
+            message = f"{self.name}: the network or the features have changed since training: {error}."
+            raise ValueError(message) from None
+
     def _build_actor(self, obs: Observations) -> Agent:
-        """Return the actor for the problem whose numbers of features the observation has."""
+        """Return the actor for the training problem that matches the observation's feature counts."""
         for config in self.configs:
             problem = config.make_problem()
             if feature_counts(two_step_space(problem.sizes).spaces) == feature_counts(obs):
@@ -199,11 +201,17 @@ class TrainedAgent(Agent):
 
     def _shape_mismatch(self, configs: Sequence[RunConfig], actual_shapes: str) -> ValueError:
         expected_shapes = []
-        trainings = []
+        training_setups = []
         for config in configs:
             expected_shapes.append(describe_problem_shapes(config.make_problem()))
             params = ", ".join(format_assignments(config.params)) or "defaults"
-            trainings.append(f"{config.problem} with {params}")
+            training_setups.append(f"{config.problem} with {params}")
 
-        advice = f"It was trained on {'; '.join(trainings)}."
+        advice = f"It was trained on {'; '.join(training_setups)}."
         return shape_mismatch(self.name, " or ".join(expected_shapes), actual_shapes, advice)
+
+
+def _build_untrained(config: RunConfig, problem: Problem) -> Trainable:
+    """Build the config's agent for inference, with freshly initialised weights."""
+    with preserve_rng_state():  # building an agent seeds the global generators
+        return build_agent(config.for_acting(), problem, Logger(folder=None, output_formats=[]))

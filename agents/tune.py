@@ -1,4 +1,4 @@
-"""A whole hyperparameter search: run the trials on an engine, then print and write the results."""
+"""Hyperparameter search: run the trials on an engine, then print and save the results."""
 
 import json
 from dataclasses import asdict
@@ -21,9 +21,9 @@ def run_tuning(
     """Run a search, or resume it, and return the best completed trial, if there is one.
 
     Args:
-        config: a config with a table [search].
-        source: the config's file, for errors.
-        folder: for the trials' run folders and the results.
+        config: a config with a [search] table.
+        source: the config's file name, shown in error messages.
+        folder: the output folder for the trials' runs and the results.
         n_trials: the total number of trials, including those that the folder already holds.
         engine: where the trials run.
         progress: whether to show the progress of the trials.

@@ -1,4 +1,4 @@
-"""Reading stored weights and matching them to a network. A file holds a tensor that layers share only once."""
+"""Reading stored weights and matching them to a network. Shared tensors are stored only once."""
 
 from pathlib import Path
 
@@ -33,7 +33,7 @@ def read_exported(file: Path) -> tuple[Weights, ModelCard]:
 
 
 def canonical_names(weights: Weights) -> dict[str, str]:
-    """Return, for each tensor's name, the first name of a tensor with the same memory."""
+    """Map each tensor name to the first name that shares its memory."""
     name_by_address: dict[int, str] = {}
 
     canonical = {}

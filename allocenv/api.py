@@ -1,6 +1,6 @@
 """The public functions `train`, `load`, `evaluate` and `plan`. The command line is a thin layer over them.
 
-Torch takes seconds to import, so each function imports what needs it.
+Torch takes seconds to import, so modules that depend on it are imported inside the functions.
 """
 
 import logging
@@ -23,6 +23,7 @@ from allocenv.core.solver import SolverSpec
 from allocenv.evaluation.results import Results
 from allocenv.planner import Listener, PlanResult, run_portfolio
 from allocenv.problems.registry import solvers_of
+from allocenv.utils.errors import ArgumentError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import validate_folder
 
@@ -49,25 +50,25 @@ def train(
     """Train an agent, or resume its training exactly where it stopped.
 
     Args:
-        config: a problem such as `"vm"`, for its recommended config; a built-in config such as `"vm/maskable_ppo"`; a
-            TOML file; or its tables as a dictionary.
-        seed: overrides the config's seed, which is 0 by default.
+        config: a problem name such as `"vm"` (which selects its recommended config), a built-in config such as
+            `"vm/maskable_ppo"`, a TOML file, or the equivalent dictionary.
+        seed: a random seed that overrides the config's (default: 0).
         init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file.
         overrides: changes to the config, such as `{"train.total_steps": 10_000, "agent": MyPPO}`.
-        out: parent of the run folders; `tensorboard --logdir OUT` shows the curves.
-        resume: continue a run of the same name. False deletes it and starts again.
-        progress: show a progress bar and the validation results.
+        out: the parent folder for runs. View their curves with `tensorboard --logdir OUT`.
+        resume: whether to continue an existing run with the same name. If False, that run is deleted.
+        progress: whether to show a progress bar and the validation results.
         engine: `"local"`, or `"ray"` to run PPO on a Ray cluster.
         address: the Ray cluster's address; by default one is started on this machine.
-        env_runners: Ray only: processes that share the environments (default: 1).
-        learners: Ray only: processes that share the update (default: 0, this process).
+        env_runners: the number of processes that step the environments (Ray only; default: 1).
+        learners: the number of processes that compute updates (Ray only; default: 0, meaning this process).
 
     Returns:
-        The run folder, `OUT/PROBLEM/AGENT/NAME`, for `load` and `evaluate`.
+        The run folder, `OUT/PROBLEM/AGENT/NAME`, which can be passed to `load` and `evaluate`.
 
     Raises:
-        ValueError: a setting is invalid or would have no effect, or the folder holds a run of another config.
-        KeyboardInterrupt: the training was interrupted; it has saved a checkpoint.
+        ValueError: a setting is invalid or would have no effect, or the folder holds a run with a different config.
+        KeyboardInterrupt: training was interrupted. A checkpoint has been saved.
     """
     from allocenv.agents.training import loop
     from allocenv.agents.training.baselines import start_baselines
@@ -86,17 +87,17 @@ def train(
     # Runs with the same validation instances share their baselines.
     validation_key = checksum(f"{validation.problem!r} {len(validation.instances)}")[:6]
     baselines_folder = folder.parents[1] / f"baselines-{validation_key}"
-    baselines = partial(start_baselines, validation, baselines_folder / "cache")
+    start_baselines_fn = partial(start_baselines, validation, baselines_folder / "cache")
 
-    with agent_builder(run_config, engine, address, env_runners, learners) as build:
+    with agent_builder(run_config, engine, address, env_runners, learners) as build_agent_fn:
         result = loop.train(
             run_config,
             folder,
             progress=progress,
             resume=resume,
-            evaluate=validation,
-            baselines=baselines,
-            build=build,
+            evaluate_fn=validation,
+            baselines=start_baselines_fn,
+            build_agent_fn=build_agent_fn,
             baselines_folder=baselines_folder,
         )
 
@@ -108,21 +109,21 @@ def train(
 
 
 def load(source: object) -> Agent:
-    """Load an agent, whose `predict` then chooses actions from observations.
+    """Load an agent. Call its `predict` method to choose actions from observations.
 
     The source is one of:
 
     - the name of a pretrained agent, such as `"vm_two_stage"` (`allocenv list` shows them);
     - a run folder, for its best checkpoint; or `RUN/checkpoints/last`, or `RUN/checkpoints/step-N`;
-    - a .safetensors file of `allocenv export weights`;
+    - a .safetensors file written by `allocenv export weights`;
     - a Stable-Baselines3 model, or its .zip file;
-    - a function from one observation to an integer action, or an object with SB3's `predict`;
-    - a torch module from a dictionary of tensors [1, ...] to a score for each action [1, A];
-    - `"module:name"` of such a model, function, object or module.
+    - a function that maps one observation to an integer action, or an object with SB3's `predict`;
+    - a torch module that maps a dictionary of tensors [1, ...] to a score for each action [1, A];
+    - the import path, `"module:name"`, of any such model, function, object or module.
 
     Warning:
-        SB3's .zip files hold pickles, which can run any code: load only those you trust. allocenv's own files hold no
-        code, but a run's config may name classes, whose modules are imported.
+        SB3's .zip files contain pickles, which can run arbitrary code: load only files you trust. allocenv's own files
+        contain no code, but loading a run imports any classes that its config names.
 
     Raises:
         ValueError: the source is none of these, or its files are damaged.
@@ -158,23 +159,23 @@ def evaluate(
 
     Args:
         problem: a name such as `"vm"`, `"module:Class"`, or a `Problem`.
-        agents: name -> anything that `load` takes. A list, or a folder of runs, stands for the seeds of one agent and
-            gives one row with an interval over them. Without names, runs are grouped by their configs.
-        against: the baselines, as a list or comma-separated; `"all"`; or `[]` for none.
-        instances: `"test"`, sampled as in training but with other seeds; a named set (`allocenv list PROBLEM`); a file
-            that the problem's parameter `source` takes; or a list of instances.
-        seconds: time limit of each search on each instance, counted in work done rather than wall time.
-        out: folder for results.json, rows.csv, table.md and a picture.
-        limit: use only the first instances.
-        reference: the method that paired differences refer to; by default the best that is not an oracle.
-        seed: the first seed of randomised solvers.
-        seeds: how often each method is run on each instance.
-        animate: with `out`, also write the best plan of the first instance as a GIF.
-        processes: parallel processes on this machine.
+        agents: a mapping from names to anything that `load` accepts. A list or a folder of runs is treated as several
+            seeds of one agent, which share a row. If no names are given, runs are grouped by config.
+        against: the baselines, as a list or a comma-separated string. Use `"all"` for all of them, or `[]` for none.
+        instances: `"test"` (sampled as in training, but with different seeds), a named set from
+            `allocenv list PROBLEM`, a file accepted by the problem's `source` parameter, or a list of instances.
+        seconds: the time limit per solver and instance, measured in work done rather than wall time.
+        out: the output folder for results.json, rows.csv, table.md and a picture.
+        limit: the maximum number of instances to use.
+        reference: the baseline for paired differences; by default the best non-oracle method.
+        seed: the first seed for randomised solvers.
+        seeds: the number of seeds to run each method with on each instance.
+        animate: whether to also save the first instance's best plan as a GIF. Requires `out`.
+        processes: the number of parallel processes on this machine.
         engine: `"local"` or `"ray"`.
         address: the Ray cluster's address; by default one is started on this machine.
-        params: parameters of the problem. On `test`, runs bring those of their training; these override them.
-        more_params: the same as keywords, such as `n_pms=10`.
+        params: problem parameters. On `"test"`, runs default to their training parameters, which these override.
+        more_params: further problem parameters as keyword arguments, such as `n_pms=10`.
 
     Raises:
         ValueError: an argument is invalid or would have no effect, or an agent does not fit the environment.
@@ -186,7 +187,7 @@ def evaluate(
     if folder is not None:
         validate_folder(folder)
     elif animate:
-        raise ValueError("--animate: expected --out with it, the folder for the animation.")
+        raise ArgumentError("`animate`: requires `out`, the folder for the animation.")
 
     agent_groups = {}
     if agents is not None:
@@ -226,21 +227,21 @@ def plan(
         seed: the seed of all solvers. Under a time limit, results still depend on the machine's speed.
         workers: the number of threads; by default one per core.
         solvers: the portfolio by name; by default the problem's. Quick solvers run in this order.
-        listener: called with the seconds, solver and objective of every improvement.
+        listener: a function called on every improvement with the elapsed seconds, solver name and objective.
 
     Raises:
-        ValueError: `seconds` is not positive; or no solver finished; or some failed, and the others found neither a
-            plan nor a proof that none helps.
+        ValueError: `seconds` is not positive, no solver finished, or some solvers failed and the rest neither found a
+            plan nor proved that doing nothing is optimal.
     """
     portfolio = solvers_of(problem) if solvers is None else solvers
     return run_portfolio(problem, instance, portfolio, seconds, seed, workers, listener)
 
 
 def _validate_limits(seconds: float, **counts: int | None) -> None:
-    """Raise ValueError unless the time limit, and each count that is given, is positive."""
-    if not 0 < seconds < MAX_SECONDS:
-        raise ValueError(f"--seconds: expected a positive number, got {seconds}.")
+    """Raise ValueError if the time limit is out of range, or a count is neither None nor positive."""
+    if not 0 < seconds <= MAX_SECONDS:
+        raise ArgumentError(f"`seconds`: expected a positive number up to {MAX_SECONDS:,.0f}, got {seconds}.")
 
     for name, count in counts.items():
         if count is not None and count < 1:
-            raise ValueError(f"{name}: expected at least 1, got {count}.")
+            raise ArgumentError(f"`{name}`: expected at least 1, got {count}.")

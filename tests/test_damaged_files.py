@@ -76,7 +76,7 @@ def agent_in(path: Path) -> object:
 def train_until_worse(run: Path) -> None:
     """Train a run with three checkpoints, of which the second is the best."""
     objectives = iter([2.0, 1.0, 3.0])
-    train(RunConfig.from_dict(RUN), run, progress=False, evaluate=lambda _: {"objective": next(objectives)})
+    train(RunConfig.from_dict(RUN), run, progress=False, evaluate_fn=lambda _: {"objective": next(objectives)})
 
 
 def best_checkpoint(folder: Path) -> Written:
@@ -99,7 +99,7 @@ def run_state(folder: Path) -> Written:
         copy = folder / "copy"
         shutil.rmtree(copy, ignore_errors=True)
         shutil.copytree(run, copy)
-        train(longer, copy, progress=False, evaluate=lambda _: {"objective": 3.0})
+        train(longer, copy, progress=False, evaluate_fn=lambda _: {"objective": 3.0})
         return agent_in(find_checkpoint(copy, "last")), read_verified(copy / "results.json")
 
     return [

@@ -1,4 +1,4 @@
-"""Number types with a range, for the fields of config tables. The ranges are checked when a config is read.
+"""Bounded number types for config fields. The bounds are checked when a config is read.
 
 The upper bounds are far above any useful value. They only catch typos.
 """
@@ -11,7 +11,7 @@ from msgspec import Meta
 Count: TypeAlias = Annotated[int, Meta(ge=1, le=2**53)]
 #: The size of something in memory, such as a batch or a buffer.
 Size: TypeAlias = Annotated[int, Meta(ge=1, le=10_000_000)]
-#: A probability, a discount factor or a share.
+#: A probability, a discount factor or a fraction.
 UnitInterval: TypeAlias = Annotated[float, Meta(ge=0, le=1)]
 #: The weight of a term in a loss.
 Coefficient: TypeAlias = Annotated[float, Meta(ge=0, le=1e3)]

@@ -1,4 +1,4 @@
-"""The built-in configs, such as `vm/two_stage`: the files in the folder `configs`."""
+"""The built-in configs, such as `vm/two_stage`, which are stored in the `configs` folder."""
 
 import os
 from difflib import get_close_matches
@@ -7,7 +7,7 @@ from pathlib import Path
 from allocenv.agents.config.toml import read_toml
 from allocenv.utils.errors import InputError
 
-# `configs` lies beside `agents`, both in the repository and in the installed package.
+# `configs` is a sibling of `agents`, both in the repository and in the installed package.
 CONFIG_FOLDER = Path(__file__).resolve().parents[2] / "configs"
 
 
@@ -17,7 +17,7 @@ def config_names() -> list[str]:
 
 
 def configs_for_problem(problem: str) -> dict[str, str]:
-    """Return the name of each built-in config of a problem, and the agent that it trains."""
+    """Return a mapping from each of the problem's built-in config names to the agent it trains."""
     agent_by_config = {}
     for name in config_names():
         tables = read_toml(find_config(name))
@@ -43,7 +43,7 @@ def find_config(config: str | os.PathLike[str]) -> Path:
 
 
 def _suggestion(path: Path) -> str:
-    """Return a hint at the built-in configs that the user may have meant."""
+    """Return a hint listing the built-in configs that the user may have meant."""
     names = config_names()
     name = path.with_suffix("").as_posix().removeprefix("configs/")
     if name in names:

@@ -15,10 +15,10 @@ from allocenv.utils.imports import import_path
 
 
 def parse_assignments(assignments: Iterable[str]) -> dict[str, Any]:
-    """Return the values of texts `key=value` by key. A value that is not a TOML literal is taken as a string.
+    """Parse `key=value` strings into a dictionary. A value that is not a TOML literal is kept as a string.
 
     Raises:
-        ConfigError: a text has no key or no equals sign.
+        ConfigError: an assignment has no key or no equals sign.
     """
     values = {}
     for assignment in assignments:
@@ -35,7 +35,7 @@ def parse_assignments(assignments: Iterable[str]) -> dict[str, Any]:
 
 
 def format_assignments(values: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return a text `key=value` for each entry; the inverse of `parse_assignments`."""
+    """Return a `key=value` string for each entry; the inverse of `parse_assignments`."""
     return tuple(f"{key}={format_value(value)}" for key, value in values.items())
 
 
@@ -43,7 +43,7 @@ def apply_override(tables: dict[str, Any], dotted_key: str, value: object) -> No
     """Set one entry of a config in place. A dictionary for a whole table, such as `train`, is merged into it.
 
     Raises:
-        ConfigError: the key leads through an entry that is not a table.
+        ConfigError: a parent of the key is not a table.
     """
     *parent_keys, key = dotted_key.split(".")
 
@@ -51,7 +51,7 @@ def apply_override(tables: dict[str, Any], dotted_key: str, value: object) -> No
     for parent_key in parent_keys:
         table = table.setdefault(parent_key, {})
         if not isinstance(table, dict):
-            raise ConfigError("--set", dotted_key, table, f"`{parent_key}` to be a table")
+            raise ConfigError("override", dotted_key, table, f"`{parent_key}` to be a table")
 
     is_top_level_table = not parent_keys and isinstance(table.get(key), dict)
     if is_top_level_table and isinstance(value, dict):
@@ -61,12 +61,12 @@ def apply_override(tables: dict[str, Any], dotted_key: str, value: object) -> No
 
 
 def to_plain(value: object) -> Any:
-    """Return a copy of a Python value as a config file would state it: a class as `module:Class`, a path as text."""
+    """Return a copy of a value in its config-file form: classes become `module:Class`, and paths become strings."""
     if isinstance(value, Mapping):
         return {key: to_plain(entry) for key, entry in value.items()}
     if type(value) is list:
         return [to_plain(item) for item in value]
-    if type(value) is tuple:  # a NamedTuple is an object, and stays as it is
+    if type(value) is tuple:  # exact type check: NamedTuples are left unchanged
         return tuple(to_plain(item) for item in value)
     if isinstance(value, type):
         return import_path(value)
@@ -78,7 +78,7 @@ def to_plain(value: object) -> Any:
 
 
 def flatten_tables(tables: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
-    """Return the entries of nested tables by dotted key, except those that are None."""
+    """Flatten nested tables into a dictionary with dotted keys, dropping None values."""
     entries = {}
     for key, value in tables.items():
         if isinstance(value, Mapping):

@@ -1,7 +1,7 @@
-"""The table [params] of a config: the arguments of its problem.
+"""The [params] config table: the problem's constructor arguments.
 
-From Python, some parameters also take objects that no file can state, such as a trace for `source`. These are passed
-on unchecked, and the problem validates them.
+From Python, some parameters also accept objects that TOML cannot express, such as a trace for `source`. These are
+passed through unchecked, and the problem validates them.
 """
 
 import operator
@@ -26,7 +26,7 @@ def build_problem(name: str, params: Mapping[str, Any], source: str) -> Problem:
     Args:
         name: a registered problem, or `module:Class`.
         params: the parameters that differ from the problem's defaults.
-        source: where the parameters come from, for errors.
+        source: the origin of the parameters, shown in error messages.
 
     Raises:
         ConfigError: a parameter is unknown or invalid.
@@ -43,7 +43,7 @@ def build_problem(name: str, params: Mapping[str, Any], source: str) -> Problem:
 def read_problem_params(
     params: Mapping[str, Any], problem_class: type[Problem], source: str, table_name: str = "params"
 ) -> dict[str, Any]:
-    """Return the given parameters as the types of the problem's fields, without adding its defaults.
+    """Convert the given parameters to the problem's field types, without adding defaults.
 
     Raises:
         ConfigError: a key is unknown, or a value has the wrong type.
@@ -74,7 +74,7 @@ def _read_param(value: object, type_hint: Any, source: str, dotted_key: str) -> 
 
 
 def _is_plain_type(type_hint: Any) -> bool:
-    """Return whether a config file can state the values of a type."""
+    """Return whether values of this type can be written in a config file."""
     origin = get_origin(type_hint)
     if origin is None:
         return type_hint in (*_PLAIN_TYPES, Any, Ellipsis)

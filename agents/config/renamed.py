@@ -1,7 +1,7 @@
 """Config keys that have been renamed.
 
-In what a user writes, an old key is an error that names the new one. In run folders and model cards, which allocenv
-wrote itself, it is translated, so that older agents still load.
+In user-written configs, an old key raises an error that gives the new name. In run folders and model cards, which
+allocenv writes itself, old keys are translated so that older agents still load.
 """
 
 import copy
@@ -10,7 +10,7 @@ from typing import Any
 
 from allocenv.agents.config.errors import ConfigError
 
-#: The old and the new dotted key, both in the same table. A renamed table comes before the keys inside it.
+#: Old dotted key -> new dotted key, both in the same table. A renamed table must come before the keys inside it.
 RENAMED_KEYS = {
     "agent_params.lessons": "agent_params.imitation_variants",
     "agent_params.imitation_wander": "agent_params.imitation_rollin_prob",
@@ -21,7 +21,7 @@ RENAMED_KEYS = {
     "agent_params.unit_steps": "agent_params.steps_per_iteration",
 }
 
-#: For a dotted key, a value that stored configs may have, and its name now.
+#: Dotted key -> (old value, new value).
 RENAMED_VALUES = {
     "agent_params.fitness.start_at": ("shipped", "pretrained"),
 }
@@ -60,7 +60,7 @@ def upgrade_keys(tables: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _locate(tables: Mapping[str, Any], dotted_key: str) -> tuple[dict[str, Any], str]:
-    """Return the nested table that would hold a key, or an empty one if it is missing, and the key's name in it."""
+    """Return a key's parent table (empty if it is missing) and the last component of the key."""
     *parent_keys, name = dotted_key.split(".")
 
     table = dict(tables)

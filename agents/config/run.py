@@ -10,7 +10,7 @@
     "train.learning_rate" = { low = 1e-5, high = 1e-3, log = true }
     "agent_params.batch_size" = { choices = [64, 128, 256] }
 
-A file states only what differs from the defaults; `RunConfig.to_toml` writes out everything.
+A file only needs the entries that differ from the defaults; `RunConfig.to_toml` writes all of them.
 """
 
 import dataclasses
@@ -38,7 +38,7 @@ from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.utils.imports import is_import_path
 from allocenv.utils.spelling import did_you_mean
 
-DEFAULT_AGENT = "maskable_ppo"  # it trains on every problem without further settings
+DEFAULT_AGENT = "maskable_ppo"  # works on every problem without extra settings
 DEFAULT_NAME = "default"
 MAX_SEED = 499_999  # evaluation instances use the seeds from 500,000; see `INSTANCE_SEEDS`
 
@@ -54,12 +54,12 @@ class RunConfig:
     Args:
         problem: a registered problem, or `module:Class`.
         agent: a built-in agent, or an SB3 algorithm as `module:Class`.
-        name: of the run's folder.
-        seed: of the network, the environments and the optimisation.
+        name: the name of the run folder.
+        seed: the random seed for the network, the environments and the optimisation.
         params: the problem's parameters that differ from its defaults.
-        train: the length of the training and its resources.
+        train: the training length and resources.
         agent_params: the hyperparameters, as an instance of the agent's `Params`; None for the defaults.
-        search: the ranges for `allocenv tune` by dotted key. They are neither compared nor written.
+        search: the ranges for `allocenv tune` by dotted key. Excluded from equality checks and from `to_dict`.
         init: the weights that training starts from.
     """
 
@@ -93,8 +93,8 @@ class RunConfig:
         Args:
             config: a TOML file; a built-in config such as `vm/two_stage`; a problem, for its recommended config; or
                 the tables as a dictionary.
-            overrides: values by dotted key, or texts `key=value`.
-            seed: replaces the config's seed, and becomes part of the name.
+            overrides: values by dotted key, or `key=value` strings.
+            seed: a seed that overrides the config's, and is appended to the run name.
 
         Raises:
             InputError: there is no such config, or an entry is invalid.
@@ -171,7 +171,7 @@ class RunConfig:
     def for_acting(self) -> "RunConfig":
         """Return a config for inference: the same network, with one environment and the smallest buffers."""
         is_off_policy = hasattr(self.agent_params, "buffer_size")
-        if is_off_policy:  # there, `n_steps` is the horizon of returns and takes no memory
+        if is_off_policy:  # `n_steps` is then the n-step return horizon, which uses no memory
             buffer_fields = ["buffer_size"]
         else:
             buffer_fields = [name for name in ("n_steps", "batch_size") if hasattr(self.agent_params, name)]
@@ -190,12 +190,12 @@ class RunConfig:
 
     @property
     def recipe(self) -> str:
-        """A text that is the same for all runs that differ only in their name and seed."""
+        """A key that is equal for all runs that differ only in their name and seed."""
         tables = self.to_dict() | {"name": "", "seed": 0, "init": without_seed(self.init or "")}
         return json.dumps(tables, sort_keys=True, default=str)
 
     def label(self, run: Path) -> str:
-        """Return the name under which the run in this folder appears in comparisons."""
+        """Return the display name for the run in this folder, as used in comparisons."""
         return f"{self.agent_name}:{run.resolve().name}"
 
     def folder(self, root: str | Path = "runs") -> Path:
@@ -256,7 +256,7 @@ def _read_agent_name(value: object, source: str) -> str:
 def _read_run_name(value: object, problem_params: Mapping[str, Any], source: str) -> str:
     name = read_value(value, str, source, "name")
 
-    # Tables and curves show the name. They must not present a run that observed a teacher as one that learned unaided.
+    # The name appears in tables and curves, so it must reveal that a run had access to a teacher.
     if problem_params.get("teacher_score") and "teacher_score" not in name:
         name = f"teacher_score-{name}"
 

@@ -1,4 +1,4 @@
-"""The table [search] of a config: the ranges in which `allocenv tune` tries values."""
+"""The [search] config table: the hyperparameter ranges for `allocenv tune`."""
 
 import math
 from collections.abc import Mapping
@@ -87,7 +87,7 @@ def read_search(
     Args:
         tables: the whole config.
         table_classes: the dataclass of each table that can be searched.
-        source: the config's file, for errors.
+        source: the config's file name, shown in error messages.
 
     Raises:
         ConfigError: a key is unknown, or a range is malformed or includes invalid values.

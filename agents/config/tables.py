@@ -25,8 +25,8 @@ def read_table(table: Mapping[str, Any], table_class: type[T], source: str, tabl
     Args:
         table: the entries.
         table_class: a dataclass with a field for each allowed key.
-        source: the config's file, for errors.
-        table_name: the table's dotted key, for errors.
+        source: the config's file name, shown in error messages.
+        table_name: the table's dotted key, shown in error messages.
 
     Raises:
         ConfigError: a key is unknown, or a value has the wrong type or is out of range.

@@ -36,7 +36,7 @@ def format_toml(tables: Mapping[str, Any]) -> str:
 
 
 def parse_value(text: str) -> Any:
-    """Return the value of a TOML literal, such as `1e-4` or `[1, 2]`. Raises ValueError if the text is none."""
+    """Parse a TOML literal, such as `1e-4` or `[1, 2]`. Raises ValueError if the text is not valid TOML."""
     return tomllib.loads(f"value = {text}")["value"]
 
 

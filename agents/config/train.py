@@ -1,4 +1,4 @@
-"""The table [train] of a config."""
+"""The [train] config table."""
 
 import re
 from dataclasses import dataclass
@@ -7,6 +7,7 @@ from typing import Annotated, TypeAlias
 from msgspec import Meta
 
 from allocenv.agents.config.bounds import Count, LearningRate
+from allocenv.utils.errors import FieldError
 
 _EnvCount: TypeAlias = Annotated[int, Meta(ge=1, le=2**16)]
 _ThreadCount: TypeAlias = Annotated[int, Meta(ge=1, le=2**10)]
@@ -16,21 +17,21 @@ _DEVICE_NAME = re.compile(r"auto|cpu|mps|cuda(:[0-9]{1,3})?")
 
 @dataclass(frozen=True)
 class TrainConfig:
-    """The length of a training and its resources. Steps are counted over all environments together.
+    """Training length and resources. Step counts are totals over all environments.
 
     Args:
         total_steps: environment steps to train for.
-        n_envs: the number of environments that are stepped together.
-        learning_rate: of the optimiser.
+        n_envs: the number of parallel environments.
+        learning_rate: the optimiser's learning rate.
         learning_rate_decay: whether the rate decreases linearly, to zero at `total_steps`.
         checkpoint_every: steps between checkpoints.
         keep_checkpoints: how many recent checkpoints to keep, besides the best.
         eval_every: steps between evaluations on the validation instances.
-        n_eval_episodes: the number of validation instances, on which the best checkpoint is chosen.
+        n_eval_episodes: the number of validation instances used to select the best checkpoint.
         figures: whether to log a picture of a solved instance at every evaluation.
         device: the torch device.
-        num_threads: PyTorch's threads. Two on shared cores make SB3's PPO 20 to 40 times slower.
-        env_threads: the threads that step the environments.
+        num_threads: the number of PyTorch threads. On shared cores, two make SB3's PPO 20 to 40 times slower.
+        env_threads: the number of threads that step the environments.
     """
 
     total_steps: Count = 1_000_000
@@ -48,4 +49,4 @@ class TrainConfig:
 
     def __post_init__(self) -> None:
         if not _DEVICE_NAME.fullmatch(self.device):
-            raise ValueError(f"Expected a device such as cpu, cuda, cuda:0 or auto, got {self.device!r}.")
+            raise FieldError("device", "a device such as cpu, cuda, cuda:0 or auto")

@@ -19,21 +19,22 @@ from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
+from allocenv.utils.errors import ArgumentError
 
 PPO_AGENTS = ("two_stage", "ppo", "maskable_ppo")
-MAX_ATTEMPTS = 3  # at one iteration, each with new learners
+MAX_ATTEMPTS = 3  # per iteration; each attempt starts new learners
 
 
 class RayAgent(Trainable):
     """The agent of a config, with its PPO phase distributed over a cluster.
 
-    In each iteration of PPO, the runners collect a rollout and the learners update on it. The weights and the optimiser
-    state then return to the local agent, which alone saves, loads and evaluates them. The runners' environments are not
-    saved, so a resumed training starts new episodes.
+    In each PPO iteration, the runners collect a rollout and the learners train on it. The weights and optimiser state
+    are then copied back to the local agent, which handles all saving, loading and evaluation. The runners' environments
+    are not saved, so a resumed run starts new episodes.
 
     Args:
-        n_runners: the processes that share the environments.
-        n_learners: the processes that share the update. With 0, it runs in this process.
+        n_runners: the number of env runner processes.
+        n_learners: the number of learner processes. With 0, updates run in this process.
     """
 
     Params = PPOParams  # the Params of all `PPO_AGENTS` extend it
@@ -146,17 +147,17 @@ class RayAgent(Trainable):
 def validate_distribution(config: RunConfig, n_runners: int, n_learners: int) -> None:
     """Raise ValueError if the agent cannot train on a cluster, or if its work cannot be split evenly."""
     if config.agent not in PPO_AGENTS:
-        raise ValueError(
-            f"--engine ray: expected an agent among {', '.join(PPO_AGENTS)}, got {config.agent!r}, "
-            "which trains with --engine local."
+        raise ArgumentError(
+            f"`engine='ray'`: expected an agent among {', '.join(PPO_AGENTS)}, got {config.agent!r}, "
+            "which trains with `engine='local'`."
         )
 
     n_envs = config.train.n_envs
     if n_envs % n_runners != 0:
-        raise ValueError(f"--env-runners: expected a divisor of train.n_envs, {n_envs}, got {n_runners}.")
+        raise ArgumentError(f"`env_runners`: expected a divisor of train.n_envs, {n_envs}, got {n_runners}.")
 
     params = config.agent_params
     shared_sizes = {"n_steps * n_envs": params.n_steps * n_envs, "batch_size": params.batch_size}
     for name, size in shared_sizes.items():
         if n_learners > 1 and size % n_learners != 0:
-            raise ValueError(f"--learners: expected a divisor of {name}, {size}, got {n_learners}.")
+            raise ArgumentError(f"`learners`: expected a divisor of {name}, {size}, got {n_learners}.")

@@ -1,4 +1,4 @@
-"""Building the agent of a training on the chosen engine."""
+"""Construction of a trainable agent on the chosen engine."""
 
 import os
 import sys
@@ -9,24 +9,25 @@ from functools import partial
 from allocenv.agents.base import AgentBuilder, build_agent
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.options import validate_engine
+from allocenv.utils.errors import ArgumentError
 
 
 def agent_builder(
     config: RunConfig, engine: str, address: str | None, n_runners: int | None, n_learners: int | None
 ) -> AbstractContextManager[AgentBuilder]:
-    """Return a context whose value builds the config's agent on this engine. See `ray_builder` for the arguments.
+    """Return a context manager that yields an agent builder for this engine. See `ray_builder` for the arguments.
 
     Raises:
-        ValueError: the engine is not available, or an option of Ray is given without it.
+        ValueError: the engine is not available, or a Ray option is given with the local engine.
     """
     validate_engine(engine, address)
     if engine == "ray":
         return ray_builder(config, address, n_runners or 1, n_learners or 0)
 
     if n_runners is not None:
-        raise ValueError(f"--env-runners: expected --engine ray with it, got {engine!r}.")
+        raise ArgumentError("`env_runners`: requires `engine='ray'`.")
     if n_learners is not None:
-        raise ValueError(f"--learners: expected --engine ray with it, got {engine!r}.")
+        raise ArgumentError("`learners`: requires `engine='ray'`.")
     return nullcontext(build_agent)
 
 
@@ -37,10 +38,10 @@ def ray_builder(
     """Connect to a Ray cluster, and yield a function that builds the agent on it.
 
     Args:
-        config: of the training.
-        address: of the cluster; None starts one on this machine.
-        n_runners: the processes that share the environments.
-        n_learners: the processes that share the update. With 0, it runs in this process.
+        config: the training configuration.
+        address: the cluster's address; None starts a cluster on this machine.
+        n_runners: the number of env runner processes.
+        n_learners: the number of learner processes. With 0, updates run in this process.
 
     Raises:
         ValueError: the agent cannot train on a cluster, its work cannot be split evenly, or no cluster answers.

@@ -1,4 +1,4 @@
-"""The connection to a Ray cluster, existing or started on this machine, and a pool of its workers.
+"""Connecting to a Ray cluster (or starting one on this machine), and a worker pool that runs on it.
 
 A job is sent once, and prepared once per worker process; its tasks are short strings. A task whose worker or machine
 dies is repeated elsewhere, which is safe because its result depends only on its name.
@@ -16,24 +16,24 @@ from types import ModuleType
 from typing import TYPE_CHECKING, NamedTuple
 
 from allocenv.evaluation.pool import ChunkResult, Job, Pool, Task, Work, run_chunk
-from allocenv.utils.errors import one_line
+from allocenv.utils.errors import ArgumentError, one_line
 from allocenv.utils.provenance import code_fingerprint
 
 if TYPE_CHECKING:
     from ray import ObjectRef
 
-OBJECT_STORE_BYTES = 200_000_000  # of a cluster on this machine; only parameters, rows and weights are transferred
+OBJECT_STORE_BYTES = 200_000_000  # for a local cluster; only parameters, rows and weights are transferred
 CONNECT_TIMEOUT_SECONDS = 10
-MAX_RETRIES = 5  # of a chunk whose worker died; a chunk that kills this many workers would kill them all
+MAX_RETRIES = 5  # per chunk; a chunk that kills this many workers would kill them all
 
 
 @contextmanager
 def connected(address: str | None = None, cpus: int | None = None) -> Iterator[ModuleType]:
-    """Connect to a Ray cluster, and provide the module `ray`. An existing connection is reused and left open.
+    """Connect to a Ray cluster, and yield the `ray` module. An existing connection is reused and left open.
 
     Args:
         address: the cluster's address, as `ray start --head` prints it. By default a cluster starts on this machine.
-        cpus: the number of CPUs of a cluster on this machine.
+        cpus: the number of CPUs, if a local cluster is started.
 
     Raises:
         ValueError: no cluster answers at the address.
@@ -55,7 +55,7 @@ def connected(address: str | None = None, cpus: int | None = None) -> Iterator[M
         ray.init(address=address or "local", log_to_driver=False, logging_level=logging.ERROR, **local_options)
     except ConnectionError as error:
         hint = "one that asks for a token needs RAY_AUTH_MODE=token"
-        raise ValueError(f"--address: no Ray cluster answers at {address} ({hint}): {error}") from None
+        raise ArgumentError(f"`address`: no Ray cluster answers at {address} ({hint}): {error}") from None
 
     try:
         yield ray
@@ -68,8 +68,8 @@ def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> I
     """Open a pool with one worker per CPU of a cluster. `connected` describes `address` and `cpus`.
 
     Raises:
-        ValueError: the cluster is not available or has another version of allocenv, or a chunk's worker died too often.
-            Errors of the tasks themselves are passed on.
+        ValueError: the cluster is unavailable or runs a different allocenv version, or a chunk exceeded `MAX_RETRIES`.
+            Exceptions raised by the tasks are propagated.
     """
     with connected(address, cpus) as ray:
         try:
@@ -78,7 +78,7 @@ def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> I
             raise error.cause from None
         except ray.exceptions.RayError as error:
             first_line = str(error).strip().splitlines()[0]
-            raise ValueError(f"--engine ray: {one_line(first_line)}") from None
+            raise ArgumentError(f"`engine='ray'`: {one_line(first_line)}") from None
 
 
 def _validate_reachable(address: str) -> None:
@@ -90,7 +90,7 @@ def _validate_reachable(address: str) -> None:
     try:
         socket.create_connection((host, int(port)), timeout=CONNECT_TIMEOUT_SECONDS).close()
     except OSError as error:
-        raise ValueError(f"--address: no Ray cluster answers at {address}: {error}") from None
+        raise ArgumentError(f"`address`: no Ray cluster answers at {address}: {error}") from None
 
 
 class _JobHandle(NamedTuple):
@@ -101,7 +101,7 @@ class _JobHandle(NamedTuple):
 
     pickled_job: "ObjectRef[bytes]"
     key: str  # a hash of the pickle
-    code_fingerprint: str  # of the process that submitted it
+    code_fingerprint: str  # identifies the source code of the submitting process
 
 
 class _RayPool:
@@ -128,7 +128,7 @@ class _RayPool:
         return future
 
 
-_prepared_work: dict[str, Work] = {}  # in a worker: the work of its current job, by the job's key
+_prepared_work: dict[str, Work] = {}  # per-worker cache: job key -> the prepared current job
 
 
 def _run_in_worker(handle: _JobHandle, tasks: Sequence[Task]) -> ChunkResult:
@@ -138,7 +138,9 @@ def _run_in_worker(handle: _JobHandle, tasks: Sequence[Task]) -> ChunkResult:
     if handle.key not in _prepared_work:
         if code_fingerprint() != handle.code_fingerprint:
             node = ray.util.get_node_ip_address()
-            raise ValueError(f"--engine ray: expected the same allocenv on all machines; {node} has another version.")
+            raise ArgumentError(
+                f"`engine='ray'`: expected the same allocenv on all machines; {node} has another version."
+            )
 
         _prepared_work.clear()  # frees the memory of the previous job
         job: Job = pickle.loads(ray.get(handle.pickled_job))

@@ -1,4 +1,4 @@
-"""The choice of an engine, as the options `--engine`, `--address` and `--processes` state it."""
+"""Engine selection: the `engine`, `address` and `processes` options."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -6,18 +6,19 @@ from dataclasses import dataclass
 from importlib.util import find_spec
 
 from allocenv.evaluation.pool import Job, Pool, Work, local_pool
+from allocenv.utils.errors import ArgumentError
 
 ENGINES = ("local", "ray")
 
 
 def validate_engine(engine: str, address: str | None = None) -> None:
-    """Raise ValueError if the engine is unknown or not installed, or if it has no use for a cluster's address."""
+    """Raise ValueError if the engine is unknown or not installed, or if an address is given without Ray."""
     if engine not in ENGINES:
-        raise ValueError(f"--engine: expected {' or '.join(ENGINES)}, got {engine!r}.")
+        raise ArgumentError(f"`engine`: expected {' or '.join(ENGINES)}, got {engine!r}.")
     if engine == "ray" and find_spec("ray") is None:
-        raise ValueError("--engine ray: Ray is not installed. In a clone of allocenv: pip install '.[ray]'")
+        raise ArgumentError("`engine='ray'`: Ray is not installed. In a clone of allocenv: pip install '.[ray]'")
     if address is not None and engine != "ray":
-        raise ValueError(f"--address: expected --engine ray with it, got {engine!r}.")
+        raise ArgumentError("`address`: requires `engine='ray'`.")
 
 
 @dataclass(frozen=True)
@@ -26,8 +27,8 @@ class EngineOptions:
 
     Args:
         engine: one of `ENGINES`.
-        address: of a Ray cluster; None starts Ray on this machine.
-        processes: the workers on this machine. The default is one, or all cores with Ray.
+        address: the Ray cluster's address; None starts Ray on this machine.
+        processes: the number of workers on this machine. The default is one, or one per core with Ray.
 
     Raises:
         ValueError: the engine is not available, or the options contradict each other.
@@ -40,15 +41,15 @@ class EngineOptions:
     def __post_init__(self) -> None:
         validate_engine(self.engine, self.address)
         if self.address is not None and self.processes is not None:
-            raise ValueError("--processes: expected none with --address: the cluster determines their number.")
+            raise ArgumentError("`processes`: cannot be combined with `address`; the cluster sets the worker count.")
 
     @contextmanager
     def pool(self, job: Job, prepare_locally: Callable[[], Work] | None = None, /) -> Iterator[Pool]:
         """Open a pool of workers for a job.
 
         Args:
-            job: what the workers prepare and run.
-            prepare_locally: replaces `job.prepare` on the local engine, whose workers inherit what is already loaded.
+            job: the job for the workers to prepare and run.
+            prepare_locally: a replacement for `job.prepare` on the local engine, whose workers inherit loaded state.
         """
         if self.engine == "local":
             prepare = prepare_locally or job.prepare

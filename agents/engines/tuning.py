@@ -19,7 +19,7 @@ from allocenv.agents.training.validation import Validation
 from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, Trial, best_score, trial_config
 
 EXPERIMENT_NAME = "ray"  # the subfolder in which Ray Tune keeps its state
-MAX_FAILURES = 3  # of a trial's worker before the trial counts as failed; after each, the trial resumes
+MAX_FAILURES = 3  # worker failures allowed per trial; the trial resumes after each
 REDUCTION_FACTOR = 3  # one in this many trials is promoted to the next rung of ASHA
 # ASHA must never stop a trial for its length. Phases before PPO add steps to `total_steps`, so its limit is far higher.
 STEP_LIMIT_FACTOR = 100
@@ -29,10 +29,10 @@ def tune_on_cluster(config: RunConfig, folder: Path, n_trials: int, address: str
     """Run a search with as many trials at a time as the cluster has CPUs, or resume one that was killed.
 
     Args:
-        config: a config with a table [search].
-        folder: for the trials' run folders, on a file system that all nodes share.
+        config: a config with a [search] table.
+        folder: the parent of the trials' run folders, on a file system shared by all nodes.
         n_trials: the number of trials. A resumed search keeps the number it was started with.
-        address: of the cluster; None starts one on this machine.
+        address: the cluster's address; None starts a cluster on this machine.
         progress: whether to show Ray Tune's output.
     """
     if not progress:
@@ -96,15 +96,15 @@ def _suggest_values(search: Mapping[str, SearchRange], trial: optuna.Trial) -> N
 def _run_trial(values: dict[str, Any], run_config: RunConfig, folder: Path) -> None:
     """Run one trial on a worker. Its run folder outlives the worker, so that another worker can resume it."""
 
-    def report(step: int, score: float) -> None:
-        if step > 0:  # the initial weights say nothing about the values
+    def report_score(step: int, score: float) -> None:
+        if step > 0:  # the score at step 0 does not depend on the hyperparameters
             tune.report({"step": step, "objective": score})
 
     name = _trial_name(tune.get_context().get_trial_id())
     config = trial_config(run_config, f"{run_config.name}-{name}", values)
     validation = Validation(run_config.make_problem(), run_config.train.n_eval_episodes)
 
-    result = train(config, folder / name, progress=False, evaluate=validation, report=report)
+    result = train(config, folder / name, progress=False, evaluate_fn=validation, score_callback=report_score)
     tune.report({"step": result.step, "objective": best_score(result.folder), "completed": True})
 
 

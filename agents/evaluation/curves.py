@@ -19,12 +19,12 @@ class CurvePoint(NamedTuple):
     """One evaluation on the validation instances during a training run."""
 
     step: int
-    minutes: float  # since the first evaluation
+    minutes: float  # time since the first evaluation
     objective: float  # NaN if an episode was invalid
 
 
 class TrainingRun(NamedTuple):
-    """What a learning curve needs of a run folder."""
+    """The data from a run folder that is needed to draw its learning curve."""
 
     config: RunConfig
     name: str

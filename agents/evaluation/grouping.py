@@ -1,4 +1,4 @@
-"""Loading the agents of an evaluation, grouped into the rows of its table: the seeds of one config share a row."""
+"""Loading the agents to evaluate, grouped by table row: all seeds of one config share a row."""
 
 import os
 from collections.abc import Hashable, Iterator, Mapping, Sequence
@@ -11,14 +11,14 @@ from allocenv.agents.trained import TrainedAgent
 
 
 def load_agent_groups(agents: object) -> dict[str, list[Agent]]:
-    """Return the name of each row, and its agents: one for each training seed.
+    """Return a mapping from row name to the row's agents, one per training seed.
 
     Args:
-        agents: a source that `allocenv.load` takes, a folder of runs, or a collection of these; runs are then grouped
-            by their configs. Or a mapping from names to any of these, each of which is one group.
+        agents: a source accepted by `allocenv.load`, a folder of runs, or a collection of these, in which case runs are
+            grouped by config. Alternatively, a mapping from row names to any of the above.
 
     Raises:
-        ValueError: an agent cannot be loaded, or those under one name are not different seeds of one config.
+        ValueError: an agent cannot be loaded, or the agents in a named group are not distinct seeds of one config.
     """
     if isinstance(agents, Mapping):
         return {str(name): _load_named_group(name, _flatten(sources)) for name, sources in agents.items()}
@@ -65,7 +65,7 @@ def _identity(source: object) -> Hashable:
 
 
 def _flatten(sources: object) -> list[object]:
-    """Return one source or many as a list, in which each folder of runs is replaced by its runs."""
+    """Flatten one or more sources into a list, expanding each folder of runs."""
     if isinstance(sources, list | tuple | set | Iterator):
         return [source for item in sources for source in _flatten(item)]
 

@@ -19,14 +19,15 @@ from allocenv.evaluation.runner import ShowProgress, no_progress
 from allocenv.heuristics import random_legal
 from allocenv.planner import as_solver
 from allocenv.problems.registry import solvers_of
+from allocenv.utils.errors import ArgumentError
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.provenance import code_fingerprint
 from allocenv.utils.spelling import parse_names
 
-SAMPLED_SUFFIX = "_sampled"  # names the row of an agent's best of many trajectories
+SAMPLED_SUFFIX = "_sampled"  # row name suffix for an agent's best-of-many-trajectories result
 
-# Methods that use their time limit also run with these shares of it, to show their quality over time.
-SHORT_LIMIT_SHARES = (0.01, 0.1)
+# Anytime methods are also run with these fractions of the time limit, to show their quality over time.
+SHORT_LIMIT_FRACTIONS = (0.01, 0.1)
 ANYTIME_KINDS = ("search", "exact", "planner")
 
 KIND_BY_ROLE = {"quick": "rule", "anytime": "search", "exact": "exact", "none": "rule"}
@@ -49,7 +50,7 @@ class EvaluationJob:
     """A picklable description of an evaluation. `allocenv.evaluate` describes the fields."""
 
     setting: Setting
-    agents: Mapping[str, Sequence[Agent]]  # name of a row -> one agent for each training run
+    agents: Mapping[str, Sequence[Agent]]  # row name -> one agent per training run
     against: str
     seconds: float
     seed: int
@@ -57,24 +58,24 @@ class EvaluationJob:
 
     @property
     def cache_key(self) -> str | None:
-        """A hash of everything that determines the results. None if an agent is a user's code, which may change."""
-        weights = {name: [agent.fingerprint for agent in runs] for name, runs in self.agents.items()}
-        if any(None in fingerprints for fingerprints in weights.values()):
+        """A hash of everything that determines the results; None if an agent is user-defined code, which may change."""
+        agent_hashes = {name: [agent.fingerprint for agent in runs] for name, runs in self.agents.items()}
+        if any(None in hashes for hashes in agent_hashes.values()):
             return None
 
         setting = self.setting
         options = (self.against, self.seconds, self.seed, self.seeds, repr(sorted(setting.params.items())))
-        return fingerprint((setting.problem_name, setting.instances, options, weights, code_fingerprint()))
+        return fingerprint((setting.problem_name, setting.instances, options, agent_hashes, code_fingerprint()))
 
     def prepare(self, show_progress: ShowProgress = no_progress) -> Benchmark:
-        """Load and compile all methods, and return their benchmark. Its last round has them all, at the full limit."""
+        """Load and compile all methods, and build the benchmark. Its last round runs every method at the full limit."""
         methods = self._methods()
         for name, method in methods.items():
             show_progress(f"{name}: compiling", 0.0)
             self._warm_up(method)
 
         anytime_methods = {name: method for name, method in methods.items() if method.kind in ANYTIME_KINDS}
-        rounds = [_with_limit(anytime_methods, share * self.seconds) for share in SHORT_LIMIT_SHARES]
+        rounds = [_with_limit(anytime_methods, fraction * self.seconds) for fraction in SHORT_LIMIT_FRACTIONS]
         rounds.append(_with_limit(methods, self.seconds))
         return Benchmark(self.setting.problem, self.setting.instances, rounds)
 
@@ -82,12 +83,12 @@ class EvaluationJob:
         """Run a method once, so that no measured time includes loading or compiling."""
         _, first_instance = self.setting.instances[0]
         for solver in method.solvers:
-            options = SolverOptions(min(SHORT_LIMIT_SHARES) * self.seconds, np.random.default_rng(self.seed))
-            with counted():  # as in the benchmark; a limit of wall time would cut plans short
+            options = SolverOptions(min(SHORT_LIMIT_FRACTIONS) * self.seconds, np.random.default_rng(self.seed))
+            with counted():  # as in the benchmark; a wall-time limit would cut plans short
                 solver(self.setting.problem, first_instance, options)
 
     def _methods(self) -> dict[str, UntimedMethod]:
-        """Return the user's agents, then the baselines. So an agent that does not fit fails before a long wait."""
+        """Return the user's agents, followed by the baselines, so that an incompatible agent fails early."""
         methods = self._agent_methods() if self.agents else {}
 
         for name, baseline in self._baselines().items():
@@ -99,7 +100,7 @@ class EvaluationJob:
         return methods
 
     def _agent_methods(self) -> dict[str, UntimedMethod]:
-        """Return each agent with its most likely actions and, where possible, with the best of many samples."""
+        """Return a deterministic method for each agent and, where possible, a best-of-many-samples method."""
         from allocenv.agents.solvers import episode_solver, sampling_solver  # imports torch
 
         methods = {}
@@ -114,7 +115,7 @@ class EvaluationJob:
         return methods
 
     def _baselines(self) -> dict[str, UntimedMethod]:
-        """Return the baselines that `against` names."""
+        """Return the baselines selected by `against`."""
         if self.agents and not self.against.strip(", "):
             return {}
 
@@ -122,16 +123,19 @@ class EvaluationJob:
         specs = _available_baselines(problem)
         for name in self.against.split(","):
             if name not in specs and (params := needed_params(name, problem)):
-                options = " ".join(f"--set {assignment}" for assignment in format_assignments(params))
-                raise ValueError(f"--against {name}: its weights need {options}.")
+                assignments = ", ".join(format_assignments(params))
+                raise ArgumentError(f"`against`: the weights of {name} require the problem parameters {assignments}.")
 
-        names = parse_names(self.against, specs, "--against")
+        try:
+            names = parse_names(self.against, specs, "`against`")
+        except ValueError as error:
+            raise ArgumentError(str(error)) from None
         return {name: UntimedMethod([specs[name].solver], _kind_of(name, specs[name])) for name in names}
 
 
 def _available_baselines(problem: Problem) -> dict[str, SolverSpec]:
     """Return random actions, the problem's solvers, the planner, and the pretrained agents that fit the problem."""
-    # If part of an instance is hidden, the planner's choice of the best plan is hindsight.
+    # On a partially observable problem, picking the best of several plans amounts to hindsight.
     planner_name = "planner" if problem.fully_observable else f"{ORACLE}planner"
     return {
         "random": SolverSpec(PolicySolver(lambda problem, rng: random_legal(rng)), "none"),

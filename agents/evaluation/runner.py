@@ -1,4 +1,4 @@
-"""Running an evaluation: the checks for leakage, the benchmark, and the output files."""
+"""Running an evaluation: leakage checks, the benchmark, and the output files."""
 
 import functools
 from pathlib import Path
@@ -26,14 +26,14 @@ from allocenv.utils.provenance import provenance
 def run_evaluation(
     job: EvaluationJob, engine: EngineOptions, reference: str | None, out: Path | None, animate: bool
 ) -> Results:
-    """Run a job and return its results. With `out`, write them there, and resume what an earlier call left."""
+    """Run a job and return its results. With `out`, save them there, and resume any interrupted evaluation."""
     console = report_console(force_jupyter=False)
     cache = None
     if out is not None and (cache_key := job.cache_key) is not None:
         cache = ResultCache(out / SHARDS_FOLDER, cache_key, functools.partial(console.print, soft_wrap=True))
 
     with progress_bar(console) as show_progress:
-        # A local pool needs the benchmark to start. A cluster starts first, and prepares while this process does.
+        # A local pool needs the benchmark before it starts. A cluster starts first, and prepares in parallel.
         get_benchmark = functools.cache(functools.partial(job.prepare, show_progress))
         with engine.pool(job, get_benchmark) as pool:
             benchmark = get_benchmark()
@@ -73,7 +73,7 @@ def _rows_per_seed(benchmark: Benchmark) -> int:
 
 
 def _check_leakage(job: EvaluationJob, benchmark: Benchmark) -> dict[str, str]:
-    """Return the warning of each method that reads the future, or was trained on these instances."""
+    """Return a warning for each method that reads the future or was trained on these instances."""
     instances = [instance for _, instance in benchmark.instances]
     methods = benchmark.rounds[-1]
 
@@ -101,9 +101,9 @@ def _draw_best_plan(results: BaseResults, benchmark: Benchmark, animate: bool) -
         return []
     best = min(rows_with_plan, key=lambda row: row.objective)
 
-    # Rows do not store their actions, so the method plans again.
-    at_all_limits = [methods[best.method] for methods in benchmark.rounds if best.method in methods]
-    method = next(method for method in at_all_limits if method.limit == best.limit)
+    # Rows do not store actions, so the method is run again.
+    method_variants = [methods[best.method] for methods in benchmark.rounds if best.method in methods]
+    method = next(method for method in method_variants if method.limit == best.limit)
     with counted():
         solution = method.runs[best.run](benchmark.problem, instance, np.random.default_rng([0, 0]))
 

@@ -1,4 +1,4 @@
-"""The problem and the instances of an evaluation, from what the user asked for and what the agents were trained on."""
+"""Resolving the problem and instances to evaluate on, from the user's arguments and the agents' training parameters."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -15,17 +15,17 @@ from allocenv.problems.registry import PROBLEMS, built_in, spec_of
 from allocenv.utils.errors import one_line
 from allocenv.wrappers.conversion import as_problem
 
-GIVEN_SET = "given"  # the name of instances that the caller passed as objects
+GIVEN_SET = "given"  # the set name for instances passed as objects
 
 
 class Setting(NamedTuple):
     """The problem and the instances on which all methods are evaluated."""
 
     problem_name: str
-    problem: Problem  # with room for the instances
-    params: Mapping[str, Any]  # those that the user gave, or that the agents brought
-    set_name: str  # with its version
-    instances: list[tuple[str, Instance]]  # with their labels
+    problem: Problem  # resized to fit the instances
+    params: Mapping[str, Any]  # set by the user or inherited from the agents
+    set_name: str  # includes the version suffix
+    instances: list[tuple[str, Instance]]  # (label, instance) pairs
     notes: list[str]  # printed below the table
 
 
@@ -36,7 +36,7 @@ def choose_setting(
     limit: int | None,
     agent_groups: Mapping[str, Sequence[Agent]],
 ) -> Setting:
-    """Return the setting for the arguments of `allocenv.evaluate`.
+    """Resolve the arguments of `allocenv.evaluate` into a setting.
 
     Raises:
         ValueError: an unknown problem, parameter or instance set, or a parameter that would have no effect.
@@ -55,40 +55,42 @@ def choose_setting(
     if isinstance(problem, str):
         problem_name = problem
         all_params = _params_of_agents(agents, problem_class, set_name, params) | dict(params)
-        problem = build_problem(problem_name, all_params, "--set")
+        problem = build_problem(problem_name, all_params, source=problem_name)
     else:
         problem_name = built_in(problem_class) or problem_class.__name__
         problem = as_problem(problem, params)
         all_params = _non_default_params(problem)
 
     if isinstance(instances, str | os.PathLike):
-        labelled = list(islice(instances_of(problem, set_name), limit))
+        labelled_instances = list(islice(instances_of(problem, set_name), limit))
     else:
-        labelled = [(f"{GIVEN_SET}-{index}", instance) for index, instance in enumerate(islice(instances, limit))]
-    _validate_labels([label for label, _ in labelled])
+        labelled_instances = [
+            (f"{GIVEN_SET}-{index}", instance) for index, instance in enumerate(islice(instances, limit))
+        ]
+    _validate_labels([label for label, _ in labelled_instances])
 
     has_fixed_sizes = any(agent.has_fixed_sizes(problem) for agent in agents)
-    resized = _resize(problem, [instance for _, instance in labelled], set_name, has_fixed_sizes)
+    resized_problem = _resize(problem, [instance for _, instance in labelled_instances], set_name, has_fixed_sizes)
 
-    # Parameters that give an agent the spaces it was trained on do have an effect.
-    params_set_spaces = has_fixed_sizes and resized is problem
-    if not params_set_spaces:
+    # Parameters that size the spaces for a fixed-size agent do have an effect.
+    params_determine_spaces = has_fixed_sizes and resized_problem is problem
+    if not params_determine_spaces:
         validate_params_used(problem, params, set_name)
 
     if set_name != GIVEN_SET:
         set_name = full_name(set_name, spec_of(problem).instance_set_version)
     return Setting(
         problem_name=problem_name,
-        problem=resized,
+        problem=resized_problem,
         params=all_params,
         set_name=set_name,
-        instances=labelled,
+        instances=labelled_instances,
         notes=_notes(problem, all_params, agent_groups),
     )
 
 
 def _is_user_file(name: str, problem_class: type[Problem]) -> bool:
-    """Return whether the name is that of a file which the problem can take as its source, not of an instance set."""
+    """Return whether `name` is a file that the problem accepts as its source, rather than an instance set."""
     set_names = {GIVEN_SET, TEST_SET, *spec_of(problem_class).instance_sets}
     return "source" in problem_class.sampling_params and name not in set_names and os.path.exists(name)
 
@@ -101,8 +103,8 @@ def _validate_labels(labels: list[str]) -> None:
 
 
 def _resize(problem: Problem, instances: Sequence[Instance], set_name: str, has_fixed_sizes: bool) -> Problem:
-    """Return the problem with room for the instances."""
-    # The caller's instances may have other resources, so the problem's arrays are kept only if an agent needs them.
+    """Return the problem, resized to fit the instances."""
+    # User-supplied instances may have different resources, so the original sizes are kept only if an agent needs them.
     if set_name == GIVEN_SET and not has_fixed_sizes:
         return problem.for_instances(instances)
     return with_room_for(problem, instances)
@@ -111,12 +113,12 @@ def _resize(problem: Problem, instances: Sequence[Instance], set_name: str, has_
 def _params_of_agents(
     agents: Sequence[Agent], problem_class: type[Problem], set_name: str, user_params: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """Return the parameters that the agents need and, for the test set, those that all were trained with.
+    """Return the agents' required parameters and, for the test set, their shared training parameters.
 
     A named set keeps its own rules, such as T1's 50 moves, so that its results can be compared with published ones.
     """
     params = _shared_training_params(agents, problem_class) if is_test_set(set_name) else {}
-    if "source" in user_params:  # it replaces the way in which the training sampled its instances
+    if "source" in user_params:  # a user-supplied source overrides the sampling parameters used in training
         params = {name: value for name, value in params.items() if name not in problem_class.sampling_params}
 
     for agent in agents:
@@ -127,16 +129,16 @@ def _params_of_agents(
 def _shared_training_params(agents: Sequence[Agent], problem_class: type[Problem]) -> dict[str, Any]:
     """Return the parameters that are the same for all agents that were trained on this problem."""
     params_by_agent = [agent.training_params(problem_class) for agent in agents]
-    trainings = [params for params in params_by_agent if params is not None]
-    if not trainings:
+    known_params = [params for params in params_by_agent if params is not None]
+    if not known_params:
         return {}
 
-    first, *others = trainings
+    first, *others = known_params
     return {name: value for name, value in first.items() if all(other.get(name) == value for other in others)}
 
 
 def _non_default_params(problem: Any) -> dict[str, Any]:
-    """Return those numbers and strings among the fields of a problem, a dataclass, that differ from their defaults."""
+    """Return the problem's numeric and string fields that differ from their defaults."""
     params = {}
     for field in fields(problem):
         value = getattr(problem, field.name)
@@ -147,7 +149,7 @@ def _non_default_params(problem: Any) -> dict[str, Any]:
 
 
 def _notes(problem: Problem, params: Mapping[str, Any], agent_groups: Mapping[str, Sequence[Agent]]) -> list[str]:
-    """Return sentences that state the parameters in use, and those in which an agent's training differed."""
+    """Return table notes that list the parameters in use, and any that differ from an agent's training."""
     notes = []
     if params:
         notes.append(f"Parameters: {_format_params(params)}.")
@@ -155,9 +157,9 @@ def _notes(problem: Problem, params: Mapping[str, Any], agent_groups: Mapping[st
     for name, group in agent_groups.items():
         agent = group[0]
         training_params = agent.training_params(type(problem)) or agent.required_params(type(problem))
-        differing = {key: value for key, value in training_params.items() if getattr(problem, key, None) != value}
-        if differing:
-            notes.append(f"{name} was trained with {_format_params(differing)}.")
+        changed_params = {key: value for key, value in training_params.items() if getattr(problem, key, None) != value}
+        if changed_params:
+            notes.append(f"{name} was trained with {_format_params(changed_params)}.")
     return notes
 
 

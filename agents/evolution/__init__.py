@@ -1,1 +1,1 @@
-"""The agent `evolution`: CMA-ES on the few weights of a problem's own compiled policy."""
+"""The `evolution` agent: CMA-ES on the few weights of a problem's own compiled policy."""

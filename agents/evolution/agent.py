@@ -19,6 +19,7 @@ from allocenv.core import Array, Problem
 from allocenv.core.rollout import Policy
 from allocenv.core.spec import FitnessFunction
 from allocenv.problems.registry import spec_of
+from allocenv.utils.errors import FieldError
 
 
 @dataclass(frozen=True)
@@ -26,10 +27,10 @@ class EvolutionParams:
     """The hyperparameters of the evolution strategy.
 
     Args:
-        population: the number of weight vectors that are tried in each generation.
-        step_size: their initial standard deviation.
-        min_step_size: a floor for the step size.
-        fitness: the settings of the problem's `FitnessFunction`.
+        population: the number of weight vectors evaluated per generation.
+        step_size: the initial standard deviation of the weights.
+        min_step_size: a lower bound on the step size.
+        fitness: keyword arguments for the problem's `FitnessFunction`.
     """
 
     population: Annotated[int, Meta(ge=4, le=10_000)] = 16
@@ -39,13 +40,13 @@ class EvolutionParams:
 
     def __post_init__(self) -> None:
         if self.min_step_size > self.step_size:
-            raise ValueError(f"Expected a min_step_size of at most step_size, got {self.min_step_size}.")
+            raise FieldError("min_step_size", f"at most step_size, {self.step_size}")
 
 
 class EvolutionAgent(Trainable):
-    """CMA-ES on a problem's fitness function. Its policy has the average of the latest means as its weights.
+    """CMA-ES on a problem's fitness function. The policy's weights are a moving average of the distribution's mean.
 
-    Its training steps are episodes.
+    Training steps are counted in episodes.
     """
 
     Params = EvolutionParams
@@ -63,7 +64,7 @@ class EvolutionAgent(Trainable):
 
     def episodes_played(self) -> int:
         """Return the number of episodes in all generations so far."""
-        n_candidates = self.strategy.population_size + 1  # the mean plays too
+        n_candidates = self.strategy.population_size + 1  # the mean is evaluated too
         return self.strategy.generation * n_candidates * self.fitness.n_instances
 
     def run_generation(self) -> None:

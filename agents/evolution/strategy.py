@@ -1,4 +1,4 @@
-"""CMA-ES for noisy returns, on the package `cmaes`.
+"""CMA-ES for noisy returns, built on the `cmaes` package.
 
 Source: Hansen, "The CMA Evolution Strategy: A Tutorial", arXiv 1604.00772.
 """
@@ -14,8 +14,8 @@ from allocenv.core import Array
 
 AVERAGING_GENERATIONS = 25  # the time constant of `EvolutionStrategy.average`
 
-#: All that changes in a `CMA` between generations and affects its samples: the mean, the step size, the covariance
-#: matrix, the two evolution paths and the generation. The package offers only pickle for saving them.
+#: The `CMA` attributes that carry over between generations: the mean, the step size, the covariance matrix, the two
+#: evolution paths and the generation counter. The package itself can only save them by pickling.
 _CMA_STATE = ("_mean", "_sigma", "_C", "_pc", "_p_sigma", "_g")
 
 

@@ -1,1 +1,1 @@
-"""Pre-assign agent of the task allocation paper. Start reading at `agent.py`."""
+"""The pre-assign agent from the task allocation paper. Start reading at `agent.py`."""

@@ -18,20 +18,21 @@ FIXED_SEED = 0
 
 
 class Memory(NamedTuple):
-    """The `state` of `predict`, which updates it in place."""
+    """The recurrent `state` that `predict` updates in place."""
 
     plans: Plans
-    generators: list[torch.Generator]  # one per row, so that an episode does not depend on those beside it
-    shapes: tuple[tuple[int, ...], ...]  # of the observed slots and bins
+    generators: list[torch.Generator]  # one per row, so that episodes in a batch are independent
+    shapes: tuple[tuple[int, ...], ...]  # shapes of the observed slots and bins
 
 
 class PreassignActor(Agent):
-    """Agent that decides every round `tries` times and sends the teams with the highest net value.
+    """An agent that makes `tries` attempts at each round and dispatches the teams with the highest net value.
 
-    One try takes the most likely choices; the others are sampled, from the same seed in every episode. With
-    `deterministic=False` there is a single sampled try, and each episode draws its seed from torch.
+    One attempt is greedy; the others are sampled, with the same seed in every episode. With `deterministic=False` there
+    is a single sampled attempt, and each episode draws its seed from torch.
 
-    Without its `state` it decides anew in every call. That is slower and uses other samples, but scores about the same.
+    If `state` is not passed back, it replans on every call. That is slower and uses different samples, but scores
+    about the same.
     """
 
     def __init__(self, network: PreassignNetwork, tries: int) -> None:
@@ -48,17 +49,17 @@ class PreassignActor(Agent):
             state = Memory(Plans(raw), [torch.Generator().manual_seed(FIXED_SEED) for _ in raw.step], shapes)
 
         chooses_slot = obs["stage"][:, 0] == SLOT
-        starts = chooses_slot & ((raw.step == 0) | (raw.step < state.plans.step))
+        is_new_episode = chooses_slot & ((raw.step == 0) | (raw.step < state.plans.step))
         if episode_start is not None:
-            starts |= np.asarray(episode_start, np.bool_)
-        state.plans.forget(starts)
-        for row in np.flatnonzero(starts):
+            is_new_episode |= np.asarray(episode_start, np.bool_)
+        state.plans.forget(is_new_episode)
+        for row in np.flatnonzero(is_new_episode):
             state.generators[row].manual_seed(FIXED_SEED if deterministic else _draw_seed(torch.default_generator))
 
         pairs = state.plans.actions(raw, partial(self._decide, state.generators, deterministic))
         choices = np.where(chooses_slot, pairs[:, 0], pairs[:, 1])
 
-        # The caller may have taken another slot than the one proposed, for instance to explore.
+        # The caller may have chosen a different slot from the one proposed, for example to explore.
         mask = obs["action_mask"]
         return np.where(mask[np.arange(len(mask)), choices], choices, mask.argmax(axis=1)), state
 
@@ -66,15 +67,15 @@ class PreassignActor(Agent):
     def _decide(
         self, generators: list[torch.Generator], deterministic: bool, rows: LongArray, rounds: Rounds
     ) -> LongArray:
-        """Return the task of each entity in the best try of each round: [D, M]."""
+        """Return each entity's task in the best attempt at each round, [D, M]."""
         greedy = torch.arange(self.tries) == 0 if deterministic else torch.tensor([False])
 
         assignments = []
         for index, row in enumerate(rows):
             generator = torch.Generator().manual_seed(_draw_seed(generators[row]))
-            tries = rounds.take(np.full(len(greedy), index))
-            choice = assign_candidates(self.network, tries, greedy, generator)
-            teams = select_teams(self.network, tries, choice, greedy, generator)
+            repeated_round = rounds.take(np.full(len(greedy), index))
+            choice = assign_candidates(self.network, repeated_round, greedy, generator)
+            teams = select_teams(self.network, repeated_round, choice, greedy, generator)
             assignments.append(teams.assignment[teams.net.argmax()].numpy())
         return np.stack(assignments)
 

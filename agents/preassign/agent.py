@@ -1,4 +1,4 @@
-"""Agent of the task allocation paper: entities are assigned to tasks first, then teams are selected among them.
+"""The task allocation paper's agent: entities are pre-assigned to tasks, then each task selects its team.
 
 Source: Gong et al., "A two-stage reinforcement learning-based approach for multi-entity task allocation", 2024
 (arXiv 2407.00496), without the errors of its public code. Training plays whole episodes on fresh instances, with an
@@ -27,36 +27,49 @@ from allocenv.agents.preassign.teams import assign_candidates, select_teams
 from allocenv.core import LongArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import Policy
+from allocenv.utils.errors import FieldError
 from allocenv.wrappers.conversion import as_dict
 
-SEED_STRIDE = 1_000_003  # between iterations; above every seed of evaluation instances
+SEED_STRIDE = 1_000_003  # seed offset per iteration; larger than any evaluation seed
 
 
 @dataclass(frozen=True)
 class PreassignParams:
-    """Hyperparameters with the names and defaults of the published code, except for the learning rate.
+    """Hyperparameters, with the same names and defaults as the published code (except for the learning rate).
 
-    Training steps are episodes.
+    Training steps are counted in episodes.
+
+    Args:
+        width: the number of units per hidden layer.
+        replay_rounds: the capacity of the stage-one replay buffer, in rounds.
+        replay_draws: the capacity of the stage-two replay buffer, in draws.
+        learning_starts: the number of rounds to collect before the first update.
+        batch_rounds: the stage-one minibatch size.
+        batch_draws: the stage-two minibatch size.
+        updates: the number of gradient steps per stage after each batched decision.
+        entropy: the entropy coefficient.
+        tau: the soft update coefficient of the target network.
+        tries: the number of pre-assignments tried per round during evaluation; the best is used.
     """
 
     width: Size = 64
     replay_rounds: Size = 1_000
     replay_draws: Size = 20_000
-    learning_starts: Size = 100  # rounds
+    learning_starts: Size = 100
     batch_rounds: Size = 32
     batch_draws: Size = 128
-    updates: Size = 1  # per stage, after each decision of the batch
+    updates: Size = 1
     entropy: Coefficient = 0.01
     tau: UnitInterval = 0.005
-    tries: Size = 1  # in evaluation: pre-assignments sampled per round, of which the best is used
+    tries: Size = 1
 
     def __post_init__(self) -> None:
         if self.learning_starts > self.replay_rounds:
-            raise ValueError(f"Expected learning_starts of at most replay_rounds, got {self.learning_starts}.")
+            raise FieldError("learning_starts", f"at most replay_rounds, {self.replay_rounds}")
 
 
 class PreassignAgent(Trainable):
-    """Agent that pre-assigns entities to tasks, then selects teams."""
+    """An agent that pre-assigns entities to tasks, then selects teams."""
 
     Params = PreassignParams
     unused_settings = ("learning_rate_decay", "device", "env_threads")
@@ -68,9 +81,7 @@ class PreassignAgent(Trainable):
         if observation != "raw":
             raise ConfigError("config", "params.observation", observation, "'raw' for the agent preassign")
 
-        self.config = config
-        self.problem = problem
-        self.logger = logger
+        super().__init__(config, problem, logger)
 
         params = config.agent_params
         set_random_seed(config.seed)
@@ -81,15 +92,15 @@ class PreassignAgent(Trainable):
         self.round_buffer = ReplayBuffer(params.replay_rounds)
         self.draw_buffer = ReplayBuffer(params.replay_draws)
         self.iterations = 0
-        self.recent: dict[str, float] = {}
+        self._last_metrics: dict[str, float] = {}
 
     @property
     def phases(self) -> tuple[Phase, ...]:
-        return (
-            Phase(
-                "preassign", self.run_iteration, lambda: self.iterations * self.batch.n, self.config.train.total_steps
-            ),
-        )
+        return (Phase("preassign", self.run_iteration, self.episodes_played, self.config.train.total_steps),)
+
+    def episodes_played(self) -> int:
+        """Return the number of training episodes so far."""
+        return self.iterations * self.batch.n
 
     def run_iteration(self) -> None:
         """Play a batch of fresh episodes to the end, sampling actions, and learn after every decision."""
@@ -115,7 +126,7 @@ class PreassignAgent(Trainable):
             self.logger.record(f"rollout/{name}", value)
         for name, value in _means(losses).items():
             self.logger.record(f"loss/{name}", value)
-        self.recent = {"objective": episode_metrics["objective"]}
+        self._last_metrics = {"objective": episode_metrics["objective"]}
 
     @torch.no_grad()
     def _decide(self, rounds: Rounds) -> LongArray:
@@ -145,7 +156,7 @@ class PreassignAgent(Trainable):
         return losses
 
     def metrics(self) -> dict[str, float]:
-        return self.recent
+        return self._last_metrics
 
     def policy(self) -> Policy:
         return self.actor().policy(self.problem)

@@ -1,4 +1,4 @@
-"""Updates of both stages.
+"""Gradient updates for both stages.
 
 The updates are those of discrete soft actor-critic (Christodoulou, arXiv 1910.07207). Differences from the published
 code: targets are detached and come from the target network, the entropy is that of each choice (a sum of products),
@@ -17,15 +17,15 @@ class Learner:
     """The network with one optimiser per stage.
 
     Args:
-        network: is changed in place.
-        learning_rate: of both optimisers.
-        entropy: the weight of the entropy, in units of value.
+        network: the network to train in place.
+        learning_rate: the learning rate of both optimisers.
+        ent_coef: the entropy coefficient, in the same units as the values.
         tau: the update rate of the target network.
     """
 
-    def __init__(self, network: PreassignNetwork, learning_rate: float, entropy: float, tau: float) -> None:
+    def __init__(self, network: PreassignNetwork, learning_rate: float, ent_coef: float, tau: float) -> None:
         self.network = network
-        self.entropy = entropy
+        self.ent_coef = ent_coef
         self.tau = tau
 
         stage_one = nn.ModuleList([network.assign, network.assign_value, network.mixing])
@@ -35,7 +35,7 @@ class Learner:
 
     @property
     def optimizers(self) -> tuple[torch.optim.Optimizer, ...]:
-        """Those of stage one and stage two."""
+        """The stage-one and stage-two optimisers."""
         return self.assign_optimizer, self.select_optimizer
 
     def update_assignment(self, rounds: dict[str, Tensor]) -> dict[str, float]:
@@ -43,16 +43,16 @@ class Learner:
         entities = rounds["entities"]
         tasks = rounds["tasks"]
         fits = rounds["fits"]
-        acting = fits.any(-1)
+        is_active = fits.any(-1)
 
         q_values = self.network.assign_value(entities, tasks)  # [B, M, T]
         chosen_q_values = q_values.gather(-1, rounds["choice"].clamp_min(0)[..., None]).squeeze(-1)
-        total_value = self.network.mixing(chosen_q_values, entities, acting)
+        total_value = self.network.mixing(chosen_q_values, entities, is_active)
         critic_loss = nn.functional.mse_loss(total_value, rounds["net"])
 
         logits = self.network.assign_logits(entities, tasks, fits)
         entity_losses = self._actor_losses(logits, q_values, fits)
-        actor_loss = (entity_losses * acting).sum() / acting.sum().clamp_min(1)
+        actor_loss = (entity_losses * is_active).sum() / is_active.sum().clamp_min(1)
 
         _gradient_step(self.assign_optimizer, critic_loss + actor_loss)
         return {"assign_critic": critic_loss.item(), "assign_actor": actor_loss.item()}
@@ -81,14 +81,14 @@ class Learner:
         next_candidates = draws["next_candidates"]
 
         log_probs = self.network.select_logits(entities, next_task, next_candidates).log_softmax(-1)
-        soft_q_values = self.network.select_target(entities, next_task[:, None]).squeeze(-1) - self.entropy * log_probs
+        soft_q_values = self.network.select_target(entities, next_task[:, None]).squeeze(-1) - self.ent_coef * log_probs
         next_value: Tensor = (log_probs.exp() * soft_q_values).masked_fill(~next_candidates, 0.0).sum(-1)
         return draws["reward"] + next_value.where(~draws["over"], 0.0)
 
     def _actor_losses(self, logits: Tensor, q_values: Tensor, mask: Tensor) -> Tensor:
-        """Return minus the expected value and weighted entropy of each choice, whose options are the last axis."""
+        """Return the negative of expected value plus entropy bonus for each choice. Options are on the last axis."""
         log_probs = logits.log_softmax(-1)
-        option_losses = log_probs.exp() * (self.entropy * log_probs - q_values.detach())
+        option_losses = log_probs.exp() * (self.ent_coef * log_probs - q_values.detach())
         return option_losses.masked_fill(~mask, 0.0).sum(-1)
 
 

@@ -1,6 +1,6 @@
-"""Networks of both stages. They serve any number of entities and tasks, and a fixed number of abilities.
+"""Networks for both stages. They handle any number of entities and tasks, but a fixed number of abilities.
 
-Shapes: B rounds, M entities, T tasks, F columns of a row, D width.
+Shapes: B rounds, M entities, T tasks, F input features, D width.
 """
 
 import torch
@@ -11,12 +11,12 @@ from allocenv.agents.two_stage.network import mlp
 
 
 class Attention(nn.Module):
-    """Scorer of entity-task pairs: the dot product of an entity embedding and a task embedding."""
+    """Scores each entity-task pair as the dot product of their embeddings."""
 
-    def __init__(self, columns: int, width: int, scale: float = 1.0) -> None:
+    def __init__(self, n_features: int, width: int, scale: float = 1.0) -> None:
         super().__init__()
-        self.of_entity = mlp(columns, width, width)
-        self.of_task = mlp(columns, width, width)
+        self.of_entity = mlp(n_features, width, width)
+        self.of_task = mlp(n_features, width, width)
         self.scale = scale
 
     def forward(self, entities: Tensor, tasks: Tensor) -> Tensor:
@@ -28,28 +28,28 @@ class Attention(nn.Module):
 class Mixing(nn.Module):
     """Mixing hypernetwork: the value of a whole pre-assignment from the value of each entity's choice.
 
-    Self-attention over entities gives each of them weights. No weight is negative, so the total never falls when one
-    choice improves, and each entity can improve its own choice (Rashid et al., "QMIX", 2018). ELU, unlike ReLU, keeps a
-    gradient for negative sums.
+    Self-attention over the entities produces their mixing weights. These are non-negative, so the total is monotonic in
+    each entity's value and the entities can be optimised independently (Rashid et al., "QMIX", 2018). ELU, unlike ReLU,
+    keeps a gradient for negative sums.
     """
 
-    def __init__(self, columns: int, width: int) -> None:
+    def __init__(self, n_features: int, width: int) -> None:
         super().__init__()
-        self.query = mlp(columns, width, width)
-        self.key = mlp(columns, width, width)
-        self.value = mlp(columns, width, width)
+        self.query = mlp(n_features, width, width)
+        self.key = mlp(n_features, width, width)
+        self.value = mlp(n_features, width, width)
         self.base = nn.Linear(width, width)
         self.out = nn.Linear(width, 1)
         self.width = width
 
-    def forward(self, chosen: Tensor, entities: Tensor, acting: Tensor) -> Tensor:
-        """Return total values [B] from the values of choices [B, M]; `acting` [B, M] masks the entities [B, M, F]."""
+    def forward(self, q_values: Tensor, entities: Tensor, is_active: Tensor) -> Tensor:
+        """Return total values [B] from per-entity Q-values [B, M]; `is_active` [B, M] masks the entities [B, M, F]."""
         scores = self.query(entities) @ self.key(entities).transpose(1, 2) / self.width**0.5
-        attention = scores.masked_fill(~acting[:, None], FORBIDDEN).softmax(-1)
+        attention = scores.masked_fill(~is_active[:, None], FORBIDDEN).softmax(-1)
         mixing_weights = attention @ self.value(entities)  # [B, M, D]
 
-        weighted = (mixing_weights.abs() * (chosen * acting)[..., None]).sum(1)  # [B, D]
-        mean = (mixing_weights * acting[..., None]).sum(1) / acting.sum(1, keepdim=True).clamp_min(1)
+        weighted = (mixing_weights.abs() * (q_values * is_active)[..., None]).sum(1)  # [B, D]
+        mean = (mixing_weights * is_active[..., None]).sum(1) / is_active.sum(1, keepdim=True).clamp_min(1)
         hidden = nn.functional.elu(weighted + self.base(mean))
         return (hidden * self.out.weight[0].abs()).sum(-1) + self.out.bias[0]
 
@@ -57,17 +57,17 @@ class Mixing(nn.Module):
 class PreassignNetwork(nn.Module):
     """Actors and critics of both stages, and the target network of stage two's critic."""
 
-    def __init__(self, columns: int, width: int) -> None:
+    def __init__(self, n_features: int, width: int) -> None:
         super().__init__()
         scale = width**-0.5
 
-        self.assign = Attention(columns, width, scale)
-        self.assign_value = Attention(columns, width, scale)
-        self.mixing = Mixing(columns, width)
+        self.assign = Attention(n_features, width, scale)
+        self.assign_value = Attention(n_features, width, scale)
+        self.mixing = Mixing(n_features, width)
 
-        self.select = Attention(columns, width, scale)
-        self.select_value = Attention(columns, width, scale)
-        self.select_target = Attention(columns, width, scale)
+        self.select = Attention(n_features, width, scale)
+        self.select_value = Attention(n_features, width, scale)
+        self.select_target = Attention(n_features, width, scale)
         self.select_target.load_state_dict(self.select_value.state_dict())
 
     def assign_logits(self, entities: Tensor, tasks: Tensor, fits: Tensor) -> Tensor:

@@ -1,4 +1,4 @@
-"""Reading of the task problem's raw observation, whose columns `problems/task/observation/raw.py` defines.
+"""Parsing of the task problem's raw observation, whose columns are defined in `problems/task/observation/raw.py`.
 
 Shapes: B instances, M entities, T task slots, K abilities, F = 1 + K + 2 inputs of the networks.
 """
@@ -13,20 +13,20 @@ from allocenv.agents.acting import Observations
 from allocenv.core import LongArray
 
 NO_TASK = -1
-AMOUNTS = slice(1, -2)  # of the F inputs: money comes first, then abilities or needs, then the position
+AMOUNTS = slice(1, -2)  # among the F inputs: cost or value, then abilities or needs, then the position
 POSITION = slice(-2, None)
-N_EXTRA_COLUMNS = 2  # follow the F inputs in `slots` and in `bins`
+N_EXTRA_COLUMNS = 2  # columns after the F inputs in `slots` and `bins`
 NORMS = (1, np.inf, 2)  # Manhattan, Chebyshev and Euclidean, as in `context`
 STEPS_PER_UNIT = 1000
-TIME_TOLERANCE = 1e-6  # share of the horizon; float32 must not make an arrival at the last moment late
+TIME_TOLERANCE = 1e-6  # fraction of the horizon; keeps float32 rounding from making a just-in-time arrival late
 
 
 class Rounds(NamedTuple):
-    """B decisions on which teams to send. A team is complete once its abilities add up to the task's need."""
+    """B team dispatch decisions. A team is complete once its abilities add up to the task's need."""
 
     entities: Tensor  # [B, M, F]  cost, abilities, position
     tasks: Tensor  # [B, T, F]  value, need, position
-    cost: Tensor  # [B, M, T]  of the entity in the task's team
+    cost: Tensor  # [B, M, T]  cost of adding the entity to the task's team
     fits: Tensor  # [B, M, T]  the entity is available, helps the open task and arrives in time
 
     def take(self, indices: LongArray) -> "Rounds":
@@ -35,7 +35,7 @@ class Rounds(NamedTuple):
 
 
 class RawObservation:
-    """Columns of B raw observations by name, without the last slot (no entity) and the last bin (waiting)."""
+    """Named columns of B raw observations, without the last slot (no entity) and the last bin (waiting)."""
 
     def __init__(self, obs: Observations) -> None:
         slots = obs["slots"][:, :-1]

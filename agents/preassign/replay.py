@@ -8,7 +8,7 @@ from torch import Tensor
 
 
 class ReplayBuffer:
-    """Replay buffer of at most `size` rows, sampled at random; tensors are allocated with the first rows."""
+    """A ring buffer of at most `size` rows, sampled uniformly. Storage is allocated on the first `add`."""
 
     def __init__(self, size: int) -> None:
         self.size = size

@@ -1,8 +1,8 @@
-"""Both stages of a decision: entities become candidates of tasks, then teams are selected among these.
+"""Both stages of a decision: each entity becomes a candidate for a task, then each task selects its team.
 
 All tasks select at once: they share no candidates, so their order does not matter.
 
-Shapes: B rounds, M entities, T tasks, F columns of a row, P pairs of a round and a task with candidates.
+Shapes: B rounds, M entities, T tasks, F input features, P (round, task) pairs that have candidates.
 """
 
 from typing import NamedTuple
@@ -13,7 +13,7 @@ from torch import Generator, Tensor
 from allocenv.agents.preassign.network import PreassignNetwork
 from allocenv.agents.preassign.observation import AMOUNTS, NO_TASK, Rounds
 
-AMOUNT_TOLERANCE = 1e-5  # a smaller need is the rounding of float32
+AMOUNT_TOLERANCE = 1e-5  # smaller needs are float32 rounding error
 
 
 class Draw(NamedTuple):
@@ -54,7 +54,7 @@ def select_teams(
 ) -> Teams:
     """Run stage two: draw each task's team from its candidates, and reject the teams that do not pay off.
 
-    `choice` [B, M] is the result of `assign_candidates`; the other arguments are as there.
+    `choice` [B, M] is the result of `assign_candidates`, which describes the other arguments.
     """
     n_tasks = rounds.tasks.shape[1]
     is_candidate = choice[:, None] == torch.arange(n_tasks)[:, None]  # [B, T, M]
@@ -68,30 +68,34 @@ def select_teams(
 
     members = torch.zeros_like(candidates)
     net_value = torch.zeros(n_teams)
-    complete = torch.zeros(n_teams, dtype=torch.bool)
+    is_complete = torch.zeros(n_teams, dtype=torch.bool)
     draws = []
 
-    forming = torch.arange(n_teams)
-    while len(forming):
-        logits = network.select_logits(entities[forming], task[forming], candidates[forming])
+    # Add one member to every open team at a time, until each is complete or out of candidates.
+    open_teams = torch.arange(n_teams)
+    while len(open_teams):
+        logits = network.select_logits(entities[open_teams], task[open_teams], candidates[open_teams])
         sampled = torch.multinomial(logits.softmax(-1), 1, generator=generator).squeeze(-1)
-        chosen = torch.where(greedy[round_of[forming]], logits.argmax(-1), sampled)
+        chosen = torch.where(greedy[round_of[open_teams]], logits.argmax(-1), sampled)
 
-        draw = _add_members(entities[forming], task[forming], candidates[forming], cost[forming], chosen, forming)
+        draw = _add_members(
+            entities[open_teams], task[open_teams], candidates[open_teams], cost[open_teams], chosen, open_teams
+        )
         draws.append(draw)
-        members[forming, chosen] = True
-        net_value[forming] += draw.reward
-        task[forming] = draw.next_task
-        candidates[forming] = draw.next_candidates
-        complete[forming] = _is_covered(draw.next_task)
-        forming = forming[~draw.over]
+        members[open_teams, chosen] = True
+        net_value[open_teams] += draw.reward
+        task[open_teams] = draw.next_task
+        candidates[open_teams] = draw.next_candidates
+        is_complete[open_teams] = _is_covered(draw.next_task)
+        open_teams = open_teams[~draw.over]
 
-    sent = complete & (net_value > 0)
-    team, entity = (members & sent[:, None]).nonzero(as_tuple=True)
+    # Dispatch only the teams that are complete and profitable.
+    is_dispatched = is_complete & (net_value > 0)
+    team, entity = (members & is_dispatched[:, None]).nonzero(as_tuple=True)
     assignment = torch.full(choice.shape, NO_TASK)
     assignment[round_of[team], entity] = task_of[team]
 
-    round_values = torch.zeros(len(choice)).index_add(0, round_of, net_value * sent)
+    round_values = torch.zeros(len(choice)).index_add(0, round_of, net_value * is_dispatched)
     return Teams(assignment, round_values, round_of, draws)
 
 
@@ -112,9 +116,9 @@ def _add_members(
     next_candidates = candidates & still_helps
     next_candidates[rows, chosen] = False
 
-    complete = _is_covered(next_task)
-    reward = task[:, 0] * complete - cost[rows, chosen]
-    over = complete | ~next_candidates.any(-1)
+    is_complete = _is_covered(next_task)
+    reward = task[:, 0] * is_complete - cost[rows, chosen]
+    over = is_complete | ~next_candidates.any(-1)
     return Draw(pair, task, candidates, chosen, reward, next_task, next_candidates, over)
 
 

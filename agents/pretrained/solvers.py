@@ -31,7 +31,7 @@ def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:
 
 
 def needed_params(agent: str, problem: Problem) -> dict[str, Any]:
-    """Return the parameters of the problem that must change for this agent's pretrained weights to be offered."""
+    """Return the problem parameters that must change for this agent's pretrained weights to apply."""
     for card in model_cards().values():
         requirements = requirements_for(card, built_in(type(problem)))
         if card["agent"] == agent and requirements is not None:
@@ -43,7 +43,7 @@ def load_two_stage_network(name: str, problem: str = "") -> FrozenNetwork:
     """Return a pretrained two-stage network for compiled inference.
 
     Args:
-        name: of the weights, such as `vm_two_stage`.
+        name: the pretrained agent's name, such as `vm_two_stage`.
         problem: for a generalist, the problem whose adapter to use.
 
     Raises:
@@ -55,7 +55,7 @@ def load_two_stage_network(name: str, problem: str = "") -> FrozenNetwork:
 
     weights = {}
     for key, array in load_file(file).items():
-        # The keys of a generalist begin with the part that they belong to: the trunk or a problem.
+        # A generalist's keys are prefixed with their owner: the trunk or a problem name.
         part, _, layer = key.rpartition("/")
         if part in ("", TRUNK, problem):
             weights[layer] = array
@@ -76,7 +76,7 @@ def _two_stage_solvers(name: str, problem: Problem) -> dict[str, SolverSpec]:
     """Return the ways to plan with a two-stage network.
 
     - `two_stage_greedy` plays one greedy episode.
-    - `two_stage_pruned` does too, but moves no item twice and stops at its best step. The planner starts from it.
+    - `two_stage_pruned` also does, but never moves an item twice and stops at its best step. It seeds the planner.
     - `two_stage` keeps the best of many episodes.
     - `two_stage_guided` is the problem's own search, guided by the network.
     """

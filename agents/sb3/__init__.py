@@ -1,1 +1,1 @@
-"""Stable-Baselines3: its algorithms as agents, policies for sets of slots and bins, and its models in evaluations."""
+"""Stable-Baselines3 integration: agents for its algorithms, set-based policies, and a wrapper for trained models."""

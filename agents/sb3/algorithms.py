@@ -50,7 +50,7 @@ def agent_for(path: str) -> type[Trainable]:
     return _make_agent_class(algorithm)
 
 
-@cache  # two configs are equal only if their Params are of the very same class
+@cache  # configs compare equal only if their Params have the same class
 def _make_agent_class(algorithm: type[BaseAlgorithm]) -> type[Trainable]:
     base_class = OnPolicyAgent if issubclass(algorithm, OnPolicyAlgorithm) else OffPolicyAgent
     attributes = {"algorithm": algorithm, "Params": make_params_class(algorithm)}

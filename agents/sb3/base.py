@@ -44,7 +44,7 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
     """
 
     algorithm: ClassVar[type[BaseAlgorithm]]
-    #: The form of the environment; see `allocenv.make`.
+    #: Whether to train in the two-step environment; see `allocenv.make`.
     two_step: ClassVar[bool | None] = None
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
@@ -55,7 +55,7 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
         self.env = make_sb3(problem, config.train.n_envs, config.seed, self.two_step, config.train.env_threads)
         self.model = self._build_model()
 
-        # What `learn` does before its loop
+        # The setup that `learn` performs before its loop.
         self.model.set_logger(logger)
         _, self._callback = self.model._setup_learn(config.train.total_steps)
         self._callback.on_training_start({}, {})
@@ -116,11 +116,11 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
     def state_dict(self) -> dict[str, Any]:
         model = self.model
 
-        # The step counters, and whatever a user's subclass adapts while it learns.
+        # The step counters, and any values that a user-defined subclass changes during training.
         scalars = self._model_scalars()
         changed_scalars = {name: value for name, value in scalars.items() if value != self._initial_scalars.get(name)}
 
-        # Networks and optimisers besides the policy's, which a user's subclass may have.
+        # Any extra networks and optimisers that a user-defined subclass adds.
         other_modules = model.get_parameters()
         other_modules.pop("policy", None)
         other_modules.pop("policy.optimizer", None)
@@ -192,7 +192,7 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
         return train.learning_rate
 
     def _model_scalars(self) -> dict[str, object]:
-        """Return the model's attributes that are numbers."""
+        """Return the model's numeric attributes."""
         return {name: value for name, value in vars(self.model).items() if isinstance(value, int | float | np.number)}
 
     def _episode_means(self) -> dict[str, float]:
@@ -208,7 +208,7 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
 
 
 def _validate_device(config: RunConfig) -> None:
-    """Refuse a device that does not exist. SB3 would silently train on the CPU."""
+    """Reject an unavailable device, for which SB3 would silently fall back to the CPU."""
     devices = ["cpu", "auto"]
     if torch.cuda.is_available():
         devices.append("cuda")

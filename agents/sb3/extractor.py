@@ -27,8 +27,8 @@ class SetExtractor(BaseFeaturesExtractor):
     Illegal actions score `FORBIDDEN`, so even algorithms that ignore action masks avoid them.
 
     Args:
-        observation_space: of `allocenv.make`.
-        width: the units of each hidden layer, W.
+        observation_space: the observation space of an `allocenv.make` environment.
+        width: the number of units per hidden layer, W.
 
     Raises:
         ValueError: the observation has no `action_mask`.
@@ -86,7 +86,7 @@ class SetExtractor(BaseFeaturesExtractor):
         return torch.cat([summary, scores], dim=1)
 
     def _score_stages(self, obs: dict[str, Tensor], slots: Tensor, bins: Tensor, summary: Tensor) -> Tensor:
-        """Return the scores [B, A]: of the slots in rows at the first stage, and of the placements at the second."""
+        """Return action scores [B, A]: slot scores for first-stage rows, and placement scores for second-stage rows."""
         scores = slots.new_zeros(obs["action_mask"].shape)
         stage = obs["stage"][:, 0]
 
@@ -103,17 +103,17 @@ class SetExtractor(BaseFeaturesExtractor):
         return scores
 
     def _score_slots(self, slots: Tensor, bins: Tensor, summary: Tensor, slot_bin: Tensor) -> Tensor:
-        """Return the score of each slot, [B, S], from its embedding, that of the bin which holds it, and the summary.
+        """Score each slot, [B, S], from its own embedding, its bin's embedding and the summary.
 
         Args:
-            slots: the embeddings, [B, S, W].
-            bins: the embeddings, [B, N, W].
-            summary: [B, W].
-            slot_bin: the index of each slot's bin, or a negative number if it is in none, [B, S].
+            slots: the slot embeddings, [B, S, W].
+            bins: the bin embeddings, [B, N, W].
+            summary: the pooled summary, [B, W].
+            slot_bin: the index of each slot's bin, negative if the slot is unassigned, [B, S].
         """
         slot_layer, bin_layer, summary_layer = self.slot_score.first
 
-        # An extra bin of zeros holds the slots that are in no bin.
+        # Unassigned slots point to an extra all-zero bin.
         n_bins = bins.shape[1]
         padded_bins = pad(bins, (0, 0, 0, 1))
         bin_index = torch.where(slot_bin >= 0, slot_bin, n_bins)
@@ -127,10 +127,10 @@ class SetExtractor(BaseFeaturesExtractor):
         """Return the score of each placement of the chosen slot, [B, N * V].
 
         Args:
-            bins: the embeddings, [B, N, W].
-            summary: [B, W].
-            chosen_slot: its embedding, [B, W].
-            features: of the placements, [B, N * V, P].
+            bins: the bin embeddings, [B, N, W].
+            summary: the pooled summary, [B, W].
+            chosen_slot: the chosen slot's embedding, [B, W].
+            features: the placement features, [B, N * V, P].
         """
         placement_layer, slot_layer, summary_layer = self.placement_score.first
 
@@ -147,7 +147,7 @@ class ScoreHead(nn.Module):
     """An MLP with one hidden layer that computes a score from several embeddings.
 
     Its first layer is split into one part per embedding, `first`. The caller applies these and adds the results, so
-    that an embedding which many actions share is transformed only once.
+    that an embedding shared by many actions is transformed only once.
     """
 
     def __init__(self, width: int, n_inputs: int) -> None:

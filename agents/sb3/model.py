@@ -24,16 +24,16 @@ from allocenv.wrappers.spaces import n_choices, observation_space, two_step_spac
 
 
 class SB3Model(Agent):
-    """The policy of an SB3 model. If its weights allow it, it also acts on instances of other sizes.
+    """The policy of an SB3 model. If its architecture allows, it also acts on instances of other sizes.
 
     Args:
         network: the model's policy.
-        policy_kwargs: the arguments that it was built with.
-        name: for tables and messages.
-        normalizer: the statistics of the observations, if it was trained under `VecNormalize`.
+        policy_kwargs: the policy's constructor arguments.
+        name: the name shown in tables and messages.
+        normalizer: the observation statistics, if the model was trained under `VecNormalize`.
 
     Raises:
-        ValueError: it was not trained on allocenv's observations.
+        ValueError: the model was not trained on allocenv observations.
     """
 
     def __init__(
@@ -59,13 +59,13 @@ class SB3Model(Agent):
 
     @classmethod
     def from_model(cls, model: BaseAlgorithm, name: str) -> "SB3Model":
-        """Return the agent of a model in memory. The two share their weights."""
+        """Wrap an in-memory model. The agent shares the model's weights."""
         normalizer = copy.copy(model.get_vec_normalize_env())  # a copy holds the statistics, but not the environments
         return cls(model.policy, model.policy_kwargs, name, normalizer)
 
     @classmethod
     def from_zip(cls, file: Path) -> "SB3Model":
-        """Read the file that `model.save` wrote. It holds pickles, so reading it can run any code.
+        """Load a file written by `model.save`. It contains pickles, so loading it can run arbitrary code.
 
         Raises:
             ValueError: the file is damaged, names a class that cannot be imported, or lacks its normalisation.
@@ -111,7 +111,7 @@ class SB3Model(Agent):
         return any(isinstance(module, CombinedExtractor) for module in self.network.modules())
 
     def _action_masks(self, obs: Observations) -> BoolArray:
-        """Return what the environment's `action_masks()` would."""
+        """Return the same masks as the environment's `action_masks()`."""
         action_space = self.network.action_space
         if not isinstance(action_space, spaces.MultiDiscrete):
             return obs["action_mask"].astype(bool)
@@ -122,7 +122,7 @@ class SB3Model(Agent):
         return np.concatenate([slot_mask, all_placements], axis=1)
 
     def _network_for(self, obs: Observations) -> BasePolicy:
-        """Return the policy, rebuilt around the same weights if the numbers of slots or bins differ."""
+        """Return the policy, rebuilt with the same weights if the number of slots or bins differs from training."""
         if self._matches_training(obs):
             return self.network
 
@@ -158,7 +158,7 @@ def _build_policy(
     action_space: spaces.Space[Any],
     policy_kwargs: Mapping[str, Any],
 ) -> BasePolicy:
-    """Build a policy for acting, without advancing torch's generator: the caller may be in the middle of a training."""
+    """Build a policy for inference without advancing torch's RNG, since the caller may be in the middle of training."""
     with torch.random.fork_rng(devices=[]):
         return policy_class(obs_space, action_space, ConstantSchedule(0.0), **policy_kwargs)
 

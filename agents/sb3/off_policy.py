@@ -25,7 +25,7 @@ class OffPolicyAgent(SB3Agent[OffPolicyAlgorithm]):
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
         super().__init__(config, problem, logger)
 
-        # Replaced on the instance, because the class may be any subclass of a user.
+        # Patch the instance rather than the class, which may be a user-defined subclass.
         self._sample_any_action = self.model._sample_action
         self.model._sample_action = self._sample_legal_action  # type: ignore[method-assign]
 
@@ -90,7 +90,7 @@ class OffPolicyAgent(SB3Agent[OffPolicyAlgorithm]):
 
 
 def _buffer_arrays(buffer: ReplayBuffer) -> dict[str, Array]:
-    """Return the arrays of a replay buffer by name. Those of a Dict observation are named `observations.<key>`."""
+    """Return a replay buffer's arrays by name. Dict observations are stored as `observations.<key>`."""
     arrays = {}
     for field in _BUFFER_FIELDS:
         value = getattr(buffer, field)

@@ -1,4 +1,4 @@
-"""The table [agent_params] of Stable-Baselines3's algorithms."""
+"""The [agent_params] config table for Stable-Baselines3 algorithms."""
 
 import inspect
 from dataclasses import asdict, dataclass, field, make_dataclass
@@ -14,7 +14,7 @@ from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInte
 
 DEFAULT_CONFIG_WIDTH = 64
 DEFAULT_BUFFER_SIZE = 50_000  # SB3's default, a million observations, would take 60 GB for a cluster
-DEFAULT_STEPS_PER_ITERATION = 1_000  # of an off-policy algorithm, between two chances to evaluate or save the run
+DEFAULT_STEPS_PER_ITERATION = 1_000  # off-policy only: steps between opportunities to evaluate or save
 
 _Width: TypeAlias = Annotated[int, Meta(ge=1, le=10_000)]
 _RolloutLength: TypeAlias = Annotated[int, Meta(ge=1, le=1_000_000)]
@@ -45,10 +45,10 @@ _ARGUMENT_TYPES: dict[str, object] = {
     "exploration_final_eps": UnitInterval,
 }
 
-#: The type of an argument about which nothing is known.
+#: The fallback type for unknown arguments.
 _AnyValue: TypeAlias = bool | int | float | str | dict[str, Any] | tuple[int | float, ...] | None
 
-#: Arguments that other parts of a config determine, or that `train` has no use for.
+#: Arguments that are set elsewhere in the config, or that `train` does not use.
 _RESERVED_ARGUMENTS = frozenset(
     ["self", "policy", "env", "learning_rate", "policy_kwargs", "seed", "device", "verbose", "tensorboard_log"]
 )
@@ -77,9 +77,9 @@ class PolicyParams:
     """The choice of network. The default is a set policy; see `policies.py`.
 
     Args:
-        width: the units of each hidden layer.
+        width: the number of units per hidden layer.
         policy: an SB3 policy class as `module:Class`, or one of SB3's aliases, such as `MultiInputPolicy`.
-        policy_kwargs: its arguments. Classes among them are written as `module:Class`.
+        policy_kwargs: the policy's constructor arguments. Classes are written as `module:Class`.
     """
 
     width: _Width = DEFAULT_CONFIG_WIDTH
@@ -89,11 +89,11 @@ class PolicyParams:
 
 @dataclass(frozen=True)
 class SetPPOParams(PolicyParams, PPOParams):
-    """The hyperparameters of the agents `ppo` and `maskable_ppo`."""
+    """The hyperparameters of the `ppo` and `maskable_ppo` agents."""
 
 
 def is_from_sb3(definition: object) -> bool:
-    """Return whether a class or function is part of Stable-Baselines3 or sb3-contrib, rather than a user's."""
+    """Return whether a class or function comes from Stable-Baselines3 or sb3-contrib, rather than user code."""
     return definition.__module__.startswith(("stable_baselines3.", "sb3_contrib."))
 
 
@@ -138,8 +138,8 @@ def _is_configurable(parameter: inspect.Parameter) -> bool:
 def _replaced_defaults(algorithm: type) -> dict[str, Any]:
     """Return the defaults that allocenv uses instead of those in this class's constructor.
 
-    PPO and MaskablePPO get those of `PPOParams`, so that a user's subclass differs from the built-in agent only in what
-    it changes itself.
+    PPO and MaskablePPO use the `PPOParams` defaults, so that a user-defined subclass differs from the built-in agent
+    only in what it overrides.
     """
     defaults = {}
     if algorithm in (PPO, MaskablePPO):

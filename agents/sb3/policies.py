@@ -46,7 +46,7 @@ class SetPolicy(_SetExtractorMixin, MaskableActorCriticPolicy):  # type: ignore[
     actions with PPO, A2C and TRPO too. The weights fit instances of any size, through `allocenv.load(model)`.
 
     Args:
-        width: units of each hidden layer; pass it as `policy_kwargs={"width": 64}`.
+        width: the number of units per hidden layer; pass it as `policy_kwargs={"width": 64}`.
 
     Raises:
         ValueError: the environment's actions are pairs, which cannot be masked exactly.

@@ -1,4 +1,4 @@
-"""The choice of an algorithm's policy class from a config."""
+"""Selecting an algorithm's policy class from a config."""
 
 import inspect
 from typing import Any
@@ -14,7 +14,7 @@ from allocenv.agents.sb3.params import DEFAULT_CONFIG_WIDTH, PolicyParams
 from allocenv.agents.sb3.policies import SetPolicy, SetQPolicy, SetQuantilePolicy
 from allocenv.utils.imports import import_subclass, is_import_path
 
-#: For each class that an algorithm calls its "MlpPolicy", the set policy with the same interface.
+#: Each algorithm's "MlpPolicy" class -> the set policy with the same interface.
 SET_POLICIES: dict[type[BasePolicy], type[BasePolicy]] = {
     ActorCriticPolicy: SetPolicy,
     MaskableActorCriticPolicy: SetPolicy,
@@ -67,7 +67,7 @@ def _find_policy_class(algorithm: type[BaseAlgorithm], name: str | None) -> type
 
 
 def _import_if_class_path(value: object) -> object:
-    """Return the torch module or optimiser class that a text `module:Class` names, and any other value unchanged."""
+    """Resolve a `module:Class` string to a torch module or optimiser class. Other values are returned unchanged."""
     if isinstance(value, str) and is_import_path(value):
         return import_subclass(value, nn.Module, optim.Optimizer)
     return value

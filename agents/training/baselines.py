@@ -1,4 +1,4 @@
-"""The baselines of a training: what the best solvers reach on its validation instances.
+"""Training baselines: the objectives that the best solvers achieve on the validation instances.
 
 They appear as horizontal lines in TensorBoard. There is at most one for each kind of solver: rule, learned policy,
 search and exact solver. The kinds follow from `SolverSpec`, so every problem has baselines. The solvers run under the
@@ -34,8 +34,8 @@ WARM_STARTED_KINDS = ("search", "exact")
 DO_NOTHING = "nothing"
 BOUND = "bound"
 
-POLL_SECONDS = 0.01  # how long a training waits for the baselines after each iteration
-TIE_TOLERANCE = 1e-7  # relative; in some problems, all that can be gained is 0.05 % of the objective
+POLL_SECONDS = 0.01  # how long training waits for the baselines after each iteration
+TIE_TOLERANCE = 1e-7  # relative; on some problems the total possible gain is only 0.05 % of the objective
 
 #: Each baseline's metrics by its name.
 Baselines: TypeAlias = Mapping[str, Metrics]
@@ -45,12 +45,12 @@ def start_baselines(validation: Validation, cache_folder: Path | None = None) ->
     """Start computing the baselines in a background process, which ends when the returned iterator is closed.
 
     Args:
-        validation: the instances.
-        cache_folder: where to keep finished work for later calls.
+        validation: the validation instances.
+        cache_folder: an optional folder in which to cache results between calls.
 
     Returns:
-        An iterator that yields {} while the process runs, and finally the baselines. It raises whatever a solver
-        raises, or ChildProcessError if the process dies.
+        An iterator that yields {} while the process runs, and finally the baselines. It propagates solver errors, and
+        raises ChildProcessError if the process dies.
     """
     process = Background(lambda: _compute_baselines(validation, cache_folder))
     return _poll(process)
@@ -92,10 +92,10 @@ def _poll(process: Background[Baselines]) -> Iterator[Baselines]:
 
 
 class _InstanceResult(TypedDict):
-    """What all solvers reach on one instance. It is cached as JSON."""
+    """The results of all solvers on one instance, cached as JSON."""
 
     objectives: dict[str, float]  # by solver; infinite for an invalid plan
-    unimproved: list[str]  # the solvers that returned their start without proving it optimal
+    unimproved: list[str]  # solvers that returned their warm start without proving it optimal
     bound: float | None  # the highest lower bound
 
 
@@ -190,7 +190,7 @@ def _choose_baselines(
 ) -> Baselines:
     """Return the best solver of each kind, and the mean bound if it is below all of them.
 
-    A solver qualifies if it has a valid plan for every instance and adds something to its start on at least one.
+    A solver qualifies if it has a valid plan for every instance and improves on its warm start at least once.
     """
     objectives = {}
     for solvers in solvers_by_kind.values():

@@ -1,4 +1,4 @@
-"""Checkpoints: the full state of a training, in JSON and safetensors. Loading one never executes code.
+"""Checkpoints: the full training state, stored as JSON and safetensors. Loading one never executes code.
 
 A checkpoint is a folder `step-N` with `state.json` and `arrays.safetensors`. It is written under a temporary name and
 then renamed, so a run that is killed at any moment leaves only complete checkpoints. Checksums detect later damage.
@@ -36,12 +36,12 @@ class CheckpointError(InputError):
 
 
 class Header(NamedTuple):
-    """What a checkpoint belongs to. It is compared with the run before anything is loaded."""
+    """The metadata that identifies a checkpoint. It is checked against the run before any state is loaded."""
 
     problem: str
     agent: str
     sizes: Sizes
-    step: int  # the steps of all phases together
+    step: int  # total over all phases
     phase: str
     best: bool = False  # no earlier evaluation of the run was better
 
@@ -56,7 +56,7 @@ class _Envelope:
 
 @dataclass(frozen=True)
 class _Contents:
-    """The entry `state` of `state.json`: the fields of `Header`, and the training state."""
+    """The `state` entry of `state.json`: the `Header` fields and the training state."""
 
     problem: str
     agent: str
@@ -64,7 +64,7 @@ class _Contents:
     step: int
     phase: str
     best: bool
-    arrays: str  # the checksum of the arrays' file
+    arrays: str  # the checksum of arrays.safetensors
     tree: dict[str, Any]  # the result of `encode`
 
 
@@ -171,8 +171,8 @@ class Checkpoints:
     """The checkpoints of one run.
 
     Args:
-        folder: holds the checkpoints and nothing else.
-        keep: how many recent checkpoints `save` keeps, besides the best.
+        folder: a folder that contains only checkpoints.
+        keep: the number of recent checkpoints to keep, in addition to the best.
     """
 
     def __init__(self, folder: Path, keep: int = 3) -> None:
@@ -249,7 +249,7 @@ def _is_best(checkpoint: Path) -> bool:
 
 
 def _candidates_for_best(newest_first: Iterable[Path]) -> Iterator[Path]:
-    """Yield the best checkpoint, after any newer ones whose header is damaged: those may have been better."""
+    """Yield any newer checkpoints with a damaged header, which may have been better, and then the best one."""
     for checkpoint in newest_first:
         try:
             header = read_header(checkpoint)

@@ -1,4 +1,4 @@
-"""The training loop: from a config to a trained agent in a run folder, resumable after a kill at any moment.
+"""The training loop: from a config to a trained agent in a run folder. It can be killed and resumed at any point.
 
 After a resume, the weights are bit-identical to those of an uninterrupted run on the same machine and versions. On a
 cluster, a resumed run keeps its weights, optimiser state and step counts, but starts new episodes.
@@ -41,7 +41,7 @@ from allocenv.core.rollout import Policy
 from allocenv.utils.errors import InputError, one_line
 
 LOCK_FILE = "train.lock"
-FIGURE_SEED = 2**31 - 1  # of the instance that is pictured at each evaluation
+FIGURE_SEED = 2**31 - 1  # seed of the instance rendered at each evaluation
 
 #: Called after each evaluation with the step and the lowest `validation_score` so far.
 ScoreCallback: TypeAlias = Callable[[int, float], None]
@@ -49,15 +49,15 @@ ScoreCallback: TypeAlias = Callable[[int, float], None]
 
 @dataclass(frozen=True)
 class RunResult:
-    """The result of one session of training."""
+    """The result of one training session."""
 
     folder: Path
     step: int
     finished: bool  # False if it was interrupted; the same call resumes it
-    seconds: float  # of this session
+    seconds: float  # duration of this session
     last: Path  # the last checkpoint
     best: Path | None  # the checkpoint with the best evaluation; None if there was no evaluation
-    metrics: dict[str, float]  # of the last evaluation
+    metrics: dict[str, float]  # metrics from the last evaluation
 
 
 def train(
@@ -65,10 +65,10 @@ def train(
     run_folder: str | Path | None = None,
     progress: bool = True,
     resume: bool = True,
-    evaluate: PolicyEvaluator | None = None,
+    evaluate_fn: PolicyEvaluator | None = None,
     baselines: Baselines | Callable[[], Iterator[Baselines]] | None = None,
-    build: AgentBuilder = build_agent,
-    report: ScoreCallback | None = None,
+    build_agent_fn: AgentBuilder = build_agent,
+    score_callback: ScoreCallback | None = None,
     baselines_folder: Path | None = None,
 ) -> RunResult:
     """Train the config's agent, or resume its training.
@@ -76,16 +76,16 @@ def train(
     After one Ctrl-C or SIGTERM, it finishes the iteration, writes a checkpoint and returns. A second one stops at once.
 
     Args:
-        config: what to train.
-        run_folder: where to write; by default `config.folder()`.
-        progress: whether to show a progress bar and the results of evaluations.
-        resume: continue from the newest intact checkpoint in the folder. False removes the files of an earlier run.
-        evaluate: returns a policy's `objective` (lower is better) and other metrics on the validation instances.
-        baselines: the metrics of each baseline, to draw in the same charts. If they take time to compute, a function
-            such as `start_baselines`; its iterator is advanced after each iteration.
-        build: builds the agent in this process or on a cluster. A run can switch between the two.
-        report: called after each evaluation. An exception that it raises ends the training.
-        baselines_folder: where to draw the baselines; by default in the run folder.
+        config: the training configuration.
+        run_folder: the output folder; by default `config.folder()`.
+        progress: whether to show a progress bar and evaluation results.
+        resume: whether to continue from the newest intact checkpoint. If False, an earlier run's files are deleted.
+        evaluate_fn: a function that returns a policy's validation metrics, including `objective` (lower is better).
+        baselines: each baseline's metrics, to draw in the same charts. If they are slow to compute, pass a function
+            such as `start_baselines` instead; the iterator it returns is advanced after each training iteration.
+        build_agent_fn: a function that builds the agent, locally or on a cluster. A run can switch between the two.
+        score_callback: a function called after each evaluation. It can stop training by raising an exception.
+        baselines_folder: the folder for the baseline curves; by default inside the run folder.
 
     Raises:
         ConfigError: a setting is invalid, or the folder holds a run of another config.
@@ -105,9 +105,9 @@ def train(
             config,
             problem,
             folder,
-            build=build,
-            evaluate=evaluate,
-            report=report,
+            build_agent_fn=build_agent_fn,
+            evaluate_fn=evaluate_fn,
+            score_callback=score_callback,
             pending_baselines=baselines() if callable(baselines) else iter([baselines or {}]),
             baselines_folder=baselines_folder or folder / BASELINES_FOLDER,
             show_progress=progress,
@@ -120,9 +120,9 @@ def train(
 
 
 class Trainer:
-    """One session of a training. It starts from the newest intact checkpoint in its folder, if there is one.
+    """One training session. It resumes from the newest intact checkpoint in its folder, if there is one.
 
-    The arguments are those of `train`, which locks and checks the folder first.
+    See `train` for the arguments; it locks and validates the folder before creating the trainer.
     """
 
     def __init__(
@@ -131,9 +131,9 @@ class Trainer:
         problem: Problem,
         folder: Path,
         *,
-        build: AgentBuilder,
-        evaluate: PolicyEvaluator | None,
-        report: ScoreCallback | None,
+        build_agent_fn: AgentBuilder,
+        evaluate_fn: PolicyEvaluator | None,
+        score_callback: ScoreCallback | None,
         pending_baselines: Iterator[Baselines],
         baselines_folder: Path,
         show_progress: bool,
@@ -141,16 +141,16 @@ class Trainer:
         self.config = config
         self.problem = problem
         self.folder = folder
-        self.evaluate = evaluate
-        self.report = report
+        self.evaluate_fn = evaluate_fn
+        self.score_callback = score_callback
 
         self.baselines: Baselines = {}
         self.pending_baselines: Iterator[Baselines] | None = pending_baselines  # None once it is exhausted
         self.baselines_folder = baselines_folder
 
-        self.evaluations: list[dict[str, float]] = []  # the step and the metrics of each
+        self.evaluations: list[dict[str, float]] = []  # the step and metrics of each evaluation
         self.best_score: float | None = None  # the lowest `validation_score` so far
-        self.saved_step: int | None = None  # of the last checkpoint
+        self.saved_step: int | None = None  # step of the last checkpoint
 
         self.checkpoints = Checkpoints(folder / CHECKPOINTS_FOLDER, config.train.keep_checkpoints)
         checkpoint = self.checkpoints.load_newest()
@@ -161,7 +161,7 @@ class Trainer:
         run_dir.record_session(folder, config, resumed_from=checkpoint.folder)
 
         self.writer = TensorBoardWriter(folder / TENSORBOARD_FOLDER, config.problem, self.saved_step)
-        self.agent = build(config, problem, self.writer.logger)
+        self.agent = build_agent_fn(config, problem, self.writer.logger)
         if checkpoint.folder is not None and checkpoint.state is not None:
             self._restore(checkpoint.folder, checkpoint.state)
 
@@ -174,7 +174,7 @@ class Trainer:
 
     @property
     def step(self) -> int:
-        """The steps done in all phases together."""
+        """The number of steps completed over all phases."""
         return total_steps_done(self.phases)
 
     def run(self, stop_requested: threading.Event) -> RunResult:
@@ -228,7 +228,7 @@ class Trainer:
         self.writer.write_text("config", self.config.to_toml())
         is_best = self._evaluate()
 
-        # Recorded at the start, so that the table of hyperparameters also shows runs that are aborted.
+        # Recorded at the start, so that aborted runs also appear in the hyperparameter table.
         self._record_hparams([evaluation_tag(name) for name in self._last_metrics()])
         self.writer.flush(self.step)
 
@@ -255,7 +255,7 @@ class Trainer:
 
     def _finish(self) -> None:
         """Write the last curves, and print a summary."""
-        if not self.evaluations:  # the table of hyperparameters then shows the metrics of the training episodes
+        if not self.evaluations:  # fall back to training episode metrics in the hyperparameter table
             metrics = self.agent.metrics()
             self.writer.record("final", metrics)
             self._record_hparams([f"final/{name}" for name in metrics])
@@ -272,12 +272,12 @@ class Trainer:
 
     def _evaluate(self) -> bool:
         """Evaluate the agent without affecting its training. Return whether it is the best so far."""
-        if self.evaluate is None:
+        if self.evaluate_fn is None:
             return False
 
         with preserve_rng_state():
             policy = self.agent.policy()
-            metrics = {name: float(value) for name, value in self.evaluate(policy).items()}
+            metrics = {name: float(value) for name, value in self.evaluate_fn(policy).items()}
             if self.config.train.figures:
                 self.writer.record_figure("solved/instance", _render_solved_instance(self.problem, policy))
 
@@ -291,8 +291,8 @@ class Trainer:
         self._print_evaluation(metrics, is_best)
         run_dir.write_results(self.folder, self.evaluations, self.baselines)
 
-        if self.report is not None and self.best_score is not None:
-            self.report(self.step, self.best_score)
+        if self.score_callback is not None and self.best_score is not None:
+            self.score_callback(self.step, self.best_score)
         return is_best
 
     def _last_metrics(self) -> dict[str, float]:
@@ -339,7 +339,7 @@ class Trainer:
     def _save(self, phase_name: str, is_best: bool) -> None:
         agent_state = self.agent.state_dict()
         state = {
-            "weights": agent_state.pop("weights"),  # a part of their own, so that acting need not read the rest
+            "weights": agent_state.pop("weights"),  # stored separately, so that inference need not read the rest
             "agent": agent_state,
             "random": get_rng_state(),
             "history": self.evaluations,
@@ -395,7 +395,7 @@ class Trainer:
 
 @contextmanager
 def _lock_folder(folder: Path) -> Iterator[None]:
-    """Create the folder, and keep other trainings out of it. The lock ends with the process, even if that is killed."""
+    """Create the folder and lock it against concurrent runs. The lock is released even if the process is killed."""
     folder.mkdir(parents=True, exist_ok=True)
 
     lock = FileLock(folder / LOCK_FILE)

@@ -1,4 +1,4 @@
-"""The checks before a training writes or deletes anything: every setting is either used or refused."""
+"""Checks that run before training writes or deletes anything: every setting must be either used or rejected."""
 
 from contextlib import closing
 
@@ -19,7 +19,7 @@ def dry_run(config: RunConfig, problem: Problem, is_resumed: bool) -> Weights | 
     """Build the config's agent once, to find invalid settings.
 
     Returns:
-        The weights of the config's `init`; None if it has none, or if the run is resumed from a checkpoint.
+        The initial weights given by `config.init`; None if it is unset or the run resumes from a checkpoint.
 
     Raises:
         ValueError: a setting is invalid or would have no effect, or the weights do not fit the agent.
@@ -52,7 +52,7 @@ def _reject_unused_settings(config: RunConfig) -> None:
 
 
 def _read_weights(source: str) -> Weights:
-    """Return the weights that the config's `init` names."""
+    """Load the weights that a config's `init` refers to."""
     files = find_agent_files(source)
     if files is None:
         expected = "a run, a checkpoint, pretrained weights or an SB3 model"

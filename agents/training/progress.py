@@ -1,4 +1,4 @@
-"""What a training shows in the terminal."""
+"""Terminal output during training."""
 
 from itertools import islice
 
@@ -14,9 +14,9 @@ class TrainingProgress:
     """A progress bar with the speed, recent metrics and the time left. It is shown inside a `with` block.
 
     Args:
-        total_steps: of all phases together.
-        steps_done: before this session.
-        enabled: False silences the bar and all messages.
+        total_steps: the number of steps over all phases.
+        steps_done: the number of steps completed before this session.
+        enabled: whether to show the bar and messages.
     """
 
     def __init__(self, total_steps: int, steps_done: int, enabled: bool) -> None:

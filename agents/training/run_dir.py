@@ -23,7 +23,7 @@ from allocenv.utils.checksums import read_verified, with_checksum
 from allocenv.utils.io import write_atomically
 from allocenv.utils.provenance import provenance
 
-#: The keys that a resumed run may change. They do not affect what is learned at which step, unless the rate decays.
+#: Keys that may change when a run is resumed. They do not affect what is learned, unless the learning rate decays.
 _CHANGEABLE_KEYS = {
     "name",
     "train.total_steps",
@@ -41,8 +41,8 @@ def record_session(folder: Path, config: RunConfig, resumed_from: Path | None) -
     """Write the config, and add a session to the manifest.
 
     Args:
-        folder: the run.
-        config: of this session.
+        folder: the run folder.
+        config: the configuration used in this session.
         resumed_from: the checkpoint that the session starts from; None for a new run.
     """
     write_atomically(folder / CONFIG_FILE, config.to_toml())
@@ -79,7 +79,7 @@ def find_checkpoint(folder: Path, which: str) -> Path:
     """Return the checkpoint `best`, `last` or `step-N` of a run. If the run was never evaluated, `best` is the last.
 
     Raises:
-        CheckpointError: there is none, the run's config has changed, or damage hides which one is the best.
+        CheckpointError: it does not exist, the run's config has changed, or a damaged checkpoint may be the best.
     """
     _validate_config_file(folder)
 
@@ -106,7 +106,8 @@ def validate_nothing_to_lose(folder: Path) -> None:
     last_step = max((evaluation.get("step", 0) for evaluation in evaluations), default=0)
 
     if last_step > 0:
-        expected = f"one of this run, which had reached step {last_step} (to restart from step 0: --no-resume)"
+        advice = "to restart from step 0, pass --no-resume or resume=False"
+        expected = f"one of this run, which had reached step {last_step} ({advice})"
         raise CheckpointError(str(folder / CHECKPOINTS_FOLDER), "checkpoints", None, expected)
 
 
@@ -122,7 +123,7 @@ def validate_same_run(folder: Path, config: RunConfig) -> None:
 
     key = _first_difference(settings, stored_settings)
     if key is not None:
-        advice = "or give this run another name, or pass --no-resume"
+        advice = "or give this run another name, or pass --no-resume or resume=False"
         expected = f"{stored_settings.get(key)!r} as in the run to be resumed ({advice})"
         raise ConfigError(str(config_file), key, settings.get(key), expected)
 
@@ -136,7 +137,7 @@ def remove_run(folder: Path) -> None:
 
 
 def _validate_config_file(folder: Path) -> None:
-    """Raise CheckpointError if the config differs from the manifest. A truncated one would load, with defaults."""
+    """Raise CheckpointError if config.toml differs from the manifest. A truncated file would silently load defaults."""
     recorded_settings = _read_if_intact(folder / MANIFEST_FILE).get("settings")
     if recorded_settings is None:
         return
@@ -168,7 +169,7 @@ def _write_json(file: Path, document: Mapping[str, Any]) -> None:
 
 
 def _read_if_intact(file: Path) -> dict[str, Any]:
-    """Return what the run wrote to a JSON file, or {} if it is missing or damaged: training does not depend on it."""
+    """Read one of the run's JSON files, or return {} if it is missing or damaged; training does not depend on it."""
     try:
         return read_verified(file)
     except ValueError:

@@ -12,10 +12,10 @@ import torch
 
 from allocenv.core import Array
 
-_TENSOR = "$tensor"  # its value is the name of an array
-_ARRAY = "$array"  # likewise
-_TUPLE = "$tuple"  # its value is a list
-_ITEMS = "$items"  # its value is the [key, value] pairs of a dictionary whose keys JSON would not preserve
+_TENSOR = "$tensor"  # value: the name of the stored array
+_ARRAY = "$array"  # value: the name of the stored array
+_TUPLE = "$tuple"  # value: a list of the items
+_ITEMS = "$items"  # value: [key, value] pairs, for dictionaries whose keys JSON would not preserve
 
 
 class ArrayFile(Protocol):
@@ -26,12 +26,12 @@ class ArrayFile(Protocol):
 
 
 def encode(value: object, arrays: dict[str, Array], path: str = "") -> Any:
-    """Return a state as plain JSON values, and move its arrays out.
+    """Convert a state to plain JSON values, moving its arrays into `arrays`.
 
     Args:
         value: the state, or a part of it.
-        arrays: receives a copy of each array and tensor, under its path.
-        path: the place of `value` in the whole state, such as `/weights/net.0.bias`.
+        arrays: an output dictionary that receives a copy of each array and tensor, keyed by path.
+        path: the location of `value` within the full state, such as `/weights/net.0.bias`.
 
     Raises:
         TypeError: the state holds an object of another type.

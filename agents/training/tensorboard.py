@@ -4,7 +4,7 @@ A tag is `GROUP/PROBLEM/NAME`, so that each problem has its own charts. TensorBo
 the objective first:
 
     eval           the objective on the validation instances
-    eval_metrics   the other metrics there
+    eval_metrics   the other validation metrics
     loss           the losses of phases that are not SB3's, such as imitation
     rollout        the results of training episodes
     solved         pictures of a solved instance
@@ -32,8 +32,8 @@ class TensorBoardWriter:
     """The writer of one run's curves. The `record` methods collect values, and `flush` writes them.
 
     Args:
-        folder: for the event files.
-        problem: the name that every tag includes.
+        folder: the folder for the event files.
+        problem: the problem name to include in every tag.
         resumed_step: the step of the checkpoint that the run resumes from. TensorBoard drops older events beyond it.
     """
 
@@ -58,7 +58,7 @@ class TensorBoardWriter:
         self.logger.record(tag, Figure(figure, close=True))
 
     def record_hparams(self, config: Mapping[str, Any], tags: Iterable[str]) -> None:
-        """Record the run's row in the table of hyperparameters: its config, and the last values of these curves."""
+        """Record the run's row in the hyperparameter table: its config, and the last value of each tag."""
         hparams = {key: _as_hparam(value) for key, value in flatten_tables(config).items()}
         metrics = {with_problem(tag, self.problem): 0.0 for tag in tags}  # only the tags are written
         self.logger.record("hparams", HParam(hparams, metrics))
@@ -68,14 +68,14 @@ class TensorBoardWriter:
         self.logger.dump(step)
 
     def write_text(self, tag: str, text: str) -> None:
-        """Write preformatted text at once."""
+        """Write preformatted text immediately."""
         markdown_block = "\n".join(f"    {line}" for line in text.splitlines())
         self._output.writer.add_text(tag, markdown_block, global_step=0)
 
     def draw_baselines(self, folder: Path, baselines: Mapping[str, Metrics], last_step: int) -> None:
-        """Draw each baseline's metrics as horizontal lines from step 0 to `last_step`, in a subfolder of its name.
+        """Draw each baseline's metrics as horizontal lines from step 0 to `last_step`, one subfolder per baseline.
 
-        Runs with the same validation instances share the folder. Its lines are as long as the longest of these runs.
+        Runs with the same validation instances share the folder, so the lines extend to the end of the longest run.
         """
         folder.mkdir(parents=True, exist_ok=True)
         with FileLock(folder / "lines.lock"):
@@ -98,7 +98,7 @@ class TensorBoardWriter:
 
 
 class ProblemLogger(Logger):
-    """A logger that records into another one under a given problem, for runs that train on several problems."""
+    """A logger that adds a problem name to each tag before forwarding it, for runs that train on several problems."""
 
     def __init__(self, logger: Logger, problem: str) -> None:
         super().__init__(folder=None, output_formats=[])
@@ -152,7 +152,7 @@ def read_scalars(folder: Path, tag: str) -> list[ScalarEvent]:
 
 
 def _as_hparam(value: object) -> float | str:
-    """Return a value for the table of hyperparameters, which supports neither booleans nor lists."""
+    """Convert a value for the hyperparameter table, which supports neither booleans nor lists."""
     if isinstance(value, int | float | str) and not isinstance(value, bool):
         return value
     return json.dumps(value)

@@ -1,4 +1,4 @@
-"""Evaluation during training, on the validation instances by which the best checkpoint is chosen."""
+"""Evaluation during training, on the validation instances used to select the best checkpoint."""
 
 from collections.abc import Callable, Mapping
 from typing import TypeAlias
@@ -10,19 +10,19 @@ from allocenv.core.instance_sets import INSTANCE_SEEDS
 from allocenv.core.rollout import Policy, rollout
 
 OBJECTIVE = "objective"  # the metric to minimise
-INVALID = "invalid"  # the metric for the share of episodes that are unfinished or have an illegal action
+INVALID = "invalid"  # the fraction of episodes that are unfinished or contain an illegal action
 INVALID_SCORE = 1e12  # higher than any objective; see `validation_score`
 
-#: Values by name. Those of an evaluation include at least `OBJECTIVE`.
+#: Metric values by name. Evaluation metrics always include `OBJECTIVE`.
 Metrics: TypeAlias = Mapping[str, float]
-#: Returns the metrics of a policy. `Validation` is one.
+#: A function that returns a policy's metrics, such as a `Validation` instance.
 PolicyEvaluator: TypeAlias = Callable[[Policy], Metrics]
 
 
 class Validation:
-    """A fixed set of instances that training never samples. No result is reported on them.
+    """A fixed set of held-out instances for checkpoint selection. They are never used for reported results.
 
-    For a problem without instance sets of its own, they are the first members of the set `validation`.
+    For a problem without its own instance sets, they are the first instances of the `validation` set.
     """
 
     def __init__(self, problem: Problem, n_instances: int = 16) -> None:
@@ -45,12 +45,12 @@ class Validation:
 
 
 def validation_score(metrics: Metrics) -> float:
-    """Return the number by which checkpoints are ranked, lowest first. It is the objective if all episodes are valid.
+    """Return the score used to rank checkpoints (lower is better). It equals the objective if all episodes are valid.
 
     An unfinished episode can have the lowest objective of all, so an evaluation with invalid episodes scores above
     `INVALID_SCORE`. Among those, fewer invalid episodes rank first, and then a higher return.
     """
-    invalid_share = metrics.get(INVALID, 0.0)
-    if invalid_share:
-        return (1 + invalid_share) * INVALID_SCORE - metrics["return"]
+    invalid_fraction = metrics.get(INVALID, 0.0)
+    if invalid_fraction:
+        return (1 + invalid_fraction) * INVALID_SCORE - metrics["return"]
     return metrics[OBJECTIVE]

@@ -13,13 +13,13 @@ from allocenv.agents.training.loop import train
 from allocenv.agents.training.validation import PolicyEvaluator
 from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, RUNNING, Trial, best_score, trial_config
 
-N_STARTUP_TRIALS = 3  # must be complete before any trial is pruned
+N_STARTUP_TRIALS = 3  # trials that must complete before pruning starts
 
 _FINAL_STATES = {TrialState.COMPLETE: COMPLETE, TrialState.PRUNED: PRUNED, TrialState.FAIL: FAILED}
 
 
 def tune_locally(
-    config: RunConfig, folder: Path, n_trials: int, evaluate: PolicyEvaluator, progress: bool
+    config: RunConfig, folder: Path, n_trials: int, evaluate_fn: PolicyEvaluator, progress: bool
 ) -> list[Trial]:
     """Run trials until the folder holds `n_trials`, and return all of them.
 
@@ -40,7 +40,7 @@ def tune_locally(
     while (claim := _claim_trial(study, folder, n_trials, config.seed)) is not None:
         trial, lock = claim
         try:
-            _run_trial(study, trial, config, folder, evaluate, progress)
+            _run_trial(study, trial, config, folder, evaluate_fn, progress)
         finally:
             lock.release()
 
@@ -52,7 +52,7 @@ def _claim_trial(
 ) -> tuple[optuna.Trial, BaseFileLock] | None:
     """Return an abandoned trial, or else a new one, with its acquired lock. Return None if no trial is left."""
     with FileLock(folder / "journal.lock"):
-        # A running trial whose lock is free has lost its process.
+        # If a running trial's lock is free, its process has died.
         for running_trial in study.get_trials(deepcopy=False, states=(TrialState.RUNNING,)):
             lock = _trial_lock(folder, running_trial.number)
             try:
@@ -82,11 +82,16 @@ def _trial_lock(folder: Path, number: int) -> BaseFileLock:
 
 
 def _run_trial(
-    study: optuna.Study, trial: optuna.Trial, config: RunConfig, folder: Path, evaluate: PolicyEvaluator, progress: bool
+    study: optuna.Study,
+    trial: optuna.Trial,
+    config: RunConfig,
+    folder: Path,
+    evaluate_fn: PolicyEvaluator,
+    progress: bool,
 ) -> None:
     """Train with the trial's values, and tell the study the outcome."""
 
-    def report(step: int, score: float) -> None:
+    def report_score(step: int, score: float) -> None:
         trial.report(score, step)
         if trial.should_prune():
             raise optuna.TrialPruned
@@ -96,7 +101,7 @@ def _run_trial(
 
     try:
         run_config = trial_config(config, f"{config.name}-{name}", values)
-        result = train(run_config, folder / name, progress, evaluate=evaluate, report=report)
+        result = train(run_config, folder / name, progress, evaluate_fn=evaluate_fn, score_callback=report_score)
     except optuna.TrialPruned:
         study.tell(trial, state=TrialState.PRUNED)
         return

@@ -20,13 +20,13 @@ RUNNING = "running"
 
 @dataclass(frozen=True)
 class Trial:
-    """One training with values from the search ranges."""
+    """One training run with hyperparameters sampled from the search ranges."""
 
-    name: str  # of its run folder
+    name: str  # the name of the trial's run folder
     state: str
     objective: float | None  # the lowest `validation_score` of its evaluations
-    step: int | None  # of its last evaluation
-    values: Mapping[str, Any]  # by dotted key
+    step: int | None  # the step of the last evaluation
+    values: Mapping[str, Any]  # hyperparameter values by dotted key
 
 
 def trial_config(config: RunConfig, name: str, values: Mapping[str, Any]) -> RunConfig:
@@ -45,7 +45,7 @@ def best_score(run_folder: Path) -> float:
 
 
 def rank_trials(trials: Iterable[Trial]) -> list[Trial]:
-    """Return the trials by rising objective, with those that have none at the end. Ties keep their order."""
+    """Sort the trials by ascending objective, with unscored trials last. Ties keep their order."""
     return sorted(trials, key=lambda trial: math.inf if trial.objective is None else trial.objective)
 
 

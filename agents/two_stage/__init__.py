@@ -1,6 +1,6 @@
-"""Two-stage agent: chooses a slot, then a placement for it. It is independent of the problem.
+"""The problem-independent two-stage agent, which chooses a slot and then a placement for it.
 
-The names here need no torch. Training is in `agent.py`, the network in `network.py`.
+The names exported here do not require torch. Training is in `agent.py`, and the network in `network.py`.
 """
 
 from allocenv.agents.two_stage.decoding import TwoStagePolicy

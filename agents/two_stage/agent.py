@@ -7,9 +7,10 @@ import inspect
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any
+from typing import Annotated, Any
 
 import numpy as np
+from msgspec import Meta
 from stable_baselines3 import PPO
 from stable_baselines3.common.logger import Logger
 
@@ -32,15 +33,15 @@ from allocenv.utils.imports import import_subclass
 
 @dataclass(frozen=True)
 class TwoStageParams(PPOParams):
-    """The hyperparameters of the network, of imitation, and of PPO under SB3's names.
+    """Network, imitation and PPO hyperparameters. The PPO ones use SB3's names.
 
     Args:
         n_queries: the number of learned queries that summarise the bins.
         network: a subclass of `allocenv.BaseTwoStageNetwork` as `module:Class`, in place of the built-in one. It is
             built with `network_kwargs`, and with `width` and `n_queries` if it has such arguments.
-        macro_credit: share a reward among the moves that led to it; see `TwoStageBuffer`.
-        imitation_variants: tables of problem parameters that differ from [params]. Each describes a kind of instance to
-            imitate on, and they take turns. Without any, imitation uses the problem itself.
+        macro_credit: whether to share a reward among the moves that led to it; see `TwoStageBuffer`.
+        imitation_variants: overrides of [params], each defining a kind of instance to imitate on. They are used in
+            rotation. If there are none, imitation uses the problem itself.
 
     The other `imitation_` settings are the fields of `Imitation`.
     """
@@ -53,21 +54,18 @@ class TwoStageParams(PPOParams):
     network: str | None = None
     network_kwargs: dict[str, Any] = field(default_factory=dict)
     macro_credit: bool = True
-    imitation_rounds: int = 300
-    imitation_rows: int = 32
-    imitation_epochs: int = 1
-    imitation_batch_size: int = 32
+    imitation_rounds: Annotated[int, Meta(ge=0)] = 300
+    imitation_rows: Size = 32
+    imitation_epochs: Size = 1
+    imitation_batch_size: Size = 32
     imitation_rollin_prob: UnitInterval = 0.5
     imitation_learning_rate: float = 1e-3
     imitation_value_weight: float = 0.005
     imitation_variants: tuple[dict[str, Any], ...] = ()
 
-    def __post_init__(self) -> None:
-        _ = self.imitation  # validates the imitation settings
-
     @property
     def imitation(self) -> Imitation:
-        """The settings of imitation."""
+        """The imitation settings."""
         return Imitation(
             rounds=self.imitation_rounds,
             rows=self.imitation_rows,
@@ -80,9 +78,9 @@ class TwoStageParams(PPOParams):
 
 
 class TwoStageAgent(OnPolicyAgent):
-    """Agent that chooses a slot, then a placement for it. One network serves instances of any size.
+    """An agent that chooses a slot, then a placement for it. One network handles instances of any size.
 
-    A `network` that is passed in replaces the one that the config names; the generalist shares its trunk that way.
+    The `network` argument overrides the configured network; the generalist uses it to share its trunk.
     """
 
     algorithm = PPO
@@ -98,7 +96,7 @@ class TwoStageAgent(OnPolicyAgent):
 
     @cached_property
     def network(self) -> BaseTwoStageNetwork:
-        """The network that the config names. Raises ConfigError if it cannot be built."""
+        """The configured network. Raises ConfigError if it cannot be built."""
         params = self.config.agent_params
         network_class: type[BaseTwoStageNetwork] = TwoStageNetwork
         if params.network is not None:
@@ -121,17 +119,17 @@ class TwoStageAgent(OnPolicyAgent):
 
     @cached_property
     def stage_two(self) -> StageTwo:
-        """The link between the policy and the rollout buffer of PPO."""
+        """The stage-two inputs, shared between PPO's policy and its rollout buffer."""
         return StageTwo(self.env.batch)
 
     @cached_property
     def imitator(self) -> Imitator:
-        """The trainer of the imitation phase. Raises ConfigError if the problem lacks what it needs."""
+        """The trainer for the imitation phase. Raises ConfigError if the problem does not support imitation."""
         params = self.config.agent_params
         if params.imitation_rounds and spec_of(self.problem).expert is None:
             raise self._config_error("imitation_rounds", f"0: {self.config.problem} has no `expert` to imitate")
         if params.imitation_rounds and params.imitation_rollin_prob and not self.problem.has_snapshot:
-            expected = f"0: {self.config.problem} has no `snapshot` from which its expert could go on"
+            expected = f"0: {self.config.problem} has no `snapshot` from which its expert could continue"
             raise self._config_error("imitation_rollin_prob", f"{expected} (see `Problem.has_snapshot`)")
 
         problems = [self._variant(changes) for changes in params.imitation_variants] or [self.problem]
@@ -141,7 +139,7 @@ class TwoStageAgent(OnPolicyAgent):
         return ConfigError(self.config.name, f"agent_params.{key}", getattr(self.config.agent_params, key), expected)
 
     def _variant(self, changes: dict[str, Any]) -> Problem:
-        """Return the problem with other parameters. Raises ConfigError."""
+        """Return a copy of the problem with changed parameters. Raises ConfigError if they are invalid."""
         key = "agent_params.imitation_variants"
         try:
             variant: Problem = replace(self.problem, **changes)  # type: ignore[type-var]

@@ -1,4 +1,4 @@
-"""What the two-stage agent needs of a torch network, the built-in one or a user's."""
+"""The torch network interface of the two-stage agent, for both built-in and user-defined networks."""
 
 import copy
 from abc import ABC, abstractmethod
@@ -14,7 +14,7 @@ from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Sizes
 
 
 class Widths(NamedTuple):
-    """Sizes of a problem that determine the shapes of the weights."""
+    """A problem's feature counts, which determine the shapes of the weights."""
 
     slot_features: int
     bin_features: int
@@ -27,7 +27,7 @@ class Widths(NamedTuple):
 
 
 class BaseTwoStageNetwork(nn.Module, ABC):
-    """Base class of networks for the agent `two_stage`; a config names one as `agent_params.network`.
+    """Base class for `two_stage` networks. Select a subclass with `agent_params.network` in a config.
 
     Shapes: B instances, S slots, N bins, L placements; F, G, C and P features of a slot, a bin, the context and a
     placement. Placement `l` is in bin `l // (L // N)`. S and N vary between calls, so weights must not depend on them.
@@ -43,7 +43,7 @@ class BaseTwoStageNetwork(nn.Module, ABC):
 
     @abstractmethod
     def encode(self, obs: Mapping[str, Tensor]) -> Any:
-        """Return whatever the three heads need.
+        """Encode a batch of observations. The result is passed unchanged to the three heads.
 
         Args:
             obs: `slots` [B, S, F], `bins` [B, N, G] and `context` [B, C], float32; `slot_bin` [B, S], int64: the bin
@@ -59,9 +59,10 @@ class BaseTwoStageNetwork(nn.Module, ABC):
         """Return the logits of the placements: [B, L].
 
         Args:
-            chosen: [B] the slot of each instance.
-            features: [B, L, P] of each placement of that slot.
-            mask: [B, L] the legal placements; the others need not be computed.
+            encoding: the result of `encode`.
+            chosen: the chosen slot in each instance, [B].
+            features: the placement features for the chosen slots, [B, L, P].
+            mask: the legal placements, [B, L]. Logits for the others need not be computed.
         """
 
     @abstractmethod
@@ -69,12 +70,12 @@ class BaseTwoStageNetwork(nn.Module, ABC):
         """Return the predicted returns: [B]."""
 
     def for_decoding(self) -> Decodable:
-        """Return a copy of the present weights for acting."""
+        """Return a frozen copy of the current weights for inference."""
         return _TorchCopy(copy.deepcopy(self).cpu().eval())
 
 
 class ForwardPass:
-    """A network's outputs for one batch of observations, masked and checked for their shapes."""
+    """A network's outputs for one batch of observations, masked and shape-checked."""
 
     def __init__(self, network: BaseTwoStageNetwork, obs: Mapping[str, Tensor]) -> None:
         self.network = network
@@ -114,7 +115,7 @@ class _TorchCopy(NamedTuple):
 
 
 class _TorchScorer:
-    """`decoding.Scores` of any network."""
+    """An implementation of `decoding.Scores` for any torch network."""
 
     def __init__(self, network: _TorchCopy) -> None:
         self.network = network

@@ -1,4 +1,4 @@
-"""Actions from the logits of a two-stage network.
+"""Decoding the logits of a two-stage network into actions.
 
 Shapes: B instances, S slots, L placements, P features of a placement.
 """
@@ -19,7 +19,7 @@ MIN_STOP_PROBABILITY = 0.8
 
 
 class Scores(Protocol):
-    """Masked logits of both stages, for one observation after the other."""
+    """Computes the masked logits of both stages for a sequence of observations."""
 
     @property
     def network(self) -> "Decodable": ...
@@ -31,11 +31,11 @@ class Scores(Protocol):
         """Return the stage-one logits [B, S]."""
 
     def placement_logits(self, chosen: IntArray, features: FloatArray, mask: BoolArray) -> FloatArray:
-        """Return the stage-two logits [B, L] of slots [B] of the last observation: features [B, L, P], mask [B, L]."""
+        """Return the stage-two logits [B, L] for the chosen slots [B], given features [B, L, P] and a mask [B, L]."""
 
 
 class Decodable(Protocol):
-    """Fixed weights of a network, compiled or in torch."""
+    """A network with fixed weights, either compiled or in torch."""
 
     def scorer(self, obs: Observation) -> Scores:
         """Return a scorer for observations of this shape."""
@@ -43,16 +43,21 @@ class Decodable(Protocol):
 
 @dataclass
 class TwoStagePolicy:
-    """Policy that decodes the actions of a two-stage network.
+    """A policy that decodes a two-stage network's logits into actions.
 
-    Without a generator, every choice is the most likely one. With one, row 0 stays greedy and the other rows sample,
-    each stage among its `slot_choices` and `placement_choices` most likely options. This is risk-seeking decoding:
-    VMR2L (EuroSys 2025, section 4.4) prunes improbable actions by quantiles; simulation is exact, so the best row is
-    kept.
+    Sampling implements risk-seeking decoding: as in VMR2L (EuroSys 2025, section 4.4), improbable actions are pruned,
+    and because simulation is exact, the caller can keep the best row.
 
-    Slots in `barred` [B, S] are not chosen. The policy stops only if that is more likely than
-    `MIN_STOP_PROBABILITY`: the probability of continuing is spread over many slots, and the stop would beat each
-    of them alone.
+    The policy stops only if the stop probability exceeds `MIN_STOP_PROBABILITY`. The probability of continuing is
+    spread over many slots, so a plain argmax would stop too early.
+
+    Args:
+        network: the network that scores the actions.
+        rng: the generator for sampling. Row 0 is always greedy; with None, all rows are.
+        slot_choices: the number of most likely slots to sample from.
+        placement_choices: the number of most likely placements to sample from.
+        temperature: the softmax temperature for sampling.
+        excluded_slots: a mask of slots that must not be chosen, [B, S].
     """
 
     network: Decodable
@@ -60,7 +65,7 @@ class TwoStagePolicy:
     slot_choices: int = 12
     placement_choices: int = 8
     temperature: float = 1.0
-    barred: BoolArray | None = None
+    excluded_slots: BoolArray | None = None
     _scorer: Scores | None = field(default=None, repr=False)
 
     def __call__(self, batch: Batch) -> IntArray:
@@ -69,8 +74,8 @@ class TwoStagePolicy:
             self._scorer = self.network.scorer(obs)
 
         slot_logits = self._scorer.slot_logits(obs)
-        if self.barred is not None:
-            slot_logits[self.barred] = FORBIDDEN
+        if self.excluded_slots is not None:
+            slot_logits[self.excluded_slots] = FORBIDDEN
         if batch.problem.has_stop_slot:
             _mask_unlikely_stop(slot_logits, batch.problem.noop_action[0])
         slots = self._pick(slot_logits, self.slot_choices)
@@ -81,24 +86,26 @@ class TwoStagePolicy:
         return np.stack([slots, placements], axis=1)
 
     def _pick(self, logits: FloatArray, top_k: int) -> IntArray:
-        """Return the most likely option [B]; with a generator, a sample of the `top_k` in all rows but the first."""
+        """Choose one option per row, [B]. With a generator, all rows but the first sample from the `top_k` options."""
         choices: IntArray = logits.argmax(1).astype(np.int32)
         if self.rng is None or len(logits) == 1:
             return choices
 
         top_options = np.argpartition(-logits[1:], min(top_k, logits.shape[1]) - 1)[:, :top_k]
         top_logits = np.take_along_axis(logits[1:], top_options, 1) / self.temperature
-        sampled = (top_logits + self.rng.gumbel(size=top_logits.shape)).argmax(1)  # a sample of the softmax
+        sampled = (top_logits + self.rng.gumbel(size=top_logits.shape)).argmax(1)  # Gumbel-max trick
         choices[1:] = np.take_along_axis(top_options, sampled[:, None], 1)[:, 0]
         return choices
 
 
 class TwoStageActor(Agent):
-    """Agent that makes the choices of `TwoStagePolicy` from observations alone.
+    """An agent that makes the same choices as `TwoStagePolicy`, using only observations.
 
     Args:
-        problem: says which action stops; observations may come from instances of other sizes.
-        rng: for choices that are not deterministic.
+        network: the network that scores the actions.
+        problem: the problem that defines the stop action. Observations may come from instances of other sizes.
+        name: the name shown in tables and messages.
+        rng: the generator for non-deterministic actions.
     """
 
     def __init__(self, network: Decodable, problem: Problem, name: str, rng: np.random.Generator) -> None:
@@ -135,7 +142,7 @@ class TwoStageActor(Agent):
         return np.where(is_placing, placements, slots), None
 
     def _stop_action(self, n_slots: int, n_placements: int) -> tuple[int, int]:
-        """Return the stop at this size: a slot or placement that is the last in the problem is so at every size."""
+        """Return the stop action at this size. If it uses the last slot or placement, it does so at every size."""
         slot, placement = self.problem.noop_action
         if slot == self.problem.sizes.slots - 1:
             slot = n_slots - 1
@@ -144,7 +151,7 @@ class TwoStageActor(Agent):
         return slot, placement
 
     def _pick(self, logits: FloatArray, deterministic: bool) -> Array:
-        noise = 0.0 if deterministic else self.rng.gumbel(size=logits.shape)  # gives a sample of the softmax
+        noise = 0.0 if deterministic else self.rng.gumbel(size=logits.shape)  # Gumbel-max trick
         choices: Array = (logits + noise).argmax(axis=1)
         return choices
 
@@ -152,8 +159,8 @@ class TwoStageActor(Agent):
 def placements_of(batch: Batch, slots: IntArray) -> BoolArray:
     """Return the mask [B, L] of placements that an agent may choose for the slots [B].
 
-    These are the legal ones, but the slot of the stop allows only the stop: an agent that takes back what it began is
-    where it was, and could repeat that forever.
+    These are the legal placements, except that the stop slot allows only the stop action. Otherwise an agent could undo
+    what it had started, return to the same state, and loop forever.
     """
     mask = batch.placement_mask(slots)
     if batch.problem.has_stop_slot:
@@ -162,14 +169,14 @@ def placements_of(batch: Batch, slots: IntArray) -> BoolArray:
 
 
 def _allow_only_stop(mask: BoolArray, slots: IntArray, stop: tuple[int, int]) -> None:
-    """Leave only the stop's placement in the rows of the mask [B, L] whose slot [B] is the stop's."""
-    stopping = slots == stop[0]
-    mask[stopping] = False
-    mask[stopping, stop[1]] = True
+    """In rows of `mask` [B, L] that chose the stop slot, mask out every placement except the stop placement."""
+    is_stop = slots == stop[0]
+    mask[is_stop] = False
+    mask[is_stop, stop[1]] = True
 
 
 def _mask_unlikely_stop(logits: FloatArray, stop_slot: int) -> None:
-    """Mask the stop in the rows of the logits [B, S] in which it is not more likely than `MIN_STOP_PROBABILITY`."""
-    odds = np.exp(logits - logits.max(1, keepdims=True))
-    is_unlikely = odds[:, stop_slot] <= MIN_STOP_PROBABILITY * odds.sum(1)
+    """Mask the stop slot in rows of `logits` [B, S] where its probability is at most `MIN_STOP_PROBABILITY`."""
+    unnormalised_probs = np.exp(logits - logits.max(1, keepdims=True))
+    is_unlikely = unnormalised_probs[:, stop_slot] <= MIN_STOP_PROBABILITY * unnormalised_probs.sum(1)
     logits[is_unlikely, stop_slot] = FORBIDDEN

@@ -1,4 +1,4 @@
-"""The training examples of imitation.
+"""Training examples for imitation learning.
 
 Shapes: n examples, S slots, N bins, L placements; F, G, C and P features of a slot, a bin, the context and a placement.
 """
@@ -11,7 +11,7 @@ from allocenv.core import Array, BoolArray, FloatArray, IntArray
 
 
 class Examples(NamedTuple):
-    """Steps of an expert: the fields of an `Observation`, then what is to be learned from them."""
+    """Expert steps: the fields of an `Observation`, followed by the learning targets."""
 
     slots: FloatArray  # [n, S, F]
     bins: FloatArray  # [n, N, G]
@@ -35,10 +35,10 @@ def concatenate(parts: list[Examples]) -> Examples:
 
 
 def without_duplicates(examples: Examples) -> Examples:
-    """Return the examples with only the first slot left legal among those with the same features and bin.
+    """Mask out duplicate slots (same features and bin), keeping the first of each group.
 
-    That slot is acceptable if any of them was. Equal slots would otherwise share their probability, and greedy decoding
-    would prefer a worse slot of which there is only one.
+    The remaining slot is acceptable if any of its duplicates was. Identical slots would otherwise split their
+    probability, and greedy decoding would prefer a worse but unique slot.
     """
     rows, slots = np.nonzero(examples.slot_mask)
     keys = np.column_stack([rows, examples.slot_bin[rows, slots], examples.slots[rows, slots]])
@@ -57,17 +57,17 @@ def without_duplicates(examples: Examples) -> Examples:
 
 
 def without_padding(examples: Examples) -> Examples:
-    """Return the examples without the slots that matter in none of them, which saves time."""
+    """Drop the slots that are unused in every example, to save time."""
     chosen_slots, placements = examples.actions.T
-    matters = examples.slot_mask | examples.acceptable | (examples.slot_bin >= 0)
-    kept: Array = np.logical_or.reduce(matters)
-    kept[chosen_slots] = True
+    is_used = examples.slot_mask | examples.acceptable | (examples.slot_bin >= 0)
+    keep_mask: Array = np.logical_or.reduce(is_used)
+    keep_mask[chosen_slots] = True
 
-    new_index = kept.cumsum() - 1
+    new_index = keep_mask.cumsum() - 1
     return examples._replace(
-        slots=examples.slots[:, kept],
-        slot_mask=examples.slot_mask[:, kept],
-        slot_bin=examples.slot_bin[:, kept],
-        acceptable=examples.acceptable[:, kept],
+        slots=examples.slots[:, keep_mask],
+        slot_mask=examples.slot_mask[:, keep_mask],
+        slot_bin=examples.slot_bin[:, keep_mask],
+        acceptable=examples.acceptable[:, keep_mask],
         actions=np.column_stack([new_index[chosen_slots], placements]),
     )

@@ -1,4 +1,4 @@
-"""The episodes from which imitation learns.
+"""Expert episodes for imitation learning.
 
 Some first follow the network's own choices, the roll-in. The expert then plans from the state that they have reached,
 so the network also learns to recover from its own mistakes (DAgger: Ross et al., AISTATS 2011).
@@ -26,8 +26,8 @@ class ExpertEpisodes:
     """A batch of new episodes, each of which follows the expert's plan from the end of its roll-in.
 
     Args:
-        batch: its problem must have an expert.
-        rng: for the instances, the roll-ins and the expert.
+        batch: the environments to play in. Their problem must have an expert.
+        rng: the generator for the instances, the roll-ins and the expert.
         rollin_prob: the probability that an episode has a roll-in, whose length is then uniformly random.
     """
 
@@ -42,7 +42,7 @@ class ExpertEpisodes:
 
         self.n_steps = 0
         self.ended = np.zeros(batch.n, np.bool_)
-        self._plans: dict[int, _Plan] = {}  # by row, from the end of its roll-in
+        self._plans: dict[int, _Plan] = {}  # row -> the expert's plan, starting where the roll-in ends
 
     @property
     def rolling_in(self) -> BoolArray:
@@ -58,7 +58,7 @@ class ExpertEpisodes:
         """Return the action of each row [B, 2], and whether it is the expert's [B].
 
         Args:
-            network_actions: [B, 2]; needed only while some row is rolling in.
+            network_actions: the network's actions, [B, 2]. Only needed while some row is rolling in.
         """
         rolling_in = self.rolling_in
         follows_expert = ~rolling_in & ~self.ended
@@ -78,9 +78,9 @@ class ExpertEpisodes:
     def acceptable(self) -> BoolArray:
         """Return the slots [B, S] that count as the expert's choice in this step.
 
-        The moves up to the plan's next reward or stop can often be made in any order, so each of their slots is
-        acceptable. Those of later moves are not: the agent should finish one macro-move before it starts another. A
-        stop keeps its position. In a problem without a stop, the order is what there is to learn.
+        The moves up to the plan's next reward or stop can often be made in any order, so all their slots are
+        acceptable. Later moves are not: the agent should finish one macro-move before starting another. A stop is never
+        reordered. If the problem has no stop action, the order itself must be learned, so only the next move counts.
         """
         problem = self.batch.problem
         stop_slot = problem.noop_action[0]

@@ -1,7 +1,7 @@
 """The weights of the built-in network, rearranged for the kernels in `kernels.py`.
 
-Linear layers that follow each other are multiplied out. A slot is therefore represented by the hidden units of
-`embed_slot` and `update_slot`, and the global view by those of `view`.
+Consecutive linear layers are multiplied together. A slot is therefore represented by the hidden units of `embed_slot`
+and `update_slot`, and the global view by the hidden units of `view`.
 
 Shapes: D width, Q queries; F, G, C and P features of a slot, a bin, the context and a placement.
 """
@@ -21,7 +21,7 @@ class FusedWeights(NamedTuple):
     embed_bin: FloatArray  # G -> D
     query: FloatArray  # D -> D + 1  the weights and bias of a bin's attention to its slots
     update_bin: FloatArray  # 2 D + 1 -> D  from a bin, the mean of its slots, and whether it has any
-    bin_out: FloatArray  # 2 D -> 3 D + Q  its encoding; what it adds to its slots and to its placements; its scores
+    bin_out: FloatArray  # 2 D -> 3 D + Q  a bin's encoding, its terms for slots and placements, and its query scores
     update_slot: FloatArray  # D -> D
     slot_hidden: FloatArray  # 2 D -> D
     global_view: FloatArray  # (Q + 1) D + C -> D
@@ -94,7 +94,7 @@ def _linear_layers(state_dict: Mapping[str, Array]) -> dict[str, Array]:
 
 
 def _chain(first: Array, second: Array) -> Array:
-    """Return the layer that applies one layer after the other."""
+    """Return a single layer equivalent to applying `first`, then `second`."""
     combined: Array = first @ second[:-1]
     combined[-1] += second[-1]
     return combined
@@ -108,5 +108,5 @@ def _side_by_side(*layers: Array) -> Array:
 
 
 def _split_inputs(layer: Array, n_first: int) -> tuple[Array, Array]:
-    """Return the layer of the first inputs, with the bias, and the weights of the other inputs, without one."""
+    """Split a layer by input: return the first `n_first` rows plus the bias, and the remaining rows without a bias."""
     return np.delete(layer, np.s_[n_first:-1], 0), layer[n_first:-1]

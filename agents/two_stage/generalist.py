@@ -1,4 +1,4 @@
-"""One two-stage network for several problems: a trunk that knows no problem, and a small adapter for each.
+"""One two-stage network for several problems: a problem-agnostic trunk, and a small adapter per problem.
 
 The trunk learns by imitation on all problems in turn. It is then frozen and PPO trains each adapter, so that no problem
 gains at the cost of another. Source: Drakulic et al., "GOAL: A Generalist Combinatorial Optimization Agent Learner",
@@ -30,25 +30,35 @@ from allocenv.agents.two_stage.network import TwoStageNetwork
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 
-# The keys of [train] that each problem takes from its own config.
+# The [train] keys that each problem reads from its own config.
 MEMBER_SETTINGS = ("total_steps", "n_envs", "learning_rate", "learning_rate_decay", "device", "env_threads")
 
-# The weights that each problem has for itself.
-ADAPTER = ("embed_slot.0", "embed_bin.0", "view.0.context", "place_features", "slot_out", "place_out", "value_out")
+# Name prefixes of the problem-specific weights.
+ADAPTER_PREFIXES = (
+    "embed_slot.0",
+    "embed_bin.0",
+    "view.0.context",
+    "place_features",
+    "slot_out",
+    "place_out",
+    "value_out",
+)
 
 
 @dataclass(frozen=True)
 class GeneralistParams:
-    """Configs of the agent `two_stage`, one per problem, and changes to all of them in the form of `--set`.
+    """The generalist's hyperparameters. Each problem trains for as long as its own config specifies.
 
-    Each problem is trained as long as its own config says.
+    Args:
+        configs: one `two_stage` config per problem.
+        set: `key=value` overrides applied to all of these configs.
     """
 
     configs: tuple[str, ...] = ()
     set: tuple[str, ...] = ()
 
     def load(self, seed: int) -> dict[str, RunConfig]:
-        """Return problem -> config. Raises InputError."""
+        """Return the config of each problem by name. Raises InputError if the configs are invalid or incompatible."""
         configs = [RunConfig.load(name, self.set, seed) for name in self.configs]
         by_problem = {config.problem: config for config in configs if config.agent == "two_stage"}
 
@@ -64,31 +74,30 @@ class GeneralistParams:
 
 
 class GeneralistAgent(Trainable):
-    """Two-stage agents that share a trunk. Its policy is that of the config's problem."""
+    """Two-stage agents that share a trunk. `policy` returns the policy for `config.problem`."""
 
     Params = GeneralistParams
-    latest_is_best = True  # the validation of a run sees only one of the problems
+    latest_is_best = True  # run-level validation covers only one of the problems
 
     def __init__(self, config: RunConfig, problem: Problem, logger: Logger) -> None:
-        self.config = config
-        self.problem = problem
-        self.logger = logger
+        super().__init__(config, problem, logger)
         self.configs: dict[str, RunConfig] = config.agent_params.load(config.seed)
         if config.problem not in self.configs:
             raise ConfigError(config.name, "problem", config.problem, f"one of {', '.join(self.configs)}")
 
         self.problems = {name: member.make_problem() for name, member in self.configs.items()}
         self.trunk: dict[str, nn.Parameter] = {}
-        self.best: dict[str, dict[str, Any]] = {}  # problem -> best adapter of its PPO, with its score
+        self.best_adapters: dict[
+            str, dict[str, Any]
+        ] = {}  # problem -> its best adapter so far, and that adapter's score
         set_random_seed(config.seed)
         self.networks = {name: self._build_network(name) for name in self.configs}
 
         if Widths.of(problem.sizes) != self.network.widths:
-            trained = ", ".join(format_assignments(self.configs[config.problem].params))
+            training_params = ", ".join(format_assignments(self.configs[config.problem].params))
             expected = describe_problem_shapes(self.problems[config.problem])
-            raise shape_mismatch(
-                config.name, expected, describe_problem_shapes(problem), f"It was trained with {trained}."
-            )
+            advice = f"It was trained with {training_params}."
+            raise shape_mismatch(config.name, expected, describe_problem_shapes(problem), advice)
 
     @property
     def network(self) -> TwoStageNetwork:
@@ -102,14 +111,14 @@ class GeneralistAgent(Trainable):
         network.view[0] = _SplitLinear(cast(nn.Linear, network.view[0]), network.widths.context)
 
         for name, weight in list(network.named_parameters()):
-            if not name.startswith(ADAPTER):
+            if not name.startswith(ADAPTER_PREFIXES):
                 layer, _, attribute = name.rpartition(".")
                 setattr(network.get_submodule(layer), attribute, self.trunk.setdefault(name, weight))
         return network
 
     @cached_property
     def members(self) -> dict[str, TwoStageAgent]:
-        """The agent of each problem; only training needs them. Raises ConfigError for settings without effect."""
+        """Each problem's agent, built only for training. Raises ConfigError for settings that would have no effect."""
         config = self.config
         for name in MEMBER_SETTINGS:
             value = getattr(config.train, name)
@@ -127,56 +136,58 @@ class GeneralistAgent(Trainable):
 
     @property
     def phases(self) -> tuple[Phase, ...]:
-        imitations = {}
-        adaptations = []
+        imitation_phases = {}
+        ppo_phases = []
         for name, member in self.members.items():
             *before_ppo, ppo = member.phases
             if before_ppo:
-                imitations[name] = before_ppo[0]
-            adapt = partial(self._adapt, name, ppo)
-            adaptations.append(Phase(f"PPO on {name}", adapt, ppo.steps_done, ppo.total_steps))
+                imitation_phases[name] = before_ppo[0]
+            adapt_fn = partial(self._adapt, name, ppo)
+            ppo_phases.append(Phase(f"PPO on {name}", adapt_fn, ppo.steps_done, ppo.total_steps))
 
-        steps_done = partial(total_steps_done, tuple(imitations.values()))
-        total_steps = sum(phase.total_steps for phase in imitations.values())
-        return (Phase("imitation", partial(self._imitate, imitations), steps_done, total_steps), *adaptations)
+        steps_done = partial(total_steps_done, tuple(imitation_phases.values()))
+        total_steps = sum(phase.total_steps for phase in imitation_phases.values())
+        joint_imitation = Phase("imitation", partial(self._imitate, imitation_phases), steps_done, total_steps)
+        return (joint_imitation, *ppo_phases)
 
     def _imitate(self, phases: Mapping[str, Phase]) -> None:
         """Run a round of the problem that is furthest behind."""
         problem = min(phases, key=lambda name: phases[name].steps_done() / phases[name].total_steps)
-        if self._run(problem, phases[problem]):
+        if self._run_iteration(problem, phases[problem]):
             self._validate(problem)
 
     def _adapt(self, problem: str, ppo: Phase) -> None:
         """Run an iteration of PPO on a problem's adapter. At the end, keep the adapter with the best validation."""
         for weight in self.trunk.values():
             weight.requires_grad_(False)
-        if problem not in self.best:
+        if problem not in self.best_adapters:
             self._keep_if_best(problem)
 
-        if self._run(problem, ppo):
+        if self._run_iteration(problem, ppo):
             self._keep_if_best(problem)
         if ppo.is_finished:
-            self.networks[problem].load_state_dict(self.best[problem]["adapter"], strict=False)
+            self.networks[problem].load_state_dict(self.best_adapters[problem]["adapter"], strict=False)
 
-    def _run(self, problem: str, phase: Phase) -> bool:
+    def _run_iteration(self, problem: str, phase: Phase) -> bool:
         """Run an iteration; return whether the problem's own config would validate now."""
-        before = phase.steps_done()
+        previous_step = phase.steps_done()
         phase.run_iteration()
-        return phase.is_finished or is_due(before, phase.steps_done(), self.configs[problem].train.eval_every)
+        eval_every = self.configs[problem].train.eval_every
+        return phase.is_finished or is_due(previous_step, phase.steps_done(), eval_every)
 
     def _validate(self, problem: str) -> float:
         validation = Validation(self.problems[problem], self.configs[problem].train.n_eval_episodes)
         metrics = validation(self.members[problem].policy())
-        if problem != self.config.problem:  # whose curve the training loop draws
+        if problem != self.config.problem:  # the training loop logs the main problem
             self.logger.record(f"eval/{problem}/{OBJECTIVE}", metrics[OBJECTIVE])
         return validation_score(metrics)
 
     def _keep_if_best(self, problem: str) -> None:
         score = self._validate(problem)
-        if problem not in self.best or score <= self.best[problem]["score"]:
+        if problem not in self.best_adapters or score <= self.best_adapters[problem]["score"]:
             weights = self.networks[problem].state_dict()
             adapter = {name: weight.clone() for name, weight in weights.items() if name not in self.trunk}
-            self.best[problem] = {"score": score, "adapter": adapter}
+            self.best_adapters[problem] = {"score": score, "adapter": adapter}
 
     def metrics(self) -> dict[str, float]:
         return {}
@@ -201,10 +212,10 @@ class GeneralistAgent(Trainable):
 
     def state_dict(self) -> dict[str, Any]:
         members = {name: member.state_dict() for name, member in self.members.items()}
-        return {"weights": self.weights(), "members": members, "best": self.best}
+        return {"weights": self.weights(), "members": members, "best": self.best_adapters}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
-        self.best = saved["best"]
+        self.best_adapters = saved["best"]
         for name, member in self.members.items():
             member.load_state_dict(saved["members"][name])
 
@@ -214,7 +225,7 @@ class GeneralistAgent(Trainable):
 
 
 class _SplitLinear(nn.Module):
-    """Linear layer whose last columns, those of a problem's context, are a parameter of their own."""
+    """A linear layer whose last columns, which read the problem's context, are a separate parameter."""
 
     def __init__(self, layer: nn.Linear, n_context: int) -> None:
         super().__init__()

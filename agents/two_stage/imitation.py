@@ -23,7 +23,7 @@ from allocenv.core.batch import Batch
 
 @dataclass(frozen=True)
 class Imitation:
-    """The hyperparameters of imitation."""
+    """The imitation hyperparameters."""
 
     rounds: int = 300
     rows: int = 32  # episodes per round
@@ -45,13 +45,13 @@ class Imitation:
 
 
 class Imitator:
-    """Trains a network round by round. Each round's generator is seeded `[seed, round]`, so it can resume at any.
+    """Trains a network round by round. Each round is seeded with `[seed, round]`, so training can resume at any round.
 
     Args:
-        network: is changed in place.
-        problems: variants of one problem, which take turns episode by episode.
+        network: the network to train in place.
+        problems: variants of one problem, used in rotation from episode to episode.
         settings: the hyperparameters.
-        seed: of the instances, the roll-ins and the order of the examples.
+        seed: the random seed for the instances, the roll-ins and the example order.
     """
 
     def __init__(
@@ -89,7 +89,7 @@ class Imitator:
         return {name: float(np.mean([metrics[name] for metrics in update_metrics])) for name in update_metrics[0]}
 
     def _collect(self, rng: np.random.Generator) -> list[Examples]:
-        """Return this round's examples of each variant that has a turn in it."""
+        """Collect this round's examples, with one dataset per problem variant that is played."""
         episode_numbers = self.rounds_done * self.settings.rows + np.arange(self.settings.rows)
         episodes_per_problem = np.bincount(episode_numbers % len(self.problems), minlength=len(self.problems))
         return [
@@ -115,8 +115,8 @@ class Imitator:
             mask = placements_of(batch, slots)
             step = Examples(*obs, episodes.acceptable(), actions, features, mask, episodes.returns())
 
-            agent_may_choose = mask[np.arange(n_episodes), actions[:, 1]]
-            steps.append(without_duplicates(step.take(from_expert & agent_may_choose)))
+            is_allowed = mask[np.arange(n_episodes), actions[:, 1]]
+            steps.append(without_duplicates(step.take(from_expert & is_allowed)))
             episodes.step(actions)
         return concatenate(steps)
 
@@ -146,12 +146,12 @@ class Imitator:
         torch.nn.utils.clip_grad_norm_(self.network.parameters(), self.settings.max_grad_norm)
         self.optimizer.step()
 
-        agrees = acceptable.gather(-1, slot_logits.argmax(-1, keepdim=True))
+        is_acceptable = acceptable.gather(-1, slot_logits.argmax(-1, keepdim=True))
         return {
             "slot_loss": slot_loss.item(),
             "placement_loss": placement_loss.item(),
             "value_loss": value_loss.item(),
-            "slot_agreement": agrees.float().mean().item(),
+            "slot_agreement": is_acceptable.float().mean().item(),
         }
 
 

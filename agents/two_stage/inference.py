@@ -1,6 +1,6 @@
 """A fast path for acting with the built-in two-stage network.
 
-It needs neither torch nor BLAS, which spend most of their time between the products of such small matrices.
+It uses neither torch nor BLAS, whose call overhead dominates on matrices this small.
 
 Shapes: B rows, S slots, L placements, P features of a placement.
 """
@@ -36,7 +36,7 @@ class Scorer:
     """The logits of both stages, for a sequence of observations of one shape.
 
     Raises:
-        ValueError: the observation has other numbers of features than the network was trained with.
+        ValueError: the observation's feature counts do not match the network's.
     """
 
     def __init__(self, network: FrozenNetwork, obs: Observation) -> None:
@@ -59,7 +59,7 @@ class Scorer:
             slots=np.empty((n_rows, n_slots, 2 * width), np.float32),
             slot_hidden=np.empty((n_rows, width, n_slots), np.float32),
             bins=np.empty((n_rows, n_bins, n_bin_outputs), np.float32),
-            real=np.empty((n_rows, n_bins), np.bool_),
+            is_real_bin=np.empty((n_rows, n_bins), np.bool_),
             global_view=np.empty((n_rows, width), np.float32),
             stale_slots=np.empty((n_rows, n_slots), np.bool_),
             stale_bins=np.empty((n_rows, n_bins), np.bool_),
@@ -84,7 +84,7 @@ class Scorer:
         return logits
 
     def placement_logits(self, chosen: IntArray, features: FloatArray, mask: BoolArray) -> FloatArray:
-        """Return the stage-two logits [B, L] of slots [B] of the last observation: features [B, L, P], mask [B, L]."""
+        """Return the stage-two logits [B, L] for the chosen slots [B], given features [B, L, P] and a mask [B, L]."""
         weights = self.network.weights
         _validate_features("a placement", features, len(weights.place_features) - 1)
 

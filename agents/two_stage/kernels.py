@@ -14,20 +14,20 @@ from allocenv.agents.two_stage.layers import ONE, ZERO, add, dot, linear, relu
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation
 from allocenv.jit import kernel, merged
 
-CLIP = 8.0  # the bound of attention scores before exp, which spares a search for the maximum
+CLIP = 8.0  # attention scores are clipped before exp, which avoids searching for the maximum
 FORBIDDEN = -1e9  # the logit of masked options
-NEGLIGIBLE = 1e-12  # as a weight in a mean whose largest weight is 1; subnormal numbers are slow
+NEGLIGIBLE = 1e-12  # smaller attention weights are skipped, because subnormal numbers are slow
 
 
 class Encoding(NamedTuple):
-    """What the network has computed from a batch's last observation, and scratch space."""
+    """The cached activations for a batch's last observation, and scratch space."""
 
     slots: FloatArray  # [B, S, 2 D]  the hidden units of `embed_slot` and of `update_slot`
     slot_hidden: FloatArray  # [B, D, S]  before the global view is added
     bins: FloatArray  # [B, N, 3 D + Q]  the outputs of `bin_out`
-    real: BoolArray  # [B, N]  the bins that are not padding, i.e. have a feature other than zero
+    is_real_bin: BoolArray  # [B, N]  False for padding, i.e. bins whose features are all zero
     global_view: FloatArray  # [B, D]
-    stale_slots: BoolArray  # [B, S]  those that the last observation changed
+    stale_slots: BoolArray  # [B, S]  slots changed by the last observation
     stale_bins: BoolArray  # [B, N]
     bin_scratch: FloatArray  # [N, 3 D + 2]  a bin's embedding, the weighted sum of its slots, their weight, its query
     view_scratch: FloatArray  # [(Q + 1) D + C]
@@ -38,7 +38,7 @@ class Encoding(NamedTuple):
 def score_slots(
     weights: FusedWeights, encoding: Encoding, last_obs: Observation, obs: Observation, logits: FloatArray
 ) -> None:
-    """Bring the encoding from the last observation to this one, and write the stage-one logits [B, S]."""
+    """Update the encoding from `last_obs` to `obs`, and write the stage-one logits [B, S]."""
     shared = encoding.scratch[0]
     n_slots = logits.shape[1]
 
@@ -47,7 +47,9 @@ def score_slots(
         _encode_trees(weights, encoding, obs, row)
 
         view = encoding.global_view[row]
-        _summarise_bins(encoding.view_scratch, encoding.bins[row], encoding.real[row], obs.context[row], len(view))
+        _summarise_bins(
+            encoding.view_scratch, encoding.bins[row], encoding.is_real_bin[row], obs.context[row], len(view)
+        )
         linear(view, encoding.view_scratch, weights.global_view)
         relu(view)
         linear(shared, view, weights.slot_view)
@@ -98,7 +100,7 @@ def score_placements(
 
 @kernel
 def _mark_stale(slots: BoolArray, bins: BoolArray, last_obs: Observation, obs: Observation, row: int) -> None:
-    """Mark the slots [S] and bins [N] that differ between two observations, and all others of their trees."""
+    """Mark the slots [S] and bins [N] that changed between two observations, and the rest of their trees."""
     _mark_changed(bins, last_obs.bins[row], obs.bins[row])
     _mark_changed(slots, last_obs.slots[row], obs.slots[row])
     old_bin = last_obs.slot_bin[row]
@@ -147,9 +149,9 @@ def _embed_bins(weights: FusedWeights, encoding: Encoding, obs: Observation, row
             for j in range(width, 2 * width + 1):  # no slots are pooled yet
                 scratch[j] = 0.0
 
-            encoding.real[row, bin_index] = False
+            encoding.is_real_bin[row, bin_index] = False
             for j in range(obs.bins.shape[2]):
-                encoding.real[row, bin_index] |= obs.bins[row, bin_index, j] != 0
+                encoding.is_real_bin[row, bin_index] |= obs.bins[row, bin_index, j] != 0
 
 
 @merged
@@ -213,19 +215,19 @@ def _update_slots(weights: FusedWeights, encoding: Encoding, obs: Observation, r
 
 
 @kernel
-def _summarise_bins(out: FloatArray, bins: FloatArray, real: BoolArray, context: FloatArray, width: int) -> None:
-    """Write the inputs of the global view: what each query sees of the real bins, their mean, and the context."""
+def _summarise_bins(out: FloatArray, bins: FloatArray, is_real_bin: BoolArray, context: FloatArray, width: int) -> None:
+    """Write the global view's inputs: each query's attention output, the mean bin encoding, and the context."""
     n_queries = bins.shape[1] - 3 * width
     for j in range(len(out)):
         out[j] = 0.0
 
     for query in range(n_queries):
-        _attend(out[query * width : (query + 1) * width], bins, real, 3 * width + query)
+        _attend(out[query * width : (query + 1) * width], bins, is_real_bin, 3 * width + query)
 
     mean = out[n_queries * width : (n_queries + 1) * width]
     n_real = ZERO
     for bin_index in range(len(bins)):
-        if real[bin_index]:
+        if is_real_bin[bin_index]:
             add(mean, bins[bin_index, :width], ONE)
             n_real += ONE
     if n_real > 0:
@@ -236,16 +238,16 @@ def _summarise_bins(out: FloatArray, bins: FloatArray, real: BoolArray, context:
 
 
 @merged
-def _attend(out: FloatArray, bins: FloatArray, real: BoolArray, score_column: int) -> None:
-    """Write the mean of the real bins' encodings into zeros [D], weighted by the softmax of a column of scores."""
+def _attend(out: FloatArray, bins: FloatArray, is_real_bin: BoolArray, score_column: int) -> None:
+    """Add the softmax-weighted mean of the bin encodings to `out` [D], which must be zeroed."""
     max_score = np.float32(FORBIDDEN)
     for bin_index in range(len(bins)):
-        if real[bin_index] and bins[bin_index, score_column] > max_score:
+        if is_real_bin[bin_index] and bins[bin_index, score_column] > max_score:
             max_score = bins[bin_index, score_column]
 
     total = ZERO
     for bin_index in range(len(bins)):
-        score = bins[bin_index, score_column] if real[bin_index] else np.float32(FORBIDDEN)
+        score = bins[bin_index, score_column] if is_real_bin[bin_index] else np.float32(FORBIDDEN)
         attention = np.exp(score - max_score)
         if attention > NEGLIGIBLE:
             add(out, bins[bin_index, : len(out)], attention)

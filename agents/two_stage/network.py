@@ -1,15 +1,16 @@
-"""Two-stage network: an encoder that follows which bin holds which slot, and a head for each stage.
+"""The two-stage network: an encoder that follows the slot-to-bin assignment, and a head for each stage.
 
-The idea is VMR2L's (EuroSys 2025, section 4): attention within the tree of a bin and its slots, a global view, and
-first a slot, then a placement under its mask. Here the cost is linear: a slot attends to its own bin, a bin to its own
-slots, and a few learned queries to all bins. The weights do not depend on the number of slots or bins.
+The design follows VMR2L (EuroSys 2025, section 4): attention within each tree (a bin and its slots), a global view, and
+a slot choice followed by a masked placement choice. The weights do not depend on the number of slots or bins.
 
-What depends on one tree only (`Trees`) is kept apart from the global view, which enters late and cheaply: after an
-action, only the trees that it touched are encoded again. Slots are many, so linear layers that follow each other are
-multiplied out before they are applied to slots; `tests/reference/two_stage_reference.py` has them one by one.
+Three things keep it fast:
 
-This is the form that learns, in imitation or in SB3's PPO. Trained weights act through the same network as kernels
-(`inference.py`).
+- The cost is linear. A slot attends to its own bin, a bin to its own slots, and a few learned queries to all bins.
+- Per-tree encodings (`Trees`) are separate from the global view, so an action only invalidates the trees it touched.
+- Consecutive linear layers are multiplied together before being applied to the many slots. See
+  `tests/reference/two_stage_reference.py` for the unfused version.
+
+This torch module is used for imitation and PPO. Inference runs the same network as compiled kernels (`inference.py`).
 
 Shapes: B instances, S slots, N bins, L placements (N * V), D width, Q queries.
 """
@@ -47,9 +48,9 @@ class TwoStageNetwork(BaseTwoStageNetwork):
     """The built-in network of the two-stage agent: attention between each bin and its slots, and a global view.
 
     Args:
-        widths: numbers of features in the observation.
-        width: units of each hidden layer.
-        n_queries: number of learned queries that summarise the bins.
+        widths: the observation's feature counts.
+        width: the number of units per hidden layer.
+        n_queries: the number of learned queries that summarise the bins.
 
     Source: Ding et al., "VMR2L", EuroSys 2025, section 4.
     """
@@ -136,14 +137,14 @@ class TwoStageNetwork(BaseTwoStageNetwork):
         mean = membership.sum_per_bin(embedded * attention) / total_attention.clamp_min(1e-6)
         return linear(mean, value, value_bias) * (total_attention > 0)
 
-    def encode_global_view(self, trees: Trees, real: Tensor, context: Tensor) -> Tensor:
-        """Return the global view [B, D] of the real bins, a mask [B, N], and of the context [B, C]."""
+    def encode_global_view(self, trees: Trees, is_real_bin: Tensor, context: Tensor) -> Tensor:
+        """Return the global view [B, D] of the bins and the context [B, C]. `is_real_bin` [B, N] masks out padding."""
         key, value = self.bin_key_value.weight.chunk(2)  # the keys' bias does not change the softmax
         scores = linear(trees.bins, self.queries @ key / self.width**0.5).transpose(1, 2)  # [B, Q, N]
-        attention = scores.masked_fill(~real[:, None], FORBIDDEN).softmax(-1)
+        attention = scores.masked_fill(~is_real_bin[:, None], FORBIDDEN).softmax(-1)
         summaries = linear(attention @ trees.bins, value, self.bin_key_value.bias[self.width :]).flatten(1)
 
-        mean = (trees.bins * real[..., None]).sum(1) / real.sum(1, keepdim=True).clamp_min(1)
+        mean = (trees.bins * is_real_bin[..., None]).sum(1) / is_real_bin.sum(1, keepdim=True).clamp_min(1)
         global_view: Tensor = self.view(torch.cat([summaries, mean, context], -1))
         return global_view
 
@@ -183,22 +184,22 @@ class TwoStageNetwork(BaseTwoStageNetwork):
 
 
 class _Membership:
-    """Which bin holds which slot, for tensors whose first two axes are flattened: [B S, ...] and [B N, ...]."""
+    """The slot-to-bin assignment, for tensors whose first two axes are flattened: [B S, ...] and [B N, ...]."""
 
     def __init__(self, slot_bin: Tensor, n_bins: int) -> None:
         n_rows = len(slot_bin)
         self.total_bins = n_rows * n_bins
 
-        # Slots without a bin belong to a spare one at the end.
+        # Unassigned slots point to an extra bin at the end.
         row_offsets = n_bins * torch.arange(n_rows, device=slot_bin.device)[:, None]
         self.bin_index = (slot_bin.long() + row_offsets).where(slot_bin >= 0, self.total_bins).flatten()
 
     def bin_of_each_slot(self, bins: Tensor) -> Tensor:
-        """Return for each slot the row of its bin in a tensor [B N, D], or zeros: [B S, D]."""
+        """Gather each slot's bin row from `bins` [B N, D], with zeros for unassigned slots: [B S, D]."""
         return pad(bins, (0, 0, 0, 1)).index_select(0, self.bin_index)
 
     def sum_per_bin(self, slots: Tensor) -> Tensor:
-        """Return for each bin the sum of its slots' rows in a tensor [B S, D]: [B N, D]."""
+        """Sum the rows of `slots` [B S, D] by bin: [B N, D]."""
         sums = slots.new_zeros(self.total_bins + 1, slots.shape[1])
         return sums.index_add_(0, self.bin_index, slots)[:-1]
 

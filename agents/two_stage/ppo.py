@@ -27,7 +27,7 @@ FEATURES = "placement_features"
 
 
 class StageTwo:
-    """Stage-two inputs in the last step of every row; written by the policy, stored by the buffer."""
+    """The stage-two inputs from each row's latest step. The policy writes them, and the buffer stores them."""
 
     def __init__(self, batch: Batch) -> None:
         self.batch = batch
@@ -52,7 +52,7 @@ class StageTwo:
 
 
 class TwoStageActorCritic(ActorCriticPolicy):
-    """Policy with one log-probability over both stages: log p(slot) + log p(placement | slot)."""
+    """A policy with one log-probability over both stages: log p(slot) + log p(placement | slot)."""
 
     def __init__(
         self,
@@ -116,7 +116,7 @@ class TwoStageActorCritic(ActorCriticPolicy):
 
 
 class TwoStageBuffer(DictRolloutBuffer):
-    """Rollout buffer that stores stage-two inputs and shares the reward of a macro-move among its steps.
+    """A rollout buffer that stores stage-two inputs and shares the reward of a macro-move among its steps.
 
     Several slots often have to leave one bin before anything is gained. With `macro_credit`, a positive reward is
     shared equally with the unrewarded steps of the same episode that took from the same bin since its last reward. The
@@ -154,9 +154,9 @@ def share_credit(rewards: Array, sources: Array, starts: Array) -> None:
     """Share each positive reward with the unrewarded steps from the same source before it, in place.
 
     Args:
-        rewards: [T, B]
-        sources: [T, B] the bin that held the chosen slot's item, or -1
-        starts: [T, B] whether the step is the first of an episode
+        rewards: the reward of each step, [T, B].
+        sources: the bin that held the chosen slot's item, or -1, [T, B].
+        starts: whether each step is the first of an episode, [T, B].
     """
     n_steps, n_rows = rewards.shape
     for row in range(n_rows):

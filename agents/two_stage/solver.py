@@ -1,4 +1,4 @@
-"""Planning with a two-stage network: the best of many trajectories, or the start of a search."""
+"""Planning with a two-stage network: take the best of many trajectories, or warm-start a search."""
 
 from collections.abc import Callable
 from functools import partial
@@ -12,7 +12,7 @@ from allocenv.core.batch import Batch
 from allocenv.core.clock import is_counted, perf_counter
 from allocenv.core.solver import Solution, Solver, SolverOptions
 
-# What one step of decoding takes, for the counted clock.
+# The cost of one decoding step, as charged to the counted clock.
 SECONDS_PER_STEP = 4e-4
 SECONDS_PER_ROW = 4e-4
 
@@ -42,16 +42,16 @@ class TwoStageSolver:
                 return True
             return perf_counter(SECONDS_PER_STEP + SECONDS_PER_ROW * n_rows) - start_time >= options.seconds
 
-        must_finish = is_counted() and not problem.may_stop  # as in `PolicySolver`: a fragment would be no plan
+        must_finish = is_counted() and not problem.may_stop  # as in `PolicySolver`: a partial plan is invalid
         best = best_trajectory(self.network, problem, instance, 1, None, options.stop if must_finish else should_stop)
 
         n_tried = 1
         while not should_stop() and (self.trajectories is None or n_tried < self.trajectories):
             n_rows = BATCH_ROWS if self.trajectories is None else min(BATCH_ROWS, self.trajectories - n_tried)
             stop = partial(should_stop, n_rows)
-            sampled = best_trajectory(self.network, problem, instance, n_rows, options.rng, stop)
-            if sampled.objective < best.objective:
-                best = sampled
+            candidate = best_trajectory(self.network, problem, instance, n_rows, options.rng, stop)
+            if candidate.objective < best.objective:
+                best = candidate
             n_tried += n_rows
 
         if options.start is not None and options.start.objective <= best.objective:
@@ -68,12 +68,12 @@ class GuidedSolver:
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
         start_time = perf_counter()
-        initial = self.greedy(problem, instance, options)
+        warm_start = self.greedy(problem, instance, options)
 
         seconds_left = options.seconds - (perf_counter() - start_time)
         if seconds_left <= 0:
-            return initial
-        return self.search(problem, instance, options._replace(seconds=seconds_left, start=initial))
+            return warm_start
+        return self.search(problem, instance, options._replace(seconds=seconds_left, start=warm_start))
 
 
 def best_trajectory(
@@ -89,12 +89,12 @@ def best_trajectory(
     If a plan may not stop early, only finished episodes count.
 
     Args:
-        network: scores the actions.
-        problem: must have room for the instance.
-        instance: where all trajectories start.
+        network: the network that scores the actions.
+        problem: the problem, sized to fit the instance.
+        instance: the instance to solve.
         n_rows: the number of trajectories. The first is greedy.
-        rng: samples the others; with None they are greedy too.
-        stop: called before each step; decoding ends once it returns True.
+        rng: the generator for sampling the other trajectories; with None they are greedy too.
+        stop: a function called before each step. Decoding ends once it returns True.
     """
     batch = Batch(problem, n_rows)
     batch.load([instance] * n_rows)
@@ -103,7 +103,7 @@ def best_trajectory(
     policy = TwoStagePolicy(network, rng)
     acted_on = np.zeros((n_rows, problem.sizes.slots), np.bool_)
     if problem.slots_persist and problem.may_stop:
-        policy.barred = acted_on
+        policy.excluded_slots = acted_on
 
     cost_history = [np.where(problem.may_stop, batch.costs(), np.inf)]
     action_history = []

@@ -1,5 +1,6 @@
-"""The program `allocenv`. Its commands import what is slow to load only when they run, which keeps `--help` fast."""
+"""The `allocenv` entry point. Commands defer slow imports until they run, which keeps `--help` fast."""
 
+import re
 import sys
 from importlib.metadata import version
 from typing import Annotated
@@ -14,10 +15,16 @@ from allocenv.cli.list import list_command
 from allocenv.cli.train import train_command
 from allocenv.cli.tune import tune_command
 from allocenv.core.clock import ended_by_interrupt
-from allocenv.utils.errors import one_line
+from allocenv.utils.errors import ArgumentError, one_line
 
-USER_ERROR = 2  # the exit status, as for a wrong option
+USER_ERROR = 2  # the same exit status as for an invalid option
 MAX_ERROR_LENGTH = 1000
+
+#: A keyword argument in the message of an `ArgumentError`, such as `out` or `engine='ray'`.
+_KEYWORD_ARGUMENT = re.compile(
+    r"`(?P<name>address|against|animate|engine|env_runners|learners|limit|out|processes|reference|seconds|seeds)"
+    r"(?:='(?P<value>\w+)')?`"
+)
 
 app = typer.Typer(
     name="allocenv",
@@ -76,10 +83,19 @@ _add_group(data, "generate", "Generate synthetic data in a format that `plan` re
 app.add_typer(data, name="data")
 
 
+def _as_flag(keyword: re.Match[str]) -> str:
+    """Return the command-line form of a keyword argument, such as `--engine ray`."""
+    flag = "--" + keyword["name"].replace("_", "-")
+    return f"{flag} {keyword['value']}" if keyword["value"] else flag
+
+
 def main() -> None:
     """Run the command line; report user errors in one line."""
     try:
         app(prog_name="allocenv")
     except (ValueError, OSError) as error:
-        typer.echo(f"Error: {one_line(str(error), MAX_ERROR_LENGTH)}", err=True)
+        message = str(error)
+        if isinstance(error, ArgumentError):
+            message = _KEYWORD_ARGUMENT.sub(_as_flag, message)
+        typer.echo(f"Error: {one_line(message, MAX_ERROR_LENGTH)}", err=True)
         sys.exit(USER_ERROR)

@@ -10,7 +10,7 @@ from allocenv.cli.evaluate import EPISODES_SUFFIX, evaluate_episodes
 from allocenv.cli.plan import plan_instance
 
 Command: TypeAlias = Callable[..., None]
-CommandsByGroup: TypeAlias = Mapping[str, Mapping[str, Command]]  # group -> name of the command -> its function
+CommandsByGroup: TypeAlias = Mapping[str, Mapping[str, Command]]  # group -> command name -> function
 
 
 def commands_of(problem_name: str, group: str) -> Mapping[str, Command]:

@@ -13,7 +13,7 @@ DEFAULT_REPORT = Path("out/report.html")
 def compare_command(
     runs: Annotated[
         list[Path],
-        typer.Argument(help="Folders written by `allocenv evaluate --out`, `train` or `tune`, or folders above them."),
+        typer.Argument(help="Output folders of `allocenv evaluate --out`, `train` or `tune`, or their parents."),
     ],
     reference: Reference = None,
     html: Annotated[Path, typer.Option(help="HTML report with all tables, charts and pictures.")] = DEFAULT_REPORT,

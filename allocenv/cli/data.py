@@ -6,7 +6,7 @@ import typer
 
 
 def data_command(context: typer.Context) -> None:
-    """List, download, convert and generate data. Without a command: published data sets, licences and data folder."""
+    """List, download, convert and generate data. With no command, show the data sets, licences and data folder."""
     if context.invoked_subcommand is None:
         from allocenv.datasets.commands import print_datasets
 

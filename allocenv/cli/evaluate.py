@@ -71,20 +71,20 @@ def evaluate_episodes(
 
 
 def _parse_agents(arguments: Sequence[str]) -> dict[str, Sequence[object]]:
-    """Return the agents of each row of the table by its name, from the values of --agent: `AGENT` or `NAME=AGENT`."""
+    """Group the --agent values (`AGENT` or `NAME=AGENT`) by the name of their table row."""
     from allocenv.agents.evaluation.grouping import load_agent_groups
 
-    named: dict[str, list[str]] = {}
-    unnamed = []
+    named_sources: dict[str, list[str]] = {}
+    unnamed_sources = []
     for argument in arguments:
         name, _, source = argument.partition("=")
         if name and source and not Path(argument).exists():
-            named.setdefault(name, []).append(source)
+            named_sources.setdefault(name, []).append(source)
         else:
-            unnamed.append(argument)
+            unnamed_sources.append(argument)
 
-    groups = load_agent_groups(unnamed)
-    duplicates = groups.keys() & named.keys()
+    groups = load_agent_groups(unnamed_sources)
+    duplicates = groups.keys() & named_sources.keys()
     if duplicates:
         raise ValueError(f"--agent: two agents are called {min(duplicates)}; give one of them another NAME.")
-    return {**groups, **named}
+    return {**groups, **named_sources}

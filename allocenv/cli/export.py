@@ -7,7 +7,7 @@ import typer
 
 
 def export_weights(
-    run: Annotated[Path, typer.Argument(help="Run folder of a training.")],
+    run: Annotated[Path, typer.Argument(help="Folder of a training run.")],
     name: Annotated[str, typer.Option(help="File name of the weights and their card, such as vm_two_stage.")],
     out: Annotated[Path, typer.Option(help="Folder for both files.")] = Path("out/weights"),
     which: Annotated[str, typer.Option(help="Checkpoint: best, last, or its name.")] = "best",

@@ -11,9 +11,9 @@ from allocenv.problems.registry import PROBLEMS, REGISTRY
 
 
 class ProblemGroup(typer.core.TyperGroup):
-    """A group that loads the commands of a problem when they are first asked for.
+    """A group that loads each problem's commands on first use.
 
-    Contexts and commands are typed `Any`: they are Click's, which newer versions of Typer replace by a private copy.
+    Contexts and commands are typed as `Any` because newer versions of Typer replace Click's classes with private ones.
     """
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
@@ -21,7 +21,7 @@ class ProblemGroup(typer.core.TyperGroup):
             problem_name = cmd_name.removesuffix(EPISODES_SUFFIX)
             if problem_name in PROBLEMS:
                 self._add_commands_of(problem_name)
-            else:  # a command with a name of its own, such as `data convert`, or a typing error
+            else:  # a command not named after a problem, such as `data convert`, or a typo
                 self._add_all_commands()
         return self.commands.get(cmd_name)
 

@@ -15,9 +15,9 @@ from allocenv.wrappers.page import environment_page
 #: The instance sets of a problem that has none of its own.
 DEFAULT_INSTANCE_SETS = {
     "default": "20 random instances",
-    "validation": "20 other instances; training chooses its best checkpoint by the first 16",
+    "validation": "20 other instances; training uses the first 16 to select its best checkpoint",
 }
-TEST_SET_DESCRIPTION = "20 instances sampled as in training, with the parameters of --set; no training has seen them"
+TEST_SET_DESCRIPTION = "20 held-out instances, sampled as in training with the parameters from --set"
 
 
 def print_overview() -> None:

@@ -8,7 +8,7 @@ import typer
 
 AGENT_SOURCES = (
     "a run folder, a checkpoint in it, a pretrained name, a .safetensors file, a function or torch module as "
-    "module:name, or an SB3 .zip (it holds pickles, which can run any code: name only files that you trust)"
+    "module:name, or an SB3 .zip (it holds pickles, which can run any code: load only files you trust)"
 )
 
 Overrides = Annotated[
@@ -32,10 +32,10 @@ Reference = Annotated[
     str | None, typer.Option(help="Baseline for paired differences (default: the best non-oracle method).")
 ]
 
-# Options of an evaluation on episodes of the environment
+# Options for evaluating on environment episodes
 
 AGENTS_HELP = (
-    f"An agent to include: {AGENT_SOURCES}. Repeatable. A folder of runs stands for all of them, and seeds of one "
+    f"An agent to include: {AGENT_SOURCES}. Repeatable. A folder of runs includes all of them, and seeds of one "
     "config share a row. NAME=AGENT names the row; agents with the same NAME are its seeds."
 )
 
@@ -56,12 +56,12 @@ Animate = Annotated[
     bool, typer.Option("--animate", help="With --out: also animate the best plan of the first instance (GIF).")
 ]
 
-#: The parameters of `evaluate_episodes` that mean nothing when a trace or a recorded run is replayed.
+#: The `evaluate_episodes` parameters that do not apply when replaying a trace or a recorded run.
 EPISODE_OPTIONS = ("instances", "against", "agent", "seconds", "set_", "engine", "address", "reference", "animate")
 
 
 def given_options(context: typer.Context, names: Collection[str]) -> list[str]:
-    """Return the flags, such as `--set`, of those of the named parameters that the user has set."""
+    """Return the flags, such as `--set`, for any of the named parameters that were given on the command line."""
     flags = []
     for parameter in context.command.params:
         if parameter.name is None or parameter.name not in names:

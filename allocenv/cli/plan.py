@@ -16,7 +16,7 @@ def plan_instance(
     time: Annotated[str, typer.Option(help="Planning time limit, such as 5s, 500ms or 2m.")] = "5s",
     set_: Params = None,
     seed: Annotated[int, typer.Option(min=0, help="Random seed.")] = 0,
-    agent: Annotated[str | None, typer.Option(help=f"An agent that joins the solvers: {AGENT_SOURCES}.")] = None,
+    agent: Annotated[str | None, typer.Option(help=f"An agent to run alongside the solvers: {AGENT_SOURCES}.")] = None,
     out: Annotated[Path, typer.Option(help="Folder for plan.json and picture.png.")] = Path("out/plan"),
 ) -> None:
     """Plan one instance of an instance set, and write the actions, the objective and its bound."""

@@ -8,7 +8,7 @@ import typer
 import allocenv
 from allocenv.cli.options import Address, Overrides, Where
 
-EXIT_INTERRUPTED = 130  # as shells report Ctrl-C
+EXIT_INTERRUPTED = 130  # the shell's exit status for Ctrl-C
 
 
 def train_command(
@@ -79,5 +79,5 @@ def train_command(
         typer.echo(f"Finished: {run}")
 
     problem = RunConfig.load(run / "config.toml").problem
-    agent_folder = run.parent if seeds else run  # a folder of runs stands for all its seeds
+    agent_folder = run.parent if seeds else run  # evaluating the parent folder includes every seed
     typer.echo(f"Compare it with the baselines: allocenv evaluate {problem} --agent {agent_folder}")

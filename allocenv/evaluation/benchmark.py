@@ -24,10 +24,10 @@ from allocenv.evaluation.runner import RowListener, collect_rows
 from allocenv.utils.errors import one_line
 from allocenv.utils.profiling import Usage
 
-#: A solver whose time limit is already set.
+#: A solver bound to a time limit.
 Solve: TypeAlias = Callable[[Problem, Instance, np.random.Generator], Solution]
 
-MAX_ERROR_LENGTH = 600  # characters of a method's exception that its row keeps
+MAX_ERROR_LENGTH = 600  # the longest exception message stored in a row, in characters
 
 
 def with_time_limit(solver: Solver, seconds: float) -> Solve:
@@ -68,9 +68,9 @@ class Benchmark:
     The measured times assume that the machine runs nothing but the workers.
 
     Args:
-        problem: must have room for the instances.
-        instances: pairs of a label and an instance.
-        rounds: the methods by name. A method may recur in several rounds, with different time limits.
+        problem: the problem, sized to fit the instances.
+        instances: (label, instance) pairs.
+        rounds: each round's methods by name. A method may appear in several rounds with different time limits.
     """
 
     problem: Problem
@@ -101,11 +101,11 @@ class Benchmark:
         """Run all tasks, and return their rows in a fixed order.
 
         Args:
-            pool: workers whose work is this benchmark.
+            pool: a pool whose `Work` is this benchmark.
             seed: the first seed.
-            seeds: how many consecutive seeds each method runs with.
-            listener: called with each row as it arrives.
-            cache: holds the results of finished tasks, which are not run again.
+            seeds: the number of consecutive seeds per method.
+            listener: a function called with each row as it arrives.
+            cache: a store of finished tasks, which are not run again.
         """
         grid = itertools.product(range(len(self.rounds)), range(len(self.instances)), range(seed, seed + seeds))
         tasks = [f"{round_index}/{instance_index}/{task_seed}" for round_index, instance_index, task_seed in grid]

@@ -1,4 +1,4 @@
-"""The results of an unfinished run on disk, from which the run resumes after it was stopped or killed."""
+"""An on-disk cache of partial results, so that a stopped or killed run can resume."""
 
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -18,9 +18,9 @@ class ResultCache:
     """A folder of shards. A shard is a JSON file with the results of some tasks, written atomically and never changed.
 
     Args:
-        folder: the shards go into its subfolder `key`.
+        folder: the parent folder. Shards are written to `folder / key`.
         key: a hash of everything that determines the results. Shards with other keys are left alone.
-        log: receives messages for the user, such as about damaged shards.
+        log: a function that shows messages to the user, such as warnings about damaged shards.
     """
 
     def __init__(self, folder: Path, key: str, log: Callable[[str], None]) -> None:
@@ -73,13 +73,13 @@ def run_resumable(pool: Pool, tasks: Sequence[Task], cache: ResultCache | None) 
         yield from run_tasks(pool, tasks)
         return
 
-    stored = cache.read()
-    cached = {task: stored[task] for task in tasks if task in stored}
-    if cached:
-        cache.log(f"Resuming from {cache.folder}. Tasks already finished: {len(cached)} of {len(tasks)}.")
-        yield cached
+    stored_results = cache.read()
+    cached_results = {task: stored_results[task] for task in tasks if task in stored_results}
+    if cached_results:
+        cache.log(f"Resuming from {cache.folder}. Tasks already finished: {len(cached_results)} of {len(tasks)}.")
+        yield cached_results
 
-    remaining = [task for task in tasks if task not in cached]
-    for results in run_tasks(pool, remaining):
+    remaining_tasks = [task for task in tasks if task not in cached_results]
+    for results in run_tasks(pool, remaining_tasks):
         cache.write(results)
         yield results

@@ -14,7 +14,7 @@ class Cell(NamedTuple):
 
     header: str
     text: str
-    number: float | None = None  # the value to sort by; None in a column of words
+    number: float | None = None  # the value to sort by; None in a text column
     interval: str = ""
     brief: bool = True  # whether the cell is also part of the format's short table
 
@@ -25,7 +25,7 @@ class Cell(NamedTuple):
 
 
 def name_cell(summary: MethodSummary, warning: str | None) -> Cell:
-    """Return the method's name, with its number of training seeds and, in capitals, why it is invalid."""
+    """Return the method's name, annotated with its number of training seeds and any reason it is invalid."""
     remarks = []
     if summary.n_runs > 1:
         remarks.append(f"{summary.n_runs} seeds")
@@ -48,7 +48,7 @@ def objective_cell(summary: MethodSummary) -> Cell:
 
 
 def general_cells(summary: MethodSummary, results: Results, reference: str | None) -> list[Cell]:
-    """Return the numbers that every problem has. The brief ones appear in Markdown; the HTML report has all."""
+    """Return the cells common to all problems. Markdown shows the brief ones; the HTML report shows all."""
     comparisons = _comparison_cells(summary, results, choose_reference(results.final(), reference))
     if not summary.valid:
         comparisons = [cell._replace(text=NOT_RANKED, interval="") for cell in comparisons]
@@ -88,7 +88,7 @@ def _comparison_cells(summary: MethodSummary, results: Results, reference: str) 
         Cell("IQM of gaps (95 %)", unit.text(iqm.mean), iqm.mean, iqm_range, brief=False),
         _interval_cell(f"difference to {reference}", summary.difference, "+.4f"),
         Cell(f"win rate against {reference}", f"{100 * win_rate:.0f} %", win_rate, brief=False),
-        Cell("best or tied", f"{100 * summary.share_best:.0f} %", summary.share_best),
+        Cell("best or tied", f"{100 * summary.best_fraction:.0f} %", summary.best_fraction),
         Cell("proven optimal", f"{summary.n_proven}/{n_plans}", summary.n_proven),
     ]
 

@@ -25,12 +25,12 @@ if TYPE_CHECKING:
 COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8c8c8c", "#7a5fb5")
 MARKERS = ("o", "s", "^", "D", "v", "P", "X", "*")
 BASELINE_DASHES = (":", "--", "-.", (0, (1, 4)), (0, (9, 3)), (0, (6, 2, 1, 2, 1, 2)))
-TEXT_COLOUR = "#010203"  # a placeholder, which `_to_svg` replaces by the colour of the page's text
+TEXT_COLOUR = "#010203"  # a placeholder that `_to_svg` replaces with the page's text colour
 
 FIGURE_INCHES = (7.2, 3.6)
 LINE_WIDTH = 1.6
 MAX_METHODS = len(COLOURS)
-LINEAR_GAP_RANGE = 1.0  # axes of gaps are logarithmic, but linear below this, where the best methods lie
+LINEAR_GAP_RANGE = 1.0  # gap axes are logarithmic, but linear below this value, where the best methods lie
 PROFILE_QUANTILE = 0.95  # a performance profile leaves out the gaps above this quantile
 
 
@@ -39,7 +39,7 @@ class LearningCurve:
     """The validation objective of one config at n points of its training, for each of S seeds."""
 
     name: str
-    steps: Array  # [n]  as the agent counts them
+    steps: Array  # [n]  training steps, in the agent's own unit
     minutes: Array  # [n]  the mean over the seeds
     values: Array  # [n, S]
     baselines: Mapping[str, float] = field(default_factory=dict)  # name -> objective on the same instances
@@ -94,7 +94,7 @@ def plot_gaps_by_instance(results: Results, methods: Sequence[str]) -> str:
 
 
 def plot_performance_profiles(results: Results, methods: Sequence[str]) -> str:
-    """Plot the share of instances on which each method's gap is at most x."""
+    """Plot the fraction of instances on which each method's gap is at most x."""
     gaps_by_method = {method: _instance_gaps(results, method) for method in methods}
     quantiles = [np.nanquantile(instance_gaps, PROFILE_QUANTILE) for instance_gaps in gaps_by_method.values()]
     max_threshold = max(1e-3, float(np.nanmax(quantiles)))
@@ -102,8 +102,8 @@ def plot_performance_profiles(results: Results, methods: Sequence[str]) -> str:
 
     with _chart("profile") as (figure, axes):
         for method, colour in zip(methods, COLOURS, strict=False):
-            shares = performance_profile(gaps_by_method[method], thresholds)
-            axes.plot(thresholds, shares, label=method, color=colour, linewidth=LINE_WIDTH)
+            fractions = performance_profile(gaps_by_method[method], thresholds)
+            axes.plot(thresholds, fractions, label=method, color=colour, linewidth=LINE_WIDTH)
 
         axes.set_xlabel(_gap_label(results))
         axes.set_ylabel("share of instances within this gap")
@@ -141,13 +141,13 @@ def plot_learning_curves(curves: Sequence[LearningCurve], unit: Literal["steps",
 
 
 def _instance_gaps(results: Results, method: str) -> Array:
-    """Return a method's gap on each instance at its longest time limit, in the unit of the axes, [instances]."""
+    """Return a method's gap on each instance at its longest time limit, in axis units, [instances]."""
     instance_gaps: Array = gap_unit(results).factor * gaps(results.final(), method).mean(axis=1)
     return instance_gaps
 
 
 def _time_and_gap_by_limit(results: Results, method: str) -> tuple[list[float], list[float]]:
-    """Return a method's mean wall time and its mean gap, in the unit of the axes, for each of its time limits."""
+    """Return a method's mean wall time and mean gap (in axis units) for each of its time limits."""
     best_by_instance = dict(zip(results.labels, best_known(results), strict=True))
     scale = gap_scale(results.final()) or 1.0
     factor = gap_unit(results).factor
@@ -168,12 +168,12 @@ def _gap_label(results: Results) -> str:
 
 
 def _gap_limits(max_gap: float) -> tuple[float, float]:
-    """Return the limits of an axis of gaps, with room for the markers at both ends."""
+    """Return the limits for a gap axis, with room for the markers at both ends."""
     return -0.15, 1.5 * max(LINEAR_GAP_RANGE, max_gap)
 
 
 def _styles() -> Iterator[dict[str, Any]]:
-    """Yield the arguments of `plot` for one line after another."""
+    """Yield `plot` style arguments for successive lines."""
     for colour, marker in itertools.cycle(zip(COLOURS, MARKERS, strict=True)):
         yield {"color": colour, "marker": marker, "markersize": 4, "linewidth": LINE_WIDTH}
 

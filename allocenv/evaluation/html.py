@@ -61,7 +61,7 @@ class _Picture(NamedTuple):
 
 
 class _Section(NamedTuple):
-    """What the template shows of one evaluation."""
+    """The template's data for one evaluation."""
 
     title: str
     description: str
@@ -83,7 +83,7 @@ def render_report(
     """Return the HTML document.
 
     Args:
-        evaluations: each gets a section with its table, charts and pictures.
+        evaluations: the evaluations to show, each in a section with its table, charts and pictures.
         curves: the learning curves of training runs.
         reference: the baseline for paired differences, in the evaluations that include this method.
         searches: the results of hyperparameter searches.
@@ -124,7 +124,7 @@ def _section(evaluation: SavedEvaluation, reference: str | None) -> _Section:
 
 
 def _overview_row(summaries: Sequence[MethodSummary], results: Results) -> list[Cell]:
-    """Return the cells about the best valid method that is not an oracle."""
+    """Return the overview cells for the best valid non-oracle method."""
     best = min(summaries, key=lambda summary: (not summary.valid, summary.kind == "oracle", summary.objective.mean))
     n_instances = len(results.labels)
     return [
@@ -172,7 +172,7 @@ def _training_charts(curves: Sequence[LearningCurve]) -> list[_Chart]:
 
 
 def _read_pictures(evaluation: SavedEvaluation) -> list[_Picture]:
-    """Return those of an evaluation's pictures whose files still exist."""
+    """Return the evaluation's pictures, skipping any whose file no longer exists."""
     pictures = []
     for name, caption in evaluation.results.pictures.items():
         file = evaluation.folder / name

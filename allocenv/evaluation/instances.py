@@ -10,7 +10,7 @@ from allocenv.core import Instance, Problem
 from allocenv.core.batch import Batch
 from allocenv.utils.hashing import fingerprint
 
-#: The set that is sampled with the problem's parameters. No training has seen it, or chosen a checkpoint by it.
+#: The held-out set, sampled with the problem's parameters. It is used for neither training nor checkpoint selection.
 TEST_SET = "test"
 
 N_PROBES = 3  # the number of instances that are sampled to see whether a parameter has an effect
@@ -22,12 +22,12 @@ def instances_of(problem: Problem, set_name: str) -> Iterator[tuple[str, Instanc
     Raises:
         ValueError: there is no set of this name.
     """
-    # Where instances share data, sampled ones would overlap with those of the training.
+    # If instances share data, newly sampled ones would overlap with the training instances.
     if not is_test_set(set_name) or problem.instances_share_data:
         yield from problem.instance_set(set_name)
         return
 
-    # A source with one snapshot gives the same instance every time. Its copies would pass for independent evidence.
+    # A single-snapshot source yields the same instance every time. Duplicates would overstate the sample size.
     fingerprints = set()
     for index, (_, instance) in enumerate(Problem.instance_set(problem, "default")):
         instance_fingerprint = fingerprint(instance)
@@ -42,9 +42,9 @@ def is_test_set(set_name: str) -> bool:
 
 
 def with_room_for(problem: Problem, instances: Sequence[Instance]) -> Problem:
-    """Return `problem.for_instances(instances)`, or the problem itself if that is merely larger than necessary.
+    """Return the problem unchanged if it is already large enough, and otherwise `problem.for_instances(instances)`.
 
-    Keeping the problem keeps its spaces, which a network of a fixed size needs.
+    Keeping the problem preserves its spaces, which a fixed-size network needs.
     """
     resized = problem.for_instances(instances)
     current = problem.sizes
@@ -79,7 +79,7 @@ def validate_params_used(problem: Problem, params: Mapping[str, Any], set_name: 
 
 
 def _is_ignored_by_source(problem: Any, name: str, value: object) -> bool:
-    """Return whether the problem, a dataclass, has a source whose instances do not depend on a changed parameter."""
+    """Return whether the problem has a custom source that ignores this non-default parameter."""
     defaults = {field.name: field.default for field in fields(problem)}
     has_default_source = getattr(problem, "source", None) == defaults.get("source")
     if name == "source" or has_default_source or value == defaults[name]:

@@ -22,13 +22,13 @@ NOT_REPRODUCIBLE = "NOT REPRODUCIBLE"  # so leakage cannot be checked
 TRAINED_ON_THESE = "TRAINED ON THESE INSTANCES"
 
 N_CHECKED_INSTANCES = 2
-N_TRAINING_INSTANCES = 256  # that are sampled again, to compare them with those of the evaluation
+N_TRAINING_INSTANCES = 256  # training instances to resample and compare with the evaluation instances
 
 
 def leakage_warnings(
     problem: Problem, instances: Sequence[Instance], methods: Mapping[str, Solve], seed: int = 0
 ) -> dict[str, str]:
-    """Return the warning of each method that reads the future or cannot be checked. Oracles are exempt."""
+    """Return a warning for each method that reads the future or cannot be checked. Oracles are exempt."""
     has_hidden_future = problem.resample_future(instances[0], np.random.default_rng(seed)) is not None
     if not has_hidden_future:
         return {}
@@ -54,8 +54,8 @@ def is_reproducible(problem: Problem, instance: Instance, solve: Solve, seed: in
 def reads_the_future(problem: Problem, instances: Sequence[Instance], solve: Solve, seed: int = 0) -> bool:
     """Return whether a method acts differently when only data that it cannot observe has changed.
 
-    The method plans an instance, and a variant with another future. If the plans part before anything observable
-    differs, it has used hidden data.
+    The method solves an instance and a variant with a different future. If the two plans diverge before anything
+    observable differs, it has used hidden data.
     """
     for index, instance in enumerate(instances[:N_CHECKED_INSTANCES]):
         variant = problem.resample_future(instance, np.random.default_rng([seed, index]))
@@ -79,10 +79,10 @@ def trained_on(problem: Problem, training_problem: Problem, instances: Iterable[
     """Return whether a training run with this seed starts episodes on any of the instances, or on part of their data.
 
     Args:
-        problem: the problem of the evaluation.
-        training_problem: the problem with the parameters of the training.
-        instances: those of the evaluation.
-        seed: the seed of the training.
+        problem: the problem used for evaluation.
+        training_problem: the problem used for training.
+        instances: the evaluation instances.
+        seed: the training seed.
     """
     training_instances = [
         training_problem.sample_instance(np.random.default_rng([seed, row])) for row in range(N_TRAINING_INSTANCES)

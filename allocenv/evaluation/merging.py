@@ -17,7 +17,7 @@ def merge_comparable(evaluations: Sequence[SavedEvaluation]) -> list[SavedEvalua
 
 
 def _comparability_key(evaluation: SavedEvaluation) -> str:
-    """Return a text that is the same for evaluations that may share a table."""
+    """Return a key that is equal for evaluations that can share a table."""
     results = evaluation.results
     if results.columns:  # a problem's own metrics may be relative to the other rows of the table
         return str(evaluation.folder)
@@ -30,9 +30,9 @@ def _comparability_key(evaluation: SavedEvaluation) -> str:
 
 
 def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
-    """Return the first evaluation with the methods of the second.
+    """Return the first evaluation, extended with the second one's methods.
 
-    A method that both have is kept once if its results are equal. Otherwise the second is named after its folder.
+    A method that appears in both is kept once if its results match. Otherwise the second copy is labelled by folder.
     """
     rows = list(first.results.rows)
     kinds = dict(first.results.kinds)

@@ -14,12 +14,14 @@ from concurrent.futures.process import BrokenProcessPool
 from contextlib import contextmanager
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
+from allocenv.utils.errors import ArgumentError
+
 Task: TypeAlias = str
 TaskResult: TypeAlias = Any  # a JSON value
 Work: TypeAlias = Callable[[Task], TaskResult]
 
 TARGET_CHUNK_SECONDS = 1.0  # far more than the overhead of a chunk, but little to lose if the run is killed
-MAX_CHUNKS_PER_SECOND = 200  # over all workers; one process can easily submit and store this many
+MAX_CHUNKS_PER_SECOND = 200  # total over all workers; one process can easily submit and store this many
 MIN_CHUNKS_PER_WORKER = 4  # among the remaining tasks, so that all workers finish at about the same time
 SUBMITTED_CHUNKS_PER_WORKER = 2  # so that a worker's next chunk is ready when it finishes one
 
@@ -60,27 +62,29 @@ def run_tasks(pool: Pool, tasks: Sequence[Task]) -> Iterator[dict[Task, TaskResu
     """Run all tasks, and yield the results of one or more chunks whenever these finish, in no particular order.
 
     Raises:
-        ValueError: a worker died and was not replaced. Errors of the tasks themselves are passed on.
+        ValueError: a worker died and was not replaced. Exceptions raised by the tasks are propagated.
     """
-    waiting = deque(tasks)
-    submitted: dict[Future[ChunkResult], list[Task]] = {}
+    waiting_tasks = deque(tasks)
+    running_chunks: dict[Future[ChunkResult], list[Task]] = {}
     n_finished = 0
     total_seconds = 0.0
 
-    while waiting or submitted:
+    while waiting_tasks or running_chunks:
         n_workers = pool.n_workers
         seconds_per_task = total_seconds / n_finished if n_finished else TARGET_CHUNK_SECONDS
 
-        while waiting and len(submitted) < SUBMITTED_CHUNKS_PER_WORKER * n_workers:
-            chunk = [waiting.popleft() for _ in range(_chunk_size(len(waiting), n_workers, seconds_per_task))]
+        while waiting_tasks and len(running_chunks) < SUBMITTED_CHUNKS_PER_WORKER * n_workers:
+            chunk = [
+                waiting_tasks.popleft() for _ in range(_chunk_size(len(waiting_tasks), n_workers, seconds_per_task))
+            ]
             future = pool.submit(chunk)
-            submitted[future] = chunk
+            running_chunks[future] = chunk
             if future.done():  # the chunk ran in this process; let the caller store it before the next one runs
                 break
 
         results: dict[Task, TaskResult] = {}
-        for future in wait(submitted, return_when=FIRST_COMPLETED).done:
-            chunk = submitted.pop(future)
+        for future in wait(running_chunks, return_when=FIRST_COMPLETED).done:
+            chunk = running_chunks.pop(future)
             seconds, chunk_results = future.result()
             results.update(zip(chunk, chunk_results, strict=True))
             n_finished += len(chunk)
@@ -98,7 +102,7 @@ def _chunk_size(n_waiting: int, n_workers: int, seconds_per_task: float) -> int:
 
 @contextmanager
 def local_pool(work: Work, processes: int = 1) -> Iterator[Pool]:
-    """Open a pool of this process, or of its forks. Forks inherit `work`, which therefore need not be picklable.
+    """Open a pool that runs in this process or in forks of it. Forks inherit `work`, so it need not be picklable.
 
     Raises:
         ValueError: several processes on a system that cannot fork, or one of them died.
@@ -108,7 +112,7 @@ def local_pool(work: Work, processes: int = 1) -> Iterator[Pool]:
         return
 
     if "fork" not in multiprocessing.get_all_start_methods():
-        raise ValueError(f"--processes: expected 1 on this system, which cannot fork; got {processes}.")
+        raise ArgumentError(f"`processes`: expected 1 on this system, which cannot fork; got {processes}.")
 
     pool = _ForkPool(work, processes)
     try:

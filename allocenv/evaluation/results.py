@@ -31,14 +31,14 @@ class Results(BaseResults):
         - `kind`, and `seeds`, the number of training runs.
         - `objective`, the mean, with its 95 % interval from `low` to `high`. The interval is over the training runs if
           there are several, and over the instances otherwise.
-        - `gap` to the best known objective, as a share; as a difference if that objective is near zero.
+        - `gap` to the best known objective, as a fraction, or as a difference if that objective is near zero.
         - `difference` to the reference method, paired by instance, with `difference_low` and `difference_high`.
         - `seconds`, the mean wall time per instance.
         - `valid`, which is false after an illegal action or leakage.
 
         Args:
-            per_instance: instead, return a row for each method, training run, instance and seed, with the problem's
-                metrics.
+            per_instance: if True, return one row per method, training run, instance and seed instead, including the
+                problem's metrics.
         """
         import pandas
 

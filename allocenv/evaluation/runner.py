@@ -21,16 +21,16 @@ from allocenv.utils.plotting import to_png
 from allocenv.utils.profiling import Usage
 from allocenv.utils.provenance import code_fingerprint, provenance
 
-ShowProgress: TypeAlias = Callable[[str, float], None]  # receives a description and the share that is done
+ShowProgress: TypeAlias = Callable[[str, float], None]  # called with a description and the fraction completed
 RowListener: TypeAlias = Callable[[Row], None]
 
 
-def no_progress(description: str, share: float) -> None:
+def no_progress(description: str, fraction: float) -> None:
     """Show nothing."""
 
 
 def progress_listener(show_progress: ShowProgress, n_rows: int) -> RowListener:
-    """Return a listener that shows each row as it arrives, with the share of the `n_rows` rows that is done."""
+    """Return a listener that shows each row as it arrives, along with the progress towards `n_rows` rows."""
     counter = itertools.count(1)
 
     def show_row(row: Row) -> None:
@@ -45,10 +45,10 @@ def collect_rows(
     """Run tasks that each return a list of `Row.to_dict()`, and return all rows in the order of the tasks.
 
     Args:
-        pool: runs the tasks.
-        tasks: their names.
-        listener: called with each row as it arrives.
-        cache: holds the results of finished tasks, which are not run again.
+        pool: the pool that runs the tasks.
+        tasks: the task names.
+        listener: a function called with each row as it arrives.
+        cache: a store of finished tasks, which are not run again.
     """
     rows_by_task: dict[Task, list[Row]] = {}
     for results in run_resumable(pool, tasks, cache):
@@ -74,10 +74,10 @@ def compare(
     Args:
         comparison: the methods and their data.
         seed: the first seed.
-        seeds: how many consecutive seeds each method runs with.
-        processes: how many runs go on in parallel. Only the measured times depend on it.
-        show_progress: called during and after each run.
-        cache: holds the results of finished runs, which are not repeated.
+        seeds: the number of consecutive seeds per method.
+        processes: the number of parallel runs. It affects only the measured times.
+        show_progress: a function called during and after each run.
+        cache: a store of finished runs, which are not repeated.
     """
     methods = list(comparison.results.kinds)
     for method in methods:
@@ -90,9 +90,9 @@ def compare(
         seed_text, _, method = task.partition("/")
         run_seed = int(seed_text)
 
-        def report_progress(share_of_run: float) -> None:
+        def report_progress(run_fraction: float) -> None:
             if processes == 1:  # forks cannot share the display
-                show_progress(f"{method}, seed {run_seed}", (tasks.index(task) + share_of_run) / len(tasks))
+                show_progress(f"{method}, seed {run_seed}", (tasks.index(task) + run_fraction) / len(tasks))
 
         report_progress(0.0)
         row = _run_method(comparison, method, run_seed, report_progress)

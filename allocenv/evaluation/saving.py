@@ -21,12 +21,12 @@ class PictureFile(NamedTuple):
     content: bytes
 
 
-def save_results(results: Results, draw: Callable[[Results], Sequence[PictureFile]], folder: Path) -> list[Path]:
-    """Write the results, their table and the pictures that `draw` returns into a folder. Return the files' paths."""
+def save_results(results: Results, draw_fn: Callable[[Results], Sequence[PictureFile]], folder: Path) -> list[Path]:
+    """Write the results, their table and the pictures that `draw_fn` returns into a folder. Return the files' paths."""
     write_results(results, folder)  # first, so that the results are safe even if drawing fails
     write_atomically(folder / TABLE_FILE, markdown_table(results))
 
-    pictures = draw(results)
+    pictures = draw_fn(results)
     for picture in pictures:
         write_atomically(folder / picture.name, picture.content)
 

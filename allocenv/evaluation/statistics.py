@@ -48,14 +48,14 @@ def iqm_interval(values: Values, seed: int = 0) -> Interval:
     """Return the interquartile mean, which is robust against outliers, with its percentile bootstrap interval.
 
     Args:
-        values: [instances] or [instances, seeds].
-        seed: the seed of the resampling.
+        values: the sample, [instances] or [instances, seeds].
+        seed: the random seed for resampling.
     """
     return _bootstrap(values, _interquartile_mean, "percentile", seed)
 
 
 def probability_of_improvement(objectives: Values, baseline: Values, seed: int = 0) -> Interval:
-    """Return the share of instances whose objective is lower than the baseline's. A tie counts half."""
+    """Return the fraction of instances whose objective is lower than the baseline's. A tie counts as half."""
     objectives = np.asarray(objectives, np.float64)
     baseline = np.asarray(baseline, np.float64)
 
@@ -65,10 +65,10 @@ def probability_of_improvement(objectives: Values, baseline: Values, seed: int =
 
 
 def performance_profile(gaps: Values, thresholds: Values) -> Array:
-    """Return, for each threshold, the share of instances whose gap is at most that (Dolan and Moré, 2002)."""
+    """Return the fraction of instances whose gap is within each threshold (Dolan and Moré, 2002)."""
     is_within = np.asarray(gaps)[None, :] <= np.asarray(thresholds)[:, None] + TIE_TOLERANCE
-    shares: Array = is_within.mean(axis=1)
-    return shares
+    fractions: Array = is_within.mean(axis=1)
+    return fractions
 
 
 def margin_of_error(values: Values) -> float:

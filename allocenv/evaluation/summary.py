@@ -17,12 +17,13 @@ from allocenv.evaluation.statistics import (
     mean_interval,
     probability_of_improvement,
 )
+from allocenv.utils.errors import ArgumentError
 
 GAP_TOLERANCE = 1e-9  # an objective this close to the best known one, or to a bound, has reached it
 
-# Percentages of a best known objective near zero say little. So gaps are absolute differences if it is below this
-# share of the objective before any action.
-MIN_SHARE_FOR_PERCENTAGES = 0.1
+# Percentages are misleading when the best known objective is near zero. Gaps are therefore reported as absolute
+# differences when it is below this fraction of the initial objective.
+MIN_FRACTION_FOR_PERCENTAGES = 0.1
 
 
 class MetricSummary(NamedTuple):
@@ -45,9 +46,9 @@ class MethodSummary:
     objective: Interval
     gap: float  # the mean of `gaps`
     gap_iqm: Interval  # the interquartile mean of `gaps`
-    difference: Interval  # of the objective to that of the reference method, paired by instance
+    difference: Interval  # objective minus the reference method's, paired by instance
     improvement: Interval  # the probability of a lower objective than the reference method's
-    share_best: float  # the share of instances on which no method was better
+    best_fraction: float  # the fraction of instances on which no method was better
     n_proven: int  # the number of plans that the method has proven optimal
 
     decisions: float  # the mean length of a plan
@@ -94,8 +95,8 @@ def summarize(results: Results, reference: str | None = None) -> list[MethodSumm
 def choose_reference(results: Results, requested: str | None = None) -> str:
     """Return the baseline for paired differences.
 
-    It is the requested method; or else the one that the evaluation was run with; or else the best valid method that is
-    not an oracle.
+    In order of preference: the requested method, the reference that the evaluation was run with, or the best valid
+    non-oracle method.
 
     Raises:
         ValueError: the requested method is not among the results.
@@ -116,7 +117,7 @@ def choose_reference(results: Results, requested: str | None = None) -> str:
 def validate_reference(reference: str | None, methods: Sequence[str]) -> None:
     """Raise ValueError unless the reference is None or one of the methods."""
     if reference is not None and reference not in methods:
-        raise ValueError(f"--reference: expected one of {', '.join(methods)}, got {reference!r}.")
+        raise ArgumentError(f"`reference`: expected one of {', '.join(methods)}, got {reference!r}.")
 
 
 def is_valid(results: Results, method: str) -> bool:
@@ -154,8 +155,8 @@ def best_known(results: Results) -> Array:
 def gaps(results: Results, method: str) -> Array:
     """Return how far a method's objectives lie above the best known ones, [instances, seeds].
 
-    Gaps are shares of the mean best known objective or, if that is near zero, differences; see `gap_unit`. They are NaN
-    for an invalid method.
+    Gaps are fractions of the mean best known objective, or absolute differences if that is near zero; see `gap_unit`.
+    They are NaN for an invalid method.
     """
     if not is_valid(results, method):
         return np.full((len(results.labels), len(results.seeds)), np.nan)
@@ -172,7 +173,7 @@ def gap_scale(results: Results) -> float | None:
 
     scale = abs(float(np.nanmean(best)))
     initial_objective = abs(float(np.mean([row.start for row in results.rows])))
-    if scale == 0 or scale < MIN_SHARE_FOR_PERCENTAGES * initial_objective:
+    if scale == 0 or scale < MIN_FRACTION_FOR_PERCENTAGES * initial_objective:
         return None
     return scale
 
@@ -209,7 +210,7 @@ def _summarize_method(results: Results, method: str, reference: str) -> MethodSu
         gap_iqm=iqm_interval(method_gaps),
         difference=difference,
         improvement=probability_of_improvement(objectives, reference_objectives),
-        share_best=float(np.mean(method_gaps <= GAP_TOLERANCE)),
+        best_fraction=float(np.mean(method_gaps <= GAP_TOLERANCE)),
         n_proven=sum(row.objective <= row.bound + GAP_TOLERANCE for row in rows),
         decisions=float(np.mean([row.decisions for row in rows])),
         wall=float(np.mean([row.wall for row in rows])),

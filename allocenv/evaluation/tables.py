@@ -17,7 +17,7 @@ from allocenv.evaluation.summary import MethodSummary, choose_reference, gap_uni
 from allocenv.utils.console import report_console, summary_table
 from allocenv.utils.provenance import machine
 
-# A difference between these sizes gets six digits instead of four: on budgets, 0.0001 is a large difference.
+# Differences in this range get six digits instead of four: for budget problems, 0.0001 is a large difference.
 MIN_SMALL_DIFFERENCE = 5e-7
 MAX_SMALL_DIFFERENCE = 1e-3
 
@@ -163,7 +163,7 @@ def _count_instances(results: Results) -> str:
 
 
 def _describe_measurement(results: Results) -> str:
-    """Return on what the numbers were measured, and what their intervals mean."""
+    """Describe the sample that the numbers were measured on, and what their intervals mean."""
     n_seeds = len(results.seeds)
     if results.columns and n_seeds == 1:
         return f"{results.instances}; 1 seed"
@@ -182,7 +182,7 @@ def _describe_measurement(results: Results) -> str:
 
 
 def _runs_note(results: Results) -> str:
-    """Return a sentence, after a space, that explains rows of several training runs; empty if there are none."""
+    """Return a note (with a leading space) that explains multi-seed rows; empty if there are none."""
     if not any(row.run > 0 for row in results.rows):
         return ""
     return " ±: half the 95 % interval over training seeds; differences include it."

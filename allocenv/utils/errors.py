@@ -31,6 +31,31 @@ class InputError(ValueError):
         return type(self), self._arguments  # so that it can be raised in a worker process
 
 
+class FieldError(ValueError):
+    """An invalid field, raised by a dataclass's `__post_init__`. `validation.convert` reports it under its key.
+
+    Args:
+        field: the name of the field.
+        expected: a description of the valid values.
+    """
+
+    def __init__(self, field: str, expected: str) -> None:
+        super().__init__(field, expected)
+        self.field = field
+        self.expected = expected
+
+    def __str__(self) -> str:
+        return f"{self.field}: expected {self.expected}."
+
+
+class ArgumentError(ValueError):
+    """An invalid argument to a public function.
+
+    The message refers to keyword arguments in backticks, as in `out` or `engine='ray'`. The command line rewrites them
+    as flags.
+    """
+
+
 def one_line(text: str, limit: int = 300) -> str:
     """Return the text with unprintable characters escaped, and shortened in the middle to about `limit` characters."""
     if len(text) > limit:

@@ -5,7 +5,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import FieldError, InputError
 
 T = TypeVar("T")
 
@@ -40,15 +40,20 @@ def convert(data: Any, target: type[T], source: str, prefix: str = "", error_cla
     try:
         return msgspec.convert(data, target)
     except msgspec.ValidationError as error:
-        field, value, expected = _explain(str(error), data, prefix)
+        field, value, expected = _explain(error, data, prefix)
         raise error_class(source, field, value, expected) from None
 
 
-def _explain(message: str, data: Any, prefix: str) -> tuple[str, Any, str]:
+def _explain(error: msgspec.ValidationError, data: Any, prefix: str) -> tuple[str, Any, str]:
     """Return the field, its value and what was expected, from a message such as "Expected `int` - at `$.seed`"."""
-    parts = _MESSAGE.fullmatch(message)
+    parts = _MESSAGE.fullmatch(str(error))
     assert parts is not None  # the pattern matches any text
     path = parts["path"] or ""
+
+    cause = error.__cause__
+    if isinstance(cause, FieldError):  # msgspec's path ends at the dataclass that raised it
+        value = _value_at(data, path).get(cause.field, "the default")
+        return f"{prefix}{path}.{cause.field}".lstrip("."), value, cause.expected
 
     missing = _MISSING_FIELD.fullmatch(parts["problem"])
     if missing:

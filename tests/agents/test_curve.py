@@ -14,7 +14,11 @@ FIGURES = {"objective": 0.25}
 
 def test_a_curve_has_its_reference_lines_though_nothing_has_changed(tiny, tmp_path):
     train(
-        tiny(total_steps=16), tmp_path, progress=False, evaluate=lambda policy: FIGURES, baselines={"greedy": FIGURES}
+        tiny(total_steps=16),
+        tmp_path,
+        progress=False,
+        evaluate_fn=lambda policy: FIGURES,
+        baselines={"greedy": FIGURES},
     )
     training = read_training(tmp_path)
     assert {each.objective for each in training.evaluations} == {0.25} == set(training.baselines.values())
@@ -35,7 +39,7 @@ def test_seeds_of_one_config_share_a_curve_and_other_configs_have_their_own(tiny
         def judge(policy, worse=worse):
             return {"objective": 0.25 + worse}
 
-        train(config, tmp_path / name, progress=False, evaluate=judge)
+        train(config, tmp_path / name, progress=False, evaluate_fn=judge)
     shared, alone = learning_curves([read_training(tmp_path / name) for name in "abc"])
     assert shared.name.endswith("a, 2 seeds")
     assert np.ptp(shared.values, axis=1) == pytest.approx(0.1)

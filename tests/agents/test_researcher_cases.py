@@ -110,7 +110,7 @@ def test_a_missing_gpu_is_an_error(fails, monkeypatch):
 @pytest.mark.parametrize(
     ("command", "message"),
     [
-        ("train tiny.toml --env-runners 2", "--env-runners: expected --engine ray"),
+        ("train tiny.toml --env-runners 2", "--env-runners: requires --engine ray"),
         ("train tiny.toml --set agent_params.policy=MultiInputPolicy", "takes no width"),
         ("train tiny.toml --set agent=own_rule:rule", "expected a subclass of OnPolicyAlgorithm"),
         ("train tiny.toml --set agent=own_algoritm:Cooling", "No module named 'own_algoritm'"),
@@ -119,7 +119,7 @@ def test_a_missing_gpu_is_an_error(fails, monkeypatch):
         ("train dqn_small.toml --set agent=stable_baselines3:SAC", "only supports"),
         ("train task/preassign --set train.device=cuda", "preassign does not use it"),
         ("train task/teams_rbf --set train.learning_rate=0.1", "evolution does not use it"),
-        ("evaluate vm --animate", "--animate: expected --out"),
+        ("evaluate vm --animate", "--animate: requires --out"),
         ("evaluate vm --instances default --set n_pms=10", "n_pms=10 has no effect"),
         ("evaluate task --instances default --set n_tasks=4", "n_tasks=4 has no effect"),
         ("evaluate storage --instances default --set source=hm_1", "source=hm_1 has no effect"),

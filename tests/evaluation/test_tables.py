@@ -36,17 +36,17 @@ def test_a_summary_covers_all_instances():
     exact, greedy = summarize(ROWS)
     assert greedy.objective.mean == pytest.approx(0.35)
     assert greedy.gap == pytest.approx(0.1 / 0.25)  # 0.35 over a mean best of 0.25
-    assert greedy.share_best == 0.5
+    assert greedy.best_fraction == 0.5
     assert greedy.decisions == 3
     assert greedy.n_proven == 0
-    assert (exact.gap, exact.share_best, exact.n_proven) == (0, 1, 1)
+    assert (exact.gap, exact.best_fraction, exact.n_proven) == (0, 1, 1)
     assert exact.wall == pytest.approx(0.5)
 
 
 def test_a_method_with_an_illegal_plan_is_not_ranked():
     case = results(row("cheat", "i", 0.1, legal=False), row("honest", "i", 0.2), row("slow", "i", 0.3))
     honest, slow, cheat = summarize(case)
-    assert (honest.method, honest.gap, honest.share_best) == ("honest", 0, 1)
+    assert (honest.method, honest.gap, honest.best_fraction) == ("honest", 0, 1)
     assert slow.difference.mean == pytest.approx(0.1)
     assert np.isnan(cheat.gap)
     assert "| cheat (ILLEGAL) | rule | 0.1000 [0.1000, 0.1000] | – | – | – | – |" in markdown_table(case)
@@ -55,7 +55,7 @@ def test_a_method_with_an_illegal_plan_is_not_ranked():
 def test_a_table_of_illegal_plans_alone_has_no_gap():
     (summary,) = summarize(results(row("cheat", "i", 0.1, legal=False)))
     assert np.isnan(summary.gap)
-    assert summary.share_best == 0
+    assert summary.best_fraction == 0
 
 
 def test_where_the_best_is_zero_the_gap_is_the_difference():
@@ -115,14 +115,14 @@ def test_the_default_reference_is_valid_and_no_oracle():
     )
     assert choose_reference(case) == "honest"
     assert choose_reference(case, "slow") == "slow"
-    with pytest.raises(ValueError, match="--reference: expected one of oracle_x, cheat, honest, slow, got 'who'"):
+    with pytest.raises(ValueError, match="`reference`: expected one of oracle_x, cheat, honest, slow, got 'who'"):
         choose_reference(case, "who")
 
 
 def test_a_method_with_a_warning_is_marked_and_not_the_best_known():
     case = results(row("cheat", "i", 0.1), row("honest", "i", 0.2), warnings={"cheat": "READS THE FUTURE"})
     honest, _ = summarize(case)
-    assert (honest.gap, honest.share_best) == (0, 1)
+    assert (honest.gap, honest.best_fraction) == (0, 1)
     assert "| cheat (READS THE FUTURE) |" in markdown_table(case)
 
 
@@ -141,4 +141,4 @@ def test_seeds_are_averaged_within_their_instance():
     summaries = {summary.method: summary for summary in summarize(case, "b")}
     assert summaries["a"].objective.mean == pytest.approx(0.2)
     assert summaries["a"].difference.mean == pytest.approx(0.0)
-    assert summaries["a"].share_best == 0.5  # of the two runs; 0.3 is above the best known, 0.1
+    assert summaries["a"].best_fraction == 0.5  # of the two runs; 0.3 is above the best known, 0.1

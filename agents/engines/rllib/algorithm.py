@@ -22,8 +22,8 @@ from allocenv.agents.engines.rllib.module import PolicyModule
 from allocenv.agents.engines.rllib.runner import RolloutRunner
 from allocenv.agents.sb3.base import EpisodeInfo
 
-RUNNER_TIMEOUT_SECONDS = 300.0  # without any runner, before a training gives up
-PROBE_SECONDS = 1.0  # between checks whether a lost runner is back
+RUNNER_TIMEOUT_SECONDS = 300.0  # training fails if no runner responds for this long
+PROBE_SECONDS = 1.0  # interval between checks for a restored runner
 
 _STDERR = 2  # the file descriptor
 
@@ -32,11 +32,11 @@ class IterationResult(NamedTuple):
     """The result of one rollout and its update."""
 
     metrics: dict[str, float]  # the losses and the KL divergence, under SB3's names
-    episodes: list[EpisodeInfo]  # that ended in the rollout
+    episodes: list[EpisodeInfo]  # the episodes that ended during the rollout
 
 
 class RolloutPPO(PPO):  # type: ignore[misc]
-    """PPO on exactly the requested number of steps: those that are lost with a runner are collected again."""
+    """PPO that trains on exactly the requested number of steps, re-collecting any that are lost with a runner."""
 
     def iterate(self, weights: Weights, learning_rate: float) -> IterationResult:
         """Collect a rollout with these weights, and update on it.
@@ -132,14 +132,14 @@ def algorithm_config(run_config: RunConfig, step: int, n_runners: int, n_learner
     """Return RLlib's config for a run.
 
     Args:
-        run_config: of the run.
-        step: the steps of PPO that the run has already done.
-        n_runners: the processes that share the environments.
-        n_learners: the processes that share the update. With 0, it runs in this process.
+        run_config: the training configuration.
+        step: the number of PPO steps already completed.
+        n_runners: the number of env runner processes.
+        n_learners: the number of learner processes. With 0, updates run in this process.
     """
     n_envs = run_config.train.n_envs
     params = run_config.agent_params
-    n_shares = max(n_learners, 1)
+    n_shards = max(n_learners, 1)
 
     config = (
         PPOConfig(algo_class=RolloutPPO)
@@ -160,8 +160,8 @@ def algorithm_config(run_config: RunConfig, step: int, n_runners: int, n_learner
         )
         .training(
             learner_class=PPOLearner,
-            train_batch_size_per_learner=params.n_steps * n_envs // n_shares,
-            minibatch_size=params.batch_size // n_shares,
+            train_batch_size_per_learner=params.n_steps * n_envs // n_shards,
+            minibatch_size=params.batch_size // n_shards,
             num_epochs=params.n_epochs,
             grad_clip=params.max_grad_norm,
             grad_clip_by="global_norm",

@@ -16,7 +16,7 @@ from allocenv.agents.base import Weights
 from allocenv.agents.engines.rllib.module import ENTROPY
 from allocenv.agents.sb3.params import PPOParams
 
-LEARNING_RATE = "learning_rate"  # its key in `timesteps`, the only argument that RLlib passes on to every update
+LEARNING_RATE = "learning_rate"  # a key in `timesteps`, the only argument that RLlib passes to every update
 METRIC_NAMES = ("policy_gradient_loss", "value_loss", "entropy_loss", "approx_kl")  # as in SB3
 KL_MARGIN = 1.5  # SB3 stops an update once the KL divergence exceeds `target_kl` by this factor
 
@@ -26,7 +26,7 @@ OptimizerState: TypeAlias = dict[str, Any]
 class PPOLearner(PPOTorchLearner):  # type: ignore[misc]
     """A PPO learner with SB3's loss, optimiser, advantage normalisation and early stopping at `target_kl`.
 
-    Its config's `learner_config_dict["params"]` are the agent's PPOParams.
+    The agent's PPOParams are read from `config.learner_config_dict["params"]`.
     """
 
     def policy_state(self) -> tuple[Weights, OptimizerState]:
@@ -84,7 +84,7 @@ class PPOLearner(PPOTorchLearner):  # type: ignore[misc]
             super().apply_gradients(gradients_dict)
 
     def _update(self, batch: dict[str, Any], **kwargs: Any) -> Any:
-        # RLlib's loop over the minibatches cannot be left, so after an early stop the remaining ones are skipped.
+        # RLlib's minibatch loop cannot be exited early, so the remaining minibatches are skipped instead.
         if not self._stopped_early:
             self._last_minibatch_result = super()._update(batch, **kwargs)
         return self._last_minibatch_result

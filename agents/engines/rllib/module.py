@@ -11,7 +11,7 @@ from torch import Tensor
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.rllib.runner import ACTION_MASKS, build_worker_agent
 
-ENTROPY = "entropy"  # the key of the entropies in the output of the training pass
+ENTROPY = "entropy"  # the key for entropies in the output of `_forward_train`
 
 
 class PolicyModule(TorchRLModule, ValueFunctionAPI):  # type: ignore[misc]

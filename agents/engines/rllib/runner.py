@@ -24,7 +24,7 @@ from allocenv.agents.sb3.base import EpisodeInfo
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.core import Array
 
-ACTION_MASKS = "action_masks"  # the column, and MaskablePPO's argument
+ACTION_MASKS = "action_masks"  # both the column name and MaskablePPO's argument name
 
 #: RLlib's name for each field of SB3's rollout buffer.
 COLUMN_NAMES = {
@@ -41,19 +41,19 @@ Rollout: TypeAlias = dict[str, Array | dict[str, Array]]
 
 
 class RolloutRunner(EnvRunner):  # type: ignore[misc]
-    """A runner for a share of a run's environments. RLlib's own would loop over environments and episodes in Python.
+    """A runner for a subset of a run's environments. It replaces RLlib's, which loops over environments in Python.
 
     It receives the weights with each call of `sample`, so a restarted runner needs no state.
 
     Args:
-        config: its `env_config["run"]` is the RunConfig, and `env_config["step"]` the step at which the runner starts.
+        config: RLlib's config, with the RunConfig in `env_config["run"]` and the start step in `env_config["step"]`.
     """
 
     def __init__(self, *, config: AlgorithmConfig, **kwargs: Any) -> None:
         super().__init__(config=config, **kwargs)
         run_config: RunConfig = config.env_config["run"]
 
-        # No runner may repeat the episodes of another one, of an earlier session, or of the runner that it replaces.
+        # The seed must differ from those of other runners, earlier sessions, and the runner being replaced.
         is_restarted = ray.get_runtime_context().was_current_actor_reconstructed
         entropy = [run_config.seed, config.env_config["step"], self.worker_index, int(is_restarted)]
         seed = int(np.random.SeedSequence(entropy).generate_state(1)[0]) % (MAX_SEED + 1)
@@ -95,7 +95,7 @@ def build_worker_agent(config: RunConfig, n_envs: int, seed: int) -> OnPolicyAge
     """Build the config's agent on the CPU, with `n_envs` environments of its own and without logging."""
     torch.set_num_threads(config.train.num_threads)
 
-    # It never updates, but SB3 warns unless the batch size divides the rollout.
+    # The worker never trains, but SB3 warns unless the batch size divides the rollout size.
     rollout_size = config.agent_params.n_steps * n_envs
     worker_config = replace(
         config,

@@ -77,7 +77,7 @@ def test_overrides_are_toml_values_or_else_strings(file):
         ("train=3", r"train: found 3, expected a table"),
         ("name='../up'", r"name: .*names a folder"),
         ("nothing", r"--set: nothing: .*key=value"),
-        ("seed.x=1", r"--set: seed.x: .*`seed` to be a table"),
+        ("seed.x=1", r"override: seed.x: .*`seed` to be a table"),
     ],
 )
 def test_a_wrong_entry_is_named_with_what_was_expected(file, override, message):
@@ -115,7 +115,7 @@ def test_a_file_that_is_no_toml_is_named(tmp_path):
             "agent_params.imitation_variants=[3]",
             r"agent_params.imitation_variants\[0\]: found 3, expected a table",
         ),
-        ("ppo", "train.device='abacus'", r"device such as cpu"),
+        ("ppo", "train.device='abacus'", r"train\.device: found 'abacus', expected a device such as cpu"),
         ("ppo", "seed=-1", r"seed: found -1, expected a whole number from 0"),
         ("ppo", "params.source=3", r"params.source: found 3, expected a string"),
         ("ppo", "params.goal=inf", r"finite goal"),

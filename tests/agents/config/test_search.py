@@ -81,7 +81,7 @@ def test_a_training_leaves_the_search_out(file, tmp_path):
             r"learning_rate: found 1000000000.0, expected a number <= 1000",
         ),
         ('"train.device" = {choices = []}', r"expected low and high, or choices"),
-        ('"train.device" = {choices = ["cpu", "abacus"]}', r"device such as cpu"),
+        ('"train.device" = {choices = ["cpu", "abacus"]}', r"search\.train\.device: found 'abacus'"),
         ('"train.n_envs" = {choices = [1, 1]}', r"choices that differ"),
         ('"train.n_envs" = {choices = [1], low = 1}', r"either choices, or low and high"),
     ],

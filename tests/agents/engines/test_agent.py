@@ -87,9 +87,9 @@ def test_a_run_begun_here_outlives_a_runner_and_a_raylet_on_a_cluster_and_ends_h
             longer(config, 9 * UNIT),
             run,
             progress=False,
-            build=build,
-            evaluate=objective(config),
-            report=lambda step, best: units.append(step),
+            build_agent_fn=build,
+            evaluate_fn=objective(config),
+            score_callback=lambda step, best: units.append(step),
         )
     assert all(torch.equal(strikes.begun[f"network.{name}"], weight) for name, weight in begun_here.items())
     assert strikes.struck == ["runner", "raylet"]

@@ -24,7 +24,7 @@ def test_without_ray_one_line_says_what_to_install(file, fails, monkeypatch):
 
 
 def test_an_address_without_a_cluster_engine(file, fails):
-    assert "--address: expected --engine ray" in fails("train", file(), "--address", "there:6379")
+    assert "--address: requires --engine ray" in fails("train", file(), "--address", "there:6379")
 
 
 @pytest.mark.parametrize(

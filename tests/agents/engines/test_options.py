@@ -31,9 +31,9 @@ def test_an_unknown_engine_is_refused(fails, command):
 
 
 def test_options_of_a_cluster_belong_to_ray(fails):
-    assert "--address: expected --engine ray with it" in fails("evaluate", "vm", "--address", "127.0.0.1:1")
+    assert "--address: requires --engine ray" in fails("evaluate", "vm", "--address", "127.0.0.1:1")
     pytest.importorskip("ray")
-    assert "--processes: expected none with --address" in fails("evaluate", "vm", *ADDRESS, "--processes", 2)
+    assert "--processes: cannot be combined with --address" in fails("evaluate", "vm", *ADDRESS, "--processes", 2)
 
 
 class Doubling:

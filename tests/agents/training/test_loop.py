@@ -35,7 +35,9 @@ def judge(tiny):
 
 def test_a_run_leaves_all_that_is_needed_to_repeat_and_judge_it(tiny, judge, tmp_path):
     config = tiny(total_steps=64)
-    result = train(config, tmp_path / "run", progress=False, evaluate=judge, baselines={"greedy": {"objective": 0.5}})
+    result = train(
+        config, tmp_path / "run", progress=False, evaluate_fn=judge, baselines={"greedy": {"objective": 0.5}}
+    )
     assert (result.step, result.finished) == (64, True)
     assert RunConfig.load(tmp_path / "run/config.toml") == config
     (session,) = json.loads((tmp_path / "run/run.json").read_text())["sessions"]
@@ -51,7 +53,7 @@ def test_a_run_leaves_all_that_is_needed_to_repeat_and_judge_it(tiny, judge, tmp
 
 
 def test_a_loaded_agent_acts_as_the_trained_one(tiny, judge, tmp_path):
-    result = train(tiny(total_steps=32), tmp_path, progress=False, evaluate=judge)
+    result = train(tiny(total_steps=32), tmp_path, progress=False, evaluate_fn=judge)
     torch.manual_seed(3)
     state = torch.get_rng_state()
     agent = TrainedAgent.from_run(tmp_path, "last").build()
@@ -83,7 +85,7 @@ def test_judging_does_not_disturb_training(tiny, judge, tmp_path):
         torch.rand(5), np.random.rand(5)  # noqa: NPY002
         return judge(policy)
 
-    results = [train(tiny(), tmp_path / name, False, evaluate=e) for name, e in (("with", wild), ("without", None))]
+    results = [train(tiny(), tmp_path / name, False, evaluate_fn=e) for name, e in (("with", wild), ("without", None))]
     first, second = (TrainedAgent.from_run(result.folder, "last").weights for result in results)
     assert all(torch.equal(first[name], second[name]) for name in first)
 
@@ -120,10 +122,10 @@ def test_a_damaged_last_checkpoint_costs_what_came_after_the_one_before(tiny, tm
 
 
 def test_a_run_whose_checkpoints_are_gone_does_not_begin_anew_by_itself(tiny, judge, tmp_path):
-    train(tiny(total_steps=32), tmp_path, progress=False, evaluate=judge)
+    train(tiny(total_steps=32), tmp_path, progress=False, evaluate_fn=judge)
     shutil.rmtree(tmp_path / "checkpoints")
-    with pytest.raises(CheckpointError, match=r"had reached step 32 \(to restart from step 0: --no-resume\)"):
-        train(tiny(total_steps=32), tmp_path, progress=False, evaluate=judge)
+    with pytest.raises(CheckpointError, match=r"had reached step 32 \(to restart from step 0, pass --no-resume"):
+        train(tiny(total_steps=32), tmp_path, progress=False, evaluate_fn=judge)
     assert (tmp_path / "results.json").is_file()
     assert train(tiny(total_steps=32), tmp_path, progress=False, resume=False).finished
 
@@ -134,7 +136,7 @@ def test_two_trainings_do_not_share_a_folder(tiny, tmp_path):
             train(tiny(total_steps=16), tmp_path, progress=False)
         return {"objective": 0.5}
 
-    assert train(tiny(total_steps=16), tmp_path, progress=False, evaluate=evaluate).finished
+    assert train(tiny(total_steps=16), tmp_path, progress=False, evaluate_fn=evaluate).finished
     assert train(tiny(total_steps=32), tmp_path, progress=False).finished  # the lock has ended with the training
 
 
@@ -145,8 +147,8 @@ def test_reference_lines_come_in_while_the_agent_learns(tiny, judge, tmp_path):
         torch.rand(5)
         yield {"greedy": {"objective": 0.5}}
 
-    with_lines = train(tiny(total_steps=16), tmp_path / "with", False, evaluate=judge, baselines=lines)
-    without = train(tiny(total_steps=16), tmp_path / "without", False, evaluate=judge)
+    with_lines = train(tiny(total_steps=16), tmp_path / "with", False, evaluate_fn=judge, baselines=lines)
+    without = train(tiny(total_steps=16), tmp_path / "without", False, evaluate_fn=judge)
     found = json.loads((tmp_path / "with/results.json").read_text())
     assert found["baselines"] == {"greedy": {"objective": 0.5}}  # though the training was over before
     first, second = (TrainedAgent.from_run(run.folder, "last").weights for run in (with_lines, without))
@@ -158,7 +160,7 @@ def test_a_solver_that_fails_costs_its_lines_and_not_the_training(tiny, judge, t
         yield {}
         raise KeyError("no such machine")
 
-    assert train(tiny(total_steps=16), tmp_path, True, evaluate=judge, baselines=lines).finished
+    assert train(tiny(total_steps=16), tmp_path, True, evaluate_fn=judge, baselines=lines).finished
     assert "No baselines: KeyError: 'no such machine'" in capsys.readouterr().err
 
 

@@ -34,7 +34,7 @@ def objective(policy):
 def test_a_run_draws_returns_losses_speed_and_opponents_in_shared_charts(tiny, tmp_path, monkeypatch):
     config = tiny(total_steps=64, figures=True)
     monkeypatch.setattr(type(config.make_problem()), "render_figure", lambda *_: Figure(), raising=False)
-    train(config, tmp_path, progress=False, evaluate=objective, baselines={"greedy": {"objective": 0.5}})
+    train(config, tmp_path, progress=False, evaluate_fn=objective, baselines={"greedy": {"objective": 0.5}})
     mine = read(tmp_path / "tensorboard")
     tags = set(mine.Tags()["scalars"])
     assert {"rollout/vm/ep_rew_mean", "rollout/vm/objective", "time/vm/steps_per_second", "eval/vm/objective"} <= tags
@@ -53,7 +53,7 @@ def test_a_run_draws_returns_losses_speed_and_opponents_in_shared_charts(tiny, t
 def test_the_validation_objective_is_the_first_card_of_the_page(tiny, tmp_path, monkeypatch):
     config = tiny(total_steps=16, figures=True)
     monkeypatch.setattr(type(config.make_problem()), "render_figure", lambda *_: Figure(), raising=False)
-    train(config, tmp_path, progress=False, evaluate=lambda policy: {"cost": 1.0, "objective": 0.25, "return": 2.0})
+    train(config, tmp_path, progress=False, evaluate_fn=lambda policy: {"cost": 1.0, "objective": 0.25, "return": 2.0})
     tags = read(tmp_path / "tensorboard").Tags()
     assert sorted(tags["scalars"] + tags["images"])[0] == "eval/vm/objective"
 
@@ -67,7 +67,7 @@ def table(events):
 
 
 def test_a_finished_run_has_a_row_of_hyper_parameters_beside_its_last_figures(tiny, tmp_path):
-    train(tiny(total_steps=16, learning_rate=0.5), tmp_path, progress=False, evaluate=objective)
+    train(tiny(total_steps=16, learning_rate=0.5), tmp_path, progress=False, evaluate_fn=objective)
     entries, metrics = table(read(tmp_path / "tensorboard"))
     assert entries["train.learning_rate"].number_value == 0.5
     assert entries["train.figures"].string_value == "false"
@@ -102,10 +102,10 @@ def test_events_behind_the_checkpoint_are_dropped_on_resume(tiny, tmp_path, monk
     config = tiny(checkpoint_every=32)
     monkeypatch.setattr(PPOAgent, "run_iteration", dies)
     with pytest.raises(RuntimeError):
-        train(config, tmp_path, progress=False, evaluate=objective)
+        train(config, tmp_path, progress=False, evaluate_fn=objective)
     assert [step for step, _ in points(read(tmp_path / "tensorboard"), "train/vm/loss")] == [16, 32, 48]
     monkeypatch.setattr(PPOAgent, "run_iteration", unit)
-    train(config, tmp_path, progress=False, evaluate=objective)
+    train(config, tmp_path, progress=False, evaluate_fn=objective)
     mine = read(tmp_path / "tensorboard")
     assert [step for step, _ in points(mine, "train/vm/loss")] == [16, 32, 48, 64, 80]
     assert [step for step, _ in points(mine, "eval/vm/objective")] == [0, 32, 64, 80]

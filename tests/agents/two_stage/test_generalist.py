@@ -79,11 +79,11 @@ def test_a_run_resumes_exactly_and_serves_each_of_its_problems(config, tmp_path,
         if cuts and step > cuts[0]:
             raise RuntimeError(cuts.pop(0))
 
-    whole = train(config, tmp_path / "global_view", False, evaluate=judge)
+    whole = train(config, tmp_path / "global_view", False, evaluate_fn=judge)
     for _ in range(2):
         with pytest.raises(RuntimeError):
-            train(config, tmp_path / "cut", False, evaluate=judge, report=cut)
-    train(config, tmp_path / "cut", False, evaluate=judge)
+            train(config, tmp_path / "cut", False, evaluate_fn=judge, score_callback=cut)
+    train(config, tmp_path / "cut", False, evaluate_fn=judge)
     assert whole.best == whole.last
     torch.testing.assert_close(
         *(TrainedAgent.from_run(tmp_path / run).weights for run in ("global_view", "cut")), rtol=0, atol=0
@@ -138,5 +138,5 @@ def test_a_setting_that_would_change_no_training_is_refused(setting, tmp_path):
 
 
 def test_the_parameters_that_shipped_weights_need_are_named():
-    with pytest.raises(ValueError, match='--set action="team"'):
+    with pytest.raises(ValueError, match='problem parameters action="team"'):
         allocenv.evaluate("task", against="generalist", limit=1, action="entity")

@@ -26,13 +26,13 @@ def instance(problem):
 def greedy_episode(problem, instance, network):
     """Every action of the trajectory that is greedy and acts on no item twice, and the objective along it."""
     actions, policy = [], TwoStagePolicy(network)
-    policy.barred = np.zeros((1, problem.sizes.slots), np.bool_)
+    policy.excluded_slots = np.zeros((1, problem.sizes.slots), np.bool_)
     batch = module.Batch(problem, 1)
     batch.load([instance])
     for _ in range(problem.max_steps):
         actions.append(policy(batch)[0])
         outcome = batch.step(actions[-1][None])
-        policy.barred[0, actions[-1][0]] = actions[-1][0] != problem.noop_action[0]
+        policy.excluded_slots[0, actions[-1][0]] = actions[-1][0] != problem.noop_action[0]
         if outcome.terminated[0] or outcome.truncated[0]:
             break
     return np.array(actions), replay(problem, instance, np.array(actions)).costs
