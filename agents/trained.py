@@ -1,7 +1,7 @@
 """Agents trained by allocenv, loaded from a run or an exported file. Only a config and weights are stored, not code."""
 
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Hashable, Sequence
+from dataclasses import fields, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -19,7 +19,7 @@ from allocenv.agents.training.checkpoint import read_checkpoint
 from allocenv.agents.training.random_state import preserve_rng_state
 from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.agents.weights import match_weights, read_exported
-from allocenv.core import Array, Instance, Problem, Sizes
+from allocenv.core import Array, Instance, Problem
 from allocenv.core.rollout import Policy
 from allocenv.evaluation.leakage import trained_on
 from allocenv.problems.registry import PROBLEMS, are_related, built_in
@@ -45,7 +45,7 @@ class TrainedAgent(Agent):
         self.weights = weights
         self.card = card
 
-        self._trainables: dict[tuple[str, Sizes], Trainable] = {}  # by the problem's name and sizes
+        self._trainables: dict[Hashable, Trainable] = {}  # keyed by `_problem_key`
         self._actors: dict[tuple[int, ...], Agent] = {}  # keyed by the observation's `feature_counts`
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -113,7 +113,7 @@ class TrainedAgent(Agent):
         problem = problem or self.config.make_problem()
         config = self.config_for(type(problem))
 
-        key = (config.problem, problem.sizes)
+        key = _problem_key(problem)
         if key not in self._trainables:
             self._trainables[key] = self._build_trainable(config, problem)
         return self._trainables[key]
@@ -209,6 +209,12 @@ class TrainedAgent(Agent):
 
         advice = f"It was trained on {'; '.join(training_setups)}."
         return shape_mismatch(self.name, " or ".join(expected_shapes), actual_shapes, advice)
+
+
+def _problem_key(problem: Any) -> Hashable:
+    """Return a cache key for a problem's sizes and rules. Sampling parameters are left out: inference ignores them."""
+    rule_names = [field.name for field in fields(problem) if field.name not in problem.sampling_params]
+    return type(problem), problem.sizes, repr([getattr(problem, name) for name in rule_names])
 
 
 def _build_untrained(config: RunConfig, problem: Problem) -> Trainable:

@@ -1,6 +1,7 @@
 """Train, load and evaluate, by public names only."""
 
 import pickle
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -190,3 +191,20 @@ def test_storage_is_evaluated_on_the_source_that_was_named():
 @pytest.mark.parametrize("problem", allocenv.PROBLEMS)
 def test_every_problem_has_a_config_by_its_name(problem):
     assert RunConfig.load(problem).problem == problem
+
+
+def test_a_loaded_agent_is_rebuilt_for_other_rules_of_the_same_size():
+    agent = allocenv.load("vm_two_stage")
+    first = agent.config.make_problem()
+    second = replace(first, max_moves=first.max_moves + 1)
+    assert first.sizes == second.sizes
+
+    assert agent.build(first) is agent.build(replace(first))
+    assert agent.build(second).problem == second
+
+
+def test_errors_name_keyword_arguments():
+    with pytest.raises(ValueError, match="`seconds`: expected a positive number up to 1,000,000"):
+        allocenv.evaluate("vm", seconds=2e6)
+    with pytest.raises(ValueError, match="`address`: requires `engine='ray'`"):
+        allocenv.evaluate("vm", address="there:6379")
