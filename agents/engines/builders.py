@@ -50,12 +50,12 @@ def ray_builder(
     import ray
 
     from allocenv.agents.engines.agent import RayAgent, validate_distribution
-    from allocenv.agents.engines.cluster import connected
+    from allocenv.agents.engines.cluster import ray_connection
 
     validate_distribution(config, n_runners, n_learners)
 
     needed_cpus = n_runners + n_learners
-    with connected(address, max(needed_cpus, os.cpu_count() or 1)):
+    with ray_connection(address, max(needed_cpus, os.cpu_count() or 1)):
         available_cpus = int(ray.cluster_resources().get("CPU", 0))
         if available_cpus < needed_cpus:
             print(f"The cluster has {available_cpus} CPUs. Waiting until it has {needed_cpus}.", file=sys.stderr)

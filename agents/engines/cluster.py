@@ -28,7 +28,7 @@ MAX_RETRIES = 5  # per chunk; a chunk that kills this many workers would kill th
 
 
 @contextmanager
-def connected(address: str | None = None, cpus: int | None = None) -> Iterator[ModuleType]:
+def ray_connection(address: str | None = None, cpus: int | None = None) -> Iterator[ModuleType]:
     """Connect to a Ray cluster, and yield the `ray` module. An existing connection is reused and left open.
 
     Args:
@@ -65,13 +65,13 @@ def connected(address: str | None = None, cpus: int | None = None) -> Iterator[M
 
 @contextmanager
 def ray_pool(job: Job, address: str | None = None, cpus: int | None = None) -> Iterator[Pool]:
-    """Open a pool with one worker per CPU of a cluster. `connected` describes `address` and `cpus`.
+    """Open a pool with one worker per CPU of a cluster. `ray_connection` describes `address` and `cpus`.
 
     Raises:
         ValueError: the cluster is unavailable or runs a different allocenv version, or a chunk exceeded `MAX_RETRIES`.
             Exceptions raised by the tasks are propagated.
     """
-    with connected(address, cpus) as ray:
+    with ray_connection(address, cpus) as ray:
         try:
             yield _RayPool(ray, job)
         except ray.exceptions.RayTaskError as error:

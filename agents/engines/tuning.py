@@ -13,7 +13,7 @@ from ray.tune.schedulers import ASHAScheduler
 from ray.tune.search.optuna import OptunaSearch
 
 from allocenv.agents.config import RunConfig, SearchRange
-from allocenv.agents.engines.cluster import connected
+from allocenv.agents.engines.cluster import ray_connection
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.validation import Validation
 from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, Trial, best_score, trial_config
@@ -42,7 +42,7 @@ def tune_on_cluster(config: RunConfig, folder: Path, n_trials: int, address: str
     folder = folder.resolve()
     state_path = str(folder / EXPERIMENT_NAME)
 
-    with connected(address):
+    with ray_connection(address):
         trainable = tune.with_parameters(_run_trial, run_config=config, folder=folder)
         trainable = tune.with_resources(trainable, {"cpu": config.train.num_threads})
 

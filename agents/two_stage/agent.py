@@ -24,7 +24,7 @@ from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths
 from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy
 from allocenv.agents.two_stage.imitation import Imitation, Imitator
 from allocenv.agents.two_stage.network import TwoStageNetwork
-from allocenv.agents.two_stage.ppo import StageTwo, TwoStageActorCritic, TwoStageBuffer
+from allocenv.agents.two_stage.ppo import StageTwoInputs, TwoStageActorCritic, TwoStageBuffer
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 from allocenv.problems.registry import spec_of
@@ -118,9 +118,9 @@ class TwoStageAgent(OnPolicyAgent):
             raise ConfigError(self.config.name, "agent_params.network", network_class.__name__, expected) from error
 
     @cached_property
-    def stage_two(self) -> StageTwo:
+    def stage_two(self) -> StageTwoInputs:
         """The stage-two inputs, shared between PPO's policy and its rollout buffer."""
-        return StageTwo(self.env.batch)
+        return StageTwoInputs(self.env.batch)
 
     @cached_property
     def imitator(self) -> Imitator:

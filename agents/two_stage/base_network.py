@@ -115,7 +115,7 @@ class _TorchCopy(NamedTuple):
 
 
 class _TorchScorer:
-    """An implementation of `decoding.Scores` for any torch network."""
+    """An implementation of `decoding.LogitScorer` for any torch network."""
 
     def __init__(self, network: _TorchCopy) -> None:
         self.network = network

@@ -18,7 +18,7 @@ from allocenv.wrappers.two_step import PLACEMENT
 MIN_STOP_PROBABILITY = 0.8
 
 
-class Scores(Protocol):
+class LogitScorer(Protocol):
     """Computes the masked logits of both stages for a sequence of observations."""
 
     @property
@@ -37,7 +37,7 @@ class Scores(Protocol):
 class Decodable(Protocol):
     """A network with fixed weights, either compiled or in torch."""
 
-    def scorer(self, obs: Observation) -> Scores:
+    def scorer(self, obs: Observation) -> LogitScorer:
         """Return a scorer for observations of this shape."""
 
 
@@ -66,7 +66,7 @@ class TwoStagePolicy:
     placement_choices: int = 8
     temperature: float = 1.0
     excluded_slots: BoolArray | None = None
-    _scorer: Scores | None = field(default=None, repr=False)
+    _scorer: LogitScorer | None = field(default=None, repr=False)
 
     def __call__(self, batch: Batch) -> IntArray:
         obs = batch.observe()
@@ -81,7 +81,7 @@ class TwoStagePolicy:
         slots = self._pick(slot_logits, self.slot_choices)
 
         features = batch.placement_features(slots)
-        placement_logits = self._scorer.placement_logits(slots, features, placements_of(batch, slots))
+        placement_logits = self._scorer.placement_logits(slots, features, allowed_placements(batch, slots))
         placements = self._pick(placement_logits, self.placement_choices)
         return np.stack([slots, placements], axis=1)
 
@@ -113,7 +113,7 @@ class TwoStageActor(Agent):
         self.network = network
         self.problem = problem
         self.rng = rng
-        self._scorer: Scores | None = None
+        self._scorer: LogitScorer | None = None
 
     def act(self, obs: Observations, state: Any, episode_start: Array | None, deterministic: bool) -> tuple[Array, Any]:
         observation = Observation._make(array.copy() for array in from_dict(obs))  # the scorer keeps it
@@ -156,7 +156,7 @@ class TwoStageActor(Agent):
         return choices
 
 
-def placements_of(batch: Batch, slots: IntArray) -> BoolArray:
+def allowed_placements(batch: Batch, slots: IntArray) -> BoolArray:
     """Return the mask [B, L] of placements that an agent may choose for the slots [B].
 
     These are the legal placements, except that the stop slot allows only the stop action. Otherwise an agent could undo

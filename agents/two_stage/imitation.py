@@ -14,7 +14,7 @@ from torch import Tensor
 from torch.nn.functional import cross_entropy, mse_loss
 
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, ForwardPass
-from allocenv.agents.two_stage.decoding import TwoStagePolicy, placements_of
+from allocenv.agents.two_stage.decoding import TwoStagePolicy, allowed_placements
 from allocenv.agents.two_stage.examples import Examples, concatenate, without_duplicates, without_padding
 from allocenv.agents.two_stage.expert_episodes import ExpertEpisodes
 from allocenv.core import Array, Problem
@@ -112,7 +112,7 @@ class Imitator:
 
             slots = np.ascontiguousarray(actions[:, 0])
             features = batch.placement_features(slots)
-            mask = placements_of(batch, slots)
+            mask = allowed_placements(batch, slots)
             step = Examples(*obs, episodes.acceptable(), actions, features, mask, episodes.returns())
 
             is_allowed = mask[np.arange(n_episodes), actions[:, 1]]

@@ -97,7 +97,7 @@ class TwoStageNetwork(BaseTwoStageNetwork):
 
     def encode(self, obs: Mapping[str, Tensor]) -> Encoding:
         trees = self.encode_trees(obs["slots"], obs["bins"], obs["slot_bin"])
-        return Encoding(trees, self.encode_global_view(trees, real_bins(obs["bins"]), obs["context"]))
+        return Encoding(trees, self.encode_global_view(trees, real_bin_mask(obs["bins"]), obs["context"]))
 
     def encode_trees(self, slots: Tensor, bins: Tensor, slot_bin: Tensor) -> Trees:
         """Encode slots [B, S, F] and bins [B, N, G]; `slot_bin` [B, S] is the bin that holds each slot, or -1."""
@@ -204,7 +204,7 @@ class _Membership:
         return sums.index_add_(0, self.bin_index, slots)[:-1]
 
 
-def real_bins(bins: Tensor) -> Tensor:
+def real_bin_mask(bins: Tensor) -> Tensor:
     """Return the mask [B, N] of bins [B, N, G] that are not padding, i.e. have a feature other than zero."""
     return (bins != 0).any(-1)
 

@@ -17,7 +17,7 @@ from stable_baselines3.common.type_aliases import PyTorchObs, Schedule
 from torch import Tensor
 
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, ForwardPass
-from allocenv.agents.two_stage.decoding import placements_of
+from allocenv.agents.two_stage.decoding import allowed_placements
 from allocenv.core import Array, BoolArray, FloatArray
 from allocenv.core.batch import Batch
 
@@ -26,7 +26,7 @@ MASK = "placement_mask"
 FEATURES = "placement_features"
 
 
-class StageTwo:
+class StageTwoInputs:
     """The stage-two inputs from each row's latest step. The policy writes them, and the buffer stores them."""
 
     def __init__(self, batch: Batch) -> None:
@@ -38,7 +38,7 @@ class StageTwo:
     def observe(self, slots: Tensor) -> tuple[Tensor, Tensor]:
         """Return features [B, L, P] and mask [B, L] of the placements for the chosen slots [B]."""
         chosen = slots.cpu().numpy().astype(np.int32)
-        self.mask = placements_of(self.batch, chosen)
+        self.mask = allowed_placements(self.batch, chosen)
         self.features = self.batch.placement_features(chosen)
         return torch.from_numpy(self.features).to(slots.device), torch.from_numpy(self.mask).to(slots.device)
 
@@ -59,7 +59,7 @@ class TwoStageActorCritic(ActorCriticPolicy):
         observation_space: spaces.Space[Any],
         action_space: spaces.Space[Any],
         lr_schedule: Schedule,
-        stage_two: StageTwo,
+        stage_two: StageTwoInputs,
         network: BaseTwoStageNetwork,
         **kwargs: Any,
     ) -> None:
@@ -128,7 +128,7 @@ class TwoStageBuffer(DictRolloutBuffer):
         buffer_size: int,
         observation_space: spaces.Dict,
         *args: Any,
-        stage_two: StageTwo,
+        stage_two: StageTwoInputs,
         macro_credit: bool = True,
         **kwargs: Any,
     ) -> None:

@@ -23,7 +23,7 @@ def evaluate_episodes(
     seed: options.Seed = 0,
     seeds: options.Seeds = 1,
     processes: options.Processes = None,
-    engine: options.Where = "local",
+    engine: options.Engine = "local",
     address: options.Address = None,
     reference: options.Reference = None,
     out: options.Out = None,

@@ -16,7 +16,7 @@ Overrides = Annotated[
     typer.Option("--set", help="Override a config value, such as train.learning_rate=1e-4. Repeatable."),
 ]
 Params = Annotated[list[str] | None, typer.Option("--set", help="Override a problem parameter (key=value).")]
-Where = Annotated[str, typer.Option(help="local, or ray for a Ray cluster (pip install '.[ray]').")]
+Engine = Annotated[str, typer.Option(help="local, or ray for a Ray cluster (pip install '.[ray]').")]
 Address = Annotated[str | None, typer.Option(help="Address of a Ray cluster (default: start one on this machine).")]
 Processes = Annotated[
     int | None,

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 import allocenv
-from allocenv.cli.options import Address, Overrides, Where
+from allocenv.cli.options import Address, Engine, Overrides
 
 EXIT_INTERRUPTED = 130  # the shell's exit status for Ctrl-C
 
@@ -35,7 +35,7 @@ def train_command(
         bool, typer.Option(help="Resume the run of the same name; --no-resume deletes it and starts over.")
     ] = True,
     progress: Annotated[bool, typer.Option(help="Show a progress bar and the validation results.")] = True,
-    engine: Where = "local",
+    engine: Engine = "local",
     address: Address = None,
     env_runners: Annotated[
         int | None,

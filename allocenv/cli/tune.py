@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from allocenv.cli.options import Address, Overrides, Where
+from allocenv.cli.options import Address, Engine, Overrides
 from allocenv.cli.train import EXIT_INTERRUPTED
 
 
@@ -15,7 +15,7 @@ def tune_command(
     overrides: Overrides = None,
     out: Annotated[Path, typer.Option(help="Parent folder of the run folders.")] = Path("runs"),
     progress: Annotated[bool, typer.Option(help="Show a progress bar and the validation results.")] = True,
-    engine: Where = "local",
+    engine: Engine = "local",
     address: Address = None,
 ) -> None:
     """Tune hyperparameters. Each trial is a run folder, and the best config is written to best.toml for `train`.

@@ -105,7 +105,7 @@ def evaluate_command(
     agent: Annotated[list[str] | None, typer.Option(help=options.AGENTS_HELP)] = None,
     seconds: options.Seconds = 1.0,
     set_: options.Params = None,
-    engine: options.Where = "local",
+    engine: options.Engine = "local",
     address: options.Address = None,
     reference: options.Reference = None,
     animate: options.Animate = False,

@@ -6,7 +6,7 @@ import torch
 
 from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.base_network import Widths
-from allocenv.agents.two_stage.decoding import _mask_unlikely_stop, placements_of
+from allocenv.agents.two_stage.decoding import _mask_unlikely_stop, allowed_placements
 from allocenv.agents.two_stage.imitation import Imitation, Imitator
 from allocenv.agents.two_stage.kernels import FORBIDDEN
 from allocenv.agents.two_stage.network import TwoStageNetwork
@@ -47,7 +47,7 @@ def test_other_slots_keep_their_placements(problem):
     batch.reset()
     stop, placement = problem.noop_action
     slots = np.array([0, stop, 1], np.int32)
-    legal, allowed = batch.placement_mask(slots), placements_of(batch, slots)
+    legal, allowed = batch.placement_mask(slots), allowed_placements(batch, slots)
     assert np.array_equal(allowed[[0, 2]], legal[[0, 2]])
     assert np.flatnonzero(allowed[1]).tolist() == [placement]
 
