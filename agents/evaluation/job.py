@@ -9,7 +9,7 @@ import numpy as np
 from allocenv.agents.acting import Agent
 from allocenv.agents.config import format_assignments
 from allocenv.agents.evaluation.setting import Setting
-from allocenv.agents.pretrained.solvers import needed_params, pretrained_solvers
+from allocenv.agents.pretrained.solvers import needed_params, pretrained_solvers, pretrained_with_other_features
 from allocenv.core import Problem
 from allocenv.core.clock import counted
 from allocenv.core.rollout import PolicySolver
@@ -129,7 +129,10 @@ class EvaluationJob:
         try:
             names = parse_names(self.against, specs, "`against`")
         except ValueError as error:
-            raise ArgumentError(str(error)) from None
+            message = str(error)
+            if unusable := pretrained_with_other_features(problem):
+                message += f" Not available, because they were trained with other features: {', '.join(unusable)}."
+            raise ArgumentError(message) from None
         return {name: UntimedMethod([specs[name].solver], _kind_of(name, specs[name])) for name in names}
 
 

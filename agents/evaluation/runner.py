@@ -1,6 +1,7 @@
 """Running an evaluation: leakage checks, the benchmark, and the output files."""
 
 import functools
+from collections.abc import Collection
 from pathlib import Path
 
 import numpy as np
@@ -57,7 +58,7 @@ def run_evaluation(
         fingerprints={label: fingerprint(instance) for label, instance in setting.instances},
         params={key: one_line(str(value)) for key, value in setting.params.items()},
         provenance={**provenance(), "seed": job.seed},
-        details={"notes": setting.notes, "reference": reference},
+        details={"notes": [*setting.notes, *_sampling_notes(job, methods)], "reference": reference},
     )
 
     if out is not None:
@@ -110,3 +111,10 @@ def _draw_best_plan(results: BaseResults, benchmark: Benchmark, animate: bool) -
     files = draw_plan(benchmark.problem, instance, solution.actions, animate)
     caption = f"The instance {label} after the best plan found."
     return [PictureFile(name, caption, content) for name, content in files.items()]
+
+
+def _sampling_notes(job: EvaluationJob, method_names: Collection[str]) -> list[str]:
+    """Return a note that explains the sampled rows, if there are any."""
+    if not any(name + SAMPLED_SUFFIX in method_names for name in job.agents):
+        return []
+    return [f"NAME{SAMPLED_SUFFIX} keeps the best of many episodes. That is search, and helps an untrained agent too."]

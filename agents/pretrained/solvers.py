@@ -39,6 +39,16 @@ def needed_params(agent: str, problem: Problem) -> dict[str, Any]:
     return {}
 
 
+def pretrained_with_other_features(problem: Problem) -> list[str]:
+    """Return the pretrained agents that are meant for these problem parameters, but need other feature counts."""
+    names = []
+    for name, card in model_cards().items():
+        requirements = requirements_for(card, built_in(type(problem)))
+        if requirements is not None and not _unmet_params(problem, requirements) and not _meets(problem, requirements):
+            names.append(name)
+    return names
+
+
 def load_two_stage_network(name: str, problem: str = "") -> FrozenNetwork:
     """Return a pretrained two-stage network for compiled inference.
 

@@ -262,7 +262,7 @@ class Trainer:
         self.writer.flush(self.step)
 
         self._print_best_score()
-        self.progress.print(f"Finished at step {self.step:,}: {self.folder}")
+        self.progress.print(f"Trained for {self.step:,} steps.")
 
     def _record_hparams(self, tags: Sequence[str]) -> None:
         if tags:

@@ -67,7 +67,8 @@ class GapUnit(NamedTuple):
 
     def number(self, gap: float) -> str:
         """Return a gap in this unit, without the suffix."""
-        return f"{self.factor * gap:.{self.digits}f}"
+        text = f"{self.factor * gap:.{self.digits}f}"
+        return text.removeprefix("-") if float(text) == 0 else text  # rounding noise would print as -0.00
 
     def text(self, gap: float) -> str:
         """Return a gap in this unit, such as `4.20 %`."""

@@ -22,6 +22,8 @@ def import_object(path: str) -> Any:
     """
     if not is_import_path(path):
         raise ValueError(f"{path}: expected module:name, such as my_file:MyClass.")
+    if ".py:" in path:
+        raise ValueError(f"{path}: expected a module without its suffix: {path.replace('.py:', ':')}.")
 
     if "" not in sys.path:
         sys.path.insert(0, "")  # `python` does this itself, but console scripts do not

@@ -5,7 +5,7 @@ import pytest
 from rich.console import Console
 
 from allocenv.core.results import Results, Row
-from allocenv.evaluation.summary import choose_reference, summarize
+from allocenv.evaluation.summary import PERCENT, choose_reference, summarize
 from allocenv.evaluation.tables import markdown_table, terminal_table
 
 
@@ -142,3 +142,8 @@ def test_seeds_are_averaged_within_their_instance():
     assert summaries["a"].objective.mean == pytest.approx(0.2)
     assert summaries["a"].difference.mean == pytest.approx(0.0)
     assert summaries["a"].best_fraction == 0.5  # of the two runs; 0.3 is above the best known, 0.1
+
+
+def test_rounding_noise_is_no_negative_gap():
+    assert PERCENT.text(-1e-17) == "0.00 %"
+    assert PERCENT.text(-0.01) == "-1.00 %"

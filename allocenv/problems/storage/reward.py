@@ -4,6 +4,9 @@ The parameter `reward` of `Storage` selects one of two:
     latency: minus the `total_cost` that the action adds.
     hindsight: what an admission will gain, computed from the later requests of the trace.
 
+The configs in configs/storage train with `hindsight`, which does not read `total_cost`. To train with a changed
+`total_cost`, pass `--set params.reward=latency`.
+
 Evaluations do not depend on the reward: they report `Storage.cost`.
 """
 

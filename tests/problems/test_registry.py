@@ -1,0 +1,59 @@
+"""Specs of a user's problems, and classes that were written for version 0.2."""
+
+from dataclasses import dataclass
+
+import pytest
+
+import allocenv
+from allocenv.problems.registry import solvers_of, spec_of
+from allocenv.problems.vm.problem import VM
+from tests.support.toy_problem import Toy
+
+
+def test_a_subclass_inherits_the_closest_spec():
+    class Base(Toy): ...
+
+    class Derived(Base): ...
+
+    spec = allocenv.ProblemSpec(Base, solvers=lambda problem: {"mine": solvers_of(Toy())["first_fit"]})
+    allocenv.register(spec)
+
+    assert spec_of(Derived()) is spec
+    assert list(solvers_of(Derived())) == ["random", "first_fit", "greedy", "mine"]
+    assert "mine" not in solvers_of(Toy())
+
+
+def test_a_subclass_of_a_built_in_problem_keeps_its_solvers():
+    class MyVM(VM): ...
+
+    assert set(solvers_of(MyVM())) > set(solvers_of(VM()))
+
+
+@pytest.mark.parametrize(
+    ("member", "hint"),
+    [
+        ("draw = None", "`draw` is now called `sample_instance`"),
+        ("solvers = {}", r"ProblemSpec\(Old, solvers="),
+        ("resample_future = None", "fully_observable = True"),
+    ],
+)
+def test_a_former_member_is_refused_with_its_replacement(member, hint, tmp_path, monkeypatch):
+    module = f"old_{member.split()[0]}"
+    source = f"from tests.support.toy_problem import Toy\nclass Old(Toy):\n    {member}\n"
+    (tmp_path / f"{module}.py").write_text(source)
+    monkeypatch.syspath_prepend(tmp_path)
+
+    with pytest.raises(ValueError, match=hint):
+        solvers_of(allocenv.make_problem(f"{module}:Old"))
+
+
+def test_pretrained_agents_for_other_features_are_named():
+    @dataclass(frozen=True)
+    class OneMoreFeature(VM):
+        @property
+        def sizes(self):
+            sizes = VM(n_pms=self.n_pms).sizes
+            return sizes._replace(context=sizes.context + 1)
+
+    with pytest.raises(ValueError, match=r"trained with other features: .*vm_two_stage"):
+        allocenv.evaluate(OneMoreFeature(n_pms=4), against="two_stage_greedy", limit=1)
