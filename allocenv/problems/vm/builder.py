@@ -1,4 +1,4 @@
-"""Validation of a snapshot's records, and their conversion to a `Cluster`."""
+"""Validating a snapshot's records and converting them to a `Cluster`."""
 
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from itertools import combinations
@@ -102,7 +102,7 @@ def build_cluster(
 
 
 def _index_ids(source: str, field: str, ids: Sequence[str]) -> dict[str, int]:
-    """Return the position of each id. Ids must be unique and not empty."""
+    """Return the index of each id. Ids must be unique and non-empty."""
     index: dict[str, int] = {}
     for i, name in enumerate(ids):
         if not name:
@@ -122,7 +122,7 @@ def _schema_of(source: str, pms: Sequence[PM]) -> _Schema:
 
 
 def _resource_names(capacities: Iterable[Mapping[str, int]]) -> tuple[str, ...]:
-    """Return the resources that occur: cpu and memory first, then the others in alphabetical order."""
+    """Return the resource names: cpu and memory first, then the others in alphabetical order."""
     names = {name for capacity in capacities for name in capacity}
     return tuple(sorted(names, key=lambda name: (name != "cpu", name != "memory", name)))
 
@@ -157,9 +157,7 @@ def _build_vm_arrays(
 ) -> _VMArrays:
     """Group the VMs into shapes, and find the machine and variant of each."""
     shape_index: dict[tuple[int, ...], int] = {}  # (number of cells, *demand) -> shape
-    shape_and_variant_cache: dict[
-        Hashable, tuple[int, int]
-    ] = {}  # shape and variant; most VMs are alike, so few need validating
+    shape_and_variant_cache: dict[Hashable, tuple[int, int]] = {}  # most VMs are alike, so few need validating
     shape_of = []
     bin_of = []
     variant_of = []
@@ -273,7 +271,7 @@ def _collect_pin_reasons(vms: Sequence[VM], pms: Sequence[PM]) -> dict[str, str]
 
 
 def _validate_capacity(cluster: Cluster) -> None:
-    """Raise ClusterError if a machine is over its capacity. The message blames a single VM if that alone is too big."""
+    """Raise ClusterError if a machine is over its capacity. The message names the VM if one alone is too big."""
     overloads = np.argwhere(cluster.used > cluster.capacity)
     if len(overloads) == 0:
         return

@@ -24,7 +24,7 @@ MAX_VARIANTS = 512
 MAX_COST = 1e9
 NO_GROUP = -1
 
-#: The vCPUs that hosts may sell per core: as the user states it, or as inferred for each named cluster of hosts.
+#: The vCPUs that hosts may allocate per core: one user-specified ratio, or an inferred ratio per named host cluster.
 Overcommit: TypeAlias = float | Mapping[str, float] | None
 
 #: A migration: (VM, machine, variant)
@@ -53,10 +53,10 @@ class VM:
     per_cell: Mapping[str, int]  # its demand on each of these cells
     per_host: Mapping[str, int] = field(default_factory=dict)  # its demand for host-level resources
     movable: bool = True
-    cost: float = 1.0  # of migrating it
+    cost: float = 1.0  # the migration cost
     may_run_on: frozenset[str] | None = None  # machine ids; None for any machine
     type: str = ""
-    pin_reason: str = ""  # why it (or any VM of its inactive machine) may not move, worded to follow "3 VMs"
+    pin_reason: str = ""  # why it is immovable or its machine is inactive, phrased to follow "3 VMs"
     budget: str = ""  # the name of its disruption budget
 
 
@@ -77,14 +77,14 @@ class Waiting:
     vm: VM  # its `pm` is ""
     priority: int = 0
     reason: str = ""  # why migrating other VMs cannot help; empty if it may help
-    retried: bool = True  # its scheduler will try again; if not, only an explicit objective `pending` plans for it
+    retried: bool = True  # whether its scheduler will retry; if not, it is planned for only on explicit request
 
 
 @dataclass(frozen=True, eq=False)
 class Cluster:
     """A snapshot as arrays. Create it with `builder.build_cluster`, which validates the records.
 
-    Fields with `compare=False` are not part of the instance's fingerprint. The order of the others is.
+    Fields with `compare=False` are not part of the instance's fingerprint. The order of the other fields matters.
     """
 
     source: str = field(compare=False)  # the file that it was read from
@@ -107,7 +107,7 @@ class Cluster:
     shape_of: IntArray  # [M]
     bin_of: IntArray  # [M]  the VM's machine
     variant_of: IntArray  # [M]
-    movable: BoolArray  # [M]  as the snapshot says; see `can_move`
+    movable: BoolArray  # [M]  the snapshot's own flag; see `can_move`
     cost: Array  # [M] float32
 
     # Constraints
@@ -118,7 +118,7 @@ class Cluster:
     group_limit: IntArray  # [G]
     group_names: tuple[str, ...] = ()
 
-    # What only some formats provide
+    # Optional data that only some formats provide
     vm_types: tuple[str, ...] = ()
     pin_reasons: Mapping[str, str] = field(default_factory=dict)  # VM id -> why it may not move
     owner_of: Mapping[str, str] = field(default_factory=dict)  # pod -> the controller that creates its replacement
@@ -126,18 +126,18 @@ class Cluster:
     budget_limits: Mapping[str, int] = field(default_factory=dict)  # budget -> how many VMs may move at once
     waiting: tuple[Waiting, ...] = ()
     with_placeholders: "Cluster | None" = None  # the same cluster with its waiting VMs on placeholders: `pending.py`
-    notes: tuple[str, ...] = ()  # for the operator
+    notes: tuple[str, ...] = ()  # messages for the operator
     disks: Mapping[str, int] = field(default_factory=dict)  # VM id -> GiB of disks that a migration may have to copy
     preferences: tuple[PlacementRule, ...] = ()  # a plan may break these, but must say so
     price: Array = field(default_factory=lambda: np.zeros(0))  # [N] per hour; empty if unknown
-    overcommit: Overcommit = field(default=None, compare=False)  # the ratio with which the hosts were read
-    format: str = field(default="", compare=False)  # the format of its file
-    # Machine id -> millicores of the largest VM without rules of its own that it accepts; by default, all its cores.
+    overcommit: Overcommit = field(default=None, compare=False)  # the ratio applied when reading the hosts
+    format: str = field(default="", compare=False)  # the source file's format
+    # Machine id -> the largest unconstrained VM that it accepts, in millicores. Defaults to all of its cores.
     largest_vm: Mapping[str, int] = field(default_factory=dict)
 
-    # What only plans use
+    # Used only by the planner
     overloads: tuple[Overload, ...] = field(default=(), compare=False)
-    hard_rules: tuple[PlacementRule, ...] = field(default=(), compare=False)  # at least those that are broken now
+    hard_rules: tuple[PlacementRule, ...] = field(default=(), compare=False)  # includes every violated rule
     spreads: tuple[PlacementRule, ...] = field(default=(), compare=False)  # checked move by move: `plan/repair.py`
     replicas: tuple[tuple[str, ...], ...] = field(default=(), compare=False)  # VMs to keep on at least two machines
     tightened: tuple[str, ...] = field(default=(), compare=False)  # rules that are stricter here than in reality
@@ -162,7 +162,7 @@ class Cluster:
 
     @property
     def cell_word(self) -> str:
-        """What messages call a cell."""
+        """The word for a cell in messages."""
         return "GPU" if self.cell_resources == ("gpu",) else "node"
 
     @cached_property
@@ -181,7 +181,7 @@ class Cluster:
 
     @cached_property
     def demand(self) -> IntArray:
-        """What each shape takes from a machine as each variant, [S, V, R]."""
+        """The resource demand of each shape and variant, [S, V, R]."""
         width = len(self.cell_resources)
         demand = np.zeros((len(self.shape_nodes), self.n_variants.max(initial=1), len(self.capacity)), np.int32)
 
@@ -196,7 +196,7 @@ class Cluster:
 
     @cached_property
     def used(self) -> LongArray:
-        """What the VMs take from each machine, [R, N]."""
+        """The resources in use on each machine, [R, N]."""
         used = np.zeros(self.capacity.shape, np.int64)
         np.add.at(used.T, self.bin_of, self.demand[self.shape_of, self.variant_of])
         return used
@@ -214,7 +214,7 @@ class Cluster:
 
     @cached_property
     def spreads_of(self) -> dict[int, list[PlacementRule]]:
-        """The rules of `spreads` that count a VM, by its index."""
+        """The spread rules in which each VM counts as a neighbour, keyed by VM index."""
         rules: dict[int, list[PlacementRule]] = {}
         for rule in self.spreads:
             for vm_id in rule.neighbour_vms:
@@ -231,7 +231,7 @@ class Cluster:
         return self.variants[int(self.shape_nodes[self.shape_of[vm]])][variant]
 
     def variant_demands(self, vm: int) -> IntArray:
-        """Return what the VM takes from a machine as each of its variants, [its variants, R]."""
+        """Return the VM's resource demand for each of its variants, [its variants, R]."""
         shape = self.shape_of[vm]
         return self.demand[shape, : self.n_variants[shape]]
 

@@ -1,4 +1,4 @@
-"""Which machines a VM may run on, whatever room they have: permitted machines and anti-affinity groups.
+"""Placement constraints other than capacity: permitted machines and anti-affinity groups.
 
 The environment, the searches and the plan checker all use `permits`, so they agree on what is legal.
 """
@@ -44,7 +44,7 @@ def allocate_constraints(
 
 
 def load_constraints(constraints: Constraints, row: int, cluster: Cluster) -> None:
-    """Copy the cluster's constraints into a row, and count its VMs where they are."""
+    """Copy the cluster's constraints into a row, and count the group members in each domain."""
     n_vms = cluster.n_vms
     n_pms = cluster.n_pms
     n_groups = len(cluster.group_scope)

@@ -15,11 +15,11 @@ from allocenv.problems.vm.objective import ON_HOST, Rules, chunks_in, resource_o
 from allocenv.problems.vm.units import UNITS
 
 UNIT_NAMES = {"cpu": "core", "memory": "GiB", "gpu": "GPU"}
-MAX_BINS = 16  # of the histogram of remainders
+MAX_BINS = 16  # in the remainder histogram
 
 
 class FragmentationView(NamedTuple):
-    """The free amounts of the first term's resource on K cells of N machines, in stored units."""
+    """The free amount of the first term's resource on each of K cells and N machines, in stored units."""
 
     before: LongArray  # [K, N]
     after: LongArray  # [K, N]
@@ -42,7 +42,7 @@ class FragmentationView(NamedTuple):
         return int(chunks_in(free[:, self.active], self.chunk, self.cells_per_chunk).sum())
 
     def fragment_rate(self, free: LongArray) -> float:
-        """Return the share of the free amount on active machines that no chunk can use (VMR2L, section 3)."""
+        """Return the fraction of the free amount on active machines that no chunk can use (VMR2L, section 3)."""
         total = int(free[:, self.active].sum())
         return 1.0 - self.count_chunks(free) * self.chunk_size / total if total else 0.0
 
@@ -54,7 +54,7 @@ class FragmentationView(NamedTuple):
         """Count the cells of active machines by their remainder. The first bin holds those without one."""
         n_bins = len(self.bin_labels())
         remainders = self.remainders(free)[self.has_cell & self.active]
-        bins = -(-remainders // self._bin_width())
+        bins = -(-remainders // self._bin_width())  # ceiling division
         return np.bincount(np.minimum(bins, n_bins - 1), minlength=n_bins)
 
     def bin_labels(self) -> list[str]:
@@ -82,7 +82,7 @@ def view_of_row(rules: Rules, state: State, row: int, example: Cluster) -> Fragm
     """Return the view of a row of a batch, at the start of its episode and now.
 
     Args:
-        example: any cluster of the problem, for the names of the resources.
+        example: any cluster of the problem, used only for its resource names.
     """
     alloc = state.alloc
     n_pms = int(alloc.n_bins[row])

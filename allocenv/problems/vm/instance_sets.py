@@ -1,4 +1,4 @@
-"""The fixed sets of clusters on which methods are evaluated. Training uses seeds from 1,000, and never these sets."""
+"""The fixed evaluation sets of clusters. Training uses seeds from 1,000 up, and never these sets."""
 
 from collections.abc import Iterator
 
@@ -22,7 +22,7 @@ INSTANCE_SETS = {
     "large": "ByteDance's Large snapshot: 1,176 machines, 4,546 VMs",
 }
 
-N_SYNTHETIC = 20  # clusters in a synthetic set
+N_SYNTHETIC = 20  # clusters per synthetic set
 SYNTHETIC_SEED = 500_000
 DEFAULT_N_PMS = 100
 PENDING_N_PMS = (4, 8, 16, 32)

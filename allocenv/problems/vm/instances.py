@@ -16,9 +16,9 @@ from allocenv.problems.vm.cluster import NO_GROUP, Cluster
 from allocenv.problems.vm.units import UNITS
 
 # The benchmark is based on ByteDance's Medium snapshot, and starts at the fragment rate of VMR2L (EuroSys 2025).
-MEDIUM_UTILISATION = 1 - 2_340 / 24_552  # of its cores
+MEDIUM_UTILISATION = 1 - 2_340 / 24_552  # the fraction of its cores in use
 TARGET_RATE = 0.555
-CHUNK_CORES = 16  # the chunk size of that rate
+CHUNK_CORES = 16  # the chunk size at which TARGET_RATE is measured
 
 #: The VM sizes of the Medium snapshot (Apache-2.0): (NUMA nodes, cores on each of them, number of VMs)
 FLAVOURS = (
@@ -40,7 +40,7 @@ NODES_PER_PM = 2
 CORES_PER_NODE = 44
 MIB_PER_NODE = 184_388
 PMS_PER_RACK = 28
-RESERVED_FRACTION = 0.17  # of the machines, which hold only VMs larger than half a node before the churn
+RESERVED_FRACTION = 0.17  # the fraction of machines that initially hold only VMs larger than half a node
 
 CHURN_ATTEMPTS = 1_000
 CALIBRATION_ATTEMPTS = 40
@@ -57,7 +57,7 @@ class Churn(NamedTuple):
     """
 
     departure_prob: float = 0.215  # the probability that a VM departs
-    utilisation: float = MEDIUM_UTILISATION  # the minimum for the cores of the active machines at the end
+    utilisation: float = MEDIUM_UTILISATION  # the minimum final core utilisation of the active machines
     tolerance: float = 0.02  # the maximum distance of the fragment rate from TARGET_RATE; inf for any rate
 
 
@@ -68,9 +68,9 @@ class Calibration(NamedTuple):
     the cluster is churned.
     """
 
-    utilisation: float = MEDIUM_UTILISATION  # the minimum for the cores of all machines
+    utilisation: float = MEDIUM_UTILISATION  # the minimum core utilisation over all machines
     memory_per_core: int = 2_048  # in MiB
-    empty_fraction: float = 0.0  # of the machines, which stay empty
+    empty_fraction: float = 0.0  # the fraction of machines left empty
     departure_prob: float = 0.215  # the probability that a VM departs; raised if the utilisation requires it
     tolerance: float = 0.03  # as for `Churn`; widened by sqrt(100 / machines) below 100 machines
 
@@ -97,7 +97,7 @@ class _Machines(NamedTuple):
 
     free: LongArray  # [N, R]  updated by every arrival
     is_open: BoolArray  # [N]
-    cpu_rows: IntArray  # [K]  the resources that are the cores of each cell
+    cpu_rows: IntArray  # [K]  the capacity row of each cell's cores
 
 
 def churned_cluster(base: Cluster, rng: np.random.Generator) -> Cluster:
@@ -262,12 +262,12 @@ def _place_arrivals(
     """Place a batch of arrivals by best fit, until at most `target_free` is free or too many in a row find no room.
 
     Args:
-        machines: their free resources are updated.
-        demand: of each shape, [S, V, R].
-        n_variants: of each shape, [S].
-        shapes: of the arrivals, [n].
+        machines: the machines, whose free resources are updated in place.
+        demand: the demand of each shape and variant, [S, V, R].
+        n_variants: the number of variants of each shape, [S].
+        shapes: the shape of each arrival, [n].
         tie_breakers: a uniform random number for each arrival, [n].
-        target_free: in millicores.
+        target_free: the total free millicores at which to stop.
         n_failures: how many arrivals in a row have found no room so far.
         candidates: scratch space, [N * V, 2].
         places: receives the machine and variant of each arrival that finds room, [n, 2].
@@ -346,7 +346,7 @@ def _flavour_pool() -> IntArray:
 
 
 def _full_cluster(n_pms: int, pool: IntArray, calibration: Calibration, rng: np.random.Generator) -> Cluster:
-    """Return machines that are filled to the brim. Those that must stay empty are inactive."""
+    """Return a fully packed cluster. Machines that must stay empty are marked inactive."""
     empty_cluster = _empty_cluster(n_pms, calibration.memory_per_core)
     rng.random(n_pms)  # unused since all machines are alike, but the published instances depend on this draw
 

@@ -45,8 +45,8 @@ from allocenv.problems.vm.objective import (
     objective_from_totals,
 )
 
-NO_VARIANT = -1  # in place of the variant of a VM that leaves or arrives: there is no such VM
-ANY_SHAPE = 0  # in place of its shape, which is then not read
+NO_VARIANT = -1  # passed as a leaving or arriving variant when no VM leaves or arrives
+ANY_SHAPE = 0  # a dummy shape for when both variants are NO_VARIANT
 
 
 class Dimensions(NamedTuple):
@@ -74,7 +74,7 @@ class State(NamedTuple):
     # Constant during an episode
     active: BoolArray  # [B, N]
     movable: BoolArray  # [B, M]
-    cost: FloatArray  # [B, M]  of migrating the VM
+    cost: FloatArray  # [B, M]  the VM's migration cost
     home_bin: IntArray  # [B, M]  the VM's machine at the start
     home_variant: IntArray  # [B, M]  its variant at the start
     start_objective: Array  # [B]
@@ -307,7 +307,7 @@ def step(rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, h
 
     Args:
         rules: the objective, its goal and the price of a migration.
-        state: changed in place.
+        state: the episodes, modified in place.
         actions: (VM, machine * V + variant) for each row, [B, 2]. The action (M, 0) ends the episode.
         out: receives the results.
         lo: the first row.
@@ -407,11 +407,11 @@ def _update_objective(state: State, row: int) -> None:
 
 @kernel
 def machine_value(rules: Rules, state: State, row: int, pm: int, shape: int, leaving: int, arriving: int) -> float:
-    """Return by how much an active machine would lower the objective after a change of its VMs.
+    """Return how much an active machine would lower the objective after a hypothetical departure and arrival.
 
     Args:
         rules: the objective.
-        state: is not changed.
+        state: the episodes, left unmodified.
         row: the episode.
         pm: the machine.
         shape: the shape of the VMs that leave and arrive.
@@ -426,7 +426,11 @@ def machine_value(rules: Rules, state: State, row: int, pm: int, shape: int, lea
     for i in range(rules.load_rows.shape[0]):
         value -= state.load_value[row, i] * machine_load(rules, alloc, row, i, pm, shape, leaving, arriving)
 
-    n_held = alloc.n_held[row, pm] + (arriving >= 0) - (leaving >= 0)
+    n_held = alloc.n_held[row, pm]
+    if arriving >= 0:
+        n_held += 1
+    if leaving >= 0:
+        n_held -= 1
     if n_held == 0:
         value += state.emptied_value[row]
     return value
@@ -486,7 +490,7 @@ def machine_load(
 
 
 def check(rules: Rules, state: State, row: int) -> None:
-    """Raise ValueError if anything that steps update incrementally differs from its value computed from scratch."""
+    """Raise ValueError if any incrementally updated value differs from its recomputed value."""
     n_vms = int(state.alloc.n_items[row])
     bin_of = state.alloc.bin_of[row, :n_vms]
     variant_of = state.alloc.variant_of[row, :n_vms]

@@ -1,6 +1,6 @@
 """The objectives of VM rescheduling: fragment rates, emptied machines, balanced load, and mixtures of them.
 
-The X-core fragment rate is the share of free cores that no X-core VM can use: `FR_X = 1 - X * chunks / free`, where
+The X-core fragment rate is the fraction of free cores that no X-core VM can use: `FR_X = 1 - X * chunks / free`, where
 `chunks` counts the X-core VMs that would still fit (Ding et al., VMR2L, EuroSys 2025, section 3). Migrations keep
 `free` constant, so a lower rate means more chunks.
 
@@ -28,11 +28,11 @@ from allocenv.utils.errors import one_line
 
 MAX_WEIGHT = 1e6
 DEFAULT_CHUNK = 16.0  # scales the observation if the objective has no chunks
-ON_HOST = 0  # in place of a term's number of cells: its resource is host-level
+ON_HOST = 0  # the cell count of a term whose resource is host-level
 
 BALANCED_RESOURCES = ("cpu", "memory")
 LOAD_SCALE = 1024.0  # loads are multiplied by this before they are rounded to integers
-TYPICAL_MOVE = 0.05  # what a move to a less loaded machine gains, in units of one machine's squared utilisation
+TYPICAL_MOVE = 0.05  # the typical gain of a balancing move, in units of one machine's squared utilisation
 
 #: The resources that stand for waiting VMs are named "PREFIX{weight} of {chunk}"; see `pending.py`.
 PLACEHOLDER_RESOURCE = "place of a waiting VM worth "
@@ -48,10 +48,10 @@ class ChunkTerm:
     """The weighted fragment rate of one chunk size.
 
     Args:
-        resource: its name.
+        resource: the resource name.
         chunk: the size in cores, GiB or GPUs; for other resources, in the stored unit.
         nodes: how many NUMA nodes of one machine a chunk takes, in equal parts: 1 or 2.
-        weight: in the objective.
+        weight: the term's weight in the objective.
     """
 
     resource: str
@@ -66,7 +66,7 @@ class ChunkTerm:
 
 @dataclass(frozen=True)
 class Objective:
-    """A weighted sum to minimise: fragment rates, minus the share of emptied machines, plus the imbalance."""
+    """A weighted sum to minimise: fragment rates, minus the fraction of emptied machines, plus the imbalance."""
 
     terms: tuple[ChunkTerm, ...]  # in descending order of weight
     empty: float = 0.0  # the weight of emptied machines
@@ -235,7 +235,7 @@ def placeholder_resource(weight: int, chunk: int) -> str:
 
 
 def _pending_terms(host_resources: tuple[str, ...]) -> tuple[ChunkTerm, ...]:
-    """Return one term for each priority of the waiting VMs, from the names that `placeholder_resource` gave."""
+    """Return one term per priority level, parsed from the resource names made by `placeholder_resource`."""
     terms = []
     for name in host_resources:
         if name.startswith(PLACEHOLDER_RESOURCE):
@@ -264,13 +264,13 @@ def resource_of(cluster: Cluster, rules: Rules, term: int) -> str:
 class Coefficients(NamedTuple):
     """The objective of one cluster as a linear function of its chunks, emptied machines and loads.
 
-    The fields after `unit` are gains: decreases in the objective, divided by `unit`. Rewards and searches use those.
+    The fields after `unit` are in *gains*, the scale of rewards and searches: objective decreases divided by `unit`.
     """
 
     base: float  # the objective without any chunk, emptied machine or load
-    chunk_value: Array  # [T]  its decrease per chunk
-    emptied_value: float  # its decrease per emptied active machine
-    load_value: Array  # [L]  its increase per unit of load; see `loads_of`
+    chunk_value: Array  # [T]  the objective's decrease per chunk
+    emptied_value: float  # the objective's decrease per emptied active machine
+    load_value: Array  # [L]  the objective's increase per unit of load; see `loads_of`
     unit: float  # the largest value of a chunk, an emptied machine or a typical balancing move
     chunk_gain: Array  # [T]  the gain per chunk
     emptied_gain: float  # the gain per emptied active machine

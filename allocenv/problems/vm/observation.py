@@ -1,13 +1,13 @@
 """What an agent observes: features of VMs (slots), machines (bins), the whole cluster (context) and placements.
 
-Amounts are measured in chunks of the objective's first term, or as shares of a capacity, so that trained weights carry
-over to other chunk sizes, machines and cluster sizes. Two quantities recur:
+Amounts are measured in chunks of the objective's first term, or as fractions of a capacity, so that trained weights
+carry over to other chunk sizes, machines and cluster sizes. Two quantities recur:
 
 - The *remainder* of a cell is its free amount modulo a chunk. No chunk can use it.
 - The *distance* of a cell is the smallest number of VMs that must leave it to complete one more chunk.
 
 **To add a feature**, append a line to its table below and assign that column in the matching `_describe_*` function.
-The sizes, spaces and reference page follow from the tables. Pretrained weights fit only the present columns.
+The sizes, spaces and reference page follow from the tables. Pretrained weights only fit the current columns.
 
 The features of VMs and machines are cached, and recomputed only for machines that have changed since the last
 observation. So they may depend only on the VM's own machine; anything else belongs in the context. Code that never
@@ -29,7 +29,7 @@ from allocenv.problems.vm.observer import FeatureTable, Observer
 
 MAX_DISTANCE = 8  # stands for this distance or more, including "never"
 MAX_GAIN = 2.0  # in chunks; larger gains and losses are clipped
-N_BUCKETS = 8  # of the histogram of remainders
+N_BUCKETS = 8  # in the remainder histogram
 NO_CELL = -1
 NO_BUCKET = -1
 
@@ -92,7 +92,7 @@ TARGET_SECOND_FREE_AFTER = PLACEMENT_FEATURES.add("the free share of the target 
 
 
 class Scale(NamedTuple):
-    """The two resources that features measure: that of the objective's first term, and a second one that may bind.
+    """The two resources that features measure: the first objective term's, and a second one that may be limiting.
 
     On cell k they are the rows `resource + k * stride` and `second_resource + k * second_stride` of the capacity.
     """
@@ -494,7 +494,7 @@ def _describe_target(
 def _distance_to_chunk(scale: Scale, state: State, row: int, pm: int, cell: int, departed_vm: int) -> int:
     """Return how many movable VMs must leave the cell to complete one more chunk, up to MAX_DISTANCE.
 
-    Only a VM's size modulo a chunk helps, so VMs leave in descending order of that. The VM `departed` (or NO_ITEM) is
+    Only a VM's size modulo a chunk helps, so VMs leave in descending order of that. `departed_vm` (or NO_ITEM) is
     treated as having left already.
     """
     alloc = state.alloc

@@ -1,12 +1,13 @@
-"""What an agent observes under the objective `pending`: where waiting VMs would fit, and which VMs are in their way.
+"""What an agent observes under the `pending` objective: where waiting VMs would fit, and which VMs are in their way.
 
-`observation.py` measures machines in chunks of one resource. Here there are several waiting VMs instead, each of which
-needs all its resources at once. So the features say which of the VMs that need room would fit on a machine as it is, or
-once one or two VMs have left it. Two lists of VMs need room: those that wait, and *blockers*, running VMs that
-would let a waiting VM in by leaving but have nowhere to go.
+`observation.py` measures machines in chunks of one resource. A waiting VM needs all its resources at once, so these
+features instead say which VMs would fit on a machine, either now or after one or two VMs have left it.
 
-The *value* of a waiting VM is the share of waiting VMs that are not more important, so the most important has 1. A
-blocker has the value of the VM that it would let in. Amounts are shares of an average machine.
+- Two lists of VMs need room: the waiting VMs and the *blockers*. A blocker is a running VM whose departure would let a
+  waiting VM in, but which has nowhere to go.
+- The *value* of a waiting VM is the fraction of waiting VMs with the same or a lower priority, so the top priority has
+  value 1. A blocker takes the value of the VM that it would let in.
+- Amounts are fractions of an average machine's capacity.
 
 **To add a feature**, append a line to its table below and assign that column in the matching `_describe_*` function.
 """
@@ -26,7 +27,7 @@ from allocenv.problems.vm.observer import FeatureTable, Observer
 from allocenv.problems.vm.pending import placeholder_mask
 
 MAX_TARGETS = 8  # a VM's legal placements are counted up to this
-MAX_LISTED = 16  # VMs in each list, and VMs of a machine that are tried in pairs
+MAX_LISTED = 16  # the maximum length of each list; also caps the VMs per machine that are tried in pairs
 SIZE_PENALTY = 0.5  # in a list's sort key; small enough that size only breaks ties, in favour of small VMs
 
 # The two lists
@@ -102,7 +103,7 @@ class PendingCache(NamedTuple):
     listed_vms: IntArray  # [B, 2, MAX_LISTED]
     listed_values: Array  # [B, 2, MAX_LISTED]  while a list is being built, its sort keys
     n_listed: IntArray  # [B, 2]
-    n_waiting: IntArray  # [B]  including those for which the list has no room
+    n_waiting: IntArray  # [B]  all waiting VMs, including those beyond MAX_LISTED
 
     # Per VM
     n_targets: IntArray  # [B, M]  its legal placements, up to MAX_TARGETS
@@ -152,7 +153,7 @@ class PendingObserver(Observer[PendingCache]):
 
         is_real = cluster.active & ~is_placeholder
         mean_capacity = cluster.capacity[:, is_real].sum(axis=1, dtype=np.int64) / max(np.count_nonzero(is_real), 1)
-        cache.scale[row] = (mean_capacity > 0) / np.maximum(mean_capacity, 1e-9)
+        cache.scale[row] = np.where(mean_capacity > 0, 1 / np.maximum(mean_capacity, 1e-9), 0.0)
         cache.scale[row, priority_resources] = 0.0
 
     def observe(self, state: State, cache: PendingCache, out: Observation, lo: int, hi: int) -> None:
@@ -456,7 +457,7 @@ def _list_blockers(state: State, cache: PendingCache, row: int) -> None:
 
 @kernel
 def _insert_sorted(cache: PendingCache, row: int, list_id: int, vm: int, key: float) -> None:
-    """Insert a VM into the list `which`, in descending order of the key. A full list drops its last entry."""
+    """Insert a VM into the list `list_id`, in descending order of the key. A full list drops its last entry."""
     vms = cache.listed_vms[row, list_id]
     keys = cache.listed_values[row, list_id]
 
@@ -478,7 +479,7 @@ def _insert_sorted(cache: PendingCache, row: int, list_id: int, vm: int, key: fl
 
 @kernel
 def _max_demand(state: State, cache: PendingCache, row: int, vm: int) -> float:
-    """Return the VM's largest demand for any resource, as a share of an average machine."""
+    """Return the VM's largest demand for any resource, as a fraction of an average machine."""
     shape = state.alloc.shape_of[row, vm]
     largest = 0.0
     for resource in range(cache.scale.shape[1]):
@@ -514,7 +515,7 @@ def _release(state: State, cache: PendingCache, row: int, vm: int, sign: int) ->
 
 @kernel
 def _best_admitted(state: State, cache: PendingCache, row: int, list_id: int, pm: int) -> float:
-    """Return the highest value in the list `which` of a VM that fits into `room` and may run on the machine, or 0."""
+    """Return the highest value in the list `list_id` of a VM that fits into `room` and may run on the machine, or 0."""
     alloc = state.alloc
 
     for i in range(cache.n_listed[row, list_id]):
@@ -537,7 +538,7 @@ def _best_admitted(state: State, cache: PendingCache, row: int, list_id: int, pm
 
 @kernel
 def _shortfall(state: State, cache: PendingCache, row: int) -> float:
-    """Return the share of its demand that the most valuable waiting VM lacks in `room`, or 0 if no VM is waiting.
+    """Return the fraction of its demand that the top waiting VM lacks in `room`, or 0 if no VM is waiting.
 
     The result lies in [-1, 1], and is negative if there is room to spare.
     """

@@ -1,4 +1,4 @@
-"""Synthetic clusters with pending pods, for the objective `pending`."""
+"""Synthetic clusters with pending pods, for the `pending` objective."""
 
 from dataclasses import dataclass
 from functools import cached_property
@@ -20,7 +20,7 @@ PODS_PER_PM = (4, 8)  # on average over a cluster
 REPLICAS = (1, 4)  # pods that share their size and priority
 MILLICORES = (100, 1000)
 MEBIBYTES = (96, 960)
-UTILISATION = (0.9, 1.05)  # the total demand as a share of the total capacity
+UTILISATION = (0.9, 1.05)  # the total demand as a fraction of the total capacity
 
 MACHINE_SIZES = (1.0, 1.5, 2.0)  # relative to each other, where machines differ
 TIE_NOISE = 1e-9  # breaks the scheduler's ties at random
@@ -30,8 +30,8 @@ TIE_NOISE = 1e-9  # breaks the scheduler's ties at random
 class OverfullSource:
     """A source of clusters that are too full: a scheduler has placed pods as they came, and some are still pending.
 
-    In half of the clusters, the machines differ in size. In half, the important pods came first, as if they had
-    preempted the others.
+    Half of the clusters have machines of different sizes. Independently, half schedule the important pods first, as if
+    they had preempted the others.
     """
 
     n_pms: int
@@ -123,7 +123,7 @@ class OverfullSource:
 def _schedule(demand: LongArray, capacity: LongArray, order: LongArray, rng: np.random.Generator) -> LongArray:
     """Place the pods in this order, and return the machine of each, or UNPLACED.
 
-    A pod goes to the machine that keeps the largest free share, as with the default scheduler of Kubernetes.
+    A pod goes to the machine left with the largest free fraction, as in the default Kubernetes scheduler.
     """
     free = capacity.copy()
     pm_of = np.full(len(demand), UNPLACED)

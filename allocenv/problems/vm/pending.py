@@ -1,9 +1,9 @@
-"""Placeholder machines, which turn the placing of waiting VMs into ordinary rescheduling.
+"""Placeholder machines, which reduce placing waiting VMs to ordinary rescheduling.
 
 Each waiting VM starts on a placeholder of its own, which no other VM may enter and to which it never returns. Placing
 it is then a migration like any other, so every search, exact solver and policy can do it.
 
-The objective `pending` counts the vacated placeholders as chunks of an extra resource, one for each priority. A waiting
+The `pending` objective counts the vacated placeholders as chunks of an extra resource, one for each priority. A waiting
 VM takes one unit of it, its placeholder offers exactly one chunk, and every other machine offers one unit less. The
 weights make one VM of a higher priority worth more than all VMs of lower priorities together.
 """
@@ -19,7 +19,7 @@ from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Move, Waiting
 from allocenv.problems.vm.objective import placeholder_resource
 
-PLACEHOLDER_PREFIX = "(waiting) "  # a placeholder's id is this and the id of its VM
+PLACEHOLDER_PREFIX = "(waiting) "  # a placeholder's id is this prefix plus its VM's id
 MAX_PRIORITY_WEIGHT = 10**7  # priorities whose weights would exceed this count the same
 
 
@@ -58,7 +58,8 @@ def add_placeholders(
         vms: the running VMs.
         waiting: the VMs to place.
         weight_of: the weight of each priority in the objective.
-        max_waiting: at least `len(waiting)`. Clusters that share this and `weight_of` have the same resources.
+        max_waiting: an upper bound on `len(waiting)`. Clusters with equal `max_waiting` and `weight_of` have the
+            same resources.
     """
     chunk = max_waiting + 1
     resource_of = {priority: placeholder_resource(weight, chunk) for priority, weight in weight_of.items()}
@@ -121,7 +122,7 @@ def place_waiting_last(cluster: Cluster, moves: Sequence[Move]) -> list[Move]:
 
 
 def _drop_members(groups: Sequence[Group], vm_ids: Collection[str]) -> list[Group]:
-    """Return the groups without these VMs, omitting groups that then limit nothing."""
+    """Return the groups without these VMs, omitting groups that no longer constrain anything."""
     remaining = []
     for group in groups:
         members = tuple(member for member in group.members if member not in vm_ids)
@@ -131,7 +132,7 @@ def _drop_members(groups: Sequence[Group], vm_ids: Collection[str]) -> list[Grou
 
 
 def _priority_weights(waiting: Sequence[Waiting]) -> dict[int, int]:
-    """Return the weight of each priority: more than that of all VMs of lower priorities together."""
+    """Return the weight of each priority: more than the combined weight of all lower-priority VMs."""
     counts = Counter(entry.priority for entry in waiting)
 
     weight_of = {}

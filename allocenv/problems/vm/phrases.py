@@ -1,4 +1,4 @@
-"""Counts and lists of names, worded for messages."""
+"""Cluster-dependent wording for messages."""
 
 from allocenv.problems.vm.cluster import Cluster
 

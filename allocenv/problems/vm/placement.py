@@ -113,7 +113,7 @@ class Placement:
         self._refresh([pm])
 
     def demand(self, vm: int, variant: int) -> LongArray:
-        """Return what the VM takes from a machine as `variant`, [R]."""
+        """Return the VM's resource demand as `variant`, [R]."""
         demand: LongArray = self.cluster.demand[self.cluster.shape_of[vm], variant].astype(np.int64)
         return demand
 
@@ -181,7 +181,7 @@ class Placement:
         return Obstacle(ANTI_AFFINITY, detail)
 
     def _spread_obstacle(self, vm: int, pm: int) -> Obstacle | None:
-        """Check the VM's spread rules. The kernels need not know them, because they never move such VMs."""
+        """Check the VM's spread rules. The kernels can ignore them, because they never move such VMs."""
         cluster = self.cluster
         vm_id = cluster.vm_ids[vm]
         pm_id = cluster.pm_ids[pm]

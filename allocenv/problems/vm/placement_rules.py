@@ -103,7 +103,10 @@ class Overload:
 
 
 def not_all_together(name: str, vms: Sequence[str], domain_of: Mapping[str, str]) -> PlacementRule:
-    """Return the rule that no domain holds all of the VMs."""
+    """Return the rule that no domain holds all of the VMs.
+
+    A single VM violates it wherever it runs. As a preference that is harmless: plans report only new violations.
+    """
     return PlacementRule(name, tuple(vms), domain_of, neighbour_vms=tuple(vms), max_neighbours=len(vms) - 2)
 
 

@@ -34,11 +34,11 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 MAX_MOVES = 1_000_000
-MAX_PMS = 100_000  # of synthetic clusters
+MAX_PMS = 100_000  # in a synthetic cluster
 
-# Move prices of `planning_problem`
-TIE_BREAK_PRICE = 0.5  # of all moves together, in least valuable chunks; below 1, so that it only breaks ties
-MIN_BALANCING_GAIN = 0.1  # of a move, relative to `objective.TYPICAL_MOVE`
+# Move prices for `planning_problem`
+TIE_BREAK_PRICE = 0.5  # the total price of all moves, in units of the cheapest chunk; below 1 so it only breaks ties
+MIN_BALANCING_GAIN = 0.1  # the gain that justifies a balancing move, relative to `objective.TYPICAL_MOVE`
 
 
 class Episode(NamedTuple):
@@ -110,7 +110,7 @@ class VM(Problem[Episode, Cluster]):
         """Return the problem whose episodes all start from this cluster."""
         return cls(FixedSource((cluster,)), **params)
 
-    # What follows from the parameters
+    # Derived attributes
 
     @cached_property
     def places_vms(self) -> bool:
@@ -269,10 +269,10 @@ def planning_problem(cluster: Cluster, objective: str, max_moves: int, goal: flo
     """Return the problem that a plan for the cluster solves: minimise the objective, then the cost of the moves.
 
     Args:
-        cluster: where the plan starts.
-        objective: such as `cpu:16`.
+        cluster: the initial cluster.
+        objective: the objective to minimise, such as `cpu:16`.
         max_moves: the maximum number of migrations. Placing a waiting VM does not count as one.
-        goal: the value of the objective that is good enough.
+        goal: the objective value at which to stop.
     """
     n_waiting = int(waiting_mask(cluster).sum())
     problem = VM.on(cluster, objective=objective, max_moves=max_moves + n_waiting, goal=goal)

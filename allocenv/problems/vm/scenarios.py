@@ -1,4 +1,4 @@
-"""Variations of a snapshot that express what a plan is for: closing machines, evacuating them, or making room."""
+"""Snapshot transformations for planning scenarios: closing machines, evacuating them, and making room for a VM."""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
@@ -62,7 +62,7 @@ def close_machines(cluster: Cluster, machines: Collection[str] = ()) -> Cluster:
 def avoid_machines(cluster: Cluster, machines: Collection[str]) -> Cluster:
     """Return the cluster in which these machines receive no VMs. Their own VMs may still leave."""
     accepts_vms = ~np.isin(cluster.pm_ids, list(machines))
-    anywhere = np.ones(cluster.n_pms, np.bool_)  # class 0 must permit all machines, so every VM leaves that class
+    anywhere = np.ones(cluster.n_pms, np.bool_)  # class 0 must permit all machines, so all classes shift by one
 
     with_placeholders = cluster.with_placeholders
     if with_placeholders is not None:
@@ -141,7 +141,7 @@ def _vm_of_size(cluster: Cluster, size: str) -> VM:
         demand[resource] = requested.get(ordinary_name, default) / step
     per_host = {resource: ceil(demand[resource]) for resource in cluster.host_resources}
 
-    # Hosts may sell a core to several VMs, but not twice to the same one.
+    # With overcommit a core may serve several VMs, but no single VM may exceed the host's physical cores.
     max_cpu = np.array([cluster.largest_vm.get(pm_id, INT_MAX) for pm_id in cluster.pm_ids])
     host_capacity = cluster.capacity[cluster.n_cell_rows :]
     is_candidate = cluster.active & (max_cpu >= requested.get("cpu", 1))

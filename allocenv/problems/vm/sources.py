@@ -1,4 +1,4 @@
-"""Sources of the clusters on which episodes start: generators, real snapshots and files."""
+"""Sources of initial clusters for episodes: generators, real snapshots and files."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -17,7 +17,7 @@ from allocenv.utils.paths import data_file
 
 REAL_SNAPSHOTS = ("medium", "large")
 
-# A generated cluster may have this many times as many VMs as the example, plus a few more.
+# A generated cluster may have up to MAX_VMS_FACTOR * (the example's VM count) + EXTRA_VMS VMs.
 MAX_VMS_FACTOR = 1.25
 EXTRA_VMS = 16
 MAX_DRAWS = 100
@@ -89,8 +89,8 @@ def find_source(name: str, n_pms: int, places_vms: bool = False) -> Source:
 
     Args:
         name: a key of `CALIBRATIONS`, `t1`, a real snapshot, or the path of a file.
-        n_pms: the number of machines of synthetic clusters.
-        places_vms: return clusters with waiting VMs, for the objective `pending`.
+        n_pms: the number of machines in a synthetic cluster.
+        places_vms: whether the clusters should have waiting VMs, for the `pending` objective.
 
     Raises:
         ValueError: the name is neither known nor a file, or the real data is missing.

@@ -1,4 +1,4 @@
-"""The solvers, expert and instance sets of VM rescheduling."""
+"""The problem spec for VM rescheduling: its solvers, expert and instance sets."""
 
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.vm.instance_sets import INSTANCE_SETS, VERSION

@@ -5,7 +5,7 @@ import re
 #: The stored amount of one core, one GiB and one GPU, which are stored as millicores, MiB and milli-GPUs.
 UNITS = {"cpu": 1000, "memory": 1024, "gpu": 1000}
 
-#: A host-level resource: the millicores that VMs really use, as opposed to those they request.
+#: A host-level resource: the millicores that VMs actually use, as opposed to those they request.
 MEASURED_CPU = "measured cpu"
 
 _BYTES_PER_MIB = 2**20
@@ -15,7 +15,7 @@ _EXACT_RESOURCE = re.compile(r"(?P<name>.+) in steps of (?P<step>\d+) bytes")
 def exact_resource_name(resource: str, step: int) -> str:
     """Return the name of a resource that counts another one in steps of `step` bytes.
 
-    Readers add such a resource where requests are not whole MiB. The one in MiB remains, but never decides what fits.
+    Readers add such a resource where requests are not whole MiB. The MiB resource remains, but is never binding.
     """
     return f"{resource} in steps of {step} bytes"
 

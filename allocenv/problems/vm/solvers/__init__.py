@@ -1,1 +1,1 @@
-"""Solvers for VM rescheduling by name: greedy, annealing, exact, and the baselines from the literature."""
+"""Solvers for VM rescheduling: greedy, annealing, exact, and the baselines from the literature."""

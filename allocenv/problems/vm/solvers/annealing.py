@@ -2,9 +2,9 @@
 
 Three techniques make the search fast:
 
-- The *guide* is a smoothed objective that gathers free amounts where a chunk is nearly complete. Half of the cycles use
+- The *guide* is a smoothed objective that pulls free capacity towards nearly complete chunks. Half of the cycles use
   it.
-- The *toll* is a price per displaced VM. It is adjusted until the budget of moves is just used up, so that weak moves
+- The *move penalty* is charged per displaced VM. It adapts until the move budget is just used up, so that weak moves
   are replaced by better ones.
 - Targets are drawn only from places that may have room (`places.py`).
 
@@ -32,26 +32,26 @@ from allocenv.problems.vm.solvers.sampling import THRESHOLDS
 # The schedule. Amounts are in chunks, and were tuned on churned clusters other than the benchmark's.
 START_TEMPERATURE = 0.08
 END_TEMPERATURE = 0.015
-START_CURVATURE = -0.5  # of the guide; see `_guide_tables`
+START_CURVATURE = -0.5  # the guide's curvature; see `_guide_tables`
 END_CURVATURE = -0.1
-CYCLE_KINDS = ((1, True), (2, True), (1, False), (4, False))  # (factor of the start temperature, whether it is guided)
+CYCLE_KINDS = ((1, True), (2, True), (1, False), (4, False))  # (start temperature multiplier, uses the guide)
 MAX_CYCLES = 24
-MIN_TRIALS_PER_VM = 600  # in one cycle
-GUIDE_UPDATES = 24  # in one cycle
+MIN_TRIALS_PER_VM = 600  # per cycle
+GUIDE_UPDATES = 24  # per cycle
 
 START_MOVE_PENALTY = 0.3
-MIN_MOVE_PENALTY = 2.0  # in temperatures; prevents aimless moves if the budget is large
+MIN_MOVE_PENALTY = 2.0  # as a multiple of the temperature; prevents aimless moves if the budget is large
 MAX_MOVE_PENALTY = 1.0
-PENALTY_ADAPTATION_RATE = 20.0  # how fast the toll follows the use of the budget, per cycle
+PENALTY_ADAPTATION_RATE = 20.0  # how fast the penalty reacts to budget use, per cycle
 EXTRA_MOVES = 4  # VMs that may be displaced beyond the budget during the search
 
-# Tries are made in batches, between which the clock is read and the schedule advances.
+# Trials run in batches, between which the clock is read and the schedule advances.
 MAX_BATCH = 5_000
 MIN_BATCH = 250
-TARGET_N_BATCHES = 200  # if the number of tries is given
-TRIALS_PER_SECOND = 2e7  # an estimate, for the number of cycles
+TARGET_N_BATCHES = 200  # used when `max_trials` is given
+TRIALS_PER_SECOND = 2e7  # an estimate, used to choose the number of cycles
 COUNTED_TRIALS_PER_SECOND = 1.1e7  # under the counted clock; as measured on clusters of 280 machines
-MIN_SEARCH_FRACTION = 0.8  # of the time limit
+MIN_SEARCH_FRACTION = 0.8  # the search gets at least this fraction of the time limit
 
 
 def anneal(
@@ -67,13 +67,13 @@ def anneal(
     """Return the best plan of at most `max_moves` moves that annealing finds.
 
     Args:
-        cluster: where the plan starts.
+        cluster: the initial cluster.
         rules: the objective.
-        max_moves: the budget.
+        max_moves: the maximum number of moves.
         seconds: the time limit.
-        seed: of the random choices.
+        seed: the random seed.
         start: a placement (bin_of, variant_of) to start from, by default the greedy one. The plan is at least as good.
-        tries: the number of moves to try. If it is given, the same seed gives the same plan unless time runs out.
+        max_trials: the number of moves to try. If given, the search is reproducible unless time runs out.
         stop: ends the search early once it returns True.
 
     Raises:
@@ -123,7 +123,7 @@ def _run_cycles(
     max_trials: int | None,
     stop: Callable[[], bool],
 ) -> None:
-    """Anneal in cycles, each of which restarts from the best plan, until time or tries run out or the goal is met."""
+    """Anneal in cycles that each restart from the best plan, until a limit is hit or the goal is met."""
     start_time = perf_counter()
     expected_trials = (deadline - start_time) * TRIALS_PER_SECOND if max_trials is None else max_trials
     trials_per_cycle = MIN_TRIALS_PER_VM * max(len(state.candidates), 1)

@@ -38,7 +38,7 @@ LOOKUP_TABLE = 0
 LOOKUP_RESOURCE = 1
 LOOKUP_DEMAND = 2
 
-# Where the fields of a trial start in its random bits
+# Bit offsets of the fields in a trial's random number
 VM_OFFSET = 8
 PLACE_OFFSET = 28
 THRESHOLD_OFFSET = 53
@@ -47,7 +47,7 @@ THRESHOLD_OFFSET = 53
 class AnnealingState(NamedTuple):
     """The state of the search, apart from the layout and its index of places."""
 
-    displaced: LongArray  # [the most that may be displaced]  the displaced VMs
+    displaced: LongArray  # [max_moves + EXTRA_MOVES]  the displaced VMs
     position: LongArray  # [M]  the VM's index in `displaced`, or -1
     n_displaced_on: LongArray  # [N]  displaced VMs that are on the machine
     n_displaced_from: LongArray  # [N]  displaced VMs whose home is on the machine
@@ -98,14 +98,14 @@ def run_trials(
     """Try moves at one temperature, and return the mean number of displaced VMs over the trials.
 
     Args:
-        layout: the current placement, which is changed.
-        places: its index, which is kept current.
-        state: records the best plan of at most `max_moves` moves.
-        n_trials: how many moves to try.
-        temperature: in chunks.
-        toll: the extra price of each displaced VM, in chunks.
-        max_moves: the budget.
-        restart: return to the best plan first.
+        layout: the current placement, modified in place.
+        places: the layout's place index, which is kept up to date.
+        state: the search state, which records the best plan of at most `max_moves` moves.
+        n_trials: the number of moves to try.
+        temperature: the annealing temperature, in chunks.
+        move_penalty: the extra price of each displaced VM, in chunks.
+        max_moves: the maximum number of moves in a plan.
+        restart: whether to return to the best plan first.
     """
     if restart:
         _restore_best(layout, places, state)
@@ -181,14 +181,14 @@ def run_trials(
 
 @merged
 def _min_increase(state: AnnealingState, source: int, pm: int, displaced: bool, goes_home: bool) -> int:
-    """Return a lower bound of the increase in displaced VMs by a move. It is exact where there can be no twins."""
+    """Return a lower bound on a move's change in the number of displaced VMs. It is exact if there are no twins."""
     if state.n_displaced_from[pm] == 0:  # the target is no VM's home
         if displaced:
             return 0
         if state.n_displaced_on[source] == 0:
             return 1
     elif not goes_home and (displaced or state.n_displaced_on[source] > 0):
-        return -2
+        return -2  # both the VM and a twin may end up at home
     return -1
 
 
@@ -240,12 +240,12 @@ def _move_if_accepted(
     move_penalty: float,
     accept_threshold: float,
 ) -> bool:
-    """Make a legal move and return True, unless its exact price exceeds `gain` by more than `accept_threshold`."""
+    """Make a legal move unless its exact price exceeds `gain` by over `accept_threshold`. Return whether it did."""
     twin = NO_ITEM
     if state.n_displaced_from[pm] > 0:
         twin = _find_twin(layout.vms, state, vm, HOME_BIN, HOME_VARIANT, pm, variant)
 
-    increase = -1 if state.position[vm] >= 0 else 0  # in the number of displaced VMs
+    increase = -1 if state.position[vm] >= 0 else 0  # the change in the number of displaced VMs
     final_pm = pm
     final_variant = variant
     if twin != NO_ITEM:  # the twin goes home, and the VM takes its place

@@ -1,6 +1,6 @@
-"""The rules that VMR2L was compared with (Ding et al., EuroSys 2025, section 5). The planner does not use them.
+"""The baselines from the VMR2L paper (Ding et al., EuroSys 2025, section 5). The planner does not use them.
 
-Each takes the cluster, the objective, a budget of moves, a time limit and a random generator, and returns legal moves
+Each takes the cluster, the objective, a move budget, a time limit and a random generator, and returns legal moves
 (VM, machine, variant), [n, 3].
 """
 
@@ -20,7 +20,7 @@ from allocenv.problems.vm.solvers.moves import EPSILON, N_MOVE_COLUMNS
 from allocenv.problems.vm.solvers.ordering import order_moves
 
 BEST_FIT_WEIGHT = 1e-6  # relative to gains, so that best fit only breaks ties
-MAX_FAILED_ROUNDS = 10  # in a row, after which `vector_packing` gives up
+MAX_FAILED_ROUNDS = 10  # `vector_packing` gives up after this many consecutive failures
 
 
 class ScoredPlacement(Placement):
@@ -85,7 +85,7 @@ class ScoredPlacement(Placement):
         return int(self.bin_of[vm]), int(self.variant_of[vm])
 
     def _free_fractions_after(self, vm: int) -> Array:
-        """Return what each placement of the VM would leave free on its cells, as a share, [N, V]."""
+        """Return what each placement of the VM would leave free on its cells, as a fraction, [N, V]."""
         demand = self.cluster.demand[self.cluster.shape_of[vm]]
         free_after = np.zeros((self.cluster.n_pms, len(demand)))
         for resource in term_rows(self.rules, 0):
@@ -102,7 +102,7 @@ class ScoredPlacement(Placement):
 def filter_score(cluster: Cluster, rules: Rules, max_moves: int, seconds: float, rng: np.random.Generator) -> IntArray:
     """Repeatedly move the VM that causes the most fragments to its best machine.
 
-    VMs are tried in that order, at random among equals, until a move lowers the objective. The search ends when none
+    VMs are tried in that order, with random tie-breaks, until a move lowers the objective. The search ends when none
     does. This is `HA` in the paper, modelled on the filter and score plugins of the Kubernetes scheduler. Unlike greedy
     search, it never evaluates the VM and the machine together.
     """
@@ -151,7 +151,7 @@ def vector_packing(
 
     Each round removes the VMs that cause the most fragments and repacks them, largest first, where they cost least:
     best fit decreasing (Panigrahy et al., "Heuristics for Vector Bin Packing", 2011). A round that does not lower the
-    objective is undone, and the next one draws other VMs among equals.
+    objective is undone, and the next one breaks ties differently.
     """
     deadline = perf_counter() + seconds
     placement = ScoredPlacement(cluster, rules)
@@ -205,7 +205,7 @@ def pop(
 ) -> IntArray:
     """Divide the machines at random into equal parts, and solve each exactly with its share of the moves.
 
-    VMs in anti-affinity groups over racks do not move. Source: Narayanan et al., "Solving Large-Scale Granular Resource
+    VMs in rack-scoped anti-affinity groups stay put. Source: Narayanan et al., "Solving Large-Scale Granular Resource
     Allocation Problems Efficiently with POP", SOSP 2021.
     """
     deadline = perf_counter() + seconds

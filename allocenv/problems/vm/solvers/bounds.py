@@ -1,8 +1,8 @@
-"""A lower bound of the objective by counting.
+"""A counting-based lower bound on the objective.
 
-It is weaker than that of `exact.py`, but covers every objective and takes well under a second for 10,000 machines.
-The limit on the moves is relaxed by giving moves a price (Lagrangian relaxation). Each machine then chooses on its own
-which VMs leave it. Every price gives a bound, and the best of a few is taken.
+It is weaker than the bound from `exact.py`, but covers every objective and takes well under a second for 10,000
+machines. The move limit is replaced by a price per move (Lagrangian relaxation), so each machine independently chooses
+which VMs leave it. Every price gives a bound; a few are tried and the tightest is used.
 """
 
 import numpy as np
@@ -20,12 +20,12 @@ from allocenv.problems.vm.objective import (
 )
 
 MOVE_PRICES = np.array([0.0, 1 / 8, 1 / 6, 1 / 5, 1 / 4, 1 / 3, 2 / 5, 1 / 2, 2 / 3, 1.0, 3 / 2, 2.0])  # in chunks
-N_UTILISATIONS = 16  # tried for the bound of the imbalance
+N_UTILISATIONS = 16  # target utilisations tried when bounding the imbalance
 TOLERANCE = 1e-9
 
 
 def lower_bound(cluster: Cluster, rules: Rules, max_moves: int) -> float:
-    """Return a value of the objective that no plan of at most `max_moves` moves can go below."""
+    """Return a lower bound on the objective of any plan with at most `max_moves` moves."""
     coefficients = coefficients_of(cluster, rules)
     capacity = cluster.capacity[:, cluster.active]
     used = cluster.used[:, cluster.active]
@@ -52,10 +52,10 @@ def lower_bound(cluster: Cluster, rules: Rules, max_moves: int) -> float:
 
 
 def _max_chunks_gained(cluster: Cluster, rows: list[int], chunk: int, max_moves: int) -> int:
-    """Return an upper bound of the chunks that the moves can add over the cells in `rows`.
+    """Return an upper bound on the chunks that the moves can add over the cells in `rows`.
 
-    What a VM takes at its target is, in whole chunks, never less than its demand rounded down. So a move gains at most
-    what the remainder of that demand completes at its source.
+    At its target, a VM uses up at least its demand rounded down to whole chunks. So a move gains at most the chunks
+    that the remainder of its demand completes at the source.
     """
     vms = np.flatnonzero(cluster.can_move)
     pm_of = cluster.bin_of[vms]
@@ -64,7 +64,7 @@ def _max_chunks_gained(cluster: Cluster, rows: list[int], chunk: int, max_moves:
     if len(rows) > 2 and (demand[is_wide] % chunk).any():
         return max_moves * int(cluster.capacity.max())  # too many combinations of cells, so no useful bound
 
-    # The remainder of each cell, and what is added to it when 0, 1, 2, ... VMs leave: wide ones, or those of this cell.
+    # Each cell's remainder, and the most that 0, 1, 2, ... departures add to it, for multi-cell and single-cell VMs.
     remainders = (np.maximum(cluster.capacity - cluster.used, 0)[rows] % chunk).astype(np.int64)
     tables = [remainders, _top_sums(pm_of[is_wide], demand[is_wide].max(axis=1, initial=0) % chunk, cluster.n_pms)]
     for cell in range(len(rows)):
@@ -89,10 +89,10 @@ def _max_chunks_gained(cluster: Cluster, rows: list[int], chunk: int, max_moves:
 
 
 def _min_load(cluster: Cluster, load_rows: IntArray, max_moves: int) -> float:
-    """Return a lower bound of the total load in one resource after the moves; see `objective.loads_of`.
+    """Return a lower bound on the total load in one resource after the moves; see `objective.loads_of`.
 
-    Machines may take in any fraction of what others give away. That the total use stays the same is relaxed too, by a
-    price at which each machine would fill up to a target utilisation.
+    VMs are treated as divisible at their targets. The conservation of total usage is also relaxed, using the price at
+    which every machine would fill up to a target utilisation.
     """
     rows = load_rows[load_rows >= 0]
     capacity = cluster.capacity[rows][:, cluster.active].sum(axis=0, dtype=np.float64)
@@ -116,7 +116,7 @@ def _min_load(cluster: Cluster, load_rows: IntArray, max_moves: int) -> float:
 
 
 def _max_emptied(cluster: Cluster, max_moves: int) -> int:
-    """Return an upper bound of the machines that can be emptied, given the moves and the total free resources."""
+    """Return an upper bound on the machines that can be emptied, given the moves and the total free resources."""
     n_held = np.bincount(cluster.bin_of, minlength=cluster.n_pms)
     n_fixed = np.bincount(cluster.bin_of[~cluster.can_move], minlength=cluster.n_pms)
     is_candidate = cluster.active & (n_held > 0) & (n_fixed == 0)
@@ -141,7 +141,7 @@ def _pool_cells(cluster: Cluster, amounts: IntArray | LongArray) -> LongArray:
 
 
 def _top_sums(pm_of: IntArray | LongArray, amounts: LongArray, n_pms: int) -> LongArray:
-    """Return the sums of the 0, 1, 2, ... largest amounts on each machine, [the most on one machine + 1, N]."""
+    """Return the sums of the 0, 1, 2, ... largest amounts on each machine, [max VMs per machine + 1, N]."""
     pm_of = pm_of[amounts > 0]
     amounts = amounts[amounts > 0]
 

@@ -1,10 +1,13 @@
 """Column generation over machines: a strong bound in tenths of a second, and a plan derived from it.
 
-A plan gives every machine one *column*: a change that consists of arriving and leaving VMs. Machines interact only
-through one balance per kind of VM and through the number of moves. Prices on these split the problem into one small
-knapsack per machine (Dantzig and Wolfe, Operations Research 8, 1960; Gilmore and Gomory, Operations Research 9, 1961).
-At any prices, the machines' best changes together bound every plan. The best prices come from a linear program over the
-columns found so far, and an integer program over the same columns gives the plan (price and branch).
+A plan assigns each machine one *column*: a set of arriving and leaving VMs. Machines are coupled only by the move
+budget and by one conservation constraint per kind of VM (Dantzig and Wolfe, Operations Research 8, 1960; Gilmore and
+Gomory, Operations Research 9, 1961).
+
+- Pricing these constraints splits the problem into one small knapsack per machine. At any prices, the sum of the
+  machines' best changes bounds every plan.
+- The best prices come from a linear program over the columns found so far.
+- An integer program over the same columns gives the plan (price and branch).
 
 If all gains are multiples of a step, as for a single fragment rate, the bound is rounded to a step, prices are
 multiples of PRICE_STEP, and all sums are exact. A plan that attains the bound is then proven optimal without relying on
@@ -35,9 +38,9 @@ TOLERANCE = 1e-9
 
 # The search for an integer plan
 N_ATTEMPTS = 4
-N_PERTURBATIONS = 10  # of the prices, between two attempts
-PRICE_NOISE = 0.02  # their standard deviation after the first attempt, in gains
-MIN_SLACK = 1.0  # how far a column may be below the best of its type, at first
+N_PERTURBATIONS = 10  # random price vectors tried between attempts
+PRICE_NOISE = 0.02  # the standard deviation of the perturbations after the first attempt, in gains
+MIN_SLACK = 1.0  # the initial limit on how far a column may fall short of the best for its machine type
 SLACK_GROWTH = 4.0
 
 
@@ -46,9 +49,9 @@ class Columns(NamedTuple):
 
     pm_type: LongArray  # [n]
     change: LongArray  # [n, Q, N_PARTS]  arriving minus leaving VMs
-    gain: Array  # [n]  of the machine after the change
+    gain: Array  # [n]  the machine's gain after the change
     n_moves: LongArray  # [n]  the VMs that leave
-    price: Array  # [n]  of these moves
+    price: Array  # [n]  the total price of those moves
 
     def select(self, mask: BoolArray) -> "Columns":
         return Columns(*(field[mask] for field in self))
@@ -57,9 +60,9 @@ class Columns(NamedTuple):
 class Prices(NamedTuple):
     """Dual prices, and the result of pricing with them."""
 
-    per_kind: Array  # [Q]  of a VM that arrives on a machine
+    per_kind: Array  # [Q]  the price of one arriving VM
     per_move: float
-    best_values: Array  # [T]  of the best change of each type of machine
+    best_values: Array  # [T]  the value of each machine type's best change
 
     def values(self, columns: Columns) -> Array:
         """Return the value of each column at these prices, [n]."""
@@ -76,7 +79,7 @@ class _IntegerPlan(NamedTuple):
 class ColumnGeneration:
     """The columns and prices found so far for a cluster. Plans maximise the gain minus the price of their moves.
 
-    Anti-affinity groups over racks are relaxed: the bound ignores them, and so may a plan.
+    Rack-scoped anti-affinity groups are relaxed: the bound ignores them, and so may a plan.
     """
 
     def __init__(
@@ -91,7 +94,7 @@ class ColumnGeneration:
         self.move_prices = coefficients.move_price * kinds.cost  # [Q]
         self.step = common_step(
             np.array([*coefficients.chunk_gain, coefficients.emptied_gain, *self.move_prices])
-        )  # or 0
+        )  # 0 if none
         self.price_history: list[Prices] = []
         self._rng = np.random.default_rng(0)
 
@@ -118,10 +121,10 @@ class ColumnGeneration:
         """Generate columns until the bound cannot improve any further.
 
         Args:
-            max_moves: the budget.
-            deadline: on the clock of `perf_counter`.
-            known_value: stop once the bound is this low, such as at the value of a known plan.
-            initial_prices: to try first, such as those of a part of the cluster.
+            max_moves: the maximum number of moves.
+            deadline: the `perf_counter` time at which to stop.
+            known_value: a value at which to stop lowering the bound, such as the value of a known plan.
+            initial_prices: the prices to try first, such as those from a sample of the machines.
         """
         if initial_prices is not None:
             self.price_machines(initial_prices.per_kind, initial_prices.per_move)
@@ -134,7 +137,7 @@ class ColumnGeneration:
                 return
 
     def bound(self, max_moves: int) -> float:
-        """Return an upper bound of the value of every plan of at most `max_moves` moves."""
+        """Return an upper bound on the value of every plan of at most `max_moves` moves."""
         if not self.price_history:
             return np.inf
         return self._round_down(self._dual_value(self.best_prices(max_moves), max_moves))
@@ -197,7 +200,7 @@ class ColumnGeneration:
         return Columns(*(np.concatenate(arrays) for arrays in zip(*self._batches, strict=True)))
 
     def add_columns(self, pm_types: LongArray, changes: LongArray) -> int:
-        """Add those of the changes [n, Q, N_PARTS] that are new and feasible, and return their number."""
+        """Add the new, feasible changes among `changes` [n, Q, N_PARTS], and return how many were added."""
         keys = [pm_type.tobytes() + change.tobytes() for pm_type, change in zip(pm_types, changes, strict=True)]
         new_indices = [i for i, key in enumerate(keys) if key not in self._known_keys]
         self._known_keys.update(keys)
@@ -239,7 +242,7 @@ class ColumnGeneration:
         self.add_columns(self.lattice.type_of[changed], changes[changed])
 
     def _respects_host_groups(self, pm_types: LongArray, changes: LongArray) -> BoolArray:
-        """Return whether each change respects the anti-affinity groups over hosts, [n]."""
+        """Return whether each change respects the host-scoped anti-affinity groups, [n]."""
         is_permitted = np.ones(len(pm_types), np.bool_)
         for group in np.flatnonzero(self.cluster.group_scope == HOST):
             member_changes = changes[:, self.kinds.in_group[:, group]]
@@ -253,9 +256,8 @@ class ColumnGeneration:
     def integer_plan(self, max_moves: int, deadline: float) -> LongArray | None:
         """Return the counts [Q, N, V] of the best integer combination of columns that is found, or None.
 
-        If gains are multiples of a step, there is usually a plan at the bound, and it can only consist of columns close
-        to the best of their types. So half of the time goes to that first. Then columns within a wider slack are tried,
-        and finally all that could be part of a better plan. More columns are generated after each attempt.
+        If gains are multiples of a step, some plan usually attains the bound, and it can only use near-best columns.
+        The first half of the time goes to looking for such a plan. More columns are generated after each attempt.
         """
         if not self.price_history:
             return None
@@ -265,14 +267,30 @@ class ColumnGeneration:
         dual_value = self._dual_value(prices, max_moves)
         halfway = perf_counter() + (deadline - perf_counter()) / 2
 
-        for attempt in range(N_ATTEMPTS if self.step else 0):
-            plan = self._solve_integer(
-                self._columns_within(prices, dual_value - bound), max_moves, bound, bound, halfway
-            )
-            if plan is not None:
-                return plan.counts
-            self._perturb(prices, (attempt + 1) * PRICE_NOISE, halfway)
+        plan = self._find_plan_at_bound(prices, dual_value, bound, max_moves, halfway)
+        if plan is None:
+            plan = self._find_plan_below_bound(prices, dual_value, bound, max_moves, deadline)
+        return None if plan is None else plan.counts
 
+    def _find_plan_at_bound(
+        self, prices: Prices, dual_value: float, bound: float, max_moves: int, deadline: float
+    ) -> _IntegerPlan | None:
+        """Look for a plan that attains the bound. This is only worthwhile if gains are multiples of a step."""
+        if not self.step:
+            return None
+
+        for attempt in range(N_ATTEMPTS):
+            columns = self._columns_within(prices, dual_value - bound)
+            plan = self._solve_integer(columns, max_moves, bound, bound, deadline)
+            if plan is not None:
+                return plan
+            self._perturb(prices, (attempt + 1) * PRICE_NOISE, deadline)
+        return None
+
+    def _find_plan_below_bound(
+        self, prices: Prices, dual_value: float, bound: float, max_moves: int, deadline: float
+    ) -> _IntegerPlan | None:
+        """Widen the slack until a plan exists, then retry with every column that could be part of a better one."""
         best = None
         slack = max(MIN_SLACK, 2 * (dual_value - bound))
         for attempt in range(N_ATTEMPTS):
@@ -288,7 +306,7 @@ class ColumnGeneration:
             slack = dual_value - best.value
             self._perturb(prices, (attempt + 1) * PRICE_NOISE, deadline)
 
-        return None if best is None else best.counts
+        return best
 
     def _columns_within(self, prices: Prices, slack: float) -> Columns:
         """Return the columns that are worth at most `slack` less than the best of their types."""
@@ -308,7 +326,7 @@ class ColumnGeneration:
     def _solve_integer(
         self, columns: Columns, max_moves: int, min_value: float, max_value: float, deadline: float
     ) -> _IntegerPlan | None:
-        """Return the best plan from these columns with a value in the range. Of equal plans, it prefers short ones."""
+        """Return the best plan from these columns with a value in the range. Ties go to the shorter plan."""
         from scipy.optimize import Bounds, LinearConstraint
 
         if perf_counter() > deadline or len(np.unique(columns.pm_type)) < self.n_types:
@@ -335,7 +353,7 @@ class ColumnGeneration:
         return _IntegerPlan(float(values @ n_uses), self._counts_after(columns, n_uses))
 
     def _counts_after(self, columns: Columns, n_uses: LongArray) -> LongArray:
-        """Return the counts [Q, N, V] after applying each column to so many machines of its type."""
+        """Return the counts [Q, N, V] after applying each column to `n_uses` machines of its type."""
         counts = self.kinds.counts.copy()
         unassigned = [np.flatnonzero(self.lattice.type_of == pm_type).tolist() for pm_type in range(self.n_types)]
 

@@ -41,8 +41,8 @@ class _Drainer:
         self.placement = Placement(cluster, rules)
         self.size = cluster.demand.max(axis=(1, 2))[cluster.shape_of]  # [M]
 
-        # Machines in use only get fuller. So once a VM fits nowhere, neither will any other of its shape and class.
-        # That does not hold for members of groups, each of which therefore gets a label of its own.
+        # Machines in use only get fuller, so once a VM fits nowhere, neither will any VM of the same shape and class.
+        # That does not hold for members of anti-affinity groups, so each of those gets a unique label.
         in_group = (cluster.group_of >= 0).any(axis=1)
         labels = np.where(in_group, -1 - np.arange(cluster.n_vms), cluster.shape_of)
         self.kind_of = list(zip(labels.tolist(), cluster.class_of.tolist(), strict=True))

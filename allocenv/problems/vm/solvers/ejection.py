@@ -1,4 +1,4 @@
-"""Room for waiting VMs by ejection: like a scheduler's preemption, but the victims migrate instead of being killed.
+"""Making room for waiting VMs by ejection: like scheduler preemption, but victims migrate instead of being killed.
 
 For each waiting VM, the most important first, it finds the machine from which the fewest VMs must leave, all of which
 find room elsewhere. A victim may in turn eject one VM (ejection chains: Glover, Discrete Applied Mathematics 65, 1996).
@@ -44,9 +44,9 @@ from allocenv.problems.vm.solvers.moves import (
 MAX_VICTIMS = 3  # VMs that leave a machine for one waiting VM
 MAX_CANDIDATES = 16  # VMs of a machine that are considered as victims
 MAX_CHAIN = 2 * MAX_VICTIMS + 1  # moves for one waiting VM
-SLACK_WEIGHT = 1e-3  # what a whole machine of unused room counts, in moves; so it only breaks ties
+SLACK_WEIGHT = 1e-3  # the penalty per machine's worth of slack, in moves; small enough to only break ties
 
-# The standard deviations of the log-normal noise in all tries but the first
+# The standard deviations of the log-normal noise in all attempts but the first
 WEIGHT_NOISE = 1.5
 SIZE_NOISE = 0.3
 
@@ -54,10 +54,10 @@ SIZE_NOISE = 0.3
 class Scratch(NamedTuple):
     """The working arrays of the search for one waiting VM."""
 
-    weight: Array  # [R]  of each resource in the slack, which is the room that a move leaves free on its target
+    weight: Array  # [R]  the resource weights for slack, the capacity that a move leaves free on its target
     candidates: LongArray  # [MAX_CANDIDATES]  the VMs of a machine that may leave
     choice: LongArray  # [MAX_VICTIMS]  ascending indices into `candidates`
-    victims: LongArray  # [MAX_VICTIMS]  the VMs so chosen
+    victims: LongArray  # [MAX_VICTIMS]  the candidates selected by `choice`
     second_victim: LongArray  # [1]  a VM that a victim ejects in turn
     chain: LongArray  # [MAX_CHAIN, N_LOG_COLUMNS]  the moves being tried
     best_chain: LongArray  # [MAX_CHAIN, 3]
@@ -66,8 +66,8 @@ class Scratch(NamedTuple):
 def eject(cluster: Cluster, rules: Rules, max_moves: int, n_attempts: int, seconds: float = np.inf) -> IntArray:
     """Return at most `max_moves` moves (VM, machine, variant), [n, 3], that place each waiting VM once it has room.
 
-    The best of several tries is kept. All but the first give the resources random weights, which leads to other
-    machines and to another order of equally important VMs.
+    The best of `n_attempts` attempts is kept. All but the first use random resource weights, which varies the target
+    machines and the order of equally important VMs.
     """
     home = build_layout(cluster, rules)
     deadline = perf_counter() + seconds
@@ -97,7 +97,7 @@ def eject(cluster: Cluster, rules: Rules, max_moves: int, n_attempts: int, secon
 
 
 def allocate_scratch(layout: Layout, rules: Rules) -> Scratch:
-    """Return scratch space in which each resource is weighted as a share of the largest machine."""
+    """Return scratch space in which each resource is normalised by the largest machine's capacity."""
     weight = 1 / np.maximum(layout.capacity.max(axis=0), 1)
     weight[rules.term_resource] = 0.0  # the resources of placeholders
 
@@ -113,7 +113,7 @@ def allocate_scratch(layout: Layout, rules: Rules) -> Scratch:
 
 
 def place_by_ejection(layout: Layout, scratch: Scratch, vm: int, max_moves: int) -> list[Move]:
-    """Place a waiting VM with as few moves as possible, and return them. There are none if it cannot be placed."""
+    """Place a waiting VM with as few moves as possible, and return them (an empty list on failure)."""
     n_moves = _find_chain(layout, scratch, vm, max_moves)
     moves = [(moved_vm, pm, variant) for moved_vm, pm, variant in scratch.best_chain[:n_moves].tolist()]
     for move in moves:
@@ -260,7 +260,7 @@ def _try_chain(layout: Layout, scratch: Scratch, vm: int, pm: int, n_victims: in
 def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, waiting_vm: int, position: int) -> float:
     """Make room for a victim from `pm` by moving a VM off another machine, and move the victim there.
 
-    The second VM may take the victim's place on `pm` if the waiting VM `successor` (or NO_ITEM) still fits afterwards.
+    The second VM may take the victim's place on `pm` if `waiting_vm` (or NO_ITEM) still fits afterwards.
     The two moves are logged from `position` onwards. Returns their total slack, or infinity if there are none.
     """
     min_slack = np.inf
@@ -283,9 +283,8 @@ def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, wa
                     if slack == np.inf:
                         continue
 
-                    if slack < min_slack and (
-                        not is_swap or _has_room_without(layout, waiting_vm, pm, scratch.victims, 0)
-                    ):
+                    is_tighter = slack < min_slack
+                    if is_tighter and (not is_swap or _has_room_without(layout, waiting_vm, pm, scratch.victims, 0)):
                         min_slack = slack
                         best_vm = other
                         best_is_swap = is_swap
@@ -302,7 +301,7 @@ def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, wa
 def _move_pair(
     layout: Layout, scratch: Scratch, victim: int, other: int, pm: int, is_swap: bool, position: int
 ) -> float:
-    """Move `other` away, to `pm` if it `swaps`, and the victim to the machine that it has left.
+    """Move `other` off its machine (to `pm` if `is_swap`), and move the victim onto that machine.
 
     Returns the total slack. If that is infinite, nothing has moved.
     """

@@ -1,6 +1,6 @@
-"""The exact solver: the best placement within a budget of moves, and a bound that proves it.
+"""The exact solver: the best placement within a move budget, and a bound that proves it.
 
-Column generation (`columns.py`) runs first, if the cluster has a lattice. If a gap remains, the complete CP-SAT model
+Column generation (`columns.py`) runs first, if the cluster has a lattice. If a gap remains, the full CP-SAT model
 follows (`full_model.py`). Small clusters start with that model instead.
 """
 
@@ -26,16 +26,16 @@ from allocenv.problems.vm.solvers.kinds import (
 from allocenv.problems.vm.solvers.lattice import lattice_of
 
 TOLERANCE = 1e-9  # values that are closer than this count as equal
-BOUND_TIME_FRACTION = 0.6  # of the remaining time, for each computation of a bound
-SAMPLE_PMS = 600  # a larger cluster starts with the prices of a sample of so many machines
-SAMPLE_TIME_FRACTION = 0.3  # of the remaining time, for these prices
+BOUND_TIME_FRACTION = 0.6  # the fraction of the remaining time given to each bound computation
+SAMPLE_PMS = 600  # larger clusters warm-start with prices from a sample of this many machines
+SAMPLE_TIME_FRACTION = 0.3  # the fraction of the remaining time given to pricing that sample
 
 
 class ExactResult(NamedTuple):
     """A placement and a lower bound.
 
-    No placement that displaces at most `max_moves` VMs has a value below `bound`, and so neither has any sequence of
-    that many moves. The caller must still order the moves, which may need detours; see `ordering.py`.
+    No placement that displaces at most `max_moves` VMs has a value below `bound`, so no sequence of that many
+    moves does either. The caller must still order the moves, which may need detours; see `ordering.py`.
     """
 
     bin_of: IntArray  # [M]
@@ -60,12 +60,12 @@ def solve_exact(
     of reach, the solver minimises the objective plus the price of the moves.
 
     Args:
-        cluster: where the plan starts.
+        cluster: the initial cluster.
         rules: the objective.
         max_moves: the maximum number of displaced VMs.
         seconds: the time limit.
         start: a known placement (bin_of, variant_of). The result is at least as good.
-        workers: CP-SAT's threads.
+        workers: the number of CP-SAT threads.
 
     Raises:
         ValueError: the objective includes the balance; `max_moves` is negative; or `start` displaces too many VMs,
@@ -96,7 +96,7 @@ def cheapest_assignment(
     """Find the placement that is as good as `start` and whose moves cost least. The arguments are as for `solve_exact`.
 
     Returns:
-        Its `bin_of` and `variant_of`, and a lower bound of the total cost of such moves.
+        Its `bin_of` and `variant_of`, and a lower bound on the total cost of such moves.
     """
     goal = objective_of(cluster, rules, *start)
     goal_rules = rules._replace(goal=goal, move_price=0.0)
@@ -182,7 +182,7 @@ class _ExactSearch:
     # Without a goal
 
     def minimise_value(self, plan: _Plan) -> tuple[_Plan, float]:
-        """Return a plan whose value is at most that of the given one, and a lower bound of the value."""
+        """Return a plan whose value is at most that of the given one, and a lower bound on the value."""
         if len(self.kinds.shape) == 0 or self.max_moves == 0:
             return plan, plan.value
 
@@ -241,7 +241,7 @@ class _ExactSearch:
     # With a goal
 
     def minimise_moves(self, known_plan: _Plan) -> tuple[_Plan | None, float]:
-        """Return the shortest plan found that reaches the goal, or None, and a lower bound of its number of moves."""
+        """Return the shortest plan found that reaches the goal, or None, and a lower bound on its number of moves."""
         goal = self.rules.goal + TOLERANCE
         goal_gain = self._to_gain(goal)
         shortest = known_plan if known_plan.objective <= goal else None
@@ -270,7 +270,7 @@ class _ExactSearch:
         return shortest, bound
 
     def _may_reach(self, generation: ColumnGeneration, n_moves: int, gain: float) -> bool:
-        """Return whether the bound allows so many moves to reach the gain."""
+        """Return whether the bound allows `n_moves` moves to reach the gain."""
         generation.run(n_moves, self._deadline_after(BOUND_TIME_FRACTION), gain - TOLERANCE)
         return generation.bound(n_moves) >= gain - TOLERANCE
 
@@ -308,13 +308,13 @@ class _ExactSearch:
         )
 
     def _integer_plan(self, generation: ColumnGeneration, max_moves: int) -> LongArray | None:
-        """Return the best plan from the known columns, unless it might break the groups over racks that they ignore."""
+        """Return the best plan from the known columns, or None if rack-scoped groups could make it invalid."""
         if self.cluster.group_scope.any() or perf_counter() >= self.deadline:
             return None
         return generation.integer_plan(max_moves, self.deadline)
 
     def _deadline_after(self, fraction: float) -> float:
-        """Return the time at which this share of the remaining time has passed."""
+        """Return the time at which this fraction of the remaining time has passed."""
         return perf_counter() + fraction * (self.deadline - perf_counter())
 
     def _to_gain(self, objective: float) -> float:

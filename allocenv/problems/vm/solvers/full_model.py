@@ -24,9 +24,9 @@ if TYPE_CHECKING:
     from ortools.sat.python.cp_model import IntVar, LinearExprT
 
 MAX_PLACES = 300_000  # see `Kinds.n_places`
-BUILD_SECONDS_PER_PLACE = 8e-5  # at most
+BUILD_SECONDS_PER_PLACE = 8e-5  # an upper estimate
 
-MAX_DENOMINATOR = 1_000  # of a common step of the gains
+MAX_DENOMINATOR = 1_000  # the largest denominator tried for the gains' common step
 FALLBACK_STEP = 2.0**-32  # gains without a common step are rounded to multiples of this
 COST_SCALE = 1_000  # costs are multiplied by this and rounded
 ROUNDING_SLACK = 1e-6  # keeps rounding errors from tipping a limit over to the next integer
@@ -35,8 +35,8 @@ ROUNDING_SLACK = 1e-6  # keeps rounding errors from tipping a limit over to the 
 class ModelResult(NamedTuple):
     """The result of one run of CP-SAT."""
 
-    counts: LongArray | None  # [Q, N, V]  of the best plan; None if none was found
-    bound: float  # an upper bound of the gain minus the price or, with a goal, a lower bound of the moves
+    counts: LongArray | None  # [Q, N, V]  the best plan; None if none was found
+    bound: float  # an upper bound on gain minus price or, with a goal, a lower bound on the number of moves
 
 
 def common_step(values: Array) -> float:
@@ -67,17 +67,17 @@ def solve_model(
     """Find the plan with the largest gain minus price or, given a goal, the fewest moves that reach it.
 
     Args:
-        cluster: where the plan starts.
+        cluster: the initial cluster.
         rules: the objective.
-        coefficients: its gains and the price of moves.
-        kinds: of the cluster's VMs.
+        coefficients: the objective's gains and move price.
+        kinds: the cluster's VMs, grouped into kinds.
         max_moves: the maximum number of displaced VMs.
-        deadline: on the clock of `perf_counter`.
+        deadline: the `perf_counter` time at which to stop.
         hint: the counts [Q, N, V] of a plan to start from.
         goal: a gain to reach. If the kinds have costs, their total times COST_SCALE is minimised instead of the moves.
         bound: a known value of `ModelResult.bound`.
-        workers: CP-SAT's threads.
-        emptied_gains: the gain of emptying each machine, [N], if machines differ in it.
+        workers: the number of CP-SAT threads.
+        emptied_gains: the gain of emptying each machine, [N], if it varies by machine.
         budget: the maximum total cost of the moves.
 
     Returns:
@@ -128,7 +128,7 @@ class _Departure(NamedTuple):
 
 
 class _Usage(NamedTuple):
-    """What the movable VMs take of one resource of a machine: the weighted sum of `counts`, at most `limit`."""
+    """The movable VMs' usage of one resource on one machine: `counts` weighted by `demands`, at most `limit`."""
 
     counts: list["IntVar"]
     demands: list[int]
@@ -183,8 +183,8 @@ class Model:
         self.model.add(self.n_moves <= max_moves)
 
         self.has_goal = False
-        self.is_proven = False  # by the last run
-        self.last_gain = 0  # of the last run, in steps
+        self.is_proven = False  # whether the last run proved optimality
+        self.last_gain = 0  # the last run's gain, in steps
 
     # Objectives
 

@@ -56,16 +56,16 @@ class Profiles(NamedTuple):
 
 
 class Gains(NamedTuple):
-    """The current gains of the parts of all moves, without their prices."""
+    """The cached gains of entering, leaving and switching cells, excluding move prices."""
 
-    enter: Array  # [S, N]  of a VM that enters the machine as its best variant; -inf if there is no room
+    enter: Array  # [S, N]  the gain of entering the machine as the best variant; -inf if there is no room
     enter_variant: LongArray  # [S, N]
-    leave: Array  # [M]  of the VM leaving its machine
-    switch: Array  # [M]  of the VM switching to its best other variant on the same machine; -inf if there is none
+    leave: Array  # [M]  the gain of the VM leaving its machine
+    switch: Array  # [M]  the gain of switching to the best other variant on the same machine; -inf if there is none
     switch_variant: LongArray  # [M]
     best_pm: LongArray  # [P]  the best machine to enter, or NO_PM
     second_pm: LongArray  # [P]  the second best, for VMs that are on the best one already
-    max_enter: Array  # [P]  an upper bound of the gain of entering any machine
+    max_enter: Array  # [P]  an upper bound on the gain of entering any machine
 
 
 def greedy(cluster: Cluster, rules: Rules, max_moves: int) -> SearchResult:
@@ -81,10 +81,10 @@ def greedy_moves(
     """Improve a layout in place as `greedy` does, and return the moves made, [n, 3].
 
     Args:
-        layout: is changed.
-        max_moves: does not include the initial moves.
+        layout: the placement to improve.
+        max_moves: the maximum number of moves, excluding `initial_moves`.
         goal: the value of the objective at which to stop.
-        initial_moves: made first, without checking that they are legal, [m, 3].
+        initial_moves: moves to apply first, without a legality check, [m, 3].
     """
     if initial_moves is None:
         initial_moves = np.zeros((0, N_MOVE_COLUMNS), np.int64)

@@ -13,8 +13,8 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import Rules
 
-FIXED = -1  # in place of the kind of a VM that may not move
-FEW_PLACES = 300  # a model with so many (see `Kinds.n_places`) is usually solved exactly in under a second
+FIXED = -1  # the kind of a VM that may not move
+FEW_PLACES = 300  # a model up to this size (see `Kinds.n_places`) is usually solved exactly in under a second
 
 
 class Kinds(NamedTuple):
@@ -23,13 +23,13 @@ class Kinds(NamedTuple):
     kind_of: IntArray  # [M]  or FIXED
     shape: IntArray  # [Q]
     may_enter: BoolArray  # [Q, N]  the machine is active and permitted
-    cost: Array  # [Q]  of moving one VM; 0 if moves have no price
+    cost: Array  # [Q]  the cost of moving one VM; 0 if moves have no price
     in_group: BoolArray  # [Q, G]
-    counts: LongArray  # [Q, N, V]  of the cluster's current placement
+    counts: LongArray  # [Q, N, V]  the cluster's current placement
 
     @property
     def n_places(self) -> int:
-        """The number of combinations of a kind, a permitted machine and a variant: the size of the complete model."""
+        """The size of the full model: the number of (kind, permitted machine, variant) combinations."""
         return int(self.may_enter.sum() * self.counts.shape[2])
 
 
@@ -61,7 +61,7 @@ def kinds_of(cluster: Cluster, rules: Rules) -> Kinds:
 
 
 def is_small(cluster: Cluster, rules: Rules, max_places: int = FEW_PLACES) -> bool:
-    """Return whether the complete model is so small that it needs no search before it, and hence no kernels.
+    """Return whether the full model is so small that it needs no search before it, and hence no kernels.
 
     This is `Kinds.n_places <= max_places`, but fast for large clusters too.
     """
@@ -111,6 +111,6 @@ def placement_of(cluster: Cluster, kinds: Kinds, counts: LongArray) -> tuple[Int
 
 
 def moves_between(before: LongArray, after: LongArray) -> LongArray:
-    """Return how many VMs of each kind must move, [Q], to get from some counts [Q, N, V] to others."""
+    """Return how many VMs of each kind must move, [Q], between two placements given as counts [Q, N, V]."""
     n_moves: LongArray = np.maximum(before - after, 0).sum(axis=(1, 2))
     return n_moves

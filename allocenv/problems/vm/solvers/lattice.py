@@ -1,4 +1,4 @@
-"""A cluster in small integers, as the knapsacks of column generation need it.
+"""A small-integer representation of a cluster, for the knapsacks in column generation.
 
 The movable VMs' demands for the objective's resource are multiples of a step. So the free amount of a cell is a *level*
 that counts these steps, and a machine is a point on a lattice of one or two levels. Resources that all VMs take in the
@@ -14,9 +14,9 @@ from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.objective import ON_HOST, Coefficients, Rules, chunks_of, machine_gains
 from allocenv.problems.vm.solvers.kinds import FIXED, Kinds
 
-MAX_POINTS = 6_000  # combinations of levels of one machine
+MAX_POINTS = 6_000  # level combinations per machine
 MAX_WORK = 2e8  # levels times kinds times machines; about a second for each round of pricing
-IMPOSSIBLE = -1e18  # in place of a value
+IMPOSSIBLE = -1e18  # the value of an infeasible state
 
 # The parts of a machine that a VM can take
 CELL0 = 0
@@ -32,7 +32,7 @@ class Lattice(NamedTuple):
     size: LongArray  # [Q]  the levels that a VM takes on each of its cells
     part_of: LongArray  # [Q, V]  the part that each variant takes, or NO_PART
     type_of: LongArray  # [N]  or -1 for an inactive machine
-    level: LongArray  # [T, 2]  of each cell
+    level: LongArray  # [T, 2]  the level of each cell
     n_held: LongArray  # [T, Q, N_PARTS]
     may_enter: BoolArray  # [T, Q, N_PARTS]
     gain_tables: Array  # [tables, levels of cell 0, levels of cell 1]  the gain of a machine
@@ -43,7 +43,7 @@ class _Axis(NamedTuple):
     """The resource whose free amount is the level, and those that VMs take in proportion to it."""
 
     size: LongArray  # [Q]  the levels that a VM takes on each of its cells
-    rows: LongArray  # [cells, resources]  of `Cluster.capacity`; the first resource is the objective's
+    rows: LongArray  # [cells, resources]  rows of `Cluster.capacity`, the objective's resource first
     step: LongArray  # [resources]  the amount of one level
 
 
@@ -77,12 +77,12 @@ def lattice_of(cluster: Cluster, rules: Rules, coefficients: Coefficients, kinds
     may_enter = kinds.may_enter[:, active].T[:, :, None] & can_take_part
 
     has_fixed_vm = np.bincount(cluster.bin_of[kinds.kind_of == FIXED], minlength=cluster.n_pms)[active] > 0
-    levels_taken = np.einsum("nqp,q->np", n_held, axis.size)  # by the movable VMs, in each part
+    levels_taken = np.einsum("nqp,q->np", n_held, axis.size)  # per machine and part, movable VMs only
     level_if_empty = level + levels_taken[:, :BOTH_CELLS] + levels_taken[:, BOTH_CELLS:]
     level_if_empty[has_fixed_vm] = max_level + 1  # out of reach
     gain_tables, table_of = _gain_tables(rules, coefficients, axis, free, level, level_if_empty, max_level)
 
-    # Machines have the same type if they agree in all of this, in the relaxed resources and in the groups' members.
+    # Machines share a type if they also have the same free amounts of relaxed resources and the same group members.
     relaxed_rows = np.setdiff1d(np.flatnonzero(cluster.demand[kinds.shape].any(axis=(0, 1))), axis.rows)
     n_members = np.zeros((cluster.n_pms, len(cluster.group_scope)), np.int64)
     vms, columns = np.nonzero(cluster.group_of >= 0)

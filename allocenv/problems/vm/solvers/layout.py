@@ -1,4 +1,4 @@
-"""A compact form of a cluster and its objective, for searches that evaluate millions of moves a second.
+"""A compact representation of a cluster and its objective, for searches that evaluate millions of moves a second.
 
 The rules are those of the environment; only the data is arranged differently. The free amounts of a machine lie side by
 side in memory. They are divided by their greatest common divisor, so that a machine's value can be looked up in small
@@ -26,22 +26,22 @@ BIN = 0
 VARIANT = 1
 NEXT = 2  # the next movable VM on the same machine, or NO_ITEM
 SHAPE = 3
-HOME_BIN = 4  # at the start. A VM that is not at its home is *displaced*.
+HOME_BIN = 4  # the initial machine. A VM away from its home is *displaced*.
 HOME_VARIANT = 5
 PROFILE = 6  # equal for VMs with the same shape, permitted machines and groups
 KIND = 7  # equal for interchangeable VMs, which also have the same cost and mobility
 N_VM_COLUMNS = 8
 
 # The columns of `Layout.pms`
-N_HELD = 0  # the number of its VMs
-FIRST = 1  # the first of its movable VMs, or NO_ITEM
+N_HELD = 0  # the machine's VM count
+FIRST = 1  # the machine's first movable VM, or NO_ITEM
 ACTIVE = 2
 N_PM_COLUMNS = 3
 
 # The columns of `Layout.pair_terms`
-PAIR_RESOURCE = 0  # on cell 0
+PAIR_RESOURCE = 0  # the resource's row on cell 0
 PAIR_CHUNK = 1
-PAIR_STRIDE = 2  # from the resource on one cell to that on the next
+PAIR_STRIDE = 2  # the row offset between consecutive cells
 PAIR_N_CELLS = 3
 N_PAIR_COLUMNS = 4
 
@@ -58,21 +58,21 @@ class Layout(NamedTuple):
     n_variants: LongArray  # [S]
     vms: LongArray  # [M, N_VM_COLUMNS]
     movable: BoolArray  # [M]
-    price: Array  # [M]  of displacing the VM
+    price: Array  # [M]  the price of displacing the VM
     pms: LongArray  # [N, N_PM_COLUMNS]
-    constraints: Constraints  # as row 0
+    constraints: Constraints  # a single cluster, in row 0
 
     # Terms whose chunks lie on one cell are looked up in tables.
     table_of: LongArray  # [R]  the resource's row of `tables`, or NO_TABLE
     tables: Array  # [tables, amounts]  the value of each free amount
-    table_terms: LongArray  # [such terms, 2]  (table, chunk)
-    table_term_value: Array  # [such terms]  of one chunk
+    table_terms: LongArray  # [table terms, 2]  (table, chunk)
+    table_term_value: Array  # [table terms]  the value of one chunk
 
     # The rest of the objective is computed.
-    pair_terms: LongArray  # [terms whose chunks take two cells, N_PAIR_COLUMNS]
-    pair_value: Array  # [such terms]  of one chunk
+    pair_terms: LongArray  # [pair terms, N_PAIR_COLUMNS]  the terms whose chunks span two cells
+    pair_value: Array  # [pair terms]  the value of one chunk
     load_rows: IntArray  # [L, cells]  see `Rules`
-    load_loss: Array  # [L]  per unit of load
+    load_loss: Array  # [L]  the loss per unit of load
     emptied_value: float
 
     unit: float

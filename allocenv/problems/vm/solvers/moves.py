@@ -51,9 +51,9 @@ class SearchResult(NamedTuple):
 
     bin_of: IntArray  # [M]
     variant_of: IntArray  # [M]
-    moves: IntArray  # [n, 3]  (VM, machine, variant), each legal at its turn
+    moves: IntArray  # [n, 3]  (VM, machine, variant), in a legal order
     objective: float
-    price: float  # of the displaced VMs, in the objective's unit
+    price: float  # the price of the displaced VMs, in the objective's unit
 
 
 def result_of(layout: Layout, moves: IntArray) -> SearchResult:
@@ -167,7 +167,7 @@ def leave_gain(layout: Layout, vm: int) -> float:
 
 @kernel
 def machine_gain(layout: Layout, pm: int, shape: int, leaving: int, arriving: int) -> float:
-    """Return by how much the change raises the machine's value."""
+    """Return the increase in the machine's value caused by the change."""
     gain = table_gain(layout.free, layout.demand, layout.table_of, layout.tables, pm, shape, leaving, arriving)
     if not is_tabular(layout):
         gain += computed_gain(layout, pm, shape, leaving, arriving)

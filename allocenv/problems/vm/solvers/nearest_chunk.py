@@ -1,7 +1,7 @@
 """The rule `nearest_chunk`: move small VMs off the NUMA node that is nearest to freeing a whole chunk.
 
-`greedy` makes only moves that gain at once. This rule also makes the moves that prepare a gain, and sees no more than
-an agent does, so it is the baseline that an agent has to beat.
+`greedy` only makes moves with an immediate gain. This rule also makes moves that set up a later gain, using only the
+agent's observation, so it is the baseline for agents to beat.
 """
 
 from dataclasses import dataclass
@@ -33,7 +33,7 @@ PRIORITY = 100.0  # a weight that outranks all tuned ones
 class NearestChunk:
     """A policy that scores the VMs, then the targets of the best VM.
 
-    The defaults tie for the best on the set `validation`: `python -m tests.benchmarks.tune_rules vm`.
+    The defaults tie for the best on the `validation` set: `python -m tests.benchmarks.tune_rules vm`.
 
     Args:
         size_weight: preference for small VMs, which fit into more gaps.
@@ -60,7 +60,7 @@ class NearestChunk:
         distance = np.where(slots[..., VM_LEAVE_GAIN] > 0, 0.0, slots[..., VM_DISTANCE])
         scores: FloatArray = -distance - self.size_weight * slots[..., VM_SIZE] - slots[..., VM_HAS_MIGRATED]
 
-        # A VM of whole chunks takes as many at its target as it frees. Stopping, which has size 0, comes last of all.
+        # Moving a VM of whole chunks uses up as many as it frees. The stop slot (size 0) gets both penalties.
         scores -= PRIORITY * (slots[..., VM_SIZE_MODULO_CHUNK] == 0)
         scores -= PRIORITY * slots[..., IS_STOP_SLOT]
         return scores
@@ -74,7 +74,7 @@ class NearestChunk:
         return scores
 
     def solve(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
-        """Follow the rule for one episode, and drop the moves at its end that do not pay."""
+        """Follow the rule for one episode, and drop trailing moves that do not pay off."""
         start_time = perf_counter()
         actions = PolicySolver(lambda *_: self)(problem, instance, options._replace(start=None)).actions
 

@@ -1,8 +1,11 @@
-"""Ordering the moves to a target placement so that each is legal at its turn and gains come early.
+"""Ordering the moves to a target placement so that every move is legal when made, and gains come early.
 
 A *run* is a series of moves off one machine. The next move is the legal one that starts the run with the largest gain
-per move. If none is legal, the moves block each other in a cycle. Then other orders are tried, then a VM steps aside
-temporarily if the budget allows, and only then is the least valuable move dropped.
+per move. If none is legal, the moves block each other in a cycle. The remedies are, in order:
+
+1. Try other orders.
+2. Send a VM on a detour to a temporary place, if the budget allows.
+3. Drop the least valuable move.
 """
 
 from collections import defaultdict
@@ -30,7 +33,7 @@ from allocenv.problems.vm.solvers.moves import (
     write_move,
 )
 
-N_ATTEMPTS = 50  # orders that are tried before a VM steps aside
+N_ATTEMPTS = 50  # orders tried before resorting to detours
 NOISE = 1.0  # in chunks; added to the gains in all attempts but the first
 NOISE_LEVELS = 2**16
 NO_MOVE = -1
@@ -52,16 +55,16 @@ def order_moves(
     target_variant: IntArray,
     max_moves: int | None = None,
 ) -> IntArray:
-    """Return moves (VM, machine, variant), [n, 3], that lead to a placement and are each legal at their turn.
+    """Return moves (VM, machine, variant), [n, 3], that lead to a target placement, in a legal order.
 
     If the target cannot be reached within the budget, the moves get as close to it as they can.
 
     Args:
-        cluster: where the moves start.
-        rules: the objective, by whose gains the moves are ordered.
-        target_bin: the machine of each VM, [M].
-        target_variant: its variant, [M].
-        max_moves: the budget; by default, one move for each displaced VM.
+        cluster: the initial cluster.
+        rules: the objective, whose gains determine the order.
+        target_bin: the target machine of each VM, [M].
+        target_variant: the target variant of each VM, [M].
+        max_moves: the maximum number of moves; by default, one move for each displaced VM.
 
     Raises:
         ValueError: the target moves a VM that may not move, or to a place that does not exist.
@@ -198,7 +201,7 @@ def _best_open_move(layout: Layout, queue: MoveQueue, noise: float) -> int:
 
 @kernel
 def _best_run_gain(layout: Layout, queue: MoveQueue, index: int) -> float:
-    """Return the largest mean gain of a run that starts with this move. Moves off the same cells come first in it."""
+    """Return the largest mean gain of a run that starts with this move. Moves off the same cells go first."""
     first_vm = queue.moves[index, MOVE_VM]
     source = layout.vms[first_vm, BIN]
     source_variant = layout.vms[first_vm, VARIANT]

@@ -1,7 +1,7 @@
 """The inner loop of `packing.py`: annealing that removes overloads by relocating and swapping VMs.
 
-It minimises the overload plus a toll on the displaced VMs. A state without overload counts as a plan only if legal
-moves lead to it one after another, possibly with VMs that step aside for a while.
+It minimises the overload plus a penalty per displaced VM. An overload-free state counts as a plan only if a sequence of
+legal moves reaches it, possibly with detours that park a VM on a third machine.
 """
 
 from typing import NamedTuple
@@ -27,7 +27,7 @@ from allocenv.problems.vm.solvers.sampling import INDEX_BITS, THRESHOLD_BITS, bi
 CURRENT = 0
 BEST = 1
 
-# Where the fields of a trial start in its random bits
+# Bit offsets of the fields in a trial's random number
 VM_OFFSET = 0
 TARGET_OFFSET = 20
 THRESHOLD_OFFSET = 40
@@ -35,31 +35,31 @@ PARTNER_VARIANT_OFFSET = 50
 VARIANT_OFFSET = 55
 VARIANT_BITS = 5
 
-# The single bits that choose the kind of trial
+# Flag bits that select the type of trial
 PREFER_OVERLOADED_BIT = 1 << 60
 SWAP_BIT = 1 << 61
 GO_HOME_BIT = 1 << 62
 
-N_PROBES = 8  # for a VM on an overloaded machine
-NO_CHANGE = (-1, 0)  # in place of the shape and variant of a VM that leaves or enters
+N_PROBES = 8  # the number of VMs inspected when looking for one on an overloaded machine
+NO_CHANGE = (-1, 0)  # the (shape, variant) that means no VM leaves, or no VM enters
 
 
 class Subproblem(NamedTuple):
-    """The machines and VMs of one search, and the best plan found for them."""
+    """The n machines and m VMs that one annealing run works on, and the best plan found for them."""
 
-    pms: LongArray  # [n]
+    pms: LongArray  # [n]  the selected machines
     is_selected: BoolArray  # [N]  whether the machine is one of `pms`
     movable_vms: LongArray  # [m]  the VMs that the search may move
     is_waiting: BoolArray  # [M]  the VM started on a placeholder, so placing it is not a move
-    relative_cost: Array  # [M]  of displacing the VM; the average is 1
-    resources: LongArray  # [r]  those for which VMs compete
-    weight: Array  # [r]  the overload per missing unit; what an average VM takes weighs 1
+    relative_cost: Array  # [M]  the cost of moving the VM, normalised by the mean cost
+    resources: LongArray  # [r]  the contested resources
+    weight: Array  # [r]  the overload per unit over capacity, normalised by mean VM demand
 
-    overload: Array  # [N]
-    n_overloaded: LongArray  # [1]
-    cost: Array  # [2]  CURRENT: of the displaced VMs; BEST: of the moves of the best plan
+    overload: Array  # [N]  the machine's weighted demand in excess of its capacity
+    n_overloaded: LongArray  # [1]  the number of overloaded machines
+    cost: Array  # [2]  the total move cost of the CURRENT state and of the BEST plan
 
-    best_moves: LongArray  # [max_moves, 3]  in a legal order
+    best_moves: LongArray  # [max_moves, 3]  the best plan's moves, in a legal order
     n_best_moves: LongArray  # [1]
     best_bin: LongArray  # [M]  where the best plan leaves each VM
     best_variant: LongArray  # [M]
@@ -74,9 +74,15 @@ class Subproblem(NamedTuple):
 def compute_insertion_overloads(
     layout: Layout, subproblem: Subproblem, vm: int, overloads: Array, variants: LongArray
 ) -> None:
-    """Write the least overload of each machine if the VM entered it, and its variant, [N] each.
+    """Compute the overload that inserting the VM would cause on each selected machine.
 
-    `overloads` must start as infinity, which it remains for the machines that the VM may not enter.
+    Args:
+        layout: the current placement.
+        subproblem: the selected machines and the resource weights.
+        vm: the VM to insert.
+        overloads: receives the smallest overload over the VM's variants, [N]. It must be initialised to infinity,
+            and stays so for machines that the VM may not enter.
+        variants: receives the variant with that overload, [N].
     """
     shape = layout.vms[vm, SHAPE]
     for pm in range(layout.pms.shape[0]):
@@ -96,7 +102,8 @@ def recompute_totals(layout: Layout, subproblem: Subproblem) -> None:
     for i in range(subproblem.pms.size):
         pm = subproblem.pms[i]
         subproblem.overload[pm] = _overload_after(layout, subproblem, pm, NO_CHANGE, NO_CHANGE)
-        subproblem.n_overloaded[0] += subproblem.overload[pm] > 0.0
+        if subproblem.overload[pm] > 0.0:
+            subproblem.n_overloaded[0] += 1
 
     subproblem.cost[CURRENT] = 0.0
     for i in range(subproblem.movable_vms.size):
@@ -107,7 +114,7 @@ def recompute_totals(layout: Layout, subproblem: Subproblem) -> None:
 
 @kernel
 def restore_best(layout: Layout, subproblem: Subproblem) -> None:
-    """Return every mover to its place in the best plan, or to where it started if there is none."""
+    """Move every movable VM to its place in the best plan, or back to its initial place if no plan was found."""
     for i in range(subproblem.movable_vms.size):
         vm = subproblem.movable_vms[i]
         pm = subproblem.best_bin[vm]
@@ -126,12 +133,12 @@ def anneal_overload(
     """Relocate and swap VMs at one temperature, and record each better plan.
 
     Args:
-        layout: the current placement, which is changed.
-        start: the placement from which plans start. Moves are tried on it and undone.
-        selection: must have been measured.
-        n_trials: how many changes to try.
-        temperature: in units of overload.
-        toll: the price of displacing a VM of average cost, in units of overload.
+        layout: the current placement, modified in place.
+        start: the placement that plans start from. It is used to validate moves, and then restored.
+        subproblem: the search state. Call `recompute_totals` on it first.
+        n_trials: the number of relocations and swaps to try.
+        temperature: the annealing temperature, in units of overload.
+        move_penalty: the penalty for displacing a VM of average cost, in units of overload.
     """
     if _may_be_best(subproblem):
         _record_if_reachable(layout, start, subproblem)
@@ -158,7 +165,7 @@ def _may_be_best(subproblem: Subproblem) -> bool:
 
 @merged
 def _choose_vm(layout: Layout, subproblem: Subproblem, bits: int) -> int:
-    """Return a random mover. Half of the trials look for one on an overloaded machine."""
+    """Return a random movable VM. Half of the trials prefer one on an overloaded machine."""
     n_movable = subproblem.movable_vms.size
     index = choose(bits, VM_OFFSET, INDEX_BITS, n_movable)
 
@@ -256,7 +263,7 @@ def _try_swap(
 def _overload_after(
     layout: Layout, subproblem: Subproblem, pm: int, leaving: tuple[int, int], entering: tuple[int, int]
 ) -> float:
-    """Return the machine's overload after one VM has left and one has entered: (shape, variant) or NO_CHANGE each."""
+    """Return the machine's overload after a change. `leaving` and `entering` are (shape, variant) or NO_CHANGE."""
     leaving_shape, leaving_variant = leaving
     entering_shape, entering_variant = entering
 
@@ -275,7 +282,7 @@ def _overload_after(
 
 @inlined
 def _extra_cost(layout: Layout, subproblem: Subproblem, vm: int, pm: int, variant: int) -> float:
-    """Return by how much a move raises the cost of the displaced VMs."""
+    """Return the change in the total move cost if the VM moves to this place."""
     extra_cost = 0.0
     if pm != layout.vms[vm, HOME_BIN] or variant != layout.vms[vm, HOME_VARIANT]:
         extra_cost += subproblem.relative_cost[vm]
@@ -286,7 +293,10 @@ def _extra_cost(layout: Layout, subproblem: Subproblem, vm: int, pm: int, varian
 
 @merged
 def _set_overload(subproblem: Subproblem, pm: int, overload: float) -> None:
-    subproblem.n_overloaded[0] += (overload > 0.0) - (subproblem.overload[pm] > 0.0)
+    if subproblem.overload[pm] > 0.0:
+        subproblem.n_overloaded[0] -= 1
+    if overload > 0.0:
+        subproblem.n_overloaded[0] += 1
     subproblem.overload[pm] = overload
 
 
@@ -295,7 +305,8 @@ def _set_overload(subproblem: Subproblem, pm: int, overload: float) -> None:
 
 @kernel
 def _record_if_reachable(layout: Layout, start: Layout, subproblem: Subproblem) -> None:
-    """Record the layout as the best plan if legal moves lead to it from `start`, at a lower cost than the best."""
+    """Record the layout as the best plan if a cheaper sequence of legal moves reaches it from `start`."""
+    # Queue the VMs that have to migrate.
     n_queued = 0
     for i in range(subproblem.movable_vms.size):
         vm = subproblem.movable_vms[i]
@@ -303,6 +314,7 @@ def _record_if_reachable(layout: Layout, start: Layout, subproblem: Subproblem) 
             subproblem.queue[n_queued] = vm
             n_queued += 1
 
+    # Make their moves on `start` as they become legal. If all are blocked, spend a spare move on a detour.
     max_moves = subproblem.log.shape[0]
     n_moves = 0
     while n_queued > 0 and n_moves + n_queued <= max_moves:
@@ -314,12 +326,14 @@ def _record_if_reachable(layout: Layout, start: Layout, subproblem: Subproblem) 
                 break
             n_moves += 1
 
+    # Keep the plan if it is complete, and still the cheapest once its detours are counted.
     cost = 0.0
     for i in range(n_moves):
         cost += subproblem.relative_cost[subproblem.log[i, MOVE_VM]]
     if n_queued == 0 and cost < subproblem.cost[BEST] - EPSILON:
         _store_best(layout, subproblem, n_moves, cost)
 
+    # Restore `start`.
     for i in range(n_moves - 1, -1, -1):
         undo_move(start, subproblem.log, i)
 
@@ -328,7 +342,7 @@ def _record_if_reachable(layout: Layout, start: Layout, subproblem: Subproblem) 
 def _make_legal_moves(layout: Layout, start: Layout, subproblem: Subproblem, n_queued: int, position: int) -> int:
     """Go through the queue once, moving each VM on `start` to its place in `layout` if that is legal.
 
-    The VMs leave the queue, and their moves are logged from `position` onwards. Returns their number.
+    Moved VMs are dequeued, and their moves are logged from `position` onwards. Returns the number of VMs moved.
     """
     n_moved = 0
     i = 0
@@ -347,7 +361,7 @@ def _make_legal_moves(layout: Layout, start: Layout, subproblem: Subproblem, n_q
 
 @kernel
 def _make_detour(layout: Layout, start: Layout, subproblem: Subproblem, n_queued: int, position: int) -> bool:
-    """Move a queued VM on `start` to a temporary place, so that another can reach its own. Return whether one did."""
+    """Park a queued VM on another machine of `start` to unblock a different VM. Return whether that succeeded."""
     for i in range(n_queued):
         vm = subproblem.queue[i]
         variant = start.vms[vm, VARIANT]

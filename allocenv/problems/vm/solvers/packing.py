@@ -1,10 +1,10 @@
 """Tight packing: finding places for given VMs on machines that seem too full for them.
 
-The VMs are put on the machines all the same, and annealing then removes the overload (`overload.py`). This makes room
-for waiting VMs (`room.py`), and for the VMs of machines that are to be emptied (`savings.py`).
+The VMs are forced onto the machines, and annealing then removes the overload (`overload.py`). This makes room for
+waiting VMs (`room.py`), and for the VMs on machines that are being emptied (`savings.py`).
 
-In a large cluster, each search is confined to a selection of machines: those that come closest to holding the VMs, and
-others drawn at random, which can take what must leave.
+In a large cluster, each search is limited to a subset of the machines. Half of them are those that come closest to
+fitting the VMs. The other half are drawn at random, to absorb the VMs that get pushed out.
 """
 
 from collections.abc import Callable, Sequence
@@ -30,15 +30,15 @@ from allocenv.problems.vm.solvers.overload import (
 )
 from allocenv.problems.vm.solvers.sampling import THRESHOLDS
 
-MAX_MACHINES = 64  # in a selection
+MAX_MACHINES = 64  # per subproblem
 
-# The schedule. Amounts are overloads, where 1 is an average VM above the capacity.
+# The annealing schedule, in units of overload: 1 means over capacity by one average VM.
 N_TEMPERATURES = 20
 START_TEMPERATURE = 0.3
 END_TEMPERATURE = 0.01
-MOVE_PENALTY = 0.15  # the price of displacing a VM of average cost
+MOVE_PENALTY = 0.15  # the penalty for displacing a VM of average cost
 
-MIN_COST = 1e-3  # of a move, relative to the average; otherwise free moves would be made needlessly
+MIN_COST = 1e-3  # the floor on a move's relative cost, which prevents needless zero-cost moves
 COUNTED_TRIALS_PER_SECOND = 8e6
 
 
@@ -49,8 +49,8 @@ class Packing:
         cluster: the machines and VMs.
         rules: the objective.
         is_waiting: which VMs are on placeholders, [M]. Placing them does not count as a move.
-        max_moves: the budget.
-        seed: of the random choices.
+        max_moves: the maximum number of migrations.
+        seed: the random seed.
     """
 
     def __init__(self, cluster: Cluster, rules: Rules, is_waiting: BoolArray, max_moves: int, seed: int) -> None:
@@ -64,7 +64,7 @@ class Packing:
         self.machines = np.setdiff1d(np.flatnonzero(cluster.active), cluster.bin_of[is_waiting])
         self.is_large = len(self.machines) > MAX_MACHINES
 
-        # The resources for which VMs compete. Every machine has enough of those that belong to placeholders.
+        # The contested resources. Placeholder resources are excluded, since no machine runs out of them.
         demand = cluster.demand[cluster.shape_of, cluster.variant_of]
         is_contested = np.asarray(demand.any(axis=0))
         if is_waiting.any():
@@ -82,8 +82,8 @@ class Packing:
         mean_cost = float(costs[costs > 0].mean()) if costs.any() else 1.0
         self.relative_cost = np.where(is_waiting, 0.0, np.maximum(costs / mean_cost, MIN_COST))
 
-        self._committed_moves: list[Move] = []  # they lead to `start`; only large clusters have any
-        self._open_moves: list[Move] = []  # they lead from `start` to `current`, and each search may replace them
+        self._committed_moves: list[Move] = []  # the moves up to `start`; empty unless the cluster is large
+        self._open_moves: list[Move] = []  # the moves from `start` to `current`, which any search may replace
         self._open_cost = 0.0
 
     @property
@@ -103,7 +103,7 @@ class Packing:
         return bool(self.current.vms[vm, BIN] != self.current.vms[vm, HOME_BIN])
 
     def select_machines(self, vm: int, is_closed: BoolArray | None = None) -> LongArray:
-        """Return the machines on which to look for a place for the VM, leaving out those marked in `is_closed`, [N]."""
+        """Return the machines to search for a place for the VM, excluding those in the mask `is_closed`, [N]."""
         pms = self.machines if is_closed is None else self.machines[~is_closed[self.machines]]
         if len(pms) <= MAX_MACHINES:
             return pms
@@ -122,8 +122,8 @@ class Packing:
         Args:
             vms: the VMs to place. If there are none, the search looks for cheaper moves that keep all VMs placed.
             pms: the machines that may change.
-            n_trials: per temperature.
-            deadline: on the clock of `perf_counter`.
+            n_trials: the number of trials per temperature.
+            deadline: the `perf_counter` time at which to stop.
             stop: ends the search early once it returns True.
         """
         subproblem = self._build_subproblem(vms, pms)
@@ -173,7 +173,7 @@ class Packing:
         return overloads, variants
 
     def _build_subproblem(self, vms: Sequence[int], pms: LongArray) -> Subproblem:
-        """Return the state of a search in which these VMs, and those on the machines, may move."""
+        """Return the subproblem in which `vms` and the VMs already on `pms` may move."""
         layout = self.current
         is_selected = np.zeros(len(layout.pms), np.bool_)
         is_selected[pms] = True
@@ -205,7 +205,7 @@ class Packing:
         )
 
     def _commit(self) -> None:
-        """Make the open moves final, so that later searches, on other selections, start after them."""
+        """Make the open moves final, so that later searches, on other machines, start after them."""
         for vm, pm, variant in self._open_moves:
             relocate(self.start, vm, pm, variant)
             for layout in (self.start, self.current):

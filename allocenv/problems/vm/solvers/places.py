@@ -20,7 +20,7 @@ NO_RESOURCE = -1
 
 
 class PlaceIndex(NamedTuple):
-    """The places of F families, in ascending order of their buckets. `update_places` keeps it current."""
+    """The places of F families, in ascending order of their buckets. `update_places` keeps it up to date."""
 
     family_of: LongArray  # [S]
     min_bucket: LongArray  # [S]  the places in lower buckets have no room for the shape
@@ -82,7 +82,7 @@ def _define_buckets(index: PlaceIndex, cluster: Cluster, layout: Layout, family:
 
 
 def _scarcest_resource(cluster: Cluster, n_cells: int) -> tuple[int, int]:
-    """Return the most utilised resource of VMs that take so many cells: its row on cell 0, and its stride."""
+    """Return the most utilised resource for VMs that span `n_cells` cells: its row on cell 0, and its stride."""
     capacity = np.maximum(cluster.capacity[:, cluster.active].sum(axis=1, dtype=np.int64), 1)
     utilisation = cluster.used[:, cluster.active].sum(axis=1) / capacity
     cell_utilisation = utilisation[: cluster.n_cell_rows]

@@ -1,4 +1,4 @@
-"""The pricing step of column generation: the best change of each type of machine, at given prices of the VMs.
+"""The pricing step of column generation: the best change for each machine type at given VM prices.
 
 Within one part of a machine (a cell, or both cells at once) this is a knapsack over the levels that the change frees.
 The number of freed levels may be negative, so it is stored as an *offset*, with `max_level` added. More room is never
@@ -25,10 +25,10 @@ class _Knapsacks(NamedTuple):
 
 
 def best_changes(lattice: Lattice, kind_price: Array, move_price: Array) -> tuple[Array, LongArray]:
-    """Find the most valuable change of each type of machine.
+    """Find the most valuable change for each machine type.
 
     Args:
-        lattice: the T types of machines and the Q kinds of VMs.
+        lattice: the T machine types and the Q kinds of VMs.
         kind_price: what an arriving VM of each kind costs, and what a leaving one earns, [Q].
         move_price: what a leaving VM pays in addition, [Q].
 

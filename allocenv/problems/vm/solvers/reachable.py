@@ -1,8 +1,8 @@
 """Exhaustive search of the placements that legal moves can reach, for waiting VMs in clusters of a few machines.
 
 Where machines are nearly full, the best placement is often out of reach, because VMs block each other. The search is
-breadth-first, so the first state that admits the most valuable VMs has the fewest moves. States that differ only by an
-exchange of equal VMs or machines count once.
+breadth-first, so the first state that admits the most valuable VMs has the fewest moves. States that differ only by
+swapping identical VMs or machines are visited once.
 """
 
 from typing import NamedTuple
@@ -18,11 +18,11 @@ from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, KIND, Layout, build_layout
 from allocenv.problems.vm.solvers.moves import EPSILON, N_MOVE_COLUMNS, NO_PM, is_legal, leave_gain, relocate
 
-REACHABLE_TIME_FRACTION = 0.3  # of its time limit that a caller gives to this search
+REACHABLE_TIME_FRACTION = 0.3  # the fraction of its time limit that a caller should give to this search
 MAX_STATES = 400_000
 MAX_BRANCHING = 1_000  # moves from one state
 MAX_ASSIGNMENTS = 20_000  # ways to place the waiting VMs
-STATES_PER_CHECK = 500  # of the clock
+STATES_PER_CHECK = 500  # states expanded between clock checks
 COUNTED_STATES_PER_SECOND = 1e5
 
 ROOT = 0  # the initial state
@@ -47,15 +47,16 @@ class SearchTree(NamedTuple):
 
     movable_vms: LongArray  # [m]  the running VMs that may move
     waiting: LongArray  # [w]  the waiting VMs, most valuable first
-    value: Array  # [w]  of placing each of them
+    value: Array  # [w]  the value of placing each waiting VM
     pms: LongArray  # [n]  the active machines, without placeholders
 
-    places: IntArray  # [MAX_STATES, m]  where each mover is, as an index into `pms`
+    places: IntArray  # [MAX_STATES, m]  each movable VM's machine, as an index into `pms`
     parent: LongArray  # [MAX_STATES]
     last_moved: LongArray  # [MAX_STATES]  the VM that moved last, as an index into `movable_vms`
     counters: LongArray  # [3]
 
-    # A machine's hash is a random number for its type plus one for the kind of each VM. A state's key sums them, mixed.
+    # Zobrist-style hashing: a machine's hash is a random number for its type plus one for each VM's kind. A state's key
+    # is the sum of its scrambled machine hashes.
     kind_hash: Array  # [M] uint64
     pm_hash: Array  # [N] uint64  in the state being expanded
     known_keys: Array  # uint64  a hash table in which 0 marks a free slot
@@ -90,7 +91,7 @@ def search_reachable(cluster: Cluster, rules: Rules, max_moves: int, seconds: fl
 
     counters = tree.counters
     depth = 0
-    level_end = 1  # the states before this index are all that `depth` moves can reach
+    level_end = 1  # the states before this index are those reachable in at most `depth` moves
 
     def is_complete() -> bool:
         return bool(counters[N_EXPANDED] == counters[N_STATES] or tree.best_value[0] >= max_value or depth >= max_moves)
@@ -100,9 +101,8 @@ def search_reachable(cluster: Cluster, rules: Rules, max_moves: int, seconds: fl
         if counters[N_EXPANDED] == level_end:
             depth += 1
             level_end = int(counters[N_STATES])
-        if (
-            perf_counter(STATES_PER_CHECK / COUNTED_STATES_PER_SECOND) >= deadline
-        ):  # last, so that one batch always runs
+        # The deadline is checked last, so that at least one batch always runs.
+        if perf_counter(STATES_PER_CHECK / COUNTED_STATES_PER_SECOND) >= deadline:
             break
 
     return ReachableResult(_best_moves(tree), is_complete())
@@ -202,7 +202,7 @@ def _expand_states(layout: Layout, tree: SearchTree, end: int) -> None:
 
 @merged
 def _load_state(layout: Layout, tree: SearchTree, state: int) -> np.uint64:
-    """Bring the layout and `pm_hash` into a state, and return its key."""
+    """Load a state into the layout and `pm_hash`, and return its key."""
     for vm_index in range(tree.movable_vms.size):
         vm = tree.movable_vms[vm_index]
         pm = tree.pms[tree.places[state, vm_index]]

@@ -1,4 +1,4 @@
-"""The solvers of VM rescheduling by name, and which of them suit each objective."""
+"""The registry of VM rescheduling solvers, grouped by the objectives they support."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -28,11 +28,11 @@ from allocenv.problems.vm.solvers.room import make_room
 from allocenv.problems.vm.solvers.savings import disruption_of, maximise_savings
 
 # The attempt to prove that no more waiting VMs can be placed
-PROOF_TIME_FRACTION = 0.5  # of the time
+PROOF_TIME_FRACTION = 0.5
 MAX_PMS_FOR_PROOF = 6
 
-EXPERT_ATTEMPTS = 12  # of ejection
-EXPERT_SECONDS = 0.1  # of the counted clock. Few plans need more, but their proofs would take half of a training run.
+EXPERT_ATTEMPTS = 12  # ejection attempts per plan
+EXPERT_SECONDS = 0.1  # in counted time. Few plans need more, and proving those would take half a training run.
 
 #: Returns legal moves (VM, machine, variant), [n, 3].
 Search: TypeAlias = Callable[[VM, Cluster, SolverOptions], IntArray]
@@ -54,7 +54,7 @@ def as_solver(name: str, search: Search) -> Solver:
 
 
 def _greedy(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
-    if _only_empties(problem):  # single moves are too short-sighted: only the last one off a machine gains
+    if _only_empties(problem):  # single moves are too short-sighted: only a machine's last VM yields a gain
         return drain(cluster, problem.rules, problem.max_moves, options.seconds)
     return greedy(cluster, problem.rules, problem.max_moves).moves
 
@@ -82,7 +82,7 @@ def _emptying(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray
 
 
 def _solve_exactly(problem: VM, cluster: Cluster, options: SolverOptions) -> Solution:
-    """Solve by column generation and CP-SAT. The bound holds for every plan with the same budget of moves.
+    """Solve by column generation and CP-SAT. The bound holds for every plan with the same move budget.
 
     Without a start solution it starts from the greedy one, because legal moves may not reach the placement it finds.
     """
@@ -103,7 +103,7 @@ def _solve_exactly(problem: VM, cluster: Cluster, options: SolverOptions) -> Sol
         detours = order_moves(cluster, rules, result.bin_of, result.variant_of, max_moves)
         solution = best_solution(problem, cluster, actions_of(problem, detours), "exact", start_time, solution)
 
-    if not np.isfinite(rules.goal) and rules.move_price == 0:  # only then is the bound one of the objective
+    if not np.isfinite(rules.goal) and rules.move_price == 0:  # only then does the bound apply to the objective
         return replace(solution, bound=result.bound)
     is_attained = solution.objective <= result.objective + TOLERANCE and len(solution.actions) <= len(moves)
     return replace(solution, optimal=bool(result.proven and is_attained))
@@ -130,7 +130,7 @@ def _room(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
 
 
 def _place_exactly(problem: VM, cluster: Cluster, options: SolverOptions) -> Solution:
-    """Search exhaustively for a share of the time. Unless that proves a plan optimal, the rest goes to `room`."""
+    """Search exhaustively for part of the time limit, then fall back to `room` unless a plan is proven optimal."""
     start_time = perf_counter()
     result = search_reachable(
         cluster, problem.rules, _max_migrations(problem, cluster), REACHABLE_TIME_FRACTION * options.seconds
@@ -163,7 +163,7 @@ def _max_migrations(problem: VM, cluster: Cluster) -> int:
     return problem.max_moves - int(np.count_nonzero(waiting_mask(cluster)))
 
 
-# The tables
+# Solver tables
 
 SOLVERS = {
     "greedy": SolverSpec(as_solver("greedy", _greedy), "quick"),
@@ -177,12 +177,12 @@ SOLVERS = {
 # The planner leaves out `nearest_chunk`: its searches do better, without compiling the kernels of the observation.
 SINGLE_NODE_SOLVERS = SOLVERS | {"nearest_chunk": SolverSpec(NearestChunk().solve, "none", reference=True)}
 
-# To empty machines, VMs must be packed tightly, which the annealing of free chunks does badly.
+# Emptying machines requires tight packing, which the chunk-oriented annealer is bad at.
 EMPTYING_SOLVERS = SOLVERS | {"annealing": SolverSpec(as_solver("annealing", _emptying), "anytime")}
 
 BALANCING_SOLVERS = {name: SOLVERS[name] for name in ("greedy", "annealing")}
 
-# The general solvers do not gather room for waiting VMs. Ejection runs first, so that no plan is worse than its own.
+# The general solvers do not make room for waiting VMs. Ejection runs first, so no plan is worse than ejection's.
 PENDING_SOLVERS = {name: spec._replace(role="none") for name, spec in SOLVERS.items()} | {
     "ejection": SolverSpec(as_solver("ejection", _ejection), "quick"),
     "room": SolverSpec(as_solver("room", _room), "anytime"),

@@ -1,4 +1,4 @@
-"""Room for waiting VMs by annealing (`packing.py`): the most important VMs first, then at the lowest cost of moves."""
+"""Making room for waiting VMs by annealing (`packing.py`): place the most important VMs, then minimise move cost."""
 
 from collections.abc import Callable
 
@@ -14,7 +14,7 @@ from allocenv.problems.vm.solvers.layout import BIN, HOME_BIN, HOME_VARIANT, SHA
 from allocenv.problems.vm.solvers.moves import N_MOVE_COLUMNS, leave_gain, relocate
 from allocenv.problems.vm.solvers.packing import Packing
 
-# Tries per temperature. They double with every round.
+# Trials per temperature, doubled every round
 MIN_TRIALS = 1_000
 MAX_TRIALS = 200_000
 
@@ -22,10 +22,18 @@ MAX_TRIALS = 200_000
 def make_room(
     cluster: Cluster, rules: Rules, max_moves: int, seconds: float, seed: int, stop: Callable[[], bool] = never
 ) -> IntArray:
-    """Return at most `max_moves` migrations, followed by one move for each VM that they let in, [n, 3].
+    """Return migrations that make room for waiting VMs, followed by one move for each VM placed, [n, 3].
 
-    A VM of a higher priority comes before any number of VMs of lower ones. The search ends early if nothing is left to
+    One higher-priority VM outweighs any number of lower-priority VMs. The search ends early if nothing is left to
     improve.
+
+    Args:
+        cluster: the initial cluster, with its waiting VMs on placeholders.
+        rules: the `pending` objective.
+        max_moves: the maximum number of migrations. Placing a waiting VM does not count as one.
+        seconds: the time limit.
+        seed: the random seed.
+        stop: ends the search early once it returns True.
     """
     search = _RoomSearch(cluster, rules, max_moves, seed)
     packing = search.packing
@@ -58,7 +66,7 @@ class _RoomSearch:
         self.waiting = sorted(self.value_of, key=lambda vm: (-self.value_of[vm], self.packing.size[vm]))
 
     def may_fit(self, vm: int) -> bool:
-        """Return whether the VM still waits, and the total free room suffices once less important VMs give way."""
+        """Return whether the VM is still waiting and fits in the total free capacity, ignoring less important VMs."""
         packing = self.packing
         layout = packing.current
         vm_class = layout.constraints.class_of[0, vm]
@@ -91,6 +99,6 @@ class _RoomSearch:
         return vm, int(vms[vm, BIN]), int(vms[vm, VARIANT])
 
     def _less_important(self, vm: int) -> list[int]:
-        """Return the placed VMs of lower priorities."""
+        """Return the placed VMs with a lower priority."""
         value = self.value_of[vm]
         return [other for other in self.waiting if self.value_of[other] < value and self.packing.is_placed(other)]

@@ -4,8 +4,8 @@ import numpy as np
 
 from allocenv.jit import merged
 
-INDEX_BITS = 20  # of a field that chooses a VM or a machine
-THRESHOLD_BITS = 10  # of a field that chooses one of THRESHOLDS
+INDEX_BITS = 20  # the width of a field that chooses a VM or a machine
+THRESHOLD_BITS = 10  # the width of a field that chooses one of THRESHOLDS
 
 #: Quantiles of the exponential distribution. Accepting a loss of at most the temperature times a random one of these
 #: is the Metropolis criterion, without a logarithm per trial.

@@ -1,6 +1,6 @@
-"""The search for machines to empty, where their price is worth the disruption.
+"""Choosing machines to empty so that the savings justify the disruption.
 
-Savings and disruption are shares of the cluster's totals, as in Karpenter's "Balanced" consolidation
+Savings and disruption are fractions of the cluster's totals, as in Karpenter's "Balanced" consolidation
 (kubernetes-sigs/karpenter, designs/balanced-consolidation.md). The *value* of a plan is its savings minus `min_ratio`
 times its disruption. Unlike Karpenter, the search chooses the machines together, and it also moves VMs of other
 machines if that makes room.
@@ -26,36 +26,37 @@ from allocenv.problems.vm.solvers.packing import Packing
 
 # Karpenter's values
 DEFAULT_MIN_RATIO = 0.5
-MACHINE_DISRUPTION = 1.0  # of removing an empty machine, in average moves
+MACHINE_DISRUPTION = 1.0  # the disruption of removing an empty machine, in average moves
 
-# The division of the time
-SEARCH_TIME_FRACTION = 0.25  # for the search, if the complete model follows
-SMALL_SEARCH_SECONDS = 0.05  # before the model of a small cluster, which needs no good start
-MODEL_PLACES_PER_SECOND = 10_000  # combinations of a VM and a place that the complete model can take
+# Time allocation
+SEARCH_TIME_FRACTION = 0.25  # the packing search's fraction of the time limit, if the full model follows
+SMALL_SEARCH_SECONDS = 0.05  # the cap on that time for small clusters, whose model needs no warm start
+MODEL_PLACES_PER_SECOND = 10_000  # (VM, place) pairs that the full model can handle per second
 RELAXATION_SECONDS = 0.2
 
-# Tries per temperature
+# Trials per temperature
 TRIALS_FOR_ONE_MACHINE = 300
 TRIALS_FOR_SEVERAL_MACHINES = 2_000
 
-# The shares of the free room that the relaxation may use: at the start, and the range for later attempts
+# The fraction of the free capacity that the relaxation may use, in the first attempts and in later ones
 FIRST_ROOM_FRACTIONS = (1.0, 0.96, 0.92, 0.85)
 ROOM_FRACTION_RANGE = (0.9, 1.0)
 
 # The standard deviations of the log-normal noise that varies the later attempts
-VALUE_NOISE = 0.2  # of the machines' values in the relaxation
-RATIO_NOISE = 0.5  # of their ratios of price to cost
-MAX_REOPENED = 2  # machines in one attempt
+VALUE_NOISE = 0.2  # applied to the machines' values in the relaxation
+RATIO_NOISE = 0.5  # applied to their price-to-cost ratios
+
+MAX_REOPENED = 2  # emptied machines put back into use per attempt
 
 
 class SavingsPlan(NamedTuple):
     """A plan that empties machines."""
 
-    moves: IntArray  # [n, 3]  (VM, machine, variant), each legal at its turn
+    moves: IntArray  # [n, 3]  (VM, machine, variant), in a legal order
     emptied: IntArray  # the machines that it empties
-    price: float  # of these machines, minus that of empty ones that it puts to use
+    price: float  # the net savings: the price of emptied machines minus that of newly used ones
     disruption: float  # the total cost of the moves
-    gap: float  # how much higher another plan's value could be, as a share of the price of all machines
+    gap: float  # how much higher another plan's value could be, as a fraction of the total machine price
     seconds: float  # the wall time of the search
 
 
@@ -74,15 +75,15 @@ def maximise_savings(
     """Return the most valuable plan that is found in time.
 
     Args:
-        cluster: must have prices.
-        rules: the objective, by which the moves are ordered.
+        cluster: the initial cluster, which must have machine prices.
+        rules: the objective, which determines the order of the moves.
         max_moves: the maximum number of moves.
         seconds: the time limit.
-        seed: of the random choices.
-        min_ratio: the savings that one unit of disruption must bring, both as shares of the cluster's totals.
+        seed: the random seed.
+        min_ratio: the minimum ratio of savings to disruption, both as fractions of the cluster's totals.
         budget: the maximum total cost of the moves.
         stop: ends the search early once it returns True.
-        use_full_model: give most of the time to the complete model, unless the cluster is too large for it.
+        use_full_model: whether to spend most of the time on the full CP-SAT model, if the cluster is small enough.
     """
     search = _SavingsSearch(cluster, rules, max_moves, seed, min_ratio, budget, stop)
     start_time = perf_counter()
@@ -124,7 +125,7 @@ def disruption_of(cluster: Cluster) -> float:
 
 
 def _fits_full_model(cluster: Cluster, seconds: float) -> bool:
-    """Return whether the complete model can be built in a small part of this time."""
+    """Return whether the full model can be built in a small part of this time."""
     n_places = cluster.n_vms * cluster.n_pms * int(cluster.n_variants.max(initial=1))
     return n_places < MODEL_PLACES_PER_SECOND * seconds
 
@@ -137,7 +138,7 @@ def _emptied_machines(cluster: Cluster, moves: IntArray) -> IntArray:
 
 
 def _net_savings(cluster: Cluster, moves: IntArray, prices: Array) -> float:
-    """Return the price of the machines that the moves empty, minus that of empty ones that they put to use."""
+    """Return the price of the machines that the moves empty, minus that of newly used machines."""
     opened = np.setdiff1d(cluster.after_moves(moves.tolist()).bin_of, cluster.bin_of)
     return float(prices[_emptied_machines(cluster, moves)].sum() - prices[opened].sum())
 
@@ -147,7 +148,7 @@ class _Draft(NamedTuple):
 
     packing: Packing
     is_closed: BoolArray  # [N]  the machine is empty and must stay so
-    emptied: list[int]  # those of them that the plan has emptied
+    emptied: list[int]  # the closed machines that this plan has emptied
 
     def copy(self) -> "_Draft":
         return _Draft(self.packing.copy(), self.is_closed.copy(), self.emptied.copy())
@@ -184,10 +185,10 @@ class _SavingsSearch:
         self.initial = _Draft(packing, is_closed=self.n_held == 0, emptied=[])
 
     def run(self, deadline: float) -> tuple[_Draft, float]:
-        """Return the best plan found by packing, and an upper bound of the value."""
+        """Return the best plan found by packing, and an upper bound on the value."""
         best = self._empty_greedily(self.initial, deadline)
 
-        # Start with the machines that would be best if VMs could be cut into pieces, leaving ever more room to spare.
+        # Try the machines that would be best if VMs were divisible, with more and more headroom.
         bound = np.inf
         for room_fraction in FIRST_ROOM_FRACTIONS:
             is_true_bound = room_fraction == 1
@@ -218,7 +219,7 @@ class _SavingsSearch:
         return _net_savings(self.cluster, moves, self.relative_price) - self.min_ratio * cost / self.total_disruption
 
     def improve_by_model(self, moves: IntArray, deadline: float) -> tuple[IntArray, float]:
-        """Return the moves that the complete model finds when it starts from these, and an upper bound of the value."""
+        """Return the moves that the full model finds when it starts from these, and an upper bound on the value."""
         cluster = self.cluster
         in_use = self.n_held > 0
         rules = self.rules._replace(move_price=1.0)  # with a price, kinds differ in their cost
@@ -287,14 +288,14 @@ class _SavingsSearch:
         return draft
 
     def _emptying_costs(self, draft: _Draft) -> Array:
-        """Return the cost of the VMs that would have to leave each machine, [N]. Those that moved there have paid."""
+        """Return the extra move cost of emptying each machine, [N]. VMs that have already moved add nothing."""
         bin_of = draft.packing.current.vms[:, BIN]
         is_at_home = bin_of == self.cluster.bin_of
         costs: Array = np.bincount(bin_of, self.cluster.cost * is_at_home, self.cluster.n_pms)
         return costs
 
     def _viable_candidates(self, draft: _Draft, emptying_costs: Array) -> BoolArray:
-        """Return for each candidate whether the total free room, the budget and its price allow emptying it."""
+        """Return a mask of the candidates that are worth emptying and within the capacity and cost limits."""
         cluster = self.cluster
         costs = emptying_costs[self.candidates]
         open_capacity = cluster.capacity[:, cluster.active & ~draft.is_closed].sum(axis=1, dtype=np.int64)
@@ -358,15 +359,15 @@ class _SavingsSearch:
     def _solve_relaxation(
         self, room_fraction: float, min_value: float = -np.inf, noise: float = 0.0
     ) -> tuple[LongArray, float]:
-        """Choose the best machines to empty, as if the free room of the cluster were in one piece.
+        """Choose the best machines to empty, treating the cluster's free capacity as a single pool.
 
         Args:
-            room_fraction: the share of that room that may be used.
-            min_value: the choice must be worth more than this. If none is, no machines are returned.
-            noise: varies the machines' values, and so the choice.
+            room_fraction: the fraction of that pool that may be used.
+            min_value: the value to beat. If no choice beats it, no machines are returned.
+            noise: the standard deviation of the log-normal noise on the machines' values.
 
         Returns:
-            The machines, and an upper bound of their value.
+            The machines, and an upper bound on their value.
         """
         from scipy.optimize import Bounds, LinearConstraint
 

@@ -1,4 +1,4 @@
-"""Cheaper plans that place equally important waiting VMs, by large neighbourhood search (Shaw, CP 1998)."""
+"""Large neighbourhood search (Shaw, CP 1998) for cheaper plans that place equally important waiting VMs."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -16,15 +16,15 @@ from allocenv.problems.vm.solvers.moves import apply_move, is_legal, leave_gain
 from allocenv.problems.vm.solvers.ordering import order_on_layout
 
 DEFAULT_ITERATIONS = 200
-MAX_UNPLACED = 3  # placed VMs that go back to waiting in one try
+MAX_UNPLACED = 3  # placed VMs that go back to waiting in one iteration
 WEIGHT_NOISE = 1.0  # the standard deviation of the log-normal weights of the resources
 
 
 class _Score(NamedTuple):
     """The key by which plans are compared; lower is better."""
 
-    negative_value: float  # of the placed VMs
-    cost: float  # of the migrations
+    negative_value: float  # minus the value of the placed VMs
+    cost: float  # the total migration cost
     n_migrations: int
 
 
@@ -33,8 +33,8 @@ def shorten_plan(
 ) -> list[Move]:
     """Return moves that place equally important VMs at a lower cost, or the same moves if none are found.
 
-    Each try works on the final placement: a few of the placed VMs go back to waiting, every VM that can return home
-    does so, and then room is made again for the waiting ones.
+    Each iteration works on the final placement: a few placed VMs go back to waiting, every VM that can return home
+    does so, and ejection then makes room for the waiting VMs again.
     """
     search = _PlanShortener(cluster, rules)
     deadline = perf_counter() + seconds
@@ -79,7 +79,7 @@ class _PlanShortener:
         self.is_waiting = waiting_mask(cluster)
         self.waiting = np.flatnonzero(self.is_waiting)
         self.running = np.flatnonzero(cluster.can_move & ~self.is_waiting)
-        self.value = np.array([leave_gain(self.home, vm) for vm in self.waiting.tolist()])  # of each waiting VM
+        self.value = np.array([leave_gain(self.home, vm) for vm in self.waiting.tolist()])  # per waiting VM
 
     def destroy(self, layout: Layout) -> None:
         """Send a few placed VMs back to their placeholders, and then every running VM home that has room there."""
@@ -94,7 +94,7 @@ class _PlanShortener:
                 apply_move(layout, vm, *home)
 
     def repair(self, layout: Layout, max_migrations: int) -> None:
-        """Place waiting VMs by ejection, the most important first and equals in random order."""
+        """Place waiting VMs by ejection, most important first, breaking ties at random."""
         noise = self.rng.lognormal(0.0, WEIGHT_NOISE, len(self.scratch.weight))
         scratch = self.scratch._replace(weight=self.scratch.weight * noise)
 
@@ -102,7 +102,7 @@ class _PlanShortener:
         order = unplaced[np.argsort(-self.value[unplaced], kind="stable")]
         for vm in self.waiting[order].tolist():
             migrations_left = max_migrations - len(self._migrated(layout))
-            place_by_ejection(layout, scratch, vm, migrations_left + 1)  # placing the VM itself is no migration
+            place_by_ejection(layout, scratch, vm, migrations_left + 1)  # placing the VM is not a migration
 
     def layout_after(self, moves: Sequence[Move]) -> Layout:
         layout = copy_layout(self.home)
