@@ -125,16 +125,19 @@ def _ejection(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray
 
 
 def _room(problem: VM, cluster: Cluster, options: SolverOptions) -> IntArray:
-    max_migrations = _max_migrations(problem, cluster)
-    return make_room(cluster, problem.rules, max_migrations, options.seconds, options.draw_seed(), options.stop)
+    max_migrations = max(_max_migrations(problem, cluster), 0)
+    moves = make_room(cluster, problem.rules, max_migrations, options.seconds, options.draw_seed(), options.stop)
+    return moves[: problem.max_moves]  # the least important VMs are placed last
 
 
 def _place_exactly(problem: VM, cluster: Cluster, options: SolverOptions) -> Solution:
     """Search exhaustively for part of the time limit, then fall back to `room` unless a plan is proven optimal."""
+    max_migrations = _max_migrations(problem, cluster)
+    if max_migrations < 0:  # the exhaustive search assumes that the budget covers placing every waiting VM
+        return PENDING_SOLVERS["room"].solver(problem, cluster, options)
+
     start_time = perf_counter()
-    result = search_reachable(
-        cluster, problem.rules, _max_migrations(problem, cluster), REACHABLE_TIME_FRACTION * options.seconds
-    )
+    result = search_reachable(cluster, problem.rules, max_migrations, REACHABLE_TIME_FRACTION * options.seconds)
 
     if result is not None:
         actions = actions_of(problem, result.moves)
@@ -159,7 +162,7 @@ def _is_unbeatable(problem: VM, cluster: Cluster, actions: IntArray, seconds: fl
 
 
 def _max_migrations(problem: VM, cluster: Cluster) -> int:
-    """Return how many running VMs may move if all waiting ones are placed."""
+    """Return how many running VMs may move if all waiting ones are placed; negative if the budget is too small."""
     return problem.max_moves - int(np.count_nonzero(waiting_mask(cluster)))
 
 

@@ -9,18 +9,21 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from allocenv.core.solver import SolverOptions
 from allocenv.problems.vm.builder import build_cluster
-from allocenv.problems.vm.cluster import PM, VM
-from allocenv.problems.vm.pending import is_placeholder
+from allocenv.problems.vm.cluster import PM, VM, Waiting
+from allocenv.problems.vm.pending import build_with_waiting, is_placeholder
 from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.plan.check import check_plan
 from allocenv.problems.vm.plan.export import export_commands
 from allocenv.problems.vm.plan.planner import plan_snapshot
+from allocenv.problems.vm.problem import VM as VMProblem
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.scenarios import request_room
 from allocenv.problems.vm.solvers import packing
+from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS
 from allocenv.problems.vm.solvers.room import make_room
 from allocenv.problems.vm.solvers.savings import maximise_savings
 from allocenv.problems.vm.solvers.shortening import shorten_plan
@@ -240,3 +243,16 @@ def test_a_plan_is_proven_where_moves_reach_too_many_states_but_no_packing_holds
     full = read_kubernetes(Path("x"), json.dumps(snapshot(scheduled(Cell(4, 8, 1, 1.0), 2))))
     planned = plan_snapshot(full, "pending", seconds=1.0)
     assert (planned.result.proven, [one.pm is None for one in planned.document.pending]) == (True, [False, False, True])
+
+
+@pytest.mark.parametrize("name", ["room", "exact"])
+def test_with_fewer_moves_than_waiting_vms_the_most_important_are_placed(name: str) -> None:
+    pms = [PM("a", ({"cpu": 8},))]
+    running = [VM("running", "a", (0,), {"cpu": 1})]
+    waiting = [Waiting(VM(f"priority-{i}", "", (0,), {"cpu": 1}), priority=i) for i in range(3)]
+    cluster = build_with_waiting("test", pms, running, [], {}, waiting).with_placeholders
+    problem = VMProblem.on(cluster, objective="pending", max_moves=2)
+
+    solution = PENDING_SOLVERS[name].solver(problem, cluster, SolverOptions(5.0, np.random.default_rng(0)))
+
+    assert [cluster.vm_ids[vm] for vm, _ in solution.actions] == ["priority-2", "priority-1"]
