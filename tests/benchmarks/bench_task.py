@@ -8,9 +8,9 @@ from allocenv.problems.task.problem import Task
 from allocenv.problems.task.rules import PRESET_RULES
 from allocenv.problems.task.solvers.heuristics import RULES, TeamPolicy
 from allocenv.problems.task.solvers.linear.policy import LinearPolicy
-from allocenv.problems.task.solvers.routes import routing_of
+from allocenv.problems.task.solvers.routes import to_routing
 from allocenv.problems.task.solvers.routing.annealing import anneal
-from allocenv.problems.task.sources import PRESET_RANGES, Generated
+from allocenv.problems.task.sources import PRESET_RANGES, GeneratedSource
 from allocenv.problems.task.teams.weights import pretrained_weights
 
 ROWS = [1, 256]
@@ -20,7 +20,7 @@ def played(batch, policy):
     """The actions of whole episodes, from the reset with seed 0."""
     batch.reset(0)
     actions = []
-    while not batch.state.model.over.all():
+    while not batch.state.model.is_over.all():
         actions.append(policy(batch))
         batch.step(actions[-1])
     return actions
@@ -63,6 +63,6 @@ def test_episode_of_the_learnt_policy(benchmark):
 
 @pytest.mark.parametrize("preset", ["dcmrta", "heteromrta"])
 def test_tries_of_the_routing_search(benchmark, preset):
-    mission = Generated(preset, PRESET_RANGES[preset]).sample_instance(np.random.default_rng(0))
-    problem = routing_of(mission, PRESET_RULES[preset].speed)
+    mission = GeneratedSource(preset, PRESET_RANGES[preset]).sample_instance(np.random.default_rng(0))
+    problem = to_routing(mission, PRESET_RULES[preset].speed)
     benchmark.pedantic(lambda: anneal(problem, 60.0, 0, max_iterations=2000), rounds=5)

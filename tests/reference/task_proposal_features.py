@@ -8,8 +8,8 @@ from allocenv.problems.task.state import CLOSED, EMPTY, OPEN
 
 def features(rules, state):
     """Return the features [T, 4] that teams have beyond those of `linear_cma`, and those of tasks [T, 10], in row 0."""
-    s, d, proposed = state.model, state.teams, state.proposals.legal[0]
-    phase, places, unit, tenth = s.phase[0], s.slot_xy[0], s.scale[0], rules.horizon / 10
+    s, d, proposed = state.model, state.teams, state.proposals.is_legal[0]
+    phase, places, unit, tenth = s.phase[0], s.slot_xy[0], s.reward_scale[0], rules.horizon / 10
     left, busy_at = (s.finish_time[0] - s.now[0]) / tenth, s.alloc.bin_of[0]
 
     def travel(origins, t):

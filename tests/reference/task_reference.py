@@ -106,7 +106,7 @@ class Twin:
         if job.ready < FAR:
             return False
         if slot == n:
-            return not self.rules.single and bool(job.team)
+            return not self.rules.leave_individually and bool(job.team)
         entity = self.entities[slot]
         useful = any(a > 0 and lack > 0 for a, lack in zip(entity.ability, self.lacks(job), strict=True))
         return entity.task is None and not self.kept(slot) and useful
@@ -130,7 +130,7 @@ class Twin:
     def close_if_complete(self, job):
         if max(self.lacks(job)) > 0:
             return
-        if not self.rules.single:
+        if not self.rules.leave_individually:
             for entity in job.team:
                 entity.arrives = self.now + self.travel(entity, job)
         job.frozen = self.need(job)
@@ -142,14 +142,14 @@ class Twin:
             events.append((math.floor(self.now / rules.period + 1e-9) + 1) * rules.period)
         for job in filter(None, self.slots):
             events.append(job.ready)
-            if rules.single and job.ready == FAR:
+            if rules.leave_individually and job.ready == FAR:
                 events += [e.arrives + rules.wait_limit for e in job.team]
         if None in self.slots and self.queue:
             comes = max(self.now, self.queue[0].arrival)
-            if rules.refill_every:
-                k = math.ceil(comes / rules.refill_every - 1e-9)
-                comes = k * rules.refill_every
-                comes += rules.refill_every if comes <= self.now + 1e-9 else 0
+            if rules.refill_interval:
+                k = math.ceil(comes / rules.refill_interval - 1e-9)
+                comes = k * rules.refill_interval
+                comes += rules.refill_interval if comes <= self.now + 1e-9 else 0
             events.append(comes)
         return max(self.now, min(events))
 
@@ -166,18 +166,18 @@ class Twin:
                 self.slots[t] = None
                 self.done += 1
             elif job.ready == FAR:
-                if self.rules.single:
+                if self.rules.leave_individually:
                     for entity in [e for e in job.team if e.arrives + self.rules.wait_limit <= self.now + 1e-9]:
                         job.team.remove(entity)
                         self.let_go(entity, job)
                 self.close_if_complete(job)
-        every = self.rules.refill_every
+        every = self.rules.refill_interval
         if not every or abs(self.now / every - round(self.now / every)) < 1e-9:
             self.refill()
         if self.done == self.total:
             self.makespan = max(e.left + self.distance(e.xy, e.home) / self.rules.speed for e in self.entities)
         self.over = self.done == self.total or self.now >= self.rules.horizon - 1e-9
-        if not self.rules.makespan:
+        if not self.rules.minimises_makespan:
             return self.net - net
         return before - self.now - ((self.objective() - self.now) if self.over else 0.0)
 
@@ -187,6 +187,6 @@ class Twin:
             entity.xy = job.xy
 
     def objective(self):
-        if not self.rules.makespan:
+        if not self.rules.minimises_makespan:
             return -self.net
         return self.makespan if self.done == self.total else self.rules.horizon * (2 - self.done / self.total)

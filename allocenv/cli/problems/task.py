@@ -13,16 +13,16 @@ Seed = Annotated[int, typer.Option(min=0, help="Random seed.")]
 
 
 def _describe_fields(title: str, fields: Mapping[str, Field]) -> str:
-    """Return a paragraph of the help. Typer does not rewrap one that follows a line with a backspace."""
+    """Return a help paragraph. The leading backspace line stops Typer from rewrapping it."""
     lines = [f"  {name}: {field.description}" for name, field in fields.items()]
     return "\n".join(["\b", f"{title}:", *lines])
 
 
 PLAN_HELP = f"""Assign and schedule the tasks of a mission, and explain which tasks cannot be served.
 
-Objectives, in this order: serve as much value as possible; end early, valuable tasks first, with short routes and cheap
-teams (or, with --objective travel, travel least). Times and lengths can be in any unit, but the same one everywhere,
-such as minutes and kilometres. `allocenv data generate task` writes an example to edit. Fields of a JSON file:
+Objectives, in order: serve as much value as possible; then finish early, with valuable tasks first, short routes and
+cheap teams (or, with --objective travel, minimise travel). Times and distances may be in any consistent units, such as
+minutes and kilometres. `allocenv data generate task` writes an example to edit. The JSON fields are:
 
 {_describe_fields("Mission", MISSION_FIELDS)}
 
@@ -30,12 +30,13 @@ such as minutes and kilometres. `allocenv data generate task` writes an example 
 
 {_describe_fields("Task", TASK_FIELDS)}
 
-CSV tables, also as Excel saves them, have the same fields as columns, with abilities as `ability_NAME`, needs as
+CSV tables, including Excel exports, have the same fields as columns, with abilities as `ability_NAME`, needs as
 `need_NAME` and minimum levels as `level_NAME`. Lists are separated by semicolons.
 
-Other fields could be constraints and are rejected, except for names, addresses, notes and those of --carry.
+Other fields could be constraints and are rejected, except for names, addresses, notes and fields listed in --carry.
 
-Times may be clock times, such as 08:30 or the window 08:00-12:00; numbers are then minutes. A night is 22:00-30:00.
+Times may be clock times, such as 08:30 or the window 08:00-12:00; plain numbers then mean minutes. Write a night
+shift as 22:00-30:00.
 """
 
 
@@ -46,29 +47,29 @@ def plan_command(
         str | None, typer.Option(help="End of the day, such as 480 or 17:00; overrides the file's horizon.")
     ] = None,
     speed: Annotated[
-        float | None, typer.Option(min=0, help="Travel speed, length per unit of time; overrides the file's speed.")
+        float | None, typer.Option(min=0, help="Speed, in distance per unit of time; overrides the file's speed.")
     ] = None,
     return_home: Annotated[
         bool | None,
         typer.Option("--return-home/--stay-out", help="Whether entities must return to their start in time."),
     ] = None,
     objective: Annotated[
-        str | None, typer.Option(help="finish (early) or travel (least); overrides the file's objective.")
+        str | None, typer.Option(help="What to minimise: finish (time) or travel; overrides the file's objective.")
     ] = None,
     carry: Annotated[
-        str, typer.Option(help="Comma-separated fields that are not constraints; those of tasks go into plan.csv.")
+        str, typer.Option(help="Comma-separated fields that are not constraints; task fields go into plan.csv.")
     ] = "",
     time: Annotated[
         str,
         typer.Option(
-            "--time", "--seconds", help="Planning time limit, such as 5s or 2m; stops early without improvement."
+            "--time", "--seconds", help="Planning time limit, such as 5s or 2m; stops early if the search stalls."
         ),
     ] = "5s",
     current: Annotated[
         Path | None,
-        typer.Option(help="With --now: the plan.json to change, as little as possible; what has begun stays."),
+        typer.Option(help="With --now: the plan.json to update with minimal changes; started work is kept."),
     ] = None,
-    now: Annotated[str | None, typer.Option(help="With --current: the time, such as 720 or 12:00.")] = None,
+    now: Annotated[str | None, typer.Option(help="With --current: the current time, such as 720 or 12:00.")] = None,
     absent: Annotated[
         list[str] | None, typer.Option(help="With --current: an entity that takes no more tasks. Repeatable.")
     ] = None,
@@ -87,15 +88,15 @@ def plan_command(
 ) -> None:
     """Assign and schedule the tasks of a mission."""
     from allocenv.core.clock import parse_seconds
-    from allocenv.problems.task.plan.current import Now
+    from allocenv.problems.task.plan.current import ReplanRequest
     from allocenv.problems.task.plan.options import PlanOptions
     from allocenv.problems.task.plan.planner import run_plan
 
-    situation = None
+    replan_request = None
     if current is not None and now is not None:
-        situation = Now(current, parse_time("options", "--now", now), absent or ())
+        replan_request = ReplanRequest(current, parse_time("options", "--now", now), absent or ())
     elif current is not None or now is not None or absent:
-        raise ValueError("--current, --now: expected both, to replan the rest of a day, or neither.")
+        raise ValueError("--current, --now: both are required to replan the rest of a day.")
 
     options = PlanOptions(
         tasks=tasks,
@@ -107,7 +108,7 @@ def plan_command(
         preset=preset,
         slots=slots,
         return_home=return_home,
-        now=situation,
+        now=replan_request,
         objective=objective,
         carry=tuple(name.strip() for name in carry.split(",") if name.strip()),
     )

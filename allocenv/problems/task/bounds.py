@@ -1,10 +1,10 @@
 """Upper bounds on the net value of tasks and missions.
 
-Each task is covered at its full value and its cover cost (`teams/cover.py`), as if the whole fleet were free for it.
-That gives 83.7 on the published RBF instance.
+Each task is assumed to earn its full value at its cover cost (`teams/cover.py`), as if the whole fleet were free.
+The bound is 83.7 on the published RBF instance.
 
-If needs shrink with the value, a task may earn more after it has decayed by a factor f. Its net value,
-f * value - cover_cost(f * need), is concave in f, so the slope at f = 1 shows whether it does.
+If needs shrink along with the value, a task may earn more after it has decayed by a factor f. Its net value,
+f * value - cover_cost(f * need), is concave in f, so the slope at f = 1 shows whether decay helps.
 """
 
 import numpy as np
@@ -15,13 +15,13 @@ from allocenv.problems.task.rules import NO_TRAVEL, PAPER_ELECTRIC, Rules
 from allocenv.problems.task.teams.cover import initial_costs, task_cover_cost
 from allocenv.problems.task.teams.simplex import Workspace, empty_workspace
 
-SLIGHT_DECAY = 1.0 - 1e-4  # the factor at which the slope is estimated
-DECAY_GRID = np.linspace(0.0, 1.0, 201)  # the factors that are searched if decay pays
+SLIGHT_DECAY = 1.0 - 1e-4  # the decay factor used to estimate the slope
+DECAY_GRID = np.linspace(0.0, 1.0, 201)  # the decay factors to search if decay helps
 
 
 def upper_bound(rules: Rules, mission: Mission) -> float:
-    """Return an upper bound on the mission's value minus cost; inf if the makespan counts, and for paper Electric."""
-    if rules.makespan or rules.stepping == PAPER_ELECTRIC:
+    """Return an upper bound on the mission's net value; inf for the makespan objective and paper-mode Electric."""
+    if rules.minimises_makespan or rules.step_function == PAPER_ELECTRIC:
         return np.inf
     return float(task_bounds(rules, mission).sum())
 
@@ -33,7 +33,7 @@ def task_bounds(rules: Rules, mission: Mission) -> Array:
 
     bounds = np.zeros(mission.n_tasks)
     for task, value in enumerate(mission.value.tolist()):
-        # An entity that travels may happen to be at the task already, and then has only its fixed cost.
+        # A mobile entity may already be at the task, in which case only its fixed cost applies.
         costs = initial_costs(mission, task) if rules.metric == NO_TRAVEL else mission.cost
         bounds[task] = value - task_cover_cost(lp, mission, task, costs)
 
@@ -47,7 +47,7 @@ def task_bounds(rules: Rules, mission: Mission) -> Array:
 
 
 def _bound_with_decay(lp: Workspace, mission: Mission, task: int, costs: Array) -> float:
-    """Return a bound on the task's net value at any factor of decay."""
+    """Return an upper bound on the task's net value over all decay factors."""
     cover_costs = np.array([task_cover_cost(lp, mission, task, costs, factor) for factor in DECAY_GRID])
 
     # Between two grid points, take the value at the higher factor and the cost at the lower one.

@@ -1,4 +1,4 @@
-"""Named columns of feature arrays, and the scaling of features."""
+"""Named columns for feature arrays, and feature scaling."""
 
 import numpy as np
 
@@ -11,7 +11,7 @@ class Columns:
     """The columns of a feature array, in order. Pretrained weights depend on that order, so add new ones at the end.
 
     Args:
-        descriptions: of the first columns, if the array starts with those of another.
+        descriptions: the initial column descriptions, for an array that extends another one.
     """
 
     def __init__(self, descriptions: tuple[str, ...] = ()) -> None:

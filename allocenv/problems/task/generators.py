@@ -1,6 +1,6 @@
 """Random missions, calibrated to the published instances of each preset.
 
-Each generator takes a random generator, the sizes of the mission, and the arrival times of its tasks, [Q].
+Each generator takes a random number generator, the mission sizes, and the task arrival times, [Q].
 """
 
 import math
@@ -13,20 +13,20 @@ from allocenv.problems.task.mission import Mission, build_mission
 from allocenv.problems.task.paper.published import almighty_mission
 from allocenv.problems.task.state import Shape
 
-# Statistics of RBF's entities and tasks. Material's tasks have the same needs. See the README of the data file.
-PUBLISHED_ABILITIES = 3.0  # totals are scaled for missions with another number of abilities
-RBF_COSTS = np.repeat(np.arange(1, 9) / 10.0, (6, 13, 12, 8, 6, 8, 2, 5))  # each cost as often as it occurs
-RBF_ABILITY_PER_COST = (46.0, 12.0)  # of an entity's total ability: mean and standard deviation
+# Statistics of RBF's entities and tasks. Material's tasks have the same needs. See the data file's README.
+PUBLISHED_ABILITIES = 3.0  # totals are rescaled for missions with a different number of abilities
+RBF_COSTS = np.repeat(np.arange(1, 9) / 10.0, (6, 13, 12, 8, 6, 8, 2, 5))  # repeated by frequency
+RBF_ABILITY_PER_COST = (46.0, 12.0)  # mean and standard deviation of total ability / cost
 RBF_ABILITY_PER_COST_RANGE = (22.0, 95.0)
-ABILITY_CONCENTRATION = 3.3  # Dirichlet parameter of an entity's abilities: three shares deviate by 0.15
+ABILITY_CONCENTRATION = 3.3  # Dirichlet parameter for an entity's abilities: standard deviation 0.15 for three
 NEED_CONCENTRATIONS = (4.8, 5.8, 3.8)  # Dirichlet parameters of a task's needs: means 0.33, 0.40, 0.26; deviation 0.10
 TOTAL_NEED = (4.8, 0.55)  # log-normal parameters of a task's total need: the median is 122
 TOTAL_NEED_RANGE = (30.0, 350.0)
 NEED_STEP = 5.0  # needs are multiples of this
-MAX_NEED_SHARE = 0.45  # of the fleet's ability: 60 RBF entities have 356 of each, and the largest need is 150
+MAX_NEED_FRACTION = 0.45  # cap relative to the fleet's ability; in RBF the largest need is 150 out of 356
 RBF_VALUE_PER_NEED = 0.038  # the median
 MATERIAL_VALUE_PER_NEED = 10.0 * RBF_VALUE_PER_NEED  # the median is 0.40
-VALUE_NOISE = 0.16  # the standard deviation of a factor on the value
+VALUE_NOISE = 0.16  # the standard deviation of the multiplicative noise on values
 VALUE_NOISE_RANGE = (0.6, 1.6)
 
 RBF_GRID = 7
@@ -38,7 +38,7 @@ MAX_ROUTING_WORK = 5.0
 
 
 def rbf(rng: np.random.Generator, shape: Shape, arrival: Array) -> Mission:
-    """Generate an RBF mission: the entities start at the centre of a 7 x 7 grid, on which the tasks lie."""
+    """Generate an RBF mission: the tasks lie on a 7 x 7 grid, and the entities start at its centre."""
     cost = rng.choice(RBF_COSTS, shape.entities)
     ability_per_cost = np.clip(rng.normal(*RBF_ABILITY_PER_COST, shape.entities), *RBF_ABILITY_PER_COST_RANGE)
     ability = _sample_abilities(rng, shape, cost * ability_per_cost)
@@ -79,17 +79,17 @@ def material(rng: np.random.Generator, shape: Shape, arrival: Array) -> Mission:
 def _sample_abilities(rng: np.random.Generator, shape: Shape, totals: Array) -> Array:
     """Divide each entity's total [M] at random among the abilities, [M, K]."""
     totals = totals * (shape.abilities / PUBLISHED_ABILITIES)
-    shares = rng.dirichlet(np.full(shape.abilities, ABILITY_CONCENTRATION), shape.entities)
-    ability: Array = np.maximum(np.rint(totals[:, None] * shares), 1.0)
+    fractions = rng.dirichlet(np.full(shape.abilities, ABILITY_CONCENTRATION), shape.entities)
+    ability: Array = np.maximum(np.rint(totals[:, None] * fractions), 1.0)
     return ability
 
 
 def _sample_tasks(rng: np.random.Generator, shape: Shape, ability: Array, value_per_need: float) -> tuple[Array, Array]:
-    """Return needs [Q, K] that a fleet with these abilities [M, K] can cover, and values [Q] that follow them."""
+    """Return needs [Q, K] that a fleet with these abilities [M, K] can cover, and roughly proportional values [Q]."""
     totals = np.clip(rng.lognormal(*TOTAL_NEED, shape.tasks), *TOTAL_NEED_RANGE)
     totals *= shape.abilities / PUBLISHED_ABILITIES
-    shares = rng.dirichlet(np.resize(NEED_CONCENTRATIONS, shape.abilities), shape.tasks)
-    need = np.maximum(np.rint(totals[:, None] * shares / NEED_STEP) * NEED_STEP, NEED_STEP)
+    fractions = rng.dirichlet(np.resize(NEED_CONCENTRATIONS, shape.abilities), shape.tasks)
+    need = np.maximum(np.rint(totals[:, None] * fractions / NEED_STEP) * NEED_STEP, NEED_STEP)
     need = limit_needs(need, ability)
 
     noise = np.clip(rng.normal(1.0, VALUE_NOISE, shape.tasks), *VALUE_NOISE_RANGE)
@@ -98,8 +98,8 @@ def _sample_tasks(rng: np.random.Generator, shape: Shape, ability: Array, value_
 
 
 def limit_needs(need: Array, ability: Array) -> Array:
-    """Return the needs [Q, K], cut to MAX_NEED_SHARE of a fleet with these abilities [M, K], but at least 1."""
-    max_need = np.floor(MAX_NEED_SHARE * ability.sum(axis=0))
+    """Clip the needs [Q, K] to between 1 and MAX_NEED_FRACTION of the fleet's total `ability` [M, K]."""
+    max_need = np.floor(MAX_NEED_FRACTION * ability.sum(axis=0))
     limited: Array = np.maximum(np.minimum(need, max_need), 1.0)
     return limited
 
@@ -107,8 +107,8 @@ def limit_needs(need: Array, ability: Array) -> Array:
 def electric(rng: np.random.Generator, shape: Shape, arrival: Array) -> Mission:
     """Generate an Electric mission, in which areas lend each other power.
 
-    An area with an open request lends none. A request is for twice the area's power, and has twice its value. The
-    distributions are fitted to the 20 published areas.
+    An area cannot lend power while it has an open request. A request is for twice the area's power, and is worth twice
+    the area's value. The distributions are fitted to the 20 published areas.
     """
     n_areas = shape.entities
     value = np.clip(np.rint(rng.normal(5.15, 2.3, n_areas) * 2) / 2, 2.0, 10.0)
@@ -143,7 +143,7 @@ def electric(rng: np.random.Generator, shape: Shape, arrival: Array) -> Mission:
 
 
 def almighty(rng: np.random.Generator, shape: Shape, arrival: Array) -> Mission:
-    """Return the `almighty` mission. Nothing in it is random, and the number of abilities determines its sizes."""
+    """Return the `almighty` mission. It is deterministic, and its sizes depend only on the number of abilities."""
     return almighty_mission(shape.abilities)
 
 

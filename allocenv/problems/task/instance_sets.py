@@ -9,36 +9,36 @@ from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.paper.published import published_mission
 from allocenv.problems.task.readers.benchmarks import benchmark_missions
 from allocenv.problems.task.rules import ROUTING_PRESETS
-from allocenv.problems.task.sources import PRESET_RANGES, Generated
+from allocenv.problems.task.sources import PRESET_RANGES, GeneratedSource
 
-VERSION = 1  # raised whenever the content of a set changes
+VERSION = 1  # incremented whenever the contents of a set change
 
-SMALL_SET = 20
-LARGE_SET = 200
+SMALL_SET_SIZE = 20
+LARGE_SET_SIZE = 200
 
-# Episodes sample with the seeds [seed, row], which are both small, so they never meet these missions.
+# Training episodes are seeded with [seed, row], both small numbers, so they never draw these missions.
 HELD_OUT_SEED = 910_000
 TRAINING_SEED = 920_000
 
 # name -> seed and size
 GENERATED_SETS = {
-    "default": (HELD_OUT_SEED, SMALL_SET),
-    "held_out": (HELD_OUT_SEED, LARGE_SET),
-    "training": (TRAINING_SEED, SMALL_SET),
+    "default": (HELD_OUT_SEED, SMALL_SET_SIZE),
+    "held_out": (HELD_OUT_SEED, LARGE_SET_SIZE),
+    "training": (TRAINING_SEED, SMALL_SET_SIZE),
 }
 
 # name -> description, for `allocenv list task`
 INSTANCE_SETS = {
-    "default": f"{SMALL_SET} generated missions of the preset; needs no data",
-    "held_out": f"{LARGE_SET} generated missions of the preset, starting with those of `default`",
-    "training": f"{SMALL_SET} other generated missions, for tuning and model selection",
+    "default": f"{SMALL_SET_SIZE} generated missions of the preset; needs no data",
+    "held_out": f"{LARGE_SET_SIZE} generated missions of the preset, starting with those of `default`",
+    "training": f"{SMALL_SET_SIZE} other generated missions, for tuning and model selection",
     "published": "the published instance of rbf, material, electric or almighty",
     "benchmark": "the instances of dcmrta or heteromrta with published results (34 each)",
 }
 
 
 def instance_set(name: str, preset: str, mode: str) -> Iterator[tuple[str, Mission]]:
-    """Yield the label and the mission of each member of a set.
+    """Yield the label and the mission of each instance in a set.
 
     Raises:
         ValueError: the preset has no set of this name and version.
@@ -48,7 +48,7 @@ def instance_set(name: str, preset: str, mode: str) -> Iterator[tuple[str, Missi
 
     if name in GENERATED_SETS:
         seed, n_missions = GENERATED_SETS[name]
-        source = Generated(preset, PRESET_RANGES[preset])
+        source = GeneratedSource(preset, PRESET_RANGES[preset])
         for index in range(n_missions):
             yield f"{name}-{index}", source.sample_instance(np.random.default_rng([seed, index]))
     elif name == "published" and preset not in ROUTING_PRESETS:

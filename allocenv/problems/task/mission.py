@@ -13,8 +13,8 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.utils.errors import InputError
 
 NO_OWNER = -1
-MAX_AMOUNT = 10**8  # of an ability: keeps sums over a fleet well within an int32
-MAX_NUMBER = 1e9  # of costs, values, times and coordinates
+MAX_AMOUNT = 10**8  # the largest ability amount; keeps fleet totals well within an int32
+MAX_NUMBER = 1e9  # the largest cost, value, time or coordinate
 MAX_SLOTS = 10_000
 
 
@@ -22,15 +22,15 @@ MAX_SLOTS = 10_000
 class Mission:
     """An instance of task allocation. Create it with `build_mission`, which validates it and fills in defaults.
 
-    The cost of entity i for serving task t is
-    `cost[i] + (rate[i] + task_rate[t]) / 2 * distance(xy[i], task_xy[t])`. Rates are 0 except for conveyed goods.
+    Serving task t costs entity i `cost[i] + (rate[i] + task_rate[t]) / 2 * distance(xy[i], task_xy[t])`. Rates are 0
+    unless goods are transported.
     """
 
     name: str
     slots: int  # the number of tasks that may be open at once
     cost: Array  # [M]
     ability: IntArray  # [M, K]  in whole units
-    xy: Array  # [M, 2]  where the entity starts; if the makespan counts, it also returns there
+    xy: Array  # [M, 2]  the start position; with the makespan objective, the entity also returns there
     rate: Array  # [M]  cost per unit of distance
     value: Array  # [Q]
     need: IntArray  # [Q, K]  in whole units
@@ -41,7 +41,9 @@ class Mission:
     owner: IntArray  # [Q]  the entity that cannot serve while the task is open, or NO_OWNER
     entity_names: tuple[str, ...] = ()
     task_names: tuple[str, ...] = ()
-    saved: Mapping[str, Array] | None = field(default=None, repr=False)  # the state arrays of a running episode
+    saved: Mapping[str, Array] | None = field(
+        default=None, repr=False
+    )  # state arrays, if this is a mid-episode snapshot
 
     @property
     def n_entities(self) -> int:
@@ -56,7 +58,7 @@ class Mission:
         return int(self.need.shape[1])
 
     @property
-    def impossible(self) -> LongArray:
+    def impossible_tasks(self) -> LongArray:
         """The indices of the tasks that even the whole fleet cannot cover."""
         fleet_ability = self.ability.sum(axis=0, dtype=np.int64)
         available = np.tile(fleet_ability, (self.n_tasks, 1))
@@ -94,7 +96,7 @@ def build_mission(
     """Return a validated mission, with its tasks sorted by arrival.
 
     The arguments are the fields of `Mission`. Scalars are broadcast, and positions default to the origin. Tasks that
-    the fleet cannot cover are allowed: see `Mission.impossible`.
+    the fleet cannot cover are allowed: see `Mission.impossible_tasks`.
 
     Raises:
         InputError: a number is not finite, negative or out of range, shapes do not match, a task needs nothing, or
@@ -110,7 +112,7 @@ def build_mission(
     abilities = _as_amounts(name, "ability", ability, n_entities)
     needs = _as_amounts(name, "need", need, n_tasks)
     if abilities.shape[1] != needs.shape[1]:
-        raise InputError(name, "need", f"{needs.shape[1]} abilities", f"{abilities.shape[1]}, as the entities have")
+        raise InputError(name, "need", f"{needs.shape[1]} abilities", f"{abilities.shape[1]}, to match the entities")
     _validate_items(name, "need of task", needs, needs.sum(axis=1) > 0, "at least one ability above 0")
 
     if not 1 <= slots <= MAX_SLOTS:
@@ -144,7 +146,7 @@ def build_mission(
 def shuffle_future_tasks(mission: Mission, rng: np.random.Generator) -> Mission:
     """Return the mission with the second half of its task list shuffled. The arrival times stay the same.
 
-    Tasks that are open from the start stay in place. If all of them are, nothing changes.
+    Tasks that are open from the start are never moved.
     """
     n_known = max(mission.slots, mission.n_tasks // 2)
     order = np.arange(mission.n_tasks)

@@ -1,15 +1,17 @@
 """The dynamics of multi-entity task allocation: legal actions and transitions. Start reading here.
 
 Entities with abilities form teams for open tasks. A task is done once a team whose abilities add up to its need has
-travelled there and worked (arXiv 2407.00496; DCMRTA, ICRA 2024). In the core's `ResourceState`, an entity is an item, a
-task slot is a bin and an ability is a resource. The inequality is reversed: `capacity` is the need of the slot's task,
-`used` is the sum of its team's abilities, and a team is complete when `used >= capacity`.
+travelled there and done the work (arXiv 2407.00496; DCMRTA, ICRA 2024).
 
-Committing an entity takes no time; waiting advances time to the next event. A complete team closes its slot at once, so
-a team that does not cover its task never travels or earns. Value minus cost is earned when the task is done.
+- In the core's `ResourceState`, an entity is an item, a task slot is a bin and an ability is a resource.
+- The capacity constraint is reversed: `capacity` is the task's need, `used` is the team's total ability, and a team is
+  complete when `used >= capacity`.
+- Committing an entity takes no time; waiting advances time to the next event.
+- A slot closes as soon as its team is complete. Its net value (value minus cost) is earned when the task is done.
+- An action is (entity, placement). The placement is a task slot, or the index after the last slot to wait. The index
+  after the last entity means "no entity".
 
-In this package, `slot` means a task slot. An action is (entity, placement): the placement is a slot or, one past the
-last slot, waiting. The entity one past the last stands for "no entity". The arrays are described in `state.py`.
+In this package, `slot` always means a task slot. The arrays are described in `state.py`.
 """
 
 import numpy as np
@@ -48,7 +50,7 @@ def travel_time(rules: Rules, state: State, row: int, entity: int, slot: int) ->
 
 @inlined
 def service_cost(state: State, row: int, entity: int, slot: int) -> float:
-    """Return what the entity costs in the slot's team."""
+    """Return the cost of adding the entity to the slot's team."""
     fixed_cost: float = state.cost[row, entity]
     rate = state.rate[row, entity] + state.slot_rate[row, slot]
     if rate == 0.0:
@@ -56,20 +58,20 @@ def service_cost(state: State, row: int, entity: int, slot: int) -> float:
 
     dx = state.slot_xy[row, slot, 0] - state.xy[row, entity, 0]
     dy = state.slot_xy[row, slot, 1] - state.xy[row, entity, 1]
-    conveying_cost: float = 0.5 * rate * np.sqrt(dx * dx + dy * dy)
-    return fixed_cost + conveying_cost
+    transport_cost: float = 0.5 * rate * np.sqrt(dx * dx + dy * dy)
+    return fixed_cost + transport_cost
 
 
 @merged
 def decay_time(state: State, row: int, slot: int, start: float, end: float) -> float:
-    """Return how much of the time from `start` to `end` lies after the grace period of the slot's task."""
+    """Return how much of the interval from `start` to `end` falls after the task's grace period."""
     decay_start: float = state.decay_start[row, slot]
     return max(0.0, end - decay_start) - max(0.0, start - decay_start)
 
 
 @merged
 def value_at(rules: Rules, state: State, row: int, slot: int, time: float) -> float:
-    """Return what the slot's task pays if it is done at a future time."""
+    """Return the value of the slot's task if it is finished at this future time."""
     value: float = state.slot_value[row, slot]
     duration = decay_time(state, row, slot, state.now[row], time)
     if duration > 0.0:
@@ -85,7 +87,7 @@ def is_free(state: State, row: int, entity: int) -> bool:
     """Return whether the entity exists, is in no team and owns no open task."""
     if entity < 0 or entity >= state.n_entities[row]:
         return False
-    return bool(state.alloc.bin_of[row, entity] == UNPLACED and state.blocked[row, entity] == 0)
+    return bool(state.alloc.bin_of[row, entity] == UNPLACED and state.n_owned_tasks[row, entity] == 0)
 
 
 @merged
@@ -123,11 +125,11 @@ def is_legal(rules: Rules, state: State, row: int, entity: int, placement: int) 
 
     if entity == no_entity:
         is_forming = state.phase[row, placement] == OPEN and state.alloc.n_held[row, placement] > 0
-        return is_forming and not rules.single
+        return is_forming and not rules.leave_individually
     return is_free(state, row, entity) and contributes(state, row, entity, placement)
 
 
-# The life of a task
+# Task life cycle
 
 
 @merged
@@ -152,7 +154,7 @@ def open_task(rules: Rules, state: State, row: int, slot: int) -> None:
 
     owner = state.task_owner[row, task]
     if owner != NO_OWNER:
-        state.blocked[row, owner] += 1
+        state.n_owned_tasks[row, owner] += 1
         invalidate_free_covers(state, row)
 
 
@@ -162,7 +164,7 @@ def commit(rules: Rules, state: State, row: int, entity: int, slot: int) -> None
     state.team_cost[row, slot] += service_cost(state, row, entity, slot)
     place(state.alloc, row, entity, slot, 0)
 
-    if rules.single:
+    if rules.leave_individually:
         state.arrival_time[row, entity] = state.now[row] + travel_time(rules, state, row, entity, slot)
     else:
         state.arrival_time[row, entity] = 0.0
@@ -177,7 +179,7 @@ def close(rules: Rules, state: State, row: int, slot: int) -> None:
     last_arrival = state.now[row]
     member = as_index(state.alloc.first_held[row, slot])
     while member != NO_ITEM:
-        if not rules.single:
+        if not rules.leave_individually:
             state.arrival_time[row, member] = state.now[row] + travel_time(rules, state, row, member, slot)
         last_arrival = max(last_arrival, state.arrival_time[row, member])
         member = as_index(state.alloc.next_held[row, member])
@@ -189,14 +191,14 @@ def close(rules: Rules, state: State, row: int, slot: int) -> None:
 
 @merged
 def complete(rules: Rules, state: State, row: int, slot: int) -> None:
-    """Finish the slot's task: release its team and empty the slot. The caller books the earnings."""
+    """Finish the slot's task: release its team and empty the slot. The caller records the earnings."""
     while state.alloc.first_held[row, slot] != NO_ITEM:
         release(rules, state, row, as_index(state.alloc.first_held[row, slot]), slot)
 
     task = state.slot_task[row, slot]
     owner = state.task_owner[row, task]
     if owner != NO_OWNER:
-        state.blocked[row, owner] -= 1
+        state.n_owned_tasks[row, owner] -= 1
     state.done_at[row, task] = state.now[row]
     state.n_done[row] += 1
 
@@ -211,7 +213,7 @@ def complete(rules: Rules, state: State, row: int, slot: int) -> None:
 
 @merged
 def release(rules: Rules, state: State, row: int, entity: int, slot: int) -> None:
-    """Take the entity out of the slot's team. If entities travel, it is now at the position of the task."""
+    """Remove the entity from the slot's team. If entities travel, move it to the task's position."""
     remove(state.alloc, row, entity)
     state.released_at[row, entity] = state.now[row]
     state.arrival_time[row, entity] = 0.0
@@ -248,7 +250,7 @@ def next_event(rules: Rules, state: State, row: int) -> float:
             time = min(time, state.finish_time[row, slot])
         elif state.phase[row, slot] == EMPTY:
             has_empty_slot = True
-        elif rules.single:
+        elif rules.leave_individually:
             member = as_index(state.alloc.first_held[row, slot])
             while member != NO_ITEM:
                 time = min(time, state.arrival_time[row, member] + rules.wait_limit)
@@ -256,10 +258,10 @@ def next_event(rules: Rules, state: State, row: int) -> float:
 
     if has_empty_slot and state.next_task[row] < state.n_tasks[row]:
         opening = max(now, state.task_arrival[row, state.next_task[row]])
-        if rules.refill_every > 0.0:
+        if rules.refill_interval > 0.0:
             # A task that arrives exactly at a future refill still opens then.
             just_before = opening - 2.0 * EPSILON if opening > now else now
-            opening = _next_multiple(just_before, rules.refill_every)
+            opening = _next_multiple(just_before, rules.refill_interval)
         time = min(time, opening)
 
     return max(time, now)
@@ -274,7 +276,7 @@ def _next_multiple(time: float, interval: float) -> float:
 
 @kernel
 def advance(rules: Rules, state: State, row: int) -> None:
-    """Advance time to the next event, and carry out everything that happens then."""
+    """Advance time to the next event, and process all events at that time."""
     previous_time = state.now[row]
     now = next_event(rules, state, row)
     state.now[row] = now
@@ -286,27 +288,27 @@ def advance(rules: Rules, state: State, row: int) -> None:
         _decay(rules, state, row, slot, previous_time)
 
         if state.phase[row, slot] == OPEN:
-            if rules.single:
+            if rules.leave_individually:
                 _release_at_wait_limit(rules, state, row, slot)
             if is_covered(state, row, slot):  # the need may have shrunk
                 close(rules, state, row, slot)
         elif state.finish_time[row, slot] <= now + EPSILON:
-            if not rules.makespan:
-                state.net[row] += state.slot_value[row, slot] - state.team_cost[row, slot]
-            state.collected[row] += state.slot_value[row, slot]
+            if not rules.minimises_makespan:
+                state.net_value[row] += state.slot_value[row, slot] - state.team_cost[row, slot]
+            state.earned_value[row] += state.slot_value[row, slot]
             complete(rules, state, row, slot)
 
     _refill_slots(rules, state, row)
 
     all_done = state.n_done[row] == state.n_tasks[row]
-    state.over[row] = all_done or now >= rules.horizon - EPSILON
+    state.is_over[row] = all_done or now >= rules.horizon - EPSILON
     if all_done:
         state.makespan[row] = _last_return(rules, state, row)
 
 
 @merged
 def _decay(rules: Rules, state: State, row: int, slot: int, since: float) -> None:
-    """Reduce the slot's value, and its need if the rules say so, for the time that has passed."""
+    """Decay the slot's value, and its need if `rules.decay_needs` is set, for the time elapsed since `since`."""
     duration = decay_time(state, row, slot, since, state.now[row])
     if duration <= 0.0 or rules.decay >= 1.0:
         return
@@ -321,7 +323,7 @@ def _decay(rules: Rules, state: State, row: int, slot: int, since: float) -> Non
 
 @merged
 def set_need(state: State, row: int, slot: int, k: int, need: float) -> None:
-    """Change the slot's need of ability k. Abilities are integers, so a team has to reach the need rounded up."""
+    """Set the slot's need for ability k. Abilities are integers, so the team's target is the need rounded up."""
     state.slot_need[row, slot, k] = need
     state.alloc.capacity[row, k, slot] = np.int32(np.ceil(need - EPSILON))
     state.fleet_cover[row, slot] = STALE
@@ -330,7 +332,7 @@ def set_need(state: State, row: int, slot: int, k: int, need: float) -> None:
 
 @merged
 def _release_at_wait_limit(rules: Rules, state: State, row: int, slot: int) -> None:
-    """Release the members that have waited at the slot's task for as long as the rules allow."""
+    """Release the members that have reached the wait limit at the slot's task."""
     member = as_index(state.alloc.first_held[row, slot])
     while member != NO_ITEM:
         next_member = as_index(state.alloc.next_held[row, member])
@@ -342,10 +344,10 @@ def _release_at_wait_limit(rules: Rules, state: State, row: int, slot: int) -> N
 
 @merged
 def _refill_slots(rules: Rules, state: State, row: int) -> None:
-    """Open the tasks that have arrived in the empty slots, if a refill is due."""
+    """Fill the empty slots with tasks that have arrived, if a refill is due."""
     now = state.now[row]
-    if rules.refill_every > 0.0:
-        last_refill = np.floor((now + EPSILON) / rules.refill_every) * rules.refill_every
+    if rules.refill_interval > 0.0:
+        last_refill = np.floor((now + EPSILON) / rules.refill_interval) * rules.refill_interval
         if now - last_refill > EPSILON:
             return
 
@@ -359,7 +361,7 @@ def _refill_slots(rules: Rules, state: State, row: int) -> None:
 
 @merged
 def _last_return(rules: Rules, state: State, row: int) -> float:
-    """Return when the last entity is home, if each went there as soon as it was released."""
+    """Return when the last entity gets home, assuming that each leaves as soon as it is released."""
     last_return = 0.0
     for entity in range(state.n_entities[row]):
         dx = state.home[row, entity, 0] - state.xy[row, entity, 0]
@@ -376,9 +378,9 @@ def _last_return(rules: Rules, state: State, row: int) -> float:
 def objective(rules: Rules, net: float, makespan: float, n_done: int, n_tasks: int) -> float:
     """Return the objective to minimise: cost minus value, or the makespan.
 
-    The makespan of an unfinished mission is the horizon times (1 + the share of unfinished tasks).
+    The makespan of an unfinished mission is the horizon times (1 + the fraction of unfinished tasks).
     """
-    if not rules.makespan:
+    if not rules.minimises_makespan:
         return -net
     if n_done == n_tasks:
         return makespan
@@ -387,21 +389,21 @@ def objective(rules: Rules, net: float, makespan: float, n_done: int, n_tasks: i
 
 @kernel
 def step(rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
-    """Carry out one action in each row; see `Problem.step`."""
+    """Apply one action in each row; see `Problem.step`."""
     for row in range(lo, hi):
         if apply_action(rules, state, row, as_index(actions[row, 0]), as_index(actions[row, 1]), out):
-            net_before = state.net[row]
+            net_before = state.net_value[row]
             advance(rules, state, row)
             write_reward(rules, state, row, net_before, out)
 
 
 @merged
 def apply_action(rules: Rules, state: State, row: int, entity: int, placement: int, out: Outcome) -> bool:
-    """Carry out an action that takes no time. Return True if it waits instead: the caller then has to advance time."""
+    """Apply an instantaneous action. Return True for the wait action, in which case the caller must advance time."""
     state.steps_left[row] -= 1
     state.elapsed[row] = 0.0
     out.rewards[row] = 0.0
-    out.terminated[row] = state.over[row]
+    out.terminated[row] = state.is_over[row]
     out.truncated[row] = state.steps_left[row] <= 0
     out.illegal[row] = not is_legal(rules, state, row, entity, placement)
 
@@ -409,13 +411,13 @@ def apply_action(rules: Rules, state: State, row: int, entity: int, placement: i
     wait = state.phase.shape[1]
     if out.illegal[row]:
         state.n_illegal[row] += 1
-        out.rewards[row] = ILLEGAL_REWARD  # as much as the loss of a task of mean value
+        out.rewards[row] = ILLEGAL_REWARD  # equivalent to losing a task of mean value
     elif entity != no_entity:
         commit(rules, state, row, entity, placement)
     elif placement != wait:
         _disband(state, row, placement)
     else:
-        return not state.over[row]
+        return not state.is_over[row]
     return False
 
 
@@ -430,16 +432,16 @@ def _disband(state: State, row: int, slot: int) -> None:
 @merged
 def write_reward(rules: Rules, state: State, row: int, net_before: float, out: Outcome) -> None:
     """Write the reward for the time that has just passed, and whether the episode is over."""
-    if rules.makespan:
+    if rules.minimises_makespan:
         reward = -state.elapsed[row]
-        if state.over[row]:  # the journey home, or the penalty for unfinished tasks
-            final = objective(rules, state.net[row], state.makespan[row], state.n_done[row], state.n_tasks[row])
+        if state.is_over[row]:  # the journey home, or the penalty for unfinished tasks
+            final = objective(rules, state.net_value[row], state.makespan[row], state.n_done[row], state.n_tasks[row])
             reward -= final - state.now[row]
     else:
-        reward = state.net[row] - net_before
+        reward = state.net_value[row] - net_before
 
     if rules.gamma < 1.0:
         reward *= rules.gamma ** state.now[row]
 
-    out.rewards[row] = reward / state.scale[row]
-    out.terminated[row] = state.over[row]
+    out.rewards[row] = reward / state.reward_scale[row]
+    out.terminated[row] = state.is_over[row]

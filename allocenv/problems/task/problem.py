@@ -23,8 +23,8 @@ from allocenv.problems.task.paper import adapter as paper_adapter
 from allocenv.problems.task.paper.dynamics import PaperState, empty_paper_state
 from allocenv.problems.task.paper.published import Constants, published_constants
 from allocenv.problems.task.proposals import Proposals, empty_proposals
-from allocenv.problems.task.rules import EVENTS, Rules, preset_rules
-from allocenv.problems.task.sources import Given, Ranges, Source, make_source, preset_ranges
+from allocenv.problems.task.rules import EVENT_DRIVEN, Rules, preset_rules
+from allocenv.problems.task.sources import FixedSource, Ranges, Source, make_source, preset_ranges
 from allocenv.problems.task.state import (
     NO_SLOT,
     NO_TASK,
@@ -47,14 +47,14 @@ MAX_STEP_LIMIT = 1_000_000
 PARAMETER_RANGES = {"horizon": (1e-6, 1e9), "decay": (1e-6, 1.0), "grace": (0.0, 1e9), "gamma_per_time": (1e-6, 1.0)}
 FIXED_IN_PAPER_MODE = ("horizon", "decay", "grace", "commit", "n_entities", "n_slots", "n_tasks", "n_abilities")
 
-_objective = interpreted(model.objective)  # for a few numbers, plain Python is faster than calling a kernel
+_objective = interpreted(model.objective)  # for scalars, plain Python is faster than calling a kernel
 
 
 class Episode(NamedTuple):
     """The state of B missions. The last three fields have empty arrays unless their mode is in use."""
 
     model: State
-    lp: Workspace  # for computing cover costs; it holds no state between calls
+    lp: Workspace  # for computing cover costs; holds no state between calls
     paper: PaperState  # with `mode="paper"`
     teams: Scratch  # with `action="team"`
     proposals: Proposals  # with `action="team"`
@@ -70,12 +70,12 @@ class Task(Problem[Episode, Mission]):
         which leaves once its abilities cover the need. The slot after the last entity stands for no entity: (no
         entity, task slot) disbands the forming team, and (no entity, last placement) waits.
 
-    Observation: slots are the proposed teams, and bins are the task slots. Times are in tenths of the horizon, costs
-        and values in units of the mission's mean task value. The "cover cost" of a task is a lower bound on the cost
-        of any team from the whole fleet. `action="entity"` has other features: see `problem.feature_names`.
+    Observation: slots are the proposed teams, and bins are the task slots. Times are in tenths of the horizon. Costs
+        and values are normalised by the mission's mean task value. A task's "cover cost" is a lower bound on the cost
+        of any team from the whole fleet. `action="entity"` uses different features: see `problem.feature_names`.
 
-    Rewards: minus the regret, in units of the mission's mean task value: how much less a team earns than the
-        cheapest cover of its task would, and at the end everything that the unserved tasks could have earned.
+    Rewards: negative regret, normalised by the mission's mean task value. The regret of a team is how much less it
+        earns than the task's cheapest cover would. The last step also subtracts the potential of all unserved tasks.
 
         With `action="entity"` it is value minus cost when a task is done. In the routing presets entities leave one by
         one, and the reward is minus the time until the last one is home, in units of a task's mean work and travel.
@@ -89,24 +89,25 @@ class Task(Problem[Episode, Mission]):
         mode: `fixed`, or `paper` to reproduce the published environment step by step, quirks included (needs the data
             folder).
         source: `generated`, `published` (the published instance), a file of missions, or a `Source`.
-        n_entities: entities in generated missions, as a number or as (low, high) to draw from; None: as in the preset.
-        n_slots: tasks that can be open at once, given like `n_entities`; 0: all of them.
-        n_tasks: tasks of a mission, given like `n_entities`.
-        n_abilities: kinds of ability, given like `n_entities`; the observation distinguishes up to 8 well.
-        arrivals: mean number of tasks that arrive per unit of time (Poisson); 0: all are there at the start.
-        horizon: end of the episode; None here and for the next four: as in the preset.
-        decay: factor on a task's value per unit of time, after `grace`.
-        grace: time in a slot before the value starts to decay.
-        period: waiting ends at the next multiple of this at the latest; 0: at events only.
-        commit: `team`: complete teams leave together; `single`: entities leave one by one and wait at the task.
-        action: `team`: choose among the cheapest teams of the open tasks; `entity`: form teams entity by entity, which
+        n_entities: the number of entities in generated missions, or a (low, high) range; None: the preset's default.
+        n_slots: the number of tasks that can be open at once, or a range; 0: all tasks.
+        n_tasks: the number of tasks in a mission, or a range.
+        n_abilities: the number of ability types, or a range; the observation is designed for up to 8.
+        arrivals: the mean number of task arrivals per unit of time (Poisson); 0: all tasks are present at the start.
+        horizon: the time at which the episode ends; None: the preset's default.
+        decay: the factor applied to a task's value per unit of time after `grace`; None: the preset's default.
+        grace: how long a task is in its slot before its value starts to decay; None: the preset's default.
+        period: a wait ends no later than the next multiple of this; 0: only at events; None: the preset's default.
+        commit: `team`: complete teams leave together; `single`: entities leave one by one and wait at the task; None:
+            the preset's default.
+        action: `team`: choose among the cheapest teams for the open tasks; `entity`: form teams entity by entity, which
             is far harder to learn. None: `team`, except for the routing presets, mode `paper`, commit `single` and
             `gamma_per_time` below 1, which support only `entity`.
-        observation: `derived`: ratios and cover costs, whose number fits any mission. `raw`: costs, abilities, needs
-            and positions in natural units, as the agent `preassign` needs them (see `observation/raw.py`); it implies
-            `action="entity"`, and needs teams that leave together.
-        teacher_score: with team actions, also observe how the policy `linear_cma` scores each team. An agent can then
-            copy that policy without learning anything, so its runs are labelled `teacher_score`.
+        observation: `derived`: ratios and cover costs, with the same number of features for any mission. `raw`: costs,
+            abilities, needs and positions, as required by the `preassign` agent (see `observation/raw.py`); it implies
+            `action="entity"`, and requires teams that leave together.
+        teacher_score: with team actions, also observe the `linear_cma` policy's score for each team. An agent can then
+            copy that policy without learning anything, so such runs are labelled `teacher_score`.
         gamma_per_time: rewards earned at time t are multiplied by `gamma_per_time ** t` (semi-Markov discounting).
         step_limit: maximum number of actions in an episode.
 
@@ -147,9 +148,9 @@ class Task(Problem[Episode, Mission]):
     @classmethod
     def on(cls, mission: Mission, **params: Any) -> "Task":
         """Return a problem whose episodes all run on this mission."""
-        return cls(source=Given((mission,)), **params)
+        return cls(source=FixedSource((mission,)), **params)
 
-    # What follows from the parameters
+    # Derived properties
 
     @cached_property
     def rules(self) -> Rules:
@@ -159,7 +160,7 @@ class Task(Problem[Episode, Mission]):
             if getattr(self, name) is not None:
                 overrides[name] = float(getattr(self, name))
         if self.commit is not None:
-            overrides["single"] = self.commit == "single"
+            overrides["leave_individually"] = self.commit == "single"
 
         return preset_rules(self.preset, self.mode)._replace(**overrides)
 
@@ -210,12 +211,12 @@ class Task(Problem[Episode, Mission]):
 
     @property
     def minimises(self) -> str:
-        return "makespan" if self.rules.makespan else "minus the net value earned"
+        return "makespan" if self.rules.minimises_makespan else "minus the net value earned"
 
     @cached_property
     def _paper_constants(self) -> Constants | None:
         """None outside paper mode, and for `almighty`, which is decided in a single step."""
-        return None if self.rules.stepping == EVENTS else published_constants(self.preset)
+        return None if self.rules.step_function == EVENT_DRIVEN else published_constants(self.preset)
 
     @cached_property
     def _team_weights(self) -> Array:
@@ -236,7 +237,7 @@ class Task(Problem[Episode, Mission]):
         return self.missions.sample_instance(rng)
 
     def for_instances(self, instances: Sequence[Mission]) -> "Task":
-        return replace(self, source=Given(tuple(instances)))
+        return replace(self, source=FixedSource(tuple(instances)))
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Mission]]:
         return instance_set(name, self.preset, self.mode)
@@ -270,7 +271,7 @@ class Task(Problem[Episode, Mission]):
             _load_row(state, row, instance.saved)
         elif self.sends_teams:
             state.teams.solved_task[row] = NO_TASK  # the cover costs belong to an earlier episode
-            state.proposals.bound[row, : instance.n_tasks] = task_bounds(rules._replace(decay=1.0), instance)
+            state.proposals.task_bound[row, : instance.n_tasks] = task_bounds(rules._replace(decay=1.0), instance)
             proposals.propose(
                 rules, state.model, state.lp, state.teams, state.proposals, self._team_weights, row, NO_SLOT
             )
@@ -287,12 +288,12 @@ class Task(Problem[Episode, Mission]):
             model.step(self.rules, state.model, actions, out, lo, hi)
 
     def steps_left(self, state: Episode, row: int) -> int:
-        return 0 if state.model.over[row] else int(state.model.steps_left[row])
+        return 0 if state.model.is_over[row] else int(state.model.steps_left[row])
 
     def check(self, state: Episode, row: int) -> None:
         invariants.check(state.model, state.lp, row)
 
-    # What agents see
+    # Observations
 
     @property
     def feature_names(self) -> FeatureNames:
@@ -325,7 +326,7 @@ class Task(Problem[Episode, Mission]):
     def cost(self, state: Episode, row: int) -> float:
         arrays = state.model
         objective = _objective(
-            self.rules, arrays.net[row], arrays.makespan[row], arrays.n_done[row], arrays.n_tasks[row]
+            self.rules, arrays.net_value[row], arrays.makespan[row], arrays.n_done[row], arrays.n_tasks[row]
         )
         return float(objective)
 
@@ -333,9 +334,9 @@ class Task(Problem[Episode, Mission]):
         arrays = state.model
         return {
             "objective": self.cost(state, row),
-            "net": float(arrays.net[row]),
-            "value": float(arrays.collected[row]),
-            "cost": 0.0 if self.rules.makespan else float(arrays.collected[row] - arrays.net[row]),
+            "net": float(arrays.net_value[row]),
+            "value": float(arrays.earned_value[row]),
+            "cost": 0.0 if self.rules.minimises_makespan else float(arrays.earned_value[row] - arrays.net_value[row]),
             "done": float(arrays.n_done[row]),
             "time": float(arrays.now[row]),
             "elapsed": float(arrays.elapsed[row]),
@@ -353,7 +354,7 @@ class Task(Problem[Episode, Mission]):
 
         arrays = state.model
         action = f"entity {slot} to task slot {placement}"
-        if slot >= instance.n_entities or arrays.alloc.bin_of[row, slot] != UNPLACED or arrays.blocked[row, slot]:
+        if slot >= instance.n_entities or arrays.alloc.bin_of[row, slot] != UNPLACED or arrays.n_owned_tasks[row, slot]:
             return f"{action}: the entity is not free"
         if placement == wait or arrays.phase[row, placement] != OPEN:
             return f"{action}: no task is open there"
@@ -374,7 +375,7 @@ class Task(Problem[Episode, Mission]):
 
     def validate_teams_leave_together(self) -> None:
         """Raise ValueError if entities leave one by one. Policies that plan whole teams call this."""
-        if self.rules.single:
+        if self.rules.leave_individually:
             raise ValueError(f"Expected a problem whose teams leave together, got the preset {self.preset!r}.")
 
     def _validate_values(self) -> None:
@@ -396,14 +397,14 @@ class Task(Problem[Episode, Mission]):
 
         rules = self.rules  # validates the preset and the mode
         self._size_ranges()  # validates the sizes
-        if self.observation == "raw" and rules.single:
-            raise ValueError("Expected observation 'raw' only where teams leave together, got commit 'single'.")
+        if self.observation == "raw" and rules.leave_individually:
+            raise ValueError("Expected commit 'team' with observation 'raw', got commit 'single'.")
 
     def _resolve_action(self) -> None:
-        """Fill in the default of `action`, and reject parameters that do not go with it."""
+        """Fill in the default `action`, and reject incompatible parameters."""
         needs_entity_actions = {
-            "preset": self.rules.makespan,
-            "commit": self.rules.single,
+            "preset": self.rules.minimises_makespan,
+            "commit": self.rules.leave_individually,
             "mode": self.mode == "paper",
             "gamma_per_time": self.rules.gamma < 1,
             "observation": self.observation == "raw",
@@ -430,9 +431,9 @@ class Task(Problem[Episode, Mission]):
 
 
 def _load_row(state: Episode, row: int, saved: Mapping[str, Array]) -> None:
-    """Write the arrays of a snapshot into a row. Where sizes differ, copy the part that both have."""
+    """Copy a snapshot's arrays into a row. If the sizes differ, copy only the overlap."""
     for name, array in named_arrays(state):
         value = saved[name]
         overlap = tuple(slice(min(lengths)) for lengths in zip(array.shape[1:], value.shape, strict=True))
-        destination = array[row, ...]  # a view, even of a single number
+        destination = array[row, ...]  # a view, even for a scalar
         destination[overlap] = value[overlap]

@@ -1,10 +1,10 @@
 """The dynamics with whole teams as actions (`action="team"`): send the team proposed for an open task, or wait.
 
-Finding the cheapest team is a covering problem, which branch and bound solves better than a network. What is left to
-learn is which team leaves first, and when a cheaper one is worth waiting for. The teams are built as the policy
-`linear_cma` builds them (`teams/scoring.py`).
+Finding the cheapest team is a covering problem, which branch and bound solves better than a network does. The agent
+only has to learn which team to send first, and when a cheaper one is worth waiting for. Teams are built in the same way
+as in the `linear_cma` policy (`teams/scoring.py`).
 
-The action (t, t) sends the team for task slot t. One past the last slot, the same action waits.
+The action (t, t) sends the team for task slot t. If t is the index after the last slot, the action waits.
 """
 
 from typing import Annotated, NamedTuple
@@ -26,9 +26,9 @@ from allocenv.problems.task.teams.simplex import Workspace
 class Proposals(NamedTuple):
     """The proposed teams of B rows. Their members are in `Scratch.team`."""
 
-    legal: Annotated[BoolArray, "B T"]  # a team is proposed: it earns something, and finishes within the horizon
+    is_legal: Annotated[BoolArray, "B T"]  # a team is proposed: it is profitable and finishes within the horizon
     features: Annotated[FloatArray, "B T F"]  # see `teams/features.py`; 0 where no team is proposed
-    bound: Annotated[Array, "B Q"]  # the most that each task can earn before it decays
+    task_bound: Annotated[Array, "B Q"]  # the most that each task can earn before it decays
 
 
 def empty_proposals(n_rows: int, shape: Shape) -> Proposals:
@@ -47,10 +47,10 @@ def propose(
     row: int,
     sent_slot: int,
 ) -> bool:
-    """Propose a team for each open task, and return whether there is any.
+    """Propose a team for each open task, and return whether at least one was proposed.
 
-    `weights` [N_WEIGHTS] give the prices and scores. `sent_slot` is the slot whose team has just left, or NO_SLOT to
-    begin a new round. A round keeps its prices and its own features throughout.
+    `weights` [N_WEIGHTS] determine the prices and scores. `sent_slot` is the slot whose team has just left, or NO_SLOT
+    to begin a new round. The prices and the round features stay fixed within a round.
     """
     if sent_slot == NO_SLOT:
         begin_round(rules, state, lp, scratch, row)
@@ -59,13 +59,13 @@ def propose(
     prices = round_prices(rules, state, scratch, weights, row)
 
     any_proposed = False
-    for slot in range(proposals.legal.shape[1]):
-        is_undecided = slot < state.n_slots[row] and not scratch.is_decided[row, slot] and not state.over[row]
+    for slot in range(proposals.is_legal.shape[1]):
+        is_undecided = slot < state.n_slots[row] and not scratch.is_decided[row, slot] and not state.is_over[row]
         is_proposed = is_undecided and build_and_score(rules, state, lp, scratch, weights, row, slot, prices)
         any_proposed = any_proposed or is_proposed
 
         scratch.is_decided[row, slot] = not is_proposed
-        proposals.legal[row, slot] = is_proposed
+        proposals.is_legal[row, slot] = is_proposed
         for i in range(N_FEATURES):
             proposals.features[row, slot, i] = scratch.features[row, i] if is_proposed else 0.0
     return any_proposed
@@ -84,43 +84,43 @@ def step(
     lo: int,
     hi: int,
 ) -> None:
-    """Carry out one action in each row, then let time pass until a team can be proposed. See `Problem.step`.
+    """Apply one action in each row, then advance time until a team can be proposed. See `Problem.step`.
 
-    The reward is what the team will earn minus the bound of its task. At the end, the bounds of the unserved tasks are
-    subtracted too. So the return differs from the net value by a constant of the mission, and hardly depends on how
-    valuable its tasks are.
+    The reward is the team's net value minus its task's upper bound. The last step also subtracts the bounds of the
+    unserved tasks. The return therefore equals the net value minus a per-mission constant, and hardly depends on how
+    valuable the tasks are.
     """
-    wait = proposals.legal.shape[1]
+    wait = proposals.is_legal.shape[1]
     for row in range(lo, hi):
         slot = as_index(actions[row, 0])
-        is_legal = actions[row, 1] == slot and (slot == wait or (0 <= slot < wait and proposals.legal[row, slot]))
+        is_legal = actions[row, 1] == slot and (slot == wait or (0 <= slot < wait and proposals.is_legal[row, slot]))
         start_time = state.now[row]
         reward = 0.0
 
-        if is_legal and not state.over[row]:
+        if is_legal and not state.is_over[row]:
             if slot == wait:
                 slot = as_index(NO_SLOT)
                 advance(rules, state, row)
             else:
                 net = _send_team(rules, state, scratch, row, slot)
-                reward = net - proposals.bound[row, state.slot_task[row, slot]]
+                reward = net - proposals.task_bound[row, state.slot_task[row, slot]]
 
-            while not propose(rules, state, lp, scratch, proposals, weights, row, slot) and not state.over[row]:
+            while not propose(rules, state, lp, scratch, proposals, weights, row, slot) and not state.is_over[row]:
                 slot = as_index(NO_SLOT)
                 advance(rules, state, row)
 
-            if state.over[row]:
+            if state.is_over[row]:
                 for task in range(state.n_tasks[row]):
                     if state.done_at[row, task] == NEVER:
-                        reward -= proposals.bound[row, task]
+                        reward -= proposals.task_bound[row, task]
 
         state.steps_left[row] -= 1
         state.n_illegal[row] += not is_legal
         state.elapsed[row] = state.now[row] - start_time
 
-        out.rewards[row] = reward / state.scale[row] if is_legal else ILLEGAL_REWARD
+        out.rewards[row] = reward / state.reward_scale[row] if is_legal else ILLEGAL_REWARD
         out.illegal[row] = not is_legal
-        out.terminated[row] = state.over[row]
+        out.terminated[row] = state.is_over[row]
         out.truncated[row] = state.steps_left[row] <= 0
 
 
@@ -137,8 +137,8 @@ def _send_team(rules: Rules, state: State, scratch: Scratch, row: int, slot: int
 
 @kernel
 def placement_mask(proposals: Proposals, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
-    """Write the legal placements, [B, T + 1], of each row's chosen slot, [B]: at most the slot itself."""
-    wait = proposals.legal.shape[1]
+    """Write the placement mask [B, T + 1] for each row's chosen slot [B]. A team can only go to its own slot."""
+    wait = proposals.is_legal.shape[1]
     for row in range(lo, hi):
         for placement in range(wait + 1):
-            out[row, placement] = placement == slots[row] and (placement == wait or proposals.legal[row, placement])
+            out[row, placement] = placement == slots[row] and (placement == wait or proposals.is_legal[row, placement])

@@ -1,4 +1,4 @@
-"""Text and figures of a running mission: a map of entities and tasks, and the slots with their teams."""
+"""Text and figure rendering of a running mission: a map of entities and tasks, and the slots with their teams."""
 
 from typing import TYPE_CHECKING
 
@@ -23,7 +23,7 @@ PHASE_COLOURS = {OPEN: ORANGE, CLOSED: BLUE}
 def render_text(rules: Rules, state: State, row: int) -> str:
     """Return the mission as text, with one line per occupied slot."""
     n_entities = int(state.n_entities[row])
-    is_free = (state.alloc.bin_of[row, :n_entities] == UNPLACED) & (state.blocked[row, :n_entities] == 0)
+    is_free = (state.alloc.bin_of[row, :n_entities] == UNPLACED) & (state.n_owned_tasks[row, :n_entities] == 0)
     n_queued = state.n_tasks[row] - state.next_task[row]
     lines = [_headline(rules, state, row), f"{is_free.sum()} of {n_entities} entities free, {n_queued} tasks to come"]
 
@@ -42,7 +42,7 @@ def render_text(rules: Rules, state: State, row: int) -> str:
 
 
 def render_figure(rules: Rules, state: State, row: int) -> "Figure":
-    """Return a figure with the map, and with the share of each task's need that is covered."""
+    """Return a figure with the map and a bar chart of each task's coverage."""
     from matplotlib.figure import Figure
 
     figure = Figure(figsize=(8, 4), layout="constrained")
@@ -56,16 +56,16 @@ def render_figure(rules: Rules, state: State, row: int) -> "Figure":
 
 def _headline(rules: Rules, state: State, row: int) -> str:
     progress = f"time {state.now[row]:.1f} of {rules.horizon:g}, {state.n_done[row]} of {state.n_tasks[row]} tasks done"
-    if rules.makespan:
+    if rules.minimises_makespan:
         return progress
-    return f"{progress}, value {state.collected[row]:.1f}, net {state.net[row]:.2f}"
+    return f"{progress}, value {state.earned_value[row]:.1f}, net {state.net_value[row]:.2f}"
 
 
 def _coverage(state: State, row: int) -> Array:
-    """Return the covered share of each slot's need, for its least covered ability, [T]."""
+    """Return the covered fraction of each slot's least covered need, [T]."""
     need = state.alloc.capacity[row]
-    shares = np.minimum(state.alloc.used[row] / np.maximum(need, 1), 1.0)
-    coverage: Array = np.where(need > 0, shares, 1.0).min(axis=0)
+    fractions = np.minimum(state.alloc.used[row] / np.maximum(need, 1), 1.0)
+    coverage: Array = np.where(need > 0, fractions, 1.0).min(axis=0)
     return coverage
 
 
@@ -99,4 +99,4 @@ def _draw_coverage(axes: "Axes", state: State, row: int) -> None:
     axes.set_yticks(positions, [f"task {task}" for task in state.slot_task[row, slots]])
     axes.set_xlim(0, 1)
     axes.invert_yaxis()
-    axes.set_xlabel("share of the need committed\n(blue: the team has left)", fontsize=9)
+    axes.set_xlabel("fraction of the need committed\n(blue: the team has left)", fontsize=9)

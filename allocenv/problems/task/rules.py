@@ -12,8 +12,8 @@ MANHATTAN = 1
 CHEBYSHEV = 2
 EUCLIDEAN = 3
 
-# Step functions: ours, which is event-driven, or a published one (see `paper/`).
-EVENTS = 0
+# Step functions: our event-driven one, or one of the published ones (see `paper/`).
+EVENT_DRIVEN = 0
 PAPER_GRID = 1
 PAPER_ELECTRIC = 2
 
@@ -22,38 +22,40 @@ class Rules(NamedTuple):
     """The rules of time, travel and reward."""
 
     horizon: float = 100.0  # the end of the episode
-    refill_every: float = 0.0  # empty slots are refilled at multiples of this; 0: at once
-    period: float = 0.0  # waiting ends at the next multiple of this at the latest; 0: at events only
-    decay: float = 1.0  # the factor on a task's value per unit of time, after `grace`
+    refill_interval: float = 0.0  # empty slots are refilled at multiples of this; 0: immediately
+    period: float = 0.0  # a wait ends no later than the next multiple of this; 0: only at events
+    decay: float = 1.0  # the factor applied to a task's value per unit of time, after `grace`
     grace: float = 0.0  # the time that a task spends in its slot before it starts to decay
     decay_needs: bool = False  # needs shrink by the same factor (rounded up) until the team is complete
     metric: int = NO_TRAVEL
     speed: float = 1.0
-    single: bool = False  # each entity leaves on its own and waits at the task; otherwise the team leaves together
-    makespan: bool = False  # minimise the time at which the last entity is home; otherwise maximise value minus cost
-    wait_limit: float = np.inf  # with `single`, the longest time that an entity waits for its team
+    leave_individually: bool = False  # entities leave one by one and wait at the task, rather than as a team
+    minimises_makespan: bool = False  # minimise when the last entity gets home, rather than maximise net value
+    wait_limit: float = np.inf  # how long an entity that left on its own waits for its team
     gamma: float = 1.0  # rewards earned at time t are multiplied by gamma ** t
-    stepping: int = EVENTS
+    step_function: int = EVENT_DRIVEN
 
 
-_ROUTING_RULES = Rules(horizon=200.0, metric=EUCLIDEAN, speed=0.2, single=True, makespan=True, wait_limit=10.0)
+_ROUTING_RULES = Rules(
+    horizon=200.0, metric=EUCLIDEAN, speed=0.2, leave_individually=True, minimises_makespan=True, wait_limit=10.0
+)
 
-# The constants are those of arXiv 2407.00496 and of the public code of DCMRTA and HeteroMRTA.
+# The constants come from arXiv 2407.00496 and from the public code of DCMRTA and HeteroMRTA.
 PRESET_RULES: dict[str, Rules] = {
     "rbf": Rules(
-        horizon=100.0, refill_every=5.0, period=1.0, decay=0.99, grace=10.0, decay_needs=True, metric=MANHATTAN
+        horizon=100.0, refill_interval=5.0, period=1.0, decay=0.99, grace=10.0, decay_needs=True, metric=MANHATTAN
     ),
-    # The published decay (0.95 per step after 15) never took effect. With it, travel of 50 steps leaves nothing to earn
-    # (2 of 1,680 by the best rule), so it is off here too. The parameter `decay` turns it on.
-    "material": Rules(horizon=150.0, refill_every=5.0, period=5.0, grace=15.0, metric=CHEBYSHEV),
-    "electric": Rules(horizon=100.0, refill_every=5.0, period=1.0, decay=0.9, grace=10.0, decay_needs=True),
+    # The published decay (0.95 per step after 15) never took effect. With it, a 50-step trip leaves nothing to earn
+    # (2 out of 1,680 with the best rule), so it is disabled here too. The `decay` parameter enables it.
+    "material": Rules(horizon=150.0, refill_interval=5.0, period=5.0, grace=15.0, metric=CHEBYSHEV),
+    "electric": Rules(horizon=100.0, refill_interval=5.0, period=1.0, decay=0.9, grace=10.0, decay_needs=True),
     "almighty": Rules(horizon=1.0),
     "dcmrta": _ROUTING_RULES,
     "heteromrta": _ROUTING_RULES,
 }
 ROUTING_PRESETS = ("dcmrta", "heteromrta")
 MODES = ("fixed", "paper")
-PAPER_STEPPING = {"rbf": PAPER_GRID, "material": PAPER_GRID, "electric": PAPER_ELECTRIC, "almighty": EVENTS}
+PAPER_STEP_FUNCTIONS = {"rbf": PAPER_GRID, "material": PAPER_GRID, "electric": PAPER_ELECTRIC, "almighty": EVENT_DRIVEN}
 
 
 def preset_rules(preset: str, mode: str) -> Rules:
@@ -70,14 +72,16 @@ def preset_rules(preset: str, mode: str) -> Rules:
     if mode == "fixed":
         return PRESET_RULES[preset]
     if preset in ROUTING_PRESETS:
-        raise ValueError(f"Expected mode 'fixed' for {preset}: paper mode exists only for {', '.join(PAPER_STEPPING)}.")
+        raise ValueError(
+            f"Expected mode 'fixed' for {preset}: paper mode exists only for {', '.join(PAPER_STEP_FUNCTIONS)}."
+        )
 
     # The published controller acts at every step.
-    return PRESET_RULES[preset]._replace(stepping=PAPER_STEPPING[preset], period=1.0)
+    return PRESET_RULES[preset]._replace(step_function=PAPER_STEP_FUNCTIONS[preset], period=1.0)
 
 
 def travel_times(rules: Rules, offsets: Array) -> Array:
-    """Return the travel times [...] for differences of positions [..., 2]. Kernels use `model.travel_time`."""
+    """Return the travel times [...] for position offsets [..., 2]. Kernels use `model.travel_time`."""
     if rules.metric == NO_TRAVEL:
         return np.zeros(offsets.shape[:-1])
 

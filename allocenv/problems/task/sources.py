@@ -1,4 +1,4 @@
-"""Where the missions of episodes come from: a generator, the published instance, or a file."""
+"""Sources of missions for episodes: a generator, the published instance, or a file."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -13,8 +13,8 @@ from allocenv.problems.task.readers.benchmarks import read_missions
 from allocenv.problems.task.rules import ROUTING_PRESETS
 from allocenv.problems.task.state import Shape
 
-Range: TypeAlias = tuple[int, int]  # both ends included
-Size: TypeAlias = int | tuple[int, ...]  # a size as users give it: a number, or (low, high)
+Range: TypeAlias = tuple[int, int]  # inclusive
+Size: TypeAlias = int | tuple[int, ...]  # a user-supplied size: a number, or (low, high)
 
 SIZE_LIMITS = {"entities": (1, 10_000), "slots": (0, MAX_SLOTS), "tasks": (1, 100_000), "abilities": (1, 64)}
 MAX_ARRIVAL_RATE = 1e6
@@ -25,14 +25,14 @@ class Source(Protocol):
 
     @property
     def shape(self) -> Shape:
-        """The largest sizes of its missions."""
+        """The maximum sizes over all its missions."""
 
     def sample_instance(self, rng: np.random.Generator) -> Mission:
         """Return a random mission."""
 
 
 @dataclass(frozen=True, eq=False)
-class Given:
+class FixedSource:
     """Fixed missions, sampled uniformly."""
 
     missions: tuple[Mission, ...]
@@ -56,7 +56,7 @@ class Given:
 
 @dataclass(frozen=True)
 class Ranges:
-    """The ranges from which the sizes of each generated mission are sampled."""
+    """The ranges from which each generated mission's sizes are sampled."""
 
     entities: Range
     slots: Range  # 0: as many as there are tasks
@@ -67,7 +67,7 @@ class Ranges:
         for name, (minimum, maximum) in SIZE_LIMITS.items():
             low, high = getattr(self, name)
             if not minimum <= low <= high <= maximum:
-                raise ValueError(f"Expected {name} from {minimum} to {maximum}, low before high, got {low} to {high}.")
+                raise ValueError(f"Expected {name} with {minimum} <= low <= high <= {maximum}, got {low} to {high}.")
 
     @property
     def shape(self) -> Shape:
@@ -88,13 +88,13 @@ def _sample_size(rng: np.random.Generator, low: int, high: int) -> int:
 
 
 @dataclass(frozen=True)
-class Generated:
+class GeneratedSource:
     """Random missions.
 
     Args:
         kind: the preset whose generator is used.
-        sizes: of the missions.
-        arrivals: the mean number of tasks that arrive per unit of time (Poisson); 0: all are there at the start.
+        sizes: the ranges of the mission sizes.
+        arrivals: the mean number of task arrivals per unit of time (Poisson); 0: all tasks are present at the start.
     """
 
     kind: str
@@ -153,20 +153,27 @@ def preset_ranges(preset: str, sizes: Mapping[str, Size | None]) -> Ranges:
 def _as_range(name: str, size: Size) -> Range:
     ends = (size, size) if isinstance(size, int) else tuple(size)
     if len(ends) != 2 or not all(isinstance(end, int) for end in ends):
-        raise ValueError(f"Expected n_{name} to be a number or two, low and high; got {size!r}.")
+        raise ValueError(f"Expected n_{name} to be a number or a (low, high) pair, got {size!r}.")
     return ends[0], ends[1]
 
 
 def make_source(name: str, preset: str, mode: str, ranges: Ranges, arrivals: float) -> Source:
-    """Return the source of this name: `generated`, `published`, or the path of a file of missions.
+    """Return a mission source.
+
+    Args:
+        name: `generated`, `published`, or the path of a mission file.
+        preset: the preset that selects the generator, the published instance or the benchmark format.
+        mode: `fixed`, or `paper`, which always uses the published instance.
+        ranges: the size ranges of generated missions.
+        arrivals: the mean number of task arrivals per unit of time in generated missions.
 
     Raises:
         InputError: a file is missing or invalid.
     """
     if mode == "paper":
-        return Given((published_mission(preset, keep_quirks=True),))
+        return FixedSource((published_mission(preset, keep_quirks=True),))
     if name == "generated":
-        return Generated(preset, ranges, arrivals)
+        return GeneratedSource(preset, ranges, arrivals)
     if name == "published" and preset not in ROUTING_PRESETS:
-        return Given((published_mission(preset),))
-    return Given(read_missions(preset, name))
+        return FixedSource((published_mission(preset),))
+    return FixedSource(read_missions(preset, name))

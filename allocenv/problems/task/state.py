@@ -21,8 +21,8 @@ CLOSED = 2  # its team is complete: it travels and works, and cannot be recalled
 NO_TASK = -1
 NO_SLOT = -1
 NEVER = np.inf
-STALE = -1.0  # in place of a cached cover cost that has to be recomputed
-EPSILON = 1e-9  # a smaller difference of times or costs is rounding noise
+STALE = -1.0  # marks a cached cover cost that must be recomputed
+EPSILON = 1e-9  # smaller differences between times or costs are rounding noise
 
 
 class Shape(NamedTuple):
@@ -35,18 +35,18 @@ class Shape(NamedTuple):
 
 
 class State(NamedTuple):
-    """The state of B running missions. Only the code of this package writes to it."""
+    """The state of B running missions. Only this package writes to it."""
 
     alloc: ResourceState  # items are entities, bins are slots, resources are abilities; each entity has its own shape
 
     # Entities
     cost: Annotated[Array, "B M"]
     rate: Annotated[Array, "B M"]
-    xy: Annotated[Array, "B M 2"]  # where the entity is, or was when it left
+    xy: Annotated[Array, "B M 2"]  # the entity's current position, or its departure point while travelling
     home: Annotated[Array, "B M 2"]
-    arrival_time: Annotated[Array, "B M"]  # at its task; 0 without a task or while its team has not left
+    arrival_time: Annotated[Array, "B M"]  # when it reaches its task; 0 until it has left for one
     released_at: Annotated[Array, "B M"]  # when it was last released from a task
-    blocked: Annotated[IntArray, "B M"]  # the number of open tasks that it owns; it cannot serve while there are any
+    n_owned_tasks: Annotated[IntArray, "B M"]  # how many open tasks it owns; it can serve only if 0
 
     # The task list, as in `Mission`
     task_value: Annotated[Array, "B Q"]
@@ -67,10 +67,10 @@ class State(NamedTuple):
     slot_value: Annotated[Array, "B T"]  # what the task would pay if it were done now
     decay_start: Annotated[Array, "B T"]
     opened_at: Annotated[Array, "B T"]
-    finish_time: Annotated[Array, "B T"]  # of a closed slot
-    team_cost: Annotated[Array, "B T"]  # of the entities committed so far
+    finish_time: Annotated[Array, "B T"]  # when a closed slot's task will be done
+    team_cost: Annotated[Array, "B T"]  # the total cost of the entities committed so far
     fleet_cover: Annotated[Array, "B T"]  # the cover cost with the whole fleet (see `teams/cover.py`), or STALE
-    free_cover: Annotated[Array, "B T"]  # the same without the entities of closed teams, or STALE
+    free_cover: Annotated[Array, "B T"]  # the cover cost excluding entities in closed teams, or STALE
 
     # Episodes
     n_entities: Annotated[LongArray, "B"]  # as in `alloc`, but int64 like all indices
@@ -81,11 +81,11 @@ class State(NamedTuple):
     n_done: Annotated[LongArray, "B"]
     now: Annotated[Array, "B"]
     elapsed: Annotated[Array, "B"]  # the duration of the last action
-    net: Annotated[Array, "B"]  # value minus cost earned so far
-    collected: Annotated[Array, "B"]  # value earned so far
-    scale: Annotated[Array, "B"]  # the value, or time, that gives a reward of 1; see `_reward_scale`
+    net_value: Annotated[Array, "B"]  # value minus cost earned so far
+    earned_value: Annotated[Array, "B"]  # value earned so far
+    reward_scale: Annotated[Array, "B"]  # the value or time worth a reward of 1; see `_reward_scale`
     makespan: Annotated[Array, "B"]  # when the last entity is home; NEVER until all tasks are done
-    over: Annotated[BoolArray, "B"]
+    is_over: Annotated[BoolArray, "B"]
     steps_left: Annotated[IntArray, "B"]
     n_illegal: Annotated[IntArray, "B"]
 
@@ -111,7 +111,7 @@ def count_impossible_tasks(state: State, row: int) -> int:
 def start_episode(rules: Rules, state: State, row: int, mission: Mission, max_steps: int) -> None:
     """Start the mission in one row: the time is 0, all entities are free, and the first tasks are open.
 
-    This is NumPy code, because passing sixty arrays to a kernel takes longer, and the kernel would have to be compiled.
+    This is NumPy code, because passing sixty arrays to a kernel would take longer, and would add compile time.
     """
     _load_entities(state, row, mission)
     _load_tasks(state, row, mission)
@@ -120,11 +120,11 @@ def start_episode(rules: Rules, state: State, row: int, mission: Mission, max_st
     state.n_done[row] = 0
     state.now[row] = 0.0
     state.elapsed[row] = 0.0
-    state.net[row] = 0.0
-    state.collected[row] = 0.0
-    state.scale[row] = _reward_scale(rules, mission)
+    state.net_value[row] = 0.0
+    state.earned_value[row] = 0.0
+    state.reward_scale[row] = _reward_scale(rules, mission)
     state.makespan[row] = NEVER
-    state.over[row] = False
+    state.is_over[row] = False
     state.steps_left[row] = max_steps
     state.n_illegal[row] = 0
 
@@ -151,7 +151,7 @@ def _load_entities(state: State, row: int, mission: Mission) -> None:
     state.home[row, :n_entities] = mission.xy
     state.arrival_time[row] = 0.0
     state.released_at[row] = 0.0
-    state.blocked[row] = 0
+    state.n_owned_tasks[row] = 0
 
 
 def _load_tasks(state: State, row: int, mission: Mission) -> None:
@@ -183,8 +183,8 @@ def _clear_slots(state: State, row: int, n_slots: int) -> None:
 
 
 def _reward_scale(rules: Rules, mission: Mission) -> float:
-    """Return the mean value of a task; if the makespan counts, its mean work plus travel from the first entity."""
-    if rules.makespan:
+    """Return the mean task value or, with the makespan objective, the mean work plus travel time from entity 0."""
+    if rules.minimises_makespan:
         sizes = mission.work + travel_times(rules, mission.task_xy - mission.xy[0])
     else:
         sizes = mission.value
@@ -213,4 +213,4 @@ def _open_first_tasks(rules: Rules, state: State, row: int, mission: Mission) ->
 
     owners = mission.owner[:n_open]
     for owner in owners[owners != NO_OWNER]:
-        state.blocked[row, owner] += 1
+        state.n_owned_tasks[row, owner] += 1

@@ -26,7 +26,7 @@ def small(preset, **params):
 @settings(max_examples=80, suppress_health_check=list(HealthCheck))
 @given(preset=st.sampled_from(sorted(PRESET_RULES)), seed=st.integers(0, 2**20), swap=st.booleans())
 def test_a_random_episode_goes_as_in_the_plain_python_twin(preset, seed, swap):
-    commit = ("team" if PRESET_RULES[preset].single else "single") if swap else None
+    commit = ("team" if PRESET_RULES[preset].leave_individually else "single") if swap else None
     problem = small(preset, commit=commit, horizon=60.0)
     rng = np.random.default_rng(seed)
     missions = [problem.sample_instance(rng) for _ in range(3)]
@@ -50,7 +50,7 @@ def test_a_random_episode_goes_as_in_the_plain_python_twin(preset, seed, swap):
             expected.append(twin.step(slot, place))
         outcome = batch.step(actions)
         assert outcome.terminated.tolist() == [twin.over for twin in twins]
-        np.testing.assert_allclose(outcome.rewards, expected / batch.state.model.scale, rtol=1e-4, atol=1e-5)
+        np.testing.assert_allclose(outcome.rewards, expected / batch.state.model.reward_scale, rtol=1e-4, atol=1e-5)
         np.testing.assert_allclose(batch.state.model.now, [twin.now for twin in twins])
         np.testing.assert_allclose(batch.costs(), [twin.objective() for twin in twins])
         for b in range(3 if thorough else 0):
@@ -162,7 +162,7 @@ def test_one_who_left_alone_waits_for_the_others_until_patience_ends():
     act(batch, 0, 0)
     act(batch, 1, 0)
     act(batch, 2, 1)
-    assert model.over[0]
+    assert model.is_over[0]
     assert batch.costs()[0] == pytest.approx(15 + 5 + 2 + 5)  # the second travels, work, and home
 
 
@@ -175,7 +175,7 @@ def test_rewards_can_be_discounted_by_the_time_that_has_passed():
 
 def test_a_task_that_nobody_can_cover_is_reported_and_keeps_its_slot():
     mission = build_mission([1], [[3]], [10], [[6]], slots=1)
-    assert mission.impossible.tolist() == [0]
+    assert mission.impossible_tasks.tolist() == [0]
     batch = begin(mission)
     assert batch.problem.metrics(batch.state, 0)["impossible"] == 1.0
     assert "needs more" in batch.problem.render_text(batch.state, 0) or "need more" in batch.problem.render_text(

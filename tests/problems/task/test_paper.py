@@ -100,7 +100,7 @@ def test_an_electric_step_is_the_published_one(presets):
             assert paper.reward[0] == pytest.approx(reward, abs=1e-9)
             assert paper.value[0] == pytest.approx(value, abs=1e-9)
             assert paper.done[0] == done
-            assert paper.idle[0].tolist() == twin.idle
+            assert paper.is_idle[0].tolist() == twin.idle
             np.testing.assert_allclose(paper.demand[0], twin.slots)
 
 
@@ -112,7 +112,7 @@ def test_teams_of_the_model_earn_what_the_published_step_pays(presets, preset):
     batch.reset(seed=0)
     twin = ElectricTwin(presets[preset]) if preset == "electric" else GridTwin(presets[preset], preset == "material")
     act, model, net = TeamPolicy(RULES["greedy"], np.random.default_rng(0)), batch.state.model, 0.0
-    while not model.over[0]:
+    while not model.is_over[0]:
         action = act(batch)
         if tuple(action[0]) == problem.noop_action:
             held = model.alloc.bin_of[0]
@@ -120,7 +120,7 @@ def test_teams_of_the_model_earn_what_the_published_step_pays(presets, preset):
             net += twin.step(np.where(closed[held], held, -1).tolist())[0]
         batch.step(action)
         problem.check(batch.state, 0)
-        assert model.net[0] == pytest.approx(net, abs=1e-9)
+        assert model.net_value[0] == pytest.approx(net, abs=1e-9)
     assert net > 20
 
 

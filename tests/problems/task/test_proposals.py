@@ -13,7 +13,7 @@ from allocenv.core.solver import SolverOptions
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
-from allocenv.problems.task.observation.teams import EXTRA_COST, OUTRANKED, SCORE, SHARED
+from allocenv.problems.task.observation.teams import EXTRA_COST, HIGHER_SCORE_OVERLAP, SCORE, TEAM_OVERLAP
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.linear.policy import BestProposal, net_values
 from allocenv.problems.task.teams.features import N_FEATURES
@@ -34,7 +34,7 @@ def test_a_random_episode_earns_what_its_teams_earn_entity_by_entity(preset, see
     teams.load([mission])
     entities.load([mission])
     ours, theirs, total = teams.state.model, entities.state.model, 0.0
-    while not ours.over[0]:
+    while not ours.is_over[0]:
         action = random_legal(rng)(teams)
         slot = action[0, 0]
         for member in np.flatnonzero(teams.state.teams.team[0, slot]) if slot < problem.shape.slots else ():
@@ -43,8 +43,10 @@ def test_a_random_episode_earns_what_its_teams_earn_entity_by_entity(preset, see
         while theirs.now[0] < ours.now[0] or theirs.n_done[0] < ours.n_done[0]:
             entities.step(np.array([entities.problem.noop_action]))
         np.testing.assert_array_equal(ours.alloc.bin_of, theirs.alloc.bin_of)
-    assert ours.net[0] == theirs.net[0] > 0
-    assert total * ours.scale[0] == pytest.approx(ours.net[0] - teams.state.proposals.bound.sum(), rel=1e-4)
+    assert ours.net_value[0] == theirs.net_value[0] > 0
+    assert total * ours.reward_scale[0] == pytest.approx(
+        ours.net_value[0] - teams.state.proposals.task_bound.sum(), rel=1e-4
+    )
 
 
 @pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
@@ -52,9 +54,11 @@ def test_along_a_random_episode_the_features_are_those_of_the_reference(preset):
     batch = Batch(Task(preset, n_entities=30, n_slots=5, n_tasks=30, action="team", teacher_score=True), 1)
     batch.reset(1)
     policy = random_legal(np.random.default_rng(0))
-    while not batch.state.model.over[0]:
+    while not batch.state.model.is_over[0]:
         obs, (teams, tasks) = batch.observe(), features(batch.problem.rules, batch.state)
-        np.testing.assert_allclose(obs.slots[0, :-1][:, [SCORE, EXTRA_COST, SHARED, OUTRANKED]], teams, atol=1e-5)
+        np.testing.assert_allclose(
+            obs.slots[0, :-1][:, [SCORE, EXTRA_COST, TEAM_OVERLAP, HIGHER_SCORE_OVERLAP]], teams, atol=1e-5
+        )
         np.testing.assert_allclose(obs.bins[0, :-1], tasks, atol=1e-5)
         batch.step(policy(batch))
 
@@ -67,7 +71,7 @@ def test_the_observation_depends_on_the_teachers_score_only_on_request(teacher_s
         batch.reset(0)
         policy = random_legal(np.random.default_rng(0))
         arrays = []
-        while not batch.state.model.over[0]:
+        while not batch.state.model.is_over[0]:
             arrays.extend(array.ravel() for array in batch.observe())
             batch.step(policy(batch))
         return np.concatenate(arrays)
@@ -94,7 +98,7 @@ def test_waiting_for_the_cheap_entity_loses_nothing_and_sending_the_other_its_ex
     assert (greedy.cost, greedy.rewards.sum()) == pytest.approx((-11.0, -0.7))  # 8 - 1, in mean values
     batch = Batch(problem, 1)
     batch.load([mission])
-    assert batch.observe().slots[0, :, SHARED].tolist() == [1.0, 1.0, 0.0]  # both teams have the cheap one
+    assert batch.observe().slots[0, :, TEAM_OVERLAP].tolist() == [1.0, 1.0, 0.0]  # both teams have the cheap one
 
 
 @pytest.mark.parametrize("params", [{"preset": "dcmrta"}, {"commit": "single"}, {"mode": "paper"}])

@@ -3,12 +3,13 @@
 In the `Observation`, `slots` describes the entities, followed by one entry for "no entity", and `bins` describes the
 task slots, followed by one entry for waiting.
 
-Abilities are expressed as shares of the need that is still lacking, costs and values in units of the mission's mean
-task value, and times in tenths of the horizon. Neither the number of features nor their scale depends on how many
-entities, slots or abilities there are. Features are computed on demand; only the cover costs are cached in the state.
+- Abilities are fractions of the unmet need, costs and values are normalised by the mission's mean task value, and times
+  are in tenths of the horizon.
+- Neither the number of features nor their scale depends on the number of entities, slots or abilities.
+- Features are computed on demand; only the cover costs are cached in the state.
 
-The helpers are merged into one kernel. A call that takes the state costs a microsecond, because hundreds of pointers
-and lengths are passed on the stack, and a separate function is compiled twice: on its own and into its caller.
+The helpers are merged into one kernel. Each call that passes the state costs a microsecond, because hundreds of
+pointers and lengths go on the stack, and a separate function is compiled twice: on its own and inside its caller.
 """
 
 import numpy as np
@@ -19,8 +20,8 @@ from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.task.columns import TIME_UNIT, Columns, log_ratio, to_signed_unit, to_unit, unit_ratio
 from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.model import next_event, service_cost, travel_time
+from allocenv.problems.task.observation.measures import LARGE_TEAM_SIZE, contribution, cost_per_value, unmet_fraction
 from allocenv.problems.task.observation.placements import PLACEMENT_FEATURES
-from allocenv.problems.task.observation.shares import LARGE_TEAM, contribution, cost_per_value, lacking_share
 from allocenv.problems.task.rules import Rules
 from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, OPEN, State
 from allocenv.problems.task.teams.cover import slot_cover_cost
@@ -36,9 +37,9 @@ RELATIVE_COST = _entity.add("cost / mean cost in the fleet (up to 4), / 4")
 COST = _entity.add("cost (up to 1)")
 RELATIVE_ABILITY = _entity.add("total ability / mean in the fleet (up to 4), / 4")
 EFFICIENCY = _entity.add("log2 of its ability per cost, relative to the fleet's (-3 to 3), / 3")
-SPECIALISATION = _entity.add("its largest ability, as a share of their sum")
-MAX_CONTRIBUTION = _entity.add("largest share of an open task's lacking need that it covers")
-MEAN_CONTRIBUTION = _entity.add("mean of that share over the tasks that it helps")
+SPECIALISATION = _entity.add("its largest ability, as a fraction of their sum")
+MAX_CONTRIBUTION = _entity.add("largest fraction of an open task's unmet need that it covers")
+MEAN_CONTRIBUTION = _entity.add("mean of that fraction over the tasks that it helps")
 MAX_VALUE_PER_COST = _entity.add("log2 of the best contributed value per cost (-4 to 4), / 4")
 MIN_TRAVEL = _entity.add("shortest travel time to a task that it helps (up to 2), / 2")
 TRAVEL_TO_BEST = _entity.add("travel time to the task that it helps most (up to 2), / 2")
@@ -50,11 +51,11 @@ IS_CLOSED = _task.add("its team has left")
 IS_EMPTY = _task.add("is empty")
 IS_WAITING = _task.add("is the entry for waiting")
 VALUE = _task.add("value (up to 4), / 4")
-VALUE_LEFT = _task.add("value, as a share of the initial value")
+VALUE_LEFT = _task.add("value, as a fraction of the initial value")
 GRACE_LEFT = _task.add("time until the value starts to decay (-1 to 1)")
-MEAN_LACKING = _task.add("lacking share of the need, mean over abilities")
-MAX_LACKING = _task.add("lacking share of the need, maximum over abilities")
-SCARCITY = _task.add("lacking need / total ability of the free entities, maximum over abilities (up to 2), / 2")
+MEAN_LACKING = _task.add("unmet fraction of the need, mean over abilities")
+MAX_LACKING = _task.add("unmet fraction of the need, maximum over abilities")
+SCARCITY = _task.add("unmet need / total ability of the free entities, maximum over abilities (up to 2), / 2")
 AGE = _task.add("age (up to 2), / 2")
 TEAM_SIZE = _task.add("members / 16 (up to 1)")
 TEAM_COST = _task.add("team cost / value (up to 2), / 2")
@@ -68,22 +69,22 @@ MEAN_FREE_TRAVEL = _task.add("mean travel time of the free entities (up to 2), /
 WORK = _task.add("working time (up to 2), / 2")
 
 _context = Columns()
-TIME_LEFT = _context.add("time left, as a share of the horizon")
+TIME_LEFT = _context.add("time left, as a fraction of the horizon")
 ELAPSED = _context.add("duration of the last action (up to 2), / 2")
 TIME_TO_EVENT = _context.add("time until the next event (up to 2), / 2")
-QUEUED_SHARE = _context.add("share of the tasks that have not been opened")
-DONE_SHARE = _context.add("share of the tasks that are done")
-FREE_SHARE = _context.add("share of the entities that are free")
-FREE_COST_SHARE = _context.add("cost of the free entities, as a share of the fleet's")
-OPEN_SHARE = _context.add("share of the slots that are open")
-CLOSED_SHARE = _context.add("share of the slots whose team has left")
+QUEUED_FRACTION = _context.add("fraction of the tasks that have not been opened")
+DONE_FRACTION = _context.add("fraction of the tasks that are done")
+FREE_FRACTION = _context.add("fraction of the entities that are free")
+FREE_COST_FRACTION = _context.add("cost of the free entities, as a fraction of the fleet's")
+OPEN_FRACTION = _context.add("fraction of the slots that are open")
+CLOSED_FRACTION = _context.add("fraction of the slots whose team has left")
 N_ENTITIES = _context.add("log2 of the number of entities, / 10")
 N_SLOTS = _context.add("log2 of the number of slots, / 10")
 N_TASKS = _context.add("log2 of the number of tasks, / 10")
 N_ABILITIES = _context.add("number of abilities / 8")
 MAX_COVER_RATIO = _context.add("cover cost with the whole fleet / with the free entities, maximum over tasks")
-LEAVE_SINGLY = _context.add("entities leave one by one")
-MAKESPAN_COUNTS = _context.add("the objective is the makespan")
+LEAVE_INDIVIDUALLY = _context.add("entities leave one by one")
+MINIMISES_MAKESPAN = _context.add("the objective is the makespan")
 STEPS_LEFT = _context.add("steps left / 1000 (up to 1)")
 
 FEATURE_NAMES = FeatureNames(_entity.descriptions, _task.descriptions, _context.descriptions, PLACEMENT_FEATURES)
@@ -122,7 +123,7 @@ def observe(rules: Rules, state: State, lp: Workspace, out: Observation, lo: int
             _describe_task(rules, state, row, slot, features)
             if state.phase[row, slot] == OPEN:
                 _describe_supply(rules, state, row, slot, out.slots[row], features)
-                if not rules.makespan:
+                if not rules.minimises_makespan:
                     _describe_covers(state, lp, row, slot, features)
         out.bins[row, wait, IS_WAITING] = 1.0
 
@@ -144,7 +145,7 @@ def _total_ability(state: State, row: int, entity: int) -> float:
 def _describe_status(rules: Rules, state: State, row: int, entity: int, features: FloatArray) -> None:
     """Write whether the entity is free, and if not, why and for how long."""
     time_unit = TIME_UNIT * rules.horizon
-    is_blocked = state.blocked[row, entity] > 0
+    is_blocked = state.n_owned_tasks[row, entity] > 0
     features[IS_BLOCKED] = is_blocked
 
     slot = as_index(state.alloc.bin_of[row, entity])
@@ -155,7 +156,7 @@ def _describe_status(rules: Rules, state: State, row: int, entity: int, features
         features[BUSY_TIME] = to_unit((state.finish_time[row, slot] - state.now[row]) / time_unit, 2.0)
     else:
         features[IN_OPEN_TEAM] = 1.0
-        if rules.single:
+        if rules.leave_individually:
             features[BUSY_TIME] = to_unit((state.arrival_time[row, entity] - state.now[row]) / time_unit, 2.0)
 
 
@@ -163,13 +164,13 @@ def _describe_status(rules: Rules, state: State, row: int, entity: int, features
 def _describe_abilities(
     rules: Rules, state: State, row: int, entity: int, mean_cost: float, mean_ability: float, features: FloatArray
 ) -> None:
-    """Write the entity's cost and abilities, compared with the means of the fleet."""
+    """Write the entity's cost and abilities relative to the fleet means."""
     cost = state.cost[row, entity]
     ability = _total_ability(state, row, entity)
 
     features[RELATIVE_ABILITY] = to_unit(ability / max(mean_ability, EPSILON), 4.0)
-    if not rules.makespan:
-        features[COST] = to_unit(cost / state.scale[row], 1.0)
+    if not rules.minimises_makespan:
+        features[COST] = to_unit(cost / state.reward_scale[row], 1.0)
     if mean_cost > 0.0:
         features[RELATIVE_COST] = to_unit(cost / mean_cost, 4.0)
         features[EFFICIENCY] = log_ratio(ability * mean_cost, mean_ability * cost, 3.0)
@@ -192,27 +193,27 @@ def _describe_opportunities(rules: Rules, state: State, row: int, entity: int, f
 
     time_unit = TIME_UNIT * rules.horizon
     n_helped = 0
-    total_share = 0.0
+    total_fraction = 0.0
     for slot in range(state.n_slots[row]):
         if state.phase[row, slot] != OPEN:
             continue
-        share = contribution(state, row, entity, slot)
-        if share == 0.0:
+        fraction = contribution(state, row, entity, slot)
+        if fraction == 0.0:
             continue
         n_helped += 1
-        total_share += share
+        total_fraction += fraction
 
         travel = to_unit(travel_time(rules, state, row, entity, slot) / time_unit, 2.0)
         features[MIN_TRAVEL] = min(features[MIN_TRAVEL], travel)
-        if share > features[MAX_CONTRIBUTION]:
-            features[MAX_CONTRIBUTION] = share
+        if fraction > features[MAX_CONTRIBUTION]:
+            features[MAX_CONTRIBUTION] = fraction
             features[TRAVEL_TO_BEST] = travel
 
-        value_per_cost = log_ratio(share * state.slot_value[row, slot], service_cost(state, row, entity, slot), 4.0)
+        value_per_cost = log_ratio(fraction * state.slot_value[row, slot], service_cost(state, row, entity, slot), 4.0)
         features[MAX_VALUE_PER_COST] = max(features[MAX_VALUE_PER_COST], value_per_cost)
 
     if n_helped > 0:
-        features[MEAN_CONTRIBUTION] = total_share / n_helped
+        features[MEAN_CONTRIBUTION] = total_fraction / n_helped
 
 
 # Task slots
@@ -224,9 +225,9 @@ def _describe_task(rules: Rules, state: State, row: int, slot: int, features: Fl
     task = state.slot_task[row, slot]
     value = state.slot_value[row, slot]
     features[VALUE_LEFT] = unit_ratio(value, state.task_value[row, task])
-    features[TEAM_SIZE] = min(state.alloc.n_held[row, slot] / LARGE_TEAM, 1.0)
-    if not rules.makespan:
-        features[VALUE] = to_unit(value / state.scale[row], 4.0)
+    features[TEAM_SIZE] = min(state.alloc.n_held[row, slot] / LARGE_TEAM_SIZE, 1.0)
+    if not rules.minimises_makespan:
+        features[VALUE] = to_unit(value / state.reward_scale[row], 4.0)
     if value > 0.0:
         features[TEAM_COST] = to_unit(state.team_cost[row, slot] / value, 2.0)
 
@@ -248,7 +249,7 @@ def _describe_task(rules: Rules, state: State, row: int, slot: int, features: Fl
 def _describe_supply(
     rules: Rules, state: State, row: int, slot: int, entity_features: FloatArray, features: FloatArray
 ) -> None:
-    """Write what an open task lacks, and how near and how able the free entities are."""
+    """Write an open task's unmet need, and the distance and total ability of the free entities."""
     n_free = 0
     min_travel = np.inf
     total_travel = 0.0
@@ -263,7 +264,7 @@ def _describe_supply(
     features[MIN_FREE_TRAVEL] = to_unit(min_travel / time_unit, 2.0)
     features[MEAN_FREE_TRAVEL] = to_unit(total_travel / (n_free * time_unit), 2.0) if n_free > 0 else 1.0
 
-    features[MEAN_LACKING] = lacking_share(state, row, slot)
+    features[MEAN_LACKING] = unmet_fraction(state, row, slot)
     for k in range(state.n_abilities[row]):
         need = state.alloc.capacity[row, k, slot]
         lacking = need - state.alloc.used[row, k, slot]
@@ -289,7 +290,7 @@ def _describe_covers(state: State, lp: Workspace, row: int, slot: int, features:
     features[FLEET_COVER] = cost_per_value(fleet_cover, value)
     features[FREE_COVER] = cost_per_value(free_cover, value)
     features[COVER_RATIO] = unit_ratio(fleet_cover, free_cover)
-    features[BEST_NET] = to_signed_unit((value - free_cover) / state.scale[row], 4.0)
+    features[BEST_NET] = to_signed_unit((value - free_cover) / state.reward_scale[row], 4.0)
 
 
 # The mission
@@ -324,17 +325,17 @@ def _describe_mission(rules: Rules, state: State, row: int, out: Observation) ->
     context[STEPS_LEFT] = to_unit(state.steps_left[row] / 1000.0, 1.0)
 
     n_tasks = state.n_tasks[row]
-    context[QUEUED_SHARE] = (n_tasks - state.next_task[row]) / n_tasks
-    context[DONE_SHARE] = state.n_done[row] / n_tasks
-    context[FREE_SHARE] = n_free / state.n_entities[row]
-    context[FREE_COST_SHARE] = free_cost / fleet_cost if fleet_cost > 0.0 else 0.0
-    context[OPEN_SHARE] = n_open / state.n_slots[row]
-    context[CLOSED_SHARE] = n_closed / state.n_slots[row]
+    context[QUEUED_FRACTION] = (n_tasks - state.next_task[row]) / n_tasks
+    context[DONE_FRACTION] = state.n_done[row] / n_tasks
+    context[FREE_FRACTION] = n_free / state.n_entities[row]
+    context[FREE_COST_FRACTION] = free_cost / fleet_cost if fleet_cost > 0.0 else 0.0
+    context[OPEN_FRACTION] = n_open / state.n_slots[row]
+    context[CLOSED_FRACTION] = n_closed / state.n_slots[row]
     context[MAX_COVER_RATIO] = max_cover_ratio
 
     context[N_ENTITIES] = np.log2(state.n_entities[row]) / 10.0
     context[N_SLOTS] = np.log2(state.n_slots[row]) / 10.0
     context[N_TASKS] = np.log2(n_tasks) / 10.0
     context[N_ABILITIES] = state.n_abilities[row] / 8.0
-    context[LEAVE_SINGLY] = rules.single
-    context[MAKESPAN_COUNTS] = rules.makespan
+    context[LEAVE_INDIVIDUALLY] = rules.leave_individually
+    context[MINIMISES_MAKESPAN] = rules.minimises_makespan

@@ -1,4 +1,4 @@
-"""The mask and the features of a chosen entity's placements, with `action="entity"`. Units are as in `entities.py`."""
+"""The placement mask and features for a chosen entity, with `action="entity"`. Units are as in `entities.py`."""
 
 import numpy as np
 
@@ -8,7 +8,7 @@ from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.task.columns import TIME_UNIT, Columns, log_ratio, to_signed_unit, to_unit, unit_ratio
 from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.model import is_legal, next_event, service_cost, travel_time, value_at
-from allocenv.problems.task.observation.shares import LARGE_TEAM, contribution, cost_per_value, lacking_share
+from allocenv.problems.task.observation.measures import LARGE_TEAM_SIZE, contribution, cost_per_value, unmet_fraction
 from allocenv.problems.task.rules import Rules
 from allocenv.problems.task.state import State
 from allocenv.problems.task.teams.cover import slot_cover_cost
@@ -19,19 +19,19 @@ JOINS = _columns.add("joins the task's team")
 DISBANDS = _columns.add("disbands the task's team")
 WAITS = _columns.add("waits")
 DURATION = _columns.add("travel time, or the duration of the wait (up to 2), / 2")
-MEAN_CONTRIBUTION = _columns.add("share of the lacking need that the entity covers, mean over abilities")
-MAX_CONTRIBUTION = _columns.add("share of the lacking need that the entity covers, maximum over abilities")
-USEFUL_SHARE = _columns.add("share of the entity's abilities that the task can use")
+MEAN_CONTRIBUTION = _columns.add("fraction of the unmet need that the entity covers, mean over abilities")
+MAX_CONTRIBUTION = _columns.add("fraction of the unmet need that the entity covers, maximum over abilities")
+USEFUL_FRACTION = _columns.add("fraction of the entity's abilities that the task can use")
 COST = _columns.add("entity's cost / value (up to 2), / 2")
-EFFICIENCY = _columns.add("log2 of the entity's share of the fleet's cover cost / its cost (-4 to 4), / 4")
+EFFICIENCY = _columns.add("log2 of the entity's fraction of the fleet's cover cost / its cost (-4 to 4), / 4")
 COMPLETES = _columns.add("completes the team")
 TEAM_COST = _columns.add("team cost with the entity / value (up to 2), / 2")
 NET = _columns.add("value when done - team cost with the entity (-4 to 4), / 4")
 FLEET_COVER = _columns.add("cover cost with the whole fleet / value (up to 2), / 2")
 FREE_COVER = _columns.add("cover cost with the free entities / value (up to 2), / 2")
 COVER_RATIO = _columns.add("cover cost with the whole fleet / cover cost with the free entities")
-LACKING = _columns.add("lacking share of the need, mean over abilities")
-TIME_LEFT_AFTER = _columns.add("time left when the task is done, as a share of the horizon (-1 to 1)")
+LACKING = _columns.add("unmet fraction of the need, mean over abilities")
+TIME_LEFT_AFTER = _columns.add("time left when the task is done, as a fraction of the horizon (-1 to 1)")
 TEAM_SIZE = _columns.add("members / 16 (up to 1)")
 PLACEMENT_FEATURES = _columns.descriptions
 
@@ -77,10 +77,10 @@ def placement_features(
 @merged
 def _describe_task(rules: Rules, state: State, lp: Workspace, row: int, slot: int, features: FloatArray) -> None:
     """Write the features that do not depend on the entity."""
-    features[LACKING] = lacking_share(state, row, slot)
-    features[TEAM_SIZE] = min(state.alloc.n_held[row, slot] / LARGE_TEAM, 1.0)
+    features[LACKING] = unmet_fraction(state, row, slot)
+    features[TEAM_SIZE] = min(state.alloc.n_held[row, slot] / LARGE_TEAM_SIZE, 1.0)
 
-    if not rules.makespan:
+    if not rules.minimises_makespan:
         fleet_cover = slot_cover_cost(state, lp, row, slot, False)
         free_cover = slot_cover_cost(state, lp, row, slot, True)
         features[FLEET_COVER] = cost_per_value(fleet_cover, state.slot_value[row, slot])
@@ -100,7 +100,7 @@ def _describe_joining(
     finish_time = _finish_time(rules, state, row, slot, state.now[row] + travel)
     features[DURATION] = to_unit(travel / (TIME_UNIT * rules.horizon), 2.0)
     features[TIME_LEFT_AFTER] = to_signed_unit((rules.horizon - finish_time) / rules.horizon, 1.0)
-    if rules.makespan:
+    if rules.minimises_makespan:
         return
 
     cost = service_cost(state, row, entity, slot)
@@ -108,11 +108,11 @@ def _describe_joining(
     net = value_at(rules, state, row, slot, finish_time) - team_cost
     features[COST] = cost_per_value(cost, state.slot_value[row, slot])
     features[TEAM_COST] = cost_per_value(team_cost, state.slot_value[row, slot])
-    features[NET] = to_signed_unit(net / state.scale[row], 4.0)
+    features[NET] = to_signed_unit(net / state.reward_scale[row], 4.0)
 
     fleet_cover = slot_cover_cost(state, lp, row, slot, False)
-    covered_share = features[MEAN_CONTRIBUTION] * lacking_share(state, row, slot)
-    features[EFFICIENCY] = log_ratio(covered_share * fleet_cover, cost, 4.0) if np.isfinite(fleet_cover) else 1.0
+    covered_fraction = features[MEAN_CONTRIBUTION] * unmet_fraction(state, row, slot)
+    features[EFFICIENCY] = log_ratio(covered_fraction * fleet_cover, cost, 4.0) if np.isfinite(fleet_cover) else 1.0
 
 
 @merged
@@ -132,7 +132,7 @@ def _describe_contribution(state: State, row: int, entity: int, slot: int, featu
             completes = False
 
     features[MEAN_CONTRIBUTION] = contribution(state, row, entity, slot)
-    features[USEFUL_SHARE] = useful_ability / total_ability if total_ability > 0.0 else 0.0
+    features[USEFUL_FRACTION] = useful_ability / total_ability if total_ability > 0.0 else 0.0
     features[COMPLETES] = completes
 
 
@@ -142,7 +142,7 @@ def _finish_time(rules: Rules, state: State, row: int, slot: int, new_arrival: f
     last_arrival = new_arrival
     member = as_index(state.alloc.first_held[row, slot])
     while member != NO_ITEM:
-        if rules.single:
+        if rules.leave_individually:
             arrival = state.arrival_time[row, member]
         else:
             arrival = state.now[row] + travel_time(rules, state, row, member, slot)

@@ -1,12 +1,12 @@
 """The observation in natural units (`observation="raw"`): costs, abilities, needs and positions, with nothing derived.
 
-Money is in units of the mission's mean task value, abilities in units of its mean need, positions in units of its
-largest task coordinate, and times are shares of the horizon. Each of the K abilities has its own columns, so a network
-for this observation serves only one K. Placements have the features of `placements.py`.
-
-In a task's team, an entity costs `cost + (its cost per distance + the task's) * Euclidean distance`. All features are
-zero except those of open tasks and of available entities: the free ones, and the members of teams that have not left
-yet (`slot_bin` names their task).
+- Costs and values are normalised by the mission's mean task value, abilities by its mean need, positions by its largest
+  task coordinate, and times by the horizon.
+- Each of the K abilities has its own columns, so a network trained on this observation works for only one K.
+- An entity's cost for a task is `cost + (the entity's cost per distance + the task's) * Euclidean distance`.
+- Only open tasks and available entities have nonzero features. An entity is available if it is free, or if its team has
+  not left yet (`slot_bin` gives the task).
+- Placements use the features in `placements.py`.
 """
 
 from collections.abc import Sequence
@@ -32,7 +32,7 @@ CONTEXT = (
 
 
 class _Units(NamedTuple):
-    """The units of measurement of each row, shaped to broadcast."""
+    """The normalisation constants of each row, shaped for broadcasting."""
 
     money: Array  # [B, 1]
     length: Array  # [B, 1]
@@ -40,7 +40,7 @@ class _Units(NamedTuple):
 
 
 def feature_names(n_abilities: int) -> FeatureNames:
-    """Return the meaning of each column for missions with this many abilities."""
+    """Return the column descriptions for missions with this many abilities."""
     abilities = [f"ability {index}" for index in range(n_abilities)]
     needs = [f"need of {ability}" for ability in abilities]
     lacking = [f"{need} that its team still lacks" for need in needs]
@@ -54,7 +54,7 @@ def feature_names(n_abilities: int) -> FeatureNames:
 
 def observe(rules: Rules, state: State, step_limit: int, out: Observation, rows: slice) -> None:
     """Write the observation of these rows into `out`, which starts as `Observation.zeros`."""
-    units = _units_of(state, rows)
+    units = _normalisation_units(state, rows)
     is_open = state.phase[rows] == OPEN  # [B, T]
     need = state.alloc.capacity[rows].transpose(0, 2, 1)  # [B, T, K]
     lacking = np.maximum(need - state.alloc.used[rows].transpose(0, 2, 1), 0)
@@ -72,7 +72,7 @@ def observe(rules: Rules, state: State, step_limit: int, out: Observation, rows:
 
     exists = np.arange(state.cost.shape[1]) < state.n_entities[rows, None]  # [B, M]
     slot_of = np.where(exists, state.alloc.bin_of[rows], UNPLACED)
-    is_free = exists & (slot_of == UNPLACED) & (state.blocked[rows] == 0)
+    is_free = exists & (slot_of == UNPLACED) & (state.n_owned_tasks[rows] == 0)
     in_open_team = (slot_of != UNPLACED) & np.take_along_axis(is_open, slot_of, axis=1)
     is_available = is_free | in_open_team
 
@@ -93,11 +93,11 @@ def observe(rules: Rules, state: State, step_limit: int, out: Observation, rows:
 
     time_per_distance = np.equal(METRICS, rules.metric) * units.length / (rules.speed * rules.horizon)
     n_steps = step_limit - state.steps_left[rows]
-    is_over = state.over[rows] | (n_steps >= step_limit)
+    is_over = state.is_over[rows] | (n_steps >= step_limit)
     out.context[rows] = np.column_stack([time_per_distance, n_steps / STEPS_PER_UNIT, is_over])
 
 
-def _units_of(state: State, rows: slice) -> _Units:
+def _normalisation_units(state: State, rows: slice) -> _Units:
     total_need = state.task_need[rows].sum(axis=(1, 2))  # needs are 0 beyond the row's tasks
     mean_need = np.maximum(total_need, 1) / (state.n_tasks[rows] * state.n_abilities[rows])
 
@@ -105,7 +105,7 @@ def _units_of(state: State, rows: slice) -> _Units:
     max_coordinate = np.abs(state.task_xy[rows]).max(axis=(1, 2), where=task_exists[..., None], initial=0.0)
     length = np.where(max_coordinate > 0, max_coordinate, 1.0)
 
-    return _Units(money=state.scale[rows, None], length=length[:, None], ability=mean_need[:, None, None])
+    return _Units(money=state.reward_scale[rows, None], length=length[:, None], ability=mean_need[:, None, None])
 
 
 def _join_columns(columns: Sequence[Array], is_shown: BoolArray) -> Array:

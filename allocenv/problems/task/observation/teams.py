@@ -4,8 +4,8 @@ In the `Observation`, `slots` describes the team proposed for each task slot, fo
 `bins` describes the task slots. Times are in tenths of the horizon. Costs and values are in units of the mission's mean
 task value.
 
-The teams have the features of the policy `linear_cma`, the teacher in imitation. Its score would give its choice away,
-so it is observed only with `teacher_score`.
+Teams are described by the features of the `linear_cma` policy, which is the teacher in imitation learning. The
+teacher's score would reveal its choice, so it is observed only with `teacher_score`.
 """
 
 import numpy as np
@@ -25,12 +25,12 @@ from allocenv.problems.task.teams.scratch import Scratch
 
 _team = Columns(FEATURES)
 EXTRA_COST = _team.add("team cost - cover cost, x 8 (up to 4)")
-SHARED = _team.add("other proposed teams that a member is in, mean weighted by cost (up to 4)")
+TEAM_OVERLAP = _team.add("other proposed teams that a member is in, mean weighted by cost (up to 4)")
 IS_WAITING = _team.add("is the action that waits")
 
 _teacher = Columns(_team.descriptions)
 SCORE = _teacher.add("score of the policy `linear_cma`, x 4 (-2 to 2)")
-OUTRANKED = _teacher.add("teams with a higher score that a member is in, mean weighted by cost (up to 4)")
+HIGHER_SCORE_OVERLAP = _teacher.add("teams with a higher score that a member is in, mean weighted by cost (up to 4)")
 
 _task = Columns()
 IS_OPEN = _task.add("is open")
@@ -49,7 +49,7 @@ TIME_TO_REFILL = _context.add("time until slots are refilled (up to 1), x 2")
 
 
 def feature_names(teacher_score: bool) -> FeatureNames:
-    """Return the meaning of each column."""
+    """Return the column descriptions."""
     return FeatureNames(
         slots=_teacher.descriptions if teacher_score else _team.descriptions,
         bins=_task.descriptions,
@@ -63,7 +63,7 @@ def observe(
     rules: Rules, state: State, scratch: Scratch, proposals: Proposals, out: Observation, lo: int, hi: int
 ) -> None:
     """Write the observation into `out`, which starts as `Observation.zeros`."""
-    wait = proposals.legal.shape[1]
+    wait = proposals.is_legal.shape[1]
     for row in range(lo, hi):
         for slot in range(state.n_slots[row]):
             if state.phase[row, slot] == EMPTY:
@@ -71,7 +71,7 @@ def observe(
             else:
                 _describe_task(rules, state, scratch, row, slot, out.bins[row, slot])
 
-            if proposals.legal[row, slot]:
+            if proposals.is_legal[row, slot]:
                 out.slot_mask[row, slot] = True
                 out.slot_bin[row, slot] = slot
                 _describe_team(state, scratch, proposals, row, slot, out.slots[row, slot])
@@ -101,35 +101,35 @@ def _describe_team(
         cost = service_cost(state, row, entity, slot)
         team_cost += cost
         for other in range(state.n_slots[row]):
-            if other != slot and proposals.legal[row, other] and scratch.team[row, other, entity]:
+            if other != slot and proposals.is_legal[row, other] and scratch.team[row, other, entity]:
                 shared_cost += cost
                 if scratch.score[row, other] > scratch.score[row, slot]:
                     outranked_cost += cost
 
-    features[EXTRA_COST] = clip(8.0 * (team_cost - scratch.cover_cost[row, slot]) / state.scale[row], 0.0, 4.0)
-    features[SHARED] = min(shared_cost / max(team_cost, EPSILON), 4.0)
+    features[EXTRA_COST] = clip(8.0 * (team_cost - scratch.cover_cost[row, slot]) / state.reward_scale[row], 0.0, 4.0)
+    features[TEAM_OVERLAP] = min(shared_cost / max(team_cost, EPSILON), 4.0)
 
     has_teacher_columns = len(features) > SCORE
     if has_teacher_columns:
         features[SCORE] = clip(4.0 * scratch.score[row, slot], -2.0, 2.0)
-        features[OUTRANKED] = min(outranked_cost / max(team_cost, EPSILON), 4.0)
+        features[HIGHER_SCORE_OVERLAP] = min(outranked_cost / max(team_cost, EPSILON), 4.0)
 
 
 @merged
 def _describe_task(rules: Rules, state: State, scratch: Scratch, row: int, slot: int, features: FloatArray) -> None:
     time_unit = TIME_UNIT * rules.horizon
     grace_left = (state.decay_start[row, slot] - state.now[row]) / time_unit
-    features[TASK_VALUE] = min(state.slot_value[row, slot] / state.scale[row], 4.0)
+    features[TASK_VALUE] = min(state.slot_value[row, slot] / state.reward_scale[row], 4.0)
     features[GRACE_LEFT] = clip(grace_left, -1.0, 1.0) if rules.decay < 1.0 else 1.0
 
     if state.phase[row, slot] == OPEN:
         features[IS_OPEN] = 1.0
-        features[TASK_COST] = min(scratch.cover_cost[row, slot] / state.scale[row], 4.0)
+        features[TASK_COST] = min(scratch.cover_cost[row, slot] / state.reward_scale[row], 4.0)
         if scratch.cover_cost[row, slot] < np.inf:
             features[COVER_ARRIVAL] = min(_cover_arrival(rules, state, scratch, row, slot) / time_unit, 3.0)
     else:
         features[IS_CLOSED] = 1.0
-        features[TASK_COST] = min(state.team_cost[row, slot] / state.scale[row], 4.0)
+        features[TASK_COST] = min(state.team_cost[row, slot] / state.reward_scale[row], 4.0)
         features[TIME_TO_FINISH] = min((state.finish_time[row, slot] - state.now[row]) / time_unit, 3.0)
 
     n_open = 0
@@ -151,16 +151,16 @@ def _describe_task(rules: Rules, state: State, scratch: Scratch, row: int, slot:
 
 @merged
 def _cover_arrival(rules: Rules, state: State, scratch: Scratch, row: int, slot: int) -> float:
-    """Return the mean time until the entities can be at the slot's task, weighted by what they save it."""
+    """Return the entities' mean time to reach the slot's task, weighted by their savings for that task."""
     total_saving = 0.0
     weighted_time = 0.0
     for entity in range(state.n_entities[row]):
-        its_slot = as_index(state.alloc.bin_of[row, entity])
-        if its_slot == UNPLACED:
+        current_slot = as_index(state.alloc.bin_of[row, entity])
+        if current_slot == UNPLACED:
             time = travel_time(rules, state, row, entity, slot)
         else:
-            busy_time = state.finish_time[row, its_slot] - state.now[row]
-            time = busy_time + _travel_between(rules, state, row, its_slot, slot)
+            busy_time = state.finish_time[row, current_slot] - state.now[row]
+            time = busy_time + _travel_between(rules, state, row, current_slot, slot)
 
         total_saving += scratch.saving[row, slot, entity]
         weighted_time += scratch.saving[row, slot, entity] * time

@@ -1,7 +1,7 @@
 """Drives a published environment with the actions of our model.
 
 A complete team is sent to its slot and stays there until the task is paid. All other entities stay where they are.
-After time has passed, the model's slots, needs, values and positions are copied from the published state.
+After each wait, the model's slots, needs, values and positions are copied from the published state.
 """
 
 from allocenv.core import IntArray, Outcome
@@ -26,7 +26,7 @@ from allocenv.problems.task.state import CLOSED, EMPTY, NO_SLOT, NO_TASK, OPEN, 
 
 @kernel
 def start_episode(constants: Constants, rules: Rules, state: State, paper: PaperState, row: int) -> None:
-    """Start the published episode in a row of the model that `state.start_episode` has prepared."""
+    """Start the published episode in a row that `state.start_episode` has prepared."""
     published_reset(constants, paper, row)
 
     for slot in range(state.phase.shape[1]):
@@ -47,10 +47,10 @@ def step(
     lo: int,
     hi: int,
 ) -> None:
-    """Carry out one action in each row, like `model.step`."""
+    """Apply one action in each row, like `model.step`."""
     for row in range(lo, hi):
         if apply_action(rules, state, row, as_index(actions[row, 0]), as_index(actions[row, 1]), out):
-            net_before = state.net[row]
+            net_before = state.net_value[row]
             _advance(constants, rules, state, paper, row)
             write_reward(rules, state, row, net_before, out)
 
@@ -66,17 +66,17 @@ def _advance(constants: Constants, rules: Rules, state: State, paper: PaperState
     start_time = state.now[row]
     period_end = start_time + max(rules.period, 1.0)
     has_event = False
-    while not has_event and state.now[row] < period_end and not state.over[row]:
+    while not has_event and state.now[row] < period_end and not state.is_over[row]:
         n_opened = paper.next_task[row]
         published_step(constants, paper, row)
         state.now[row] += 1.0
-        state.net[row] += paper.reward[row]
-        state.collected[row] += paper.value[row]
-        state.over[row] = paper.done[row]
+        state.net_value[row] += paper.reward[row]
+        state.earned_value[row] += paper.value[row]
+        state.is_over[row] = paper.done[row]
 
         has_event = paper.next_task[row] > n_opened
         for slot in range(state.phase.shape[1]):
-            if paper.paid[row, slot]:
+            if paper.was_paid[row, slot]:
                 complete(rules, state, row, slot)
                 has_event = True
 
@@ -87,7 +87,7 @@ def _advance(constants: Constants, rules: Rules, state: State, paper: PaperState
 @kernel
 def _copy_to_model(constants: Constants, rules: Rules, state: State, paper: PaperState, row: int) -> None:
     for entity in range(state.n_entities[row]):
-        state.blocked[row, entity] = not paper.idle[row, entity]
+        state.n_owned_tasks[row, entity] = not paper.is_idle[row, entity]
         if not constants.is_electric:
             state.xy[row, entity, 0] = paper.position[row, entity, 0]
             state.xy[row, entity, 1] = paper.position[row, entity, 1]

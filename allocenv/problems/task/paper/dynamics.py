@@ -1,15 +1,15 @@
 """The published step functions.
 
-The controller moves each entity towards its slot's cell (RBF: second coordinate first; Material: in 8 directions) and
-lets it work there. The areas of Electric lend at once. The order within a step is as published: moves, payment, decay,
-end, ages, refill.
+The controller moves each entity towards its slot's cell (RBF: second coordinate first; Material: in 8 directions),
+where it works. In Electric, areas lend power instantly. Each step follows the published order: movement, payment,
+decay, termination check, ageing, refill.
 
 These quirks are kept:
 - No entity moves towards a cell without a positive coordinate.
 - In RBF, two slots on one cell share a team and charge it twice.
 - Needs decay with the value, and a refill does not reset the age.
 - In Electric, a request's position is doubled, and decays with its value.
-- In Electric, the conveying cost uses the rate of the area that has the slot's number.
+- In Electric, the transport cost uses the rate of the area whose index equals the slot's.
 - In Electric, a completion frees the wrong area, because the area is looked up by the request's position.
 - In Electric, an empty slot 2 ends the refill.
 """
@@ -25,31 +25,31 @@ from allocenv.problems.task.mission import NO_OWNER
 from allocenv.problems.task.paper.published import MONEY, POWER, Constants, X, Y
 from allocenv.problems.task.state import NO_SLOT, NO_TASK
 
-REFILL_EVERY = 5  # steps
-ELECTRIC_REFILL_STOP = 2  # if this slot is empty, it and the later ones are not refilled
+REFILL_INTERVAL = 5  # steps
+ELECTRIC_REFILL_STOP = 2  # if this slot is empty, neither it nor any later slot is refilled
 
 
 class PaperState(NamedTuple):
     """The state of B published environments. Axes: M entities, T slots, C columns of `Constants.tasks`."""
 
     position: Annotated[IntArray, "B M 2"]
-    idle: Annotated[BoolArray, "B M"]  # Electric: the area may serve
+    is_idle: Annotated[BoolArray, "B M"]  # Electric: the area may serve
     target: Annotated[IntArray, "B M"]  # the slot to which each entity is sent, or NO_SLOT
     demand: Annotated[Array, "B T C"]  # the slot's row of `Constants.tasks`, after decay; zeros if it is empty
     supply: Annotated[Array, "B T C"]  # the sum of the costs and abilities of the entities that work there
     cells: Annotated[IntArray, "B T 2"]
     age: Annotated[IntArray, "B T"]  # counts down
     task: Annotated[IntArray, "B T"]  # an index into the task list, or NO_TASK
-    paid: Annotated[BoolArray, "B T"]  # in the last step
+    was_paid: Annotated[BoolArray, "B T"]  # the slot was paid in the last step
     next_task: Annotated[IntArray, "B"]
     n_steps: Annotated[IntArray, "B"]
-    reward: Annotated[Array, "B"]  # of the last step
-    value: Annotated[Array, "B"]  # earned in the last step
+    reward: Annotated[Array, "B"]  # the reward of the last step
+    value: Annotated[Array, "B"]  # the value earned in the last step
     done: Annotated[BoolArray, "B"]
 
 
 def empty_paper_state(n_rows: int, constants: Constants | None, n_slots: int) -> PaperState:
-    """Return a state for `n_rows` environments. Without constants, as outside paper mode, it has no room for any."""
+    """Return a state for `n_rows` environments. If `constants` is None (outside paper mode), it is a placeholder."""
     if constants is None:
         return allocate_arrays(PaperState, B=n_rows, M=0, T=0, C=0)
 
@@ -65,7 +65,7 @@ def published_reset(constants: Constants, paper: PaperState, row: int) -> None:
     for entity in range(len(constants.agents)):
         paper.position[row, entity, 0] = constants.start[entity, 0]
         paper.position[row, entity, 1] = constants.start[entity, 1]
-        paper.idle[row, entity] = True
+        paper.is_idle[row, entity] = True
 
     paper.next_task[row] = 0
     paper.n_steps[row] = 0
@@ -75,7 +75,7 @@ def published_reset(constants: Constants, paper: PaperState, row: int) -> None:
 
     for slot in range(paper.task.shape[1]):
         paper.age[row, slot] = -1
-        paper.paid[row, slot] = False
+        paper.was_paid[row, slot] = False
         _open_next_task(constants, paper, row, slot)
 
 
@@ -87,19 +87,19 @@ def published_step(constants: Constants, paper: PaperState, row: int) -> None:
     paper.reward[row] = 0.0
     paper.value[row] = 0.0
 
-    anyone_works = False
+    any_working = False
     for entity in range(len(constants.agents)):
         if paper.target[row, entity] != NO_SLOT and (constants.is_electric or _move(constants, paper, row, entity)):
-            if not anyone_works:
+            if not any_working:
                 paper.supply[row] = 0.0
-            anyone_works = True
+            any_working = True
             _work(constants, paper, row, entity)
 
     n_open = 0
     for slot in range(n_slots):
         has_task = paper.task[row, slot] != NO_TASK
-        paper.paid[row, slot] = anyone_works and has_task and _is_supplied(constants, paper, row, slot)
-        if paper.paid[row, slot]:
+        paper.was_paid[row, slot] = any_working and has_task and _is_supplied(constants, paper, row, slot)
+        if paper.was_paid[row, slot]:
             paper.reward[row] += paper.demand[row, slot, MONEY] - paper.supply[row, slot, MONEY]
             paper.value[row] += paper.demand[row, slot, MONEY]
             _clear_slot(constants, paper, row, slot)
@@ -114,7 +114,7 @@ def published_step(constants: Constants, paper: PaperState, row: int) -> None:
     all_done = paper.next_task[row] >= len(constants.tasks) and n_open == 0
     paper.done[row] = all_done or paper.n_steps[row] >= constants.horizon
 
-    if paper.n_steps[row] % REFILL_EVERY == 0:
+    if paper.n_steps[row] % REFILL_INTERVAL == 0:
         _refill(constants, paper, row)
 
 
@@ -136,7 +136,7 @@ def _move(constants: Constants, paper: PaperState, row: int, entity: int) -> boo
 
 @kernel
 def _work(constants: Constants, paper: PaperState, row: int, entity: int) -> None:
-    """Add the entity to the supply of its slot (Electric), of all slots on its cell (RBF) or the first (Material)."""
+    """Add the entity's supply to its slot (Electric), or to all slots (RBF) or the first (Material) on its cell."""
     if constants.is_electric:
         slot = paper.target[row, entity]
         dx = constants.agents[entity, X] - paper.demand[row, slot, X]
@@ -169,7 +169,7 @@ def _is_supplied(constants: Constants, paper: PaperState, row: int, slot: int) -
 def _clear_slot(constants: Constants, paper: PaperState, row: int, slot: int) -> None:
     """Reset a completed slot as published: zeros, an unreachable cell (negated, or zero) and age 1."""
     if constants.is_electric:
-        # The area with the most coordinates equal to the slot's is freed. Ties go to the first.
+        # Free the area that has the most coordinates in common with the slot. Ties go to the first area.
         freed_area = 0
         max_matches = -1
         for area in range(len(constants.agents)):
@@ -179,7 +179,7 @@ def _clear_slot(constants: Constants, paper: PaperState, row: int, slot: int) ->
             if matches > max_matches:
                 freed_area = area
                 max_matches = matches
-        paper.idle[row, freed_area] = True
+        paper.is_idle[row, freed_area] = True
 
     for column in range(paper.demand.shape[2]):
         paper.demand[row, slot, column] = 0.0
@@ -212,4 +212,4 @@ def _open_next_task(constants: Constants, paper: PaperState, row: int, slot: int
     paper.cells[row, slot, 1] = constants.cells[task, 1]
 
     if constants.requester[task] != NO_OWNER:
-        paper.idle[row, constants.requester[task]] = False
+        paper.is_idle[row, constants.requester[task]] = False

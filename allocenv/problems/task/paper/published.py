@@ -1,7 +1,7 @@
 """The constants and instances of the published environments.
 
-They are read from the data folder at run time, because the paper's repository has no licence. The README of the file
-describes its columns.
+They are read from the data folder at run time, because the paper's repository has no licence. The data file's README
+describes the columns.
 """
 
 import json
@@ -19,11 +19,11 @@ PRESETS_FILE = "task/taskalloc_presets.json"
 
 # The columns of `Constants.agents` and `Constants.tasks`. In RBF and Material, the abilities follow the first column.
 MONEY = 0  # the cost of an entity, or the value of a task
-POWER = 1  # this and the next two: Electric only
+POWER = 1  # POWER, X and Y exist in Electric only
 X = 2
 Y = 3
 
-MATERIAL_POSITION = slice(4, 6)  # in the file's tables, after the money and three abilities
+MATERIAL_POSITION = slice(4, 6)  # columns in the data file, after the cost or value and three abilities
 
 
 class Constants(NamedTuple):
@@ -34,11 +34,11 @@ class Constants(NamedTuple):
     tasks: Array  # [Q, 1 + K]  value and needs; Electric: value, power, x, y of the request
     cells: IntArray  # [Q, 2]  the positions of the tasks
     requester: IntArray  # [Q]  Electric: the area that makes the request; otherwise NO_OWNER
-    rate: Array  # [M]  Electric: the conveying cost
+    rate: Array  # [M]  Electric: the transport cost per unit of distance
     horizon: int
     is_electric: bool
     is_material: bool
-    decay: float  # the factor on all columns of a task per step
+    decay: float  # the factor applied to all columns of a task per step
     decay_age: int  # ages count down, and a task decays once its age is at most this
 
 
@@ -108,7 +108,7 @@ def _electric_constants(table: dict[str, Any]) -> Constants:
 def published_mission(preset: str, keep_quirks: bool = False) -> Mission:
     """Return the published instance of a preset.
 
-    Electric's positions and owners are corrected, unless `keep_quirks` is set, as paper mode needs.
+    Electric's positions and owners are corrected unless `keep_quirks` is set, which paper mode requires.
     """
     if preset == "almighty":
         return almighty_mission()

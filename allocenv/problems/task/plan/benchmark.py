@@ -1,4 +1,4 @@
-"""Plans by the rules of a benchmark: the solvers run in the environment, and their actions become a `Plan`."""
+"""Planning under a benchmark's rules: the solvers run in the environment, and their actions become a `Plan`."""
 
 from collections.abc import Mapping
 
@@ -21,7 +21,7 @@ from allocenv.problems.task.state import CLOSED, State
 
 # Why a task is not served.
 IMPOSSIBLE = "needs more than the whole fleet has"
-NOT_STARTED = "left out: no team that pays could be there in time, or others paid more"
+NOT_STARTED = "left out: no profitable team could arrive in time, or other tasks paid more"
 UNFINISHED = "not done when the episode ended"
 
 
@@ -44,7 +44,7 @@ def actions_to_plan(
     """Return the plan that the entity actions [n, 2] produce. The keyword arguments are fields of `Plan`.
 
     Raises:
-        ValueError: an action is illegal when its turn comes.
+        ValueError: an action is illegal.
     """
     batch = Batch(problem, 1)
     batch.load([mission])
@@ -68,7 +68,7 @@ def actions_to_plan(
     return Plan(
         source=source,
         preset=problem.preset,
-        makespan=float(state.makespan[0]) if problem.rules.makespan else None,
+        makespan=float(state.makespan[0]) if problem.rules.minimises_makespan else None,
         bound=bound,
         found_by=found_by,
         services=tuple(started[task] for task in served),
@@ -77,10 +77,10 @@ def actions_to_plan(
 
 
 def _service(rules: Rules, mission: Mission, state: State, slot: int, committed_at: Mapping[int, float]) -> Service:
-    """Return the service by the team of a slot that has just closed."""
+    """Return the `Service` for a slot that has just closed."""
     team = []
     for entity in np.flatnonzero(state.alloc.bin_of[0, : mission.n_entities] == slot).tolist():
-        leaves = committed_at[entity] if rules.single else float(state.now[0])
+        leaves = committed_at[entity] if rules.leave_individually else float(state.now[0])
         team.append(Journey(mission.entity_name(entity), leaves, float(state.arrival_time[0, entity])))
 
     task = int(state.slot_task[0, slot])
@@ -96,6 +96,6 @@ def _service(rules: Rules, mission: Mission, state: State, slot: int, committed_
 
 
 def _reason(mission: Mission, task: int, has_started: bool) -> str:
-    if task in mission.impossible:
+    if task in mission.impossible_tasks:
         return IMPOSSIBLE
     return UNFINISHED if has_started else NOT_STARTED

@@ -1,4 +1,4 @@
-"""The plan in force, as read from its plan.json."""
+"""The current plan, as read from its plan.json."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -11,25 +11,25 @@ from allocenv.utils.errors import InputError
 NO_TASK_ID = ""  # the destination of a journey home
 
 
-class Now(NamedTuple):
-    """The situation in which the rest of a day is replanned."""
+class ReplanRequest(NamedTuple):
+    """The inputs for replanning the rest of a day."""
 
-    current: Path  # the plan.json in force
+    plan_path: Path  # the path of the current plan.json
     time: float
-    absent: Sequence[str] = ()  # the entities that only finish what they have begun
+    absent: Sequence[str] = ()  # entities that finish their started work but take no new tasks
 
 
 class Activity(NamedTuple):
-    """A served task of the plan in force, or a journey that ends without work."""
+    """A served task in the current plan, or a journey that ends without work."""
 
-    task: str  # its id, or NO_TASK_ID
-    start: float  # of the work; without work, the arrival
+    task: str  # the task id, or NO_TASK_ID
+    start: float  # when the work starts, or the arrival time if there is no work
     team: Mapping[str, Journey]  # by entity
     has_work: bool
 
 
 class CurrentPlan(NamedTuple):
-    """What replanning needs of the plan in force."""
+    """The parts of the current plan that replanning needs."""
 
     activities: list[Activity]  # sorted by start
     absent: list[str]
@@ -48,7 +48,7 @@ def read_current_plan(path: Path) -> CurrentPlan:
             activities.append(Activity(service["task"], float(service["starts"]), team, has_work=True))
         absent = [str(name) for name in content.get("absent", ())]
     except (AttributeError, KeyError, TypeError, ValueError):
-        raise InputError(str(path), "tasks", "another form", "the plan.json of an earlier plan") from None
+        raise InputError(str(path), "tasks", "an unrecognised structure", "the plan.json of an earlier plan") from None
 
     activities.sort(key=lambda activity: (activity.start, activity.has_work))
     return CurrentPlan(activities, absent)

@@ -4,17 +4,17 @@ plan.json, version 1, has these fields. Times are numbers, in minutes since midn
 
 - `allocenv_task_plan`: the version.
 - `source`, `found_by`: the mission file, and the solver.
-- `preset`: the benchmark whose rules apply; null for the rules of the mission file.
+- `preset`: the benchmark whose rules apply; null if the mission file's own rules do.
 - `value`, `cost`, `net`: totals over the served tasks.
-- `makespan`: when the last task ends, or the last entity is back if it has to return; null if it does not count.
+- `makespan`: when the last task ends or, if entities must return, when the last one is back; null if not applicable.
 - `travel`: the total travel time of all entities; null if unknown.
-- `bound`: no plan earns more, or has a shorter makespan; null if unknown.
+- `bound`: an upper bound on the earnings, or a lower bound on the makespan; null if unknown.
 - `tasks`, `returns`, `detours`, `unserved`: lists of `Service`, `Journey`, `Detour` and `Unserved`.
-- `absent`: the entities that take no more tasks. The next plan of the day reads it.
-- `violations`: the rules that are broken by work that had begun.
+- `absent`: the entities that take no more tasks. Replanning reads this field.
+- `violations`: the constraints violated by work that had already started.
 
-plan.csv is a sheet for people, with one line for each journey, entity by entity. It has the kind of times and the
-separator of the mission's tables.
+plan.csv is a human-readable sheet with one line per journey, grouped by entity. It uses the same time format and
+separator as the mission's tables.
 """
 
 import csv
@@ -31,7 +31,7 @@ from allocenv.utils.checksums import with_checksum
 from allocenv.utils.io import write_atomically
 
 VERSION = 1
-EDITABLE_FIELDS = ("absent",)  # of plan.json; its checksum leaves them out
+EDITABLE_FIELDS = ("absent",)  # plan.json fields that the checksum excludes
 
 CSV_COLUMNS = ("entity", "from", "to", "leaves", "way", "arrives", "starts", "done", "with")
 BYTE_ORDER_MARK = "\ufeff"  # tells Excel the encoding
@@ -66,9 +66,9 @@ class Service:
     """A served task."""
 
     task: str
-    starts: float  # once the whole team is there
+    starts: float  # when the work starts, once the whole team has arrived
     done: float
-    value: float  # at the time `done`
+    value: float  # the task's value when it is done
     cost: float
     team: tuple[Journey, ...]  # the journey of each member
 
@@ -115,10 +115,10 @@ class Plan:
     absent: tuple[str, ...] = ()
     violations: tuple[str, ...] = ()
 
-    # How to write it for people
-    clock: bool = False  # times are minutes since midnight
-    separator: str = ","  # of the CSV
-    carried: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # task -> fields that are only copied
+    # Output formatting
+    uses_clock_times: bool = False  # times are minutes since midnight
+    separator: str = ","  # the CSV separator
+    carried_fields: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # task -> pass-through fields
 
     @property
     def value(self) -> float:
@@ -137,8 +137,8 @@ class Plan:
         return len(self.services) + len(self.unserved)
 
     def itineraries(self) -> dict[str, list[Visit]]:
-        """Return the visits of each entity that has any, in the order of time. The entities are sorted by name."""
-        # Among equal times, returns come first: an entity that is back at some time can start at home then.
+        """Return each active entity's visits in chronological order. The entities are sorted by name."""
+        # Returns come first on ties, because an entity can start a task at home the moment it gets back.
         visits = [Visit(journey, HOME) for journey in self.returns]
         visits += [Visit(detour, detour.task) for detour in self.detours]
         for service in self.services:
@@ -151,9 +151,9 @@ class Plan:
         return dict(itineraries)
 
 
-def format_time(time: float, clock: bool) -> str:
-    """Return the time as HH:MM if `clock` is set, and otherwise as a number."""
-    if not clock:
+def format_time(time: float, as_clock_time: bool) -> str:
+    """Return the time as HH:MM if `as_clock_time` is set, and otherwise as a number."""
+    if not as_clock_time:
         return f"{time:.2f}"
 
     hours, minutes = divmod(round(time), 60)
@@ -192,8 +192,8 @@ def plan_json(plan: Plan) -> str:
 
 
 def plan_csv(plan: Plan) -> str:
-    """Return the text of plan.csv. The carried fields of the tasks follow CSV_COLUMNS."""
-    carried_names = list(dict.fromkeys(name for fields in plan.carried.values() for name in fields))
+    """Return the text of plan.csv. The tasks' carried fields follow CSV_COLUMNS."""
+    carried_names = list(dict.fromkeys(name for fields in plan.carried_fields.values() for name in fields))
     header = [*CSV_COLUMNS, *carried_names]
 
     text = io.StringIO()
@@ -209,23 +209,23 @@ def plan_csv(plan: Plan) -> str:
 
 
 def _csv_cells(plan: Plan, origin: str, visit: Visit, carried_names: Sequence[str]) -> list[str]:
-    """Return the line of a visit, without the cells that only a served task has."""
+    """Return the CSV cells of a visit. The work columns are omitted unless the visit serves a task."""
     decimal_mark = "." if plan.separator == "," else ","
 
     def time_cell(time: float) -> str:
-        return format_time(time, plan.clock).removesuffix(".00").replace(".", decimal_mark)
+        return format_time(time, plan.uses_clock_times).removesuffix(".00").replace(".", decimal_mark)
 
     journey, destination, service = visit
-    duration = f"{journey.duration:.0f}" if plan.clock else time_cell(journey.duration)
+    duration = f"{journey.duration:.0f}" if plan.uses_clock_times else time_cell(journey.duration)
     cells = [journey.entity, origin, destination, time_cell(journey.leaves), duration, time_cell(journey.arrives)]
 
     if service is not None:
-        carried = plan.carried.get(destination, {})
+        carried_fields = plan.carried_fields.get(destination, {})
         cells += [time_cell(service.starts), time_cell(service.done), ", ".join(service.teammates(journey.entity))]
-        cells += [carried.get(name, "") for name in carried_names]
+        cells += [carried_fields.get(name, "") for name in carried_names]
     return cells
 
 
 def _finite_or_none(number: float | None) -> float | None:
-    """Return None in place of infinity, which JSON does not have."""
+    """Return None for infinity, which JSON cannot represent."""
     return number if number is not None and math.isfinite(number) else None

@@ -17,7 +17,7 @@ VALUES = (1, 2, 5, 10)
 DAY = 480
 HALF_DAY = DAY // 2
 SPEED = 0.5
-TOWN_RADIUS = 5.0  # the standard deviation of the tasks' coordinates
+TOWN_RADIUS = 5.0  # the standard deviation of the task coordinates
 
 
 def run_generate(out: Path, n_entities: int, n_tasks: int, seed: int) -> None:
@@ -87,6 +87,6 @@ def _job(rng: np.random.Generator, index: int) -> dict[str, Any]:
 
 
 def _unique_name(names: tuple[str, ...], index: int) -> str:
-    """Return the names in turn, numbered from their second use on."""
+    """Cycle through the names, appending a number from the second cycle on."""
     n_uses, position = divmod(index, len(names))
     return f"{names[position]} {n_uses + 1}" if n_uses else names[position]

@@ -1,4 +1,4 @@
-"""The picture of a plan: a timeline of each entity, and maps of the routes in the same colours."""
+"""The plan figure: a timeline for each entity, and route maps in matching colours."""
 
 import math
 from collections import Counter
@@ -20,7 +20,7 @@ Leg: TypeAlias = tuple[Point, Point]
 
 ROUTE_COLOURS = ("#0072b2", "#e69f00", "#009e73", "#d55e00", "#cc79a7", "#56b4e9")  # Okabe and Ito
 TEAM_COLOUR = "#9e9e9e"
-ROUTES_PER_MAP = len(ROUTE_COLOURS)  # the eye cannot follow more
+ROUTES_PER_MAP = len(ROUTE_COLOURS)  # more are hard to follow
 MAX_ENTITIES = 36
 
 # In inches
@@ -28,28 +28,28 @@ FIGURE_WIDTH = 13.0
 MAP_HEIGHT = 6.5
 TIMELINE_ROW_HEIGHT = 0.3
 
-TIMELINE_CHARACTERS = 170  # that fit across the timeline
+TIMELINE_CHARACTERS = 170  # the number of label characters that fit across the timeline
 MIN_LABEL_CHARACTERS = 3
-TIME_TICKS = 10  # roughly; with clock times they are whole hours
+TIME_TICKS = 10  # approximate; with clock times, ticks fall on whole hours
 
-MAX_TASK_LABELS = 30  # on one map
-MAP_SURROUNDINGS = 0.5  # a map extends this far beyond its routes to show unserved tasks, as a share of their extent
+MAX_TASK_LABELS = 30  # per map
+MAP_SURROUNDINGS = 0.5  # how far a map may extend to include unserved tasks, relative to the routes' extent
 MAP_PADDING_FACTOR = 1.15
-LANE_WIDTH = 0.006  # the distance between entities that share a leg, as a share of the map
+LANE_WIDTH = 0.006  # the spacing between routes on the same leg, relative to the map size
 
 
 class Positions(NamedTuple):
-    """Where the entities start, and where the tasks are, by id."""
+    """The entities' start positions and the task positions, by id."""
 
     starts: Mapping[str, Point]
     places: Mapping[str, Point]
 
 
 def plan_figure(plan: Plan, starts: Mapping[str, Point], places: Mapping[str, Point]) -> "Figure":
-    """Return a figure with a timeline of each entity, and its route on a map if the mission has positions.
+    """Return a figure with each entity's timeline, and its route on a map if the mission has positions.
 
     Args:
-        plan: only its first MAX_ENTITIES entities with tasks are shown.
+        plan: the plan to draw. Only the first MAX_ENTITIES entities with tasks are shown.
         starts: the start position of each entity.
         places: the position of each task.
     """
@@ -106,12 +106,12 @@ def _draw_timeline(axes: "Axes", plan: Plan, names: Sequence[str]) -> None:
     axes.set_yticks(range(len(names)), [one_line(name, 22) for name in names], fontsize=8, parse_math=False)
     axes.set_ylim(len(names) - 0.4, -0.6)
     axes.set_xlim(first_time - 0.01 * span, last_time + 0.01 * span)
-    if plan.clock:
+    if plan.uses_clock_times:
         hours_per_tick = max(round(span / (60 * TIME_TICKS)), 1)
         axes.xaxis.set_major_locator(MultipleLocator(60 * hours_per_tick))
-        axes.xaxis.set_major_formatter(lambda time, _: format_time(time, clock=True))
+        axes.xaxis.set_major_formatter(lambda time, _: format_time(time, as_clock_time=True))
 
-    key = "thin: on the way; grey: in a team"
+    key = "thin: travelling; grey: in a team"
     if len(itineraries) > len(names):
         key += f"; {len(itineraries) - len(names)} more entities in the files"
     axes.set_xlabel(f"time ({key})", fontsize=8)
@@ -159,7 +159,7 @@ def _draw_map(axes: "Axes", plan: Plan, starts: Mapping[str, Point], places: Map
     _draw_tasks(axes, fills, places)
     labels = [one_line(name, 14).replace("$", r"\$") for name in routes]
     axes.legend(markers, labels, loc="lower center", bbox_to_anchor=(0.5, 1), ncols=3, fontsize=8, frameon=False)
-    unserved_key = "; white: not served; cross: lies farther out" if plan.unserved else ""
+    unserved_key = "; white: not served; cross: outside the map" if plan.unserved else ""
     axes.set_xlabel(f"circle: start; square: task{unserved_key}", fontsize=8)
 
 

@@ -12,7 +12,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.problems.task.plan.travel import travel_matrix
 from allocenv.problems.task.readers.records import MissionFile, Record
-from allocenv.problems.task.readers.unknown_fields import suggestion
+from allocenv.problems.task.readers.unknown_fields import suggestion_suffix
 from allocenv.problems.task.solvers.routing.model import Precedence, Routing, topological_order
 from allocenv.utils.errors import InputError
 
@@ -20,18 +20,18 @@ ALL_DAY = (0.0, math.inf)
 
 
 @dataclass(frozen=True)
-class FieldMission:
+class RoutingMission:
     """The routing problem of a mission file, with the records of its entities and tasks in the problem's order.
 
     The entities are sorted by cost, then by their number of abilities. The search therefore prefers cheap entities, and
-    among equals it keeps the versatile ones free.
+    keeps the versatile ones free when costs are equal.
     """
 
     file: MissionFile
     problem: Routing
     entities: tuple[Record, ...]
     tasks: tuple[Record, ...]
-    notes: tuple[str, ...]  # for the user, on how the file was interpreted
+    notes: tuple[str, ...]  # messages for the user about how the file was interpreted
 
     @cached_property
     def entity_index(self) -> dict[str, int]:
@@ -44,8 +44,8 @@ class FieldMission:
         return _index_by_id(self.tasks)
 
 
-def field_mission(file: MissionFile, horizon: float | None = None, speed: float | None = None) -> FieldMission:
-    """Return the routing problem of a mission file. `horizon` and `speed` override the file's.
+def to_routing_mission(file: MissionFile, horizon: float | None = None, speed: float | None = None) -> RoutingMission:
+    """Return the routing problem of a mission file. `horizon` and `speed` override the file's settings.
 
     Raises:
         InputError: fields contradict each other, or name an entity or task that does not exist.
@@ -60,10 +60,10 @@ def field_mission(file: MissionFile, horizon: float | None = None, speed: float 
 
     entities = sorted(file.entities, key=lambda entity: (entity["cost"], np.count_nonzero(entity["abilities"])))
     tasks = file.tasks
-    ability, need = _skills(file, entities)
+    ability, need = _skill_matrices(file, entities)
     travel_times, notes = travel_matrix(file, settings, entities)
     if "slots" in settings:
-        notes.append("slots: not used; all tasks are planned at once (it belongs to the benchmark rules of --preset)")
+        notes.append("slots: not used; it applies only with --preset, and all tasks are planned at once")
 
     shifts = np.array([entity["available"] or ALL_DAY for entity in entities])
     shifts[:, 1] = np.minimum(shifts[:, 1], end_of_day)
@@ -78,13 +78,13 @@ def field_mission(file: MissionFile, horizon: float | None = None, speed: float 
         return_home=settings.get("return_home", False),
         value=[task["value"] for task in tasks],
         cost=[entity["cost"] for entity in entities],
-        earliest=[_earliest_start(task) for task in tasks],
-        latest=[min(_latest_end(task), end_of_day) for task in tasks],
+        earliest_start=[_earliest_start(task) for task in tasks],
+        latest_end=[min(_latest_end(task), end_of_day) for task in tasks],
         shift=shifts,
         precedences=_precedences(tasks),
         objective=settings.get("objective", "finish"),
     )
-    return FieldMission(file, problem, tuple(entities), tuple(tasks), tuple(notes))
+    return RoutingMission(file, problem, tuple(entities), tuple(tasks), tuple(notes))
 
 
 def _index_by_id(records: Sequence[Record]) -> dict[str, int]:
@@ -95,7 +95,7 @@ def _validate_no_benchmark_fields(file: MissionFile) -> None:
     for record in file.records:
         for name in ("rate", "owner"):
             if record.values.get(name):
-                raise record.error(name, record[name], "no such field: only the benchmark rules (--preset) know it")
+                raise record.error(name, record[name], "this field only with benchmark rules (--preset)")
 
 
 def _earliest_start(task: Record) -> float:
@@ -113,10 +113,10 @@ def _latest_end(task: Record) -> float:
     return float(min(limits))
 
 
-def _skills(file: MissionFile, entities: Sequence[Record]) -> tuple[Array, Array]:
+def _skill_matrices(file: MissionFile, entities: Sequence[Record]) -> tuple[Array, Array]:
     """Return the abilities [M, K] and needs [T, K] of the skills that any task needs.
 
-    Minimum levels and required entities become skills of their own.
+    Each minimum level and each required entity becomes an extra skill.
     """
     ability = file.amounts(entities, "abilities")
     need = file.amounts(file.tasks, "needs")
@@ -131,23 +131,23 @@ def _skills(file: MissionFile, entities: Sequence[Record]) -> tuple[Array, Array
             qualified_ability = np.where(ability[:, k] >= min_level, ability[:, k], 0.0)
             skills.append((qualified_ability, np.where(level[:, k] == min_level, need[:, k], 0.0)))
 
-    for entity, its_tasks in _required_entities(entities, file.tasks).items():
-        skills.append((np.arange(len(entities)) == entity, np.isin(np.arange(len(file.tasks)), its_tasks)))
+    for entity, required_tasks in _required_entities(entities, file.tasks).items():
+        skills.append((np.arange(len(entities)) == entity, np.isin(np.arange(len(file.tasks)), required_tasks)))
 
     abilities, needs = zip(*(skill for skill in skills if skill[1].any()), strict=True)
     return np.column_stack(abilities), np.column_stack(needs)
 
 
 def _required_entities(entities: Sequence[Record], tasks: Sequence[Record]) -> dict[int, list[int]]:
-    """Return the tasks in which each entity has to take part, for the entities that have any."""
+    """Map each required entity to the tasks that require it."""
     entity_index = _index_by_id(entities)
-    tasks_of = defaultdict(list)
+    tasks_by_entity = defaultdict(list)
     for index, task in enumerate(tasks):
         for name in task["entity"] or ():
             if name not in entity_index:
-                raise task.error("entity", name, f"the id of an entity{suggestion(name, entity_index)}")
-            tasks_of[entity_index[name]].append(index)
-    return tasks_of
+                raise task.error("entity", name, f"the id of an entity{suggestion_suffix(name, entity_index)}")
+            tasks_by_entity[entity_index[name]].append(index)
+    return tasks_by_entity
 
 
 def _precedences(tasks: Sequence[Record]) -> tuple[Precedence, ...]:
@@ -156,12 +156,12 @@ def _precedences(tasks: Sequence[Record]) -> tuple[Precedence, ...]:
     for index, task in enumerate(tasks):
         for name in task["after"] or ():
             if name not in task_index:
-                raise task.error("after", name, f"the id of a task{suggestion(name, task_index)}")
+                raise task.error("after", name, f"the id of a task{suggestion_suffix(name, task_index)}")
             precedences.append((task_index[name], index))
 
     try:
         topological_order(len(tasks), precedences)
     except CycleError as error:
         cycle = " after ".join(repr(tasks[index]["id"]) for index in error.args[1])
-        raise InputError(tasks[0].source, "after", cycle, "tasks that can follow each other") from None
+        raise InputError(tasks[0].source, "after", cycle, "an order without cycles") from None
     return tuple(precedences)

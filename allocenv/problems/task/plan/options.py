@@ -3,11 +3,11 @@
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.problems.task.plan.current import Now
+from allocenv.problems.task.plan.current import ReplanRequest
 
 
 class PlanOptions(NamedTuple):
-    """The options of `allocenv plan task`. For those that are None, the mission file or the preset decides."""
+    """The options of `allocenv plan task`. None means the default from the mission file or the preset."""
 
     tasks: Path | None = None  # the table of tasks, if the input is a table of entities
     horizon: float | None = None
@@ -18,6 +18,6 @@ class PlanOptions(NamedTuple):
     preset: str | None = None  # plan by the rules of this benchmark
     slots: int | None = None  # with a preset, the number of tasks that are open at once
     return_home: bool | None = None
-    now: Now | None = None  # replan the rest of a day
+    now: ReplanRequest | None = None  # replan the rest of a day
     objective: str | None = None
     carry: tuple[str, ...] = ()  # unknown fields that are not constraints

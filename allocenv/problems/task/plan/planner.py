@@ -10,7 +10,7 @@ from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from allocenv.core.clock import perf_counter
 from allocenv.problems.task.plan.document import Plan, write_plan
 from allocenv.problems.task.plan.figure import Positions, plan_figure
-from allocenv.problems.task.plan.mission import field_mission
+from allocenv.problems.task.plan.mission import to_routing_mission
 from allocenv.problems.task.plan.options import PlanOptions
 from allocenv.problems.task.plan.replan import replan
 from allocenv.problems.task.plan.schedule import schedule_to_plan
@@ -26,15 +26,15 @@ from allocenv.utils.io import validate_folder, write_atomically
 from allocenv.utils.plotting import prepare_drawing, to_png
 
 MAX_SECONDS = 1e6
-MIN_SEARCH_SHARE = 0.5  # of the time limit, however long reading has taken
+MIN_SEARCH_FRACTION = 0.5  # the search gets at least this much of the time limit, however long reading took
 TABLE_SUFFIXES = (".csv", ".tsv", ".txt")
 
 
 class PlanReport(NamedTuple):
-    """A plan with what is needed to present it."""
+    """A plan, with the notes and positions needed to present it."""
 
     plan: Plan
-    notes: tuple[str, ...]  # for the user, such as assumptions about the file
+    notes: tuple[str, ...]  # messages for the user, such as assumptions about the file
     positions: Positions
 
 
@@ -42,7 +42,7 @@ def run_plan(path: Path, out: Path, options: PlanOptions) -> Plan:
     """Plan the mission in `path`, write plan.json, plan.csv and plan.png into the folder `out`, and print a summary.
 
     Raises:
-        ValueError: the options do not go together, or (InputError) a file is invalid.
+        ValueError: the options are incompatible, or (InputError) a file is invalid.
     """
     validate_folder(out)
     _validate_options(path, options)
@@ -58,7 +58,7 @@ def run_plan(path: Path, out: Path, options: PlanOptions) -> Plan:
     write_atomically(figure_path, to_png(plan_figure(plan, positions.starts, positions.places)))
 
     for violation in plan.violations:
-        console.print(f"Broken by work that has begun: {violation}.", soft_wrap=True)
+        console.print(f"Violated by work already started: {violation}.", soft_wrap=True)
     if options.table and plan.services:
         console.print(plan_table(plan))
     for line in (*summary_lines(plan), *notes):
@@ -68,11 +68,11 @@ def run_plan(path: Path, out: Path, options: PlanOptions) -> Plan:
 
 
 def plan_mission(console: Console, path: Path, options: PlanOptions) -> PlanReport:
-    """Plan by the rules of the file. A routing preset changes only the defaults of speed, return and objective."""
+    """Plan by the file's rules. A routing preset only changes the default speed, return_home and objective."""
     start_time = perf_counter()
     file = read_mission_file(path, options.tasks, options.carry)
     _apply_options(file, options)
-    mission = field_mission(file, options.horizon, options.speed)
+    mission = to_routing_mission(file, options.horizon, options.speed)
     notes = mission.notes
     prepare_drawing()
 
@@ -81,7 +81,7 @@ def plan_mission(console: Console, path: Path, options: PlanOptions) -> PlanRepo
         progress.add_task(f"{size}: planning, at most {options.seconds:g} s")
 
         # The time limit includes reading, but not compiling.
-        seconds = max(options.seconds - (perf_counter() - start_time), MIN_SEARCH_SHARE * options.seconds)
+        seconds = max(options.seconds - (perf_counter() - start_time), MIN_SEARCH_FRACTION * options.seconds)
         if options.now is None:
             plan = schedule_to_plan(mission, plan_routing(mission.problem, seconds, options.seed), str(path))
             plan = replace(plan, bound=max_served_value(mission.problem) if plan.unserved else plan.value)
@@ -89,22 +89,24 @@ def plan_mission(console: Console, path: Path, options: PlanOptions) -> PlanRepo
             plan, changes = replan(mission, options.now, str(path), seconds, options.seed)
             notes += (changes,)
 
-    carried = {task["id"]: task.carried for task in file.tasks}
-    plan = replace(plan, clock=file.clock, separator=file.separator, carried=carried)
+    carried_fields = {task["id"]: task.carried_fields for task in file.tasks}
+    plan = replace(
+        plan, uses_clock_times=file.uses_clock_times, separator=file.separator, carried_fields=carried_fields
+    )
     return _report(plan, notes, file)
 
 
 def _plan_benchmark(console: Console, path: Path, options: PlanOptions) -> PlanReport:
     """Plan by the rules of a published benchmark, in its environment."""
-    # Deferred, because the environment and its solvers take long to import.
+    # Deferred, because the environment and its solvers are slow to import.
     from allocenv.problems.task.plan.benchmark import plan_in_environment
 
     if options.speed is not None:
-        raise ValueError("--speed: expected without --preset, whose rules say how fast entities are.")
+        raise ValueError("--speed: cannot be combined with --preset, which sets the speed.")
     unsupported = {"--return-home": options.return_home, "--current": options.now, "--objective": options.objective}
     for option, value in unsupported.items():
         if value:
-            raise ValueError(f"{option}: expected without --preset {options.preset}, whose rules do not have it.")
+            raise ValueError(f"{option}: not supported with --preset {options.preset}.")
 
     file = read_mission_file(path, options.tasks, options.carry)
     with _spinner(console) as progress:
@@ -124,17 +126,17 @@ def _validate_options(path: Path, options: PlanOptions) -> None:
     if not 0 < options.seconds < MAX_SECONDS:
         raise ValueError(f"--seconds: expected a positive number, got {options.seconds}.")
     if path.suffix.lower() in TABLE_SUFFIXES and options.tasks is None:
-        raise ValueError(f"--tasks: expected a table of tasks beside the entities of {path}.")
+        raise ValueError(f"--tasks: expected a table of tasks to go with the entities in {path}.")
     if path.suffix.lower() == ".json" and options.tasks is not None:
-        raise ValueError("--tasks: expected with a table of entities only, not with JSON.")
+        raise ValueError("--tasks: only valid with a table of entities, not with JSON.")
     if options.preset is not None and options.preset not in PRESET_RULES:
         raise ValueError(f"--preset: expected one of {', '.join(PRESET_RULES)}, got {options.preset!r}.")
 
 
 def _apply_options(file: MissionFile, options: PlanOptions) -> None:
-    """Change the file's settings as the options say."""
+    """Override the file's settings with the options."""
     if options.slots is not None:
-        raise ValueError("--slots: expected with --preset rbf, material, electric or almighty only.")
+        raise ValueError("--slots: only valid with --preset rbf, material, electric or almighty.")
 
     if options.preset is not None:
         defaults = {"speed": PRESET_RULES[options.preset].speed, "return_home": True, "objective": "makespan"}
@@ -146,10 +148,10 @@ def _apply_options(file: MissionFile, options: PlanOptions) -> None:
 
 
 def _report(plan: Plan, notes: tuple[str, ...], file: MissionFile) -> PlanReport:
-    # The carried fields are named, so that no misspelt one goes unnoticed.
-    carried_names = dict.fromkeys(name for record in file.records for name in record.carried)
+    # List the carried fields, so that a misspelt field does not go unnoticed.
+    carried_names = dict.fromkeys(name for record in file.records for name in record.carried_fields)
     if carried_names:
-        notes += (f"not used to plan: {', '.join(carried_names)} (those of tasks are copied to plan.csv)",)
+        notes += (f"not used to plan: {', '.join(carried_names)} (task fields are copied to plan.csv)",)
 
     positions = Positions(
         starts={entity["id"]: entity.position for entity in file.entities},

@@ -1,31 +1,30 @@
-"""The part of the plan in force that has begun, and where it leaves the entities."""
+"""The part of the current plan that has already started, and where it leaves the entities."""
 
 from collections.abc import Iterable, Sequence
 
 import numpy as np
 
-from allocenv.problems.task.plan.current import NO_TASK_ID, Activity, Now
+from allocenv.problems.task.plan.current import NO_TASK_ID, Activity, ReplanRequest
 from allocenv.problems.task.plan.document import Detour, Journey, Service
-from allocenv.problems.task.plan.mission import FieldMission
+from allocenv.problems.task.plan.mission import RoutingMission
 from allocenv.utils.errors import InputError, one_line
 
 
 class DayProgress:
-    """Replays the activities of the plan in force, sorted by their start, up to `now.time`.
+    """Replays the current plan's activities, sorted by start time, up to `request.time`.
 
-    A task has begun once a member has left for it. Durations are those of the mission as it is now, and an entity that
-    is late leaves later than planned.
-
-    A task is cancelled if a member is absent and its work has not started. Other members that are on their way get
-    there first, because it is unknown where on the way they are.
+    - A task counts as started once a member has left for it.
+    - Durations come from the updated mission, so an entity that is running late leaves later than planned.
+    - A task is cancelled if a member is absent and the work has not begun. Members already on their way finish the
+      journey first, because their position along the way is unknown.
 
     Raises:
-        InputError: the mission lacks an entity or a task that has begun.
+        InputError: the mission is missing an entity or a task that has already started.
     """
 
-    def __init__(self, mission: FieldMission, activities: Iterable[Activity], now: Now) -> None:
+    def __init__(self, mission: RoutingMission, activities: Iterable[Activity], request: ReplanRequest) -> None:
         self._mission = mission
-        self._now = now
+        self._request = request
 
         self.task_end = np.full(mission.problem.n_tasks, np.inf)  # inf if the task has not begun
         self.free_at = np.zeros(mission.problem.n_entities)
@@ -39,15 +38,15 @@ class DayProgress:
             self._replay(activity)
 
     def _replay(self, activity: Activity) -> None:
-        now = self._now
+        request = self._request
         team = [self._with_delay(journey) for journey in activity.team.values()]
-        departed = [journey for journey in team if journey.leaves < now.time]
+        departed = [journey for journey in team if journey.leaves < request.time]
         start = max(activity.start, *(journey.arrives for journey in team))
 
         if not activity.has_work:
             self._add_journeys(activity.task, departed)
-        elif start >= now.time and not activity.team.keys().isdisjoint(now.absent):  # cancelled
-            self._add_journeys(activity.task, [journey for journey in departed if journey.entity not in now.absent])
+        elif start >= request.time and not activity.team.keys().isdisjoint(request.absent):  # cancelled
+            self._add_journeys(activity.task, [journey for journey in departed if journey.entity not in request.absent])
         elif departed:
             self._add_service(activity.task, start, team)
 
@@ -88,6 +87,6 @@ class DayProgress:
 
     def _look_up(self, name: str, index_of: dict[str, int]) -> int:
         if name not in index_of:
-            expected = f"it, as {self._now.current} has begun with it"
+            expected = f"it to exist, because work involving it has started in {self._request.plan_path}"
             raise InputError(self._mission.file.source, "content", f"no {one_line(name)}", expected)
         return index_of[name]

@@ -1,52 +1,53 @@
 """Explains why tasks of a mission are not served."""
 
 from dataclasses import replace
+from functools import partial
 
 import numpy as np
 
 from allocenv.problems.task.plan.document import Unserved, format_time
-from allocenv.problems.task.plan.mission import FieldMission
+from allocenv.problems.task.plan.mission import RoutingMission
 from allocenv.problems.task.plan.remedies import ability_label, find_gaps, suggest_remedies
 from allocenv.problems.task.plan.terminal import short_name
-from allocenv.problems.task.solvers.routing.dispatch import earliest_team, layout_of, make_fleet
+from allocenv.problems.task.solvers.routing.dispatch import earliest_team, make_fleet, make_layout
 from allocenv.problems.task.solvers.routing.model import Routing, Schedule, topological_order
 from allocenv.problems.task.state import EPSILON, NO_TASK
 
-MAX_REMEDIES = 200  # only so many tasks get suggestions, which take time to compute
+MAX_TASKS_WITH_REMEDIES = 200  # suggestions are slow to compute, so only this many tasks get them
 
 
-def explain_unserved(mission: FieldMission, schedule: Schedule) -> tuple[Unserved, ...]:
+def explain_unserved(mission: RoutingMission, schedule: Schedule) -> tuple[Unserved, ...]:
     """Return the tasks that the schedule leaves out, each with its reason.
 
-    A cause that would hold even if all entities were free comes first. Otherwise the reason is lack of time.
+    Reasons that would apply even with an idle fleet take priority. Otherwise the reason is lack of time.
     """
     problem = mission.problem
     is_served = np.isfinite(schedule.start)
     gaps = find_gaps(problem, schedule)
-    layout = layout_of(problem)
-    unlimited_layout = layout_of(_without_time_limits(problem))
+    layout = make_layout(problem)
+    unlimited_layout = make_layout(_without_time_limits(problem))
     idle_fleet = make_fleet(layout, problem.shift_start)
 
     reasons: dict[int, str] = {}
     for task in topological_order(problem.n_tasks, problem.precedences):
-        # When the task would end if all entities were free for it. Its successors build on this.
+        # When the task would end with an idle fleet. Its successors' best end times depend on this.
         best_end = earliest_team(layout, idle_fleet, task) + problem.duration[task]
         idle_fleet.task_end[task] = best_end
         if is_served[task]:
             continue
 
-        predecessors = [first for first in problem.predecessors[task].tolist() if first != NO_TASK]
-        unserved_predecessors = [first for first in predecessors if not is_served[first]]
+        predecessors = [other for other in problem.predecessors[task].tolist() if other != NO_TASK]
+        unserved_predecessors = [other for other in predecessors if not is_served[other]]
 
         if shortage := _describe_shortage(mission, task):
             reasons[task] = shortage
         elif unserved_predecessors:
             reasons[task] = f"it comes after {mission.tasks[unserved_predecessors[0]]['id']}, which is not served"
         elif np.isfinite(best_end):
-            lack = "no time or way" if np.isinf(layout.travel[:, task]).any() else "no time"
-            reasons[task] = f"{lack} is left for it: other tasks are worth more or leave room for more"
-            if len(reasons) <= MAX_REMEDIES:
-                release = max((schedule.start[first] + problem.duration[first] for first in predecessors), default=0.0)
+            lack = "no time or route" if np.isinf(layout.travel[:, task]).any() else "no time"
+            reasons[task] = f"{lack} is left for it: other tasks are worth more or fit better"
+            if len(reasons) <= MAX_TASKS_WITH_REMEDIES:
+                release = max((schedule.start[other] + problem.duration[other] for other in predecessors), default=0.0)
                 reasons[task] += f"; it would fit {', or '.join(suggest_remedies(mission, gaps, task, release))}"
         else:
             unlimited_end = earliest_team(unlimited_layout, idle_fleet, task) + problem.duration[task]
@@ -57,11 +58,11 @@ def explain_unserved(mission: FieldMission, schedule: Schedule) -> tuple[Unserve
 
 def _without_time_limits(problem: Routing) -> Routing:
     endless_shifts = np.column_stack([problem.shift_start, np.full(problem.n_entities, np.inf)])
-    return replace(problem, latest=np.full(problem.n_tasks, np.inf), shift=endless_shifts)
+    return replace(problem, latest_end=np.full(problem.n_tasks, np.inf), shift=endless_shifts)
 
 
-def _describe_shortage(mission: FieldMission, task: int) -> str:
-    """Describe a need of the task that all entities together cannot cover; return "" if there is none."""
+def _describe_shortage(mission: RoutingMission, task: int) -> str:
+    """Describe a need that even the whole fleet cannot cover; return "" if there is none."""
     record = mission.tasks[task]
     for k, name in enumerate(mission.file.abilities):
         need = record["needs"][k]
@@ -79,35 +80,37 @@ def _describe_shortage(mission: FieldMission, task: int) -> str:
     return ""
 
 
-def _describe_infeasible(mission: FieldMission, task: int, unlimited_end: float) -> str:
-    """Describe a task that not even an idle fleet can serve, given when it would end without deadlines and shifts."""
+def _describe_infeasible(mission: RoutingMission, task: int, unlimited_end: float) -> str:
+    """Explain why even an idle fleet cannot serve the task. `unlimited_end` ignores deadlines and shift ends."""
     problem = mission.problem
     if np.isinf(unlimited_end):
         is_present = np.isfinite(problem.shift_start)
         if (problem.ability[is_present].sum(axis=0) < problem.need[task]).any():
             return "it needs somebody who is absent"
-        way = "there and back" if problem.return_home else "there"
-        return f"travel_times has no direct way {way} for those it needs, and none was found by way of other tasks"
+        direction = "there and back" if problem.return_home else "there"
+        return (
+            f"travel_times has no direct route {direction} for the entities it needs, nor was one found via other tasks"
+        )
 
-    earliest = f"it can end at {format_time(unlimited_end, mission.file.clock)} at the earliest"
-    if unlimited_end > problem.latest[task] + EPSILON:
-        return f"{earliest}, and has to end by {format_time(problem.latest[task], mission.file.clock)}"
+    end_phrase = f"it can end at {format_time(unlimited_end, mission.file.uses_clock_times)} at the earliest"
+    if unlimited_end > problem.latest_end[task] + EPSILON:
+        return f"{end_phrase}, but must end by {format_time(problem.latest_end[task], mission.file.uses_clock_times)}"
 
     short_shift = _describe_short_shift(mission, task)
     if short_shift:
-        return f"{earliest}; {short_shift}"
-    return f"{earliest}, and those it needs are not available together for so long"
+        return f"{end_phrase}; {short_shift}"
+    return f"{end_phrase}, and the entities it needs are not available together for long enough"
 
 
-def _describe_short_shift(mission: FieldMission, task: int) -> str:
-    """Describe the relevant entity whose shift is too short for the task by the least; "" if none is too short."""
+def _describe_short_shift(mission: RoutingMission, task: int) -> str:
+    """Describe the relevant entity that would need the least overtime for the task; return "" if none needs any."""
     problem = mission.problem
     need = problem.need[task]
     is_indispensable = (problem.ability.sum(axis=0) - problem.ability < need).any(axis=1)
     is_relevant = is_indispensable if is_indispensable.any() else (problem.ability[:, need > 0] > 0).any(axis=1)
 
     arrival = problem.shift_start + problem.travel_times[problem.depots, task]
-    done = np.maximum(arrival, problem.earliest[task]) + problem.duration[task]
+    done = np.maximum(arrival, problem.earliest_start[task]) + problem.duration[task]
     home = done + problem.return_times[:, task]
     is_late = is_relevant & (home > problem.shift_end + EPSILON)
     overtime = np.subtract(home, problem.shift_end, out=np.full(problem.n_entities, np.inf), where=is_late)
@@ -116,9 +119,9 @@ def _describe_short_shift(mission: FieldMission, task: int) -> str:
     if np.isinf(overtime[entity]):
         return ""
 
-    clock = mission.file.clock
+    as_text = partial(format_time, as_clock_time=mission.file.uses_clock_times)
     name = short_name(mission.entities[entity]["id"])
-    availability = f"is available until {format_time(problem.shift_end[entity], clock)} only"
+    availability = f"is only available until {as_text(problem.shift_end[entity])}"
     if home[entity] > done[entity]:
-        return f"{name} would be home at {format_time(home[entity], clock)}, but {availability}"
+        return f"{name} would be home at {as_text(home[entity])}, but {availability}"
     return f"{name} {availability}"

@@ -6,13 +6,13 @@ from itertools import pairwise
 import numpy as np
 
 from allocenv.problems.task.plan.document import Journey, Plan, Service
-from allocenv.problems.task.plan.mission import FieldMission
+from allocenv.problems.task.plan.mission import RoutingMission
 from allocenv.problems.task.plan.reasons import explain_unserved
 from allocenv.problems.task.solvers.routing.model import Schedule
 
 
-def schedule_to_plan(mission: FieldMission, schedule: Schedule, source: str) -> Plan:
-    """Return the schedule as a plan, in which entities leave as late as the start of the work allows."""
+def schedule_to_plan(mission: RoutingMission, schedule: Schedule, source: str) -> Plan:
+    """Return the schedule as a plan in which entities leave as late as they can without delaying the work."""
     problem = mission.problem
     ends = schedule.start + problem.duration
 
@@ -60,10 +60,10 @@ def schedule_to_plan(mission: FieldMission, schedule: Schedule, source: str) -> 
 
 
 def sort_services(services: Iterable[Service]) -> tuple[Service, ...]:
-    """Return the services in the order of a plan."""
+    """Return the services sorted by start time, then end time."""
     return tuple(sorted(services, key=lambda service: (service.starts, service.done)))
 
 
 def sort_returns(returns: Iterable[Journey]) -> tuple[Journey, ...]:
-    """Return the journeys home in the order of a plan."""
+    """Return the journeys home sorted by departure time."""
     return tuple(sorted(returns, key=lambda journey: journey.leaves))

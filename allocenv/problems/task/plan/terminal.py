@@ -18,7 +18,7 @@ BOUND_TOLERANCE = 1e-6
 
 
 def short_name(name: str) -> str:
-    """Return the name of an entity or task in a form that is safe to print within a line."""
+    """Return an entity or task name, shortened and escaped for printing on one line."""
     return one_line(name, MAX_NAME_LENGTH)
 
 
@@ -41,7 +41,9 @@ def plan_table(plan: Plan) -> Table:
             times = (visit.journey.leaves, visit.journey.arrives)
         else:
             times = (visit.service.starts, visit.service.done)
-        table.add_row(Text(label), *(format_time(time, plan.clock) for time in times), _describe_visit(visit))
+        table.add_row(
+            Text(label), *(format_time(time, plan.uses_clock_times) for time in times), _describe_visit(visit)
+        )
 
     if len(visits) > MAX_VISITS:
         table.caption = f"{len(visits) - MAX_VISITS} more in plan.csv"
@@ -84,12 +86,12 @@ def _mission_totals(plan: Plan) -> list[str]:
 
     if plan.services:
         last_end = max(service.done for service in plan.services)
-        phrases.append(f"the last ends at {format_time(last_end, plan.clock)}")
+        phrases.append(f"the last ends at {format_time(last_end, plan.uses_clock_times)}")
     if plan.returns:
         last_return = max(journey.arrives for journey in plan.returns)
-        phrases.append(f"all are home at {format_time(last_return, plan.clock)}")
+        phrases.append(f"all are home at {format_time(last_return, plan.uses_clock_times)}")
 
-    phrases.append(f"travel time {plan.travel:.0f} min" if plan.clock else f"travel time {plan.travel:.2f}")
+    phrases.append(f"travel time {plan.travel:.0f} min" if plan.uses_clock_times else f"travel time {plan.travel:.2f}")
     if plan.cost:
         phrases.append(f"cost {plan.cost:g}")
     return phrases

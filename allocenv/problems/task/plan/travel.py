@@ -12,9 +12,9 @@ from allocenv.utils.errors import InputError
 
 EARTH_RADIUS_KM = 6371.0088
 ROAD_FACTOR = 1.3  # road / great-circle distance: 1.2 to 1.4 in most countries (Ballou et al., Transp. Res. A, 2002)
-GEOGRAPHIC_RATIO = 5.0  # points this many times farther from (0, 0) than from each other are taken as geographic
+GEOGRAPHIC_RATIO = 5.0  # points this many times farther from (0, 0) than from each other are assumed to be geographic
 
-# A speed above the first limit cannot be in km per minute, and a time above the second cannot be in hours.
+# A speed above MAX_KM_PER_MINUTE is probably not per minute, and a time above MAX_HOURS is probably not in hours.
 MAX_KM_PER_MINUTE = 5.0
 MAX_HOURS = 48.0
 
@@ -24,7 +24,7 @@ MAX_LISTED_IDS = 3
 def travel_matrix(
     file: MissionFile, settings: Mapping[str, Any], entities: Sequence[Record]
 ) -> tuple[Array, list[str]]:
-    """Return `Routing.travel_times`, and notes for the user on what was assumed.
+    """Return `Routing.travel_times`, and notes that tell the user what was assumed.
 
     Args:
         file: the mission.
@@ -57,7 +57,9 @@ def _matrix_rows(file: MissionFile, n_rows: int) -> list[int]:
     if any(record["place"] is not None for record in records):
         for record in records:
             if record["place"] is None or record["place"] >= n_rows:
-                raise record.error("place", record["place"], f"a row of travel_times, 0 to {n_rows - 1}, for each")
+                raise record.error(
+                    "place", record["place"], f"a row of travel_times, 0 to {n_rows - 1}, in every record"
+                )
         return [record["place"] for record in records]
 
     if n_rows != len(records):
@@ -74,7 +76,7 @@ def _from_coordinates(
 ) -> tuple[Array, list[str]]:
     for record in records:
         if record["place"] is not None:
-            raise record.error("place", record["place"], "no such field without travel_times")
+            raise record.error("place", record["place"], "this field only together with travel_times")
     speed = settings.get("speed", 1.0)
     if not speed > 0:
         raise InputError(file.source, "speed", speed, "a number above 0")
@@ -85,7 +87,7 @@ def _from_coordinates(
     if "coordinates" not in settings and _looks_geographic(xy):
         is_geographic = True
         notes.append(
-            "x and y look like longitudes and latitudes and are taken as such, distances in km; "
+            "x and y look like longitudes and latitudes and are treated as such, with distances in km; "
             'if they are not, add "coordinates": "plane" to the file'
         )
 
@@ -98,26 +100,26 @@ def _from_coordinates(
 
 
 def _speed_notes(file: MissionFile, settings: Mapping[str, Any]) -> list[str]:
-    """Return a note if the speed of a geographic mission is missing, or seems to be per hour beside minutes."""
+    """Return a note if a geographic mission has no speed, or its speed looks hourly while times look like minutes."""
     if "speed" not in settings:
-        return ["speed: none given; 1 km in a unit of time is assumed"]
+        return ["speed: none given; assuming 1 km per unit of time"]
 
     longest_time = max(settings.get("horizon", 0.0), *(task["work"] for task in file.tasks))
     if settings["speed"] > MAX_KM_PER_MINUTE and longest_time > MAX_HOURS:
-        return [f"speed: {settings['speed']:g} km in a unit of time; if times are in minutes, 50 km/h are 0.83"]
+        return [f"speed: {settings['speed']:g} km per unit of time; if times are in minutes, 50 km/h is 0.83"]
     return []
 
 
 def _position_notes(records: Sequence[Record]) -> list[str]:
-    """Return a note if only some records have no position."""
-    ids = [record["id"] for record in records if "x" not in record.given]
+    """Return a note if some, but not all, records have no position."""
+    ids = [record["id"] for record in records if "x" not in record.given_fields]
     if len(ids) in (0, len(records)):
         return []
 
     listed = ", ".join(ids[:MAX_LISTED_IDS])
     if len(ids) > MAX_LISTED_IDS:
         listed += f" and {len(ids) - MAX_LISTED_IDS} more"
-    return [f"no x and y given for {listed}: taken to be at (0, 0)"]
+    return [f"no x and y given for {listed}: assumed to be at (0, 0)"]
 
 
 def _looks_geographic(xy: Array) -> bool:

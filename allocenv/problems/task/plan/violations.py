@@ -1,38 +1,38 @@
-"""The rules of a mission that are broken by work that has begun, which no new plan can change."""
+"""Finds the constraints violated by work that has already started, which replanning cannot fix."""
 
 from collections.abc import Iterator, Sequence
 from functools import partial
 
 from allocenv.problems.task.plan.document import Journey, Service, format_time
-from allocenv.problems.task.plan.mission import FieldMission
+from allocenv.problems.task.plan.mission import RoutingMission
 
 TOLERANCE = 1e-5  # larger than the slack with which replanning pins start times
 
 
-def find_violations(mission: FieldMission, services: Sequence[Service], returns: Sequence[Journey]) -> Iterator[str]:
-    """Yield a sentence for each rule of the mission that these tasks and journeys home break."""
+def find_violations(mission: RoutingMission, services: Sequence[Service], returns: Sequence[Journey]) -> Iterator[str]:
+    """Yield a sentence for each mission constraint that these tasks and journeys home violate."""
     problem = mission.problem
-    as_text = partial(format_time, clock=mission.file.clock)
-    end_of = {service.task: service.done for service in services}
+    as_text = partial(format_time, as_clock_time=mission.file.uses_clock_times)
+    end_by_task = {service.task: service.done for service in services}
 
     for service in services:
         task = mission.task_index[service.task]
         team = [mission.entity_index[member.entity] for member in service.team]
 
-        if service.starts < problem.earliest[task] - TOLERANCE:
-            yield f"{service.task} starts at {as_text(service.starts)}, before {as_text(problem.earliest[task])}"
-        if service.done > problem.latest[task] + TOLERANCE:
-            yield f"{service.task} ends at {as_text(service.done)}, and has to end by {as_text(problem.latest[task])}"
+        if service.starts < problem.earliest_start[task] - TOLERANCE:
+            yield f"{service.task} starts at {as_text(service.starts)}, before {as_text(problem.earliest_start[task])}"
+        if service.done > problem.latest_end[task] + TOLERANCE:
+            yield f"{service.task} ends at {as_text(service.done)}, but must end by {as_text(problem.latest_end[task])}"
         if (problem.ability[team].sum(axis=0) < problem.need[task]).any():
             yield f"{service.task} has a team that does not meet its needs"
         for predecessor in mission.tasks[task]["after"] or ():
-            if predecessor not in end_of or end_of[predecessor] > service.starts + TOLERANCE:
+            if predecessor not in end_by_task or end_by_task[predecessor] > service.starts + TOLERANCE:
                 yield f"{service.task} starts before {predecessor} has ended"
 
     for name, busy_until in sorted(_busy_until(services, returns).items()):
         shift_end = problem.shift_end[mission.entity_index[name]]
         if busy_until > shift_end + TOLERANCE:
-            yield f"{name} is busy until {as_text(busy_until)}, but available until {as_text(shift_end)} only"
+            yield f"{name} is busy until {as_text(busy_until)}, but only available until {as_text(shift_end)}"
 
 
 def _busy_until(services: Sequence[Service], returns: Sequence[Journey]) -> dict[str, float]:

@@ -1,24 +1,24 @@
-"""Brings the abilities, needs and levels of a mission file onto one list of ability names."""
+"""Aligns the abilities, needs and levels in a mission file to a single list of ability names."""
 
 from collections.abc import Sequence
 
 from allocenv.problems.task.mission import MAX_AMOUNT
 from allocenv.problems.task.readers.records import PARTS_PER_UNIT, Record
-from allocenv.problems.task.readers.unknown_fields import suggestion
+from allocenv.problems.task.readers.unknown_fields import suggestion_suffix
 from allocenv.problems.task.readers.values import PositionalAmounts
 
-DEFAULT_ABILITY = "any"  # if the file names none at all
-ANYONE = "anyone"  # an extra ability of all entities, for tasks that need one entity of any kind
+DEFAULT_ABILITY = "any"  # used if the file names no abilities
+ANYONE = "anyone"  # an extra ability that every entity has, for tasks that any one entity can do
 ROUNDING_TOLERANCE = 1e-6
 
 
 def align_abilities(entities: Sequence[Record], tasks: Sequence[Record]) -> tuple[str, ...]:
-    """Replace the records' abilities, needs and levels by lists over the same names, and return these names.
+    """Replace the records' abilities, needs and levels with lists in a common order, and return the ability names.
 
     Raises:
         InputError: a name is misspelt, a list has the wrong length, or an amount is out of range.
     """
-    if not any("abilities" in entity.given for entity in entities):
+    if not any("abilities" in entity.given_fields for entity in entities):
         _give_all_abilities(entities, tasks)
     names = _ability_names(entities, tasks)
 
@@ -30,7 +30,7 @@ def align_abilities(entities: Sequence[Record], tasks: Sequence[Record]) -> tupl
         _validate_no_bare_column(task, "needs", "need", names)
         _convert_to_list(task, "needs", names)
         _convert_to_list(task, "levels", names)
-        if "needs" not in task.given:
+        if "needs" not in task.given_fields:
             default_need = 1.0 if len(names) == 1 else 0.0
             task.values["needs"] = [level or default_need for level in task["levels"]]
         elif not any(task["needs"]):
@@ -47,7 +47,7 @@ def validate_levels(tasks: Sequence[Record], names: Sequence[str]) -> None:
 
 
 def add_anyone_ability(entities: Sequence[Record], tasks: Sequence[Record], names: tuple[str, ...]) -> tuple[str, ...]:
-    """Make tasks without needs need one entity of any kind. Return the names, with ANYONE if that was necessary."""
+    """Make tasks with no needs require any one entity. Return the ability names, plus ANYONE if it was added."""
     if all(any(task["needs"]) for task in tasks):
         return names
 
@@ -69,38 +69,38 @@ def _give_all_abilities(entities: Sequence[Record], tasks: Sequence[Record]) -> 
 def _ability_names(entities: Sequence[Record], tasks: Sequence[Record]) -> tuple[str, ...]:
     """Return the names in the order of their first appearance."""
     first = entities[0]
-    defining = [first] if isinstance(first["abilities"], PositionalAmounts) else entities
-    names = list(dict.fromkeys(name for entity in defining for name in entity["abilities"] or {}))
+    naming_entities = [first] if isinstance(first["abilities"], PositionalAmounts) else entities
+    names = list(dict.fromkeys(name for entity in naming_entities for name in entity["abilities"] or {}))
     if not names:
         raise first.error("abilities", first["abilities"], "at least one ability")
 
-    # An ability that no entity has is no error, unless it looks misspelt: the plan leaves the task out, and says why.
+    # An ability that no entity has is only an error if it looks misspelt. Otherwise the task is reported as unserved.
     for task in tasks:
         for name in [*(task["needs"] or {}), *(task["levels"] or {})]:
-            if name not in names and not name.isdecimal() and not suggestion(name, names):
+            if name not in names and not name.isdecimal() and not suggestion_suffix(name, names):
                 names.append(name)
     return tuple(names)
 
 
 def _validate_no_bare_column(record: Record, field_name: str, prefix: str, names: Sequence[str]) -> None:
     """Raise InputError for an unknown field that is named like an ability, such as `electric` for `need_electric`."""
-    if field_name in record.given:
+    if field_name in record.given_fields:
         return
 
     folded_names = {name.casefold() for name in names}
-    for name, value in record.carried.items():
+    for name, value in record.carried_fields.items():
         if name.casefold() in folded_names:
-            raise record.error(name, value, f"the name {prefix}_{name}, or {field_name} as the others have")
+            raise record.error(name, value, f"the name {prefix}_{name}, or {field_name} like the other records")
 
 
 def _convert_to_list(record: Record, field_name: str, names: Sequence[str]) -> None:
     amounts: dict[str, float] = record[field_name] or {}
     if isinstance(amounts, PositionalAmounts) and len(amounts) != len(names):
-        raise record.error(field_name, f"{len(amounts)} abilities", f"{len(names)}, as the first entity has")
+        raise record.error(field_name, f"{len(amounts)} abilities", f"{len(names)}, to match the first entity")
 
     for name in amounts:
         if name not in names:
-            expected = f"an ability that an entity has: {', '.join(names)}{suggestion(name, names)}"
+            expected = f"an ability that an entity has: {', '.join(names)}{suggestion_suffix(name, names)}"
             raise record.error(field_name, name, expected)
 
     for name, amount in amounts.items():

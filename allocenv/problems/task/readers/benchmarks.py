@@ -21,7 +21,7 @@ SUPPORTED_FIELDS = {"id", "abilities", "needs", "x", "y", "cost", "rate", "value
 
 
 def read_missions(preset: str, path: str | os.PathLike[str]) -> tuple[Mission, ...]:
-    """Return the missions of a file: one of our JSON missions, or the list of records of the preset's benchmark.
+    """Return the missions in a file: either one of our JSON missions, or a list of benchmark records for the preset.
 
     Raises:
         InputError: the file is missing or invalid.
@@ -49,7 +49,7 @@ def reference_makespans(preset: str) -> dict[str, Array]:
 
 
 def to_mission(file: MissionFile, slots: int | None = None) -> Mission:
-    """Convert a mission file for the environment. `slots` overrides the file's.
+    """Convert a mission file for the environment. `slots` overrides the file's setting.
 
     Raises:
         InputError: the file has fields that the environment does not support, or an owner does not exist.
@@ -83,13 +83,13 @@ def to_mission(file: MissionFile, slots: int | None = None) -> Mission:
 
 
 def _validate_supported(file: MissionFile) -> None:
-    expected = "fields of the benchmark's rules only; leave out --preset to plan with it"
+    expected = "only fields that the benchmark rules support; omit --preset to use this one"
     for name, value in file.settings.items():
         if name not in SUPPORTED_SETTINGS:
             raise InputError(file.source, name, value, expected)
 
     for record in file.records:
-        unsupported = record.given - SUPPORTED_FIELDS
+        unsupported = record.given_fields - SUPPORTED_FIELDS
         if unsupported:
             name = min(unsupported)
             raise record.error(name, record[name], expected)

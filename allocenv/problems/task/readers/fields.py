@@ -44,33 +44,33 @@ MISSION_FIELDS = {
 
 ENTITY_FIELDS = {
     "id": Field(parse_text, "its name"),
-    "abilities": Field(parse_amounts, 'amounts, as {"electric": 1} or as a list, or names; default: 1 of each'),
-    "x": Field(parse_number, "its start position; or `lon`", 0.0),
-    "y": Field(parse_number, "its start position; or `lat`", 0.0),
+    "abilities": Field(parse_amounts, '{"electric": 1}, a list of amounts, or a list of names; default: 1 of each'),
+    "x": Field(parse_number, "start position; `lon` is also accepted", 0.0),
+    "y": Field(parse_number, "start position; `lat` is also accepted", 0.0),
     "available": Field(parse_window, "its shift: [from, to]"),
-    "cost": Field(parse_amount, "per task that it takes part in, in the unit of `value`; default 0", 0.0),
-    "place": Field(parse_count, "its row of `travel_times`, from 0, if places are shared"),
+    "cost": Field(parse_amount, "cost per task served, in the same unit as `value`; default 0", 0.0),
+    "place": Field(parse_count, "its row in `travel_times` (from 0), if several share a place"),
     "rate": Field(parse_amount, "benchmark rules only: cost per unit of distance", 0.0),
 }
 
 TASK_FIELDS = {
     "id": Field(parse_text, "its name"),
-    "needs": Field(parse_amounts, "the total of each ability that the team must have, or names; default: one entity"),
+    "needs": Field(parse_amounts, "the team's required total of each ability, or a list of names; default: one entity"),
     "levels": Field(parse_amounts, "only entities with at least this much of an ability count towards its need"),
     "value": Field(parse_amount, "its priority: higher is more valuable or urgent; default 1", 1.0),
     "work": Field(parse_time, "how long the team works there; default 1", 1.0),
-    "x": Field(parse_number, "its position; or `lon`", 0.0),
-    "y": Field(parse_number, "its position; or `lat`", 0.0),
+    "x": Field(parse_number, "position; `lon` is also accepted", 0.0),
+    "y": Field(parse_number, "position; `lat` is also accepted", 0.0),
     "time_window": Field(parse_window, "[from, to]: the work must start and end within it"),
     "arrival": Field(parse_time, "the earliest start", 0.0),
     "latest_start": Field(parse_time, "the latest start, such as the end of an appointment window"),
     "deadline": Field(parse_time, "the latest end"),
     "entity": Field(parse_names, "the entities that must take part: an id or a list"),
     "after": Field(parse_names, "the tasks that must end first: an id or a list"),
-    "place": Field(parse_count, "its row of `travel_times`"),
+    "place": Field(parse_count, "its row in `travel_times`"),
     "rate": Field(parse_amount, "benchmark rules only: cost per unit of distance", 0.0),
     "owner": Field(parse_text, "benchmark rules only: an entity that cannot serve while the task is open"),
 }
 
-#: Other names for the position. They also say that the coordinates are geographic.
+#: Alternative names for the position fields. Using them also marks the coordinates as geographic.
 ALIASES = {"lon": "x", "lat": "y"}

@@ -16,7 +16,7 @@ from allocenv.problems.task.readers.abilities import add_anyone_ability, align_a
 from allocenv.problems.task.readers.fields import ALIASES, ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, Field
 from allocenv.problems.task.readers.records import MissionFile, Record
 from allocenv.problems.task.readers.tables import MAX_RECORDS, output_separator, read_table
-from allocenv.problems.task.readers.unknown_fields import find_field, is_foreign, validate_carried
+from allocenv.problems.task.readers.unknown_fields import find_field, is_custom_field, validate_carried
 from allocenv.problems.task.readers.values import is_clock_time, parse_time, parse_window
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import read_text
@@ -33,7 +33,7 @@ def read_mission_file(
     Args:
         path: a JSON mission, or a table of entities.
         tasks: the table of tasks, if `path` is a table.
-        carry: unknown fields that are not constraints, in addition to those that the mission names.
+        carry: unknown fields that are not constraints, in addition to those listed in the mission's own `carry`.
 
     Raises:
         InputError: a field is invalid. The message names the file, the record, the field and the expected value.
@@ -57,7 +57,7 @@ def read_mission_file(
 
 
 def read_json(source: str) -> Any:
-    """Read a JSON document. Raises InputError if it is malformed, or if an object has a key twice."""
+    """Read a JSON document. Raises InputError if it is malformed or has duplicate keys."""
 
     def reject_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         content = dict(pairs)
@@ -90,7 +90,7 @@ def parse_mission(source: str, content: object, carry: Sequence[str] = ()) -> Mi
 
 
 def _listed_objects(source: str, content: Mapping[str, object], key: str) -> dict[str, object]:
-    """Return the items of a list of the document, keyed by their place, such as `tasks[3]`."""
+    """Return the items of the list `content[key]`, keyed by their location, such as `tasks[3]`."""
     items = content.get(key)
     expected = f"a list of 1 to {MAX_RECORDS}"
     if not isinstance(items, list):
@@ -101,7 +101,7 @@ def _listed_objects(source: str, content: Mapping[str, object], key: str) -> dic
 
 
 class _MissionParser:
-    """Parses the parts of one mission, and collects what they say about it as a whole."""
+    """Parses the parts of one mission, and collects its global settings."""
 
     def __init__(self, name: str) -> None:
         self.settings: dict[str, Any] = {"name": name}
@@ -123,11 +123,11 @@ class _MissionParser:
             record.values["id"] = record["id"] or str(len(records))
 
             first = next(iter(records.values()), record)
-            if ("id" in record.given) != ("id" in first.given):
-                unnamed = record if "id" in first.given else first
-                raise unnamed.error("id", None, "a name, as others have")
+            if ("id" in record.given_fields) != ("id" in first.given_fields):
+                unnamed = record if "id" in first.given_fields else first
+                raise unnamed.error("id", None, "a name, like the other records")
             if record["id"] in records:
-                raise record.error("id", record["id"], f"ids that differ; {records[record['id']].where} has it too")
+                raise record.error("id", record["id"], f"a unique id; {records[record['id']].where} has it too")
             records[record["id"]] = record
 
         return list(records.values())
@@ -144,12 +144,12 @@ class _MissionParser:
         validate_levels(tasks, ability_names)
         ability_names = add_anyone_ability(entities, tasks, ability_names)
 
-        return MissionFile(source, self.settings, entities, tasks, ability_names, clock=self.has_clock_times)
+        return MissionFile(source, self.settings, entities, tasks, ability_names, uses_clock_times=self.has_clock_times)
 
     def _parse_record(
         self, source: str, where: str, content: object, fields: Mapping[str, Field], carried_names: set[str]
     ) -> Record:
-        """Return one entity or task. Its foreign fields are added to `carried_names`."""
+        """Return one entity or task, and add its custom fields to `carried_names`."""
         if not isinstance(content, dict):
             raise InputError(source, where, content, "an object")
 
@@ -161,15 +161,15 @@ class _MissionParser:
                 if name in content:
                     raise record.error(key, value, f"{key} or {name}, not both")
 
-            if name in carried_names or (name not in fields and is_foreign(name, fields, content)):
+            if name in carried_names or (name not in fields and is_custom_field(name, fields, content)):
                 carried_names.add(name)
-                record.carried[name] = "" if value in (None, [], {}) else str(value)
+                record.carried_fields[name] = "" if value in (None, [], {}) else str(value)
                 continue
 
             field = find_field(source, where, name, fields)
             if value is not None or field.default is not None:  # null is allowed only where the default is "none"
                 record.values[name] = self._parse_value(source, f"{where}, {name}", value, field)
-                record.given.add(name)
+                record.given_fields.add(name)
         return record
 
     def _parse_value(self, source: str, where: str, value: object, field: Field) -> object:
@@ -181,19 +181,19 @@ class _MissionParser:
 
 def _validate_same_axes(records: Sequence[Record]) -> None:
     """Raise InputError for a record with only one coordinate, unless all positions lie on a line."""
-    has_x = any("x" in record.given for record in records)
-    has_y = any("y" in record.given for record in records)
+    has_x = any("x" in record.given_fields for record in records)
+    has_y = any("y" in record.given_fields for record in records)
     if not (has_x and has_y):
         return
 
     for record in records:
-        if ("x" in record.given) != ("y" in record.given):
+        if ("x" in record.given_fields) != ("y" in record.given_fields):
             raise record.error("x and y", record.position, "both of them")
 
 
 def _validate_geographic(records: Sequence[Record], needs_positions: bool) -> None:
     for record in records:
-        if needs_positions and not {"x", "y"} <= record.given:
-            raise record.error("lon and lat", None, "both, as longitude and latitude 0 lie in the sea")
+        if needs_positions and not {"x", "y"} <= record.given_fields:
+            raise record.error("lon and lat", None, "both, because (0, 0) is not a usable default")
         if abs(record["x"]) > MAX_LONGITUDE or abs(record["y"]) > MAX_LATITUDE:
             raise record.error("x and y", record.position, "a longitude from -180 to 180 and a latitude from -90 to 90")

@@ -9,19 +9,19 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.utils.errors import InputError
 
-PARTS_PER_UNIT = 1000  # amounts become thousandths if the file has fractions
+PARTS_PER_UNIT = 1000  # amounts are scaled to thousandths if any is fractional
 AMOUNT_FIELDS = ("abilities", "needs", "levels")
 
 
 @dataclass
 class Record:
-    """One entity or task. Index it with the name of a field; see `fields.py`."""
+    """One entity or task, indexed by field name; see `fields.py`."""
 
     source: str  # the file
-    where: str  # the place in it, such as `tasks[3]` or `line 5`
-    values: dict[str, Any]  # of all fields, with defaults for those that are not given
-    given: set[str] = field(default_factory=set)  # the fields that the file has for this record
-    carried: dict[str, str] = field(default_factory=dict)  # its unknown fields
+    where: str  # the location in the file, such as `tasks[3]` or `line 5`
+    values: dict[str, Any]  # all field values, including defaults
+    given_fields: set[str] = field(default_factory=set)  # the fields that the file sets explicitly
+    carried_fields: dict[str, str] = field(default_factory=dict)  # unknown fields, passed through as text
 
     def __getitem__(self, name: str) -> Any:
         return self.values[name]
@@ -31,7 +31,7 @@ class Record:
         return self["x"], self["y"]
 
     def error(self, name: str, value: object, expected: str) -> InputError:
-        """Return the error for a value of one of this record's fields."""
+        """Return an InputError for an invalid value in this record."""
         return InputError(self.source, f"{self.where}, {name}", value, expected)
 
 
@@ -40,12 +40,12 @@ class MissionFile:
     """A mission as it is written in the file. Each field is valid on its own, but fields may contradict each other."""
 
     source: str
-    settings: dict[str, Any]  # the given fields of MISSION_FIELDS, and always `name` and `carry`
+    settings: dict[str, Any]  # the MISSION_FIELDS that the file sets; `name` and `carry` are always present
     entities: list[Record]
     tasks: list[Record]
-    abilities: tuple[str, ...]  # their names; each field of AMOUNT_FIELDS is a list in this order
-    clock: bool = False  # the file has clock times, so all times are minutes since midnight
-    separator: str = ","  # of its tables
+    abilities: tuple[str, ...]  # the ability names; each of AMOUNT_FIELDS is a list in this order
+    uses_clock_times: bool = False  # if so, all times are minutes since midnight
+    separator: str = ","  # the CSV separator of the input tables
 
     @property
     def records(self) -> list[Record]:
@@ -53,7 +53,7 @@ class MissionFile:
         return [*self.entities, *self.tasks]
 
     def amounts(self, records: Sequence[Record], name: str) -> Array:
-        """Return one of AMOUNT_FIELDS as whole numbers, [n, K]: in thousandths if the file has fractions."""
+        """Return one of AMOUNT_FIELDS as whole numbers, [n, K], scaled to thousandths if any amount is fractional."""
         scale = PARTS_PER_UNIT if self._has_fractions() else 1
         amounts: Array = np.rint(np.array([record[name] for record in records]) * scale)
         return amounts

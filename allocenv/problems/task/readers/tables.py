@@ -20,7 +20,7 @@ _AMOUNT_COLUMN = re.compile(
 
 
 def read_table(source: str, text: str, fields: Mapping[str, Field]) -> dict[str, dict[str, Any]]:
-    """Return an object for each line of the table, keyed by its place, such as `line 2`.
+    """Return an object for each line of the table, keyed by its location, such as `line 2`.
 
     Raises:
         InputError: the table is malformed, empty or too long.
@@ -39,7 +39,7 @@ def read_table(source: str, text: str, fields: Mapping[str, Field]) -> dict[str,
 
 
 def output_separator(text: str) -> str:
-    """Return the separator with which the spreadsheet that wrote this table can open plan.csv."""
+    """Return a plan.csv separator that suits the spreadsheet program that wrote this table."""
     separator = separator_of(text)
     if separator != "\t":
         return separator

@@ -1,8 +1,8 @@
-"""What happens to fields of a mission file that the planner does not know.
+"""Handling of mission file fields that the planner does not recognise.
 
-A field that looks like one of ours, misspelt or under another tool's name, is an error with a suggestion. Any other
-could be a constraint, such as a van's `capacity` or a job's `zone`. So it is carried along only if the user asks for
-that, or if its name says that it merely describes the customer or the job.
+- A misspelt field, or another tool's name for one of our fields, is an error with a suggestion.
+- A purely descriptive field, such as a customer's address, is carried through to the output.
+- Any other field could be a constraint, such as a van's `capacity`, so it is carried only if the user asks for it.
 """
 
 import re
@@ -15,7 +15,7 @@ from allocenv.utils.errors import InputError
 from allocenv.utils.spelling import closest_name
 
 # our field -> what other tools call it
-_FOREIGN_NAMES = {
+_SYNONYMS_BY_FIELD = {
     "entities": ("agents", "robots", "vehicles", "crews", "people", "workers", "technicians"),
     "tasks": ("jobs", "orders", "visits"),
     "work": ("duration", "service", "service_time"),
@@ -36,12 +36,12 @@ _FOREIGN_NAMES = {
     "speed": ("velocity",),
     "horizon": ("day",),
 }
-SYNONYMS = {foreign: field for field, names in _FOREIGN_NAMES.items() for foreign in names}
+SYNONYMS = {synonym: field for field, names in _SYNONYMS_BY_FIELD.items() for synonym in names}
 
-# If a record has one of these, then its `name` or `location` is another field: that of a customer.
-COMMONLY_DOUBLED = {"id", "x", "lon"}
+# A record that already has one of these may use a synonym (`name`, `location`) for something else, such as a customer.
+AMBIGUOUS_FIELDS = {"id", "x", "lon"}
 
-# How similar a name has to be to a known one, from 0 to 1.
+# Similarity thresholds for matching a name to a known one, from 0 to 1.
 SAME_FIELD_CUTOFF = 0.8
 SUGGESTION_CUTOFF = 0.6
 
@@ -52,8 +52,8 @@ _DESCRIPTIVE_WORD = (
 _DESCRIPTIVE_NAME = re.compile(f"((?:{_DESCRIPTIVE_WORD})s?)+(id|number|no|code)?")
 
 
-def suggestion(name: str, known: Iterable[str]) -> str:
-    """Return "; did you mean 'x'" with the closest known name, to end a message; "" if none is close."""
+def suggestion_suffix(name: str, known: Iterable[str]) -> str:
+    """Return a message suffix "; did you mean 'x'" with the closest known name, or "" if none is close."""
     closest = closest_name(name, known, SUGGESTION_CUTOFF)
     return f"; did you mean {closest!r}" if closest else ""
 
@@ -68,15 +68,15 @@ def find_field(source: str, where: str, name: str, fields: Mapping[str, Field]) 
         description = fields[ALIASES.get(intended, intended)].description
         hint = f"; did you mean {intended!r} ({description})"
     else:
-        hint = suggestion(name, fields)
+        hint = suggestion_suffix(name, fields)
     raise InputError(source, where, name, f"one of {', '.join(fields)}{hint}")
 
 
-def is_foreign(name: str, fields: Mapping[str, Field], record_keys: Iterable[str]) -> bool:
-    """Return whether an unknown field is none of ours: not misspelt, misplaced, or under another tool's name."""
+def is_custom_field(name: str, fields: Mapping[str, Field], record_keys: Iterable[str]) -> bool:
+    """Return whether an unknown field is user-defined, rather than one of ours misspelt, misplaced or renamed."""
     intended = _intended_field(name, fields)
     if intended:
-        return intended in COMMONLY_DOUBLED and intended in record_keys
+        return intended in AMBIGUOUS_FIELDS and intended in record_keys
     return name.lower() not in {*MISSION_FIELDS, *ENTITY_FIELDS, *TASK_FIELDS}
 
 
@@ -84,7 +84,7 @@ def validate_carried(records: Iterable[Record], carry: Sequence[str]) -> None:
     """Raise InputError if a carried field could be a constraint, unless `carry` names it or it is always empty."""
     first_use: dict[str, Record] = {}
     for record in records:
-        for name, value in record.carried.items():
+        for name, value in record.carried_fields.items():
             if value:
                 first_use.setdefault(name, record)
 
@@ -93,14 +93,14 @@ def validate_carried(records: Iterable[Record], carry: Sequence[str]) -> None:
         name = suspects[0]
         option = shlex.quote(",".join([*suspects, *carry]))
         expected = (
-            "a field that plans obey (who may do a task: use abilities and needs; loads, breaks and delays are not "
-            f"supported). To plan without it: --carry {option}"
+            "a supported field (to restrict who may do a task, use abilities and needs; loads, breaks and delays are "
+            f"not supported). To plan without it: --carry {option}"
         )
-        raise first_use[name].error(name, first_use[name].carried[name], expected)
+        raise first_use[name].error(name, first_use[name].carried_fields[name], expected)
 
 
 def _intended_field(name: str, fields: Mapping[str, Field]) -> str:
-    """Return the field or alias that the name resembles, or has in other tools; "" if there is none."""
+    """Return the field or alias that the name resembles or is a synonym for; "" if there is none."""
     snake_case = re.sub(r"[\s-]+", "_", name)
     closest = closest_name(snake_case, (*fields, *ALIASES, *SYNONYMS), SAME_FIELD_CUTOFF)
     if closest not in fields:

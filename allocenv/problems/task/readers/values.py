@@ -1,7 +1,7 @@
 """Parsers for the values of a mission file's fields.
 
-Each takes the name of the file, the place of the value in it, and the value as JSON or a table gives it. It returns the
-parsed value, or raises InputError.
+Each parser takes the file name, the value's location in the file, and the raw value from JSON or a table. It returns
+the parsed value, or raises InputError.
 """
 
 import math
@@ -41,7 +41,7 @@ def parse_number(source: str, where: str, value: object) -> float:
 
 
 def parse_amount(source: str, where: str, value: object) -> float:
-    """Return a number that is not negative."""
+    """Return a non-negative number."""
     number = parse_number(source, where, value)
     if number < 0:
         raise InputError(source, where, value, "a number of at least 0")
@@ -49,7 +49,7 @@ def parse_amount(source: str, where: str, value: object) -> float:
 
 
 def parse_count(source: str, where: str, value: object) -> int:
-    """Return a whole number that is not negative."""
+    """Return a non-negative integer."""
     if isinstance(value, str) and not value.isdecimal():
         raise InputError(source, where, value, "a whole number")
 
@@ -60,7 +60,7 @@ def parse_count(source: str, where: str, value: object) -> int:
 
 
 def parse_time(source: str, where: str, value: object) -> float:
-    """Return a number that is not negative, or the minutes since midnight of a clock time."""
+    """Return a non-negative number, or a clock time converted to minutes since midnight."""
     if not is_clock_time(value):
         return parse_amount(source, where, value)
 
@@ -76,7 +76,7 @@ def parse_time(source: str, where: str, value: object) -> float:
 
 
 def parse_window(source: str, where: str, value: object) -> tuple[float, float]:
-    """Return the start and end of a window: a list of two times, or a text such as `0;240` or `08:00-12:00`."""
+    """Return the start and end of a window: a list of two times, or a string such as `0;240` or `08:00-12:00`."""
     if isinstance(value, list) and len(value) == 1:  # a list of one window
         return parse_window(source, where, value[0])
 
@@ -93,7 +93,7 @@ def parse_window(source: str, where: str, value: object) -> tuple[float, float]:
     if not is_clock_time(value):
         raise InputError(source, where, value, "two times, the earlier one first")
 
-    # This is not read as a night, because it would be unknown which day 01:00 means elsewhere in the file.
+    # Do not assume an overnight window: it would be unclear which day 01:00 means elsewhere in the file.
     hours, minutes = divmod(round(end), 60)
     expected = (
         f"the earlier time first. For a night, keep counting after midnight: {hours + 24}:{minutes:02d} here, and "
@@ -134,12 +134,12 @@ def parse_amounts(source: str, where: str, value: object) -> dict[str, float]:
 
 
 def parse_matrix(source: str, where: str, value: object) -> list[list[float]]:
-    """Return a square matrix of travel times, in which null has become inf."""
+    """Return a square matrix of travel times, with null converted to inf."""
     if not isinstance(value, list) or not value or not all(isinstance(row, list) for row in value):
         raise InputError(source, where, value, "a list of rows of travel times")
     for i, row in enumerate(value):
         if len(row) != len(value):
-            raise InputError(source, f"{where}[{i}]", f"{len(row)} numbers", f"{len(value)}, as there are rows")
+            raise InputError(source, f"{where}[{i}]", f"{len(row)} numbers", f"{len(value)}, the number of rows")
 
     matrix = []
     for i, row in enumerate(value):
@@ -175,7 +175,7 @@ def _parse_travel_time(source: str, where: str, value: object) -> float:
 
 
 def _to_float(value: object) -> float:
-    """Return a number or its text as a float, and anything else as NaN."""
+    """Convert a number or numeric string to a float, and anything else to NaN."""
     if isinstance(value, bool) or not isinstance(value, str | int | float):
         return math.nan
     try:

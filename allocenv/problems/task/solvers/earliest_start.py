@@ -12,14 +12,14 @@ from allocenv.problems.task.solvers.routing.dispatch import Fleet, Layout, make_
 from allocenv.problems.task.state import CLOSED, NO_SLOT, NO_TASK, OPEN, State
 from allocenv.problems.task.teams.scratch import Scratch, empty_scratch
 
-WAITING_WEIGHT = 0.02  # of the solver `earliest_start_waiting`
+WAITING_WEIGHT = 0.02  # used by the `earliest_start_waiting` solver
 
 
 class EarliestStart:
-    """A policy that staffs the open task that can start first, then the next, until every free entity has a task.
+    """A policy that repeatedly staffs the open task that can start first, until every free entity has a task.
 
     Args:
-        waiting_weight: the weight of the total time that a team waits and travels, relative to the start of its task.
+        waiting_weight: the weight of a team's total waiting and travel time, relative to the task's start time.
     """
 
     def __init__(self, waiting_weight: float = 0.0) -> None:
@@ -41,7 +41,7 @@ class EarliestStart:
         planned_slot = np.full(state.cost.shape[1], NO_SLOT)
         n_entities = state.n_entities[row]
         open_slots = np.flatnonzero(state.phase[row] == OPEN)
-        is_free = (state.alloc.bin_of[row, :n_entities] == UNPLACED) & (state.blocked[row, :n_entities] == 0)
+        is_free = (state.alloc.bin_of[row, :n_entities] == UNPLACED) & (state.n_owned_tasks[row, :n_entities] == 0)
         if len(open_slots) == 0 or not is_free.any():
             return planned_slot
 
@@ -51,7 +51,7 @@ class EarliestStart:
             task = serve_earliest(layout, fleet, self.waiting_weight)
             if task == NO_TASK:
                 break
-            joining = np.flatnonzero(fleet.member & is_free)
+            joining = np.flatnonzero(fleet.is_member & is_free)
             planned_slot[joining] = open_slots[task]
             is_free[joining] = False
         return planned_slot
@@ -60,7 +60,7 @@ class EarliestStart:
 def _dispatch_problem(
     rules: Rules, state: State, row: int, open_slots: LongArray, is_free: BoolArray
 ) -> tuple[Layout, Fleet]:
-    """Return the open tasks of a row, and its entities with the time and place at which each is next free."""
+    """Return a row's open tasks, and its entities with the time and place at which each next becomes free."""
     n_entities = state.n_entities[row]
     n_abilities = state.n_abilities[row]
     n_open = len(open_slots)
@@ -80,7 +80,7 @@ def _dispatch_problem(
         ability=state.alloc.demand[row, :n_entities, 0, :n_abilities].astype(np.int64),
         need=lacking.clip(0).astype(np.int64),
         duration=state.task_work[row, state.slot_task[row, open_slots]],
-        earliest=last_arrival,
+        earliest_start=last_arrival,
         latest_start=np.full((n_entities, n_open), np.inf),
         predecessors=np.full((n_open, 1), NO_TASK),
     )

@@ -1,7 +1,7 @@
-"""Carries out the plan of a round, one entity per action. All policies for `action="entity"` share this.
+"""Executes a round's plan, one entity per action. Used by all policies for `action="entity"`.
 
-A policy plans a whole round at once by writing `Scratch.planned_slot`. The plan stays valid while no other policy acts:
-`Scratch.expected_steps` holds the number of steps that the episode will have left at the next call.
+A policy plans a whole round at once by writing `Scratch.planned_slot`. The plan stays valid as long as no other policy
+acts. To detect that, `Scratch.expected_steps` holds the number of steps that should be left at the next call.
 """
 
 import numpy as np
@@ -18,7 +18,7 @@ from allocenv.problems.task.teams.scratch import NO_PLAN, Scratch
 
 def needs_plan(state: State, scratch: Scratch) -> BoolArray:
     """Return which rows are running and have no valid plan, [B]."""
-    mask: BoolArray = ~state.over & (scratch.expected_steps != state.steps_left)
+    mask: BoolArray = ~state.is_over & (scratch.expected_steps != state.steps_left)
     return mask
 
 
@@ -39,8 +39,8 @@ def _next_actions(rules: Rules, state: State, scratch: Scratch, actions: IntArra
 def next_action(rules: Rules, state: State, scratch: Scratch, actions: IntArray, row: int) -> None:
     """Write the row's next action, and remove it from the plan.
 
-    The planned entities join their teams in order. Then any team that is still incomplete is disbanded, and then the
-    row waits.
+    First the planned entities join their teams in order, then any incomplete team is disbanded, and finally the row
+    waits.
     """
     for entity in range(state.n_entities[row]):
         slot = scratch.planned_slot[row, entity]
@@ -59,7 +59,7 @@ def next_action(rules: Rules, state: State, scratch: Scratch, actions: IntArray,
     actions[row, 1] = wait
     scratch.expected_steps[row] = NO_PLAN
 
-    if not rules.single:
+    if not rules.leave_individually:
         for slot in range(state.n_slots[row]):
             if state.phase[row, slot] == OPEN and state.alloc.n_held[row, slot] > 0:
                 actions[row, 1] = slot

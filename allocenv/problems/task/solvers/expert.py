@@ -14,11 +14,11 @@ from allocenv.problems.task.teams.weights import pretrained_weights
 def expert(problem: Task, mission: Mission, max_steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
     """Return the expert's first actions [n, 2] on the mission, and their rewards [n].
 
-    The expert is the policy `linear_cma`. Where entities leave one by one, it is the earliest-start rule that does
-    better on this mission.
+    The expert is the `linear_cma` policy. If entities leave one by one, it is whichever earliest-start rule does better
+    on this mission.
     """
     policies: list[Policy]
-    if problem.rules.single:
+    if problem.rules.leave_individually:
         policies = [EarliestStart(), EarliestStart(WAITING_WEIGHT)]
     elif problem.sends_teams:
         policies = [BestProposal(pretrained_weights(problem.preset))]

@@ -22,8 +22,8 @@ from allocenv.problems.task.state import NO_SLOT, NO_TASK, State
 
 POPULATION = 200
 GENERATIONS = 1000
-PROHIBITIVE_COST = 1e12  # of an entity that cannot serve a task
-USELESS_TEAM_PENALTY = 1e-3  # as a share of the cost of a team that does not cover or does not pay, so it dissolves
+PROHIBITIVE_COST = 1e12  # the cost of an entity that cannot serve a task
+FAILED_TEAM_PENALTY = 1e-3  # times the cost of an incomplete or unprofitable team, so that such teams dissolve
 GENES_PER_DRAW = 60  # crossover uses one random bit per gene
 CONTESTANT_BITS = 20  # a tournament takes all three contestants from one draw
 CONTESTANT_MASK = 2**CONTESTANT_BITS - 1
@@ -42,25 +42,25 @@ class GeneticPolicy:
             self._tracker = RoundTracker(batch)
 
         state: State = batch.state.model
-        rows, rounds = self._tracker.due()
+        rows, rounds = self._tracker.pending_rounds()
         lacking = lacking_needs(state, rows)
 
-        planned_slots = np.full(rounds.free.shape, NO_SLOT)
+        planned_slots = np.full(rounds.is_free.shape, NO_SLOT)
         for i, row in enumerate(rows.tolist()):
-            entities = np.flatnonzero(rounds.free[i])
-            slots = np.flatnonzero(rounds.open[i])
-            cost = np.where(rounds.fits[i], rounds.cost[i], PROHIBITIVE_COST)[np.ix_(entities, slots)]
+            entities = np.flatnonzero(rounds.is_free[i])
+            slots = np.flatnonzero(rounds.is_open[i])
+            cost = np.where(rounds.can_serve[i], rounds.cost[i], PROHIBITIVE_COST)[np.ix_(entities, slots)]
             ability = state.alloc.demand[row, entities, 0].astype(np.int64)
 
             tasks = evolve_assignment(cost, ability, lacking[i, slots], rounds.value[i, slots], self.rng)
             planned_slots[i, entities] = np.where(tasks == NO_TASK, NO_SLOT, slots[tasks])
 
-        self._tracker.plan(rows, planned_slots)
+        self._tracker.set_plans(rows, planned_slots)
         return self._tracker.actions()
 
 
-class _Round(NamedTuple):
-    """One round, with a last task that stands for "idle"."""
+class _RoundData(NamedTuple):
+    """One round. An extra last task stands for "idle"."""
 
     cost: Array  # [F, O + 1]
     ability: LongArray  # [F, K]
@@ -82,16 +82,16 @@ def evolve_assignment(
     """Return the best assignment found: the task of each entity, or NO_TASK, [F].
 
     Args:
-        cost: of each entity for each task, [F, O].
-        ability: of each entity, [F, K].
-        need: of each task, [O, K].
-        value: of each task, [O].
-        rng: the source of all random choices.
+        cost: the cost of each entity for each task, [F, O].
+        ability: the abilities of each entity, [F, K].
+        need: the needs of each task, [O, K].
+        value: the value of each task, [O].
+        rng: the random number generator.
         population: the number of individuals.
-        generations: how often they breed.
+        generations: the number of generations.
     """
     n_entities, n_tasks = cost.shape
-    round_ = _Round(
+    data = _RoundData(
         cost=np.hstack([cost, np.zeros((n_entities, 1))]),
         ability=ability,
         need=need,
@@ -102,7 +102,7 @@ def evolve_assignment(
 
     genes = np.zeros((2, population, n_entities), np.int64)  # the generations alternate between the two halves
     genes[0] = rng.integers(n_tasks + 1, size=(population, n_entities))
-    _evolve(round_, genes, np.zeros(population), make_rng(int(rng.integers(2**31))), generations)
+    _evolve(data, genes, np.zeros(population), make_rng(int(rng.integers(2**31))), generations)
 
     best = genes[generations % 2, 0]
     return prune_assignment(cost, ability, need, value, np.where(best < n_tasks, best, NO_TASK))
@@ -111,15 +111,15 @@ def evolve_assignment(
 def prune_assignment(
     cost: Array, ability: LongArray, need: LongArray, value: Array, assignment: LongArray
 ) -> LongArray:
-    """Return the assignment [F] without redundant members, and without teams that do not cover or do not pay.
+    """Return the assignment [F] without redundant members, and without incomplete or unprofitable teams.
 
-    The most expensive redundant members are dropped first. The other arguments are those of `evolve_assignment`.
+    The most expensive redundant members are dropped first. See `evolve_assignment` for the other arguments.
     """
     pruned = np.full_like(assignment, NO_TASK)
     for task in range(len(need)):
         team = np.flatnonzero(assignment == task)
-        by_falling_cost = team[np.argsort(-cost[team, task], kind="stable")]
-        for member in by_falling_cost:
+        members_by_cost = team[np.argsort(-cost[team, task], kind="stable")]
+        for member in members_by_cost:
             others = team[team != member]
             if (ability[others].sum(axis=0) >= need[task]).all():
                 team = others
@@ -131,10 +131,10 @@ def prune_assignment(
 
 
 @kernel
-def _evolve(round_: _Round, genes: LongArray, fitness: Array, rng: KernelRng, generations: int) -> None:
+def _evolve(data: _RoundData, genes: LongArray, fitness: Array, rng: KernelRng, generations: int) -> None:
     """Breed `genes` [2, P, F]. The first individual of the last generation is the best one found."""
     population, n_entities = genes.shape[1:]
-    n_choices = len(round_.team_cost)
+    n_choices = len(data.team_cost)
 
     for generation in range(generations):
         parents = genes[generation % 2]
@@ -142,7 +142,7 @@ def _evolve(round_: _Round, genes: LongArray, fitness: Array, rng: KernelRng, ge
 
         elite = 0
         for individual in range(population):
-            fitness[individual] = _fitness(round_, parents[individual])
+            fitness[individual] = _fitness(data, parents[individual])
             if fitness[individual] > fitness[elite]:
                 elite = individual
         for entity in range(n_entities):
@@ -163,33 +163,33 @@ def _evolve(round_: _Round, genes: LongArray, fitness: Array, rng: KernelRng, ge
 
 
 @merged
-def _fitness(round_: _Round, assignment: LongArray) -> float:
-    """Return the net value of the teams that cover their task and pay, minus a penalty for the others."""
-    n_tasks, n_abilities = round_.need.shape
+def _fitness(data: _RoundData, assignment: LongArray) -> float:
+    """Return the net value of the complete, profitable teams, minus a penalty for the other teams."""
+    n_tasks, n_abilities = data.need.shape
     for task in range(n_tasks + 1):
-        round_.team_cost[task] = 0.0
+        data.team_cost[task] = 0.0
         for k in range(n_abilities):
-            round_.team_ability[task, k] = 0.0
+            data.team_ability[task, k] = 0.0
 
     for entity in range(len(assignment)):
         task = assignment[entity]
-        round_.team_cost[task] += round_.cost[entity, task]
+        data.team_cost[task] += data.cost[entity, task]
         for k in range(n_abilities):
-            round_.team_ability[task, k] += round_.ability[entity, k]
+            data.team_ability[task, k] += data.ability[entity, k]
 
     fitness = 0.0
     for task in range(n_tasks):
-        cost = round_.team_cost[task]
-        is_useful = round_.value[task] > cost
+        cost = data.team_cost[task]
+        is_useful = data.value[task] > cost
         for k in range(n_abilities):
-            is_useful = is_useful and round_.team_ability[task, k] >= round_.need[task, k]
-        fitness += round_.value[task] - cost if is_useful else -USELESS_TEAM_PENALTY * cost
+            is_useful = is_useful and data.team_ability[task, k] >= data.need[task, k]
+        fitness += data.value[task] - cost if is_useful else -FAILED_TEAM_PENALTY * cost
     return fitness
 
 
 @merged
 def _tournament(fitness: Array, bits: int) -> int:
-    """Return the fittest of three individuals, which the random bits choose."""
+    """Return the fittest of three individuals, chosen by the random bits."""
     winner: int = (bits & CONTESTANT_MASK) % fitness.size
     second = (bits >> CONTESTANT_BITS & CONTESTANT_MASK) % fitness.size
     third = (bits >> 2 * CONTESTANT_BITS) % fitness.size

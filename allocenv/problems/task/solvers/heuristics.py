@@ -31,14 +31,14 @@ from allocenv.problems.task.teams.simplex import Workspace
 
 # The kinds of rule.
 RANDOM = 0  # random teams that cover their task
-IN_ORDER = 1  # every team that pays, in the order of the slots
+IN_ORDER = 1  # every profitable team, in slot order
 RATE = 2  # the highest net value per unit of travel time first
 PATIENCE = 3  # only teams that cost little more than the cover cost of their task
 COST_LIMIT = 4  # only teams within a limit for each task; `search.py` optimises the limits
 
-REJECTED = -np.inf  # in place of a score
-TOLERANCES = (0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.4, 0.6, 1.0)  # the candidates of `tune_patience`
-LOG_PRICE_RANGE = 40.0  # of random prices: wide enough to outweigh any difference in abilities
+REJECTED = -np.inf  # the score of a rejected team
+TOLERANCES = (0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.4, 0.6, 1.0)  # the values that `tune_patience` tries
+LOG_PRICE_RANGE = 40.0  # the log range of random prices: wide enough to outweigh any difference in abilities
 
 
 @dataclass(frozen=True)
@@ -47,10 +47,10 @@ class Rule:
 
     Args:
         kind: one of the constants above.
-        threshold: for PATIENCE, the tolerated excess over the cover cost; for RATE, the minimum net value as a share
+        threshold: for PATIENCE, the tolerated excess over the cover cost; for RATE, the minimum net value as a fraction
             of the value.
-        time_offset: for RATE and COST_LIMIT, is added to the travel time by which the score is divided.
-        travel_weight: the price of a unit of travel time when teams are built, in mean entity costs.
+        time_offset: for RATE and COST_LIMIT, a constant added to the travel time in the score's denominator.
+        travel_weight: the price per unit of travel time when building teams, in units of the mean entity cost.
     """
 
     kind: int
@@ -69,17 +69,17 @@ RULES: dict[str, Rule] = {
 
 
 class RuleParams(NamedTuple):
-    """A `Rule` as kernels take it. The arrays let a search try other parameters in each of B rows."""
+    """A `Rule` in the form that kernels take. The arrays let a search try different parameters in each of B rows."""
 
     kind: int
     threshold: float
     time_offset: Array  # [B]
     travel_weight: Array  # [B]
-    price_factor: Array  # [B, M]  on each entity's cost when teams are built
+    price_factor: Array  # [B, M]  multiplies each entity's cost when building teams
     cost_limit: Array  # [B, Q]  for COST_LIMIT: the highest cost of each task's team, including the price of travel
 
     @classmethod
-    def of(cls, rule: Rule, state: State) -> "RuleParams":
+    def from_rule(cls, rule: Rule, state: State) -> "RuleParams":
         """Return the rule's parameters for every row of a state."""
         n_rows = len(state.cost)
         return cls(
@@ -97,7 +97,7 @@ class TeamPolicy:
 
     Args:
         rule: the same rule for all rows, or parameters for each row of the batch.
-        rng: seeds the rule RANDOM.
+        rng: the random number generator for the RANDOM rule.
     """
 
     def __init__(self, rule: Rule | RuleParams, rng: np.random.Generator) -> None:
@@ -111,11 +111,11 @@ class TeamPolicy:
         problem.validate_entity_actions()
         state: State = batch.state.model
 
-        if self._scratch is None or self._scratch.free.shape != state.cost.shape:
+        if self._scratch is None or self._scratch.is_free.shape != state.cost.shape:
             self._scratch = empty_scratch(batch.n, problem.shape)
             self._scratch.ability_value[:] = 1.0  # the rules value all abilities equally
             self._seeds = self._rng.integers(1, 2**63, batch.n, dtype=np.uint64)
-            self._params = RuleParams.of(self.rule, state) if isinstance(self.rule, Rule) else self.rule
+            self._params = RuleParams.from_rule(self.rule, state) if isinstance(self.rule, Rule) else self.rule
 
         actions = np.zeros((batch.n, 2), np.int32)
         _choose_actions(problem.rules, state, batch.state.lp, self._scratch, self._params, self._seeds, actions)
@@ -141,7 +141,7 @@ def tune_patience(problem: Task, missions: Sequence[Mission]) -> Rule:
 
 @cache
 def tuned_patience_rule(preset: str) -> Rule:
-    """Return the patience rule that does best on the preset's set `training`."""
+    """Return the patience rule that does best on the preset's `training` set."""
     problem = Task(preset, action="entity")
     return tune_patience(problem, [mission for _, mission in problem.instance_set("training")])
 
@@ -156,9 +156,9 @@ def _choose_actions(
     seeds: NDArray[np.uint64],
     actions: IntArray,
 ) -> None:
-    """Write the action of each row, after planning a new round where the last plan has ended."""
+    """Write each row's action, first planning a new round if the previous plan has ended."""
     for row in range(len(actions)):
-        if state.over[row]:  # wait
+        if state.is_over[row]:  # wait
             actions[row, 0] = state.cost.shape[1]
             actions[row, 1] = state.phase.shape[1]
             continue
@@ -176,7 +176,7 @@ def _plan_round(
     mean_cost = 0.0
     for entity in range(state.n_entities[row]):
         scratch.planned_slot[row, entity] = NO_SLOT
-        scratch.free[row, entity] = is_free(state, row, entity)
+        scratch.is_free[row, entity] = is_free(state, row, entity)
         mean_cost += state.cost[row, entity] / state.n_entities[row]
     travel_price = params.travel_weight[row] * mean_cost
 
@@ -195,7 +195,7 @@ def _plan_round(
         scores[best_slot] = REJECTED
         for entity in range(state.n_entities[row]):
             if scratch.team[row, best_slot, entity]:
-                scratch.free[row, entity] = False
+                scratch.is_free[row, entity] = False
                 scratch.planned_slot[row, entity] = best_slot
 
         # Rejected teams are not rebuilt: fewer free entities cannot make a better team.
@@ -235,7 +235,7 @@ def _build_and_score(
         if params.kind == RANDOM:
             random_53_bits = _splitmix(seeds[row], entity) >> np.uint64(11)
             scratch.price[row, entity] = np.exp(LOG_PRICE_RANGE * float(random_53_bits) / 2.0**53)
-        elif scratch.free[row, entity] and contributes(state, row, entity, slot):
+        elif scratch.is_free[row, entity] and contributes(state, row, entity, slot):
             price = params.price_factor[row, entity] * service_cost(state, row, entity, slot)
             price += travel_price * travel_time(rules, state, row, entity, slot)
             scratch.price[row, entity] = max(price, EPSILON)
@@ -291,8 +291,8 @@ def _score_team(
 
     if params.kind == COST_LIMIT:
         limit: float = params.cost_limit[row, task]
-        slack_share = (limit - cost - travel_cost) / limit
-        return slack_share / duration if cost + travel_cost <= limit + EPSILON else REJECTED
+        slack_fraction = (limit - cost - travel_cost) / limit
+        return slack_fraction / duration if cost + travel_cost <= limit + EPSILON else REJECTED
 
     return -float(slot)  # IN_ORDER
 

@@ -2,8 +2,8 @@
 
 To add a heuristic, write a policy in a new module and add one line to its table; the README has an example.
 
-Solvers that know future tasks have names starting with `oracle_`. The planner is given all tasks of a mission, so it
-may use them. It runs the `quick` solvers in the order of the table, so the best comes first, in case time is short.
+Solvers that know future tasks have names starting with `oracle_`. The planner is given all of a mission's tasks, so it
+may use them. It runs the `quick` solvers in table order, so list the best one first in case time runs out.
 """
 
 from collections.abc import Callable
@@ -27,7 +27,7 @@ from allocenv.problems.task.teams.weights import patience_weights, pretrained_we
 
 Entry: TypeAlias = tuple[str, SolverSpec]
 
-ANY_COST = 1e3  # a tolerance with which the patience rule never waits
+UNLIMITED_TOLERANCE = 1e3  # a tolerance so high that the patience rule never waits
 
 
 def _policy(
@@ -55,7 +55,7 @@ TEAM_SOLVERS: list[Entry] = [
     _policy("linear_cma", lambda problem, rng: BestProposal(pretrained_weights(problem.preset)), learned=True),
     _policy("patience", lambda problem, rng: BestProposal(patience_weights())),
     _policy("tuned_patience", lambda problem, rng: TunedPatience().policy()),
-    _policy("greedy", lambda problem, rng: BestProposal(patience_weights(ANY_COST))),
+    _policy("greedy", lambda problem, rng: BestProposal(patience_weights(UNLIMITED_TOLERANCE))),
     ("oracle_bound", SolverSpec(_solve_bound, "none")),
 ]
 
@@ -79,6 +79,6 @@ ROUTING_SOLVERS: list[Entry] = [
 
 def solvers_for(problem: Task) -> dict[str, SolverSpec]:
     """Return the solvers that suit the problem, by name."""
-    if problem.rules.single:
+    if problem.rules.leave_individually:
         return dict(ROUTING_SOLVERS)
     return dict(TEAM_SOLVERS if problem.sends_teams else ENTITY_SOLVERS)

@@ -13,17 +13,17 @@ from allocenv.problems.task.solvers.execution import needs_plan, next_actions
 from allocenv.problems.task.state import EPSILON, NO_SLOT, OPEN, State
 from allocenv.problems.task.teams.scratch import empty_scratch
 
-UNKNOWN = -1  # in place of the situation at a row's last decision
+NO_SITUATION = -1  # marks a row that has made no decision yet
 
 
 class Rounds(NamedTuple):
     """The decision rounds of D rows. Costs and values are in units of the mission's mean task value."""
 
-    value: FloatArray  # [D, T]  of an open task, minus the cost of its team so far
+    value: FloatArray  # [D, T]  an open task's value minus the cost of its team so far
     cost: FloatArray  # [D, M, T]
-    free: BoolArray  # [D, M]
-    open: BoolArray  # [D, T]
-    fits: BoolArray  # [D, M, T]  the entity is free, contributes to the open task and would finish it in time
+    is_free: BoolArray  # [D, M]
+    is_open: BoolArray  # [D, T]
+    can_serve: BoolArray  # [D, M, T]  the entity is free, contributes to the open task and would finish it in time
 
 
 class RoundTracker:
@@ -41,13 +41,13 @@ class RoundTracker:
         shape = problem.shape
         self.batch = batch
         self._scratch = empty_scratch(batch.n, shape)
-        # The free entities and the lacking needs at each row's last decision.
-        self._last_situation = np.full((batch.n, shape.entities + shape.slots * shape.abilities), UNKNOWN)
+        # The free entities and the unmet needs at each row's last decision.
+        self._last_situation = np.full((batch.n, shape.entities + shape.slots * shape.abilities), NO_SITUATION)
 
-    def due(self) -> tuple[LongArray, Rounds]:
+    def pending_rounds(self) -> tuple[LongArray, Rounds]:
         """Return the rows that need a decision, [D], and their rounds.
 
-        A row needs none while it carries out a plan, or if only values have changed since its last decision.
+        A row needs no decision while it is executing a plan, or if only values have changed since its last one.
         """
         state: State = self.batch.state.model
         scratch = self._scratch
@@ -55,21 +55,21 @@ class RoundTracker:
         scratch.planned_slot[rows] = NO_SLOT
 
         is_new_episode = state.steps_left[rows] >= scratch.steps_at_planning[rows]
-        self._last_situation[rows[is_new_episode]] = UNKNOWN
+        self._last_situation[rows[is_new_episode]] = NO_SITUATION
         scratch.steps_at_planning[rows] = state.steps_left[rows]
 
         rounds = observe_rounds(self.batch, rows)
         if len(rows) == 0:
             return rows, rounds
 
-        situation = np.concatenate([rounds.free, lacking_needs(state, rows).reshape(len(rows), -1)], axis=1)
+        situation = np.concatenate([rounds.is_free, lacking_needs(state, rows).reshape(len(rows), -1)], axis=1)
         has_changed = (situation != self._last_situation[rows]).any(axis=1)
         self._last_situation[rows] = situation
 
-        is_due = has_changed & rounds.fits.any(axis=(1, 2))
+        is_due = has_changed & rounds.can_serve.any(axis=(1, 2))
         return rows[is_due], Rounds(*(array[is_due] for array in rounds))
 
-    def plan(self, rows: LongArray, assignment: LongArray) -> None:
+    def set_plans(self, rows: LongArray, assignment: LongArray) -> None:
         """Set the plans of these rows: the slot that each entity joins, or NO_SLOT, [D, M]."""
         self._scratch.planned_slot[rows] = assignment
 
@@ -84,7 +84,7 @@ def observe_rounds(batch: Batch[Task], rows: LongArray) -> Rounds:
     rules = batch.problem.rules
 
     exists = np.arange(state.cost.shape[1]) < state.n_entities[rows, None]
-    is_free = exists & (state.alloc.bin_of[rows] == UNPLACED) & (state.blocked[rows] == 0)
+    is_free = exists & (state.alloc.bin_of[rows] == UNPLACED) & (state.n_owned_tasks[rows] == 0)
     is_open = state.phase[rows] == OPEN
 
     offsets = state.slot_xy[rows][:, None] - state.xy[rows][:, :, None]  # [D, M, T, 2]
@@ -100,13 +100,13 @@ def observe_rounds(batch: Batch[Task], rows: LongArray) -> Rounds:
     is_lacking = lacking_needs(state, rows) > 0  # [D, T, K]
     contributes = (has_ability[:, :, None] & is_lacking[:, None]).any(axis=3)
 
-    scale = state.scale[rows][:, None]
+    scale = state.reward_scale[rows][:, None]
     return Rounds(
         value=((state.slot_value[rows] - state.team_cost[rows]) / scale).astype(np.float32),
         cost=(cost / scale[..., None]).astype(np.float32),
-        free=is_free,
-        open=is_open,
-        fits=is_free[:, :, None] & is_open[:, None] & contributes & in_time,
+        is_free=is_free,
+        is_open=is_open,
+        can_serve=is_free[:, :, None] & is_open[:, None] & contributes & in_time,
     )
 
 

@@ -15,15 +15,15 @@ from allocenv.problems.task.solvers.routing.model import Routing, Schedule
 from allocenv.problems.task.solvers.routing.planner import plan_routing
 from allocenv.problems.task.state import OPEN, State
 
-SEARCH_SHARE = 0.9  # of the time limit; the rest is for following the routes
+SEARCH_FRACTION = 0.9  # the search's part of the time limit; the rest is for following the routes
 MIN_SEARCH_SECONDS = 1e-3
 
 
 def follow_routes(problem: Task, instance: Mission, options: SolverOptions) -> Solution:
     """Return the plan in which the entities follow the routes that `plan_routing` finds."""
     start_time = perf_counter()
-    routing = routing_of(instance, problem.rules.speed)
-    seconds = max(SEARCH_SHARE * options.seconds, MIN_SEARCH_SECONDS)
+    routing = to_routing(instance, problem.rules.speed)
+    seconds = max(SEARCH_FRACTION * options.seconds, MIN_SEARCH_SECONDS)
     schedule = plan_routing(routing, seconds, options.draw_seed(), workers=1, stop=options.stop)
 
     (episode,) = rollout(problem, [instance], RoutePolicy(schedule))  # runs to its end, even after the time limit
@@ -32,7 +32,7 @@ def follow_routes(problem: Task, instance: Mission, options: SolverOptions) -> S
     return Solution(episode.actions, episode.cost, found_by="oracle_routing", seconds=perf_counter() - start_time)
 
 
-def routing_of(mission: Mission, speed: float) -> Routing:
+def to_routing(mission: Mission, speed: float) -> Routing:
     """Return the mission as a routing problem that minimises the makespan, future tasks included."""
     return Routing.create(
         start_xy=mission.xy,
@@ -41,13 +41,13 @@ def routing_of(mission: Mission, speed: float) -> Routing:
         need=mission.need,
         duration=mission.work,
         speed=speed,
-        earliest=mission.arrival,
+        earliest_start=mission.arrival,
         objective="makespan",
     )
 
 
 class RoutePolicy:
-    """A policy that carries out a schedule in a batch of one row.
+    """A policy that executes a schedule in a single-row batch.
 
     An entity leaves for the next task of its route once it is free, or later if it would wait there too long.
     """

@@ -1,9 +1,10 @@
 """The solver `oracle_search`, which optimises the parameters of a rule for one mission whose arrivals it knows.
 
-The rule is COST_LIMIT of `heuristics.py`, which sends a team if it is within its task's cost limit. The search first
-tries a grid of settings, from which the limits follow as in the patience rule. It then refines the best one with the
-cross-entropy method. A candidate of that method holds the logarithms of a factor on each entity's price and on each
-task's limit, [M + Q]. Each candidate is evaluated by running the whole episode, with one candidate per row.
+The rule is COST_LIMIT from `heuristics.py`, which sends a team if it is within its task's cost limit.
+
+1. A grid search tries settings that determine the limits in the same way as the patience rule.
+2. The cross-entropy method refines the best setting. A candidate, [M + Q], holds the log multipliers of each entity's
+   price and each task's limit. Candidates are evaluated by running whole episodes, one per row.
 
 Source: Rubinstein, "The cross-entropy method for combinatorial and continuous optimization", 1999.
 """
@@ -32,15 +33,15 @@ from allocenv.problems.task.teams.cover import initial_cover_costs
 POPULATION = 128
 N_ELITE = POPULATION // 8
 INITIAL_STD = 0.3
-STD_FLOOR_SHARE = 0.1  # of INITIAL_STD at the start; the floor falls to 0 as time runs out
-OLD_WEIGHT = 0.3  # in the update of the distribution
+STD_FLOOR_FRACTION = 0.1  # the initial floor relative to INITIAL_STD; it falls to 0 as time runs out
+PREVIOUS_WEIGHT = 0.3  # the weight of the previous distribution in each update
 ELITE_WEIGHT = 0.7
 
-SEARCH_SHARE = 0.85  # of the time limit; the rest is for replaying the best candidate
+SEARCH_FRACTION = 0.85  # the search's part of the time limit; the rest is for replaying the best candidate
 SECONDS_PER_STEP = 1e-3  # for the counted clock: one step of the whole population, on average
 
 # The grid of settings; see `Rule` for their meaning.
-IGNORE_TRAVEL = 1e6  # a time offset beside which travel times do not matter
+IGNORE_TRAVEL = 1e6  # a time offset so large that travel times do not matter
 TOLERANCES = (0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.4, 0.6, 1.0, 3.0)
 TRAVEL_WEIGHTS = (0.0, 0.03, 0.1, 0.3)
 TIME_OFFSETS = (IGNORE_TRAVEL, 20.0, 5.0)
@@ -66,11 +67,11 @@ class Setting(NamedTuple):
 def search(problem: Task, instance: Mission, options: SolverOptions, max_episodes: int | None = None) -> Solution:
     """Return the best plan found, with a bound.
 
-    It is at least as good as `options.start` or, without one, as the best setting of the grid. `max_episodes` replaces
-    the time limit, and makes the result independent of the machine's speed.
+    The result is at least as good as `options.start` or, if there is none, as the best grid setting. `max_episodes`
+    replaces the time limit, which makes the result independent of the machine's speed.
     """
     start_time = perf_counter()
-    time_limit = SEARCH_SHARE * options.seconds
+    time_limit = SEARCH_FRACTION * options.seconds
     bound = -upper_bound(problem.rules, instance)
 
     def should_stop() -> bool:
@@ -126,16 +127,16 @@ class CrossEntropy:
         return candidates
 
     def tell(self, candidates: Array, costs: Array, time_left: float) -> None:
-        """Fit the distribution to the candidates with the lowest costs. `time_left` is a share of the whole search."""
+        """Refit the distribution to the lowest-cost candidates. `time_left` falls from 1 to 0 over the search."""
         order = np.argsort(costs)
         if costs[order[0]] < self.best_cost:
             self.best_cost = float(costs[order[0]])
             self.best = candidates[order[0]].copy()
 
         elite = candidates[order[:N_ELITE]]
-        self.mean = OLD_WEIGHT * self.mean + ELITE_WEIGHT * elite.mean(axis=0)
-        std = OLD_WEIGHT * self.std + ELITE_WEIGHT * elite.std(axis=0)
-        self.std = np.maximum(std, STD_FLOOR_SHARE * INITIAL_STD * time_left)
+        self.mean = PREVIOUS_WEIGHT * self.mean + ELITE_WEIGHT * elite.mean(axis=0)
+        std = PREVIOUS_WEIGHT * self.std + ELITE_WEIGHT * elite.std(axis=0)
+        self.std = np.maximum(std, STD_FLOOR_FRACTION * INITIAL_STD * time_left)
 
 
 class _Evaluator:
@@ -151,13 +152,13 @@ class _Evaluator:
         self.batch = Batch(problem, POPULATION)
         self.batch.load([mission] * POPULATION)
         self.initial_state = copy_arrays(self.batch.state)
-        self.params = RuleParams.of(Rule(COST_LIMIT), self.batch.state.model)
+        self.params = RuleParams.from_rule(Rule(COST_LIMIT), self.batch.state.model)
         self.policy = TeamPolicy(self.params, np.random.default_rng(0))
 
     def costs(self, settings: Sequence[Setting], candidates: Array, must_finish: bool = False) -> Array:
-        """Return the cost of each setting, at most POPULATION, with its row of the candidates [POPULATION, M + Q].
+        """Return the cost of each setting, paired with its row of `candidates` [POPULATION, M + Q].
 
-        If time runs out first, the costs are infinite, unless `must_finish` is set.
+        There may be fewer settings than rows. If time runs out, the costs are infinite, unless `must_finish` is set.
         """
         padding = [settings[0]] * (POPULATION - len(settings))
         self._write_params(self.params, [*settings, *padding], candidates)
@@ -165,7 +166,7 @@ class _Evaluator:
         self.policy.restart()
 
         state: State = self.batch.state.model
-        while not (state.over | (state.steps_left <= 0)).all():
+        while not (state.is_over | (state.steps_left <= 0)).all():
             if self.should_stop() and not must_finish:
                 return np.full(len(settings), np.inf)
             self.batch.step(self.policy(self.batch))
@@ -175,14 +176,16 @@ class _Evaluator:
 
     def replay(self, setting: Setting, candidate: Array) -> Rollout:
         """Run one candidate [M + Q] to the end, and record its actions."""
-        params = RuleParams.of(Rule(COST_LIMIT), self.problem.allocate_state(1).model)
+        params = RuleParams.from_rule(Rule(COST_LIMIT), self.problem.allocate_state(1).model)
         self._write_params(params, [setting], candidate[None])
         return rollout(self.problem, [self.mission], TeamPolicy(params, np.random.default_rng(0)))[0]
 
     def _write_params(self, params: RuleParams, settings: Sequence[Setting], candidates: Array) -> None:
         n_entities = self.mission.n_entities
-        limits_of = {setting: setting.cost_limits(self.cover_costs, self.mission.value) for setting in set(settings)}
-        limits = np.array([limits_of[setting] for setting in settings])
+        limits_by_setting = {
+            setting: setting.cost_limits(self.cover_costs, self.mission.value) for setting in set(settings)
+        }
+        limits = np.array([limits_by_setting[setting] for setting in settings])
 
         params.price_factor[:, :n_entities] = np.exp(candidates[:, :n_entities])
         params.cost_limit[:, : self.mission.n_tasks] = limits * np.exp(candidates[:, n_entities:])

@@ -8,14 +8,14 @@ from allocenv.problems.task.teams.weights import patience_weights
 
 
 class TunedPatience(NamedTuple):
-    """A rule that sends a team if its cost exceeds the task's cover cost by less than a tolerated share.
+    """A rule that sends a team if its cost is less than (1 + tolerance) times the task's cover cost.
 
-    The defaults are the best on the set `training` of the preset `rbf`: `python -m tests.benchmarks.tune_rules task`.
+    The defaults were tuned on the `training` set of the `rbf` preset: `python -m tests.benchmarks.tune_rules task`.
     """
 
     tolerance: float = 0.3
-    pressure_weight: float = 0.0  # raises the tolerance while many tasks remain for little time
-    busy_weight: float = 0.1  # lowers it for a team that would be busy for long
+    pressure_weight: float = 0.0  # raises the tolerance when many tasks remain and time is short
+    busy_weight: float = 0.1  # lowers the tolerance for a team that would be busy for a long time
 
     def policy(self) -> BestProposal:
         """Return the rule as a policy."""

@@ -1,1 +1,1 @@
-"""Building cheap teams for open tasks. The environment's proposals and the solvers both rest on it."""
+"""Building cheap teams for open tasks. Used by both the environment's proposals and the solvers."""

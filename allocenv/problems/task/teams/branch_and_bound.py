@@ -1,9 +1,9 @@
 """The cheapest team of whole entities, by branch and bound around the solution of the linear relaxation.
 
-A team costs more than the relaxation by the reduced costs of the entities in which the two differ, plus its surplus of
-abilities at the dual prices. That difference is called the team's gap. The search flips entities in or out of the
-relaxation's solution, those with small reduced costs first. So the team is nearly always optimal even if MAX_NODES ends
-the search early.
+A team's gap is how much more it costs than the relaxation. It equals the reduced costs of the entities on which the two
+differ, plus the team's surplus abilities valued at the dual prices. The search flips entities in or out of the
+relaxation's solution, smallest reduced cost first, so the result is nearly always optimal even if MAX_NODES cuts the
+search short.
 
 Source: Pisinger, "An expanding-core algorithm for the exact 0-1 knapsack problem", EJOR 1995.
 """
@@ -18,7 +18,7 @@ MAX_NODES = 2000
 
 @kernel
 def find_cheaper_team(lp: Workspace, row: int, n_entities: int, n_abilities: int, max_gap: float) -> bool:
-    """Write the cheapest team whose gap is below `max_gap` to `lp.member`, and return whether there is one.
+    """Write the cheapest team whose gap is below `max_gap` to `lp.is_member`, and return whether there is one.
 
     Call it right after `solve_relaxation`, with the same sizes.
     """
@@ -28,7 +28,7 @@ def find_cheaper_team(lp: Workspace, row: int, n_entities: int, n_abilities: int
     flip_cost = 0.0  # the sum of the reduced costs of the flipped entities
 
     for _ in range(MAX_NODES):
-        # The entities of the core before the last flipped one are still undecided.
+        # The core entities before the last flipped one are still undecided.
         n_undecided = lp.path[row, depth - 1] if depth else core_size
         gap, lower_bound = _evaluate_node(lp, row, n_entities, n_abilities, n_undecided, flip_cost)
 
@@ -36,7 +36,7 @@ def find_cheaper_team(lp: Workspace, row: int, n_entities: int, n_abilities: int
             has_team = True
             max_gap = gap
             for j in range(n_entities):
-                lp.member[row, j] = lp.at_upper[row, j]
+                lp.is_member[row, j] = lp.at_upper[row, j]
 
         # Go to the first child, unless the bound prunes all of them. Backtrack while no affordable flip is left.
         position = 0 if lower_bound < max_gap - TOLERANCE else n_undecided
@@ -95,7 +95,7 @@ def _start_search(lp: Workspace, row: int, n_entities: int, n_abilities: int, ma
 def _evaluate_node(
     lp: Workspace, row: int, n_entities: int, n_abilities: int, n_undecided: int, flip_cost: float
 ) -> tuple[float, float]:
-    """Return the gap of the current team, and a lower bound on the gaps below its node. Infeasible means inf."""
+    """Return the current team's gap, and a lower bound on the gaps in its subtree. Either is inf if infeasible."""
     gap = flip_cost
     lower_bound = flip_cost
     for k in range(n_abilities):
@@ -111,7 +111,7 @@ def _evaluate_node(
 
 @merged
 def _flip(lp: Workspace, row: int, n_abilities: int, entity: int) -> float:
-    """Take the entity into the current team or out of it, and return its absolute reduced cost."""
+    """Add the entity to the current team or remove it, and return its absolute reduced cost."""
     lp.at_upper[row, entity] = not lp.at_upper[row, entity]
 
     sign = 1.0 if lp.at_upper[row, entity] else -1.0

@@ -1,6 +1,6 @@
-"""The cheapest team for a task at given prices of the entities: built greedily, then improved by branch and bound.
+"""The cheapest team for a task at given entity prices: built greedily, then improved by branch and bound.
 
-The functions read `free` and `price` from the scratch arrays, and write the slot's `team`.
+The functions read `is_free` and `price` from the scratch arrays, and write the slot's `team`.
 """
 
 import numpy as np
@@ -16,7 +16,7 @@ from allocenv.problems.task.teams.scratch import Scratch
 from allocenv.problems.task.teams.simplex import Workspace, solve_relaxation
 
 # How much the radius of `build_nearby_team` shrinks from one candidate to the next.
-RADIUS_STEP = 1.0 / 30.0  # as a share of the horizon, if slots are refilled at once
+RADIUS_STEP = 1.0 / 30.0  # relative to the horizon; used if slots are refilled immediately
 MIN_RADIUS_STEP = 1e-6
 
 
@@ -31,7 +31,7 @@ def build_team(state: State, lp: Workspace, scratch: Scratch, row: int, slot: in
     n_candidates = as_index(0)
     n_lacking = as_index(0)
     for entity in range(state.n_entities[row]):
-        if scratch.free[row, entity] and scratch.price[row, entity] < np.inf:
+        if scratch.is_free[row, entity] and scratch.price[row, entity] < np.inf:
             scratch.candidates[row, n_candidates] = entity
             lp.cost[row, n_candidates] = scratch.price[row, entity]
             n_lacking = 0
@@ -56,7 +56,7 @@ def build_team(state: State, lp: Workspace, scratch: Scratch, row: int, slot: in
     price_to_beat = min(_team_price(state, scratch, row, slot), max_price)
     if find_cheaper_team(lp, row, n_candidates, n_lacking, price_to_beat - lower_bound):
         for j in range(n_candidates):
-            scratch.team[row, slot, scratch.candidates[row, j]] = lp.member[row, j]
+            scratch.team[row, slot, scratch.candidates[row, j]] = lp.is_member[row, j]
     return True
 
 
@@ -64,16 +64,16 @@ def build_team(state: State, lp: Workspace, scratch: Scratch, row: int, slot: in
 def build_nearby_team(
     rules: Rules, state: State, lp: Workspace, scratch: Scratch, row: int, slot: int, slot_time_price: float
 ) -> bool:
-    """Write the team with the lowest sum of its price and the price of its slot time; return whether there is one.
+    """Write the team that minimises its price plus the price of its slot time; return whether there is one.
 
     Slot time is how long the slot stays occupied: until the first refill after the last member has arrived and the work
-    is done. It trades an expensive team nearby against a cheap one far away. The candidates are the cheapest teams
-    within ever smaller radii around the task, measured in travel time.
+    is done. Pricing it trades off an expensive nearby team against a cheap distant one. The candidates are the cheapest
+    teams within a shrinking radius around the task, measured in travel time.
     """
     now = state.now[row]
     work = state.task_work[row, state.slot_task[row, slot]]
     min_slot_time = refill_time(rules, now + work) - now
-    radius_step = rules.refill_every if rules.refill_every > 0.0 else RADIUS_STEP * rules.horizon
+    radius_step = rules.refill_interval if rules.refill_interval > 0.0 else RADIUS_STEP * rules.horizon
     for entity in range(state.n_entities[row]):
         scratch.travel[row, entity] = travel_time(rules, state, row, entity, slot)
 
@@ -107,11 +107,11 @@ def build_nearby_team(
 @inlined
 def refill_time(rules: Rules, time: float) -> float:
     """Return when a slot that becomes empty at this time is refilled."""
-    if rules.refill_every <= 0.0:
+    if rules.refill_interval <= 0.0:
         return time
 
-    n_intervals: float = np.ceil((time - EPSILON) / rules.refill_every)
-    return n_intervals * rules.refill_every
+    n_intervals: float = np.ceil((time - EPSILON) / rules.refill_interval)
+    return n_intervals * rules.refill_interval
 
 
 @kernel

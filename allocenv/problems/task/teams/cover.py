@@ -1,6 +1,6 @@
-"""The cover cost of a task: the least cost of meeting its need if entities may be sent in part.
+"""The cover cost of a task: the minimum cost of meeting its need if entities may be assigned fractionally.
 
-It is a lower bound on the cost of any team, and so the yardstick by which observations and rules compare teams.
+It is a lower bound on the cost of any team, so observations and rules use it as the reference for comparing teams.
 """
 
 import numpy as np
@@ -19,8 +19,8 @@ from allocenv.problems.task.teams.simplex import Workspace, empty_workspace, sol
 def slot_cover_cost(state: State, lp: Workspace, row: int, slot: int, only_free: bool) -> float:
     """Return the cover cost of a slot's task as it is now, or inf if it cannot be covered.
 
-    With `only_free`, entities that are in closed teams or own an open task are left out. Otherwise only the task's
-    owner is. The state caches the result until it may have changed.
+    The task's owner is always excluded. `only_free` also excludes entities that are in closed teams or own an open
+    task. The result is cached in the state until it is invalidated.
     """
     cache = state.free_cover if only_free else state.fleet_cover
     cover_cost: float = cache[row, slot]
@@ -34,9 +34,9 @@ def slot_cover_cost(state: State, lp: Workspace, row: int, slot: int, only_free:
     for entity in range(state.n_entities[row]):
         if entity == owner:
             continue
-        its_slot = as_index(alloc.bin_of[row, entity])
-        has_left = its_slot != UNPLACED and state.phase[row, its_slot] == CLOSED
-        if only_free and (has_left or state.blocked[row, entity] > 0):
+        current_slot = as_index(alloc.bin_of[row, entity])
+        has_left = current_slot != UNPLACED and state.phase[row, current_slot] == CLOSED
+        if only_free and (has_left or state.n_owned_tasks[row, entity] > 0):
             continue
 
         lp.cost[row, n_candidates] = service_cost(state, row, entity, slot)
@@ -58,10 +58,10 @@ def task_cover_cost(lp: Workspace, mission: Mission, task: int, costs: Array, ne
 
     Args:
         lp: a workspace with room for the mission. Its first row is overwritten.
-        mission: gives the abilities and the need.
+        mission: the mission that contains the task.
         task: an index into the task list.
-        costs: of each entity, [M]. The task's owner is left out, whatever its cost.
-        need_factor: the share of the need that has to be covered.
+        costs: the cost of each entity, [M]. The task's owner is always excluded.
+        need_factor: the fraction of the need that has to be covered.
     """
     if need_factor == 0.0:
         return 0.0
@@ -87,7 +87,7 @@ def initial_costs(mission: Mission, task: int) -> Array:
 def initial_cover_costs(mission: Mission) -> Array:
     """Return the cover cost of each task with all entities free at their start positions, [Q].
 
-    This is no lower bound if entities travel and their costs depend on their positions; see `bounds.task_bounds`.
+    This is not a lower bound if entities travel and their costs depend on their positions; see `bounds.task_bounds`.
     """
     lp = empty_workspace(1, mission.n_entities, mission.n_abilities)
     tasks = range(mission.n_tasks)

@@ -11,15 +11,17 @@ from allocenv.problems.task.teams.cover import slot_cover_cost
 from allocenv.problems.task.teams.scratch import Scratch
 from allocenv.problems.task.teams.simplex import Workspace
 
-PRICE_FLOOR = 0.1  # this share of the mean dual price is added to each, so that no needed ability is worthless
-RESOLVE_AT = 0.95  # the linear program is solved again once the need has shrunk to this share
+PRICE_FLOOR_FRACTION = (
+    0.1  # this fraction of the mean dual price is added to each price, so no needed ability is worthless
+)
+RECOMPUTE_NEED_FRACTION = 0.95  # the linear program is solved again once the need has shrunk to this fraction
 
 
 @kernel
 def update_duals(rules: Rules, state: State, lp: Workspace, scratch: Scratch, row: int, slot: int) -> None:
     """Update the slot's `cover_cost` and, if they are out of date, its `ability_value` and `saving`.
 
-    The linear program takes most of a decision's time. So between two solves, the cover cost is scaled with the need.
+    The linear program dominates the decision time, so between solves the cover cost is just scaled with the need.
     """
     total_need = 0.0
     for k in range(state.n_abilities[row]):
@@ -31,7 +33,7 @@ def update_duals(rules: Rules, state: State, lp: Workspace, scratch: Scratch, ro
             costs_vary = costs_vary or state.rate[row, entity] + state.slot_rate[row, slot] > 0.0
 
     is_same_task = scratch.solved_task[row, slot] == state.slot_task[row, slot]
-    if is_same_task and not costs_vary and total_need >= RESOLVE_AT * scratch.solved_need[row, slot]:
+    if is_same_task and not costs_vary and total_need >= RECOMPUTE_NEED_FRACTION * scratch.solved_need[row, slot]:
         scratch.cover_cost[row, slot] = scratch.solved_cost[row, slot] * total_need / scratch.solved_need[row, slot]
         return
 
@@ -47,7 +49,7 @@ def update_duals(rules: Rules, state: State, lp: Workspace, scratch: Scratch, ro
 
 @kernel
 def _read_duals(state: State, lp: Workspace, scratch: Scratch, row: int, slot: int) -> None:
-    """Write what a unit of each ability, and each entity, saves in the cover that has just been solved."""
+    """Write the savings per unit of each ability, and per entity, from the linear program that was just solved."""
     need = state.alloc.capacity[row, :, slot]
     ability_value = scratch.ability_value[row, slot]
 
@@ -74,4 +76,4 @@ def _read_duals(state: State, lp: Workspace, scratch: Scratch, row: int, slot: i
 
     for k in range(state.n_abilities[row]):
         if need[k] > 0:
-            ability_value[k] = (ability_value[k] + PRICE_FLOOR * total_price / n_needed + EPSILON) / need[k]
+            ability_value[k] = (ability_value[k] + PRICE_FLOOR_FRACTION * total_price / n_needed + EPSILON) / need[k]

@@ -1,4 +1,4 @@
-"""The features by which a team is scored. Their number does not depend on the size of the mission.
+"""The features used to score a team. Their number does not depend on the size of the mission.
 
 Times are in tenths of the horizon. A team's cost is compared with the cover cost of its task (`cover.py`), and an
 entity's "saving" is how much it lowers that cover cost (`duals.py`).
@@ -21,12 +21,12 @@ _columns = Columns()
 
 # The first features are the same for all teams of a round.
 BIAS = _columns.add("constant 1")
-TIME_LEFT = _columns.add("time left, as a share of the horizon")
+TIME_LEFT = _columns.add("time left, as a fraction of the horizon")
 PRESSURE = _columns.add("pressure: log2 of the remaining tasks per slot and time left (-4 to 4), / 2")
 LOAD = _columns.add("load: log2 of the remaining tasks' cover cost per fleet cost and time left (-5 to 3), + 1, / 2")
 QUEUE = _columns.add("unopened tasks per slot (up to 12), / 6")
-FREE_COST = _columns.add("cost of the free entities, as a share of the fleet's")
-OPEN_SLOTS = _columns.add("share of the slots that are open")
+FREE_COST = _columns.add("cost of the free entities, as a fraction of the fleet's")
+OPEN_SLOTS = _columns.add("fraction of the slots that are open")
 NEXT_FINISH = _columns.add("time until the next team finishes (up to 2)")
 ROUND_FEATURES = _columns.descriptions
 
@@ -35,7 +35,7 @@ MARGIN = _columns.add("margin: (value - team cost) / value")
 VALUE = _columns.add("log2 of the value (-3 to 3), / 2")
 DURATION = _columns.add("duration: time until the task would be done (up to 3)")
 MEMBER_WAIT = _columns.add("mean time that members wait for the last one to arrive (up to 3)")
-TIME_LEFT_AFTER = _columns.add("time left when the task is done, as a share of the horizon")
+TIME_LEFT_AFTER = _columns.add("time left when the task is done, as a fraction of the horizon")
 AGE = _columns.add("age of the task (up to 3)")
 GRACE_LEFT = _columns.add("time until the value starts to decay (-1 to 1)")
 SCARCITY = _columns.add("need / total ability of the free entities, for the scarcest ability (up to 2)")
@@ -66,7 +66,7 @@ def write_round_features(rules: Rules, state: State, scratch: Scratch, row: int)
     free_cost = 0.0
     for entity in range(state.n_entities[row]):
         fleet_cost += state.cost[row, entity]
-        if scratch.free[row, entity]:
+        if scratch.is_free[row, entity]:
             free_cost += state.cost[row, entity]
 
     n_slots = state.n_slots[row]
@@ -123,8 +123,8 @@ def write_team_features(rules: Rules, state: State, scratch: Scratch, row: int, 
     features = scratch.features[row]
     features[EXCESS] = clip(cost / max(scratch.cover_cost[row, slot], EPSILON) - 1.0, 0.0, 3.0)
     features[MARGIN] = (value - cost) / value
-    features[VALUE] = clip(np.log2(value / state.scale[row]), -3.0, 3.0) / 2.0
-    features[NET] = clip(np.log2((value - cost) / state.scale[row]), -4.0, 4.0) / 2.0
+    features[VALUE] = clip(np.log2(value / state.reward_scale[row]), -3.0, 3.0) / 2.0
+    features[NET] = clip(np.log2((value - cost) / state.reward_scale[row]), -4.0, 4.0) / 2.0
     features[OPPORTUNITY_COST] = min(opportunity_cost / cost, 3.0) if cost > 0.0 else 0.0
 
     time_unit = TIME_UNIT * rules.horizon
@@ -173,7 +173,7 @@ def _summarise_team(
 
 @merged
 def _write_supply_features(state: State, scratch: Scratch, row: int, slot: int, time_unit: float) -> None:
-    """Write the features that say what the fleet can offer the slot's task, now and soon."""
+    """Write the features that describe what the fleet can offer the slot's task, now and soon."""
     features = scratch.features[row]
     for k in range(state.n_abilities[row]):
         scratch.free_ability[row, k] = 0
@@ -183,13 +183,13 @@ def _write_supply_features(state: State, scratch: Scratch, row: int, slot: int, 
     saving_soon = 0.0
     for entity in range(state.n_entities[row]):
         saving = scratch.saving[row, slot, entity]
-        its_slot = as_index(state.alloc.bin_of[row, entity])
-        if scratch.free[row, entity]:
+        current_slot = as_index(state.alloc.bin_of[row, entity])
+        if scratch.is_free[row, entity]:
             saving_free += saving
             for k in range(state.n_abilities[row]):
                 scratch.free_ability[row, k] += state.alloc.demand[row, entity, 0, k]
-        elif saving > 0.0 and its_slot != UNPLACED and state.phase[row, its_slot] == CLOSED:
-            busy_time = (state.finish_time[row, its_slot] - state.now[row]) / time_unit
+        elif saving > 0.0 and current_slot != UNPLACED and state.phase[row, current_slot] == CLOSED:
+            busy_time = (state.finish_time[row, current_slot] - state.now[row]) / time_unit
             if busy_time <= features[NEXT_FINISH] + EPSILON:
                 saving_next += saving
             if busy_time <= 1.0:

@@ -1,6 +1,6 @@
 """Greedy construction of a team.
 
-The functions read `free`, `price` and `ability_value` from the scratch arrays, and write `team`, `members` and
+The functions read `is_free`, `price` and `ability_value` from the scratch arrays, and write `team`, `members` and
 `team_ability`. They are merged into their callers, because a call that passes the state takes a microsecond.
 
 Sources: Chvatal, "A greedy heuristic for the set-covering problem", 1979; Dobson, "Worst-case analysis of greedy
@@ -13,15 +13,15 @@ from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.state import State
 from allocenv.problems.task.teams.scratch import Scratch
 
-NO_TEAM = -1  # in place of the size of a team
+NO_TEAM = -1  # returned instead of a team size if no team exists
 
 
 @merged
 def greedy_cover(state: State, scratch: Scratch, row: int, slot: int) -> int:
-    """Complete the slot's team with the entities that bring the most per price.
+    """Complete the slot's team with the entities that add the most value per unit of price.
 
     Returns:
-        The number of entities that join those already committed, or NO_TEAM if the free ones do not suffice.
+        The number of entities added to those already committed, or NO_TEAM if the free entities are not enough.
     """
     for entity in range(state.n_entities[row]):
         scratch.team[row, slot, entity] = False
@@ -40,7 +40,7 @@ def greedy_cover(state: State, scratch: Scratch, row: int, slot: int) -> int:
 
 @merged
 def drop_redundant(state: State, scratch: Scratch, row: int, slot: int, n_members: int) -> None:
-    """Drop the redundant ones among the members that `greedy_cover` has added, most expensive first."""
+    """Drop any redundant members that `greedy_cover` added, most expensive first."""
     for position in range(n_members):
         member = scratch.members[row, position]
         if _covers_need(state, scratch, row, slot, member):
@@ -50,12 +50,12 @@ def drop_redundant(state: State, scratch: Scratch, row: int, slot: int, n_member
 
 
 @merged
-def _covers_need(state: State, scratch: Scratch, row: int, slot: int, without: int) -> bool:
-    """Return whether the team being built covers the slot's need without one member, which may be NO_ITEM."""
+def _covers_need(state: State, scratch: Scratch, row: int, slot: int, excluded_member: int) -> bool:
+    """Return whether the team being built covers the slot's need, ignoring `excluded_member` (may be NO_ITEM)."""
     for k in range(state.n_abilities[row]):
         amount = scratch.team_ability[row, k]
-        if without != NO_ITEM:
-            amount -= state.alloc.demand[row, without, 0, k]
+        if excluded_member != NO_ITEM:
+            amount -= state.alloc.demand[row, excluded_member, 0, k]
         if amount < state.alloc.capacity[row, k, slot]:
             return False
     return True
@@ -63,11 +63,11 @@ def _covers_need(state: State, scratch: Scratch, row: int, slot: int, without: i
 
 @merged
 def _best_addition(state: State, scratch: Scratch, row: int, slot: int) -> int:
-    """Return the free entity that brings the most value of lacking abilities per price, or NO_ITEM."""
+    """Return the free entity that adds the most needed ability value per unit of price, or NO_ITEM."""
     best_entity = as_index(NO_ITEM)
     best_ratio = 0.0
     for entity in range(state.n_entities[row]):
-        if not scratch.free[row, entity] or scratch.team[row, slot, entity]:
+        if not scratch.is_free[row, entity] or scratch.team[row, slot, entity]:
             continue
 
         value = 0.0

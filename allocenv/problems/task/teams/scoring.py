@@ -1,7 +1,7 @@
 """The steps of a round, in which a team is built for each open task and scored by linear weights (`weights.py`).
 
-A round starts with `begin_round` and `round_prices`. Then `build_and_score` and `reserve_team` alternate until no more
-teams are to leave. The environment's proposals and the policy `linear_cma` both work this way.
+A round starts with `begin_round` and `round_prices`. Then `build_and_score` and `reserve_team` alternate until there
+are no more teams to send. The environment's proposals and the `linear_cma` policy both work this way.
 """
 
 from typing import NamedTuple
@@ -42,7 +42,7 @@ from allocenv.problems.task.teams.weights import (
 
 
 class Prices(NamedTuple):
-    """The surcharges with which the teams of a round are built."""
+    """The surcharges used to build the teams of a round."""
 
     travel: float  # per unit of time that a member travels
     opportunity: float  # per unit of cost that a member would save the other open tasks
@@ -54,7 +54,7 @@ def begin_round(rules: Rules, state: State, lp: Workspace, scratch: Scratch, row
     """Discard the last round's teams. Write the free entities, their savings and the features of the round."""
     for entity in range(state.n_entities[row]):
         scratch.planned_slot[row, entity] = NO_SLOT
-        scratch.free[row, entity] = is_free(state, row, entity)
+        scratch.is_free[row, entity] = is_free(state, row, entity)
         scratch.total_saving[row, entity] = 0.0
 
     any_undecided = False
@@ -79,7 +79,7 @@ def begin_round(rules: Rules, state: State, lp: Workspace, scratch: Scratch, row
 
 @kernel
 def round_prices(rules: Rules, state: State, scratch: Scratch, weights: Array, row: int) -> Prices:
-    """Return the prices that the weights [N_WEIGHTS] give for the features of the round."""
+    """Return the prices, computed from the weights [N_WEIGHTS] and the round features."""
     features = scratch.features[row]
     pressure = features[PRESSURE]
     load = features[LOAD]
@@ -105,7 +105,7 @@ def round_prices(rules: Rules, state: State, scratch: Scratch, weights: Array, r
     slot_time += weights[SLOT_TIME_PRICE_X_LOAD] * load
     slot_time += weights[SLOT_TIME_PRICE_X_QUEUE] * features[QUEUE]
     has_queue = state.next_task[row] < state.n_tasks[row]
-    slot_time_price = max(slot_time, 0.0) * state.scale[row] / time_unit if has_queue else 0.0
+    slot_time_price = max(slot_time, 0.0) * state.reward_scale[row] / time_unit if has_queue else 0.0
 
     return Prices(travel_price, opportunity_price, slot_time_price)
 
@@ -122,7 +122,7 @@ def build_and_score(
     """
     if not scratch.is_built[row, slot]:
         for entity in range(state.n_entities[row]):
-            if scratch.free[row, entity]:
+            if scratch.is_free[row, entity]:
                 saving_for_others = scratch.total_saving[row, entity] - scratch.saving[row, slot, entity]
                 price = service_cost(state, row, entity, slot)
                 price += prices.travel * travel_time(rules, state, row, entity, slot)
@@ -155,7 +155,7 @@ def reserve_team(state: State, scratch: Scratch, row: int, slot: int) -> None:
         if not scratch.team[row, slot, entity]:
             continue
 
-        scratch.free[row, entity] = False
+        scratch.is_free[row, entity] = False
         scratch.planned_slot[row, entity] = slot
         for other in range(state.n_slots[row]):
             if scratch.team[row, other, entity]:

@@ -6,7 +6,7 @@ from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.problems.task.state import NO_SLOT, NO_TASK, Shape
 
-NO_PLAN = -1  # in `expected_steps`
+NO_PLAN = -1  # marks a row without a plan in `expected_steps`
 
 
 class Scratch(NamedTuple):
@@ -15,29 +15,29 @@ class Scratch(NamedTuple):
     # The plan of the round; see `solvers/execution.py`
     planned_slot: Annotated[LongArray, "B M"]  # the slot that each entity will join, or NO_SLOT
     expected_steps: Annotated[IntArray, "B"]  # the state's `steps_left` while the plan is valid, or NO_PLAN
-    steps_at_planning: Annotated[IntArray, "B"]  # its `steps_left` when the round was planned
+    steps_at_planning: Annotated[IntArray, "B"]  # the state's `steps_left` when the round was planned
 
     # The team of each slot
-    free: Annotated[BoolArray, "B M"]  # the entity can still be planned in this round
+    is_free: Annotated[BoolArray, "B M"]  # the entity can still be planned in this round
     team: Annotated[BoolArray, "B T M"]  # the cheapest team found among the free entities
     is_built: Annotated[BoolArray, "B T"]  # `team` is up to date
-    is_decided: Annotated[BoolArray, "B T"]  # in this round, the slot has got its team or cannot get one
+    is_decided: Annotated[BoolArray, "B T"]  # in this round, the slot already has a team or cannot get one
     score: Annotated[Array, "B T"]
 
     # The team being built
-    price: Annotated[Array, "B M"]  # of each entity for this team: its cost, with surcharges
+    price: Annotated[Array, "B M"]  # each entity's cost for this team, plus surcharges
     team_ability: Annotated[LongArray, "B K"]
     members: Annotated[LongArray, "B M"]  # most expensive first
     candidates: Annotated[LongArray, "B M"]  # the entity behind each variable of the linear program
     travel: Annotated[Array, "B M"]  # the travel time of each entity to the task
-    best_team: Annotated[BoolArray, "B M"]  # of the candidates tried so far
-    free_ability: Annotated[LongArray, "B K"]  # the total of the free entities
-    features: Annotated[Array, "B F"]  # of the round and this team; see `features.py`
+    best_team: Annotated[BoolArray, "B M"]  # the best of the candidate teams tried so far
+    free_ability: Annotated[LongArray, "B K"]  # the total ability of the free entities
+    features: Annotated[Array, "B F"]  # the round and team features; see `features.py`
 
     # The cheapest cover of each slot by the whole fleet; see `duals.py`
     cover_cost: Annotated[Array, "B T"]
-    ability_value: Annotated[Array, "B T K"]  # what a unit of each ability saves in it
-    saving: Annotated[Array, "B T M"]  # what each entity saves in it
+    ability_value: Annotated[Array, "B T K"]  # the saving per unit of each ability
+    saving: Annotated[Array, "B T M"]  # the saving from each entity
     total_saving: Annotated[Array, "B M"]  # the sum of `saving` over the open slots
     solved_task: Annotated[LongArray, "B T"]  # the task for which its linear program was last solved, or NO_TASK
     solved_need: Annotated[Array, "B T"]  # the total need at that time

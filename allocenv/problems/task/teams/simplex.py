@@ -1,8 +1,8 @@
 """The linear relaxation of the cheapest team, solved by the dual simplex method.
 
 The program is: minimise c.x subject to A x >= 1 and 0 <= x <= 1. Column j of A holds the abilities of entity j as
-shares of the need, and an entity may be sent in part. There are few constraints (one per ability, 1 to 8) and many
-entities, so the solver maintains the inverse of the K by K basis matrix.
+fractions of the need. There are few constraints (one per ability, 1 to 8) and many entities, so the solver maintains
+the inverse of the K by K basis matrix.
 
 With m entities, variable j < m is an entity and variable m + k is the surplus of ability k, whose coefficient is -1.
 
@@ -21,7 +21,7 @@ from allocenv.problems.task.indices import as_index
 TOLERANCE = 1e-9
 TIE_TOLERANCE = 1e-12  # of the ratio test
 MAX_PIVOTS = 1000
-NONE = -1  # in place of a variable or a position in the basis
+NO_INDEX = -1  # no variable, or no position in the basis
 
 
 class Workspace(NamedTuple):
@@ -29,22 +29,22 @@ class Workspace(NamedTuple):
 
     # The problem, which the caller writes
     cost: Annotated[Array, "B M"]
-    ability: Annotated[Array, "B M K"]  # as shares of the need
+    ability: Annotated[Array, "B M K"]  # as fractions of the need
 
     # The simplex method
-    reduced_cost: Annotated[Array, "B M+K"]  # at the optimum, those of the surpluses are the dual prices
-    at_upper: Annotated[BoolArray, "B M"]  # the entity is sent whole, unless it is in the basis
+    reduced_cost: Annotated[Array, "B M+K"]  # at the optimum, the surplus variables' entries are the dual prices
+    at_upper: Annotated[BoolArray, "B M"]  # the entity is at its upper bound of 1, unless it is in the basis
     basis: Annotated[LongArray, "B K"]  # the basic variables
     in_basis: Annotated[BoolArray, "B M+K"]
-    inverse: Annotated[Array, "B K K"]  # of the basis matrix
+    inverse: Annotated[Array, "B K K"]  # the inverse of the basis matrix
     basic_value: Annotated[Array, "B K"]
     pivot_row: Annotated[Array, "B M+K"]
     pivot_column: Annotated[Array, "B K"]
 
     # Branch and bound; see `branch_and_bound.py`
-    member: Annotated[BoolArray, "B M"]  # the best team found
+    is_member: Annotated[BoolArray, "B M"]  # the best team found
     core: Annotated[LongArray, "B M"]  # the entities that may differ from the relaxation, by increasing reduced cost
-    path: Annotated[LongArray, "B M"]  # the positions in `core` of those that differ at the current node, decreasing
+    path: Annotated[LongArray, "B M"]  # the positions in `core` that are flipped at the current node, decreasing
     surplus: Annotated[Array, "B K"]  # the abilities beyond the need at the current node
     max_change: Annotated[Array, "B M+1 K"]  # how much the first j entities of `core` can add to the surplus
     min_change: Annotated[Array, "B M+1 K"]  # how much they can take from it, as a negative number
@@ -77,7 +77,7 @@ def solve_relaxation(lp: Workspace, row: int, n_entities: int, n_abilities: int)
 
     for _ in range(MAX_PIVOTS):
         # The basic variable that is farthest outside its bounds leaves.
-        leaving = as_index(NONE)
+        leaving = as_index(NO_INDEX)
         max_violation = TOLERANCE
         violated_bound = 0.0
         for k in range(n_abilities):
@@ -90,11 +90,11 @@ def solve_relaxation(lp: Workspace, row: int, n_entities: int, n_abilities: int)
                 leaving = k
                 max_violation = value - 1.0
                 violated_bound = 1.0
-        if leaving == NONE:
+        if leaving == NO_INDEX:
             break
 
         entering = _ratio_test(lp, row, n_entities, n_abilities, leaving, violated_bound)
-        if entering == NONE:
+        if entering == NO_INDEX:
             return np.inf
         _pivot(lp, row, n_entities, n_abilities, leaving, entering, violated_bound)
 
@@ -110,11 +110,11 @@ def solve_relaxation(lp: Workspace, row: int, n_entities: int, n_abilities: int)
 
 @kernel
 def _ratio_test(lp: Workspace, row: int, n_entities: int, n_abilities: int, leaving: int, bound: float) -> int:
-    """Write the pivot row, and return the variable that enters by the dual ratio test, or NONE.
+    """Write the pivot row, and return the variable that enters by the dual ratio test, or NO_INDEX.
 
     The variable at position `leaving` of the basis has to move to `bound`, 0 or 1. Ties go to the larger pivot.
     """
-    entering = as_index(NONE)
+    entering = as_index(NO_INDEX)
     min_ratio = np.inf
     pivot_size = 0.0
     for j in range(n_entities + n_abilities):

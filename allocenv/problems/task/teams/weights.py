@@ -1,7 +1,7 @@
-"""The weight vector by which teams are built and scored, and its files.
+"""The weight vector used to build and score teams, and its file format.
 
-The vector starts with one weight per feature (`features.py`), which give a team's score. Three prices follow, each a
-linear function of features of the round (`scoring.py`).
+The vector starts with one scoring weight per feature (`features.py`). The coefficients of three prices follow; each
+price is a linear function of the round features (`scoring.py`).
 """
 
 from collections.abc import Mapping
@@ -35,9 +35,9 @@ SLOT_TIME_PRICE_X_QUEUE = _columns.add("the same x unopened tasks per slot")
 N_WEIGHTS = len(_columns.descriptions)
 
 TENSOR_SIZES = {"score": N_FEATURES, "prices": SLOT_TIME_PRICE - TRAVEL_PRICE, "slot_time": N_WEIGHTS - SLOT_TIME_PRICE}
-LEGACY_TENSOR_SIZES = {"score": 26, "slot_time": 0}  # in older files; the weights that were added later are 0 there
+LEGACY_TENSOR_SIZES = {"score": 26, "slot_time": 0}  # sizes in older files; weights added since then default to 0
 
-PRETRAINED_FOLDER = Path(str(files("allocenv.agents"))) / "pretrained"  # only files: problems do not import agents
+PRETRAINED_FOLDER = Path(str(files("allocenv.agents"))) / "pretrained"  # a path only: problems must not import agents
 
 
 def patience_weights(tolerance: float = 0.3, travel_weight: float = 0.0, slot_time: float = 0.0) -> Array:
@@ -45,8 +45,8 @@ def patience_weights(tolerance: float = 0.3, travel_weight: float = 0.0, slot_ti
 
     Args:
         tolerance: a team is sent if it costs less than (1 + tolerance) times the cover cost of its task.
-        travel_weight: the weight TRAVEL_PRICE.
-        slot_time: the weight SLOT_TIME_PRICE.
+        travel_weight: the value of the TRAVEL_PRICE weight.
+        slot_time: the value of the SLOT_TIME_PRICE weight.
     """
     weights = np.zeros(N_WEIGHTS)
     weights[BIAS] = tolerance

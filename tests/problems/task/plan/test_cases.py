@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 from allocenv.cli.app import app
 from allocenv.core.solver import SolverOptions
 from allocenv.problems.registry import solvers_of
-from allocenv.problems.task.plan.current import Now
+from allocenv.problems.task.plan.current import ReplanRequest
 from allocenv.problems.task.plan.document import plan_json
 from allocenv.problems.task.plan.figure import plan_figure
 from allocenv.problems.task.plan.options import PlanOptions
@@ -67,7 +67,7 @@ def test_what_could_be_a_constraint_is_never_dropped(mission, message, tmp_path)
 def test_descriptions_empty_fields_and_those_asked_for_are_carried(tmp_path):
     mission = one_task(CustomerName="Ada", zip_code=8001, breaks=[], priority="A", time_window=[[5, 9]])
     plan = planned({**mission, "carry": ["priority"]}, tmp_path)
-    assert plan.carried["job"] == {"CustomerName": "Ada", "zip_code": "8001", "breaks": "", "priority": "A"}
+    assert plan.carried_fields["job"] == {"CustomerName": "Ada", "zip_code": "8001", "breaks": "", "priority": "A"}
     assert starts(plan) == {"job": 5}
 
 
@@ -101,7 +101,7 @@ def test_null_in_a_matrix_means_no_way(tmp_path):
 
     mission["tasks"][1]["entity"] = "left"
     (unserved,) = planned(mission, tmp_path).unserved
-    assert "travel_times has no direct way there" in unserved.reason
+    assert "travel_times has no direct route there" in unserved.reason
 
 
 @settings(max_examples=30)
@@ -123,13 +123,13 @@ def test_rules_broken_by_work_that_has_begun_are_listed(tmp_path):
     mission = one_task(work=30, deadline=60)
     mission["entities"][0]["available"] = [0, 80]
     (tmp_path / "plan.json").write_text(plan_json(planned(mission, tmp_path)))
-    now = Now(tmp_path / "plan.json", 20.0)
+    now = ReplanRequest(tmp_path / "plan.json", 20.0)
     assert planned(mission, tmp_path, now=now).violations == ()
 
     mission["tasks"][0]["work"] = 90
     assert planned(mission, tmp_path, now=now).violations == (
         "job ends at 90.00, and has to end by 60.00",
-        "van is busy until 90.00, but available until 80.00 only",
+        "van is busy until 90.00, but only available until 80.00",
     )
 
 

@@ -11,7 +11,7 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 from allocenv.cli.app import app
-from allocenv.problems.task.plan.current import Now
+from allocenv.problems.task.plan.current import ReplanRequest
 from allocenv.problems.task.plan.document import plan_json
 from allocenv.problems.task.plan.example import example_mission
 from allocenv.problems.task.plan.figure import plan_figure
@@ -186,9 +186,9 @@ def test_names_of_abilities_mean_one_of_each(tmp_path):
 @pytest.mark.parametrize(
     ("mission", "remark"),
     [
-        (one_person([{"id": "a", "x": 500, "y": 600}]), "no x and y given for Tom: taken to be at (0, 0)"),
+        (one_person([{"id": "a", "x": 500, "y": 600}]), "no x and y given for Tom: assumed to be at (0, 0)"),
         (one_person([{"id": "a", "x": 5, "y": 6}, {"id": "b"}]), "no x and y given for b, Tom: taken"),
-        (town(coordinates="lonlat", horizon=480), "speed: none given; 1 km in a unit of time is assumed"),
+        (town(coordinates="lonlat", horizon=480), "speed: none given; assuming 1 km per unit of time"),
         (town(coordinates="lonlat", horizon=480, speed=50), "if times are in minutes, 50 km/h are 0.83"),
         (town(coordinates="lonlat", horizon=480, speed=0.8), ""),
     ],
@@ -227,7 +227,7 @@ def test_what_is_left_out_tells_what_would_help(tmp_path):
     assert told.endswith("it would fit at 0.00 with 1 more gas, or if Ana worked until 120.00")
     far = {"entities": people, "tasks": [{"id": "far", "x": 50, "y": 0}], "return_home": True}
     assert (
-        "Ana would be home at 101.00, but is available until 100.00 only" in reasons(planned(far, tmp_path)[0])["far"]
+        "Ana would be home at 101.00, but is only available until 100.00" in reasons(planned(far, tmp_path)[0])["far"]
     )
 
 
@@ -237,7 +237,7 @@ def test_the_rest_of_a_day_is_planned_anew_with_few_changes(tmp_path):
     (tmp_path / "plan.json").write_text(json.dumps(before))
     sick = next(name for one in before["tasks"] if one["starts"] > 100 for name in teams(before)[one["task"]])
     mission["tasks"].append({"id": "urgent", "needs": [0, 1], "x": 1, "y": 1, "work": 30, "latest_start": 200})
-    after, notes = planned(mission, tmp_path, 1.0, now=Now(tmp_path / "plan.json", 100.0, [sick]))
+    after, notes = planned(mission, tmp_path, 1.0, now=ReplanRequest(tmp_path / "plan.json", 100.0, [sick]))
     assert "urgent" in teams(after)
     assert "tasks planned before" in notes[-1]
     now = {one["task"]: one for one in after["tasks"]}
@@ -248,7 +248,7 @@ def test_the_rest_of_a_day_is_planned_anew_with_few_changes(tmp_path):
         elif one["task"] in now:
             assert min(member["leaves"] for member in now[one["task"]]["team"]) >= 100
             assert sick not in teams(after)[one["task"]]
-    unchanged, _ = planned(town(return_home=True), tmp_path, 0.5, now=Now(tmp_path / "plan.json", 100.0))
+    unchanged, _ = planned(town(return_home=True), tmp_path, 0.5, now=ReplanRequest(tmp_path / "plan.json", 100.0))
     assert teams(unchanged) == teams(before)
     assert [one["starts"] for one in unchanged["tasks"]] == pytest.approx([one["starts"] for one in before["tasks"]])
 
@@ -256,7 +256,7 @@ def test_the_rest_of_a_day_is_planned_anew_with_few_changes(tmp_path):
 def again(mission, folder, time, absent=()):
     """The plan in the folder, planned anew at this time and put in its place; and notes."""
     (folder / "mission.json").write_text(json.dumps(mission))
-    options = PlanOptions(seconds=0.3, now=Now(folder / "plan.json", time, absent))
+    options = PlanOptions(seconds=0.3, now=ReplanRequest(folder / "plan.json", time, absent))
     document, notes, _ = plan_mission(Console(quiet=True), folder / "mission.json", options)
     (folder / "plan.json").write_text(plan_json(document))
     plan = json.loads(plan_json(document))
@@ -302,7 +302,7 @@ def test_one_late_visit_changes_one_other(tmp_path):
         del task["entity"]
     starts, notes = again({"entities": people, "tasks": tasks}, tmp_path, 20)
     assert starts == {"0": 0, "1": 40, "2": 80, "3": 120}
-    assert "0 start at another time; with another team: 1 (Ben)" in notes[-1]
+    assert "0 start at a different time; with a different team: 1 (Ben)" in notes[-1]
 
 
 def test_who_takes_over_from_the_absent_keeps_the_times(tmp_path):
@@ -367,12 +367,12 @@ def test_a_task_without_needs_takes_anyone(tmp_path):
         (town(entity={"skils": 5}), r"entities\[0\]: found 'skils'"),
         (town(task={"panel": {"entity": "Bem"}}), "found 'Bem'.* did you mean 'Ben'"),
         (town(task={"panel": {"after": "boilr"}}), "found 'boilr'.* did you mean 'boiler'"),
-        (town(task={"panel": {"id": "boiler"}}), r"found 'boiler', expected ids that differ; tasks\[0\] has it too"),
+        (town(task={"panel": {"id": "boiler"}}), r"found 'boiler', expected a unique id; tasks\[0\] has it too"),
         (town(task={"time_window": [60, 0]}), "the earlier one first"),
         (town(speed=0), "speed: found 0"),
         (town(task={"panel": {"time_window": "08:00-10:77"}}), "found '10:77', expected a time such as 08:30"),
         (town(task={"panel": {"needs": {"1": 1}, "time_windw": [0, 5]}}), "did you mean 'time_window'"),
-        (town(task={"panel": {"id": None}}), r"tasks\[1\], id: found None, expected a name, as others have"),
+        (town(task={"panel": {"id": None}}), r"tasks\[1\], id: found None, expected a name, like the other records"),
         ({"entities": [{"abilities": {"WP": 1}}], "tasks": [{"needs": {"wp": 1}}]}, "did you mean 'WP'"),
         ({"entities": [{"abilities": {"WP": 1}}], "tasks": [{"WP": 1}]}, "expected the name need_WP"),
         (town(task={"panel": {"needs": {"1": 1, "3": 1}}}), "an ability that an entity has: 1, 2"),

@@ -45,7 +45,7 @@ def test_tables_give_a_mission_in_thousandths_where_they_have_fractions(tmp_path
     assert mission.ability.tolist() == [[3000, 500], [4000, 1000]]
     assert mission.task_names == ("second", "first")  # by arrival
     assert mission.need.tolist() == [[9000, 9000], [5000, 1000]]
-    assert mission.impossible.tolist() == [0]
+    assert mission.impossible_tasks.tolist() == [0]
     assert mission.work.tolist() == [2.0, 1.0]
 
 
@@ -61,7 +61,7 @@ def test_a_problem_begins_at_a_file(tmp_path):
     [
         (PEOPLE.replace("4,1", "-4,1"), JOBS, r"entities\.csv: line 3, ability_1: found '-4'"),
         (PEOPLE.replace("4,1", "4,nan"), JOBS, r"entities\.csv: line 3, ability_2: found 'nan'"),
-        (PEOPLE.replace("bob", "ann"), JOBS, r"line 3, id: found 'ann', expected ids that differ"),
+        (PEOPLE.replace("bob", "ann"), JOBS, r"line 3, id: found 'ann', expected a unique id"),
         (PEOPLE, JOBS.replace("2,2,1,3", "nan,2,1,3"), r"tasks\.csv: line 2, x: found 'nan', expected a finite"),
         (PEOPLE, JOBS.replace("5,1,2", "5,-1,2"), r"tasks\.csv: line 2, need_2: found '-1'"),
         (PEOPLE, JOBS.replace("5,1,2,2", "0,0,2,2"), r"tasks\.csv: line 2, needs: .* at least one above 0"),

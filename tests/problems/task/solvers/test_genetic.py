@@ -96,33 +96,33 @@ def test_a_policy_of_rounds_plays_legally(monkeypatch):
     batch.load([mission])
     monkeypatch.setattr(genetic, "evolve_assignment", partial(evolve_assignment, population=40, generations=60))
     policy = GeneticPolicy(np.random.default_rng(0))
-    while not batch.state.model.over[0]:
+    while not batch.state.model.is_over[0]:
         assert not batch.step(policy(batch)).illegal[0]
     assert -batch.costs()[0] == pytest.approx(9.0)
 
 
 def check_row(rules, s, b, rounds):
     """A row of the rounds, entity by entity and slot by slot."""
-    money, k = s.scale[b], s.n_abilities[b]
+    money, k = s.reward_scale[b], s.n_abilities[b]
     lacking = (s.alloc.capacity[b, :k] - s.alloc.used[b, :k]).clip(0)
     for t in range(s.phase.shape[1]):
-        assert rounds.open[b, t] == (s.phase[b, t] == 1)
-        if rounds.open[b, t]:
+        assert rounds.is_open[b, t] == (s.phase[b, t] == 1)
+        if rounds.is_open[b, t]:
             assert rounds.value[b, t] * money == pytest.approx(
                 s.slot_value[b, t] - s.team_cost[b, t], rel=1e-4, abs=1e-4
             )
     for i in range(s.cost.shape[1]):
-        assert rounds.free[b, i] == (i < s.n_entities[b] and s.alloc.bin_of[b, i] < 0 and s.blocked[b, i] == 0)
-        if not rounds.free[b, i]:
+        assert rounds.is_free[b, i] == (i < s.n_entities[b] and s.alloc.bin_of[b, i] < 0 and s.n_owned_tasks[b, i] == 0)
+        if not rounds.is_free[b, i]:
             continue
         ability = s.alloc.demand[b, i, 0, :k]
-        for t in np.flatnonzero(rounds.open[b]):
+        for t in np.flatnonzero(rounds.is_open[b]):
             offset = s.slot_xy[b, t] - s.xy[b, i]
             cost = s.cost[b, i] + 0.5 * (s.rate[b, i] + s.slot_rate[b, t]) * np.hypot(*offset)
             assert rounds.cost[b, i, t] * money == pytest.approx(cost, rel=1e-5)
             done = s.now[b] + travel_times(rules, offset) + s.task_work[b, s.slot_task[b, t]]
             helps = ((ability > 0) & (lacking[:, t] > 0)).any()
-            assert rounds.fits[b, i, t] == (helps and done <= rules.horizon + 1e-9)
+            assert rounds.can_serve[b, i, t] == (helps and done <= rules.horizon + 1e-9)
 
 
 @pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
@@ -132,11 +132,13 @@ def test_rows_say_what_their_states_say(preset):
     batch.reset(0)
     decisions, rng = RoundTracker(batch), np.random.default_rng(0)
     for _ in range(40):
-        rows, rounds = decisions.due()
-        chosen = np.where(rng.random(rounds.fits.shape[:2]) < 0.7, rng.integers(0, rounds.fits.shape[2]), NO_TASK)
-        ok = np.take_along_axis(rounds.fits, chosen.clip(0)[..., None], axis=2)[..., 0]
-        decisions.plan(rows, np.where(ok, chosen, NO_TASK))
-        assert not (batch.step(decisions.actions()).illegal & ~batch.state.model.over).any()
+        rows, rounds = decisions.pending_rounds()
+        chosen = np.where(
+            rng.random(rounds.can_serve.shape[:2]) < 0.7, rng.integers(0, rounds.can_serve.shape[2]), NO_TASK
+        )
+        ok = np.take_along_axis(rounds.can_serve, chosen.clip(0)[..., None], axis=2)[..., 0]
+        decisions.set_plans(rows, np.where(ok, chosen, NO_TASK))
+        assert not (batch.step(decisions.actions()).illegal & ~batch.state.model.is_over).any()
         together = observe_rounds(batch, np.arange(batch.n))
         for b in range(batch.n):
             check_row(problem.rules, batch.state.model, b, together)
@@ -148,7 +150,7 @@ def test_a_round_is_asked_again_only_once_something_has_changed():
     decisions = RoundTracker(batch)
     for _ in range(2):  # the second episode starts as the first did, and is asked about all the same
         batch.reset(0)
-        assert decisions.due()[0].tolist() == [0]
+        assert decisions.pending_rounds()[0].tolist() == [0]
         for _ in range(3):
             batch.step(decisions.actions())
-            assert decisions.due()[0].tolist() == []
+            assert decisions.pending_rounds()[0].tolist() == []

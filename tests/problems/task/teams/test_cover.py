@@ -53,8 +53,8 @@ def test_branch_and_bound_finds_the_cheapest_of_all_teams():
         work.cost[1, :m], work.ability[1, :m, :k] = cost, ability / need
         relaxed = solve_relaxation(work, 1, m, k)
         assert find_cheaper_team(work, 1, m, k, 100.0)
-        assert (work.member[1, :m] @ ability >= need).all()
-        assert work.member[1, :m] @ cost == pytest.approx(least)
+        assert (work.is_member[1, :m] @ ability >= need).all()
+        assert work.is_member[1, :m] @ cost == pytest.approx(least)
         assert not find_cheaper_team(work, 1, m, k, least - solve_relaxation(work, 1, m, k))
         fractional += least > relaxed + 0.01
     assert fractional > 200

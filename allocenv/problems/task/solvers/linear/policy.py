@@ -12,7 +12,7 @@ from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.model import advance, commit
 from allocenv.problems.task.problem import Task
-from allocenv.problems.task.rules import EVENTS, Rules
+from allocenv.problems.task.rules import EVENT_DRIVEN, Rules
 from allocenv.problems.task.solvers.execution import next_action
 from allocenv.problems.task.state import NO_SLOT, NO_TASK, OPEN, State
 from allocenv.problems.task.teams.features import N_FEATURES
@@ -25,7 +25,7 @@ class BestProposal:
     """The linear policy for `action="team"`. It scores the teams that the environment proposes.
 
     Args:
-        weights: [N_WEIGHTS]. Only those of the score are used, because the environment builds the teams.
+        weights: the weight vector, [N_WEIGHTS]. Only the scoring weights are used; the environment builds the teams.
     """
 
     def __init__(self, weights: Array) -> None:
@@ -43,7 +43,7 @@ class LinearPolicy:
     """The linear policy for `action="entity"`. It builds its own teams.
 
     Args:
-        weights: [N_WEIGHTS]; see `teams/weights.py`.
+        weights: the weight vector, [N_WEIGHTS]; see `teams/weights.py`.
     """
 
     def __init__(self, weights: Array) -> None:
@@ -68,13 +68,13 @@ class LinearPolicy:
 def net_values(problem: Task, missions: Sequence[Mission], population: Array) -> Array:
     """Return the net value that each weight vector [P, N_WEIGHTS] earns on each mission, [P, missions].
 
-    The result is that of `LinearPolicy`, but whole episodes run in one kernel.
+    The result matches `LinearPolicy`, but whole episodes run in one kernel.
 
     Raises:
-        ValueError: entities leave one by one, or the problem is in paper mode. There, run `LinearPolicy` on a batch.
+        ValueError: entities leave one by one, or the problem is in paper mode (use `LinearPolicy` on a batch instead).
     """
     problem.validate_teams_leave_together()
-    if problem.rules.stepping != EVENTS:
+    if problem.rules.step_function != EVENT_DRIVEN:
         raise ValueError(f"Expected mode 'fixed', got {problem.mode!r}.")
 
     problem = replace(problem, action="entity", teacher_score=False).for_instances(missions)
@@ -86,14 +86,14 @@ def net_values(problem: Task, missions: Sequence[Mission], population: Array) ->
     row_weights = np.repeat(population, len(missions), axis=0)
     scratch = empty_scratch(n_rows, problem.shape, N_FEATURES)
     _run_episodes(problem.rules, episode.model, episode.lp, scratch, row_weights, problem.max_steps)
-    return episode.model.net.reshape(len(population), len(missions))
+    return episode.model.net_value.reshape(len(population), len(missions))
 
 
 @kernel
 def _choose_actions(
     rules: Rules, state: State, lp: Workspace, scratch: Scratch, weights: Array, actions: IntArray
 ) -> None:
-    """Write the action of each row, after planning a new round where the last plan has ended."""
+    """Write each row's action, first planning a new round if the previous plan has ended."""
     for row in range(len(actions)):
         if scratch.expected_steps[row] != state.steps_left[row]:
             is_new_episode = state.steps_left[row] >= scratch.steps_at_planning[row]
@@ -110,10 +110,10 @@ def _choose_actions(
 def _run_episodes(
     rules: Rules, state: State, lp: Workspace, scratch: Scratch, row_weights: Array, max_rounds: int
 ) -> None:
-    """Run each row's episode to its end, with that row of the weights [B, N_WEIGHTS]. The scratch arrays are new."""
+    """Run each row's episode to the end with its own weights [B, N_WEIGHTS]. `scratch` must be freshly allocated."""
     for row in range(len(row_weights)):
         for _ in range(max_rounds):
-            if state.over[row]:
+            if state.is_over[row]:
                 break
 
             _plan_round(rules, state, lp, scratch, row_weights[row], row)

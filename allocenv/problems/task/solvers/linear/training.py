@@ -1,4 +1,4 @@
-"""The fitness function with which the agent `evolution` trains the linear policy."""
+"""The fitness function that the `evolution` agent uses to train the linear policy."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -18,7 +18,7 @@ SLOT_FACTOR_RANGE = (0.6, 2.4)
 TASKS_PER_SLOT_RANGE = (1.2, 24.0)
 NEED_FACTOR_RANGE = (0.4, 4.0)
 
-MIN_RETURN_UNIT = 0.05  # as a share of the value of all tasks, so that hard missions do not dominate the fitness
+MIN_RETURN_UNIT = 0.05  # as a fraction of the value of all tasks, so that hard missions do not dominate the fitness
 
 SETTING_RANGES = {
     "n_instances": (1, 10_000),
@@ -33,17 +33,17 @@ SETTING_RANGES = {
 class TeamFitness:
     """The returns of the linear policy's weights on new missions. See `FitnessFunction`.
 
-    All arguments but the problem are keys of the config's table `agent_params.fitness`.
+    All arguments except `problem` are keys in the `agent_params.fitness` config table.
 
     Args:
-        problem: must have `action="entity"`, and teams that leave together.
-        n_instances: how many missions each generation is evaluated on.
-        varied: the share of them that differ from the problem's own in their numbers of entities, slots and tasks, and
-            in the size of their needs. They teach the policy to use the features pressure and load.
-        start_at: the initial weights: `patience` for those of the patience rule, or `pretrained`.
-        patience: the tolerance of that rule; this and the next two go to `patience_weights`.
-        travel_weight: its price of travel.
-        slot_time: its price of slot time. Above 0, teams from ever smaller radii around a task are tried.
+        problem: the problem to train on. It must have `action="entity"` and teams that leave together.
+        n_instances: the number of missions that each generation is evaluated on.
+        varied: the fraction of missions with randomised sizes (entities, slots, tasks) and needs. These teach the
+            policy to use the pressure and load features.
+        start_at: the initial weights: `patience` for the patience rule, or `pretrained`.
+        patience: the patience rule's tolerance; see `patience_weights`.
+        travel_weight: the patience rule's price of travel.
+        slot_time: the patience rule's price of slot time. If positive, teams are built within shrinking radii.
     """
 
     problem: Task
@@ -82,7 +82,7 @@ class TeamFitness:
         return relative_nets
 
     def sample_varied_mission(self, rng: np.random.Generator) -> Mission:
-        """Return a mission of the problem's preset, with other sizes and another load."""
+        """Return a mission from the problem's preset, with randomised sizes and load."""
         fleet_factor = _log_uniform(rng, FLEET_FACTOR_RANGE)
         slot_factor = _log_uniform(rng, SLOT_FACTOR_RANGE)
         tasks_per_slot = _log_uniform(rng, TASKS_PER_SLOT_RANGE)

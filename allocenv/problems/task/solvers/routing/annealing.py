@@ -1,7 +1,7 @@
 """Simulated annealing by ruin and recreate.
 
-Each iteration removes some tasks from the schedule, mostly neighbours (`ruin.py`). It inserts them again, together with
-tasks that were left out, each where it costs least (`insertion.py`). The Metropolis rule accepts or rejects the result.
+Each iteration removes some tasks from the schedule, mostly neighbours (`ruin.py`). It then reinserts them, along with
+unserved tasks, each at its cheapest position (`insertion.py`). The Metropolis rule accepts or rejects the result.
 The temperature falls in cycles, each of which restarts from the best schedule.
 
 Source: Schrimpf et al., "Record breaking optimization results using the ruin and recreate principle", Journal of
@@ -20,7 +20,7 @@ from allocenv.jit import kernel, merged
 from allocenv.jit.random import make_rng
 from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.solvers.routing.data import ProblemData, problem_data
-from allocenv.problems.task.solvers.routing.draws import RESOLUTION, below, uniform
+from allocenv.problems.task.solvers.routing.draws import RESOLUTION, random_index, uniform
 from allocenv.problems.task.solvers.routing.insertion import InsertionParams, insert_pool
 from allocenv.problems.task.solvers.routing.model import Routing, Schedule
 from allocenv.problems.task.solvers.routing.objective import (
@@ -46,26 +46,28 @@ from allocenv.problems.task.solvers.routing.solution import (
 )
 from allocenv.problems.task.state import EPSILON
 
-# Temperatures of the time objectives, as shares of the length of the first schedule.
-HOT_TIME = 0.015
-COLD_TIME = 0.00015
-HEAT_WHILE_UNSERVED = 10.0  # a factor on HOT_TIME: other sets of tasks of the same value lead to better ones
-LEGS_PER_LENGTH = 60.0  # for the objective `travel`, the length is this many mean legs: it starts at about one leg
+# Temperatures for the time objectives, relative to the length of the first schedule.
+INITIAL_TIME_TEMPERATURE = 0.015
+FINAL_TIME_TEMPERATURE = 0.00015
+UNSERVED_HEAT_FACTOR = 10.0  # run hotter while tasks are unserved, to explore task sets of equal value
+TRAVEL_SCALE_IN_LEGS = (
+    60.0  # the time scale for `travel`, in mean legs, so that the temperature starts at about one leg
+)
 
-# Temperatures of the lost value, as shares of the mean value.
-HOT_VALUE = 0.1
-COLD_VALUE = 0.01
+# Temperatures for the lost value, relative to the mean task value.
+INITIAL_VALUE_TEMPERATURE = 0.1
+FINAL_VALUE_TEMPERATURE = 0.01
 
 CYCLE_ITERATIONS_PER_TASK = 1000
-MAX_FAILED_CYCLES = 3  # the search ends after so many cycles in a row without improvement
-NO_SCHEDULE = 1e300  # the objectives before the first schedule
+MAX_FAILED_CYCLES = 3  # the search ends after this many consecutive cycles without improvement
+NO_SCHEDULE = 1e300  # the objective values before the first schedule exists
 
 EFFORT_PER_SECOND = 5e7  # on the reference machine; see `Solution.effort`
-EFFORT_PER_CHUNK = 500_000  # between two checks of the clock
+EFFORT_PER_CHUNK = 500_000  # the effort between two clock checks
 
-MAX_RETRIED = 10  # tasks that are left out, per iteration
+MAX_RETRIED_TASKS = 10  # the number of unserved tasks retried per iteration
 BLINK_RATE = 0.01
-N_DELAY_LEVELS = 4  # the weight of delays is the square of a random level, times DELAY_WEIGHT per entity
+N_DELAY_LEVELS = 4  # the delay weight is level^2 * DELAY_WEIGHT / n_entities, for a random level
 DELAY_WEIGHT = 0.1
 
 # The orders in which the pool may be inserted. All have some noise.
@@ -102,12 +104,12 @@ def anneal(
     """Return the best schedule found.
 
     Args:
-        problem: what to solve.
-        seconds: the limit of wall time.
-        seed: of all random choices.
+        problem: the routing problem.
+        seconds: the wall-clock time limit.
+        seed: the random seed.
         max_iterations: if given, the search is a single cycle of this length. The same seed then gives the same
             schedule, unless the time limit ends the search first.
-        stop: the search ends once this returns True.
+        stop: a callback; the search ends once it returns True.
     """
     start_time = perf_counter()
     search = _Search(problem, seed)
@@ -118,18 +120,19 @@ def anneal(
     best_at_cycle_start: tuple[float, ...] = ()
     n_failed_cycles = 0
     chunk_size = 1
-    counted_effort = 0
+    previous_effort = 0
 
     while not stop():
-        new_effort = search.effort - counted_effort
-        counted_effort = search.effort
+        new_effort = search.effort - previous_effort
+        previous_effort = search.effort
         elapsed = perf_counter(new_effort / EFFORT_PER_SECOND) - start_time
         chunk_size = max(1, int(chunk_size * min(2.0, EFFORT_PER_CHUNK / max(new_effort, 1))))
         if elapsed >= seconds:
             break
 
         if search.n_iterations - cycle_start_iteration >= cycle_length:
-            n_failed_cycles = n_failed_cycles + 1 if search.best_objectives == best_at_cycle_start else 0
+            has_improved = search.best_objectives != best_at_cycle_start
+            n_failed_cycles = 0 if has_improved else n_failed_cycles + 1
             if max_iterations is not None or n_failed_cycles == MAX_FAILED_CYCLES:
                 break
             cycle_start_iteration = search.n_iterations
@@ -177,12 +180,14 @@ class _Search:
         return tuple(self.best.objectives.tolist())
 
     def run(self, n_iterations: int, progress: float) -> None:
-        """Iterate at the temperature that belongs to this progress of the cycle, from 0 to 1."""
+        """Run iterations at the temperature for this point in the cycle. `progress` goes from 0 to 1."""
         has_unserved = self.best.objectives[LOST_VALUE] > 0
-        hot_time = HOT_TIME * HEAT_WHILE_UNSERVED if has_unserved else HOT_TIME
+        initial_temperature = (
+            INITIAL_TIME_TEMPERATURE * UNSERVED_HEAT_FACTOR if has_unserved else INITIAL_TIME_TEMPERATURE
+        )
         temperature = Temperature(
-            time=self.time_scale * hot_time * (COLD_TIME / hot_time) ** progress,
-            value=HOT_VALUE * (COLD_VALUE / HOT_VALUE) ** progress,
+            time=self.time_scale * initial_temperature * (FINAL_TIME_TEMPERATURE / initial_temperature) ** progress,
+            value=INITIAL_VALUE_TEMPERATURE * (FINAL_VALUE_TEMPERATURE / INITIAL_VALUE_TEMPERATURE) ** progress,
         )
 
         _iterate(self.data, self.solution, self.current, self.best, n_iterations, temperature, False)
@@ -193,7 +198,7 @@ class _Search:
             current_array[:] = best_array
 
     def finish(self) -> SearchResult:
-        """Return the best schedule, with any task added that still fits."""
+        """Return the best schedule, after inserting any tasks that still fit."""
         self._insert_all_that_fit(self.best)
         return SearchResult(to_schedule(self.solution), self.best_objectives, self.n_iterations)
 
@@ -201,14 +206,14 @@ class _Search:
         _iterate(self.data, self.solution, snapshot, self.best, 1, Temperature(time=np.inf, value=1.0), True)
 
     def _measure_time_scale(self) -> float:
-        """Return the length of the first schedule, the unit of the temperatures of time."""
+        """Return the length of the first schedule, which scales the time temperature."""
         solution = self.solution
         n_served = solution.n_served[0]
         first_start = solution.start[solution.order[:n_served]].min(initial=np.inf)
         length = max(solution.makespan[0] - first_start, EPSILON)
 
         if self.data.minimises_travel:
-            length = max(LEGS_PER_LENGTH * self.best.objectives[TIME] / max(n_served, 1), length)
+            length = max(TRAVEL_SCALE_IN_LEGS * self.best.objectives[TIME] / max(n_served, 1), length)
         return float(length)
 
 
@@ -224,7 +229,7 @@ def _iterate(
 ) -> None:
     """Ruin and recreate the `current` schedule, and keep the `best` one.
 
-    With `insert_only`, nothing is removed or overlooked, and all tasks that are left out are tried, by value.
+    With `insert_only`, no task is removed and no position is skipped, and all unserved tasks are tried by value.
     """
     n_entities = solution.free_at.size
     for _ in range(n_iterations):
@@ -234,11 +239,11 @@ def _iterate(
             pool_size = ruin(data, solution, pool_size)
             update_times(data, solution)
 
-        order = below(solution.rng, N_ORDERS)
+        order = random_index(solution.rng, N_ORDERS)
         if not insert_only:
             _sort_pool(data, solution, pool_size, order)
 
-        delay_level = below(solution.rng, N_DELAY_LEVELS)
+        delay_level = random_index(solution.rng, N_DELAY_LEVELS)
         params = InsertionParams(
             max(1.0 / n_entities, data.travel_weight),
             delay_level * delay_level * DELAY_WEIGHT / n_entities,
@@ -261,14 +266,14 @@ def _iterate(
 
 @merged
 def _pool_unserved(data: ProblemData, solution: Solution, take_all: bool) -> int:
-    """Put tasks that are left out into the pool, by value from a random one on, and return the pool's size."""
+    """Put unserved tasks into the pool in order of value, starting at a random rank. Return the pool's size."""
     n_tasks = solution.order.size
-    first_rank = 0 if take_all else below(solution.rng, n_tasks)
-    max_size = n_tasks if take_all else MAX_RETRIED
+    first_rank = 0 if take_all else random_index(solution.rng, n_tasks)
+    max_size = n_tasks if take_all else MAX_RETRIED_TASKS
 
     pool_size = as_index(0)
     for i in range(n_tasks):
-        task = data.by_value[(first_rank + i) % n_tasks]
+        task = data.tasks_by_value[(first_rank + i) % n_tasks]
         if pool_size < max_size and solution.position[task] == LEFT_OUT:
             solution.pool[pool_size] = task
             pool_size += 1
@@ -295,9 +300,9 @@ def _sort_key(data: ProblemData, task: int, order: int, noise: float) -> float:
     noise_factor = 0.8 + 0.4 * noise
     key = noise
     if order == VALUABLE_FIRST:
-        key = -data.loss[task] * noise_factor
+        key = -data.unserved_penalty[task] * noise_factor
     elif order == VALUE_PER_TIME_FIRST:
-        key = -data.loss[task] / (data.duration[task] + EPSILON) * noise_factor
+        key = -data.unserved_penalty[task] / (data.duration[task] + EPSILON) * noise_factor
     elif order == TEAMS_FIRST:
         key = noise if data.needs_no_team[task] else noise - 2.0
     elif order == URGENT_FIRST:

@@ -14,7 +14,7 @@ CAPACITY_FACTOR = 1 + 1e-6
 
 
 def max_served_value(problem: Routing) -> float:
-    """Return a value that no schedule exceeds.
+    """Return an upper bound on the total value of the served tasks.
 
     For each skill, the served tasks cannot take more time than the entities with that skill have. The result is the
     optimum of this multidimensional knapsack problem, or a bound on it.
@@ -22,9 +22,9 @@ def max_served_value(problem: Routing) -> float:
     from scipy.optimize import Bounds, LinearConstraint
 
     min_travel = _min_travel_times(problem)
-    earliest_end = np.maximum(problem.shift_start.min() + min_travel, problem.earliest) + problem.duration
+    earliest_end = np.maximum(problem.shift_start.min() + min_travel, problem.earliest_start) + problem.duration
     is_covered = (problem.need <= problem.ability.sum(axis=0)).all(axis=1)
-    is_possible = is_covered & np.isfinite(min_travel) & (earliest_end <= problem.latest + DEADLINE_SLACK)
+    is_possible = is_covered & np.isfinite(min_travel) & (earliest_end <= problem.latest_end + DEADLINE_SLACK)
 
     task_times = problem.duration + np.where(is_possible, min_travel, 0.0)
     usage = (problem.need * task_times[:, None]).T  # [K, T]

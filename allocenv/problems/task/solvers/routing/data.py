@@ -1,4 +1,4 @@
-"""A routing problem as the search's kernels take it, with the weights of its objective (see `objective.py`)."""
+"""A routing problem in the form that the search kernels take, with its objective weights (see `objective.py`)."""
 
 from dataclasses import replace
 from typing import NamedTuple
@@ -15,7 +15,7 @@ TRAVEL_WEIGHTS = {"finish": 0.5, "travel": 1e5, "makespan": 0.0}
 MEAN_TIME_WEIGHT = 0.1
 
 # Even a task without value should be served, and should end early.
-MIN_LOSS = 0.01
+MIN_UNSERVED_PENALTY = 0.01
 MIN_URGENCY = 0.1
 
 
@@ -27,9 +27,9 @@ class ProblemData(NamedTuple):
     return_time: Array  # [M, T]  from each task to the entity's depot; 0 if entities need not return
     shift_start: Array  # [M]
     duration: Array  # [T]
-    earliest: Array  # [T]  the earliest start
-    latest_start: Array  # [T]  by the task's deadline
-    latest_last_start: Array  # [M, T]  by the end of the entity's shift, if the task is the last of its route
+    earliest_start: Array  # [T]
+    latest_start: Array  # [T]  implied by the task's deadline
+    latest_last_start: Array  # [M, T]  implied by the end of the entity's shift, if the task is last in its route
     predecessors: LongArray  # [T, A]  padded with NO_TASK
     successors: LongArray  # [T, A']  padded with NO_TASK
     neighbours: LongArray  # [T, N]  the nearest tasks, starting with the task itself
@@ -41,13 +41,13 @@ class ProblemData(NamedTuple):
     needs_no_team: BoolArray  # [T]  any one candidate is enough
 
     # The objective
-    by_value: LongArray  # [T]  the tasks, most valuable first
-    loss: Array  # [T]  for leaving the task out: about its value, in units of the mean
-    urgency: Array  # [T]  the weight of the task's end: about its value, as a share of the largest
+    tasks_by_value: LongArray  # [T]  the tasks, most valuable first
+    unserved_penalty: Array  # [T]  for leaving the task out: roughly its value / the mean value
+    urgency: Array  # [T]  the weight of the task's end time: roughly its value / the largest value
     entity_price: Array  # [M]  the entity's cost per task, converted into time
-    travel_weight: float  # of each unit of travel time
-    return_weight: float  # of the time at which each entity is done
-    end_weight: float  # of the time at which each task ends
+    travel_weight: float  # the weight of each unit of travel time
+    return_weight: float  # the weight of each entity's finish time
+    end_weight: float  # the weight of each task's end time
     minimises_travel: bool
 
 
@@ -67,8 +67,8 @@ def problem_data(problem: Routing) -> ProblemData:
         return_time=problem.return_times,
         shift_start=problem.shift_start.copy(),
         duration=problem.duration.copy(),
-        earliest=problem.earliest.copy(),
-        latest_start=with_tolerance(problem.latest - problem.duration),
+        earliest_start=problem.earliest_start.copy(),
+        latest_start=with_tolerance(problem.latest_end - problem.duration),
         latest_last_start=with_tolerance(problem.shift_end[:, None] - problem.return_times - problem.duration),
         predecessors=problem.predecessors,
         successors=problem.successors,
@@ -77,8 +77,8 @@ def problem_data(problem: Routing) -> ProblemData:
         need=problem.need.copy(),
         is_candidate=is_candidate,
         needs_no_team=needs_no_team,
-        by_value=np.argsort(-value, kind="stable"),
-        loss=MIN_LOSS + value / value.mean(),
+        tasks_by_value=np.argsort(-value, kind="stable"),
+        unserved_penalty=MIN_UNSERVED_PENALTY + value / value.mean(),
         urgency=MIN_URGENCY + (1.0 - MIN_URGENCY) * value / value.max(),
         entity_price=plan_length * problem.cost / cost_scale,
         travel_weight=TRAVEL_WEIGHTS[problem.objective] / n_entities,
@@ -89,19 +89,19 @@ def problem_data(problem: Routing) -> ProblemData:
 
 
 def _estimate_plan_length(problem: Routing) -> float:
-    """Return roughly how long a plan takes: all work and average travel, shared among all entities."""
+    """Estimate how long a plan takes: all work plus average travel, divided among the entities."""
     travel = np.nan_to_num(problem.travel_times[:, : problem.n_tasks], posinf=0.0)
     return float(problem.duration.sum() + travel.mean(axis=0).sum()) / problem.n_entities
 
 
 def _with_finite_travel(problem: Routing) -> Routing:
-    """Return an equivalent problem in which missing routes are too long for any shift. Kernels subtract times."""
+    """Replace missing routes with routes too long for any shift, because the kernels cannot subtract infinities."""
     times = problem.travel_times
     exists = np.isfinite(times)
     if exists.all():
         return problem
 
-    last_release = max(problem.earliest.max(), problem.shift_start.max())
+    last_release = max(problem.earliest_start.max(), problem.shift_start.max())
     longest_day = last_release + problem.duration.sum() + (problem.n_tasks + 1) * times[exists].max(initial=1.0)
     shift = np.minimum(problem.shift, longest_day)
     return replace(problem, shift=shift, travel_times=np.where(exists, times, 2 * longest_day))

@@ -3,7 +3,7 @@
 from allocenv.jit import merged
 from allocenv.jit.random import KernelRng, next_bits
 
-RESOLUTION = 2**16  # of `uniform`
+RESOLUTION = 2**16  # the number of distinct values that `uniform` returns
 
 
 @merged
@@ -13,6 +13,6 @@ def uniform(rng: KernelRng) -> float:
 
 
 @merged
-def below(rng: KernelRng, n: int) -> int:
+def random_index(rng: KernelRng, n: int) -> int:
     """Return an integer in [0, n)."""
     return (next_bits(rng) >> 8) % n

@@ -12,8 +12,8 @@ from allocenv.problems.task.solvers.routing.solution import LEFT_OUT, Solution, 
 from allocenv.problems.task.solvers.routing.team_selection import select_team
 from allocenv.problems.task.state import NO_TASK
 
-# The entities that can arrive first are not always the best team. So a candidate is skipped this many times more often
-# than a position, unless only the makespan counts.
+# The entities that can arrive first are not always the best team, so candidates are skipped at this multiple of the
+# blink rate, except under the makespan objective.
 CANDIDATE_BLINK_FACTOR = 15.0
 
 
@@ -21,8 +21,8 @@ class InsertionParams(NamedTuple):
     """How the cost of an insertion is measured. The search varies this from one iteration to the next."""
 
     travel_weight: float
-    delay_weight: float  # of the task's start, and of the delay of what follows it
-    blink_rate: float  # the probability of overlooking a position
+    delay_weight: float  # the weight of the task's start time, and of the delay to later tasks
+    blink_rate: float  # the probability of skipping a position
 
 
 @kernel
@@ -53,8 +53,8 @@ def lacks_predecessor(data: ProblemData, solution: Solution, task: int) -> bool:
 
 @kernel
 def _insert(data: ProblemData, solution: Solution, task: int, params: InsertionParams) -> bool:
-    """Insert a task whose predecessors are served where it costs least, and return whether it fits."""
-    release = data.earliest[task]
+    """Insert the task at its cheapest position, and return whether it fits. Its predecessors must be served."""
+    release = data.earliest_start[task]
     first_position = 0
     for i in range(data.predecessors.shape[1]):
         predecessor = data.predecessors[task, i]
@@ -126,7 +126,7 @@ def _best_for_one_entity(
     total_need = 0
     for k in range(data.need.shape[1]):
         total_need += data.need[task, k]
-    if total_need == 0:  # it happens without any entity
+    if total_need == 0:  # the task needs no entity
         best_start = release
         position = first_position
         solution.team_size[task] = 0
@@ -147,7 +147,7 @@ def _best_for_team(
     best_position = LEFT_OUT
 
     for position in range(solution.n_served[0] + 1):
-        # From one position to the next, only the members of the task in between change their place.
+        # From one position to the next, only the members of the task in between change location.
         has_new_option = position == first_position
         if position > 0:
             passed_task = solution.order[position - 1]
@@ -195,7 +195,7 @@ def _write_team(solution: Solution, task: int, n_candidates: int) -> None:
     team_size = 0
     for i in range(n_candidates):
         entity = solution.candidates[i]
-        if solution.member[entity]:
+        if solution.is_member[entity]:
             solution.team[task, team_size] = entity
             team_size += 1
     solution.team_size[task] = team_size
@@ -205,7 +205,7 @@ def _write_team(solution: Solution, task: int, n_candidates: int) -> None:
 def _evaluate_visit(
     data: ProblemData, solution: Solution, task: int, entity: int, index: int, travel_weight: float
 ) -> None:
-    """Write the entity's arrival, limit and costs if it did the task at this index of its route."""
+    """Write the entity's arrival time, start limit and costs for visiting the task at this index of its route."""
     if index > 0:
         previous_place = solution.route[entity, index - 1]
         free_at = solution.start[previous_place] + data.duration[previous_place]

@@ -3,14 +3,15 @@
 Axes: M entities (robots, people, crews), T tasks, K skills. Places are numbered with the tasks first: place T + m is
 the depot of entity m.
 
-A task starts once the entities at its place together have its `need` in every skill, and occupies them for its
-duration. The benchmarks minimise the time at which the last entity is back at its depot (DCMRTA: Dai et al., ICRA 2024;
-HeteroMRTA: Dai et al., RA-L 2025). Mission files add values, costs, time windows, shifts, precedences and given travel
-times, whose defaults constrain nothing. A required entity is modelled as a skill: a task that Ben must do needs one
-unit of the skill "is Ben".
-
-Teams have no redundant members, and a task that no team can serve in time is left out. DCMRTA's waiting limit (10 time
-units) is not enforced: plans are made in advance, so an entity that would wait too long leaves later instead.
+- A task starts once the entities at its place together meet its `need` in every skill, and occupies them for its
+  duration.
+- The benchmarks minimise the time at which the last entity is back at its depot (DCMRTA: Dai et al., ICRA 2024;
+  HeteroMRTA: Dai et al., RA-L 2025).
+- Mission files add optional values, costs, time windows, shifts, precedences and explicit travel times.
+- A required entity is modelled as a skill: a task that Ben must do needs one unit of the skill "is Ben".
+- Teams have no redundant members, and a task that no team can serve in time is left out.
+- DCMRTA's waiting limit (10 time units) is not enforced: plans are made in advance, so an entity that would wait too
+  long leaves later instead.
 """
 
 from collections.abc import Iterable, Sequence
@@ -29,23 +30,23 @@ from allocenv.problems.task.state import NO_TASK
 Objective: TypeAlias = Literal["finish", "travel", "makespan"]  # see `objective.py`
 Precedence: TypeAlias = tuple[int, int]  # (first, second): the second task starts once the first has ended
 
-TOLERANCE = 1e-9  # of deadlines, relative to them, because sums of times have rounding errors
+TOLERANCE = 1e-9  # relative tolerance on deadlines, because sums of times have rounding errors
 
 
 @dataclass(frozen=True, eq=False)
 class Routing:
-    """A coalition routing problem; see `create`. Its numbers have been validated as a mission or a mission file."""
+    """A coalition routing problem; see `create`. The numbers are assumed to be validated already."""
 
     start_xy: Array  # [M, 2]  the depots
     ability: LongArray  # [M, K]
-    cost: Array  # [M]  for each task in which the entity takes part
+    cost: Array  # [M]  the cost per task that the entity takes part in
     shift: Array  # [M, 2]  the earliest departure from the depot, and the latest end of the day
     task_xy: Array  # [T, 2]
     need: LongArray  # [T, K]
     duration: Array  # [T]
     value: Array  # [T]
-    earliest: Array  # [T]  the earliest start
-    latest: Array  # [T]  the latest end
+    earliest_start: Array  # [T]
+    latest_end: Array  # [T]
     precedences: tuple[Precedence, ...]  # without cycles
     travel_times: Array  # [T + M, T + M]  between places; inf if there is no direct route
     return_home: bool  # entities end their day at their depot, not at their last task
@@ -65,8 +66,8 @@ class Routing:
         return_home: bool = True,
         value: ArrayLike = 1.0,
         cost: ArrayLike = 0.0,
-        earliest: ArrayLike = 0.0,
-        latest: ArrayLike = np.inf,
+        earliest_start: ArrayLike = 0.0,
+        latest_end: ArrayLike = np.inf,
         shift: ArrayLike = (0.0, np.inf),
         precedences: tuple[Precedence, ...] = (),
         objective: Objective = "finish",
@@ -95,8 +96,8 @@ class Routing:
             need=needs,
             duration=_broadcast(duration, n_tasks),
             value=_broadcast(value, n_tasks),
-            earliest=_broadcast(earliest, n_tasks),
-            latest=_broadcast(latest, n_tasks),
+            earliest_start=_broadcast(earliest_start, n_tasks),
+            latest_end=_broadcast(latest_end, n_tasks),
             precedences=precedences,
             travel_times=travel_times,
             return_home=return_home,
@@ -140,7 +141,7 @@ class Routing:
 
     @cached_property
     def successors(self) -> LongArray:
-        """The tasks that have to wait for each task, in the same form."""
+        """The tasks that must wait for each task, in the same format as `predecessors`."""
         return _neighbour_table(self.n_tasks, self.precedences)
 
 
@@ -164,7 +165,7 @@ class Schedule(NamedTuple):
 
 
 def with_tolerance(deadlines: Array) -> Array:
-    """Return the deadlines, later by just enough for rounding errors."""
+    """Return the deadlines, relaxed just enough to absorb rounding errors."""
     magnitudes = np.abs(np.where(np.isfinite(deadlines), deadlines, 0.0))
     relaxed: Array = deadlines + TOLERANCE * np.maximum(magnitudes, 1.0)
     return relaxed
@@ -192,7 +193,7 @@ def topological_order(n_tasks: int, precedences: Iterable[Precedence]) -> list[i
 
 
 def _broadcast(value: ArrayLike, *shape: int) -> Array:
-    """Return a new, writable array. To numba, a read-only array is a type of its own."""
+    """Return a new, writable array, because numba treats read-only arrays as a separate type."""
     return np.array(np.broadcast_to(np.asarray(value, np.float64), shape), order="C")
 
 
@@ -203,6 +204,6 @@ def _neighbour_table(n_tasks: int, edges: Sequence[tuple[int, int]]) -> LongArra
         targets[source].append(target)
 
     table = np.full((n_tasks, max(map(len, targets), default=0) + 1), NO_TASK, np.int64)
-    for task, its_targets in enumerate(targets):
-        table[task, : len(its_targets)] = its_targets
+    for task, task_targets in enumerate(targets):
+        table[task, : len(task_targets)] = task_targets
     return table

@@ -2,13 +2,12 @@
 
 1. LOST_VALUE: the value of the tasks that are left out.
 2. TIME: the end times, weighted towards valuable tasks. It is the latest end of all tasks worth at least v, averaged
-   over v; with equal values, that is the makespan. Half the mean travel time of an entity is added, and so are costs:
-   if they equal the value of all tasks, they weigh as much as doubling the plan's length.
-3. MEAN_TIME: the mean times at which entities and tasks are done. It guides the search where the latest end is
-   constant.
+   over v; with equal values, that is the makespan. Half the mean travel time per entity is added, and so are costs,
+   scaled so that a cost equal to the value of all tasks counts as much as doubling the plan's length.
+3. MEAN_TIME: the mean finish times of entities and tasks. It guides the search on plateaus of the latest end.
 
-That describes the objective `finish`. With `travel`, travel weighs so much that the rest of 2 and 3 only breaks ties.
-With `makespan`, as in the benchmarks, travel does not count by itself.
+This describes the `finish` objective. With `travel`, travel is weighted so heavily that the other terms of 2 and 3 only
+break ties. With `makespan`, as in the benchmarks, there is no travel term.
 """
 
 from allocenv.core import Array
@@ -43,18 +42,18 @@ def evaluate(data: ProblemData, solution: Solution, out: Array) -> None:
 
     lost_value = 0.0
     total_end = 0.0
-    latest_end = 0.0  # of the tasks so far, which are the more valuable ones
+    latest_end = 0.0  # over the tasks seen so far, which are the more valuable ones
     for rank in range(n_tasks):
-        task = data.by_value[rank]
+        task = data.tasks_by_value[rank]
         if solution.position[task] == LEFT_OUT:
-            lost_value += data.loss[task]
+            lost_value += data.unserved_penalty[task]
         else:
             end = solution.start[task] + data.duration[task]
             latest_end = max(latest_end, end)
             total_end += data.urgency[task] * end
 
         if rank < n_tasks - 1:
-            time += (data.urgency[task] - data.urgency[data.by_value[rank + 1]]) * latest_end
+            time += (data.urgency[task] - data.urgency[data.tasks_by_value[rank + 1]]) * latest_end
         else:
             time += data.urgency[task] * solution.makespan[0]
 

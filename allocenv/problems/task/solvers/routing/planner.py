@@ -21,11 +21,11 @@ def plan_routing(
     """Return the best schedule found within the time limit.
 
     Args:
-        problem: its tasks are left out if they cannot be served in time.
-        seconds: the limit of wall time. The search ends earlier after a long time without improvement.
-        seed: of the searches. Because of the time limit, results still depend on the machine's speed.
+        problem: the routing problem. Tasks that cannot be served in time are left out.
+        seconds: the wall-clock time limit. The search ends earlier if it stops improving.
+        seed: the base random seed. Because of the time limit, results still depend on the machine's speed.
         workers: the number of parallel searches, each with its own seed; by default one per processor.
-        stop: the searches end once this returns True.
+        stop: a callback; the searches end once it returns True.
 
     Raises:
         ValueError: the time limit is not positive.

@@ -1,25 +1,25 @@
 """The "ruin" step: removes a few related tasks from the schedule, and adds them to the pool of tasks to insert.
 
-Source of the removal of strings: Christiaens and Vanden Berghe, "Slack induction by string removals for vehicle routing
-problems", Transportation Science, 2020.
+String removal: Christiaens and Vanden Berghe, "Slack induction by string removals for vehicle routing problems",
+Transportation Science, 2020.
 """
 
 from allocenv.jit import kernel, merged
 from allocenv.jit.random import next_bits
 from allocenv.problems.task.solvers.routing.data import ProblemData
-from allocenv.problems.task.solvers.routing.draws import below, uniform
+from allocenv.problems.task.solvers.routing.draws import random_index, uniform
 from allocenv.problems.task.solvers.routing.insertion import lacks_predecessor
 from allocenv.problems.task.solvers.routing.solution import LEFT_OUT, Solution
 
-MEAN_REMOVED = 5  # tasks per iteration
+MEAN_REMOVED_TASKS = 5  # tasks per iteration
 MAX_STRING_LENGTH = 10.0
-CRITICAL_TRIES = 3  # random tasks among which the most critical one becomes the seed
+CRITICAL_TRIES = 3  # the seed task is the most critical of this many random tasks
 
-# The operator is a roll of four random bits. The first STRING_ROLLS remove strings. Of the others, the odd ones remove
-# tasks that follow each other in time, and the even ones random tasks.
+# A four-bit random roll selects the operator. Rolls below STRING_ROLLS remove strings. Of the rest, odd rolls remove
+# tasks that are consecutive in time, and even rolls remove random tasks.
 ROLL_MASK = 0xF
 STRING_ROLLS = 10
-ONE_IN_TWO = 0x100  # one random bit
+ONE_BIT_MASK = 0x100  # one random bit
 
 
 @kernel
@@ -32,16 +32,16 @@ def ruin(data: ProblemData, solution: Solution, pool_size: int) -> int:
     # Equations 5 to 7 of the paper.
     mean_route_length = n_served / solution.free_at.size
     max_length = min(MAX_STRING_LENGTH, max(mean_route_length, 1.0))
-    max_strings = 4.0 * MEAN_REMOVED / (1.0 + max_length) - 1.0
+    max_strings = 4.0 * MEAN_REMOVED_TASKS / (1.0 + max_length) - 1.0
     n_strings = 1 + int(uniform(rng) * max_strings)
 
-    seed_task = solution.order[below(rng, n_served)]
-    if pool_size > 0 and next_bits(rng) & ONE_IN_TWO:  # make room for a task that is left out
-        seed_task = solution.pool[below(rng, pool_size)]
+    seed_task = solution.order[random_index(rng, n_served)]
+    if pool_size > 0 and next_bits(rng) & ONE_BIT_MASK:  # make room for a task that is left out
+        seed_task = solution.pool[random_index(rng, pool_size)]
         roll = 0
-    elif data.travel_weight == 0.0 and next_bits(rng) & ONE_IN_TWO:  # only the critical path counts
+    elif data.travel_weight == 0.0 and next_bits(rng) & ONE_BIT_MASK:  # only the critical path counts
         for _ in range(CRITICAL_TRIES):
-            task = solution.order[below(rng, n_served)]
+            task = solution.order[random_index(rng, n_served)]
             if solution.start[task] + solution.tail[task] > solution.start[seed_task] + solution.tail[seed_task]:
                 seed_task = task
 
@@ -49,8 +49,8 @@ def ruin(data: ProblemData, solution: Solution, pool_size: int) -> int:
         pool_size = _remove_strings(data, solution, pool_size, seed_task, n_strings, max_length)
     else:
         seed_position = solution.position[seed_task]
-        for i in range(1 + below(rng, min(n_served, 2 * MEAN_REMOVED))):
-            position = (seed_position + i) % n_served if roll & 1 else below(rng, n_served)
+        for i in range(1 + random_index(rng, min(n_served, 2 * MEAN_REMOVED_TASKS))):
+            position = (seed_position + i) % n_served if roll & 1 else random_index(rng, n_served)
             pool_size = _move_to_pool(solution, pool_size, solution.order[position])
 
     return _close_gaps(data, solution, pool_size)
@@ -69,7 +69,7 @@ def _remove_strings(
         task = data.neighbours[seed_task, i]
         if solution.position[task] == LEFT_OUT:
             continue
-        j = below(solution.rng, solution.team_size[task])
+        j = random_index(solution.rng, solution.team_size[task])
         entity = solution.team[task, j]
         if solution.is_ruined[entity]:
             continue
@@ -80,7 +80,7 @@ def _remove_strings(
         length = min(route_length, 1 + int(uniform(solution.rng) * min(max_length, float(route_length))))
         min_first = max(0, solution.route_index[task, j] - length + 1)
         max_first = min(solution.route_index[task, j], route_length - length)
-        first = min_first + below(solution.rng, max_first - min_first + 1)
+        first = min_first + random_index(solution.rng, max_first - min_first + 1)
         for index in range(first, first + length):
             pool_size = _move_to_pool(solution, pool_size, solution.route[entity, index])
 
@@ -92,7 +92,7 @@ def _remove_strings(
 
 @merged
 def _close_gaps(data: ProblemData, solution: Solution, pool_size: int) -> int:
-    """Delete the removed tasks from the order, and with them all that depend on them. Return the pool's size."""
+    """Delete the removed tasks and their dependants from the order. Return the pool's size."""
     n_kept = 0
     for position in range(solution.n_served[0]):
         task = solution.order[position]

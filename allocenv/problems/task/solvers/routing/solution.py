@@ -1,8 +1,8 @@
 """The schedule that the search works on, and its times.
 
-The served tasks are kept in one order, sorted by their start, which all routes follow. So teams can never wait for each
-other in a cycle. Each task starts as early as possible. Its latest start, given all that depends on it, shows at once
-whether another task fits before it.
+The served tasks are kept in a single order, sorted by start time, and all routes follow that order. This prevents teams
+from deadlocking. Each task starts as early as possible. Its latest feasible start is also stored, which makes it cheap
+to check whether another task fits before it.
 
 Axes: T tasks, M entities, K skills, W members of the largest possible team.
 """
@@ -17,7 +17,7 @@ from allocenv.problems.task.solvers.routing.data import ProblemData
 from allocenv.problems.task.solvers.routing.model import TOLERANCE, Schedule
 from allocenv.problems.task.state import NO_TASK
 
-LEFT_OUT = -1  # in place of a position
+LEFT_OUT = -1  # the position of an unserved task
 
 
 class Solution(NamedTuple):
@@ -30,33 +30,33 @@ class Solution(NamedTuple):
     team: Annotated[LongArray, "T W"]
 
     # `update_times` computes these.
-    position: Annotated[LongArray, "T"]  # in `order`, or LEFT_OUT
+    position: Annotated[LongArray, "T"]  # the index in `order`, or LEFT_OUT
     route: Annotated[LongArray, "M T"]
     route_length: Annotated[LongArray, "M"]
     route_index: Annotated[LongArray, "T W"]  # where the task is in the route of each member
     free_at: Annotated[Array, "M"]  # when the entity ends its last task
     start: Annotated[Array, "T"]
-    latest_start: Annotated[Array, "T"]  # with which everything that follows is still in time
+    latest_start: Annotated[Array, "T"]  # the latest start that keeps all later tasks on time
     tail: Annotated[Array, "T"]  # the time from the start until everything that follows is done
     makespan: Annotated[Array, "1"]
 
-    # What it would mean for each entity to take part in the task being inserted; see `insertion.py`
+    # The effect of adding each entity to the task being inserted; see `insertion.py`
     insert_at: Annotated[LongArray, "M"]  # the index in its route
     arrival: Annotated[Array, "M"]
-    start_limit: Annotated[Array, "M"]  # the latest start with which the rest of its route is in time
+    start_limit: Annotated[Array, "M"]  # the latest start that keeps the rest of its route on time
     detour_cost: Annotated[Array, "M"]
     tail_after: Annotated[Array, "M"]  # the time from the end of the task until everything that follows is done
     done_without: Annotated[Array, "M"]  # when everything that follows is done without the task
 
     # The team being built; see `team_selection.py`
     candidates: Annotated[LongArray, "M"]  # sorted by arrival
-    member: Annotated[BoolArray, "M"]
+    is_member: Annotated[BoolArray, "M"]
     lacking: Annotated[LongArray, "K"]  # negative where the team has more than it needs
 
     # The search
     is_ruined: Annotated[BoolArray, "M"]  # a string has been removed from the entity's route
     pool: Annotated[LongArray, "T"]  # the tasks to insert
-    pool_key: Annotated[Array, "T"]  # by which they are sorted
+    pool_key: Annotated[Array, "T"]  # the sort key of each task in the pool
     objectives: Annotated[Array, "3"]  # see `objective.py`
     effort: Annotated[LongArray, "1"]  # the steps of the innermost loops so far, for the counted clock
     rng: Annotated[Array, "1", np.uint64]
@@ -73,7 +73,7 @@ class Snapshot(NamedTuple):
 
 
 def to_schedule(solution: Solution) -> Schedule:
-    """Return the solution in the form that callers of the search get."""
+    """Convert the solution to a `Schedule`."""
     schedule = Schedule.empty(n_tasks=len(solution.order), n_entities=len(solution.route))
     for task in solution.order[: solution.n_served[0]].tolist():
         schedule.start[task] = solution.start[task]
@@ -103,7 +103,7 @@ def _forward_pass(data: ProblemData, solution: Solution) -> None:
         task = solution.order[position]
         solution.position[task] = position
 
-        start = data.earliest[task]
+        start = data.earliest_start[task]
         for i in range(data.predecessors.shape[1]):
             predecessor = data.predecessors[task, i]
             if predecessor == NO_TASK:
@@ -161,7 +161,7 @@ def _backward_pass(data: ProblemData, solution: Solution) -> None:
 
 @kernel
 def is_feasible(solution: Solution) -> bool:
-    """Return whether all tasks start in time. Removing one delays others if the direct route is longer, or missing."""
+    """Return whether all tasks start on time. A removal can delay others if the direct route is longer or missing."""
     for position in range(solution.n_served[0]):
         task = solution.order[position]
         if solution.start[task] > solution.latest_start[task] + TOLERANCE:
@@ -195,7 +195,7 @@ def copy_schedule(source: Solution | Snapshot, target: Solution | Snapshot) -> N
 
 @kernel
 def restore(data: ProblemData, solution: Solution, snapshot: Snapshot) -> None:
-    """Make the snapshot's schedule the solution's."""
+    """Restore the solution from the snapshot."""
     for task in range(solution.position.size):
         solution.position[task] = LEFT_OUT
     copy_schedule(snapshot, solution)

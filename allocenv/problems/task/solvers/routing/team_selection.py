@@ -1,7 +1,7 @@
 """Chooses the team for a task that is inserted at a given position of the schedule.
 
-The functions work on the first `n_candidates` of `Solution.candidates`, whose arrivals, limits and costs
-`insertion.py` has written. The team is left in `Solution.member`.
+The functions work on the first `n_candidates` of `Solution.candidates`, after `insertion.py` has written their arrival
+times, start limits and costs. The team is left in `Solution.is_member`.
 """
 
 import numpy as np
@@ -13,7 +13,7 @@ from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.solvers.routing.data import ProblemData
 from allocenv.problems.task.solvers.routing.solution import Solution
 
-THREE_IN_FOUR = 0x300  # two random bits, of which at least one is set with this probability
+TWO_BIT_MASK = 0x300  # at least one of these two random bits is set with probability 3/4
 
 
 @kernel
@@ -35,9 +35,9 @@ def select_team(
     if start == np.inf or delay_weight * data.urgency[task] * start >= cost_to_beat:
         return np.inf
 
-    # More candidates give a choice of cheaper members: those who arrive by the start or, to save travel, while the
-    # others can wait. Waiting is not always tried, because it may leave no time for other tasks.
-    may_wait = data.minimises_travel and next_bits(solution.rng) & THREE_IN_FOUR != 0
+    # Add more candidates, so that cheaper members can be kept: those who arrive by the start or, to save travel, while
+    # the others can still wait. Waiting is only tried some of the time, because it may leave no time for other tasks.
+    may_wait = data.minimises_travel and next_bits(solution.rng) & TWO_BIT_MASK != 0
     for i in range(n_considered, n_candidates):
         entity = solution.candidates[i]
         if solution.arrival[entity] > (start_limit if may_wait else start):
@@ -76,7 +76,7 @@ def _cover_earliest(
         solution.lacking[k] = data.need[task, k]
         n_lacking += solution.lacking[k] > 0
     for i in range(n_candidates):
-        solution.member[solution.candidates[i]] = False
+        solution.is_member[solution.candidates[i]] = False
 
     start = release
     start_limit = np.inf
@@ -97,9 +97,9 @@ def _cover_earliest(
             start_limit = np.inf
             for i in range(n_considered):
                 entity = solution.candidates[i]
-                if solution.member[entity] and solution.start_limit[entity] < start:
+                if solution.is_member[entity] and solution.start_limit[entity] < start:
                     n_lacking += _remove_member(data, solution, entity)
-                elif solution.member[entity]:
+                elif solution.is_member[entity]:
                     start_limit = min(start_limit, solution.start_limit[entity])
 
     return start, start_limit, n_considered
@@ -113,7 +113,7 @@ def _drop_redundant(data: ProblemData, solution: Solution, task: int, n_candidat
         max_cost = -np.inf
         for i in range(n_candidates):
             entity = solution.candidates[i]
-            if not solution.member[entity] or solution.detour_cost[entity] <= max_cost:
+            if not solution.is_member[entity] or solution.detour_cost[entity] <= max_cost:
                 continue
 
             is_needed = False
@@ -138,14 +138,14 @@ def _insertion_cost(
     start = release
     for i in range(n_candidates):
         entity = solution.candidates[i]
-        if solution.member[entity]:
+        if solution.is_member[entity]:
             start = max(start, solution.arrival[entity])
 
     cost: float = 0.0
     all_done = 0.0
     for i in range(n_candidates):
         entity = solution.candidates[i]
-        if solution.member[entity]:
+        if solution.is_member[entity]:
             done = start + data.duration[task] + solution.tail_after[entity]
             all_done = max(all_done, done)
             cost += solution.detour_cost[entity]
@@ -159,8 +159,8 @@ def _insertion_cost(
 
 @inlined
 def _add_member(data: ProblemData, solution: Solution, entity: int) -> int:
-    """Add the entity to the team, and return how many skills are covered now that were not before."""
-    solution.member[entity] = True
+    """Add the entity to the team, and return the number of newly covered skills."""
+    solution.is_member[entity] = True
     n_covered = 0
     for k in range(solution.lacking.size):
         if 0 < solution.lacking[k] <= data.ability[entity, k]:
@@ -171,8 +171,8 @@ def _add_member(data: ProblemData, solution: Solution, entity: int) -> int:
 
 @inlined
 def _remove_member(data: ProblemData, solution: Solution, entity: int) -> int:
-    """Take the entity out of the team, and return how many skills are lacking now that were not before."""
-    solution.member[entity] = False
+    """Remove the entity from the team, and return the number of skills that are no longer covered."""
+    solution.is_member[entity] = False
     n_uncovered = 0
     for k in range(solution.lacking.size):
         if solution.lacking[k] <= 0 < solution.lacking[k] + data.ability[entity, k]:

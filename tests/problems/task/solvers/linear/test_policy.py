@@ -35,9 +35,9 @@ def acted(problem, missions, weights):
     batch = Batch(problem.for_instances(missions), len(missions))
     batch.load(missions)
     policy = LinearPolicy(weights)
-    while not batch.state.model.over.all():
+    while not batch.state.model.is_over.all():
         outcome = batch.step(policy(batch))
-        assert not outcome.illegal[~batch.state.model.over].any()
+        assert not outcome.illegal[~batch.state.model.is_over].any()
     return -batch.costs()
 
 
@@ -113,7 +113,7 @@ def test_a_second_episode_of_the_same_row_starts_afresh():
     found = []
     for mission in missions:
         batch.load([mission])
-        while not batch.state.model.over.all():
+        while not batch.state.model.is_over.all():
             batch.step(policy(batch))
         found.append(-batch.costs()[0])
     np.testing.assert_allclose(found, net_values(problem, missions, pretrained_weights("rbf")[None])[0])
@@ -214,4 +214,4 @@ def test_training_starts_at_patience_and_varies_sizes_and_load():
     varied = fitness.sample_varied_mission(np.random.default_rng(0))
     assert (varied.n_entities, varied.slots) != (60, 5)
     assert varied.n_abilities == 3
-    assert len(varied.impossible) == 0
+    assert len(varied.impossible_tasks) == 0

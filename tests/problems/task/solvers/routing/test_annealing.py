@@ -10,13 +10,13 @@ from hypothesis import strategies as st
 
 from allocenv.problems.task.readers.benchmarks import benchmark_missions, reference_makespans
 from allocenv.problems.task.rules import PRESET_RULES
-from allocenv.problems.task.solvers.routes import routing_of
+from allocenv.problems.task.solvers.routes import to_routing
 from allocenv.problems.task.solvers.routing.annealing import anneal
 from allocenv.problems.task.solvers.routing.bound import max_served_value
-from allocenv.problems.task.solvers.routing.dispatch import layout_of
+from allocenv.problems.task.solvers.routing.dispatch import make_layout
 from allocenv.problems.task.solvers.routing.model import Routing
 from allocenv.problems.task.solvers.routing.planner import plan_routing
-from allocenv.problems.task.sources import Generated, Ranges
+from allocenv.problems.task.sources import GeneratedSource, Ranges
 from tests.reference import routing_reference
 
 SEEDS = st.integers(0, 2**32)
@@ -45,8 +45,10 @@ def drawn(seed):
     kind = seed % 3
     if kind < 2:
         robots, tasks, skills = ((5, 5), (8, 8), (1, 1)) if kind == 0 else ((6, 6), (7, 7), (3, 3))
-        mission = Generated(("dcmrta", "heteromrta")[kind], Ranges(robots, (0, 0), tasks, skills)).sample_instance(rng)
-        return routing_of(mission, PRESET_RULES["dcmrta"].speed)
+        mission = GeneratedSource(
+            ("dcmrta", "heteromrta")[kind], Ranges(robots, (0, 0), tasks, skills)
+        ).sample_instance(rng)
+        return to_routing(mission, PRESET_RULES["dcmrta"].speed)
     ability = rng.integers(0, 3, (5, 3))
     need = np.minimum(rng.integers(0, 5, (7, 3)), ability.sum(0))
     return Routing.create(rng.random((5, 2)), ability, rng.random((7, 2)), need, rng.random(7))
@@ -66,7 +68,7 @@ def test_kernels_get_arrays_of_the_same_type_for_any_number_of_tasks(n_tasks):
     problem = Routing.create(
         [(0, 0), (1, 1)], [[1], [1]], [(2, 2)] * n_tasks, [[1]] * n_tasks, [1] * n_tasks, return_home=True
     )
-    for array in layout_of(problem):
+    for array in make_layout(problem):
         assert array.flags.writeable
         assert array.flags.c_contiguous
 
@@ -143,7 +145,9 @@ def test_what_fits_only_by_way_of_another_task_is_not_left_out():
     """Task 0 is worth more, and 10 away with 5 to go; by way of task 1 it is 2 away, as measured ways can be."""
     ways = np.full((3, 3), 10.0)
     ways[2, 1] = ways[1, 0] = 1.0
-    problem = line(1, need=[[1], [1]], duration=[1, 1], value=[9, 1], latest=5.0, travel_times=ways, return_home=False)
+    problem = line(
+        1, need=[[1], [1]], duration=[1, 1], value=[9, 1], latest_end=5.0, travel_times=ways, return_home=False
+    )
     schedule = searched(problem)
     assert schedule.start.tolist() == [3, 1]
     assert schedule.routes == [[1, 0]]
@@ -160,6 +164,6 @@ def test_a_bound_tells_how_much_the_day_can_hold():
 @pytest.mark.data
 @pytest.mark.parametrize(("preset", "method"), [("dcmrta", "REINFORCE_LF"), ("heteromrta", "SAS")])
 def test_plans_are_shorter_than_those_of_the_published_agents(preset, method):
-    problems = [routing_of(mission, PRESET_RULES[preset].speed) for mission in benchmark_missions(preset)]
+    problems = [to_routing(mission, PRESET_RULES[preset].speed) for mission in benchmark_missions(preset)]
     published = reference_makespans(preset)[method]
     assert np.mean([searched(problem).makespan for problem in problems]) < published.mean()

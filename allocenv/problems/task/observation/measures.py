@@ -1,15 +1,15 @@
-"""Measures of needs and costs that the features of entities, tasks and placements have in common."""
+"""Need and cost measures used by the entity, task and placement features."""
 
 from allocenv.jit import inlined, merged
 from allocenv.problems.task.columns import to_unit
 from allocenv.problems.task.state import State
 
-LARGE_TEAM = 16.0  # members
+LARGE_TEAM_SIZE = 16.0  # the team size at which the size feature saturates
 
 
 @merged
 def contribution(state: State, row: int, entity: int, slot: int) -> float:
-    """Return the share of the slot's lacking need that the entity covers, averaged over the lacking abilities."""
+    """Return the fraction of the slot's unmet need that the entity covers, averaged over the missing abilities."""
     total = 0.0
     n_lacking = 0
     for k in range(state.n_abilities[row]):
@@ -21,8 +21,8 @@ def contribution(state: State, row: int, entity: int, slot: int) -> float:
 
 
 @inlined
-def lacking_share(state: State, row: int, slot: int) -> float:
-    """Return the share of the slot's need that is still lacking, averaged over the needed abilities."""
+def unmet_fraction(state: State, row: int, slot: int) -> float:
+    """Return the unmet fraction of the slot's need, averaged over the needed abilities."""
     total = 0.0
     n_needed = 0
     for k in range(state.n_abilities[row]):
