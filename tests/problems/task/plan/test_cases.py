@@ -128,7 +128,7 @@ def test_rules_broken_by_work_that_has_begun_are_listed(tmp_path):
 
     mission["tasks"][0]["work"] = 90
     assert planned(mission, tmp_path, now=now).violations == (
-        "job ends at 90.00, and has to end by 60.00",
+        "job ends at 90.00, but must end by 60.00",
         "van is busy until 90.00, but only available until 80.00",
     )
 

@@ -187,9 +187,9 @@ def test_names_of_abilities_mean_one_of_each(tmp_path):
     ("mission", "remark"),
     [
         (one_person([{"id": "a", "x": 500, "y": 600}]), "no x and y given for Tom: assumed to be at (0, 0)"),
-        (one_person([{"id": "a", "x": 5, "y": 6}, {"id": "b"}]), "no x and y given for b, Tom: taken"),
+        (one_person([{"id": "a", "x": 5, "y": 6}, {"id": "b"}]), "no x and y given for b, Tom: assumed"),
         (town(coordinates="lonlat", horizon=480), "speed: none given; assuming 1 km per unit of time"),
-        (town(coordinates="lonlat", horizon=480, speed=50), "if times are in minutes, 50 km/h are 0.83"),
+        (town(coordinates="lonlat", horizon=480, speed=50), "if times are in minutes, 50 km/h is 0.83"),
         (town(coordinates="lonlat", horizon=480, speed=0.8), ""),
     ],
 )
@@ -239,7 +239,7 @@ def test_the_rest_of_a_day_is_planned_anew_with_few_changes(tmp_path):
     mission["tasks"].append({"id": "urgent", "needs": [0, 1], "x": 1, "y": 1, "work": 30, "latest_start": 200})
     after, notes = planned(mission, tmp_path, 1.0, now=ReplanRequest(tmp_path / "plan.json", 100.0, [sick]))
     assert "urgent" in teams(after)
-    assert "tasks planned before" in notes[-1]
+    assert "previously planned tasks" in notes[-1]
     now = {one["task"]: one for one in after["tasks"]}
     for one in before["tasks"]:
         if one["starts"] < 100:
@@ -378,8 +378,8 @@ def test_a_task_without_needs_takes_anyone(tmp_path):
         (town(task={"panel": {"needs": {"1": 1, "3": 1}}}), "an ability that an entity has: 1, 2"),
         (one_person([{"id": "a", "x": 5}, {"id": "b", "x": 5, "y": 1}]), "x and y: .* expected both"),
         (town(task={"priority": 1}), r"did you mean 'value' \(its priority: .*valuable or urgent"),
-        (town(task={"owner": "Ana"}), "only the benchmark rules"),
-        (town(entity={"place": 0}), "without travel_times"),
+        (town(task={"owner": "Ana"}), "only with benchmark rules"),
+        (town(entity={"place": 0}), "only together with travel_times"),
     ],
 )
 def test_what_a_file_cannot_mean_is_told_in_one_line(mission, told, tmp_path):
