@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 
 from allocenv.problems.storage.readers import read_requests, read_trace
+from allocenv.problems.storage.readers.files import BLOCK_BYTES
 from allocenv.problems.storage.readers.write import WRITERS, write_trace
 from allocenv.utils.errors import InputError
 from tests.support.storage_files import example, file_name
@@ -36,6 +37,14 @@ def test_a_bad_line_is_named(line, tmp_path):
     read = read_requests(path, skip_bad=True)
     assert (len(read.trace), read.n_skipped) == (2, 1)
     assert BAD_LINES[line] in read.first_error
+
+
+@pytest.mark.parametrize("n_good_lines", [3, BLOCK_BYTES // len(GOOD)], ids=["first block", "later block"])
+def test_an_overlong_line_is_reported_with_its_line_number(n_good_lines, tmp_path):
+    path = tmp_path / "t.csv"
+    path.write_text(f"{GOOD}\n" * n_good_lines + "x" * BLOCK_BYTES + f"\n{GOOD}\n")
+    with pytest.raises(InputError, match=rf"line {n_good_lines + 1}: found .*xxx.*, expected under \d+ bytes"):
+        read_trace(path)
 
 
 @pytest.mark.parametrize("content", [b"", b"\n", b"# nothing\n"])

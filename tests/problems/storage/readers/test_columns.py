@@ -81,6 +81,8 @@ def test_operations_with_other_codes_are_no_requests(tmp_path):
         ("time:h,offset,size", "a unit: time:s"),
         ("offset,length", "got 'length'"),
         ("offset:0,size", "got 'offset:0'"),
+        ("offset:,size", r"^--columns: expected one entry per column, .*; got 'offset:'\.$"),
+        ("offset,size:", r"^--columns: expected one entry per column, .*; got 'size:'\.$"),
         ("op:r,offset,size", "got 'op:r'"),
         ("time:s,op", "an offset and a size"),
         ("offset,size,offset", "every role once"),
