@@ -212,7 +212,7 @@ def test_a_device_far_from_its_measurements_is_written_only_when_told_to(cli, fa
     data["jobs"].append(json.loads(json.dumps(data["jobs"][0])))
     data["jobs"][-1]["read"]["clat_ns"]["mean"] *= 50
     (tmp_path / "fio.json").write_text(json.dumps(data))
-    assert "d.json is not written" in fails("data", "fit-device", "fio.json", "--out", "d.json")
+    assert "d.json was not written" in fails("data", "fit-device", "fio.json", "--out", "d.json")
     assert cli("data", "fit-device", "fio.json", "--out", "d.json", "--force")[0] == 0
     assert (tmp_path / "d.json").exists()
 
@@ -262,7 +262,7 @@ def test_a_made_up_trace_is_converted_and_described(cli, tmp_path):
 def test_bad_lines_are_left_out_only_when_asked_for_and_counted(cli, fails, trace):
     trace.write_text(trace.read_text().replace("Read", "Raed", 1))
     assert "t.csv: line" in fails("evaluate", "storage", "--trace", trace, *QUICK)
-    assert "Left out 1 bad ones; the first: " in evaluated(cli, trace, "--skip-bad")
+    assert "Skipped 1 invalid line or record; first error: " in evaluated(cli, trace, "--skip-bad")
 
 
 @pytest.mark.parametrize(

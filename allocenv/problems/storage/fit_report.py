@@ -13,12 +13,13 @@ from allocenv.problems.storage.trace import PAGE_BYTES
 from allocenv.utils.console import report_console
 from allocenv.utils.errors import one_line
 
-MAX_MEAN_ERROR = 0.3  # relative; beyond it, a device is written only with --force
-MAX_JOB_NAME = 40  # characters
+MAX_MEAN_ERROR = 0.3  # a fit with a larger relative error is only written with --force
+MAX_JOB_NAME_LENGTH = 40  # characters
 
-# What a fit needs: one I/O at a time, several block sizes, separate reads and writes, and sequential I/O for disks.
+# A fio job file with everything a fit needs: queue depth 1, several block sizes, separate reads and writes, and
+# sequential I/O for disks.
 JOB_FILE = """\
-; Takes three minutes, on a file that fio creates on the device. For a hard disk, set size= to that of your data.
+; Takes three minutes, on a file that fio creates on the device. For a hard disk, set size= to the size of your data.
 ; fio device.fio --filename=/mnt/DEVICE/fio.tmp --output-format=json --output=device.json
 [global]
 size=4g
@@ -67,28 +68,28 @@ def run_fit(
         InputError: a file is invalid.
     """
     if out.suffix != ".json":
-        raise ValueError(f"--out: expected a .json file, which --devices can name, got {out}.")
+        raise ValueError(f"--out: expected a .json file for use with --devices, got {out}.")
 
     console = report_console()
     try:
         fit = fit_device(files, name or out.stem, gigabytes=gigabytes, dwpd=math.inf if dwpd is None else dwpd, rpm=rpm)
     except TooFewJobs:
-        console.print("This job file measures what is needed:\n", highlight=False)
+        console.print("This fio job file produces the required measurements:\n", highlight=False)
         console.print(JOB_FILE, soft_wrap=True, markup=False, highlight=False)
         raise
 
-    is_accepted = force or fit.max_mean_error <= MAX_MEAN_ERROR
-    if is_accepted:
+    should_write = force or fit.max_mean_error <= MAX_MEAN_ERROR
+    if should_write:
         write_device(fit.device, out)
     console.print(_prediction_table(fit))
     _print_summary(console, fit)
 
-    if not is_accepted:
+    if not should_write:
         worst = max(fit.predictions, key=lambda prediction: abs(prediction.mean_error))
+        job_name = one_line(worst.measurement.job_name, MAX_JOB_NAME_LENGTH)
         raise ValueError(
-            f"{out} is not written: the model misses the mean of {one_line(worst.measured.job, MAX_JOB_NAME)} by "
-            f"{abs(worst.mean_error):.0%}, expected up to {MAX_MEAN_ERROR:.0%}. Measure again without other load, or "
-            "write it anyway with --force."
+            f"{out} was not written: the modelled mean latency of {job_name} is off by {abs(worst.mean_error):.0%}, "
+            f"above the limit of {MAX_MEAN_ERROR:.0%}. Measure again on an idle device, or use --force."
         )
     console.print(f"Written: {out}", soft_wrap=True, markup=False)
 
@@ -104,13 +105,13 @@ def _prediction_table(fit: Fit) -> Table:
 
 
 def _table_row(prediction: Prediction) -> list[str]:
-    job = prediction.measured
-    operation = "write" if job.write else "read"
+    job = prediction.measurement
+    operation = "write" if job.is_write else "read"
     return [
-        one_line(job.job, MAX_JOB_NAME),
-        f"random {operation}" if job.random else operation,
-        str(job.pages * PAGE_BYTES // 1024),
-        str(job.depth),
+        one_line(job.job_name, MAX_JOB_NAME_LENGTH),
+        f"random {operation}" if job.is_random else operation,
+        str(job.n_pages * PAGE_BYTES // 1024),
+        str(job.queue_depth),
         *_comparison_cells(job.mean_us, prediction.mean_us, prediction.mean_error),
         *_comparison_cells(job.p99_us, prediction.p99_us, prediction.p99_error),
     ]
@@ -137,7 +138,7 @@ def _print_summary(console: Console, fit: Fit) -> None:
     console.print(summary, soft_wrap=True, markup=False)
     console.print(f"Largest error: mean {fit.max_mean_error:.1%}, p99 {fit.max_p99_error:.1%}.", soft_wrap=True)
 
-    if not all(prediction.measured.direct for prediction in fit.predictions):
+    if not all(prediction.measurement.is_direct for prediction in fit.predictions):
         console.print("Caution: without direct=1, the page cache may have served some I/O. Measure again with it.")
-    if fit.left_out:
-        console.print(f"Left out: {one_line(', '.join(fit.left_out), 1000)}.", soft_wrap=True, markup=False)
+    if fit.skipped_jobs:
+        console.print(f"Left out: {one_line(', '.join(fit.skipped_jobs), 1000)}.", soft_wrap=True, markup=False)

@@ -2,9 +2,10 @@
 
 The fit has three steps.
 
-1. The mean service time is that of a first page, plus further pages, plus seek and rotation for random I/O on a disk. A
-   linear programme minimises the relative errors, above all the largest, over the jobs with one I/O in flight.
-2. With q I/Os in flight, of which the device serves k in parallel, the latency is the service time * max(1, q / k).
+1. The mean service time is the time for the first page, plus a time per additional page, plus seek and rotation for
+   random I/O on a disk. A linear programme fits it to the jobs at queue depth 1, minimising the maximum plus the mean
+   relative error.
+2. With q I/Os in flight, of which the device serves k in parallel, the latency is service time * max(1, q / k).
 3. The 99th percentiles determine a lognormal factor of mean 1 on each service time. Waiting for other I/Os averages
    this factor (Fenton-Wilkinson approximation).
 """
@@ -21,7 +22,7 @@ from scipy.special import ndtri
 
 from allocenv.core import Array
 from allocenv.problems.storage.devices import MEAN_SQRT_DISTANCE, READ, WRITE, Device
-from allocenv.problems.storage.readers.fio import Measurement, read_fio
+from allocenv.problems.storage.readers.fio import Measurement, SkippedJob, read_fio
 from allocenv.utils.errors import InputError, one_line
 
 # A device is a hard disk if its random I/O is slower than sequential I/O both by this factor and by this time.
@@ -29,13 +30,13 @@ MIN_DISK_SLOWDOWN = 3.0
 MIN_POSITIONING_US = 1000.0
 
 TRACK_US = 1000.0  # the seek to the next track, which fio does not measure
-MAX_EXTRAPOLATED_SEEK_US = 10_000.0  # the mean seek over a whole disk, if it is inferred from those within a small file
+MAX_EXTRAPOLATED_SEEK_US = 10_000.0  # the cap on a disk's mean seek time when extrapolated from a small test file
 MIN_OVERHEAD_US = 1e-3
 
 Z99 = float(ndtri(0.99))  # the 99th percentile of the standard normal distribution
 QUANTILES = (np.arange(100) + 0.5) / 100  # equally likely points, which stand in for a distribution
 
-# The values that are tried
+# Search grids
 SIGMA_GRID = np.linspace(0, Z99, 500)  # beyond Z99, a larger sigma lowers the percentile again
 PARALLELISM_GRID = np.geomspace(1, 512, 500)
 
@@ -47,36 +48,36 @@ N_UNKNOWNS = 6
 
 
 class TooFewJobs(InputError):
-    """The measurements do not determine a device."""
+    """There are too few usable measurements to fit a device."""
 
 
 @dataclass(frozen=True)
 class Prediction:
     """The latencies that the model predicts for a measurement."""
 
-    measured: Measurement
+    measurement: Measurement
     mean_us: float
     p99_us: float
 
     @property
     def mean_error(self) -> float:
         """The relative error of the mean."""
-        return self.mean_us / self.measured.mean_us - 1
+        return self.mean_us / self.measurement.mean_us - 1
 
     @property
     def p99_error(self) -> float:
         """The relative error of the 99th percentile; NaN if none was measured."""
-        return self.p99_us / self.measured.p99_us - 1
+        return self.p99_us / self.measurement.p99_us - 1
 
 
 @dataclass(frozen=True)
 class Fit:
     """A fitted device, and how well it matches the measurements."""
 
-    device: Device  # its seeks are those over the whole disk, even if only a part of it was measured
-    parallelism: tuple[float, float]  # the reads and the writes served at once; a `Device` itself serves one at a time
+    device: Device  # its seek time covers the whole disk, even if only part of it was measured
+    parallelism: tuple[float, float]  # concurrent reads and writes; a `Device` itself serves one I/O at a time
     predictions: tuple[Prediction, ...]
-    left_out: tuple[str, ...]  # the jobs that were not used, each with the reason
+    skipped_jobs: tuple[str, ...]  # the jobs that were not used, each with the reason
 
     @property
     def max_mean_error(self) -> float:
@@ -115,10 +116,10 @@ def fit_device(
 
     Args:
         paths: one file or several, all of the same device.
-        name: of the device.
-        gigabytes: its capacity, which fio does not report. It is raised to the size of the file that fio used.
+        name: the device name.
+        gigabytes: the device capacity, which fio does not report. If fio's test file is larger, its size is used.
         dwpd: the drive writes per day that the vendor's warranty allows.
-        rpm: a disk's rotational speed, which separates rotation from seek in the time of random I/O.
+        rpm: a disk's rotational speed, used to split the positioning time into rotation and seek.
 
     Raises:
         InputError: a file is not fio's output.
@@ -129,76 +130,72 @@ def fit_device(
     paths = [paths] if isinstance(paths, str | os.PathLike) else list(paths)
     source = ", ".join(os.fspath(path) for path in paths)
 
-    measurements, left_out = _read_measurements(paths)
-    _validate_block_sizes(source, measurements, left_out)
+    measurements, skipped_jobs = _read_measurements(paths)
+    _validate_block_sizes(source, measurements, skipped_jobs)
 
     is_disk = _is_disk(source, _at_depth_one(measurements))
-    random_jobs = [job for job in measurements if job.random]
+    random_jobs = [job for job in measurements if job.is_random]
     random_jobs_suffice = all(_count_block_sizes(random_jobs, op) >= 2 for op in (READ, WRITE))
     if random_jobs_suffice and not is_disk:
-        left_out += [(job.job, "sequential, which only disks need") for job in measurements if not job.random]
+        skipped_jobs += [
+            SkippedJob(job.job_name, "sequential; only needed for disks") for job in measurements if not job.is_random
+        ]
         measurements = random_jobs
 
     times = _fit_service_times(source, _at_depth_one(measurements), is_disk)
     device = _build_device(name, times, gigabytes, dwpd, rpm)
-
-    reads = [job for job in measurements if not job.write]
-    writes = [job for job in measurements if job.write]
-    parallelism = (_fit_parallelism(reads, device), _fit_parallelism(writes, device))
-    device = replace(
-        device,
-        read_sigma=_fit_sigma(reads, device, parallelism[READ]),
-        write_sigma=_fit_sigma(writes, device, parallelism[WRITE]),
-    )
+    device, parallelism = _fit_parallelism_and_spread(measurements, device)
 
     return Fit(
         device=_extrapolate_seeks(device, _at_depth_one(random_jobs)),
         parallelism=parallelism,
-        predictions=tuple(_predict(job, device, parallelism[job.write]) for job in measurements),
-        left_out=tuple(f"{job_name} ({reason})" for job_name, reason in left_out),
+        predictions=tuple(_predict(job, device, parallelism[job.is_write]) for job in measurements),
+        skipped_jobs=tuple(f"{job_name} ({reason})" for job_name, reason in skipped_jobs),
     )
 
 
 # Selecting measurements
 
 
-def _read_measurements(paths: Sequence[str | os.PathLike[str]]) -> tuple[list[Measurement], list[tuple[str, str]]]:
-    """Return what `read_fio` returns, for several files."""
+def _read_measurements(paths: Sequence[str | os.PathLike[str]]) -> tuple[list[Measurement], list[SkippedJob]]:
+    """Read several fio files and concatenate the results."""
     measurements = []
-    left_out = []
+    skipped_jobs = []
     for path in paths:
-        file_measurements, file_left_out = read_fio(path)
+        file_measurements, file_skipped_jobs = read_fio(path)
         measurements += file_measurements
-        left_out += file_left_out
-    return measurements, left_out
+        skipped_jobs += file_skipped_jobs
+    return measurements, skipped_jobs
 
 
 def _at_depth_one(jobs: list[Measurement]) -> list[Measurement]:
-    return [job for job in jobs if job.depth == 1]
+    return [job for job in jobs if job.queue_depth == 1]
 
 
 def _count_block_sizes(jobs: list[Measurement], op: int) -> int:
     """Return the number of block sizes that were measured for READ or WRITE with one I/O in flight."""
-    return len({job.pages for job in _at_depth_one(jobs) if job.write == op})
+    return len({job.n_pages for job in _at_depth_one(jobs) if job.is_write == op})
 
 
-def _validate_block_sizes(source: str, jobs: list[Measurement], left_out: list[tuple[str, str]]) -> None:
+def _validate_block_sizes(source: str, jobs: list[Measurement], skipped_jobs: list[SkippedJob]) -> None:
     for op, op_name in ((READ, "reads"), (WRITE, "writes")):
         n_sizes = _count_block_sizes(jobs, op)
         if n_sizes >= 2:
             continue
 
         expected = f"{op_name} of at least two block sizes with iodepth=1"
-        unusable = left_out + [(job.job, f"{job.depth} in flight") for job in jobs if job.depth > 1]
-        if unusable:
-            expected += f"; left out: {_summarise_by_reason(unusable)}"
+        unusable_jobs = skipped_jobs + [
+            SkippedJob(job.job_name, f"{job.queue_depth} in flight") for job in jobs if job.queue_depth > 1
+        ]
+        if unusable_jobs:
+            expected += f"; left out: {_summarise_by_reason(unusable_jobs)}"
         raise TooFewJobs(source, "jobs", f"{n_sizes} block sizes", expected)
 
 
-def _summarise_by_reason(left_out: list[tuple[str, str]]) -> str:
-    """Return each reason for leaving jobs out once, with its first job, so that all fit into a line."""
+def _summarise_by_reason(skipped_jobs: list[SkippedJob]) -> str:
+    """Summarise the skipped jobs in one line, naming only the first job for each reason."""
     jobs_by_reason: dict[str, list[str]] = {}
-    for job_name, reason in left_out:
+    for job_name, reason in skipped_jobs:
         jobs_by_reason.setdefault(reason, []).append(job_name)
 
     phrases = []
@@ -214,12 +211,12 @@ def _is_disk(source: str, jobs: list[Measurement]) -> bool:
     Raises:
         TooFewJobs: the device may be a disk, but only random or only sequential I/O was measured.
     """
-    reason = "too, as only both tell a hard disk from flash"
-    if not any(job.random for job in jobs):
+    reason = "too, because both are needed to tell a hard disk from flash"
+    if not any(job.is_random for job in jobs):
         raise TooFewJobs(source, "jobs", "only sequential I/O", f"random reads and writes {reason}")
 
-    if all(job.random for job in jobs):
-        min_read_us = min(job.mean_us for job in jobs if not job.write)
+    if all(job.is_random for job in jobs):
+        min_read_us = min(job.mean_us for job in jobs if not job.is_write)
         if min_read_us > MIN_POSITIONING_US:
             measured = f"only random I/O, reads from {min_read_us:,.0f} us"
             raise TooFewJobs(source, "jobs", measured, f"sequential reads {reason}")
@@ -236,21 +233,21 @@ def _is_disk(source: str, jobs: list[Measurement]) -> bool:
 def _fit_service_times(source: str, jobs: list[Measurement], is_disk: bool) -> _ServiceTimes:
     """Fit the mean latencies of jobs with one I/O in flight."""
     # Positioning can be fitted separately for reads and writes only if both have sequential jobs.
-    separate_positioning = {job.write for job in jobs if not job.random} == {False, True}
+    separate_positioning = {job.is_write for job in jobs if not job.is_random} == {False, True}
 
     # An overhead plus a time per page ensures that the first page takes at least as long as a further one.
     design = np.zeros((len(jobs), N_UNKNOWNS))
     for coefficients, job in zip(design, jobs, strict=True):
-        op = WRITE if job.write else READ
+        op = WRITE if job.is_write else READ
         coefficients[OVERHEAD + op] = 1
-        coefficients[PER_PAGE + op] = job.pages
-        coefficients[POSITIONING + (op if separate_positioning else READ)] = job.random and is_disk
+        coefficients[PER_PAGE + op] = job.n_pages
+        coefficients[POSITIONING + (op if separate_positioning else READ)] = job.is_random and is_disk
 
     measured_us = np.array([job.mean_us for job in jobs])
     solution = _minimise_relative_errors(design / measured_us[:, None])
     if solution is None:
         latencies = f"{measured_us.min():g} to {measured_us.max():g} us"
-        raise InputError(source, "mean latencies", latencies, "those of one device")
+        raise InputError(source, "mean latencies", latencies, "latencies from a single device")
 
     total_positioning_us = solution[POSITIONING + READ] + solution[POSITIONING + WRITE]
     return _ServiceTimes(
@@ -308,8 +305,8 @@ def _build_device(name: str, times: _ServiceTimes, gigabytes: float, dwpd: float
 
 
 def _extrapolate_seeks(device: Device, random_jobs: list[Measurement]) -> Device:
-    """Return the device with the mean seek over its whole capacity, instead of that within fio's file."""
-    measured_gb = min((job.span_gb for job in random_jobs if job.span_gb), default=device.gigabytes)
+    """Scale the mean seek time from fio's test file up to the device's full capacity."""
+    measured_gb = min((job.file_size_gb for job in random_jobs if job.file_size_gb), default=device.gigabytes)
     capacity_gb = max(device.gigabytes, measured_gb)
 
     extrapolated_us = device.track_us + (device.seek_us - device.track_us) * math.sqrt(capacity_gb / measured_gb)
@@ -320,18 +317,33 @@ def _extrapolate_seeks(device: Device, random_jobs: list[Measurement]) -> Device
 # Steps 2 and 3: parallelism and spread
 
 
+def _fit_parallelism_and_spread(jobs: list[Measurement], device: Device) -> tuple[Device, tuple[float, float]]:
+    """Return the device with fitted sigmas, and its read and write parallelism."""
+    reads = [job for job in jobs if not job.is_write]
+    writes = [job for job in jobs if job.is_write]
+    read_parallelism = _fit_parallelism(reads, device)
+    write_parallelism = _fit_parallelism(writes, device)
+
+    device = replace(
+        device,
+        read_sigma=_fit_sigma(reads, device, read_parallelism),
+        write_sigma=_fit_sigma(writes, device, write_parallelism),
+    )
+    return device, (read_parallelism, write_parallelism)
+
+
 def _fit_parallelism(jobs: list[Measurement], device: Device) -> float:
-    """Return the number of parallel I/Os with the smallest maximum relative error of the means; 1 without evidence."""
+    """Return the parallelism that minimises the worst relative error in mean latency; 1 if no job has a deep queue."""
     max_error = np.zeros(len(PARALLELISM_GRID))
     for job in jobs:
-        if job.depth > 1:
-            predicted_us = _service_us(job, device) * np.maximum(1, job.depth / PARALLELISM_GRID)
+        if job.queue_depth > 1:
+            predicted_us = _service_us(job, device) * np.maximum(1, job.queue_depth / PARALLELISM_GRID)
             max_error = np.maximum(max_error, np.abs(predicted_us / job.mean_us - 1))
     return float(PARALLELISM_GRID[max_error.argmin()])
 
 
 def _fit_sigma(jobs: list[Measurement], device: Device, parallelism: float) -> float:
-    """Return the lognormal factor's sigma with the smallest maximum relative error of the 99th percentiles."""
+    """Return the lognormal sigma that minimises the worst relative error in the 99th percentile."""
     max_error = np.zeros(len(SIGMA_GRID))
     for job in jobs:
         if not math.isnan(job.p99_us):
@@ -344,7 +356,7 @@ def _fit_sigma(jobs: list[Measurement], device: Device, parallelism: float) -> f
 
 
 def _predict(job: Measurement, device: Device, parallelism: float) -> Prediction:
-    sigma = device.write_sigma if job.write else device.read_sigma
+    sigma = device.write_sigma if job.is_write else device.read_sigma
     mean_us = _service_us(job, device) * _queueing_factor(job, parallelism)
     (p99_us,) = _p99_us(job, device, parallelism, np.array([sigma]))
     return Prediction(job, mean_us, p99_us)
@@ -352,16 +364,18 @@ def _predict(job: Measurement, device: Device, parallelism: float) -> Prediction
 
 def _service_us(job: Measurement, device: Device) -> float:
     """Return the mean service time of one of the job's I/Os."""
-    if job.write:
-        transfer_us = device.write_us + device.write_page_us * (job.pages - 1)
+    if job.is_write:
+        transfer_us = device.write_us + device.write_page_us * (job.n_pages - 1)
     else:
-        transfer_us = device.read_us + device.read_page_us * (job.pages - 1)
-    return transfer_us + job.random * (device.seek_us + device.rotation_us)
+        transfer_us = device.read_us + device.read_page_us * (job.n_pages - 1)
+
+    positioning_us = device.seek_us + device.rotation_us if job.is_random else 0.0
+    return transfer_us + positioning_us
 
 
 def _queueing_factor(job: Measurement, parallelism: float) -> float:
     """Return the job's latency as a multiple of its service time."""
-    return max(1.0, job.depth / parallelism)
+    return max(1.0, job.queue_depth / parallelism)
 
 
 def _p99_us(job: Measurement, device: Device, parallelism: float, sigmas: Array) -> Array:
@@ -370,7 +384,7 @@ def _p99_us(job: Measurement, device: Device, parallelism: float, sigmas: Array)
     queueing_factor = _queueing_factor(job, parallelism)
     averaged_sigmas = np.sqrt(np.log1p(np.expm1(sigmas**2) / queueing_factor))
 
-    seeks_vary = job.random and device.seek_us > 0 and queueing_factor == 1
+    seeks_vary = job.is_random and device.seek_us > 0 and queueing_factor == 1
     if not seeks_vary:
         p99_us: Array = service_us * queueing_factor * np.exp(Z99 * averaged_sigmas - averaged_sigmas**2 / 2)
         return p99_us

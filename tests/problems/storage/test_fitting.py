@@ -98,7 +98,7 @@ def test_jobs_that_failed_or_mix_are_left_out_and_named(tmp_path):
     data["jobs"].append({**one, "jobname": "bad", "error": 5, "read": slow})
     (tmp_path / "t.json").write_text(json.dumps(data))
     fit = fit_device(tmp_path / "t.json")
-    assert fit.left_out == ("both (mixes reads and writes)", "bad (failed with error 5)")
+    assert fit.skipped_jobs == ("both (mixes reads and writes)", "bad (failed with error 5)")
     assert fit.max_mean_error < 0.05
 
 
@@ -133,7 +133,7 @@ def changed(**change):
 
 
 WRONG = {
-    "not JSON": ("{", "the JSON of fio"),
+    "not JSON": ("{", "the JSON output of fio"),
     "a list": ("[]", "content: found '[]'"),
     "no jobs": ("{}", "jobs: found None"),
     "reads only": (fio_json(FLASH, modes=("randread",), n=100), "writes of at least two block sizes"),

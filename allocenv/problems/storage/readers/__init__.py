@@ -1,4 +1,4 @@
-"""Readers of block traces and of fio's measurements, and writers of traces. Start with `registry.py`."""
+"""Reading and writing block traces, and reading fio measurements. Start with `registry.py`."""
 
 from allocenv.problems.storage.readers.detection import detect_format
 from allocenv.problems.storage.readers.registry import ReadResult, read_requests, read_trace

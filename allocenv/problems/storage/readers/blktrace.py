@@ -1,8 +1,8 @@
-"""The reader of blktrace's binary files.
+"""Reader for blktrace's binary files.
 
-A file holds events in either byte order, each of 48 bytes and a payload. The requests are the events Q (queued) with
-data to read or write. Each processor writes its own buffer, so the events are not in order; they are sorted by time, as
-blkparse does.
+A file is a sequence of events in either byte order, each 48 bytes long plus a payload. Requests are the Q (queued)
+events that read or write data. Each CPU writes its own buffer, so events are out of order; like blkparse, this reader
+sorts them by time.
 
 Source: linux/blktrace_api.h.
 """
@@ -29,7 +29,7 @@ WRITE_FLAG = 1 << 17
 NOTIFY_FLAG = 1 << 26
 DISCARD_FLAG = 1 << 29
 
-EVENT_LAYOUT = "IIQQIIIIIHH"  # of the fields of `Event`, for the module `struct`
+EVENT_LAYOUT = "IIQQIIIIIHH"  # the `struct` format of `Event`
 
 
 class Event(NamedTuple):
@@ -80,7 +80,7 @@ def read_blktrace(path: str, limit: int | None, errors: ErrorLog) -> FileContent
 
 
 def _read_events(path: str, errors: ErrorLog) -> Iterator[Event]:
-    """Yield the events in the order of the file. A damaged stretch counts as one error, up to the next magic number."""
+    """Yield the events in file order. Corrupt data is skipped up to the next magic number and counts as one error."""
     magic = read_head(path, MAGIC_BYTES)
     byte_order = detect_byte_order(magic)
     if byte_order is None:
@@ -88,7 +88,7 @@ def _read_events(path: str, errors: ErrorLog) -> Iterator[Event]:
     layout = struct.Struct(byte_order + EVENT_LAYOUT)
 
     n_events = 0
-    in_damaged_stretch = False
+    in_corrupt_data = False
     data = b""
     for block in read_blocks(path):
         data += block
@@ -96,10 +96,10 @@ def _read_events(path: str, errors: ErrorLog) -> Iterator[Event]:
         while start + layout.size <= len(data):
             event = Event._make(layout.unpack_from(data, start))
             if event.magic != MAGIC:
-                if not in_damaged_stretch:
-                    actual = data[start : start + MAGIC_BYTES]
-                    errors.report(InputError(path, f"record {n_events + 1}, magic", actual, f"{MAGIC:#x}"))
-                in_damaged_stretch = True
+                if not in_corrupt_data:
+                    actual_magic = data[start : start + MAGIC_BYTES]
+                    errors.report(InputError(path, f"record {n_events + 1}, magic", actual_magic, f"{MAGIC:#x}"))
+                in_corrupt_data = True
 
                 # The last bytes of the block may be the beginning of a magic number.
                 next_magic = data.find(magic, start + 1)
@@ -112,10 +112,10 @@ def _read_events(path: str, errors: ErrorLog) -> Iterator[Event]:
 
             yield event
             n_events += 1
-            in_damaged_stretch = False
+            in_corrupt_data = False
             start = end
         data = data[start:]
 
-    if data and not in_damaged_stretch:
-        expected = f"a whole record of {layout.size}"
+    if data and not in_corrupt_data:
+        expected = f"a whole record of {layout.size} bytes"
         errors.report(InputError(path, f"record {n_events + 1}", f"{len(data)} bytes", expected))

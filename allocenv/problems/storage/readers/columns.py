@@ -1,12 +1,12 @@
-"""The description of a text trace's columns, in the syntax of the option `--columns`.
+"""Column descriptions for text traces, in the syntax of the `--columns` option.
 
-Columns are listed from the left, as in `time:s,op,offset:512,size`. Those marked `-`, and those after the last entry,
-are skipped.
+Columns are listed from left to right, as in `time:s,op,offset:512,size`. Columns marked `-`, and any after the last
+entry, are skipped.
 
-    time:s|ms|us|ns|100ns        the request's arrival; time:ymd, time:dmy or time:mdy for a date with a time of day
+    time:s|ms|us|ns|100ns        the arrival time; use time:ymd, time:dmy or time:mdy for a date and time
     op[:CODE=read][:CODE=write]  R, Read, W or Write in any case, Linux's RA, WS, ..., or codes: op:0=read:1=write
-    offset[:BYTES]               of the first byte; `offset:512` counts sectors of 512 bytes
-    size[:BYTES]
+    offset[:BYTES]               the start address; `offset:512` means that it is given in 512-byte sectors
+    size[:BYTES]                 the request size, with an optional unit as for the offset
     volume                       a name or a number; volumes have separate address spaces
 """
 
@@ -28,8 +28,8 @@ from allocenv.problems.storage.readers.raw import Units
 
 SKIPPED = "-"  # the role of a column that is not read
 
-# The power of 10 that turns a time into nanoseconds. Ticks of 100 ns are converted later, when the trace's first time
-# has been subtracted, because Windows file times overflow in nanoseconds.
+# The power of 10 that converts a time to nanoseconds. Ticks of 100 ns are converted later, after the first timestamp
+# has been subtracted, because Windows file times would overflow in nanoseconds.
 TIME_SCALES = {"s": 9, "ms": 6, "us": 3, "ns": 0, "100ns": 0}
 DATE_TYPES = {"ymd": DATE_YMD, "dmy": DATE_DMY, "mdy": DATE_MDY}
 
@@ -40,7 +40,7 @@ def _linux_operations() -> dict[str, int]:
     """Return the operations as Linux's `blk_fill_rwbs` writes them, in lower case."""
     operations = {}
 
-    # A flush may precede the operation. It is followed by flags: forced, ahead, synchronous, metadata.
+    # A flush may precede the operation. The flags after it are: force unit access, read-ahead, synchronous, metadata.
     for flags in product(("", "f"), ("", "a"), ("", "s"), ("", "m")):
         suffix = "".join(flags)
         operations[f"r{suffix}"] = READ
@@ -58,26 +58,26 @@ KNOWN_OPERATIONS = OPERATION_WORDS | _linux_operations()
 class Columns(NamedTuple):
     """The columns of a text trace, and how its lines are laid out."""
 
-    names: tuple[str, ...]  # for messages
+    names: tuple[str, ...]  # shown in error messages
     roles: tuple[str, ...]  # time, op, offset, size, volume or SKIPPED
     time_unit: str  # a key of TIME_SCALES or DATE_TYPES
     units: Units
-    operations: Mapping[int, int]  # by code, from `pack_code`
-    default_operation: int  # of any other code
+    operations: Mapping[int, int]  # maps a code packed by `pack_code` to its operation
+    default_operation: int  # the operation for unknown codes
     separator: str = ","  # a space stands for any run of spaces and tabs
-    exact: bool = False  # whether further fields are an error
-    header_lines: int | None = None  # before the first request; None to detect a header
-    n_words: int = 0  # see `LineFormat`
-    footer: bytes = b""  # the message with which a tool ends its output
+    reject_extra_fields: bool = False
+    header_lines: int | None = None  # the number of lines before the first request; None to detect a header
+    n_expected_words: int = 0  # words per line, used to detect process names that contain spaces; 0 disables this
+    footer: bytes = b""  # the tracing tool's closing message, which is ignored
 
 
-def parse_columns(description: str, names: Sequence[str] = (), exact: bool = False) -> Columns:
-    """Return the columns that a description in the syntax of `--columns` stands for.
+def parse_columns(description: str, names: Sequence[str] = (), reject_extra_fields: bool = False) -> Columns:
+    """Parse a column description.
 
     Args:
-        description: see the module's docstring.
-        names: of the columns in the format's documentation; by default, their roles.
-        exact: whether further fields are an error.
+        description: the columns in `--columns` syntax; see the module docstring.
+        names: the column names to show in error messages. Defaults to the roles.
+        reject_extra_fields: whether a line with more fields than columns is invalid.
 
     Raises:
         ValueError: the description is invalid, or lacks the offset or the size.
@@ -85,31 +85,33 @@ def parse_columns(description: str, names: Sequence[str] = (), exact: bool = Fal
     entries = [_parse_entry(entry.strip()) for entry in description.split(",")]
     roles = tuple(role for role, _ in entries)
 
-    single_roles = [role for role in roles if role not in (SKIPPED, "volume")]
-    if len(set(single_roles)) < len(single_roles) or not {"offset", "size"} <= set(single_roles):
+    unique_roles = [role for role in roles if role not in (SKIPPED, "volume")]
+    if len(set(unique_roles)) < len(unique_roles) or not {"offset", "size"} <= set(unique_roles):
         raise ValueError(f"--columns: expected an offset and a size, and every role once; got {description!r}.")
 
     names = tuple(names) or roles
-    name_of = dict(zip(roles, names, strict=True))
-    argument_of = dict(entries)
+    name_by_role = dict(zip(roles, names, strict=True))
+    argument_by_role = dict(entries)
 
-    time_unit = argument_of.get("time", "ns")
-    is_converted = TIME_SCALES.get(time_unit) != 0
+    time_unit = argument_by_role.get("time", "ns")
+    is_converted_to_ns = TIME_SCALES.get(time_unit) != 0
     units = Units(
         time_ns=100 if time_unit == "100ns" else 1,
-        offset_bytes=int(argument_of["offset"] or 1),
-        size_bytes=int(argument_of["size"] or 1),
-        time_name=name_of.get("time", "") + (", ns" if is_converted else ""),
-        offset_name=name_of["offset"],
-        size_name=name_of["size"],
+        offset_bytes=int(argument_by_role["offset"] or 1),
+        size_bytes=int(argument_by_role["size"] or 1),
+        time_name=name_by_role.get("time", "") + (", ns" if is_converted_to_ns else ""),
+        offset_name=name_by_role["offset"],
+        size_name=name_by_role["size"],
     )
 
-    operations, default_operation = _parse_operations(argument_of.get("op", ""))
-    return Columns(names, roles, time_unit, units, operations, default_operation, exact=exact)
+    operations, default_operation = _parse_operations(argument_by_role.get("op", ""))
+    return Columns(
+        names, roles, time_unit, units, operations, default_operation, reject_extra_fields=reject_extra_fields
+    )
 
 
 def _parse_entry(entry: str) -> tuple[str, str]:
-    """Split the entry of one column into its role and what follows the colon. Raises ValueError."""
+    """Split an entry such as `offset:512` into its role and argument. Raises ValueError if it is invalid."""
     if entry in ("", SKIPPED):
         return SKIPPED, ""
     if entry in ("op", "offset", "size", "volume"):
@@ -132,7 +134,7 @@ def _parse_entry(entry: str) -> tuple[str, str]:
 
 
 def _parse_operations(assignments: str) -> tuple[dict[int, int], int]:
-    """Return the operation of each code, and that of any other code, given a text such as `0=read:1=write`."""
+    """Parse assignments such as `0=read:1=write`. Return the operation for each code, and the default operation."""
     known_codes = {pack_code(code): operation for code, operation in KNOWN_OPERATIONS.items()}
     if not assignments:
         return known_codes, UNKNOWN_OPERATION

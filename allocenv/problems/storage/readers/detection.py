@@ -9,7 +9,7 @@ from allocenv.problems.storage.readers.headers import guess_columns, is_irreleva
 from allocenv.problems.storage.readers.layouts import LAYOUT_NAMES, detect_layout
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
 from allocenv.problems.storage.readers.records import detect_vscsi_version
-from allocenv.problems.storage.readers.sampling import SAMPLE_LINES, number_in
+from allocenv.problems.storage.readers.sampling import SAMPLE_LINES, parse_float
 from allocenv.problems.storage.readers.text import MSR, SPC, table_columns
 from allocenv.utils.errors import InputError
 
@@ -21,8 +21,8 @@ MIN_BLKPARSE_WORDS = 6
 def detect_format(path: str) -> str:
     """Return the name of a file's format.
 
-    A text format is accepted only if the file's numbers are plausible for it. The format is `columns` if a header
-    leaves no doubt about the columns.
+    A text format is accepted only if the file's numbers are plausible for it. The format is `columns` if the file
+    has an unambiguous header.
 
     Raises:
         InputError: the file cannot be read, or its format is unknown. The message then suggests options.
@@ -35,7 +35,7 @@ def detect_format(path: str) -> str:
         return binary_format
 
     expected = (
-        "a trace of MSR Cambridge, blkparse, blktrace, fio, libCacheSim or SPC; or name its layout "
+        "an MSR Cambridge, blkparse, blktrace, fio, libCacheSim or SPC trace; otherwise name its layout "
         f"(--format {'|'.join(LAYOUT_NAMES)}), or describe it with --columns (see --help)"
     )
     is_text = b"\0" not in head
@@ -62,15 +62,15 @@ def _detect_binary_format(name: str, head: bytes) -> str | None:
     if name.endswith((".u32le", ".u32")):
         return "u32le"
 
-    named_vscsi = ".vscsi" in name
-    if not named_vscsi and b"\0" not in head:
+    has_vscsi_suffix = ".vscsi" in name
+    if not has_vscsi_suffix and b"\0" not in head:
         return None
 
     if detect_byte_order(head):
         return "blktrace"
     if version := detect_vscsi_version(head):
         return f"vscsi{version}"
-    return "vscsi1" if named_vscsi else None
+    return "vscsi1" if has_vscsi_suffix else None
 
 
 def _detect_text_format(text: str) -> str | None:
@@ -83,8 +83,8 @@ def _detect_text_format(text: str) -> str | None:
     if first_line.startswith("fio version"):
         return IOLOG_HEADERS.get(first_line)
 
-    if table := table_columns(first_line):
-        skipped_names = [name for name, role in zip(table.names, table.roles, strict=True) if role == SKIPPED]
+    if columns := table_columns(first_line):
+        skipped_names = [name for name, role in zip(columns.names, columns.roles, strict=True) if role == SKIPPED]
         return "table" if all(map(is_irrelevant, skipped_names)) else None
 
     has_header = len(lines) > 1 and not any(character.isdigit() for character in first_line)
@@ -123,7 +123,7 @@ def _comma_separated_fields(line: str) -> list[str]:
 
 def _holds_sizes_in_bytes(lines: list[str], column: int) -> bool:
     """Return whether most numbers in the column are positive multiples of a sector."""
-    sizes = [number_in(line.split(",")[column]) for line in lines if line.count(",") >= column]
+    sizes = [parse_float(line.split(",")[column]) for line in lines if line.count(",") >= column]
     n_whole_sectors = sum(size > 0 and size % SECTOR_BYTES == 0 for size in sizes)
     return n_whole_sectors > len(sizes) / 2
 
@@ -132,11 +132,11 @@ def _is_plausible_spc(lines: list[str]) -> bool:
     """Return whether offsets are in sectors, sizes are in bytes, and the last column is a running clock."""
     rows = [line.split(",") for line in lines]
     rows = [row for row in rows if len(row) >= len(SPC.roles)]
-    times = [number_in(row[SPC.roles.index("time")]) for row in rows]
-    offsets = [number_in(row[SPC.roles.index("offset")]) for row in rows]
+    times = [parse_float(row[SPC.roles.index("time")]) for row in rows]
+    offsets = [parse_float(row[SPC.roles.index("offset")]) for row in rows]
 
     n_decreases = sum(later < earlier for earlier, later in pairwise(times))
     is_constant = len(times) > 2 and len(set(times)) == 1
-    is_clock = n_decreases <= len(times) / 4 and not is_constant
+    looks_like_clock = n_decreases <= len(times) / 4 and not is_constant
     offsets_in_bytes = len(set(offsets)) > 2 and all(offset % SECTOR_BYTES == 0 for offset in offsets)
-    return is_clock and not offsets_in_bytes and _holds_sizes_in_bytes(lines, SPC.roles.index("size"))
+    return looks_like_clock and not offsets_in_bytes and _holds_sizes_in_bytes(lines, SPC.roles.index("size"))

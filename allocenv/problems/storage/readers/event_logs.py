@@ -1,4 +1,4 @@
-"""The readers of text logs in which only some lines are requests: the output of blkparse, and fio's iologs.
+"""Readers for text logs in which only some lines are requests: the output of blkparse, and fio's iologs.
 
 Sources: blkparse(1); fio's documentation, "Trace file format".
 """
@@ -16,11 +16,11 @@ from allocenv.utils.errors import InputError
 
 
 class LinePattern(NamedTuple):
-    """The lines of a log that are of interest."""
+    """The patterns that match a log's request lines."""
 
     valid: re.Pattern[bytes]
     prefix: re.Pattern[bytes]  # a line that matches this, but not `valid`, is an error
-    expected: str  # what such a line lacks
+    expected: str  # what the error message says is missing from such a line
 
 
 class Request(NamedTuple):
@@ -41,8 +41,8 @@ BLKPARSE_UNITS = Units(
 )
 
 QUEUED = b"Q"  # the request as it was made, before merges
-ISSUED = b"D"  # to the device
-REMAPPED = b"A"  # handed on by a stacked device: `A  W 8 + 8 <- (253,0) 0`
+ISSUED = b"D"  # the request as it was sent to the device
+REMAPPED = b"A"  # forwarded by a stacked device: `A  W 8 + 8 <- (253,0) 0`
 
 _BLKPARSE_PREFIX = (
     rb"\s*(\d+,\d+)"  # device
@@ -68,7 +68,7 @@ class BlkparseEvent(NamedTuple):
 
 
 def read_blkparse(path: str, limit: int | None, errors: ErrorLog) -> FileContent:
-    """Read up to `limit` queued requests, or those issued to the device if none was queued."""
+    """Read up to `limit` queued (Q) requests. If there are none, read the issued (D) requests instead."""
     matches, n_other_lines = _match_lines(path, BLKPARSE_LINE, errors)
 
     events = []
@@ -78,11 +78,11 @@ def read_blkparse(path: str, limit: int | None, errors: ErrorLog) -> FileContent
 
     note = ""
     n_queued = sum(event.action == QUEUED for event in events)
-    requests = _queued_once(events)
+    requests = _unique_queued_requests(events)
     if n_queued == 0:
         note = "The file has no queued requests (Q), so those issued to the device (D) are read."
     elif len(requests) < n_queued:
-        note = f"{n_queued - len(requests):,} requests that a stacked device handed on to another one are read once."
+        note = f"{n_queued - len(requests):,} requests forwarded by a stacked device are read once, not twice."
 
     if not requests:
         requests = [event.request for event in events if event.action == ISSUED]
@@ -92,8 +92,8 @@ def read_blkparse(path: str, limit: int | None, errors: ErrorLog) -> FileContent
     return FileContent(_to_arrays(requests[:limit]), BLKPARSE_UNITS, n_non_requests, note)
 
 
-def _queued_once(events: Sequence[BlkparseEvent]) -> list[Request]:
-    """Return the queued requests, without those that repeat a request of a stacked device which is traced too."""
+def _unique_queued_requests(events: Sequence[BlkparseEvent]) -> list[Request]:
+    """Return the queued requests, dropping duplicates that were forwarded from another traced device."""
     traced_devices = {event.request.volume for event in events if event.action == QUEUED}
     expected_repeats = Counter[tuple[bytes, int, int]]()
 
@@ -143,7 +143,7 @@ def read_iolog(path: str, limit: int | None, errors: ErrorLog) -> FileContent:
 
 
 def _match_lines(path: str, pattern: LinePattern, errors: ErrorLog) -> tuple[list[tuple[int, tuple[bytes, ...]]], int]:
-    """Return the number and the groups of each valid line, and the number of other lines that are not empty."""
+    """Return (line number, regex groups) for each valid line, and the number of other non-empty lines."""
     matches = []
     n_other_lines = 0
     for first_line, block in read_line_blocks(path, header_lines=0):

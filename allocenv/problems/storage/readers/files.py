@@ -40,11 +40,11 @@ def read_head(path: str, size: int = HEAD_BYTES) -> bytes:
 
 
 def read_first_lines(path: str) -> list[str]:
-    """Return the lines within the first HEAD_BYTES of a text file; at least one."""
+    """Return the lines in the first HEAD_BYTES of a text file. The list is never empty."""
     content = read_head(path)
     lines = content.decode("utf-8-sig", "replace").split("\n")
-    last_is_cut = len(content) == HEAD_BYTES and len(lines) > 1
-    return lines[:-1] if last_is_cut else lines
+    last_line_is_partial = len(content) == HEAD_BYTES and len(lines) > 1
+    return lines[:-1] if last_line_is_partial else lines
 
 
 def read_line_blocks(path: str, header_lines: int | None) -> Iterator[tuple[int, bytes]]:
@@ -74,7 +74,7 @@ def count_lines(text: bytes) -> int:
 
 
 def uncompressed_name(path: str) -> str:
-    """Return the file's name without its folder and the suffix of its compression."""
+    """Return the file's name without its folder and compression suffix."""
     name = os.path.basename(path)
     for suffix in (".gz", ".xz", ".zst"):
         name = name.removesuffix(suffix)
@@ -162,7 +162,7 @@ class _ZstdFile:
 
 @contextmanager
 def _as_input_errors(path: str) -> Iterator[None]:
-    """Turn errors of reading and of decompressing into an InputError that names the file."""
+    """Turn read and decompression errors into an InputError that names the file."""
     try:
         yield
     except InputError:

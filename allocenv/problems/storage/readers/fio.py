@@ -1,7 +1,8 @@
-"""Reader of the latencies in the output of `fio --output-format=json`.
+"""Reader for the latency measurements in the output of `fio --output-format=json`.
 
-Source: fio's documentation, "Interpreting the output". `lat` is the time that an application waits: submission
-(`slat`) plus completion (`clat`).
+fio has three timers: `slat` (submission), `clat` (completion) and their sum `lat`, the time that an application waits.
+
+Source: fio's documentation, "Interpreting the output".
 """
 
 import json
@@ -18,261 +19,294 @@ from allocenv.utils.io import read_text
 
 DEFAULT_ENGINE = "psync"
 SYNCHRONOUS_ENGINES = {"sync", "psync", "vsync", "pvsync", "pvsync2", "mmap"}  # engines that ignore iodepth
-ALIASES = {"readwrite": "rw", "blocksize": "bs", "blocksize_range": "bsrange"}
-PAUSE_OPTIONS = {"rate", "rate_iops", "thinktime", "fsync", "fdatasync"}  # options that spend time between I/Os
+OPTION_ALIASES = {"readwrite": "rw", "blocksize": "bs", "blocksize_range": "bsrange"}
+PAUSE_OPTIONS = {"rate", "rate_iops", "thinktime", "fsync", "fdatasync"}  # options that add pauses between I/Os
 SIZE_PREFIXES = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
-TOTAL_JOB = "All clients"  # total over the jobs of `fio --client`, not a job
+SUMMARY_JOB_NAME = "All clients"  # the entry in which `fio --client` sums up all jobs
 
-# The page cache answers within this time plus that for each page.
-PAGE_CACHE_US = 15.0
+# fio reports queue depths as a histogram. Each bucket starts at a power of two.
+DEPTH_BUCKET_KEYS = {1: "1", 2: "2", 4: "4", 8: "8", 16: "16", 32: "32", 64: ">=64"}
+MAX_DEPTH_BUCKET = max(DEPTH_BUCKET_KEYS)
+
+MAX_REPORTED_NUMBER = 1e18  # larger numbers are treated as corrupt
+
+# An I/O that is faster than this base time plus the time per page was probably served from the page cache.
+PAGE_CACHE_BASE_US = 15.0
 PAGE_CACHE_US_PER_PAGE = 2.0
 
 
 class Measurement(NamedTuple):
-    """Measured latency of the reads or the writes of one job."""
+    """The latency measured by one fio job, which either only reads or only writes."""
 
-    job: str
-    write: bool
-    random: bool
-    pages: int  # of 4 KiB per I/O
-    depth: int  # I/Os in flight
+    job_name: str
+    is_write: bool
+    is_random: bool
+    n_pages: int  # the size of each I/O, in 4 KiB pages
+    queue_depth: int  # the number of I/Os in flight
     mean_us: float
-    p99_us: float  # NaN: not measured
-    span_gb: float  # size of the file, over which a disk seeks; 0: not given
-    direct: bool  # whether the options say that the page cache was bypassed
+    p99_us: float  # NaN if not measured
+    file_size_gb: float  # the size of the test file, which limits a disk's seek distance; 0 if unknown
+    is_direct: bool  # whether the job's options explicitly bypass the page cache
+
+
+class SkippedJob(NamedTuple):
+    """A job that cannot be used to fit a device."""
+
+    name: str
+    reason: str
 
 
 class _Job(NamedTuple):
-    """Entry of a job in fio's output."""
+    """One job's entry in fio's output."""
 
-    source: str
-    json_path: str  # such as `jobs[2]`
+    path: str  # the file that contains the entry
+    json_path: str  # the entry's location in that file, such as `jobs[2]`
     name: str
-    job_options: dict[str, str]
-    options: dict[str, str]  # with the global ones
-    report: dict[str, Any]
+    own_options: dict[str, str]  # the options set in the job's own section
+    options: dict[str, str]  # the global options, overridden by `own_options`
+    results: dict[str, Any]  # the entry's raw JSON
 
 
-class _UnusableJob(Exception):
-    """A job does not show the latency of the device for one kind of I/O. The message says why."""
+class _UnusableJobError(Exception):
+    """A job does not measure the device's latency for a single kind of I/O. The message gives the reason."""
 
 
-def read_fio(path: str | os.PathLike[str]) -> tuple[list[Measurement], list[tuple[str, str]]]:
-    """Return the measurements of a file, and the name and the reason of each job that is left out.
+def read_fio(path: str | os.PathLike[str]) -> tuple[list[Measurement], list[SkippedJob]]:
+    """Read a file of fio output. Return the usable measurements and the jobs that were skipped.
 
     Raises:
         InputError: the file is not fio's JSON, a field has an invalid value, or the jobs ran on several devices.
     """
-    source = os.fspath(path)
-    runs = _read_runs(source)
-
-    targets = {job.options.get("filename", "") for jobs in runs for job in jobs}
-    devices = sorted(target for target in targets if re.fullmatch(r"/dev/(?!shm/).+", target))
-    if len(devices) > 1:
-        raise InputError(source, "filename", ", ".join(devices), "the jobs of one device")
+    path = os.fspath(path)
+    runs = _read_runs(path)
+    _validate_single_device(path, runs)
 
     measurements = []
-    left_out = []
-    for jobs in runs:
-        for job in jobs:
+    skipped_jobs = []
+    for run in runs:
+        for job in run:
             try:
-                _validate_usable(job, jobs)
+                _validate_usable(job, run)
                 measurements.append(_parse_measurement(job))
-            except _UnusableJob as reason:
-                left_out.append((job.name, str(reason)))
+            except _UnusableJobError as error:
+                skipped_jobs.append(SkippedJob(job.name, str(error)))
 
-    maybe_buffered = [measurement for measurement in measurements if not measurement.direct]
-    if any(map(_is_as_fast_as_memory, maybe_buffered)):
-        for measurement in maybe_buffered:
-            left_out.append((measurement.job, "measured the page cache: direct=1 is missing"))
-        measurements = [measurement for measurement in measurements if measurement.direct]
-    return measurements, left_out
-
-
-def _is_as_fast_as_memory(measurement: Measurement) -> bool:
-    return measurement.mean_us < PAGE_CACHE_US + PAGE_CACHE_US_PER_PAGE * measurement.pages
+    # If one job without direct=1 hit the page cache, none of them can be trusted.
+    buffered_measurements = [measurement for measurement in measurements if not measurement.is_direct]
+    if any(map(_looks_like_page_cache, buffered_measurements)):
+        for measurement in buffered_measurements:
+            skipped_jobs.append(SkippedJob(measurement.job_name, "measured the page cache: direct=1 is missing"))
+        measurements = [measurement for measurement in measurements if measurement.is_direct]
+    return measurements, skipped_jobs
 
 
-def _read_runs(source: str) -> list[list[_Job]]:
-    """Return the jobs of each run of fio in a file. Of several reports on the same jobs, the last one counts."""
-    documents = list(_json_objects(source, read_text(source)))
+def _validate_single_device(path: str, runs: list[list[_Job]]) -> None:
+    filenames = {job.options.get("filename", "") for run in runs for job in run}
+    devices = sorted(name for name in filenames if re.fullmatch(r"/dev/(?!shm/).+", name))
+    if len(devices) > 1:
+        raise InputError(path, "filename", ", ".join(devices), "all jobs to run on one device")
+
+
+def _looks_like_page_cache(measurement: Measurement) -> bool:
+    return measurement.mean_us < PAGE_CACHE_BASE_US + PAGE_CACHE_US_PER_PAGE * measurement.n_pages
+
+
+def _read_runs(path: str) -> list[list[_Job]]:
+    """Return the jobs in a file, grouped by fio run. If a run is reported several times, the last report is used."""
+    documents = list(_find_json_objects(path, read_text(path)))
     reports = [document for document in documents if "jobs" in document or "client_stats" in document]
 
     runs = {}
     for document in reports or documents:
-        jobs = list(_parse_jobs(source, document))
-        runs[repr([(job.name, job.options) for job in jobs])] = jobs
+        jobs = list(_parse_jobs(path, document))
+        run_key = repr([(job.name, job.options) for job in jobs])
+        runs[run_key] = jobs
     return list(runs.values())
 
 
-def _json_objects(source: str, text: str) -> Iterator[dict[str, Any]]:
-    """Yield the JSON objects in a text, at least one. Messages of fio may surround them."""
-    expected = "the JSON of fio --output-format=json"
-    opening = re.compile(r'\{\s*("|\}|\Z)')
+def _find_json_objects(path: str, text: str) -> Iterator[dict[str, Any]]:
+    """Yield the JSON objects in a text, ignoring any fio messages around them. Raises InputError if there is none."""
+    expected = "the JSON output of fio --output-format=json"
+    object_start = re.compile(r'\{\s*("|\}|\Z)')
     end = 0
-    while match := opening.search(text, end):
+    while match := object_start.search(text, end):
         try:
             document, end = json.JSONDecoder().raw_decode(text, match.start())
         except (ValueError, RecursionError) as error:
-            raise InputError(source, "content", str(error), expected) from None
+            raise InputError(path, "content", str(error), expected) from None
         yield document
 
     if end == 0:
-        raise InputError(source, "content", one_line(text.strip(), 40), expected)
+        raise InputError(path, "content", one_line(text.strip(), 40), expected)
 
 
-def _parse_jobs(source: str, document: dict[str, Any]) -> Iterator[_Job]:
-    field = "client_stats" if isinstance(document.get("client_stats"), list) else "jobs"  # of fio --client
-    if not isinstance(document.get(field), list):
-        raise InputError(source, field, document.get(field), "a list")
+def _parse_jobs(path: str, document: dict[str, Any]) -> Iterator[_Job]:
+    """Yield the jobs in one fio report."""
+    is_client_report = isinstance(document.get("client_stats"), list)  # written by `fio --client`
+    jobs_key = "client_stats" if is_client_report else "jobs"
+    entries = document.get(jobs_key)
+    if not isinstance(entries, list):
+        raise InputError(path, jobs_key, entries, "a list")
 
-    global_options = _parse_options(source, "global options", document.get("global options", {}))
-    for index, report in enumerate(document[field]):
-        json_path = f"{field}[{index}]"
-        name = str(_as_object(source, json_path, report).get("jobname", index))
-        options = _parse_options(source, f"{json_path}.job options", report.get("job options", {}))
-        if name != TOTAL_JOB:
-            yield _Job(source, json_path, name, options, global_options | options, report)
+    global_options = _parse_options(path, "global options", document.get("global options", {}))
+    for index, entry in enumerate(entries):
+        json_path = f"{jobs_key}[{index}]"
+        results = _as_object(path, json_path, entry)
+        name = str(results.get("jobname", index))
+        own_options = _parse_options(path, f"{json_path}.job options", results.get("job options", {}))
+        if name != SUMMARY_JOB_NAME:
+            yield _Job(path, json_path, name, own_options, global_options | own_options, results)
 
 
-def _parse_options(source: str, field: str, section: object) -> dict[str, str]:
-    """Return a section's options under their main names."""
-    options = {ALIASES.get(name, name): str(value) for name, value in _as_object(source, field, section).items()}
+def _parse_options(path: str, field: str, section: object) -> dict[str, str]:
+    """Return a section's options with aliases resolved. `buffered` is converted to its opposite, `direct`."""
+    raw_options = _as_object(path, field, section)
+    options = {OPTION_ALIASES.get(name, name): str(value) for name, value in raw_options.items()}
     if "buffered" in options:
         options["direct"] = "1" if options.pop("buffered") == "0" else "0"
     return options
 
 
 def _validate_usable(job: _Job, run: list[_Job]) -> None:
-    """Raise _UnusableJob unless the job had the device to itself, for one kind of I/O."""
+    """Raise _UnusableJobError unless the job had the device to itself and did a single kind of I/O."""
     options = job.options
-    directions = _directions(job)
+    directions = _io_directions(job)
 
-    if job.report.get("error", 0):
-        raise _UnusableJob(f"failed with error {one_line(str(job.report['error']), 40)}")
+    if job.results.get("error", 0):
+        raise _UnusableJobError(f"failed with error {one_line(str(job.results['error']), 40)}")
     if "trim" in directions:
-        raise _UnusableJob("trims")
+        raise _UnusableJobError("trims")
     if len(directions) > 1 or re.search("rw|readwrite", options.get("rw", "")):
-        raise _UnusableJob("mixes reads and writes")
+        raise _UnusableJobError("mixes reads and writes")
     if not directions or options.get("ioengine") == "null":
-        raise _UnusableJob("did no I/O")
+        raise _UnusableJobError("did no I/O")
     if options.keys() & {"bssplit", "bsrange", "read_iolog"}:
-        raise _UnusableJob("mixes block sizes")
+        raise _UnusableJobError("mixes block sizes")
     if options.get("percentage_random", "100") != "100":
-        raise _UnusableJob("mixes random and sequential I/O")
+        raise _UnusableJobError("mixes random and sequential I/O")
     if options.get("direct") == "0":
-        raise _UnusableJob("direct=0 measured the page cache, not the device")
-    if any(_ran_together(job, other) for other in run):
-        raise _UnusableJob("ran beside other jobs: stonewall is missing")
+        raise _UnusableJobError("direct=0 measured the page cache, not the device")
+    if any(_ran_concurrently(job, other) for other in run):
+        raise _UnusableJobError("ran at the same time as other jobs: stonewall is missing")
 
 
-def _directions(job: _Job) -> list[str]:
-    """Return which of `read`, `write` and `trim` the job did."""
+def _io_directions(job: _Job) -> list[str]:
+    """Return the kinds of I/O that the job performed: any of `read`, `write` and `trim`."""
     directions = []
     for direction in ("read", "write", "trim"):
-        totals = _as_object(job.source, f"{job.json_path}.{direction}", job.report.get(direction, {}))
+        totals = _as_object(job.path, f"{job.json_path}.{direction}", job.results.get(direction, {}))
         if totals.get("total_ios") or totals.get("io_bytes"):
             directions.append(direction)
     return directions
 
 
-def _ran_together(first: _Job, second: _Job) -> bool:
-    """Return whether two jobs overlapped in time. The copies that `numjobs` makes count as one job."""
+def _ran_concurrently(first: _Job, second: _Job) -> bool:
+    """Return whether two jobs overlapped in time. Clones created by `numjobs` count as one job."""
     if first.name == second.name and first.options == second.options:
         return False
-    if any(first.report.get(field) != second.report.get(field) for field in ("groupid", "hostname")):
+    if any(first.results.get(field) != second.results.get(field) for field in ("groupid", "hostname")):
         return False
 
-    # Older versions of fio report no start; the jobs of a group start together.
-    delay_ms = _report_number(second, "job_start") - _report_number(first, "job_start")
-    return -_report_number(second, "job_runtime") < delay_ms < _report_number(first, "job_runtime")
+    # Older fio versions omit `job_start`. The delay is then 0, which is right because a group's jobs start together.
+    delay_ms = _get_number(second, "job_start") - _get_number(first, "job_start")
+    return -_get_number(second, "job_runtime") < delay_ms < _get_number(first, "job_runtime")
 
 
 def _parse_measurement(job: _Job) -> Measurement:
-    (direction,) = _directions(job)
-    depth = _queue_depth(job) * _count_option(job, "numjobs")
-    mean_us, p99_us = _latency_us(job, direction, depth)
+    (direction,) = _io_directions(job)
+    queue_depth = _queue_depth(job) * _positive_int_option(job, "numjobs")
+    mean_us, p99_us = _latency_us(job, direction, queue_depth)
     return Measurement(
-        job=job.name,
-        write=direction == "write",
-        random="rand" in job.options.get("rw", ""),
-        pages=math.ceil(_block_bytes(job, direction) / PAGE_BYTES),
-        depth=depth,
+        job_name=job.name,
+        is_write=direction == "write",
+        is_random="rand" in job.options.get("rw", ""),
+        n_pages=math.ceil(_block_bytes(job, direction) / PAGE_BYTES),
+        queue_depth=queue_depth,
         mean_us=mean_us,
         p99_us=p99_us,
-        span_gb=_parse_size(job.options.get("size", "")) / 1e9,
-        direct="direct" in job.options,
+        file_size_gb=_parse_size(job.options.get("size", "")) / 1e9,
+        is_direct="direct" in job.options,  # jobs with direct=0 have already been rejected
     )
 
 
-def _latency_us(job: _Job, direction: str, depth: int) -> tuple[float, float]:
-    """Return the mean and the 99th percentile (or NaN) of the time from submission to completion."""
-    total, total_p99 = _timer_us(job, direction, "lat")
-    completion, completion_p99 = _timer_us(job, direction, "clat")
-    if completion and not total:  # disable_lat=1
-        total = completion + _timer_us(job, direction, "slat")[0]
+def _latency_us(job: _Job, direction: str, queue_depth: int) -> tuple[float, float]:
+    """Return the mean and 99th percentile (NaN if unknown) of the time from submission to completion."""
+    total_mean, total_p99 = _timer_us(job, direction, "lat")
+    completion_mean, completion_p99 = _timer_us(job, direction, "clat")
+    if completion_mean and not total_mean:  # the job ran with disable_lat=1
+        submission_mean, _ = _timer_us(job, direction, "slat")
+        total_mean = completion_mean + submission_mean
 
-    if total and math.isnan(total_p99):  # by default, fio has percentiles of the completion only
-        return total, completion_p99 + max(total - completion, 0.0)
-    if total:
-        return total, total_p99
+    if total_mean:
+        if math.isnan(total_p99):  # by default, fio reports percentiles only for the completion time
+            total_p99 = completion_p99 + max(total_mean - completion_mean, 0.0)
+        return total_mean, total_p99
 
-    iops = _report_number(job, direction, "iops")
-    if not iops or depth > 1 or job.options.keys() & PAUSE_OPTIONS:
-        raise _UnusableJob("has no latencies: leave out gtod_reduce and disable_lat")
+    # Without timers, the mean follows from the IOPS, provided that the I/Os ran back to back, one at a time.
+    iops = _get_number(job, direction, "iops")
+    has_pauses = not PAUSE_OPTIONS.isdisjoint(job.options)
+    if not iops or queue_depth > 1 or has_pauses:
+        raise _UnusableJobError("has no latencies: remove gtod_reduce and disable_lat")
     return 1e6 / iops, math.nan
 
 
 def _timer_us(job: _Job, direction: str, timer: str) -> tuple[float, float]:
-    """Return the mean (0 if not measured) and the 99th percentile (NaN) of `lat`, `slat` or `clat`."""
-    to_us = 1.0
-    if timer not in job.report[direction]:  # since fio 3
-        timer = f"{timer}_ns"
-        to_us = 1e-3
+    """Return the mean and 99th percentile of the timer `lat`, `slat` or `clat`; 0 and NaN if not measured."""
+    if timer in job.results[direction]:  # fio 2 reports microseconds
+        key, us_per_unit = timer, 1.0
+    else:
+        key, us_per_unit = f"{timer}_ns", 1e-3
 
-    mean = _report_number(job, direction, timer, "mean")
-    percentiles = (direction, timer, "percentile")
-    p99 = _report_number(job, *percentiles, "99.000000") or _report_number(job, *percentiles, "99.00") or math.nan
-    return mean * to_us, p99 * to_us
+    mean = _get_number(job, direction, key, "mean")
+    percentile_keys = (direction, key, "percentile")
+    p99 = _get_number(job, *percentile_keys, "99.000000") or _get_number(job, *percentile_keys, "99.00") or math.nan
+    return mean * us_per_unit, p99 * us_per_unit
 
 
 def _queue_depth(job: _Job) -> int:
-    """Return the I/Os that one copy of the job had in flight, which may be fewer than `iodepth` asked for."""
-    requested = _count_option(job, "iodepth")
-    shares = {level: _report_number(job, "iodepth_level", str(level)) for level in (1, 2, 4, 8, 16, 32)}
-    shares[64] = _report_number(job, "iodepth_level", ">=64")
-    if not any(shares.values()):
-        return 1 if job.options.get("ioengine", DEFAULT_ENGINE) in SYNCHRONOUS_ENGINES else requested
+    """Return the number of I/Os that one clone of the job had in flight, which may be lower than `iodepth`."""
+    requested_depth = _positive_int_option(job, "iodepth")
+    histogram = {bucket: _get_number(job, "iodepth_level", key) for bucket, key in DEPTH_BUCKET_KEYS.items()}
+    if not any(histogram.values()):
+        is_synchronous = job.options.get("ioengine", DEFAULT_ENGINE) in SYNCHRONOUS_ENGINES
+        return 1 if is_synchronous else requested_depth
 
-    # fio rounds depths down to a level.
-    usual_level = max(shares, key=shares.__getitem__)
-    reached_requested = usual_level <= min(requested, max(shares)) < 2 * usual_level
-    return requested if reached_requested else usual_level
+    # The requested depth is more precise than a bucket, so use it if it falls into the most common one.
+    top_bucket = max(histogram, key=lambda bucket: histogram[bucket])
+    reached_requested_depth = top_bucket <= min(requested_depth, MAX_DEPTH_BUCKET) < 2 * top_bucket
+    return requested_depth if reached_requested_depth else top_bucket
 
 
 def _block_bytes(job: _Job, direction: str) -> int:
-    """Return the size of an I/O: the job's own `bs`, else the measured one.
+    """Return the job's I/O size, taken from its own `bs` option, the measured size or the global `bs`, in that order.
 
-    The global `bs` comes last, since fio merges all global sections in its output.
+    The global `bs` is the least reliable, because fio merges all global sections in its output.
     """
-
-    def parse_bs(text: str) -> int:
-        sizes = text.split(",")[:2]  # of reads and of writes
-        return _parse_size(sizes[-1] if direction == "write" else sizes[0])
-
-    measured = 0
-    n_ios = _report_number(job, direction, "total_ios")
-    if n_ios and "clat" not in job.report[direction]:  # fio 2 counts kilobytes
-        measured = SECTOR_BYTES * round(_report_number(job, direction, "io_bytes") / n_ios / SECTOR_BYTES)
-
-    size = parse_bs(job.job_options.get("bs", "")) or measured or parse_bs(job.options.get("bs", "4k"))
+    measured_size = _measured_block_bytes(job, direction)
+    own_size = _parse_block_size(job.own_options.get("bs", ""), direction)
+    size = own_size or measured_size or _parse_block_size(job.options.get("bs", "4k"), direction)
     if not size:
-        raise InputError(job.source, "bs", job.options["bs"], "a size as 4k")
+        raise InputError(job.path, "bs", job.options["bs"], "a size such as 4k")
     return size
 
 
+def _measured_block_bytes(job: _Job, direction: str) -> int:
+    """Return the mean I/O size, rounded to whole sectors; 0 if it is unknown."""
+    n_ios = _get_number(job, direction, "total_ios")
+    is_fio_2 = "clat" in job.results[direction]  # its `io_bytes` are in kilobytes
+    if not n_ios or is_fio_2:
+        return 0
+    return SECTOR_BYTES * round(_get_number(job, direction, "io_bytes") / n_ios / SECTOR_BYTES)
+
+
+def _parse_block_size(text: str, direction: str) -> int:
+    """Parse the `bs` option, which is either a single size or `READ_SIZE,WRITE_SIZE`."""
+    sizes = text.split(",")[:2]
+    return _parse_size(sizes[-1] if direction == "write" else sizes[0])
+
+
 def _parse_size(text: str) -> int:
-    """Return the bytes of a size such as `4096`, `4k` or `1MiB`; 0 for anything else."""
+    """Convert a size such as `4096`, `4k` or `1MiB` to bytes. Return 0 for anything else."""
     match = re.fullmatch(r"([0-9]{1,15})([kmgt]?)i?b?", text.strip().lower())
     if match is None:
         return 0
@@ -281,30 +315,30 @@ def _parse_size(text: str) -> int:
     return int(number) * SIZE_PREFIXES[prefix]
 
 
-def _count_option(job: _Job, option: str) -> int:
+def _positive_int_option(job: _Job, option: str) -> int:
     text = job.options.get(option, "1")
     if not re.fullmatch(r"0*[1-9][0-9]{0,5}", text):
-        raise InputError(job.source, option, text, "a number of at least 1")
+        raise InputError(job.path, option, text, "a number of at least 1")
     return int(text)
 
 
-def _report_number(job: _Job, *keys: str) -> float:
-    """Return the number under these nested keys of the job's report; 0 if there is none."""
+def _get_number(job: _Job, *keys: str) -> float:
+    """Look up a number in the job's results by its nested keys. Return 0 if a key is missing."""
     field = job.json_path
-    value: object = job.report
+    value: object = job.results
     for key in keys:
-        section = _as_object(job.source, field, value)
+        section = _as_object(job.path, field, value)
         if key not in section:
             return 0.0
         field = f"{field}.{key}"
         value = section[key]
 
-    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < 1e18:
-        raise InputError(job.source, field, value, "a number above 0")
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < MAX_REPORTED_NUMBER:
+        raise InputError(job.path, field, value, "a number above 0")
     return float(value)
 
 
-def _as_object(source: str, field: str, value: object) -> dict[str, Any]:
+def _as_object(path: str, field: str, value: object) -> dict[str, Any]:
     if not isinstance(value, dict):
-        raise InputError(source, field, value, "an object")
+        raise InputError(path, field, value, "an object")
     return value

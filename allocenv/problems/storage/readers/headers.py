@@ -1,4 +1,4 @@
-"""Guessing the columns of a text trace in no known format from the names in its header."""
+"""Guessing the columns of an unknown text format from its header."""
 
 import re
 from typing import NamedTuple
@@ -6,9 +6,9 @@ from typing import NamedTuple
 from allocenv.problems.storage.readers.columns import KNOWN_OPERATIONS, SKIPPED, TIME_SCALES
 from allocenv.problems.storage.readers.files import read_first_lines
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
-from allocenv.problems.storage.readers.sampling import number_in, read_sample, split_fields
+from allocenv.problems.storage.readers.sampling import parse_float, read_sample, split_fields
 
-# Words in common names of columns
+# Words that commonly appear in column names, by role
 ROLE_WORDS = {
     "time": ("timestamp", "time", "ts", "t", "clock", "arrival"),
     "op": ("opcode", "op", "operation", "type", "rw", "cmd", "action", "io", "mode", "write", "read"),
@@ -18,7 +18,7 @@ ROLE_WORDS = {
     SKIPPED: ("response", "latency", "service", "wait", "pid", "comm", "process"),
 }
 SECTOR_WORDS = {"lba", "lbn", "sector", "sectors"}
-BLOCK_WORDS = SECTOR_WORDS | {"block", "blocks", "count"}  # of 512 or of 4096 bytes
+BLOCK_WORDS = SECTOR_WORDS | {"block", "blocks", "count"}  # ambiguous: 512 or 4096 bytes
 SIZE_UNITS = {"kb": 1 << 10, "ki": 1 << 10, "mb": 1 << 20, "mi": 1 << 20}  # `KiB` is split into two words
 UNIT_WORDS = {*SIZE_UNITS, *TIME_SCALES, "byte", "bytes", "sector", "sectors", "block", "blocks"}
 ROW_NUMBER_NAMES = ("", "id", "index", "request id")
@@ -28,21 +28,21 @@ DATE_PATTERN = re.compile(r"\d+[-./]\d+[-./]\d+[ T]\d+:")
 WORD_PATTERN = re.compile(r"[0-9]*(?:[A-Z]?[a-z]+|[A-Z]+(?![a-z]))")
 
 
-class Guess(NamedTuple):
+class ColumnGuess(NamedTuple):
     """The columns that a header suggests."""
 
     description: str = ""  # in the syntax of `--columns`; empty unless the header names an offset and a size
     is_certain: bool = False
 
 
-def guess_columns(path: str) -> Guess:
+def guess_columns(path: str) -> ColumnGuess:
     """Return the columns that a file's header suggests.
 
-    An unknown unit of time or code of reads is left for the user to fill in: `time:UNIT`, `op:CODE=read`.
+    An unknown time unit or read code is left for the user to fill in: `time:UNIT`, `op:CODE=read`.
     """
     sample = read_sample(path)
     if sample.header_lines == 0:
-        return Guess()
+        return ColumnGuess()
 
     names = split_fields(read_first_lines(path)[sample.header_lines - 1])
     n_fields = sample.n_fields
@@ -55,23 +55,23 @@ def guess_columns(path: str) -> Guess:
         if "op" not in roles and _holds_operations(column):
             roles[index] = "op"
     if not {"offset", "size"} <= set(roles):
-        return Guess()
+        return ColumnGuess()
 
     has_all_columns = len(columns) == len(roles) and {"time", "op"} <= set(roles)
     is_certain = has_all_columns and all(map(_is_unambiguous, roles, names, columns))
 
     columns += [[] for _ in range(len(roles) - len(columns))]
-    return Guess(",".join(map(_describe_column, roles, names, columns)), is_certain)
+    return ColumnGuess(",".join(map(_describe_column, roles, names, columns)), is_certain)
 
 
 def is_irrelevant(name: str) -> bool:
-    """Return whether a column of this name can be skipped without changing the requests."""
+    """Return whether a column with this name can be skipped without changing the requests."""
     words = _split_words(name)
     return " ".join(words) in ROW_NUMBER_NAMES or any(word in ROLE_WORDS[SKIPPED] for word in words)
 
 
 def _roles_from_names(names: list[str]) -> list[str]:
-    """Return the role of each column. Only volumes may have several columns; otherwise the first one counts."""
+    """Return the role of each column. Only `volume` may repeat; for other roles, the first column wins."""
     roles: list[str] = []
     for name in names:
         role = _role_from_name(name)
@@ -96,7 +96,7 @@ def _role_from_name(name: str) -> str:
 
 
 def _split_words(name: str) -> list[str]:
-    """Return the words of a name in lower case, also of one such as `StartLBA`."""
+    """Split a name such as `start_lba` or `StartLBA` into lower-case words."""
     return [word.lower() for word in WORD_PATTERN.findall(name)]
 
 
@@ -105,7 +105,7 @@ def _holds_operations(column: list[str]) -> bool:
 
 
 def _holds_whole_sectors(column: list[str]) -> bool:
-    return all(number_in(field) % SECTOR_BYTES == 0 for field in column)
+    return all(parse_float(field) % SECTOR_BYTES == 0 for field in column)
 
 
 def _is_unambiguous(role: str, name: str, column: list[str]) -> bool:
@@ -120,7 +120,7 @@ def _is_unambiguous(role: str, name: str, column: list[str]) -> bool:
 
 
 def _describe_column(role: str, name: str, column: list[str]) -> str:
-    """Return the entry of `--columns`: the role, with the unit or codes that the name and the content suggest."""
+    """Return the column's `--columns` entry: its role, with a unit or codes guessed from its name and content."""
     words = _split_words(name)
     size_units = [SIZE_UNITS[word] for word in words if word in SIZE_UNITS]
 
@@ -136,7 +136,7 @@ def _describe_column(role: str, name: str, column: list[str]) -> str:
 
 
 def _guess_time_unit(name: str, column: list[str]) -> str:
-    """Return the unit of a column of times, or the order of its dates; `UNIT` if the user has to say."""
+    """Return the unit or date order of a time column, or the placeholder `UNIT` if it is unclear."""
     if column and DATE_PATTERN.match(column[0]):
         if re.match(r"\d{4}", column[0]):
             return "ymd"
@@ -151,7 +151,7 @@ def _guess_time_unit(name: str, column: list[str]) -> str:
 
 
 def _guess_codes(name: str, codes: list[str]) -> str:
-    """Return which codes are reads and writes, such as `RS=read:WS=write`; `CODE=read` if the user has to say."""
+    """Return code assignments such as `RS=read:WS=write`, or the placeholder `CODE=read` if they are unclear."""
     flag_words = {"read", "write"}.intersection(_split_words(name))  # such as `is_write`
     if set(codes) <= {"0", "1"} and len(flag_words) == 1:
         return "1=read" if "read" in flag_words else "0=read"

@@ -1,52 +1,52 @@
-"""Column layouts of well-known data sets and tracing tools, under the names that `--format` takes.
+"""Column layouts of well-known data sets and tracing tools, selected by name with `--format`.
 
-Columns of bare numbers cannot be told apart by their content. A layout is therefore detected only by its header or its
-file suffix; otherwise the user names it.
+Purely numeric columns cannot be told apart by their content, so a layout is only detected from a header or a file
+suffix. Otherwise the user has to name it.
 """
 
 import re
 from typing import NamedTuple
 
 from allocenv.problems.storage.readers.files import read_first_lines, uncompressed_name
-from allocenv.problems.storage.readers.raw import ErrorLog, FileContent, block_bytes_of
+from allocenv.problems.storage.readers.raw import ErrorLog, FileContent, guess_block_bytes
 from allocenv.problems.storage.readers.sampling import columns_for_file
 from allocenv.problems.storage.readers.text import read_columns
 from allocenv.utils.errors import InputError
 
 
 class Layout(NamedTuple):
-    """Columns of a data set, or of one mode of a tool."""
+    """The columns of a data set or tracing tool. A tool with several output modes has one layout for each."""
 
-    name: str
-    columns: str  # as for `--columns`, with an entry for every column
-    header: str = ""  # names of the columns, separated by spaces
-    footer: bytes = b""  # what the tool prints when it ends
+    name: str  # the value of `--format`
+    description: str  # every column in `--columns` syntax; `{block_bytes}` is filled in for each file
+    header: str = ""  # the space-separated column names; empty if the files have no header
+    footer: bytes = b""  # the tool's closing message, which is ignored
 
 
-_IOSNOOP = "-,-,op,volume,offset:512,size,-"
+_IOSNOOP_COLUMNS = "-,-,op,volume,offset:512,size,-"
 _IOSNOOP_HEADER = "COMM PID TYPE DEV BLOCK BYTES LATms"
 _IOSNOOP_FOOTER = b"Ending tracing..."
-_BIOSNOOP = "time:s,-,-,volume,op,offset:512,size,-"
+_BIOSNOOP_COLUMNS = "time:s,-,-,volume,op,offset:512,size,-"
 _BIOSNOOP_HEADER = "TIME(s) COMM PID DISK T SECTOR BYTES"
 
 LAYOUTS = (
-    # github.com/alibaba/block-traces (Li et al., IISWC 2020)
+    # Alibaba's cloud block storage: github.com/alibaba/block-traces (Li et al., IISWC 2020)
     Layout("alibaba", "volume,op,offset,size,time:us", "device_id opcode offset length timestamp"),
-    # The .lis files of Megiddo and Modha (FAST 2003); the last column numbers the requests.
+    # The .lis files from the ARC paper (Megiddo and Modha, FAST 2003). The last column is a sequence number.
     Layout("arc", "offset:{block_bytes},size:{block_bytes},-,-"),
     # BCC's biosnoop, plain and with -Q
-    Layout("biosnoop", _BIOSNOOP, f"{_BIOSNOOP_HEADER} LAT(ms)"),
-    Layout("biosnoop", f"{_BIOSNOOP},-", f"{_BIOSNOOP_HEADER} QUE(ms) LAT(ms)"),
-    # Koller and Rangaswami (FAST 2010)
+    Layout("biosnoop", _BIOSNOOP_COLUMNS, f"{_BIOSNOOP_HEADER} LAT(ms)"),
+    Layout("biosnoop", f"{_BIOSNOOP_COLUMNS},-", f"{_BIOSNOOP_HEADER} QUE(ms) LAT(ms)"),
+    # Florida International University's deduplication traces (Koller and Rangaswami, FAST 2010)
     Layout("fiu", "time:ns,-,-,offset:512,size:512,op,volume,volume,-"),
-    # iosnoop of perf-tools: plain, with -s, with -t and with both
-    Layout("iosnoop", _IOSNOOP, _IOSNOOP_HEADER, _IOSNOOP_FOOTER),
-    Layout("iosnoop", f"time:s,{_IOSNOOP}", f"STARTs {_IOSNOOP_HEADER}", _IOSNOOP_FOOTER),
-    Layout("iosnoop", f"time:s,{_IOSNOOP}", f"ENDs {_IOSNOOP_HEADER}", _IOSNOOP_FOOTER),
-    Layout("iosnoop", f"time:s,-,{_IOSNOOP}", f"STARTs ENDs {_IOSNOOP_HEADER}", _IOSNOOP_FOOTER),
+    # iosnoop from perf-tools: plain, with -s, with -t and with both
+    Layout("iosnoop", _IOSNOOP_COLUMNS, _IOSNOOP_HEADER, _IOSNOOP_FOOTER),
+    Layout("iosnoop", f"time:s,{_IOSNOOP_COLUMNS}", f"STARTs {_IOSNOOP_HEADER}", _IOSNOOP_FOOTER),
+    Layout("iosnoop", f"time:s,{_IOSNOOP_COLUMNS}", f"ENDs {_IOSNOOP_HEADER}", _IOSNOOP_FOOTER),
+    Layout("iosnoop", f"time:s,-,{_IOSNOOP_COLUMNS}", f"STARTs ENDs {_IOSNOOP_HEADER}", _IOSNOOP_FOOTER),
     # MQSim's ASCII traces (Tavakkol et al., FAST 2018)
     Layout("mqsim", "time:ns,volume,offset:512,size:512,op:1=read:0=write"),
-    # Virtual desktops (Lee et al., SYSTOR 2017)
+    # Virtual desktop traces (Lee et al., SYSTOR 2017)
     Layout("systor", "time:s,-,op,volume,offset,size", "Timestamp Response IOType LUN Offset Size"),
     # Tencent's cloud block storage (Zhang et al., ATC 2020)
     Layout("tencent", "time:s,offset:512,size:512,op:0=read:1=write,volume", "Timestamp Offset Size IOType VolumeID"),
@@ -55,7 +55,7 @@ LAYOUT_NAMES = tuple(dict.fromkeys(layout.name for layout in LAYOUTS))
 
 
 def detect_layout(path: str) -> str | None:
-    """Return the name of the layout that a file's header or suffix identifies, if any."""
+    """Identify a file's layout from its header or suffix. Return the layout's name, or None if it is unknown."""
     layout, _ = _find_header(path)
     if layout is not None:
         return layout.name
@@ -63,27 +63,39 @@ def detect_layout(path: str) -> str | None:
 
 
 def read_layout(name: str, path: str, limit: int | None, errors: ErrorLog) -> FileContent:
-    """Read up to `limit` requests from a file in one of the `LAYOUT_NAMES`.
+    """Read requests from a file with a well-known layout.
+
+    Args:
+        name: one of `LAYOUT_NAMES`. If several layouts share the name, the file's header selects one; without a header,
+            the first is used.
+        path: the trace file.
+        limit: the maximum number of requests to read; None for all.
+        errors: the log that invalid lines are reported to.
 
     Raises:
-        ValueError: the file does not fit the layout.
+        ValueError: the file does not match the layout.
     """
     layout, header_lines = _find_header(path)
     if layout is None:
-        layout = next(layout for layout in LAYOUTS if layout.name == name)
-    if layout.name != name:
-        raise InputError(path, f"line {header_lines}", f"the header of {layout.name}", f"a trace of {name}")
+        layout = next(candidate for candidate in LAYOUTS if candidate.name == name)
+    elif layout.name != name:
+        raise InputError(path, f"line {header_lines}", f"the {layout.name} header", f"a trace in the {name} format")
 
-    description = layout.columns.format(block_bytes=block_bytes_of(path))
-    columns = columns_for_file(path, description, header_lines, complete=True)
+    description = layout.description.format(block_bytes=guess_block_bytes(path))
+    columns = columns_for_file(path, description, header_lines, require_all_columns=True)
     return read_columns(columns._replace(footer=layout.footer), path, limit, errors)
 
 
 def _find_header(path: str) -> tuple[Layout | None, int]:
-    """Return the layout whose header is among the first lines, and the number of that line; else None and 0."""
-    by_header = {layout.header.lower(): layout for layout in LAYOUTS if layout.header}
-    for number, line in enumerate(read_first_lines(path), 1):
-        names = " ".join(re.findall(r'[^\s,;"]+', line.lower()))
-        if names in by_header:
-            return by_header[names], number
+    """Search the first lines for a known header.
+
+    Returns:
+        The matching layout and the number of lines up to and including its header, or (None, 0) if there is no match.
+    """
+    layout_by_header = {layout.header.lower(): layout for layout in LAYOUTS if layout.header}
+    for line_number, line in enumerate(read_first_lines(path), 1):
+        column_names = re.findall(r'[^\s,;"]+', line.lower())
+        header = " ".join(column_names)
+        if header in layout_by_header:
+            return layout_by_header[header], line_number
     return None, 0

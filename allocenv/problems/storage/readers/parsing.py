@@ -1,6 +1,6 @@
-"""The compiled parser of text traces with one request per line.
+"""Compiled parser for text traces with one request per line.
 
-`text` is always an array of bytes that ends with a newline, and a field is a range `begin <= position < end` of it.
+Throughout this module, `text` is a byte array that ends with a newline, and a field is the slice `text[begin:end]`.
 """
 
 from typing import NamedTuple
@@ -27,53 +27,53 @@ LETTER_E = ord("e")
 LETTER_P = ord("p")
 LOWER_CASE_BIT = 32
 
-# The types of columns. The three types of dates differ in the order of year, month and day.
+# Column types. The three date types differ in the order of year, month and day.
 SKIP, NUMBER, VOLUME, OPERATION, DATE_YMD, DATE_DMY, DATE_MDY = range(7)
 
-# The values of an operation besides READ and WRITE
+# Operation values other than READ and WRITE
 OTHER_OPERATION = -1  # such as a flush or a discard
 UNKNOWN_OPERATION = -2
 
-# The status of a line or a field. Those from MISSING_FIELD on are errors.
+# The status of a line or a field. MISSING_FIELD and all later values are errors.
 OK, EMPTY_LINE, NOT_A_REQUEST = range(3)
 MISSING_FIELD, EXTRA_FIELD, NOT_A_NUMBER, TOO_LARGE, NOT_AN_OPERATION, NOT_A_DATE = range(3, 9)
 
-# The entries of the array that describes a line's error
+# Indices into an error record, the integer array that describes an invalid line
 ERROR_LINE, ERROR_STATUS, ERROR_COLUMN, ERROR_BEGIN, ERROR_END = range(5)
-ERROR_ENTRIES = 5
+ERROR_RECORD_SIZE = 5
 
-# The parts of a date. The first three are the year, the month and the day, in the order of the file.
+# Indices into the parts of a date. The first three parts are the year, month and day, in file order.
 HOUR, MINUTE, SECOND, NANOSECOND = range(3, 7)
 DATE_PARTS = 7
 NANOSECOND_DIGITS = 9
-DAYS_BEFORE_1970 = 719_469  # the value that `_days_since_1970` would otherwise give for 1 January 1970
+DAYS_BEFORE_1970 = 719_469  # the offset that makes `_days_since_1970` return 0 for 1 January 1970
 
 MAX_INT64_TENTH, MAX_INT64_LAST_DIGIT = divmod(2**63 - 1, 10)
 MAX_EXPONENT_DIGITS = 3
 MAX_CODE_BYTES = 8
 
-# The hash of a volume's names (Fowler, Noll and Vo)
+# Volume names are hashed with FNV (Fowler, Noll and Vo).
 FNV_SEED = 1469598103934665603
 FNV_PRIME = 1099511628211
-UNIT_SEPARATOR = 31  # is hashed after each name
+UNIT_SEPARATOR = 31  # hashed after each name
 
 
 class LineFormat(NamedTuple):
-    """The format of a line with K columns, for kernels."""
+    """The format of a line with K columns and C operation codes, in the form that kernels take."""
 
-    types: LongArray  # [K]
-    scales: LongArray  # [K]  a NUMBER is multiplied by 10**scale, and further decimals are dropped
-    outputs: LongArray  # [K]  the row of `values` that receives the column
-    n_required: int  # the columns up to the last one that is not skipped
-    separator: int
-    exact: bool  # whether further fields are an error
-    n_words: int  # the usual number of words in a line, if a skipped name may contain spaces; else 0
-    codes: LongArray  # [C]  of operations, from `pack_code`
-    operations: LongArray  # [C + 1]  the operation of each code, and then that of any other code
+    column_types: LongArray  # [K]  SKIP, NUMBER, VOLUME, OPERATION or a date type
+    decimal_shifts: LongArray  # [K]  a NUMBER is multiplied by 10**shift and truncated to an integer
+    output_rows: LongArray  # [K]  the row of `values` that receives the column
+    n_required: int  # the number of columns up to and including the last one that is read
+    separator: int  # an ASCII code
+    reject_extra_fields: bool
+    n_expected_words: int  # words per line, used to detect process names that contain spaces; 0 disables this
+    operation_codes: LongArray  # [C]  the known codes, packed by `pack_code`
+    operations: LongArray  # [C + 1]  the operation for each code, followed by the default for unknown codes
 
 
 def pack_code(code: str) -> int:
-    """Return the code of an operation as a number: its first 8 bytes, ignoring case."""
+    """Pack the first 8 bytes of an operation code, such as `Read`, into an integer, ignoring case."""
     lower_case = bytes(byte | LOWER_CASE_BIT for byte in code.encode()[:MAX_CODE_BYTES])
     return int.from_bytes(lower_case, "big")
 
@@ -86,27 +86,28 @@ def parse_lines(
     skip_bad: bool,
     values: LongArray,
     line_numbers: LongArray,
-    first_error: LongArray,
+    error_record: LongArray,
     date_parts: LongArray,
 ) -> tuple[int, int, int]:
-    """Parse lines until the text ends or the output is full, or up to an invalid line unless `skip_bad`.
+    """Parse lines until the text ends, the output is full or, unless `skip_bad` is set, a line is invalid.
 
     Args:
-        text: whole lines.
-        first_line: the number of the first of them in the file.
-        line_format: their format.
+        text: a block of whole lines.
+        first_line: the line number at which the block starts.
+        line_format: the format of each line.
         skip_bad: whether to continue after an invalid line.
-        values: receives the fields of up to T requests, [outputs, T]. A volume is the hash of its names.
-        line_numbers: receives the line of each request, [T].
-        first_error: receives the description of the first invalid line, [ERROR_ENTRIES].
-        date_parts: a buffer, [DATE_PARTS].
+        values: output for the fields of up to T requests, [n_roles, T]. Volumes are stored as hashes.
+        line_numbers: output for the line number of each request, [T].
+        error_record: output that describes the first invalid line, [ERROR_RECORD_SIZE].
+        date_parts: scratch space, [DATE_PARTS].
 
     Returns:
-        The numbers of requests, of comments and other operations, and of invalid lines. Empty lines are not counted.
+        The number of requests, of non-requests (comments and operations other than reads and writes), and of invalid
+        lines. Empty lines are not counted.
     """
     n_requests = 0
     n_non_requests = 0
-    n_bad = 0
+    n_invalid = 0
 
     line = first_line
     position = 0
@@ -119,19 +120,19 @@ def parse_lines(
         elif status == NOT_A_REQUEST:
             n_non_requests += 1
         elif status != EMPTY_LINE:
-            n_bad += 1
-            if n_bad == 1:
-                first_error[ERROR_LINE] = line
-                first_error[ERROR_STATUS] = status
-                first_error[ERROR_COLUMN] = column
-                first_error[ERROR_BEGIN] = begin
-                first_error[ERROR_END] = end
+            n_invalid += 1
+            if n_invalid == 1:
+                error_record[ERROR_LINE] = line
+                error_record[ERROR_STATUS] = status
+                error_record[ERROR_COLUMN] = column
+                error_record[ERROR_BEGIN] = begin
+                error_record[ERROR_END] = end
             if not skip_bad:
                 break
 
         position = _end_of_line(text, end) + 1
         line += 1
-    return n_requests, n_non_requests, n_bad
+    return n_requests, n_non_requests, n_invalid
 
 
 @inlined
@@ -141,9 +142,19 @@ def _parse_line(
     """Parse the line at `position` into `values[:, request]`.
 
     Returns:
-        The line's status, and the column, the begin and the end of the last field that was looked at.
+        The line's status, followed by the column, start and end of the last field examined.
     """
-    types, scales, outputs, n_required, separator, exact, n_words, codes, operations = line_format
+    (
+        column_types,
+        decimal_shifts,
+        output_rows,
+        n_required,
+        separator,
+        reject_extra_fields,
+        n_expected_words,
+        operation_codes,
+        operations,
+    ) = line_format
 
     begin, end, _ = _next_field(text, position, separator)
     if text[begin] == NEWLINE:
@@ -151,11 +162,11 @@ def _parse_line(
     if text[begin] == HASH:
         return NOT_A_REQUEST, 0, begin, end
 
-    n_extra_words = _count_words(text, position) - n_words if n_words > 0 else 0
-    volume = FNV_SEED
+    n_extra_words = _count_words(text, position) - n_expected_words if n_expected_words > 0 else 0
+    volume_hash = FNV_SEED
     has_more_fields = True
 
-    for column in range(len(types)):
+    for column in range(len(column_types)):
         begin, end, position = _next_field(text, position, separator)
         if not has_more_fields or (separator == SPACE and begin == end):
             status = MISSING_FIELD if column < n_required else OK
@@ -164,32 +175,32 @@ def _parse_line(
             has_more_fields = text[position] == separator
             position += has_more_fields
 
-        column_type = types[column]
+        column_type = column_types[column]
         if column_type == SKIP:
-            # The extra words of a line belong to a name with spaces, such as that of a process.
+            # Extra words belong to a name that contains spaces, such as a process name.
             while n_extra_words > 0 and not _is_digit(text[begin]):
                 _, _, position = _next_field(text, position, separator)
                 n_extra_words -= 1
             continue
 
         if column_type == NUMBER:
-            value, status = parse_number(text, begin, end, scales[column])
+            value, status = parse_number(text, begin, end, decimal_shifts[column])
         elif column_type == OPERATION:
-            value, status = _parse_operation(text, begin, end, codes, operations)
+            value, status = _parse_operation(text, begin, end, operation_codes, operations)
         elif column_type == VOLUME:
-            volume = _extend_hash(volume, text, begin, end)
-            value = volume
+            volume_hash = _extend_hash(volume_hash, text, begin, end)
+            value = volume_hash
             status = OK
         else:
             value, status = parse_date(text, begin, end, column_type, date_parts)
 
         if status != OK:
             return status, column, begin, end
-        values[outputs[column], request] = value
+        values[output_rows[column], request] = value
 
-    if exact and has_more_fields and separator != SPACE:
-        return EXTRA_FIELD, len(types), position, _end_of_line(text, position)
-    return OK, len(types), begin, end
+    if reject_extra_fields and has_more_fields and separator != SPACE:
+        return EXTRA_FIELD, len(column_types), position, _end_of_line(text, position)
+    return OK, len(column_types), begin, end
 
 
 # Splitting a line
@@ -197,7 +208,7 @@ def _parse_line(
 
 @inlined
 def _next_field(text: Array, position: int, separator: int) -> tuple[int, int, int]:
-    """Return the begin and the end of the field at `position`, without spaces and quotes, and the position after it."""
+    """Return the start and end of the field at `position`, stripped of spaces and quotes, and the position after it."""
     while text[position] == SPACE or text[position] == TAB or text[position] == CARRIAGE_RETURN:
         position += 1
     begin = position
@@ -227,11 +238,11 @@ def _end_of_line(text: Array, position: int) -> int:
 
 @inlined
 def _count_words(text: Array, position: int) -> int:
-    n_words = 0
+    n_expected_words = 0
     while text[position] != NEWLINE:
-        n_words += text[position] > SPACE and text[position + 1] <= SPACE
+        n_expected_words += text[position] > SPACE and text[position + 1] <= SPACE
         position += 1
-    return n_words
+    return n_expected_words
 
 
 @inlined
@@ -270,9 +281,9 @@ def _extend_hash(value: int, text: Array, begin: int, end: int) -> int:
 
 @kernel
 def parse_number(text: Array, begin: int, end: int, scale: int) -> tuple[int, int]:
-    """Return a number such as -12.5 or 9.5e-06, times 10**scale and without further decimals, and its status.
+    """Parse a number such as -12.5 or 9.5e-06. Return it multiplied by 10**scale and truncated, and its status.
 
-    The arithmetic is in integers, because a float cannot hold a timestamp in nanoseconds.
+    This uses integer arithmetic, because a float cannot hold a nanosecond timestamp exactly.
     """
     is_negative = begin < end and text[begin] == MINUS
     value = 0
@@ -332,7 +343,7 @@ def _parse_exponent(text: Array, begin: int, end: int) -> tuple[int, int]:
 
 @kernel
 def parse_date(text: Array, begin: int, end: int, date_type: int, parts: LongArray) -> tuple[int, int]:
-    """Return a date with a time of day, in nanoseconds since 1970, and its status. `parts` is a buffer."""
+    """Parse a date and time. Return the nanoseconds since 1970, and the status. `parts` is scratch space."""
     last_part, position = _split_date(text, begin, end, parts)
 
     while position < end and text[position] == SPACE:

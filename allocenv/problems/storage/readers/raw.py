@@ -1,4 +1,4 @@
-"""What the reader of a format returns: requests as the file states them, before validation."""
+"""The types that format readers return: requests as they appear in the file, before validation."""
 
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -16,7 +16,7 @@ SECTOR_BYTES = 512
 class RawRequests(NamedTuple):
     """T requests in the file's own units."""
 
-    position: LongArray  # [T]  the number of the line or record, from 1
+    position: LongArray  # [T]  the line or record number, starting at 1
     time: LongArray | None  # [T]  None if the file has no timestamps
     offset: LongArray  # [T]
     size: LongArray  # [T]
@@ -25,7 +25,7 @@ class RawRequests(NamedTuple):
 
     @classmethod
     def concatenate(cls, parts: "list[RawRequests]") -> "RawRequests":
-        """Return the requests of several parts of one file."""
+        """Join consecutive parts of one file."""
         columns = [None if arrays[0] is None else np.concatenate(arrays) for arrays in zip(*parts, strict=True)]
         return cls._make(columns)
 
@@ -48,14 +48,14 @@ class Units(NamedTuple):
 
 @dataclass
 class ErrorLog:
-    """Handles the invalid lines or records of a file: it raises their errors, or with `skip_bad` counts them."""
+    """Raises an error for an invalid line or record or, if `skip_bad` is set, counts it instead."""
 
     skip_bad: bool
     n_skipped: int = 0
     first_error: InputError | None = None
 
     def report(self, error: InputError, count: int = 1) -> None:
-        """Raise the error, or count it for `count` lines or records, of which it describes the first."""
+        """Report `count` invalid lines or records. `error` describes the first of them."""
         if not self.skip_bad:
             raise error
 
@@ -70,12 +70,12 @@ class FileContent(NamedTuple):
     requests: RawRequests
     units: Units
     n_non_requests: int  # valid lines or records that are neither reads nor writes: comments, flushes, other events
-    note: str = ""  # for the user
+    note: str = ""  # a remark to show to the user
 
 
-def block_bytes_of(path: str) -> int:
-    """Return the size of a block, for formats that count in blocks of unstated size.
+def guess_block_bytes(path: str) -> int:
+    """Return the block size for formats that count in blocks without stating their size.
 
-    Blocks are sectors, except in the trace OLTP of the ARC paper, which counts pages.
+    Blocks are sectors, except in the ARC paper's OLTP trace, which counts pages.
     """
     return PAGE_BYTES if "oltp" in uncompressed_name(path).lower() else SECTOR_BYTES

@@ -1,4 +1,4 @@
-"""Binary traces with records of a fixed size: libCacheSim's oracleGeneral, VMware's vscsi, and plain block ids.
+"""Binary traces with fixed-size records: libCacheSim's oracleGeneral, VMware's vscsi, and plain block ids.
 
 Source: the headers of libCacheSim's readers.
 """
@@ -16,7 +16,7 @@ from allocenv.problems.storage.readers.raw import (
     FileContent,
     RawRequests,
     Units,
-    block_bytes_of,
+    guess_block_bytes,
 )
 from allocenv.problems.storage.trace import PAGE_BYTES
 from allocenv.utils.errors import InputError
@@ -31,15 +31,15 @@ VSCSI_DTYPES = {
     1: np.dtype([*_LENGTH_FIELDS, *_COMMAND_FIELDS, *_ADDRESS_FIELDS]),
     2: np.dtype([*_COMMAND_FIELDS, *_LENGTH_FIELDS, *_ADDRESS_FIELDS, ("rt", "<u8")]),
 }
-VSCSI_SAMPLE_RECORDS = 8  # that must agree on the version
+VSCSI_SAMPLE_RECORDS = 8  # the number of leading records that must agree on the version
 
-# The SCSI commands of 6, 10, 12 and 16 bytes
+# Opcodes of the 6-, 10-, 12- and 16-byte SCSI commands
 SCSI_READS = (0x08, 0x28, 0xA8, 0x88)
 SCSI_WRITES = (0x0A, 0x2A, 0xAA, 0x8A)
 
 
 class RecordFormat(ABC):
-    """A format of records of a fixed size.
+    """A binary format with fixed-size records.
 
     Fields are converted to int64. Numbers above 2**63 - 1 become negative, which the validation reports later.
     """
@@ -49,14 +49,14 @@ class RecordFormat(ABC):
 
     @abstractmethod
     def to_requests(self, records: Array, positions: LongArray) -> RawRequests:
-        """Return the requests of these records, whose numbers in the file are `positions`."""
+        """Convert records to requests. `positions` holds their record numbers in the file."""
 
     def is_request(self, records: Array) -> BoolArray:
         """Return which records are reads or writes."""
         return np.ones(len(records), np.bool_)
 
     def find_invalid(self, records: Array) -> tuple[BoolArray, str, str]:
-        """Return which records are invalid, the field that shows it, and what that field should hold."""
+        """Return a mask of the invalid records, the name of the offending field, and its expected value."""
         return np.zeros(len(records), np.bool_), "", ""
 
 
@@ -121,7 +121,7 @@ class Vscsi(RecordFormat):
 
 
 class BlockIds(RecordFormat):
-    """Little-endian 32-bit ids of pages, without sizes, times or operations."""
+    """Little-endian 32-bit page ids, without sizes, times or operations."""
 
     def __init__(self) -> None:
         self.dtype = np.dtype("<u4")
@@ -154,8 +154,10 @@ def read_records(record_format: RecordFormat, path: str, limit: int | None, erro
 
         is_invalid, field, expected = record_format.find_invalid(records)
         if is_invalid.any():
-            first = int(is_invalid.argmax())
-            error = InputError(path, f"record {positions[first]}, {field}", int(records[field][first]), expected)
+            first_invalid = int(is_invalid.argmax())
+            error = InputError(
+                path, f"record {positions[first_invalid]}, {field}", int(records[field][first_invalid]), expected
+            )
             errors.report(error, int(is_invalid.sum()))
 
         is_request = record_format.is_request(records) & ~is_invalid
@@ -168,7 +170,7 @@ def read_records(record_format: RecordFormat, path: str, limit: int | None, erro
             return FileContent(requests, record_format.units, n_non_requests)
 
     if partial_record:
-        expected = f"a whole record of {record_bytes}"
+        expected = f"a whole record of {record_bytes} bytes"
         errors.report(InputError(path, f"record {n_records + 1}", f"{len(partial_record)} bytes", expected))
     if not parts:
         raise InputError(path, "size", "0 bytes", f"records of {record_bytes} bytes")
@@ -177,7 +179,7 @@ def read_records(record_format: RecordFormat, path: str, limit: int | None, erro
 
 def read_oracle_general(path: str, limit: int | None, errors: ErrorLog) -> FileContent:
     """Read a trace in libCacheSim's format."""
-    return read_records(OracleGeneral(block_bytes_of(path)), path, limit, errors)
+    return read_records(OracleGeneral(guess_block_bytes(path)), path, limit, errors)
 
 
 def read_vscsi(path: str, limit: int | None, errors: ErrorLog) -> FileContent:

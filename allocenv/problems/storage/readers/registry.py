@@ -1,4 +1,4 @@
-"""The formats of block traces, and the functions that read a file of any of them.
+"""The registry of block trace formats, and the entry points for reading a trace file.
 
 To add a format that is a plain table, add a line to `layouts.py`. For any other, write a `Reader`, list it in `READERS`
 and teach `detection.py` to recognise it. Every error names the file, the line or record, the field, its value and what
@@ -44,24 +44,24 @@ READERS: dict[str, Reader] = {
     **{name: partial(read_layout, name) for name in LAYOUT_NAMES},
 }
 
-# In these formats, a column of sectors is easily mistaken for one of bytes.
+# In these formats, a column given in sectors is easily mistaken for bytes.
 TABULAR_FORMATS = ("columns", "msr", "spc", "table", *LAYOUT_NAMES)
 
 
 @dataclass(frozen=True)
 class ReadResult:
-    """A trace, and a report of what was left out of its file."""
+    """A trace, and a report of what was skipped in its file."""
 
     trace: Trace
     format: str
-    n_skipped: int = 0  # invalid lines or records, with `skip_bad`
+    n_skipped: int = 0  # the invalid lines or records skipped because of `skip_bad`
     first_error: str = ""  # the message for the first of them
     n_non_requests: int = 0  # valid lines or records that are neither reads nor writes
-    note: str = ""  # for the user
+    note: str = ""  # a remark to show to the user
 
 
 def read_trace(path: str | os.PathLike[str], format: str | None = None, **options: Any) -> Trace:
-    """Read the trace of a file. The options and errors are those of `read_requests`."""
+    """Read a trace file. See `read_requests` for the options and errors."""
     return read_requests(path, format, **options).trace
 
 
@@ -74,7 +74,7 @@ def read_requests(
     sort: bool = False,
     columns: str | None = None,
 ) -> ReadResult:
-    """Read a trace file, and report what was left out.
+    """Read a trace file, and report what was skipped.
 
     Args:
         path: the file, which may be compressed with gzip, xz or zstd.
@@ -91,7 +91,7 @@ def read_requests(
     if max_requests is not None and max_requests < 1:
         raise ValueError(f"Expected max_requests >= 1, got {max_requests}.")
     if columns is not None and format is not None:
-        raise ValueError(f"--columns: expected no --format beside it, got {format!r}.")
+        raise ValueError(f"--columns: cannot be combined with --format, got {format!r}.")
 
     path = os.fspath(path)
     format, reader, header_note = _choose_reader(path, format, columns)
@@ -108,7 +108,7 @@ def read_requests(
 
     note = header_note or content.note
     if requests.is_write is None:
-        note = f"{note} It does not tell writes from reads: all requests are taken for reads.".strip()
+        note = f"{note} The file does not distinguish reads from writes, so all requests count as reads.".strip()
 
     return ReadResult(
         trace=trace,
@@ -127,7 +127,7 @@ def _choose_reader(path: str, format: str | None, columns: str | None) -> tuple[
         format = detect_format(path)
         if format == "columns":
             columns = guess_columns(path).description
-            note = f"Its header names the columns: {columns}. For other units, use --columns."
+            note = f"Columns taken from the header: {columns}. For other units, use --columns."
 
     if columns is not None:
         return "columns", partial(read_columns, columns_for_file(path, columns)), note

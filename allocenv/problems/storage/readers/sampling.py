@@ -1,4 +1,4 @@
-"""What the first lines of a text trace show: its separator, its header, and whether a description fits it."""
+"""Inspecting the first lines of a text trace to find its separator and header, and to check a column description."""
 
 import math
 import re
@@ -14,21 +14,21 @@ from allocenv.utils.errors import InputError
 SAMPLE_LINES = 50
 
 
-class Sample(NamedTuple):
+class LineSample(NamedTuple):
     """The first requests of a text trace."""
 
     separator: str  # a space stands for any run of spaces and tabs
-    header_lines: int  # before the first request
+    header_lines: int  # the number of lines before the first request
     rows: list[list[str]]  # the fields of each request
 
     @property
     def n_fields(self) -> int:
-        """The number of fields that most rows have."""
+        """The most common number of fields in a row."""
         return mode(len(row) for row in self.rows)
 
 
-def read_sample(path: str, numeric_columns: Sequence[int] = (), header_lines: int = 0) -> Sample:
-    """Return the first requests of a file; none if no line looks like one.
+def read_sample(path: str, numeric_columns: Sequence[int] = (), header_lines: int = 0) -> LineSample:
+    """Sample the first requests of a file. The sample has no rows if no line looks like a request.
 
     The first request is the first line after `header_lines` with a number in one of the `numeric_columns`, or in any
     column if none is given.
@@ -39,23 +39,23 @@ def read_sample(path: str, numeric_columns: Sequence[int] = (), header_lines: in
         if numeric_columns:
             fields = [field for index, field in enumerate(fields) if index in numeric_columns]
 
-        has_number = any(not math.isnan(number_in(field)) for field in fields)
+        has_number = any(not math.isnan(parse_float(field)) for field in fields)
         if has_number and not line.startswith("#"):
-            following = lines[start : start + SAMPLE_LINES]
-            rows = [split_fields(text) for text in following if text.strip() and not text.startswith("#")]
-            return Sample(_find_separator(line), start, rows)
+            sample_lines = lines[start : start + SAMPLE_LINES]
+            rows = [split_fields(text) for text in sample_lines if text.strip() and not text.startswith("#")]
+            return LineSample(_find_separator(line), start, rows)
 
-    return Sample(_find_separator(lines[0]), header_lines=0, rows=[])
+    return LineSample(_find_separator(lines[0]), header_lines=0, rows=[])
 
 
-def columns_for_file(path: str, description: str, header_lines: int = 0, complete: bool = False) -> Columns:
-    """Return the described columns, with the separator and the header that the file has.
+def columns_for_file(path: str, description: str, header_lines: int = 0, require_all_columns: bool = False) -> Columns:
+    """Parse a column description, and complete it with the separator and header found in the file.
 
     Args:
-        path: the trace.
-        description: in the syntax of `--columns`.
+        path: the trace file.
+        description: the columns in `--columns` syntax.
         header_lines: the number of lines that are known to precede the first request.
-        complete: whether the description lists every column of the file.
+        require_all_columns: whether to reject a file that has more or fewer columns than the description.
 
     Raises:
         ValueError: the description is invalid, lacks the offset or the size, or does not fit the file.
@@ -71,7 +71,7 @@ def columns_for_file(path: str, description: str, header_lines: int = 0, complet
 
     n_fields = sample.n_fields
     splits_at_spaces = sample.separator == " "
-    if complete:
+    if require_all_columns:
         n_columns = len(columns.roles)
         has_process_name = splits_at_spaces and SKIPPED in columns.roles[: min(numeric_columns)]  # may contain spaces
         if n_fields < n_columns or (n_fields > n_columns and not has_process_name):
@@ -79,7 +79,9 @@ def columns_for_file(path: str, description: str, header_lines: int = 0, complet
         n_fields = n_columns
 
     return columns._replace(
-        separator=sample.separator, header_lines=sample.header_lines, n_words=n_fields if splits_at_spaces else 0
+        separator=sample.separator,
+        header_lines=sample.header_lines,
+        n_expected_words=n_fields if splits_at_spaces else 0,
     )
 
 
@@ -90,8 +92,8 @@ def split_fields(line: str) -> list[str]:
     return [field.strip().strip('"') for field in fields]
 
 
-def number_in(field: str) -> float:
-    """Return the number in a field, which may have a decimal comma; NaN if there is none."""
+def parse_float(field: str) -> float:
+    """Parse a number that may have a decimal comma. Return NaN if the field is not a number."""
     try:
         return float(field.replace(",", "."))
     except ValueError:
@@ -103,7 +105,7 @@ def _find_separator(line: str) -> str:
     if separator not in line:
         return " "
 
-    # Between spaces, commas may be part of numbers: the device `253,2`, or a decimal comma.
+    # In a space-separated line, commas may be part of numbers: the device `253,2`, or a decimal comma.
     words = line.split()
     commas_are_in_numbers = all(re.fullmatch(r"\d+,\d+", word) for word in words if "," in word)
     if separator == "," and len(words) > 2 and commas_are_in_numbers:
@@ -111,17 +113,17 @@ def _find_separator(line: str) -> str:
     return separator
 
 
-def _validate_codes(path: str, description: str, columns: Columns, sample: Sample) -> None:
-    """Raise ValueError if the user's codes of reads and writes do not fit the first rows."""
+def _validate_codes(path: str, description: str, columns: Columns, sample: LineSample) -> None:
+    """Raise ValueError if the user's read and write codes do not match the sampled rows."""
     index = columns.roles.index("op")
     codes = {pack_code(row[index]): row[index] for row in sample.rows if index < len(row)}
-    unnamed = codes.keys() - columns.operations.keys()
+    unknown_codes = codes.keys() - columns.operations.keys()
 
-    # With `op:0=read`, any other code is a write, which is wrong if there is a third one, such as that of a trim.
-    unnamed_are_requests = columns.default_operation != OTHER_OPERATION
-    if len(unnamed) > 1 and (unnamed_are_requests or len(unnamed) == len(codes)):
+    # With `op:0=read`, every other code counts as a write. That is wrong if there is a third code, such as a trim.
+    unknown_are_requests = columns.default_operation != OTHER_OPERATION
+    if len(unknown_codes) > 1 and (unknown_are_requests or len(unknown_codes) == len(codes)):
         examples = ", ".join(sorted(codes.values())[:5])
         raise ValueError(
-            f"{path}: expected the codes of reads and of writes among those of column {index + 1}, {examples}; "
+            f"{path}: expected read and write codes that occur in column {index + 1}, {examples}; "
             f"got the columns {description}."
         )

@@ -1,4 +1,4 @@
-"""Finding the trace that a user names: a file, a real trace of the data folder, or a synthetic one."""
+"""Looking up a trace by name: a file, a real trace from the data folder, or a synthetic trace."""
 
 from dataclasses import dataclass
 from functools import cache, partial
@@ -20,7 +20,7 @@ REAL_TRACES = {name: dataset.description for name, dataset in DATASETS.items() i
 
 
 def known_traces() -> dict[str, str]:
-    """Return the description of each trace that has a name: first the real ones, then the synthetic ones."""
+    """Return the description of each built-in trace by name, real traces first."""
     descriptions = dict(REAL_TRACES)
     for name, workload in PRESETS.items():
         descriptions[name] = (
@@ -31,7 +31,7 @@ def known_traces() -> dict[str, str]:
 
 
 def find_trace(name: str, seed: int = 0) -> Trace:
-    """Return the trace of a name in `known_traces`, or of a file. `seed` affects only synthetic traces.
+    """Load a trace from `known_traces`, or from a file. `seed` affects only synthetic traces.
 
     Raises:
         ValueError: the name is neither known nor a file, or the real trace has not been downloaded.
@@ -63,7 +63,7 @@ class TraceOptions:
     columns: str | None = None
 
     def read(self) -> ReadResult:
-        """Read the trace. For a file, print its format and what was left out.
+        """Read the trace. For a file, print its format and what was skipped.
 
         Raises:
             ValueError: the name is neither a file nor a known trace.
@@ -87,7 +87,7 @@ class TraceOptions:
         trace = find_trace(self.name)
         for option, value in (("--format", self.format), ("--columns", self.columns)):
             if value is not None:
-                raise ValueError(f"{option}: expected none for the named trace {self.name}, got {value!r}.")
+                raise ValueError(f"{option}: not available for the built-in trace {self.name}, got {value!r}.")
 
         if self.limit is not None:
             trace = trace.head(self.limit)
@@ -101,10 +101,11 @@ def _print_report(result: ReadResult) -> None:
     if result.note:
         print_line(result.note)
     if result.n_skipped:
-        print_line(f"Left out {result.n_skipped} bad ones; the first: {result.first_error}")
+        noun = "line or record" if result.n_skipped == 1 else "lines or records"
+        print_line(f"Skipped {result.n_skipped} invalid {noun}; first error: {result.first_error}")
 
     if result.n_non_requests:
-        description = "that are neither read nor write"
+        description = "lines or records that are neither reads nor writes"
         if result.format in ("blkparse", "blktrace"):
             description = "other lines or records: later steps of the same requests, flushes, discards"
-        print_line(f"Left out {result.n_non_requests:,} {description}.")
+        print_line(f"Skipped {result.n_non_requests:,} {description}.")

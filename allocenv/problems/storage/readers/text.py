@@ -1,4 +1,4 @@
-"""The reader of text traces with one request per line, and the formats MSR, SPC and `table`."""
+"""Reader for text traces with one request per line, including the MSR, SPC and `table` formats."""
 
 import sys
 
@@ -12,8 +12,8 @@ from allocenv.problems.storage.readers.parsing import (
     ERROR_BEGIN,
     ERROR_COLUMN,
     ERROR_END,
-    ERROR_ENTRIES,
     ERROR_LINE,
+    ERROR_RECORD_SIZE,
     ERROR_STATUS,
     EXTRA_FIELD,
     MISSING_FIELD,
@@ -28,24 +28,26 @@ from allocenv.problems.storage.readers.parsing import (
     LineFormat,
     parse_lines,
 )
-from allocenv.problems.storage.readers.raw import SECTOR_BYTES, ErrorLog, FileContent, RawRequests, block_bytes_of
+from allocenv.problems.storage.readers.raw import SECTOR_BYTES, ErrorLog, FileContent, RawRequests, guess_block_bytes
 from allocenv.utils.errors import InputError
 
-OUTPUT_ROWS = {"time": 0, "offset": 1, "size": 2, "op": 3, "volume": 4}  # of the parser's `values`
+# The row of the parser's `values` array that holds each role
+OUTPUT_ROWS = {"time": 0, "offset": 1, "size": 2, "op": 3, "volume": 4}
+NO_OUTPUT_ROW = -1  # for skipped columns
 
 # MSR Cambridge (SNIA IOTTA 388). Both times are Windows file times, in units of 100 ns.
 MSR = parse_columns(
     "time:100ns,volume,volume,op,offset,size,-",
     names=("Timestamp", "Hostname", "DiskNumber", "Type", "Offset", "Size", "ResponseTime"),
-    exact=True,
+    reject_extra_fields=True,
 )
 
-# Storage Performance Council. The specification allows further fields after these.
+# Storage Performance Council. The specification allows extra trailing fields.
 SPC = parse_columns("volume,offset:512,size,op,time:s", names=("ASU", "LBA", "Size", "Opcode", "Timestamp"))
 
 
 def table_columns(header: str, block_bytes: int = SECTOR_BYTES) -> Columns | None:
-    """Return the columns of the format `table`, that of the data folder; None if the header does not fit it."""
+    """Parse the header of a `table` file, the format used in the data folder. Return None if it is not one."""
     entry_by_name = {
         "ts_ns": "time:ns",
         "ts_us": "time:us",
@@ -68,46 +70,54 @@ def table_columns(header: str, block_bytes: int = SECTOR_BYTES) -> Columns | Non
 
 
 def read_table(path: str, limit: int | None, errors: ErrorLog) -> FileContent:
-    """Read a file of the format `table`."""
+    """Read up to `limit` requests from a file in the `table` format."""
     header = read_head(path).decode("utf-8-sig", "replace").partition("\n")[0]
-    columns = table_columns(header, block_bytes_of(path))
+    columns = table_columns(header, guess_block_bytes(path))
     if columns is None:
-        raise InputError(path, "line 1", header, "names of columns, as `ts_ns,op,offset_bytes,size_bytes`")
+        raise InputError(path, "line 1", header, "column names, such as `ts_ns,op,offset_bytes,size_bytes`")
     return read_columns(columns, path, limit, errors)
 
 
 def read_columns(columns: Columns, path: str, limit: int | None, errors: ErrorLog) -> FileContent:
-    """Read up to `limit` requests from a file with these columns."""
-    line_format = _line_format(columns)
-    first_error = np.zeros(ERROR_ENTRIES, np.int64)
-    date_parts = np.zeros(DATE_PARTS, np.int64)
+    """Read requests from a text file with known columns.
 
-    parts = []
-    n_non_requests = 0
-    n_wanted = sys.maxsize if limit is None else limit
+    Args:
+        columns: the file's columns and line layout.
+        path: the trace file.
+        limit: the maximum number of requests to read; None for all.
+        errors: the log that invalid lines are reported to.
+    """
+    line_format = _line_format(columns)
+    error_record = np.zeros(ERROR_RECORD_SIZE, np.int64)
+    date_buffer = np.zeros(DATE_PARTS, np.int64)
+
+    chunks = []
+    total_non_requests = 0
+    n_remaining = sys.maxsize if limit is None else limit
     for first_line, block in read_line_blocks(path, columns.header_lines):
         text = block.replace(columns.footer, b"")
-        max_requests = min(n_wanted, count_lines(text))
+        max_requests = min(n_remaining, count_lines(text))
         values = np.empty((len(OUTPUT_ROWS), max_requests), np.int64)
         line_numbers = np.empty(max_requests, np.int64)
 
         characters = np.frombuffer(text, np.uint8)
-        n_requests, n_others, n_bad = parse_lines(
-            characters, first_line, line_format, errors.skip_bad, values, line_numbers, first_error, date_parts
+        n_requests, n_non_requests, n_invalid = parse_lines(
+            characters, first_line, line_format, errors.skip_bad, values, line_numbers, error_record, date_buffer
         )
-        if n_bad > 0:
-            errors.report(_describe_error(path, columns, text, first_error), n_bad)
+        if n_invalid > 0:
+            errors.report(_to_input_error(path, columns, text, error_record), n_invalid)
 
-        parts.append(_to_requests(columns, values[:, :n_requests], line_numbers[:n_requests]))
-        n_non_requests += n_others
-        n_wanted -= n_requests
-        if n_wanted == 0:
+        chunks.append(_to_requests(columns, values[:, :n_requests], line_numbers[:n_requests]))
+        total_non_requests += n_non_requests
+        n_remaining -= n_requests
+        if n_remaining == 0:
             break
 
-    return FileContent(RawRequests.concatenate(parts), columns.units, n_non_requests)
+    return FileContent(RawRequests.concatenate(chunks), columns.units, total_non_requests)
 
 
 def _line_format(columns: Columns) -> LineFormat:
+    """Convert the columns to the arrays that the compiled parser takes."""
     roles = columns.roles
     type_by_role = {
         "time": DATE_TYPES.get(columns.time_unit, NUMBER),
@@ -121,31 +131,32 @@ def _line_format(columns: Columns) -> LineFormat:
     last_read_column = max(index for index, role in enumerate(roles) if role != SKIPPED)
 
     return LineFormat(
-        types=np.array([type_by_role[role] for role in roles], np.int64),
-        scales=np.array([time_scale if role == "time" else 0 for role in roles], np.int64),
-        outputs=np.array([OUTPUT_ROWS.get(role, -1) for role in roles], np.int64),
+        column_types=np.array([type_by_role[role] for role in roles], np.int64),
+        decimal_shifts=np.array([time_scale if role == "time" else 0 for role in roles], np.int64),
+        output_rows=np.array([OUTPUT_ROWS.get(role, NO_OUTPUT_ROW) for role in roles], np.int64),
         n_required=last_read_column + 1,
         separator=ord(columns.separator),
-        exact=columns.exact,
-        n_words=columns.n_words,
-        codes=np.array(list(columns.operations), np.int64),
+        reject_extra_fields=columns.reject_extra_fields,
+        n_expected_words=columns.n_expected_words,
+        operation_codes=np.array(list(columns.operations), np.int64),
         operations=np.array([*columns.operations.values(), columns.default_operation], np.int64),
     )
 
 
 def _to_requests(columns: Columns, values: LongArray, line_numbers: LongArray) -> RawRequests:
-    by_role = {role: values[row] for role, row in OUTPUT_ROWS.items() if role in columns.roles}
+    values_by_role = {role: values[row] for role, row in OUTPUT_ROWS.items() if role in columns.roles}
     return RawRequests(
         position=line_numbers,
-        time=by_role.get("time"),
-        offset=by_role["offset"],
-        size=by_role["size"],
-        is_write=by_role.get("op"),
-        volume=by_role.get("volume"),
+        time=values_by_role.get("time"),
+        offset=values_by_role["offset"],
+        size=values_by_role["size"],
+        is_write=values_by_role.get("op"),
+        volume=values_by_role.get("volume"),
     )
 
 
-def _describe_error(path: str, columns: Columns, text: bytes, error: LongArray) -> InputError:
+def _to_input_error(path: str, columns: Columns, text: bytes, error_record: LongArray) -> InputError:
+    """Build an exception from the error record that `parse_lines` filled in for `text`."""
     names = columns.names
     expected_by_status = {
         MISSING_FIELD: f"{len(names)} fields: {', '.join(names)}",
@@ -153,11 +164,11 @@ def _describe_error(path: str, columns: Columns, text: bytes, error: LongArray) 
         NOT_A_NUMBER: "a number",
         TOO_LARGE: "a number below 2**63",
         NOT_AN_OPERATION: "R, Read, W or Write",
-        NOT_A_DATE: "a date and a time of day, in the order that --columns says",
+        NOT_A_DATE: "a date and a time of day, in the order given in --columns",
     }
 
-    column = int(error[ERROR_COLUMN])
+    column = int(error_record[ERROR_COLUMN])
     column_name = names[column] if column < len(names) else "end"
-    field = text[error[ERROR_BEGIN] : error[ERROR_END]].decode("utf-8", "replace")
-    expected = expected_by_status[int(error[ERROR_STATUS])]
-    return InputError(path, f"line {error[ERROR_LINE]}, {column_name}", field, expected)
+    field = text[error_record[ERROR_BEGIN] : error_record[ERROR_END]].decode("utf-8", "replace")
+    expected = expected_by_status[int(error_record[ERROR_STATUS])]
+    return InputError(path, f"line {error_record[ERROR_LINE]}, {column_name}", field, expected)

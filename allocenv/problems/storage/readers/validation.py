@@ -12,7 +12,7 @@ from allocenv.problems.storage.trace import MAX_INT64, PAGE_BYTES, Trace
 from allocenv.utils.errors import InputError
 
 MAX_REQUEST_BYTES = 1 << 30  # no block layer accepts more in one request, so a larger size is corrupt
-MAX_TIME_DISTANCE_NS = 10 * 365 * 86_400 * 10**9  # from the median time of a trace: ten years
+MAX_TIME_DISTANCE_NS = 10 * 365 * 86_400 * 10**9  # ten years; a time further from the trace's median is corrupt
 MAX_ADDRESS = 2**62  # in pages, with the volumes laid out one after another
 MAX_PAGE_ACCESSES = 2**40
 
@@ -29,14 +29,14 @@ class _Check(NamedTuple):
 def validate_requests(path: str, requests: RawRequests, units: Units, errors: ErrorLog, sort: bool) -> RawRequests:
     """Return the valid requests in order of time, and report the others to `errors`.
 
-    Decreasing times are errors, for which as few requests as possible are dropped. With `sort`, the requests are sorted
-    instead; those with equal times keep their order.
+    Out-of-order timestamps are errors, and as few requests as possible are dropped to restore the order. With `sort`,
+    the requests are stably sorted instead.
     """
     failed_checks = [check for check in _check_ranges(requests, units) if check.is_invalid.any()]
     if failed_checks:
-        earliest = min(failed_checks, key=lambda check: int(check.is_invalid.argmax()))
+        earliest_failure = min(failed_checks, key=lambda check: int(check.is_invalid.argmax()))
         is_invalid = np.any([check.is_invalid for check in failed_checks], axis=0)
-        errors.report(_first_error(path, requests, units, earliest), int(is_invalid.sum()))
+        errors.report(_first_error(path, requests, units, earliest_failure), int(is_invalid.sum()))
         requests = requests.select(~is_invalid)
 
     time = requests.time
@@ -47,18 +47,18 @@ def validate_requests(path: str, requests: RawRequests, units: Units, errors: Er
 
     decreases = np.diff(time, prepend=time[0]) < 0
     previous_time = time[decreases.argmax() - 1]
-    expected = f"at least {previous_time}, that before it (or read with `--sort`)"
+    expected = f"at least {previous_time}, the previous timestamp (or use `--sort`)"
     error = _first_error(path, requests, units, _Check(units.time_name, time, decreases, expected))
     if not errors.skip_bad:
         raise error  # before the slow search below
 
-    in_order = _longest_non_decreasing(time)
-    errors.report(error, len(time) - len(in_order))
-    return requests.select(in_order)
+    ordered_indices = _longest_non_decreasing(time)
+    errors.report(error, len(time) - len(ordered_indices))
+    return requests.select(ordered_indices)
 
 
 def validate_sector_alignment(path: str, requests: RawRequests, units: Units) -> None:
-    """Refuse numbers of sectors or pages that were taken for bytes. Block devices serve whole sectors.
+    """Detect sector or page counts that were mistaken for bytes. Block devices serve whole sectors.
 
     Raises:
         InputError: most requests are smaller than a sector, or are whole sectors that begin inside one.
@@ -73,24 +73,24 @@ def validate_sector_alignment(path: str, requests: RawRequests, units: Units) ->
         field = units.size_name
         value = size[is_too_small.argmax()]
         requirement = f"at least {SECTOR_BYTES}"
-        entries = f"offset:{SECTOR_BYTES},size:{SECTOR_BYTES}" if mostly_unaligned else f"size:{SECTOR_BYTES}"
+        suggested_columns = f"offset:{SECTOR_BYTES},size:{SECTOR_BYTES}" if mostly_unaligned else f"size:{SECTOR_BYTES}"
     elif mostly_unaligned and np.mean(size % SECTOR_BYTES == 0) > 0.5:
         field = units.offset_name
         value = offset[is_unaligned.argmax()]
         requirement = f"multiples of {SECTOR_BYTES}"
-        entries = f"offset:{SECTOR_BYTES}"
+        suggested_columns = f"offset:{SECTOR_BYTES}"
     else:
         return
 
     expected = (
         f"{requirement} bytes, as block devices serve whole sectors; "
-        f"if they are sectors, use {entries} in --columns (if pages, {PAGE_BYTES})"
+        f"if they are sectors, use {suggested_columns} in --columns (if pages, {PAGE_BYTES})"
     )
     raise InputError(path, f"{field} of most requests", int(value), expected)
 
 
 def build_trace(path: str, requests: RawRequests, units: Units, name: str) -> Trace:
-    """Return the trace of validated requests.
+    """Build a trace from validated requests.
 
     Raises:
         InputError: there are no requests, or their pages are too many or too far apart.
@@ -107,17 +107,19 @@ def build_trace(path: str, requests: RawRequests, units: Units, name: str) -> Tr
     volume = _number_volumes(requests.volume)
     if volume is not None:
         n_volumes = int(volume.max()) + 1
-        furthest = int(offset.argmax())
-        pages_per_volume = int(offset[furthest] + size[furthest]) // PAGE_BYTES + 3  # with the gap between volumes
+        furthest_request = int(offset.argmax())
+        pages_per_volume = (
+            int(offset[furthest_request] + size[furthest_request]) // PAGE_BYTES + 3
+        )  # with the gap between volumes
         if pages_per_volume * n_volumes >= MAX_ADDRESS:
-            expected = f"one below {MAX_ADDRESS * PAGE_BYTES // (n_volumes + 1)} bytes for so many volumes"
-            check = _Check(units.offset_name, requests.offset, offset == offset[furthest], expected)
+            expected = f"an offset below {MAX_ADDRESS * PAGE_BYTES // (n_volumes + 1)} bytes for {n_volumes} volumes"
+            check = _Check(units.offset_name, requests.offset, offset == offset[furthest_request], expected)
             raise _first_error(path, requests, units, check)
 
     n_pages = (offset + size - 1) // PAGE_BYTES - offset // PAGE_BYTES + 1
     n_accesses = int(n_pages.sum())
     if n_accesses >= MAX_PAGE_ACCESSES:
-        raise InputError(path, "pages touched", n_accesses, f"fewer than 2**40 of {PAGE_BYTES} bytes")
+        raise InputError(path, "pages touched", n_accesses, f"fewer than 2**40 pages of {PAGE_BYTES} bytes")
 
     try:
         return Trace.from_bytes(name, time, offset, size, is_write, volume)
@@ -136,12 +138,12 @@ def _check_ranges(requests: RawRequests, units: Units) -> Iterator[_Check]:
         min_time = max(median - max_distance, 0)
         max_time = min(median + max_distance, MAX_INT64)
         is_outlier = (time < min_time) | (time > max_time)
-        yield _Check(units.time_name, time, is_outlier, f"{min_time} to {max_time}, ten years around most others")
+        yield _Check(units.time_name, time, is_outlier, f"{min_time} to {max_time}, within ten years of the median")
 
     size = requests.size
     max_size = MAX_REQUEST_BYTES // units.size_bytes
     yield _Check(units.size_name, size, size < 1, "at least 1")
-    yield _Check(units.size_name, size, size > max_size, f"at most {max_size} (1 GiB a request)")
+    yield _Check(units.size_name, size, size > max_size, f"at most {max_size} (1 GiB per request)")
 
     offset = requests.offset
     max_offset = (MAX_INT64 - MAX_REQUEST_BYTES) // units.offset_bytes
@@ -150,7 +152,7 @@ def _check_ranges(requests: RawRequests, units: Units) -> Iterator[_Check]:
 
 
 def _first_error(path: str, requests: RawRequests, units: Units, check: _Check) -> InputError:
-    """Return the error of the first request that fails a check."""
+    """Return the error for the first request that fails a check."""
     index = int(check.is_invalid.argmax())
     location = f"{units.position_name} {requests.position[index]}, {check.field}"
     return InputError(path, location, int(check.values[index]), check.expected)

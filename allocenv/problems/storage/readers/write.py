@@ -1,4 +1,4 @@
-"""Writers of traces for other tools: fio, libCacheSim, and readers of MSR's format.
+"""Writing traces for other tools: fio, libCacheSim, and anything that reads the MSR format.
 
 A trace stores pages, so the offsets and sizes written are whole pages. Its volumes follow one another in a single
 address space.
@@ -16,7 +16,7 @@ from allocenv.problems.storage.readers.records import NO_NEXT_ACCESS, ORACLE_DTY
 from allocenv.problems.storage.trace import Trace
 from allocenv.utils.io import compress, write_atomically
 
-MSR_START_TIME = 128_166_372_000_000_000  # of MSR's traces, 22 February 2007, as a Windows file time
+MSR_START_TIME = 128_166_372_000_000_000  # the start of the MSR traces, 22 February 2007, as a Windows file time
 UINT32_LIMIT = 2**32
 INT64_LIMIT = 2**63
 OFFSET_LIMIT = INT64_LIMIT - 2**31  # leaves room for the size of the last request
@@ -35,9 +35,9 @@ class ByteRequests(NamedTuple):
 class Writer(NamedTuple):
     """The encoder of a format, and the format's limits."""
 
-    time_ns: int  # the unit of time
+    time_ns: int  # the format's time unit, in nanoseconds
     encode: Callable[[ByteRequests], bytes | str]
-    losses: tuple[str, ...] = ()  # what the format cannot hold: "writes", or a description of times
+    losses: tuple[str, ...] = ()  # what the format cannot hold: "writes", or the lost time resolution
     alignment: int = 1  # offsets and sizes must be multiples of this many bytes
     size_limit: int = INT64_LIMIT
     time_limit: int = INT64_LIMIT
@@ -60,31 +60,36 @@ def write_trace(trace: Trace, path: str | os.PathLike[str], format: str) -> tupl
     if trace.page_bytes % writer.alignment:
         raise ValueError(f"Expected pages of a multiple of {writer.alignment} bytes, got {trace.page_bytes}.")
 
-    in_bytes = ByteRequests(
+    byte_requests = ByteRequests(
         time=requests.time // writer.time_ns,
         offset=requests.address[requests.first_page] * trace.page_bytes,
         size=requests.n_pages.astype(np.int64) * trace.page_bytes,
         is_write=requests.is_write,
         timed=trace.timed,
     )
-    if int(in_bytes.size.max()) >= writer.size_limit or int(in_bytes.time[-1]) >= writer.time_limit:
+    if int(byte_requests.size.max()) >= writer.size_limit or int(byte_requests.time[-1]) >= writer.time_limit:
         raise ValueError(f"Expected sizes and times that {format} can hold, below {writer.size_limit}.")
 
-    content = writer.encode(in_bytes)
+    content = writer.encode(byte_requests)
     _write_compressed(os.fspath(path), content.encode() if isinstance(content, str) else content)
 
     has_writes = bool(requests.is_write.any())
-    return tuple(loss for loss in writer.losses if (has_writes if loss == "writes" else trace.timed))
+    lost_information = []
+    for loss in writer.losses:
+        applies_to_trace = has_writes if loss == "writes" else trace.timed
+        if applies_to_trace:
+            lost_information.append(loss)
+    return tuple(lost_information)
 
 
 def validate_format(name: str, option: str) -> None:
-    """Raise ValueError, with the name of the option, unless this format can be written."""
+    """Raise ValueError, mentioning `option`, unless the format `name` can be written."""
     if name not in WRITERS:
-        raise ValueError(f"{option}: expected a format among {', '.join(WRITERS)}, got {name!r}.")
+        raise ValueError(f"{option}: expected one of {', '.join(WRITERS)}, got {name!r}.")
 
 
 def format_lines(template: str, *columns: Array) -> str:
-    """Return one line for each row of the columns, formatted with the operator %."""
+    """Return one line for each row of the columns, formatted with the % operator."""
     line = template + "\n"
     rows = zip(*(column.tolist() for column in columns), strict=True)
     return "".join(line % row for row in rows)

@@ -101,7 +101,7 @@ def test_a_first_time_far_from_the_others_costs_only_its_line(tmp_path):
     path = tmp_path / "t.csv"
     day = 864_000_000_000  # in 100 ns
     path.write_text("".join(f"{t},hm,0,Read,0,4096,1\n" for t in (0, 400 * 365 * day, 401 * 365 * day)))
-    with pytest.raises(InputError, match=r"line 1, Timestamp: found 0, expected .* ten years around most others"):
+    with pytest.raises(InputError, match=r"line 1, Timestamp: found 0, expected .* within ten years of the median"):
         read_trace(path)
     read = read_requests(path, skip_bad=True)
     assert (len(read.trace), read.n_skipped) == (2, 1)

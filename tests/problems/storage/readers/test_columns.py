@@ -159,7 +159,7 @@ def test_a_request_that_a_stacked_device_hands_on_is_read_once(tmp_path):
 def test_later_steps_of_the_requests_are_not_called_other_operations(tmp_path, capsys):
     (tmp_path / "t").write_text(issued("Q", "R", 8, 1) + issued("D", "R", 8, 2) + issued("C", "R", 8, 3))
     TraceOptions(str(tmp_path / "t")).read()
-    assert "Left out 2 other lines or records: later steps of the same requests" in capsys.readouterr().out
+    assert "Skipped 2 other lines or records: later steps of the same requests" in capsys.readouterr().out
 
 
 def test_blank_lines_are_neither_requests_nor_left_out(tmp_path):
@@ -200,7 +200,7 @@ def test_a_table_is_read_where_its_header_leaves_no_doubt(header, tmp_path):
     assert x.time.tolist() == [i * 10**9 for i in range(60)]
     assert x.address[x.first_page].tolist() == [i * 7 % 30 for i in range(60)]
     assert x.is_write.tolist() == [False, True] * 30
-    assert "Its header names the columns: " in read.note
+    assert "Columns taken from the header: " in read.note
 
 
 @pytest.mark.parametrize(
