@@ -18,13 +18,13 @@ TraceName = Annotated[
 Format = Annotated[
     str | None,
     typer.Option(
-        help="Trace format (default: detected). Name those without a header: alibaba, arc, fiu, mqsim, tencent."
+        help="Trace format (default: detected). Required for headerless files: alibaba, arc, fiu, mqsim, tencent."
     ),
 ]
 Columns = Annotated[
     str | None,
     typer.Option(
-        help="Columns of a text file in any other format, from the left: time:UNIT, op[:CODE=read], offset[:BYTES], "
+        help="Columns of a text file in any other format, left to right: time:UNIT, op[:CODE=read], offset[:BYTES], "
         "size[:BYTES], volume, or - to skip one. Example: time:s,op,offset:512,size."
     ),
 ]
@@ -40,20 +40,20 @@ Devices = Annotated[
 Fast = Annotated[
     str | None,
     typer.Option(
-        help="Capacity of the fastest device: a size such as 100GB or 64GiB, or a share of the data that the trace "
+        help="Capacity of the fastest device: a size such as 100GB or 64GiB, or a fraction of the data that the trace "
         "touches, such as 0.1; with more than two devices, one for each but the last (default: as in the Sibyl paper)."
     ),
 ]
 Moves = Annotated[
     str,
     typer.Option(
-        help="Requests that wait for page moves: charged (the one causing them), background (later ones), free (none)."
+        help="Who waits for page moves: charged (the causing request), background (later requests), free (nobody)."
     ),
 ]
 Loop = Annotated[str, typer.Option(help="closed: one request at a time; open: arrivals as timed in the trace.")]
 Budget = Annotated[float | None, typer.Option(help="Bandwidth limit of background migration, MB/s.")]
 Endurance = Annotated[
-    float | None, typer.Option(help="Limit writes to this share of the rated drive writes per day (DWPD).")
+    float | None, typer.Option(help="Limit writes to this fraction of the rated drive writes per day (DWPD).")
 ]
 Seed = Annotated[int, typer.Option(min=0, help="Random seed.")]
 
@@ -120,7 +120,8 @@ def evaluate_command(
     With --trace, the policies replay that trace, and the table shows latency, load, moves and wear. The options from
     --devices to --sort apply.
 
-    Without --trace, the evaluation is that of every problem. The options from --instances to --animate apply.
+    Without --trace, agents and solvers are evaluated as for any other problem. The options from --instances to
+    --animate apply.
     """
     if trace is None:
         options.reject_options(context, TRACE_OPTIONS, "expected --trace as well.")
@@ -150,11 +151,11 @@ def evaluate_command(
     from allocenv.evaluation.runner import run_comparison
     from allocenv.problems.storage.evaluation import choose_policies, compare_policies
     from allocenv.problems.storage.readers import TraceOptions
-    from allocenv.problems.storage.system import System, parse_shares
+    from allocenv.problems.storage.system import System, parse_capacities
 
     methods = choose_policies(policies, part)
     system = System.from_names(
-        devices, parse_shares(fast), accounting=moves, loop=loop, budget_mb_s=budget_mb_s, endurance=endurance
+        devices, parse_capacities(fast), accounting=moves, loop=loop, budget_mb_s=budget_mb_s, endurance=endurance
     )
 
     trace_file = TraceOptions(trace, format, limit, skip_bad, sort, columns).read()
@@ -179,12 +180,12 @@ def plan_command(
     fast: Annotated[
         str | None,
         typer.Option(
-            help="Cache capacity: a size such as 100GB or 64GiB, or a share of the touched data (default: 0.1)."
+            help="Cache capacity: a size such as 100GB or 64GiB, or a fraction of the touched data (default: 0.1)."
         ),
     ] = None,
     loop: Annotated[
         str | None,
-        typer.Option(help="open: requests arrive by the trace's clock (default where it has one); closed: one by one."),
+        typer.Option(help="open: requests arrive at their timestamps (default if available); closed: one at a time."),
     ] = None,
     out: Annotated[Path, typer.Option(help="Folder for plan.json.")] = Path("out/advice"),
     format: Format = None,
@@ -193,9 +194,9 @@ def plan_command(
     skip_bad: SkipBad = False,
     sort: Sort = False,
 ) -> None:
-    """Recommend settings of common storage caches for a trace, or switching the cache off.
+    """Recommend settings for common storage caches on a trace, including whether to switch the cache off.
 
-    Settings are chosen on each half of the trace and compared on the other one with "off" and the default.
+    Settings are chosen on each half of the trace and compared with "off" and the default on the other half.
     """
     from allocenv.problems.storage.plan.command import run_plan
     from allocenv.problems.storage.readers import TraceOptions
@@ -214,7 +215,9 @@ def export_command(
     out: Annotated[Path, typer.Option(help="Folder for NAME.h and NAME.json.")] = Path("out/export"),
     weights: Annotated[
         Path | None,
-        typer.Option(help="Export this NAME.json of an earlier export instead of training; --trace then evaluates it."),
+        typer.Option(
+            help="Export this NAME.json from an earlier export instead of training; --trace then evaluates it."
+        ),
     ] = None,
     name: Annotated[
         str, typer.Option(help="File name, and prefix of every name in the C header; a C identifier.")
@@ -262,7 +265,7 @@ def generate_command(
 
     validate_format(format, "--format")
     if like not in PRESETS:
-        raise ValueError(f"--like: expected a workload among {', '.join(PRESETS)}, got {like!r}.")
+        raise ValueError(f"--like: expected one of {', '.join(PRESETS)}, got {like!r}.")
 
     workload = PRESETS[like]
     if hours is not None:
@@ -335,7 +338,7 @@ def statistics_command(
     skip_bad: SkipBad = False,
     sort: Sort = False,
 ) -> None:
-    """Print the requests, writes, sizes, reuse and sequential share of a block trace."""
+    """Print a block trace's statistics: requests, writes, sizes, reuse and sequential fraction."""
     from allocenv.problems.storage.readers import TraceOptions
     from allocenv.problems.storage.trace_statistics import print_statistics
 

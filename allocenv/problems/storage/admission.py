@@ -1,6 +1,6 @@
 """The admission decision: whether the pages of the next request should move to the fastest device.
 
-Pages that move up have to save more time there than their moves cost. `reuse.py` estimates how often they will be used.
+Admission pays off if the pages save more time than their moves cost. `reuse.py` estimates how often they will be used.
 Adjacent pages are evicted by one I/O if that makes room at a lower cost per page, as when a log is cleaned (Rosenblum
 and Ousterhout, SOSP 1991). Functions that take `counts` expect `record_accesses` to have seen the next request.
 """
@@ -31,15 +31,15 @@ FEATURES = (
     "size, log2(pages) / 16",
     "the request is a write",
     "the request begins where the last one ended",
-    "share of its pages that are on the fastest device",
-    "free share of the fastest device",
+    "fraction of its pages that are on the fastest device",
+    "free fraction of the fastest device",
     "constant 1",
 )
-LOG2_SCALE = 16.0  # of the features of counts and sizes
+LOG2_SCALE = 16.0  # scales the log2 of counts and sizes to [0, 1]
 
-MAX_RUN_PAGES = 32  # that one I/O evicts
-FILL_EXPONENT = 4  # evictions cost nothing on an empty device; their weight is this power of its used share
-MAX_HINDSIGHT_USES = 16  # more make no difference to the decision
+MAX_RUN_PAGES = 32  # the most pages that one I/O evicts
+FILL_EXPONENT = 4  # eviction costs are weighted by used_fraction**FILL_EXPONENT, so they vanish on an empty device
+MAX_HINDSIGHT_USES = 16  # further uses make no difference to the decision
 MIN_SAVING_US = 1e-3  # avoids division by zero
 NO_NEXT_USE = 1 << 62
 
@@ -47,11 +47,11 @@ NO_NEXT_USE = 1 << 62
 class Estimate(NamedTuple):
     """The expected effects of admitting a request."""
 
-    n_uses: float  # of each of its pages, before they are evicted again
+    n_uses: float  # expected uses per page before it is evicted again
     saved_per_use_us: float
     moves_us: float  # the time to move its pages up and others down
-    lost_us: float  # what the evicted pages would have saved
-    n_missing: int  # its pages that are not on the fastest device
+    lost_savings_us: float  # what the evicted pages would have saved
+    n_missing: int  # the number of its pages that are not on the fastest device
 
 
 @inlined
@@ -79,12 +79,14 @@ def write_admission_features(
     n_pages = requests.n_pages[request]
     is_write = 1 if requests.is_write[request] else 0
 
-    n_uses, saved_per_use_us, moves_us, lost_us, n_missing = estimate_admission(requests, rules, state, counts, row)
+    n_uses, saved_per_use_us, moves_us, lost_savings_us, n_missing = estimate_admission(
+        requests, rules, state, counts, row
+    )
     gain_us = (n_uses + is_write) * saved_per_use_us  # a write saves time at once
-    out[0] = (gain_us - moves_us - lost_us) / max(gain_us + moves_us + lost_us, 1e-9)
+    out[0] = (gain_us - moves_us - lost_savings_us) / max(gain_us + moves_us + lost_savings_us, 1e-9)
     out[1] = n_uses / (1.0 + n_uses)
     out[2] = moves_us / (moves_us + saved_per_use_us)
-    out[3] = lost_us / (lost_us + saved_per_use_us)
+    out[3] = lost_savings_us / (lost_savings_us + saved_per_use_us)
 
     last_access = state.last_access[row, first_page]
     age = request - last_access
@@ -125,23 +127,23 @@ def estimate_admission(requests: Requests, rules: Rules, state: State, counts: R
         n_missing += state.alloc.bin_of[row, page] != 0
     saved_us = access_us(rules, slowest, op, n_missing, False) - access_us(rules, 0, op, n_pages, False)
 
-    # The run around the least recently used page stands for all evictions.
+    # The run around the least recently used page is taken as representative of all evictions.
     moves_us = 0.0
-    lost_us = 0.0
+    lost_savings_us = 0.0
     lru_page = state.alloc.last_held[row, 0]
     if lru_page != NO_ITEM:
-        begin, end, run_moves_us, run_lost_us = _run_around(requests, rules, state, counts, row, lru_page)
-        used_share = state.alloc.used[row, 0, 0] / rules.capacity[0]
-        n_runs = n_missing / (end - begin) * used_share**FILL_EXPONENT
+        begin, end, run_moves_us, run_lost_savings_us = _eviction_run(requests, rules, state, counts, row, lru_page)
+        used_fraction = state.alloc.used[row, 0, 0] / rules.capacity[0]
+        n_runs = n_missing / (end - begin) * used_fraction**FILL_EXPONENT
         moves_us = n_runs * run_moves_us
-        lost_us = n_runs * run_lost_us
+        lost_savings_us = n_runs * run_lost_savings_us
 
     if op == READ:  # a write brings its pages up by itself
         moves_us += access_us(rules, 0, WRITE, n_missing, False)
     if rules.accounting == FREE:
         moves_us = 0.0
 
-    return Estimate(total_uses / n_pages, max(saved_us, MIN_SAVING_US), moves_us, lost_us, n_missing)
+    return Estimate(total_uses / n_pages, max(saved_us, MIN_SAVING_US), moves_us, lost_savings_us, n_missing)
 
 
 @kernel
@@ -149,7 +151,7 @@ def prepare_evictions(requests: Requests, rules: Rules, state: State, counts: Re
     """Put the pages that should make room for the next request at the end of the LRU list, where evictions begin.
 
     Returns:
-        The number of places that will be free after the request: the argument `spare` of `model.serve`.
+        The number of page slots that will be free after the request, to pass to `model.serve` as `n_extra_evictions`.
     """
     request = state.next_request[row]
     first_page = requests.first_page[request]
@@ -163,7 +165,7 @@ def prepare_evictions(requests: Requests, rules: Rules, state: State, counts: Re
         next_victim = state.alloc.prev_held[row, victim]
 
         if _may_evict(requests, state, counts, row, victim):
-            begin, end, _, _ = _run_around(requests, rules, state, counts, row, victim)
+            begin, end, _, _ = _eviction_run(requests, rules, state, counts, row, victim)
             while begin <= next_victim < end:
                 next_victim = state.alloc.prev_held[row, next_victim]
 
@@ -178,7 +180,7 @@ def prepare_evictions(requests: Requests, rules: Rules, state: State, counts: Re
 
 
 @kernel
-def _run_around(
+def _eviction_run(
     requests: Requests, rules: Rules, state: State, counts: ReuseCounts, row: int, victim: int
 ) -> tuple[int, int, float, float]:
     """Return the run of adjacent pages to evict with the victim. It grows while a neighbour lowers the cost per page.
@@ -192,7 +194,7 @@ def _run_around(
     begin = victim
     end = victim + 1
     moves_us = eviction_us(rules, 0, 1)
-    lost_us = _value_if_kept(counts, row, victim, saved_per_use_us)
+    lost_savings_us = _value_if_kept(counts, row, victim, saved_per_use_us)
     extra_page_us = eviction_us(rules, 0, 2) - moves_us
 
     while end - begin < MAX_RUN_PAGES:
@@ -207,17 +209,17 @@ def _run_around(
             right_value = _value_if_kept(counts, row, end, saved_per_use_us)
 
         neighbour_value = min(left_value, right_value)
-        if (extra_page_us + neighbour_value) * (end - begin) >= moves_us + lost_us:
+        if (extra_page_us + neighbour_value) * (end - begin) >= moves_us + lost_savings_us:
             break
 
         moves_us += extra_page_us
-        lost_us += neighbour_value
+        lost_savings_us += neighbour_value
         if left_value <= right_value:
             begin -= 1
         else:
             end += 1
 
-    return begin, end, moves_us, lost_us
+    return begin, end, moves_us, lost_savings_us
 
 
 @inlined
@@ -236,7 +238,7 @@ def _may_evict(requests: Requests, state: State, counts: ReuseCounts, row: int, 
 def _value_if_kept(counts: ReuseCounts, row: int, page: int, saved_per_use_us: float) -> float:
     """Return the time that a page at the eviction age would save if it stayed."""
     access_class = counts.access_class[row, page]
-    n_not_reused = counts.accesses[row, access_class] - counts.reused[row, access_class]
+    n_not_reused = counts.accesses[row, access_class] - counts.reused_accesses[row, access_class]
     value_us: float = saved_per_use_us * counts.late_uses[row, access_class] / (n_not_reused + PRIOR_ACCESSES)
     return value_us
 
@@ -268,7 +270,7 @@ def gain_in_hindsight(
 
     `next_use`, [T], comes from `next_uses`.
     """
-    _, saved_per_use_us, moves_us, lost_us, _ = estimate_admission(requests, rules, state, counts, row)
+    _, saved_per_use_us, moves_us, lost_savings_us, _ = estimate_admission(requests, rules, state, counts, row)
     max_age = eviction_age(rules, state, row)
 
     request = state.next_request[row]
@@ -277,4 +279,4 @@ def gain_in_hindsight(
         request = next_use[request]
         n_uses += 1
 
-    return (n_uses * saved_per_use_us - moves_us - lost_us) / (saved_per_use_us + moves_us + lost_us)
+    return (n_uses * saved_per_use_us - moves_us - lost_savings_us) / (saved_per_use_us + moves_us + lost_savings_us)

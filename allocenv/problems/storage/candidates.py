@@ -1,8 +1,10 @@
-"""The candidates for migration: the pages that an agent may move in the modes `migration` and `joint`.
+"""Migration candidates: the pages that an agent may move in the `migration` and `joint` modes.
 
-New candidates are chosen every `stride` requests, and each may be migrated once. The first half are for promotion: the
-most often requested of the recently used pages on slower devices. The second half are for demotion: the least recently
-used pages of the faster devices. The papers leave this rule open.
+New candidates are chosen every `stride` requests, and each may be migrated once. The papers do not say how to choose
+them, so we use this rule:
+
+- The first half are for promotion: recently used pages on the slower devices, most frequently accessed first.
+- The second half are for demotion: the least recently used pages on the faster devices.
 """
 
 from allocenv.core import IntArray
@@ -11,12 +13,12 @@ from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.episode import Progress
 from allocenv.problems.storage.state import NEVER, State
 
-RECENT_PAGES = 64  # of each slower device that are considered for promotion
+RECENT_PAGES = 64  # the number of recently used pages per slower device that are considered for promotion
 
 
 @kernel
 def choose_candidates(state: State, progress: Progress, row: int) -> None:
-    """Replace the row's candidates. Slots for which there is no page hold NO_ITEM."""
+    """Replace the row's candidates. Unused slots hold NO_ITEM."""
     candidates = progress.candidates
     n_candidates = candidates.shape[1]
     n_promotions = (n_candidates + 1) // 2

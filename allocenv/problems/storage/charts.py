@@ -12,8 +12,8 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 FAST_ONLY = "Fast-Only"  # the reference line: all pages on an idle fastest device
-N_POINTS = 240  # of a curve over time
-WINDOWS_PER_TRACE = 40  # the window of the moving mean fits so often into the measured requests
+N_POINTS = 240  # points per latency curve
+N_MOVING_WINDOWS = 40  # the number of measured requests / the length of the moving mean's window
 
 
 def curve_positions(n_requests: int) -> LongArray:
@@ -32,7 +32,7 @@ def moving_mean(latencies: Array) -> Array:
 
 
 def plot_latency(curves: Mapping[str, Array], positions: LongArray, title: str) -> "Figure":
-    """Return a chart of each policy's moving mean latency, in microseconds, after these numbers of requests."""
+    """Plot each policy's moving mean latency, in microseconds, against the request counts in `positions`."""
     from matplotlib.ticker import LogLocator
 
     figure, (axes,) = panels(title)
@@ -51,9 +51,9 @@ def plot_latency(curves: Mapping[str, Array], positions: LongArray, title: str) 
     return figure
 
 
-def plot_size_curves(curves: Mapping[str, Array], shares: Sequence[float], title: str) -> "Figure":
-    """Return a chart of each policy's normalised latency if the fastest device holds these shares of the pages."""
-    percentages = 100 * np.array(shares)
+def plot_size_curves(curves: Mapping[str, Array], fractions: Sequence[float], title: str) -> "Figure":
+    """Plot each policy's normalised latency against the fraction of the pages that the fastest device holds."""
+    percentages = 100 * np.array(fractions)
     figure, (axes,) = panels(title)
     plot_lines(axes, percentages, curves, FAST_ONLY, marker="o")
 
@@ -70,4 +70,4 @@ def plot_size_curves(curves: Mapping[str, Array], shares: Sequence[float], title
 
 
 def _window_length(n_requests: int) -> int:
-    return max(1, n_requests // WINDOWS_PER_TRACE)
+    return max(1, n_requests // N_MOVING_WINDOWS)

@@ -1,4 +1,4 @@
-"""Expected times of I/Os and page moves, in microseconds, by which policies weigh their decisions.
+"""Expected times of I/Os and page moves, in microseconds, that policies use to weigh their decisions.
 
 They assume idle devices and a mean seek, unlike the times that the simulation charges. `op` is READ or WRITE.
 """

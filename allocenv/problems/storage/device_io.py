@@ -1,4 +1,4 @@
-"""The time that I/Os take: service times and the devices' queues.
+"""I/O timing: service times and device queues.
 
 Devices work in parallel, and each serves one I/O at a time, in order. An I/O reads or writes a run of neighbouring
 pages; its `op` is READ or WRITE. Times are in microseconds.
@@ -47,7 +47,7 @@ def _add_seek_and_noise(
     n_pages: int,
     duration: float,
 ) -> float:
-    """Return the duration of an I/O with a disk's seek and rotation, and with the device's random variation."""
+    """Add a disk's seek and rotation time to an I/O's duration, and apply the device's random noise."""
     if timing.full_seek_us[device] > 0.0:
         if head[row, device] != address:
             distance = min(abs(address - head[row, device]) / span, 1.0)
@@ -63,7 +63,7 @@ def _add_seek_and_noise(
 
 @kernel
 def _lognormal_factor(noise: Array, row: int, sigma: float) -> float:
-    """Draw a lognormal factor of mean 1."""
+    """Draw a lognormal factor with mean 1."""
     normal = standard_normal(noise[row])
     factor: float = np.exp(sigma * normal - sigma * sigma / 2.0)
     return factor
@@ -87,7 +87,7 @@ def queue_request_io(
 ) -> float:
     """Queue one I/O of the current request on a device, and return the time at which it finishes."""
     free_at = state.free_at
-    state.written[row, device] += n_pages * (op == WRITE)
+    state.written[row, device] += n_pages * (op == WRITE)  # only writes wear the device
 
     start = max(state.clock[row], free_at[row, device])
     finish: float = start + service_us(rules, state, row, device, op, requests.address[first_page], n_pages)

@@ -27,17 +27,17 @@ class Device:
     """A storage device. Times are in microseconds, for pages of 4 KiB at queue depth 1.
 
     Args:
-        name: shown in tables.
+        name: the name shown in tables.
         read_us: the time to read one page.
         write_us: the time to write one page.
-        read_page_us: the time for each further page of the same read.
-        write_page_us: the time for each further page of the same write.
+        read_page_us: the time for each additional page of the same read.
+        write_page_us: the time for each additional page of the same write.
         seek_us: the mean time of a random seek; 0 for a device without a moving head.
         track_us: the time to seek to the next track.
         rotation_us: the mean rotational delay of an I/O that is not sequential.
         gigabytes: the capacity, in 10**9 bytes.
         dwpd: the drive writes per day that the vendor's warranty allows.
-        read_sigma: the sigma of a lognormal factor, of mean 1, on the time of a read; 0 for a constant time.
+        read_sigma: the sigma of the lognormal noise (with mean 1) that multiplies read times; 0 for no noise.
         write_sigma: the same for writes.
     """
 
@@ -94,12 +94,12 @@ DEVICES = {
 class Timing(NamedTuple):
     """The latencies of D devices as arrays, for kernels. The fastest device comes first."""
 
-    first_page_us: Array  # [2, D]  of a READ and of a WRITE
-    next_page_us: Array  # [2, D]  each further page of the same I/O
+    first_page_us: Array  # [2, D]  the time for an I/O's first page, indexed by READ or WRITE
+    next_page_us: Array  # [2, D]  each additional page of the same I/O
     track_us: Array  # [D]
-    full_seek_us: Array  # [D]  across the whole device (in `Rules`: across the trace); 0 without a moving head
+    full_seek_us: Array  # [D]  a seek across the whole device (in `Rules`: across the trace); 0 for flash
     rotation_us: Array  # [D]
-    sigma: Array  # [2, D]  of the lognormal factor; 0 if every I/O takes its expected time
+    sigma: Array  # [2, D]  the lognormal noise parameter; 0 if every I/O takes its expected time
 
     @classmethod
     def from_devices(cls, devices: tuple[Device, ...]) -> "Timing":
@@ -130,7 +130,7 @@ def idle_latency_us(requests: Requests, timing: Timing, device: int) -> Array:
 
 
 def find_devices(text: str) -> tuple[Device, ...]:
-    """Return the devices that a text names, fastest first and separated by `&` or `,`.
+    """Look up devices by name. `text` lists them fastest first, separated by `&` or `,`.
 
     Each name is a key of `DEVICES`, or a file written by `allocenv data fit-device`.
 
@@ -164,7 +164,7 @@ def read_device(path: str | os.PathLike[str]) -> Device:
     try:
         document = json.loads(text)
     except (ValueError, RecursionError) as error:
-        raise InputError(source, "content", str(error), "JSON of a device") from None
+        raise InputError(source, "content", str(error), "a device in JSON format") from None
 
     if not isinstance(document, dict):
         raise InputError(source, "content", document, "an object with the fields of a device")

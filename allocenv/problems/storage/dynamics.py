@@ -37,7 +37,7 @@ from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import Rules
 from allocenv.problems.storage.trace import Requests
 
-NO_WARMUP = -1  # in place of `n_warmup`: an ordinary step
+NO_WARMUP = -1  # the value of `n_warmup` for an ordinary step
 
 StepKernel = Callable[[Requests, Rules, EpisodeParams, Episode, IntArray, Outcome, int, int, int], None]
 
@@ -107,7 +107,7 @@ def act(
 ) -> None:
     """Carry out the action (slot, device) in one row, and write its outcome. An ended episode ignores actions.
 
-    `legal` is the mask of actions, [B, S, D]. Unless `n_warmup` is NO_WARMUP, LRU serves that many requests in place of
+    `legal` is the action mask, [B, S, D]. Unless `n_warmup` is NO_WARMUP, LRU serves that many requests in place of
     the action. A reset uses this to fill the devices, so that no second kernel has to be compiled.
     """
     out.rewards[row] = 0.0
@@ -172,7 +172,7 @@ def _serve_requests(
     with_migration: bool,
     with_admission: bool,
 ) -> None:
-    """Serve the next request, or several of them during a warm-up and in the modes `migration` and `admission`."""
+    """Serve the next request, or several of them during a warm-up and in `migration` and `admission` modes."""
     first_request = state.next_request[row]
     window_end = progress.end[row]
     latency_before = state.latency[row]
@@ -190,9 +190,9 @@ def _serve_requests(
         target = STAY
     end_request = min(first_request + n_requests, window_end)
 
-    spare = 0
+    n_extra_evictions = 0
     if with_admission and not is_warmup and target == 0:
-        spare = prepare_evictions(requests, rules, state, reuse, row)
+        n_extra_evictions = prepare_evictions(requests, rules, state, reuse, row)
 
     request = first_request
     while request < end_request:
@@ -200,7 +200,7 @@ def _serve_requests(
         progress.remaining_fast_only_us[row] -= params.fast_only_us[request]
         if with_admission:
             record_accesses(requests, rules, state, reuse, row)
-        serve_on_tiers(requests, rules, state, row, target, spare)
+        serve_on_tiers(requests, rules, state, row, target, n_extra_evictions)
         request += 1
 
         # A request that leaves the agent no choice is served in the same step.
@@ -208,7 +208,7 @@ def _serve_requests(
             end_request += 1
             target = STAY
 
-    # The features of the next request need its accesses counted.
+    # The next request's accesses must be recorded before its features are computed.
     if with_admission and request < requests.first_page.size:
         record_accesses(requests, rules, state, reuse, row)
 

@@ -1,9 +1,9 @@
 """Endurance limits: how many pages may be written to a device.
 
-A device may be written at `Rules.max_write_rate`, and may be ahead of that rate by `WEAR_CREDIT_US`. The slowest device
+A device may be written at `Rules.max_write_rate`, and may run up to `WEAR_CREDIT_US` ahead. The slowest device
 accepts every write, since pages must be stored somewhere.
 
-These kernels take the fields of `Rules` and `State` that they need, under the same names, which compiles faster.
+These kernels take the fields of `Rules` and `State` that they need instead of the whole tuples, which compiles faster.
 """
 
 from allocenv.core import Array, IntArray, LongArray
@@ -35,7 +35,7 @@ def may_write_in_place(
 def next_target(
     capacity: LongArray, max_write_rate: Array, clock: Array, written: LongArray, row: int, target: int, n_pages: int
 ) -> int:
-    """Return the first device from `target` on that has the capacity and the endurance for a request."""
+    """Return the first device, starting at `target`, that has the capacity and the endurance for a request."""
     slowest = max_write_rate.size - 1
     while target < slowest:
         if n_pages <= capacity[target] and may_write(max_write_rate, clock, written, row, target, n_pages):

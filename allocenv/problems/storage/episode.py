@@ -26,14 +26,14 @@ MODES = ("placement", "migration", "joint", "admission")
 PLACEMENT, MIGRATION, JOINT, ADMISSION = range(4)
 
 REQUEST_SLOT = 0  # slot i > 0 is candidate i - 1
-N_SEGMENTS = 64  # of a window, for the plot of latency over time
+N_SEGMENTS = 64  # segments per window, for the latency plot
 
 
 class EpisodeParams(NamedTuple):
     """The environment's parameters for one trace, for kernels."""
 
     mode: int  # an index into MODES
-    stride: int  # the number of requests between two choices of candidates
+    stride: int  # the number of requests served before new candidates are chosen
     reward: int  # an index into `reward.REWARDS`
     slow_read_us: float  # a random read of one page on the slowest device: the unit of time in rewards and features
     slow_only_us: Array  # [T]  the latency of each request if the slowest device served them all
@@ -42,9 +42,9 @@ class EpisodeParams(NamedTuple):
 
 
 class Progress(NamedTuple):
-    """How far each of B episodes has come in its window."""
+    """The progress of B episodes through their windows."""
 
-    trace_index: Annotated[LongArray, "B"]  # among the problem's traces
+    trace_index: Annotated[LongArray, "B"]  # an index into the problem's traces
     begin: Annotated[LongArray, "B"]  # the window's first request
     end: Annotated[LongArray, "B"]  # one past its last request
     start_time: Annotated[Array, "B"]  # the simulated time at which the window begins
@@ -58,7 +58,7 @@ class Progress(NamedTuple):
 
 
 class ObservationBuffers(NamedTuple):
-    """What the agent observes, which each step writes. The first five fields are those of an `Observation`."""
+    """The agent's observation, rewritten by every step. The first five fields match `Observation`."""
 
     slots: Annotated[FloatArray, "B S F"]
     bins: Annotated[FloatArray, "B D G"]

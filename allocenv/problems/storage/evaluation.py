@@ -1,4 +1,4 @@
-"""`allocenv evaluate storage --trace`: the comparison of policies that replay a whole trace."""
+"""`allocenv evaluate storage --trace`: compares policies by replaying a whole trace."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -13,16 +13,16 @@ from allocenv.problems.storage.devices import idle_latency_us
 from allocenv.problems.storage.export.policy import ExportedReplayer, load_policy
 from allocenv.problems.storage.simulation import MIN_RELIABLE_REQUESTS, Simulation, Summary
 from allocenv.problems.storage.solvers.registry import POLICIES
-from allocenv.problems.storage.system import ACCOUNTING_MEANS, System
+from allocenv.problems.storage.system import ACCOUNTING_DESCRIPTIONS, System
 from allocenv.problems.storage.trace import Trace
 from allocenv.utils.hashing import checksum, fingerprint
 from allocenv.utils.spelling import parse_names
 
 SECOND_HALF = "second-half"
-PARTS = (SECOND_HALF, "whole")  # of the trace, on which policies can be measured
-SIZE_CURVE_SHARES = (0.01, 0.02, 0.05, 0.1, 0.2, 0.5)  # of the pages that fit on the fastest device
+PARTS = (SECOND_HALF, "whole")  # the parts of a trace on which policies can be measured
+SIZE_CURVE_FRACTIONS = (0.01, 0.02, 0.05, 0.1, 0.2, 0.5)  # fast device capacities, relative to the trace's pages
 ALWAYS_PLOTTED = ("slow_only", "lru", "lru_p05")
-MAX_LOAD = 1.05  # a device's busy share of the time; slightly more than 1 is only work that is left at the end
+MAX_LOAD = 1.05  # maximum device utilisation; slightly above 1 to allow for work still queued at the end
 COMPILE_REQUESTS = 2500  # more than two epochs of the epoch-based policies, so that all their kernels run
 
 LATENCY_COLUMNS = (
@@ -41,9 +41,9 @@ def choose_policies(names: str, part: str = SECOND_HALF) -> dict[str, MethodSpec
     """Return policies by name.
 
     Args:
-        names: comma-separated names of `POLICIES` or of exported files, `NAME.json`. `all` stands for every policy that
+        names: comma-separated keys of `POLICIES` or exported `.json` files. `all` stands for every policy that
             can be evaluated on the part.
-        part: one of `PARTS`.
+        part: the part of the trace to measure; one of `PARTS`.
 
     Raises:
         ValueError: a name or the part is unknown, or a policy was trained on the part.
@@ -52,15 +52,15 @@ def choose_policies(names: str, part: str = SECOND_HALF) -> dict[str, MethodSpec
     if part not in PARTS:
         raise ValueError(f"--part: expected one of {', '.join(PARTS)}, got {part!r}.")
 
-    available = dict(POLICIES)
+    available_policies = dict(POLICIES)
     for name in map(str.strip, names.split(",")):
         if _is_exported(name):
-            available[name] = _load_exported(name)
+            available_policies[name] = _load_exported(name)
 
     policies = {}
-    for name in parse_names(names, available, "--policies"):
-        if part == SECOND_HALF or not available[name].trained_before:
-            policies[name] = available[name]
+    for name in parse_names(names, available_policies, "--policies"):
+        if part == SECOND_HALF or not available_policies[name].trained_before:
+            policies[name] = available_policies[name]
         elif names.strip() != "all":
             raise ValueError(
                 f"--part: expected {SECOND_HALF} for {name}, which is trained on the first half; got {part}."
@@ -76,21 +76,21 @@ def compare_policies(
     with_sizes: bool = False,
     source: Mapping[str, object] | None = None,
 ) -> Comparison:
-    """Return the comparison of policies, ready to run. They serve the whole trace, and learn on all of it.
+    """Set up a comparison of policies. Each policy serves the whole trace and may learn throughout.
 
     Args:
         trace: the requests.
         system: the devices and the rules of the simulation.
-        policies: from `choose_policies`.
-        part: one of `PARTS`, on which the policies are measured.
-        with_sizes: also measure the latency with each of `SIZE_CURVE_SHARES` on the fastest device. The other devices
-            keep their sizes.
+        policies: the policies to compare, as returned by `choose_policies`.
+        part: the part of the trace to measure; one of `PARTS`.
+        with_sizes: whether to also measure the latency at each fast device capacity in `SIZE_CURVE_FRACTIONS`. The
+            other devices keep their sizes.
         source: how the trace was read, to be stored with the results.
 
     Raises:
         ValueError: the loop is open, but the trace has no clock.
     """
-    benchmark = _TraceBenchmark(trace, system, policies, part, SIZE_CURVE_SHARES if with_sizes else ())
+    benchmark = _TraceBenchmark(trace, system, policies, part, SIZE_CURVE_FRACTIONS if with_sizes else ())
     return Comparison(
         results=benchmark.empty_results(source or {}),
         run=benchmark.run,
@@ -108,7 +108,7 @@ class _TraceBenchmark:
     system: System
     policies: Mapping[str, MethodSpec]
     part: str
-    size_shares: tuple[float, ...]  # empty without a size curve
+    size_fractions: tuple[float, ...]  # empty without a size curve
 
     @property
     def first_measured(self) -> int:
@@ -161,9 +161,9 @@ class _TraceBenchmark:
         summary = simulation.summary()
         metrics = _flat_metrics(summary)
 
-        for share in self.size_shares:
-            resized = replace(self.system, shares=(share, *self.system.shares[1:]))
-            metrics[_size_metric(share)] = self._simulate(name, resized, seed, progress).summary().normalised
+        for fraction in self.size_fractions:
+            resized_system = replace(self.system, shares=(fraction, *self.system.shares[1:]))
+            metrics[_size_metric(fraction)] = self._simulate(name, resized_system, seed, progress).summary().normalised
 
         curve = moving_mean(simulation.latency[self.first_measured :])
         return Run(summary.mean, summary.requests, metrics, curves={"latency_us": curve.tolist()})
@@ -171,7 +171,7 @@ class _TraceBenchmark:
     def draw(self, results: Results) -> dict[str, Picture]:
         names = leaders(results, ALWAYS_PLOTTED)
         pictures = {"latency.png": self._latency_picture(results, names)}
-        if self.size_shares:
+        if self.size_fractions:
             pictures["sizes.png"] = self._size_picture(results, names)
         return pictures
 
@@ -184,27 +184,30 @@ class _TraceBenchmark:
 
         simulation.run(policy, self.first_measured, report_progress)
         simulation.measure_from_here()
-        simulation.run(policy, progress=report_progress)
+        simulation.run(policy, progress_fn=report_progress)
         return simulation
 
     def _columns(self) -> tuple[Column, ...]:
-        if not self.size_shares:
+        if not self.size_fractions:
             return (*LATENCY_COLUMNS, *DETAIL_COLUMNS)
 
         # In the brief table, the sizes take the place of the details.
-        sizes = [Column(f"{100 * share:g} %", _size_metric(share), 2, interval=False) for share in self.size_shares]
+        sizes = [
+            Column(f"{100 * fraction:g} %", _size_metric(fraction), 2, interval=False)
+            for fraction in self.size_fractions
+        ]
         details = [replace(column, brief=False) for column in DETAIL_COLUMNS]
         return (*LATENCY_COLUMNS, *sizes, *details)
 
     def _note(self) -> str:
         system = self.system
-        sentences = [f"Moves {system.accounting}: {ACCOUNTING_MEANS[system.accounting]}."]
-        if self.size_shares:
+        sentences = [f"Moves {system.accounting}: {ACCOUNTING_DESCRIPTIONS[system.accounting]}."]
+        if self.size_fractions:
             sentences.append(
                 f"Columns in %: latency / Fast-Only if {system.devices[0].name} holds that share of the pages."
             )
         if len(self.trace) < MIN_RELIABLE_REQUESTS:
-            sentences.append(f"Caution: {len(self.trace):,} requests say little.")
+            sentences.append(f"Caution: {len(self.trace):,} requests are too few for reliable results.")
         if seeks := system.describe_seeks(self.trace):
             sentences.append(seeks)
         return " ".join(sentences)
@@ -221,16 +224,16 @@ class _TraceBenchmark:
         return Picture(caption, plot_latency(curves, positions, title=results.instances))
 
     def _size_picture(self, results: Results, names: Sequence[str]) -> Picture:
-        metric_names = [_size_metric(share) for share in self.size_shares]
+        metric_names = [_size_metric(fraction) for fraction in self.size_fractions]
         curves = {}
         for name in names:
             seed_rows = [row for row in results.rows if row.method == name]
             curves[name] = np.array([np.mean([row.metrics[metric] for row in seed_rows]) for metric in metric_names])
-        curves[FAST_ONLY] = np.ones(len(self.size_shares))
+        curves[FAST_ONLY] = np.ones(len(self.size_fractions))
 
         title = f"{self.trace.name}, moves {self.system.accounting}, {self.system.loop} loop"
         caption = "Mean latency against the share of the pages that the fastest device holds"
-        return Picture(caption, plot_size_curves(curves, self.size_shares, title))
+        return Picture(caption, plot_size_curves(curves, self.size_fractions, title))
 
 
 def _is_exported(name: str) -> bool:
@@ -242,13 +245,13 @@ def _load_exported(path: str) -> MethodSpec:
     return MethodSpec(lambda trace, system, seed: ExportedReplayer(policy, system), "an exported policy", learned=True)
 
 
-def _size_metric(share: float) -> str:
+def _size_metric(fraction: float) -> str:
     """Return the name of the metric for one size of the fastest device."""
-    return f"normalised_at_{share:g}"
+    return f"normalised_at_{fraction:g}"
 
 
 def _flat_metrics(summary: Summary) -> dict[str, float]:
-    """Return the summary as single numbers. Those of a device end with its index, as in `load_0`."""
+    """Flatten the summary to scalars. Per-device metrics get the device index as a suffix, as in `load_0`."""
     metrics: dict[str, float] = {}
     for name, value in summary._asdict().items():
         if isinstance(value, tuple):
@@ -262,7 +265,7 @@ def _flat_metrics(summary: Summary) -> dict[str, float]:
 
 
 def _overload_warnings(rows: Sequence[Row]) -> dict[str, str]:
-    """Return a warning for each policy that gives a device more work than time passes, so that its moves never end."""
+    """Return a warning for each policy that overloads a device, so that its page moves never catch up."""
     max_loads: dict[str, float] = {}
     for row in rows:
         load = max(value for name, value in row.metrics.items() if name.startswith("load_"))

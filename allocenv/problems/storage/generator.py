@@ -1,9 +1,9 @@
-"""The generator of synthetic block traces.
+"""Generator for synthetic block traces.
 
 The pages are divided into E extents, which lie one after another on the volume and are always requested as a whole.
 Every extent is touched, so the number of pages is exact. A request that touches no new extent continues sequentially,
 returns to a recent extent, or draws one by popularity: Zipf over the extents touched so far, with ranks that drift.
-Feedback keeps the shares of writes and of sequential requests on target.
+Feedback keeps the write and sequential fractions on target.
 """
 
 from typing import NamedTuple
@@ -16,9 +16,9 @@ from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from allocenv.problems.storage.workloads import PRESETS, Workload
 
 MAX_RETURN_DISTANCE = 4096  # requests
-WRITE_MOSTLY_PROBABILITY = 0.9  # of a write to a write-mostly extent
+WRITE_MOSTLY_PROBABILITY = 0.9  # the probability that a request to a write-mostly extent is a write
 WRITE_FEEDBACK = 50  # a deficit of this many writes makes the next request a write for certain
-GAP_PROBABILITY = 1 / 64  # that unused addresses precede an extent, which ends sequential runs
+GAP_PROBABILITY = 1 / 64  # the probability of an address gap before an extent, which ends sequential runs
 MAX_GAP_PAGES = 4096
 SCRAMBLING_PRIME = 7919  # `u * prime % 1` is a second, nearly independent uniform number
 
@@ -37,15 +37,15 @@ class _Extents(NamedTuple):
 class _Targets(NamedTuple):
     """The statistics of a `Workload`, for kernels."""
 
-    write_share: float
-    sequential_share: float
+    write_fraction: float
+    sequential_fraction: float
     recency: float
     drift: float
     zipf_power: float  # 1 - skew, and never 0
 
 
 def generate(workload: str | Workload, rng: np.random.Generator) -> Trace:
-    """Return a synthetic trace with the statistics of a workload, or of the preset of that name.
+    """Return a synthetic trace with the statistics of a workload, given directly or by preset name.
 
     Raises:
         ValueError: the preset is unknown.
@@ -59,21 +59,21 @@ def generate(workload: str | Workload, rng: np.random.Generator) -> Trace:
     n_extents = len(extents.begin)
     n_requests = max(workload.requests, n_extents)
     targets = _Targets(
-        write_share=float(workload.write_share),
-        sequential_share=float(workload.sequential_share),
+        write_fraction=float(workload.write_fraction),
+        sequential_fraction=float(workload.sequential_fraction),
         recency=float(workload.recency),
         drift=float(workload.drift),
         zipf_power=float(1 - workload.skew) or 1e-9,  # a skew of 1 is the limit of the formula
     )
 
     uniforms = rng.random((n_requests, 4))
-    extent_of = np.empty(n_requests, np.int64)
+    request_extents = np.empty(n_requests, np.int64)
     is_touched = np.zeros(n_extents, np.bool_)
-    touched = np.empty(n_extents, np.int64)
-    _choose_extents(targets, extents, uniforms, is_touched, touched, extent_of)
+    touched_extents = np.empty(n_extents, np.int64)
+    _choose_extents(targets, extents, uniforms, is_touched, touched_extents, request_extents)
 
     is_write = np.empty(n_requests, np.bool_)
-    _choose_operations(targets.write_share, extents.is_write_mostly, uniforms, extent_of, is_write)
+    _choose_operations(targets.write_fraction, extents.is_write_mostly, uniforms, request_extents, is_write)
 
     mean_gap_ns = 1e9 / workload.per_second
     gaps = rng.exponential(mean_gap_ns, n_requests)
@@ -82,8 +82,8 @@ def generate(workload: str | Workload, rng: np.random.Generator) -> Trace:
     return Trace.from_bytes(
         workload.name,
         time=np.cumsum(gaps).astype(np.int64),
-        offset=extents.begin[extent_of] * PAGE_BYTES,
-        size=extents.size[extent_of] * PAGE_BYTES,
+        offset=extents.begin[request_extents] * PAGE_BYTES,
+        size=extents.size[request_extents] * PAGE_BYTES,
         write=is_write,
     )
 
@@ -97,12 +97,12 @@ def _draw_extents(workload: Workload, rng: np.random.Generator) -> _Extents:
         begin=np.cumsum(size + gap) - size,
         size=size,
         first_touch_order=rng.permutation(n_extents),
-        is_write_mostly=rng.random(n_extents) < workload.write_share,
+        is_write_mostly=rng.random(n_extents) < workload.write_fraction,
     )
 
 
 def _draw_sizes(workload: Workload, rng: np.random.Generator) -> LongArray:
-    """Return geometrically distributed sizes of extents, [E], which add up to the workload's number of pages."""
+    """Return geometrically distributed extent sizes, [E], which add up to the workload's number of pages."""
     n_extents = max(1, round(workload.unique_pages / workload.mean_pages))
 
     # Evenly spread quantiles in random order give the right mean even for few extents.
@@ -112,10 +112,10 @@ def _draw_sizes(workload: Workload, rng: np.random.Generator) -> LongArray:
         size += np.floor(np.log1p(-quantile) / np.log1p(-1 / workload.mean_pages)).astype(np.int64)
 
     while excess := int(size.sum()) - workload.unique_pages:
-        adjustable = np.flatnonzero(size > 1) if excess > 0 else np.arange(n_extents)
-        if len(adjustable) == 0:
+        adjustable_extents = np.flatnonzero(size > 1) if excess > 0 else np.arange(n_extents)
+        if len(adjustable_extents) == 0:
             break
-        size[rng.permutation(adjustable)[: abs(excess)]] -= np.sign(excess)
+        size[rng.permutation(adjustable_extents)[: abs(excess)]] -= np.sign(excess)
     return size
 
 
@@ -125,58 +125,58 @@ def _choose_extents(
     extents: _Extents,
     uniforms: Array,
     is_touched: BoolArray,
-    touched: LongArray,
-    extent_of: LongArray,
+    touched_extents: LongArray,
+    request_extents: LongArray,
 ) -> None:
     """Choose the extent of each request.
 
     Args:
         targets: the statistics to reach.
-        extents: of the volume.
+        extents: the volume's extents.
         uniforms: random numbers in [0, 1), [T, 4].
-        is_touched: a buffer of False, [E].
-        touched: a buffer for the extents in the order of their first requests, [E].
-        extent_of: receives the result, [T].
+        is_touched: scratch space, initially all False, [E].
+        touched_extents: scratch space for the extents in order of first use, [E].
+        request_extents: output for the extent of each request, [T].
     """
-    n_requests = len(extent_of)
+    n_requests = len(request_extents)
     n_extents = len(is_touched)
     n_touched = 0
     n_sequential = 0
-    next_new = 0  # an index into `first_touch_order`
+    next_untouched = 0  # an index into `first_touch_order`
 
     for request in range(n_requests):
         u_new, u_sequential, u_popularity, u_distance = uniforms[request]
         n_untouched = n_extents - n_touched
         n_left = n_requests - request
 
-        # The further the sequential requests are behind their share, the more likely one becomes. It must leave enough
-        # requests for the untouched extents.
+        # The further the sequential requests lag behind their target, the more likely one becomes. It must leave
+        # enough requests for the untouched extents.
         extent = NO_EXTENT
-        if request > 0 and targets.sequential_share * request - n_sequential > u_sequential * 2 - 1:
-            following = extent_of[request - 1] + 1
-            if following < n_extents and (not is_touched[following] or n_untouched < n_left):
-                extent = following
+        if request > 0 and targets.sequential_fraction * request - n_sequential > u_sequential * 2 - 1:
+            next_extent = request_extents[request - 1] + 1
+            if next_extent < n_extents and (not is_touched[next_extent] or n_untouched < n_left):
+                extent = next_extent
 
         if extent == NO_EXTENT:
             if request == 0 or u_new * n_left < n_untouched:
-                while is_touched[extents.first_touch_order[next_new]]:
-                    next_new += 1
-                extent = extents.first_touch_order[next_new]
+                while is_touched[extents.first_touch_order[next_untouched]]:
+                    next_untouched += 1
+                extent = extents.first_touch_order[next_untouched]
             elif u_popularity < targets.recency:
                 distance = int(min(request, MAX_RETURN_DISTANCE) ** u_distance)  # log-uniform
-                extent = extent_of[request - min(distance, request)]
+                extent = request_extents[request - min(distance, request)]
             else:
                 u_rank = (u_popularity - targets.recency) / (1 - targets.recency)
                 shift = int(targets.drift * n_extents * request / n_requests)
-                extent = touched[(_zipf_rank(u_rank, n_touched, targets.zipf_power) + shift) % n_touched]
+                extent = touched_extents[(_zipf_rank(u_rank, n_touched, targets.zipf_power) + shift) % n_touched]
 
         if not is_touched[extent]:
             is_touched[extent] = True
-            touched[n_touched] = extent
+            touched_extents[n_touched] = extent
             n_touched += 1
         if request > 0:
-            n_sequential += _is_sequential(extents, extent_of[request - 1], extent)
-        extent_of[request] = extent
+            n_sequential += _is_sequential(extents, request_extents[request - 1], extent)
+        request_extents[request] = extent
 
 
 @merged
@@ -195,15 +195,15 @@ def _is_sequential(extents: _Extents, previous: int, extent: int) -> bool:
 
 @kernel
 def _choose_operations(
-    write_share: float, is_write_mostly: BoolArray, uniforms: Array, extent_of: LongArray, is_write: BoolArray
+    write_fraction: float, is_write_mostly: BoolArray, uniforms: Array, request_extents: LongArray, is_write: BoolArray
 ) -> None:
     """Write into `is_write`, [T], whether each request is a write."""
-    # The share of write-mostly extents is `write_share`, so the others need this probability to reach it overall.
-    other_probability = write_share * (1 - WRITE_MOSTLY_PROBABILITY) / max(1 - write_share, 1e-9)
+    # The fraction of write-mostly extents is `write_fraction`, so the others need this probability to reach it overall.
+    other_probability = write_fraction * (1 - WRITE_MOSTLY_PROBABILITY) / max(1 - write_fraction, 1e-9)
 
     n_writes = 0
-    for request in range(len(extent_of)):
-        probability = WRITE_MOSTLY_PROBABILITY if is_write_mostly[extent_of[request]] else other_probability
-        probability += (write_share * request - n_writes) / WRITE_FEEDBACK
+    for request in range(len(request_extents)):
+        probability = WRITE_MOSTLY_PROBABILITY if is_write_mostly[request_extents[request]] else other_probability
+        probability += (write_fraction * request - n_writes) / WRITE_FEEDBACK
         is_write[request] = uniforms[request, 3] * SCRAMBLING_PRIME % 1 < probability
         n_writes += is_write[request]

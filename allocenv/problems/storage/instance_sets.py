@@ -1,4 +1,4 @@
-"""The instances of hybrid storage, which are windows of a trace, and the named sets of them.
+"""Storage instances, which are windows of a trace, and the named instance sets.
 
 Training samples windows from the first half of a trace. All instance sets come from second halves.
 """
@@ -14,7 +14,7 @@ from allocenv.core.instance_sets import bare_name
 from allocenv.problems.storage.readers import REAL_TRACES, find_trace
 from allocenv.problems.storage.trace import Trace
 
-VERSION = 1  # raised whenever the content of a set changes
+VERSION = 1  # incremented whenever the content of a set changes
 WINDOWS_PER_TRACE = 5
 SYNTHETIC_TRACES = ("prxy_1", "rsrch_0", "hm_1", "usr_0")  # with many and few writes, and small and large requests
 
@@ -36,11 +36,11 @@ class Window:
     """Consecutive requests of a trace, on which an episode is played.
 
     Args:
-        trace: shared between windows, never copied.
+        trace: the trace, which windows share without copying.
         begin: the first request.
         end: one past the last request.
         warm: the number of requests before the window that LRU serves first, to fill the devices. They take no time.
-        saved: the state of an episode in the middle of the window, from which it continues; see `Storage.snapshot`.
+        saved: a mid-window episode state to resume from; see `Storage.snapshot`.
     """
 
     trace: Trace
@@ -68,7 +68,7 @@ def window_at(trace: Trace, begin: int, length: int, warm: int) -> Window:
 
 
 def shuffle_second_half(window: Window, rng: np.random.Generator) -> Window:
-    """Return the window with the requests of its second half in random order. The arrival times stay."""
+    """Return the window with the requests of its second half in random order. Arrival times are unchanged."""
     middle = window.begin + len(window) // 2
     order = np.arange(len(window.trace))
     order[middle : window.end] = rng.permutation(order[middle : window.end])
@@ -153,7 +153,7 @@ class FixedWindows:
 
 
 def find_source(source: str | Trace | WindowSource, length: int, warm: int) -> WindowSource:
-    """Return the source of windows that the parameter `source` of `Storage` stands for.
+    """Convert the `source` parameter of `Storage` to a `WindowSource`.
 
     Raises:
         ValueError: the name of a trace is unknown, or its data is missing.
@@ -178,13 +178,13 @@ def second_half_windows(trace: Trace, max_windows: int, length: int, warm: int) 
 
 
 def instance_set(
-    name: str, training_traces: Callable[[], Sequence[Trace]], length: int, warm: int
+    name: str, load_training_traces: Callable[[], Sequence[Trace]], length: int, warm: int
 ) -> Iterator[tuple[str, Window]]:
     """Yield the label and the window of each member of an instance set.
 
     Args:
         name: a key of `INSTANCE_SETS`, optionally with its version.
-        training_traces: loads the problem's own traces, which only the set `test` needs.
+        load_training_traces: a function that loads the problem's own traces; only called for the `test` set.
         length: the number of requests in a window.
         warm: the number of warm-up requests before it.
 
@@ -196,7 +196,7 @@ def instance_set(
         raise ValueError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
 
     if name == "test":
-        traces = training_traces()
+        traces = load_training_traces()
         labels = [trace.name for trace in traces]
     else:
         seed = VALIDATION_SEED if name == "validation" else EVALUATION_SEED

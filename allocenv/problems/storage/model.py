@@ -1,18 +1,20 @@
-"""The model of hybrid storage: how a request is served and a page is migrated. Start reading here.
+"""The hybrid storage model: how a request is served and a page is migrated. Start reading here.
 
-Devices are numbered from the fastest (0) to the slowest. With tiers, every page lives on exactly one device. A policy
-serves each request with a target device. A write goes to the target. A read is served by the devices that hold its
-pages, which then move to the target. If the target is full, its least recently used pages move down to the next device,
-and so on. A cache works differently: see `serve_cached`.
+Devices are numbered from the fastest (0) to the slowest, and times are in microseconds. In a tiered system:
 
-`state.py` defines the state, `device_io.py` the time that an I/O takes, and `moves.py` evictions. Times are in
-microseconds.
+- Every page lives on exactly one device, and a policy picks a target device for each request.
+- A write goes to the target.
+- A read is served by the devices that hold its pages, which then move to the target.
+- If the target is full, its least recently used pages move down to the next device, and so on.
 
-Many kernels read the arrays that they need out of the state in their first lines. At every later access numba would
-copy the whole state, and removing these copies again takes most of the optimiser's time.
+A cache works differently: see `serve_cached`. The state is defined in `state.py`, I/O times in `device_io.py`, and
+evictions in `moves.py`.
+
+Many kernels begin by assigning state arrays to local variables. Otherwise numba would copy the whole state at every
+access, and optimising those copies away dominates the compile time.
 
 Source: Sibyl (ISCA 2022, sections 2 and 5), for placement and eviction. How moves are charged is a separate rule here
-(`system.ACCOUNTING_MEANS`), because it decides every ranking of policies.
+(`system.ACCOUNTING_DESCRIPTIONS`), because policy rankings depend on it.
 """
 
 from allocenv.core import Array, IntArray
@@ -30,43 +32,45 @@ from allocenv.problems.storage.endurance import may_write, may_write_in_place, n
 from allocenv.problems.storage.moves import (
     BACKING,
     CACHE,
-    bring_by_page,
-    bring_to_target,
     drop_from_cache,
     make_room,
     make_room_in_cache,
+    move_by_page,
+    move_to_target,
     relocate,
 )
 from allocenv.problems.storage.state import State, current_time
 from allocenv.problems.storage.system import BACKGROUND, CHARGED, Rules
 from allocenv.problems.storage.trace import Requests
 
-STAY = -1  # in place of a target: every page stays on its device
+STAY = -1  # a special target: every page stays on its device
 
 
 # Serving requests
 
 
 @merged
-def serve(requests: Requests, rules: Rules, state: State, row: int, target: int, spare: int = 0) -> float:
+def serve(requests: Requests, rules: Rules, state: State, row: int, target: int, n_extra_evictions: int = 0) -> float:
     """Serve the row's next request, on tiers or on a cache, and return its latency. See `serve_on_tiers`."""
     if rules.is_cache:
         return serve_cached(requests, rules, state, row, target)
-    return serve_on_tiers(requests, rules, state, row, target, spare)
+    return serve_on_tiers(requests, rules, state, row, target, n_extra_evictions)
 
 
 @inlined
-def serve_on_tiers(requests: Requests, rules: Rules, state: State, row: int, target: int, spare: int) -> float:
+def serve_on_tiers(
+    requests: Requests, rules: Rules, state: State, row: int, target: int, n_extra_evictions: int
+) -> float:
     """Serve the row's next request on tiers, and return its latency.
 
     Args:
         requests: the trace.
         rules: the system's rules for this trace.
-        state: changed in place.
-        row: the row of the state.
+        state: the simulation state, modified in place.
+        row: the index of the simulation within `state`.
         target: the device for the request's pages, or STAY. If it lacks the capacity or the endurance, the next slower
-            device that has both takes its place.
-        spare: if pages move to the target, this many further places are freed on it.
+            device that has both is used instead.
+        n_extra_evictions: the number of additional page slots to free on the target if pages move there.
     """
     bin_of = state.alloc.bin_of
     request = state.next_request[row]
@@ -93,8 +97,8 @@ def serve_on_tiers(requests: Requests, rules: Rules, state: State, row: int, tar
     move_us = 0.0
     n_missing = _count_missing(bin_of, row, first_page, n_pages, target)
     if n_missing > 0:
-        move_us = make_room(requests, rules, state, row, target, n_missing + spare, finish)
-        move_us += bring_to_target(
+        move_us = make_room(requests, rules, state, row, target, n_missing + n_extra_evictions, finish)
+        move_us += move_to_target(
             requests, rules, state, row, first_page, n_pages, target, request, finish, writes_to_target
         )
 
@@ -108,8 +112,8 @@ def serve_cached(requests: Requests, rules: Rules, state: State, row: int, targe
     The backing device holds every page, and the cache holds copies of some. The target CACHE admits the request, and
     any other target bypasses the cache. Cached pages are read from the cache in both cases.
 
-    The pages of an admitted request enter the cache. Those of a read do so after the reply, while the cache is idle,
-    unless moves are charged. The least recently used pages make room, and only the dirty ones are written back.
+    The pages of an admitted request enter the cache. For a read, this happens after the reply, while the cache is idle,
+    unless moves are charged. The least recently used pages are evicted, and only dirty ones are written back.
     """
     request = state.next_request[row]
     first_page = requests.first_page[request]
@@ -117,7 +121,7 @@ def serve_cached(requests: Requests, rules: Rules, state: State, row: int, targe
     op = WRITE if requests.is_write[request] else READ
     _begin_request(requests, rules, state, row, request)
 
-    admitted = (
+    is_admitted = (
         target == CACHE
         and next_target(rules.capacity, rules.max_write_rate, state.clock, state.written, row, CACHE, n_pages) == CACHE
     )
@@ -127,19 +131,17 @@ def serve_cached(requests: Requests, rules: Rules, state: State, row: int, targe
         finish = access_in_place(requests, rules, state, row, first_page, n_pages, READ)
     else:
         finish = state.clock[row]
-        if admitted:
+        if is_admitted:
             finish = queue_request_io(requests, rules, state, row, CACHE, WRITE, first_page, n_pages)
-        if rules.write_through or not admitted:
+        if rules.write_through or not is_admitted:
             finish = max(finish, queue_request_io(requests, rules, state, row, BACKING, WRITE, first_page, n_pages))
 
     move_us = 0.0
-    n_missing = _count_missing(state.alloc.bin_of, row, first_page, n_pages, CACHE) if admitted else 0
+    n_missing = _count_missing(state.alloc.bin_of, row, first_page, n_pages, CACHE) if is_admitted else 0
     if n_missing > 0:
         move_us = make_room_in_cache(requests, rules, state, row, n_missing, finish)
         cache_free_at = state.free_at[row, CACHE]
-        move_us += bring_to_target(
-            requests, rules, state, row, first_page, n_pages, CACHE, request, finish, op == WRITE
-        )
+        move_us += move_to_target(requests, rules, state, row, first_page, n_pages, CACHE, request, finish, op == WRITE)
         if rules.accounting == BACKGROUND:
             state.free_at[row, CACHE] = cache_free_at  # filling the cache delays no request
 
@@ -153,7 +155,7 @@ def serve_cached(requests: Requests, rules: Rules, state: State, row: int, targe
 
     if op == WRITE:
         for page in range(first_page, first_page + n_pages):
-            if admitted:
+            if is_admitted:
                 state.dirty[row, page] = not rules.write_through
             elif state.alloc.bin_of[row, page] == CACHE:
                 drop_from_cache(state, row, page, request)  # the write has made the copy stale
@@ -170,11 +172,11 @@ def serve_by_page(
     Args:
         requests: the trace.
         rules: the system's rules for this trace.
-        state: changed in place.
-        row: the row of the state.
+        state: the simulation state, modified in place.
+        row: the index of the simulation within `state`.
         targets: a device or STAY for each page of the request. No device may get more pages than its capacity. The
-            entries are overwritten: STAY with the page's device, and a device that may not be written with the next
-            slower one that can take the request.
+            array is modified in place: STAY becomes the page's current device, and a device that has reached its
+            endurance limit becomes the next slower one that can take the request.
         victims: the pages to evict first if room is needed, in this order. None may belong to the request.
         n_victims: the number of entries of `victims` that are in use.
     """
@@ -217,7 +219,7 @@ def serve_by_page(
 
         if n_missing > 0:
             eviction_us += make_room(requests, rules, state, row, device, n_missing, finish)
-            move_us += bring_by_page(
+            move_us += move_by_page(
                 requests, rules, state, row, targets, first_page, n_pages, op, device, request, finish
             )
     state.last_eviction_us[row] = eviction_us
@@ -314,9 +316,9 @@ def _finish_request(
 ) -> float:
     """Update the clocks and totals, and return the request's latency.
 
-    Its own I/Os end at the time `finish`, and the moves that it caused take `move_us`.
+    `finish` is the time at which the request's own I/Os end, and `move_us` is the duration of the moves it caused.
     """
-    finish += move_us * (rules.accounting == CHARGED)
+    finish += move_us * (rules.accounting == CHARGED)  # moves delay the request only if they are charged
     latency: float = finish - state.clock[row]
 
     state.finish_time[row] = finish

@@ -1,4 +1,4 @@
-"""Page moves between devices: bringing the pages of a request to its target, and evicting others to make room.
+"""Page moves between devices: moving a request's pages to its target, and evicting others to make room.
 
 Neighbouring pages share one I/O. The I/Os begin no earlier than the time `start`, and the kernels that queue them
 return their total service time in microseconds.
@@ -21,7 +21,7 @@ BACKING = 1
 
 @inlined
 def relocate(state: State, row: int, front: int, back: int, n_pages: int, dest: int, request: int) -> None:
-    """Record that pages have moved to `dest` at a request. This takes no time.
+    """Record that pages moved to `dest` during `request`. This takes no time.
 
     The pages are consecutive in their device's list, from `front` to `back`.
     """
@@ -39,11 +39,11 @@ def relocate(state: State, row: int, front: int, back: int, n_pages: int, dest: 
         page = next_held[row, page]
 
 
-# Bringing the pages of a request to their target
+# Moving a request's pages to their target
 
 
 @inlined
-def bring_to_target(
+def move_to_target(
     requests: Requests,
     rules: Rules,
     state: State,
@@ -55,7 +55,7 @@ def bring_to_target(
     start: float,
     already_written: bool,
 ) -> float:
-    """Move those pages of a request to the target that are not there yet. The target must have room for them.
+    """Move a request's pages to the target, skipping any that are already there. The target must have room for them.
 
     They are written to the target, unless the request itself has `already_written` them there.
     """
@@ -93,7 +93,7 @@ def _relocate_range(state: State, row: int, page: int, end_page: int, dest: int,
 
 
 @inlined
-def bring_by_page(
+def move_by_page(
     requests: Requests,
     rules: Rules,
     state: State,
@@ -106,7 +106,7 @@ def bring_by_page(
     request: int,
     start: float,
 ) -> float:
-    """Move those pages of a request to the device whose entry in `targets` names it. It must have room for them.
+    """Move the request's pages whose entry in `targets` is `device` to that device, which must have room for them.
 
     After a read they are written to the device. A write has already put them there.
     """
@@ -235,7 +235,7 @@ def make_room_in_cache(requests: Requests, rules: Rules, state: State, row: int,
 
 @merged
 def drop_from_cache(state: State, row: int, page: int, request: int) -> None:
-    """Discard the cached copy of a page at a request. This takes no time."""
+    """Discard the cached copy of a page during `request`. This takes no time."""
     move_run(state.alloc, row, page, page, 1, BACKING)
     state.last_move[row, page] = request
     state.dirty[row, page] = False

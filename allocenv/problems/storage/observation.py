@@ -1,11 +1,13 @@
 """What an agent observes: the request and the candidates (slots), the devices (bins), the context and the placements.
 
-The features of a slot are those of the papers (Sibyl, ISCA 2022, section 5; Harmonia, arXiv 2503.20507, table 1). They
-are quantised and scaled to [0, 1]: sizes to 8 levels (1, 2-3, 4-7, ..., 128 pages and more), intervals and counts to 64
-levels of a quarter octave, and shares to 8 levels. The papers give the numbers of levels but not their edges. Intervals
-are counted in requests of the trace, and 1 stands for "never".
+Slot features follow the papers (Sibyl, ISCA 2022, section 5; Harmonia, arXiv 2503.20507, table 1), which give the
+number of quantisation levels but not their edges. All are scaled to [0, 1]:
 
-In mode `admission`, the request has the features of `admission.FEATURES` instead, and placements have none.
+- Sizes have 8 levels: 1, 2-3, 4-7, ..., 128 pages and more.
+- Intervals and counts have 64 levels of a quarter octave. Intervals are measured in requests, and 1 means "never".
+- Fractions have 8 levels.
+
+In mode `admission`, the request is described by `admission.FEATURES` instead, and there are no placement features.
 
 Each kernel writes its features in the order in which the tuples below name them.
 """
@@ -44,29 +46,29 @@ SLOT_FEATURES = (
     "number of accesses to that page",
     "device of that page / (D - 1)",
     "requests since that page was last moved",
-    "free share of the fastest device",
-    "share of the pages that are on the fastest device",
+    "free fraction of the fastest device",
+    "fraction of the pages that are on the fastest device",
     "the request begins where the previous one ended",
     "the slot is a candidate for migration",
 )
 BIN_FEATURES = (
-    "free share",
+    "free fraction",
     "wait w until its queue is empty, as w / (1 + w), in units of a random read on the slowest device",
     "time t to read a page, as t / (1 + t), in the same unit",
     "time t to write a page, as t / (1 + t), in the same unit",
-    "busy share of the time so far",
+    "busy fraction of the time so far",
     "requests since its least recently used page was accessed",
-    "used share of the writes that its endurance allows (0 without a limit)",
+    "used fraction of the writes that its endurance allows (0 without a limit)",
 )
 CONTEXT_FEATURES = (
-    "share of the window's requests that are left",
+    "fraction of the window's requests that are left",
     "migrations left / number of candidates",
     "latency t of the last request, as t / (1 + t), in units of a random read on the slowest device",
     "number n of pages that the last request evicted, as n / (8 + n)",
-    "used share of the migration bandwidth (0 without a limit)",
+    "used fraction of the migration bandwidth (0 without a limit)",
 )
 PLACEMENT_FEATURES = (
-    "share of the pages that are on the device already",
+    "fraction of the pages that are on the device already",
     "number n of pages that it would have to evict, as n / (8 + n)",
     "service time t of the request on it, as t / (1 + t), in units of a random read on the slowest device",
     "wait until its queue is empty, as in the features of bins",
@@ -76,7 +78,7 @@ PLACEMENT_FEATURES = (
 COUNT_LEVELS = 64
 LEVELS_PER_OCTAVE = 4.0
 SIZE_LEVELS = 8
-SHARE_LEVELS = 8
+FRACTION_LEVELS = 8
 EVICTION_SCALE = 8.0  # the number of evicted pages whose feature is 0.5
 
 
@@ -212,7 +214,7 @@ def _write_device_features(
         lru_page = alloc.last_held[row, device]
 
         features = bins[row, device]
-        features[0] = _encode_share((capacity - alloc.used[row, 0, device]) / capacity)
+        features[0] = _encode_fraction((capacity - alloc.used[row, 0, device]) / capacity)
         features[1] = _encode_wait(requests, rules, slow_read_us, request, free_at[row, device], now)
         features[2] = first_page_us[READ, device] / (first_page_us[READ, device] + slow_read_us)
         features[3] = first_page_us[WRITE, device] / (first_page_us[WRITE, device] + slow_read_us)
@@ -326,7 +328,7 @@ def _write_slot_features(
     bin_of = state.alloc.bin_of
     request = state.next_request[row]
     n_devices = obs.bins.shape[1]
-    free_share_of_fastest = obs.bins[row, 0, 0]
+    fastest_free_fraction = obs.bins[row, 0, 0]
 
     is_sequential = False
     if slot == REQUEST_SLOT and request > progress.begin[row]:
@@ -340,8 +342,8 @@ def _write_slot_features(
     features[3] = _encode_count(state.accesses[row, first_page])
     features[4] = bin_of[row, first_page] / (n_devices - 1)
     features[5] = _encode_interval(request, state.last_move[row, first_page])
-    features[6] = free_share_of_fastest
-    features[7] = _encode_share(_count_on_device(bin_of, row, first_page, n_pages, 0) / n_pages)
+    features[6] = fastest_free_fraction
+    features[7] = _encode_fraction(_count_on_device(bin_of, row, first_page, n_pages, 0) / n_pages)
     features[8] = is_sequential
     features[9] = slot != REQUEST_SLOT
 
@@ -409,9 +411,9 @@ def _encode_size(n_pages: int) -> float:
 
 
 @inlined
-def _encode_share(share: float) -> float:
-    level = int(share * SHARE_LEVELS)
-    return min(level, SHARE_LEVELS - 1) / (SHARE_LEVELS - 1)
+def _encode_fraction(fraction: float) -> float:
+    level = int(fraction * FRACTION_LEVELS)
+    return min(level, FRACTION_LEVELS - 1) / (FRACTION_LEVELS - 1)
 
 
 @inlined

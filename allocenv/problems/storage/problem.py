@@ -65,7 +65,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 PARAMETER_RANGES = {"episode": (1, 10**9), "candidates": (1, 1000), "stride": (1, 10**9), "warm": (0, 10**9)}
-TOLERANCE = 1e-9  # of the invariants on pages written and migrated
+TOLERANCE = 1e-9  # for checking the endurance and bandwidth limits
 
 
 class PreparedTrace(NamedTuple):
@@ -74,7 +74,7 @@ class PreparedTrace(NamedTuple):
     requests: Requests
     rules: Rules
     params: EpisodeParams
-    warmup_rules: Rules  # under which moves take no time and writes are unlimited
+    warmup_rules: Rules  # `rules` with free moves and unlimited writes
     step: StepKernel
 
 
@@ -82,15 +82,15 @@ class PreparedTrace(NamedTuple):
 class Storage(Problem[Episode, Window]):
     """Hybrid storage: choose the device that serves each request, and the pages that move between devices.
 
-    Action: a device for the next request that has pages on slower devices. They move to the fastest one (device 0) or
-        stay (the last device). An illegal action serves nothing, takes a step and is penalised.
+    Action: in the default mode, whether the next request's pages move to the fastest device (device 0) or stay where
+        they are (the last device). An illegal action serves nothing, takes a step and is penalised.
 
         In mode `placement` the action is the device that serves the next request. In mode `migration` it is (slot,
         device): slot 0 with the last device serves the next `stride` requests without moving pages, and the other
         slots migrate a candidate page. In mode `joint`, slot 0 is the next request and the other slots are candidates.
 
     Observation: the slot is the next request, and bins are the devices, fastest first. Expected uses and gains are
-        estimated online from the earlier requests. The other modes have the features of the papers instead: see
+        estimated online from the earlier requests. The other modes use the features from the papers instead: see
         `problem.feature_names`.
 
     Rewards: minus the latency, or what a decision gains in hindsight: see the argument `reward`. Both are defined in
@@ -104,17 +104,17 @@ class Storage(Problem[Episode, Window]):
         mode: `placement`, `migration`, `joint` or `admission`; see `episode.py`.
         source: comma-separated trace files or names from `allocenv list storage`, a `Trace`, or a `WindowSource`.
             Episodes begin in the first half of a trace; instance sets use the second.
-        devices: fastest first, such as `H&M` or `H&M&L`; see `devices.py`.
-        shares: the capacity of each device but the last, as a share of the trace's pages; None for the defaults.
+        devices: the device names, fastest first, such as `H&M` or `H&M&L`; see `devices.py`.
+        shares: the capacity of each device but the last, as a fraction of the trace's pages; None for the defaults.
         accounting: who waits for page moves: the request that causes them (`charged`), later requests (`background`),
             or none (`free`).
         loop: `closed` for one request at a time, or `open` for requests that arrive at their timestamps.
         budget_mb_s: the bandwidth of migration, in 10**6 bytes per second; None for no limit.
-        endurance: the share of the rated drive writes per day that may be used; None for no limit.
+        endurance: the fraction of the rated drive writes per day that may be used; None for no limit.
         episode: the number of requests in a window.
         warm: the number of requests before the window that LRU serves first, without taking time.
         candidates: the number of pages that may be migrated per `stride` requests, in modes `migration` and `joint`.
-        stride: the number of requests between two choices of candidates.
+        stride: the number of requests served before new candidates are chosen_slots.
         reward: `latency` is minus the latency that an action adds, in units of a random page read on the slowest device
             (in mode `migration`, divided by `stride`), so the return is the objective up to scale. `hindsight`, for
             mode `admission`, is 0 for staying, and otherwise what the move will gain on the later requests of the
@@ -190,7 +190,7 @@ class Storage(Problem[Episode, Window]):
 
     @property
     def n_candidates(self) -> int:
-        """The number of candidates for migration; 0 in the modes without migration."""
+        """The number of migration candidates; 0 in the modes without migration."""
         return self.candidates if self.mode in ("migration", "joint") else 0
 
     # Sizes, slots and features
@@ -409,19 +409,19 @@ def _copy_chosen_slots(values: Array, slots: IntArray, out: Array, lo: int, hi: 
         out[lo] = values[lo, slot] if 0 <= slot < n_slots else 0
         return
 
-    chosen = slots[lo:hi]
-    in_range = (chosen >= 0) & (chosen < n_slots)
-    out[lo:hi] = values[np.arange(lo, hi), np.where(in_range, chosen, 0)]
+    chosen_slots = slots[lo:hi]
+    in_range = (chosen_slots >= 0) & (chosen_slots < n_slots)
+    out[lo:hi] = values[np.arange(lo, hi), np.where(in_range, chosen_slots, 0)]
     out[lo:hi][~in_range] = 0
 
 
 def _load_row(state: Episode, row: int, saved: Mapping[str, Array]) -> None:
-    """Copy a snapshot into a row. Their page axes may differ in length; no page exists beyond the shorter one."""
+    """Copy a snapshot into a row. The page axes may differ in length, but the shorter one covers all pages in use."""
     for name, array in named_arrays(state):
         value = saved[name]
-        common = tuple(slice(min(lengths)) for lengths in zip(array.shape[1:], value.shape, strict=True))
-        index: tuple[int | slice, ...] = (row, *common)
-        array[index] = value[common]
+        common_slices = tuple(slice(min(lengths)) for lengths in zip(array.shape[1:], value.shape, strict=True))
+        index: tuple[int | slice, ...] = (row, *common_slices)
+        array[index] = value[common_slices]
 
 
 def _check_limits(rules: Rules, state: Episode, row: int) -> None:

@@ -66,7 +66,7 @@ def _headline(system: System, trace_name: str, episode: Episode, row: int) -> st
 
 
 def _fill_and_load(episode: Episode, row: int) -> tuple[Array, Array]:
-    """Return the used share of each device's capacity [D], and its busy share of the time so far [D]."""
+    """Return the fraction of each device's capacity in use [D], and its utilisation so far [D]."""
     state = episode.model
     elapsed = max(float(state.finish_time[row] - episode.progress.start_time[row]), 1e-9)
 
@@ -75,10 +75,10 @@ def _fill_and_load(episode: Episode, row: int) -> tuple[Array, Array]:
     return fill, load
 
 
-def _text_bar(share: float) -> str:
-    n_filled = round(float(share) * BAR_WIDTH)
+def _text_bar(fraction: float) -> str:
+    n_filled = round(float(fraction) * BAR_WIDTH)
     bar = "#" * n_filled + "." * (BAR_WIDTH - n_filled)
-    return f"{bar} {share:4.0%}"
+    return f"{bar} {fraction:4.0%}"
 
 
 def _plot_devices(axes: "Axes", system: System, episode: Episode, row: int) -> None:

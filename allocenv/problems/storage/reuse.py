@@ -25,7 +25,7 @@ N_CLASSES = 2 * N_COUNT_BINS * N_AGE_BINS * N_SIZE_BINS  # for reads and for wri
 # Each class starts with an optimistic prior, so that new kinds of access get tried.
 PRIOR_ACCESSES = 20.0
 PRIOR_USES_PER_ACCESS = 3.0
-MAX_ACCESSES = 20_000.0  # a class with more has its counts halved, so that older accesses count less
+MAX_ACCESSES = 20_000.0  # above this, a class's counts are halved, so that older accesses count less
 EMPTY_DEVICE_AGE = 1e9  # requests; nothing is evicted from an empty device
 
 
@@ -33,10 +33,10 @@ class ReuseCounts(NamedTuple):
     """Counts of the uses that follow an access, for B systems with M pages and C classes of accesses."""
 
     last_recorded: Annotated[LongArray, "B"]  # the last request that was counted
-    access_class: Annotated[IntArray, "B M"]  # of the last access to the page
+    access_class: Annotated[IntArray, "B M"]  # the class of the page's last access
     evicted_for: Annotated[IntArray, "B M"]  # the last request for which the page was chosen to make room
     accesses: Annotated[Array, "B C"]
-    reused: Annotated[Array, "B C"]  # the accesses that were followed by another before the eviction age
+    reused_accesses: Annotated[Array, "B C"]  # the accesses that were followed by another before the eviction age
     uses: Annotated[Array, "B C"]  # all uses that followed before the eviction age
     late_uses: Annotated[Array, "B C"]  # the uses that followed later, but within twice that age
 
@@ -53,14 +53,14 @@ def reset_reuse_counts(counts: ReuseCounts, row: int) -> None:
     counts.last_recorded[row] = NEVER
     counts.evicted_for[row] = NEVER
     counts.accesses[row] = PRIOR_ACCESSES
-    counts.reused[row] = 0
+    counts.reused_accesses[row] = 0
     counts.uses[row] = PRIOR_ACCESSES * PRIOR_USES_PER_ACCESS
     counts.late_uses[row] = 0
 
 
 @inlined
 def eviction_age(rules: Rules, state: State, row: int) -> float:
-    """Return after how many requests without an access a page is evicted from the fastest device, once that is full."""
+    """Return the number of requests for which an unused page survives on the fastest device when that is full."""
     lru_page = state.alloc.last_held[row, 0]
     if lru_page == NO_ITEM:
         return EMPTY_DEVICE_AGE
@@ -87,26 +87,30 @@ def record_accesses(requests: Requests, rules: Rules, state: State, counts: Reus
     last_access = state.last_access
     access_class = counts.access_class
     accesses = counts.accesses
-    reused = counts.reused
+    reused_accesses = counts.reused_accesses
     uses = counts.uses
     late_uses = counts.late_uses
 
     new_class = 0
     for page in range(first_page, first_page + n_pages):
         n_earlier = page_accesses[row, page]
-        previous = last_access[row, page]
-        age = request - previous
+        previous_access = last_access[row, page]
+        age = request - previous_access
 
-        # Most pages have the history of their neighbour, and so its class.
-        if page == first_page or n_earlier != page_accesses[row, page - 1] or previous != last_access[row, page - 1]:
+        # Most pages have the same history as their neighbour, and therefore the same class.
+        if (
+            page == first_page
+            or n_earlier != page_accesses[row, page - 1]
+            or previous_access != last_access[row, page - 1]
+        ):
             new_class = _classify(n_earlier, age, max_age, op, n_pages)
 
         # The previous access is credited with this use, and with those that are expected to follow it.
-        if previous != NEVER and age <= 2 * max_age:
+        if previous_access != NEVER and age <= 2 * max_age:
             old_class = access_class[row, page]
             credit = 1.0 + uses[row, new_class] / accesses[row, new_class]
             if age <= max_age:
-                reused[row, old_class] += 1.0
+                reused_accesses[row, old_class] += 1.0
                 uses[row, old_class] += credit
             else:
                 late_uses[row, old_class] += credit
@@ -114,7 +118,7 @@ def record_accesses(requests: Requests, rules: Rules, state: State, counts: Reus
         access_class[row, page] = new_class
         accesses[row, new_class] += 1.0
         if accesses[row, new_class] > MAX_ACCESSES:
-            for counter in (accesses, reused, uses, late_uses):
+            for counter in (accesses, reused_accesses, uses, late_uses):
                 counter[row, new_class] *= 0.5
 
 
@@ -122,6 +126,8 @@ def record_accesses(requests: Requests, rules: Rules, state: State, counts: Reus
 def _classify(n_earlier: int, age: int, max_age: float, op: int, n_pages: int) -> int:
     """Return the class of an access to a page with `n_earlier` accesses, the last of them `age` requests ago."""
     count_bin = min(int(math.log2(1.0 + n_earlier)), N_COUNT_BINS - 1)
+
+    # Each bin index is the number of thresholds exceeded. Age bin 0 is reserved for a page's first access.
     size_bin = (n_pages > 2) + (n_pages > 8) + (n_pages > 15)
 
     age_bin = 0

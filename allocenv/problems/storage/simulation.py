@@ -16,8 +16,8 @@ from allocenv.problems.storage.state import empty_state, reset_state, reset_tota
 from allocenv.problems.storage.system import DAY_US, System
 from allocenv.problems.storage.trace import Trace
 
-CHUNK_REQUESTS = 50_000  # between two progress updates
-MIN_RELIABLE_REQUESTS = 1000  # a shorter trace is no basis for choosing a policy
+CHUNK_REQUESTS = 50_000  # requests served between progress updates
+MIN_RELIABLE_REQUESTS = 1000  # shorter traces are too noisy for choosing a policy
 MIN_ELAPSED_US = 1e-9  # avoids division by zero
 
 
@@ -39,11 +39,11 @@ class Summary(NamedTuple):
     normalised: float  # mean / the mean on a fastest device of unlimited capacity
     p50: float  # latency, in microseconds
     p99: float
-    load: tuple[float, ...]  # the share of the time for which each device was busy
-    on_fastest: float  # the share of the requests' pages that were on the fastest device
-    promoted: int  # pages
-    demoted: int
-    written_gb: tuple[float, ...]  # to each device, in 10**9 bytes
+    load: tuple[float, ...]  # each device's utilisation
+    on_fastest: float  # the fraction of requested pages that were on the fastest device
+    promoted: int  # pages moved to a faster device
+    demoted: int  # pages moved to a slower device
+    written_gb: tuple[float, ...]  # data written to each device, in 10**9 bytes
     dwpd: tuple[float, ...]  # drive writes per day of each device, at the measured rate
     seconds: float  # simulated time
     cpu: float  # CPU seconds for the simulation and the decisions
@@ -55,12 +55,12 @@ class Simulation:
     Args:
         trace: the requests.
         system: the devices and the rules of the simulation.
-        seed: of the devices' service times and of `rng`.
+        seed: the random seed for the devices' service times and for `rng`.
 
     Attributes:
-        state: has a single row.
-        rng: for the random decisions of policies.
-        latency: of each request served so far, in microseconds, [T].
+        state: the simulation state, with a single row.
+        rng: the random generator for policies to use.
+        latency: the latency of each request served so far, in microseconds, [T].
     """
 
     def __init__(self, trace: Trace, system: System, seed: int = 0) -> None:
@@ -93,14 +93,14 @@ class Simulation:
         self._cpu_seconds = 0.0
 
     def run(
-        self, policy: Replayer, n_requests: int | None = None, progress: Callable[[int], None] | None = None
+        self, policy: Replayer, n_requests: int | None = None, progress_fn: Callable[[int], None] | None = None
     ) -> None:
         """Serve the next requests.
 
         Args:
-            policy: makes the decisions.
-            n_requests: by default all that are left.
-            progress: called after each chunk of requests, with its size.
+            policy: the policy that serves them.
+            n_requests: the number of requests to serve; None for all remaining ones.
+            progress_fn: a callback that receives the size of each chunk of requests after it is served.
 
         Raises:
             ValueError: the policy needs tiers, but the system is a cache.
@@ -118,8 +118,8 @@ class Simulation:
             policy(self, chunk_size)
             self._cpu_seconds += process_time() - start_time
 
-            if progress is not None:
-                progress(chunk_size)
+            if progress_fn is not None:
+                progress_fn(chunk_size)
 
     def validate_not_started(self) -> None:
         """Raise ValueError if a request has been served. For policies that must see the whole trace."""

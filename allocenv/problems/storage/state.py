@@ -14,7 +14,7 @@ from allocenv.jit import merged
 from allocenv.jit.random import make_rng
 from allocenv.problems.storage.system import Rules
 
-NEVER = -1  # in place of the index of a request
+NEVER = -1  # a request index for something that has not happened yet
 
 
 class State(NamedTuple):
@@ -40,15 +40,15 @@ class State(NamedTuple):
     next_request: Annotated[LongArray, "B"]
 
     # Totals over the requests served
-    served: Annotated[LongArray, "B"]  # their number
+    served: Annotated[LongArray, "B"]  # the number of requests
     latency: Annotated[Array, "B"]
-    fast_only_latency: Annotated[Array, "B"]  # their latency on a fastest device of unlimited capacity
+    fast_only_latency: Annotated[Array, "B"]  # the total latency on a fastest device of unlimited capacity
     pages_served: Annotated[LongArray, "B"]
-    fast_pages: Annotated[LongArray, "B"]  # those of `pages_served` that were on the fastest device when requested
+    fast_pages: Annotated[LongArray, "B"]  # requested pages that were found on the fastest device
 
     # The last request
     last_latency: Annotated[Array, "B"]
-    last_evictions: Annotated[LongArray, "B"]  # the pages that it evicted
+    last_evictions: Annotated[LongArray, "B"]  # the number of pages it evicted
     last_eviction_us: Annotated[Array, "B"]  # the service time of these evictions
 
     # Totals of page moves
@@ -56,7 +56,7 @@ class State(NamedTuple):
     demoted: Annotated[LongArray, "B"]  # pages moved to a slower device
     migrated: Annotated[LongArray, "B"]  # pages moved in the background, which use the migration bandwidth
 
-    n_illegal: Annotated[LongArray, "B"]  # illegal actions of an agent
+    n_illegal: Annotated[LongArray, "B"]  # the number of illegal actions
     noise: Annotated[Array, "B 1", np.uint64]  # each row's `KernelRng`, for random service times
     dirty: Annotated[BoolArray, "B M"]  # in a cache: the copy is newer than the page on the slower device
 
@@ -74,9 +74,9 @@ def empty_state(n_rows: int, n_pages: int, n_devices: int) -> State:
 
 
 def reset_state(rules: Rules, state: State, row: int, first_request: int) -> None:
-    """Start a row at a request, with all pages on the slowest device in the order of their addresses."""
+    """Reset a row to start at `first_request`, with all pages on the slowest device in address order."""
     slowest = len(rules.capacity) - 1
-    n_pages = int(rules.capacity[slowest])  # of this trace; the arrays may have room for more
+    n_pages = int(rules.capacity[slowest])  # the arrays may be sized for a larger trace
 
     fill_one_bin(state.alloc, row, n_pages, rules.capacity, slowest)
     state.accesses[row, :n_pages] = 0

@@ -1,4 +1,4 @@
-"""A storage system: its devices, their capacities, and the rules of its clock and its page moves."""
+"""A storage system: its devices, their capacities, how requests arrive, and how page moves are charged."""
 
 import math
 from collections.abc import Sequence
@@ -14,7 +14,7 @@ from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 # The ways to charge page moves. Kernels use the index.
 ACCOUNTING = ("charged", "background", "free")
 CHARGED, BACKGROUND, FREE = range(3)
-ACCOUNTING_MEANS = {
+ACCOUNTING_DESCRIPTIONS = {
     "charged": "a request that causes moves waits for them",
     "background": "moves keep devices busy, so that later requests may wait",
     "free": "moves take no time",
@@ -22,11 +22,11 @@ ACCOUNTING_MEANS = {
 
 KINDS = ("tier", "cache")
 DAY_US = 86_400e6
-WEAR_CREDIT_US = 3_600e6  # the writes of one hour may be used in advance
+WEAR_CREDIT_US = 3_600e6  # a device may use one hour's write allowance in advance
 
-# The share of the trace's pages that fits on the second slowest device. Each faster device holds half as much. For two
-# and three devices, these are the capacities in Sibyl (ISCA 2022).
-DEFAULT_SHARE = 0.1
+# The fraction of the trace's pages that fits on the second slowest device. Each faster device holds half as much. For
+# two and three devices, these are the capacities in Sibyl (ISCA 2022).
+DEFAULT_FRACTION = 0.1
 
 BYTES_PER_UNIT = {
     "kb": 1000,
@@ -60,14 +60,14 @@ class System:
     """A storage system.
 
     Args:
-        devices: fastest first. `from_names` takes a text such as `H&M` instead.
-        shares: the capacity of each device but the last, as a share of the trace's pages, or in bytes if it is above
-            1. The last device can hold all pages.
-        accounting: how page moves are charged; see `ACCOUNTING_MEANS`.
+        devices: the device models, fastest first. `from_names` takes a string such as `H&M` instead.
+        shares: the capacity of each device but the last, as a fraction of the trace's pages, or in bytes if it is
+            above 1. The last device can hold all pages.
+        accounting: how page moves are charged; see `ACCOUNTING_DESCRIPTIONS`.
         loop: `closed` for one request at a time, or `open` for requests that arrive at their timestamps.
         speed: the replay speed in an open loop; 2 is twice as fast as recorded.
         budget_mb_s: the bandwidth of background migration, in 10**6 bytes per second; None for no limit.
-        endurance: the share of the rated drive writes per day that may be used; None for no limit.
+        endurance: the fraction of the rated drive writes per day that may be used; None for no limit.
         kind: in a `tier` system, a page lives on one device and is copied down when it is evicted. In a `cache`
             (bcache, Open CAS), the slower of two devices holds every page and the faster one holds copies, so evicting
             a clean page is free. Policies that place whole requests run on both kinds; migration and replacement
@@ -91,7 +91,7 @@ class System:
         validate_device_count(n_devices)
         if len(self.shares) != n_devices - 1:
             raise ValueError(f"Expected a share for each of {n_devices - 1} devices, got {self.shares}.")
-        if not all(_is_share(share) or _is_size(share) for share in self.shares):
+        if not all(_is_fraction(share) or _is_size(share) for share in self.shares):
             raise ValueError(f"Expected shares above 0 and up to 1, or bytes of a page or more, got {self.shares}.")
 
         if self.accounting not in ACCOUNTING:
@@ -110,11 +110,11 @@ class System:
 
     @classmethod
     def from_names(cls, devices: str = "H&M", shares: Sequence[float] | None = None, **options: Any) -> "System":
-        """Return the system of the devices that a text names.
+        """Build a system from device names.
 
         Args:
-            devices: such as `H&M` or `nvme.json,L`; see `find_devices`.
-            shares: None for the default capacities.
+            devices: the device names, such as `H&M` or `nvme.json,L`; see `find_devices`.
+            shares: the capacities, as for `System`; None for the defaults.
             options: the other fields of `System`.
 
         Raises:
@@ -122,7 +122,7 @@ class System:
         """
         models = find_devices(devices)
         if shares is None:
-            shares = [DEFAULT_SHARE / 2**level for level in reversed(range(len(models) - 1))]
+            shares = [DEFAULT_FRACTION / 2**level for level in reversed(range(len(models) - 1))]
         return cls(models, tuple(shares), **options)
 
     @property
@@ -136,9 +136,9 @@ class System:
     def description(self) -> str:
         """The devices, capacities and rules in one line, such as `H 10 %, M, moves charged, closed loop`."""
         phrases = []
-        for device, share in zip(self.devices[:-1], self.shares, strict=True):
-            capacity = f"{100 * share:g} %" if _is_share(share) else f"{share / 1e9:.4g} GB"
-            phrases.append(f"{device.name} {capacity}")
+        for device, capacity in zip(self.devices[:-1], self.shares, strict=True):
+            capacity_text = f"{100 * capacity:g} %" if _is_fraction(capacity) else f"{capacity / 1e9:.4g} GB"
+            phrases.append(f"{device.name} {capacity_text}")
 
         phrases += [self.devices[-1].name, f"moves {self.accounting}", f"{self.loop} loop"]
         if self.budget_mb_s is not None:
@@ -154,7 +154,7 @@ class System:
 
         sentences = []
         for disk in disks:
-            effect = "its seeks are short" if span_gb <= disk.gigabytes else "seeks count as if it were as large"
+            effect = "its seeks are short" if span_gb <= disk.gigabytes else "seeks are modelled as if the trace fitted"
             sentences.append(f"The trace spans {span_gb:,.1f} GB, {disk.name} {disk.gigabytes:,.6g} GB, so {effect}.")
         return " ".join(sentences)
 
@@ -185,20 +185,20 @@ class System:
         """Return the devices' timing for the page size and the address range of a trace."""
         timing = Timing.from_devices(self.devices)
 
-        # The additional bytes of a larger page cost as much as further pages do.
+        # The additional bytes of a larger page are charged at the per-page rate.
         page_scale = trace.page_bytes / PAGE_BYTES
-        spanned_share = np.minimum([trace.span_bytes / (device.gigabytes * 1e9) for device in self.devices], 1)
+        spanned_fraction = np.minimum([trace.span_bytes / (device.gigabytes * 1e9) for device in self.devices], 1)
         return timing._replace(
             first_page_us=timing.first_page_us + (page_scale - 1) * timing.next_page_us,
             next_page_us=page_scale * timing.next_page_us,
-            full_seek_us=timing.track_us + (timing.full_seek_us - timing.track_us) * np.sqrt(spanned_share),
+            full_seek_us=timing.track_us + (timing.full_seek_us - timing.track_us) * np.sqrt(spanned_fraction),
         )
 
     def _capacity(self, trace: Trace) -> LongArray:
         """Return the number of pages that fit on each device, [D]."""
         capacity = np.full(len(self.devices), trace.n_pages, np.int64)
         for device, share in enumerate(self.shares):
-            n_pages = share * trace.n_pages if _is_share(share) else share / trace.page_bytes
+            n_pages = share * trace.n_pages if _is_fraction(share) else share / trace.page_bytes
             capacity[device] = min(max(1, int(n_pages)), trace.n_pages)
         return capacity
 
@@ -210,11 +210,11 @@ class System:
         return pages_per_day / DAY_US * self.endurance
 
 
-def parse_shares(text: str | None) -> tuple[float, ...] | None:
-    """Parse the option `--fast`: shares such as `0.05,0.1`, or sizes such as `64GiB`, which are returned in bytes.
+def parse_capacities(text: str | None) -> tuple[float, ...] | None:
+    """Parse the `--fast` option: fractions such as `0.05,0.1`, or sizes such as `64GiB`, which are returned in bytes.
 
     Raises:
-        ValueError: a capacity is neither a share nor a size.
+        ValueError: a capacity is neither a fraction nor a size.
     """
     if text is None:
         return None
@@ -234,13 +234,13 @@ def _parse_capacity(text: str) -> float:
                 raise ValueError(text)
             return size
 
-    share = float(text)
-    if not _is_share(share):
+    fraction = float(text)
+    if not _is_fraction(fraction):
         raise ValueError(text)
-    return share
+    return fraction
 
 
-def _is_share(capacity: float) -> bool:
+def _is_fraction(capacity: float) -> bool:
     return 0 < capacity <= 1
 
 

@@ -24,7 +24,7 @@ class Requests(NamedTuple):
     first_page: IntArray  # [T]
     n_pages: IntArray  # [T]  at least 1
     is_write: BoolArray  # [T]
-    address: LongArray  # [M]  of each page, in pages and increasing; neighbours on the volume differ by 1
+    address: LongArray  # [M]  each page's address, in increasing order; adjacent pages differ by 1
 
 
 @dataclass(frozen=True, eq=False)
@@ -50,10 +50,10 @@ class Trace(Immutable):
         """Build a trace from requests whose offsets and sizes are in bytes.
 
         Args:
-            name: shown in tables and plots.
+            name: the name shown in tables and plots.
             time: non-decreasing nanoseconds from any origin, [T]; None if the source has no timestamps.
-            offset: in bytes, [T]. `offset + size` must not exceed 2**63 - 1.
-            size: in bytes and at least 1, [T].
+            offset: the start of each request, in bytes, [T]. `offset + size` must not exceed 2**63 - 1.
+            size: the size of each request, in bytes and at least 1, [T].
             write: whether each request is a write, [T].
             volume: the index of each request's volume, [T]; None for a single volume.
             page_bytes: the size of a page. A request that touches a part of a page counts as touching all of it.
@@ -75,14 +75,14 @@ class Trace(Immutable):
         first_page, address = _number_pages(begin, end)
 
         if time is None:
-            elapsed = np.zeros(len(offset), np.int64)
+            elapsed_ns = np.zeros(len(offset), np.int64)
         else:
-            elapsed = np.asarray(time, np.int64) - int(time[0])
-            if (np.diff(elapsed) < 0).any():
+            elapsed_ns = np.asarray(time, np.int64) - int(time[0])
+            if (np.diff(elapsed_ns) < 0).any():
                 raise ValueError("Expected times that never decrease.")
 
         requests = Requests(
-            time=elapsed,
+            time=elapsed_ns,
             first_page=first_page.astype(np.int32),
             n_pages=(end - begin).astype(np.int32),
             is_write=np.asarray(write, np.bool_),
@@ -118,13 +118,13 @@ class Trace(Immutable):
     def part(self, begin: int, end: int) -> "Trace":
         """Return the requests from `begin` to `end - 1`. Pages keep their numbers."""
         requests = self.requests
-        selected = requests._replace(
+        selected_requests = requests._replace(
             time=requests.time[begin:end],
             first_page=requests.first_page[begin:end],
             n_pages=requests.n_pages[begin:end],
             is_write=requests.is_write[begin:end],
         )
-        return replace(self, requests=selected)
+        return replace(self, requests=selected_requests)
 
     def head(self, n_requests: int) -> "Trace":
         """Return the first requests as a separate trace, which has only the pages that they touch."""

@@ -8,15 +8,15 @@ from allocenv.problems.storage.trace import Trace
 from allocenv.utils.console import report_console, summary_table
 
 # The label and the number format of each statistic
-DISPLAY = {
+LABELS_AND_FORMATS = {
     "requests": ("requests", ",.0f"),
     "seconds": ("seconds", ",.3f"),
-    "write_share": ("writes", ".1%"),
+    "write_fraction": ("writes", ".1%"),
     "mean_kib": ("mean KiB of the pages touched", ".1f"),
     "page_accesses": ("page accesses", ",.0f"),
     "unique_pages": ("unique pages", ",.0f"),
     "accesses_per_page": ("accesses per page", ".2f"),
-    "sequential_share": ("sequential", ".1%"),
+    "sequential_fraction": ("sequential", ".1%"),
 }
 
 
@@ -37,12 +37,12 @@ def statistics(trace: Trace) -> dict[str, float]:
     return {
         "requests": len(trace),
         "seconds": float(requests.time[-1] - requests.time[0]) / 1e9 if trace.timed else math.nan,
-        "write_share": float(requests.is_write.mean()),
+        "write_fraction": float(requests.is_write.mean()),
         "mean_kib": n_accesses * trace.page_bytes / 1024 / len(trace),
         "page_accesses": n_accesses,
         "unique_pages": n_unique_pages,
         "accesses_per_page": n_accesses / n_unique_pages,
-        "sequential_share": float(is_sequential.sum()) / len(trace),
+        "sequential_fraction": float(is_sequential.sum()) / len(trace),
     }
 
 
@@ -50,7 +50,7 @@ def print_statistics(trace: Trace, format: str) -> None:
     """Print the statistics of a trace that was read from a file of this format."""
     rows = []
     for name, value in statistics(trace).items():
-        label, number_format = DISPLAY[name]
+        label, number_format = LABELS_AND_FORMATS[name]
         rows.append((label, "no clock" if math.isnan(value) else f"{value:{number_format}}"))
 
     title = f"{trace.name} ({format}), pages of {trace.page_bytes} bytes"
@@ -60,9 +60,9 @@ def print_statistics(trace: Trace, format: str) -> None:
 def _count_touched_pages(trace: Trace) -> int:
     """Return the number of pages that the requests touch, which for a `part` of a trace is less than `n_pages`."""
     requests = trace.requests
-    change = np.zeros(trace.n_pages + 1, np.int64)
-    np.add.at(change, requests.first_page, 1)
-    np.add.at(change, requests.first_page + requests.n_pages, -1)
+    count_changes = np.zeros(trace.n_pages + 1, np.int64)
+    np.add.at(count_changes, requests.first_page, 1)
+    np.add.at(count_changes, requests.first_page + requests.n_pages, -1)
 
-    requests_per_page = np.cumsum(change)
+    requests_per_page = np.cumsum(count_changes)
     return int((requests_per_page > 0).sum())

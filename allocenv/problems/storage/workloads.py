@@ -1,6 +1,6 @@
 """The statistics that synthetic traces imitate, and presets from published workloads.
 
-The presets include write-heavy workloads, of which few traces are public.
+The presets include write-heavy workloads, for which few public traces exist.
 """
 
 from dataclasses import dataclass, replace
@@ -15,42 +15,42 @@ class Workload:
     """The statistics of a trace. Its number of requests follows from them.
 
     Args:
-        name: of the generated trace.
-        write_share: the share of requests that write.
+        name: the name of the generated trace.
+        write_fraction: the fraction of requests that write.
         mean_kib: the mean size of a request.
-        accesses_per_page: the mean over the pages that are touched.
+        accesses_per_page: the mean number of accesses per touched page.
         unique_pages: the number of pages that are touched.
-        sequential_share: the share of requests that continue the previous one.
+        sequential_fraction: the fraction of requests that continue the previous one.
         skew: the Zipf exponent of the extents' popularity.
-        drift: how far the popularity ranks have shifted at the end, as a share of the extents.
-        recency: the share of requests that return to a recently used extent.
+        drift: how far the popularity ranks have shifted at the end, as a fraction of the extents.
+        recency: the fraction of requests that return to a recently used extent.
         per_second: the mean number of requests per second.
     """
 
     name: str
-    write_share: float
+    write_fraction: float
     mean_kib: float
     accesses_per_page: float
     unique_pages: int
-    sequential_share: float = 0.2
+    sequential_fraction: float = 0.2
     skew: float = 0.9
     drift: float = 0.2
     recency: float = 0.2
     per_second: float = 100.0
 
     def __post_init__(self) -> None:
-        for name in ("write_share", "sequential_share", "recency"):
-            share = getattr(self, name)
-            if not 0 <= share <= 1:
-                raise ValueError(f"Expected 0 <= {name} <= 1, got {share}.")
+        for name in ("write_fraction", "sequential_fraction", "recency"):
+            fraction = getattr(self, name)
+            if not 0 <= fraction <= 1:
+                raise ValueError(f"Expected 0 <= {name} <= 1, got {fraction}.")
 
         if not (self.accesses_per_page >= 1 and self.mean_pages >= 1 and self.per_second > 0):
             raise ValueError(
-                "Expected at least 1 access per page, 4 KiB per request and some requests a second, got "
+                "Expected at least 1 access per page, 4 KiB per request and a positive request rate, got "
                 f"{self.accesses_per_page}, {self.mean_kib} and {self.per_second}."
             )
         if not (self.unique_pages >= self.mean_pages and self.skew >= 0 and self.drift >= 0):
-            raise ValueError(f"Expected pages for one request, skew and drift of at least 0, got {self}.")
+            raise ValueError(f"Expected unique_pages >= mean_pages, skew >= 0 and drift >= 0, got {self}.")
 
     @property
     def mean_pages(self) -> float:
@@ -63,12 +63,12 @@ class Workload:
         return max(1, round(self.accesses_per_page * self.unique_pages / self.mean_pages))
 
     def with_requests(self, n_requests: int) -> "Workload":
-        """Return the workload with another number of requests. Its number of pages changes in proportion."""
+        """Return the workload with a different number of requests. Its number of pages changes in proportion."""
         n_pages = round(n_requests * self.mean_pages / self.accesses_per_page)
         return replace(self, unique_pages=max(n_pages, int(self.mean_pages) + 1))
 
     def with_duration(self, hours: float, n_requests: int | None = None) -> "Workload":
-        """Return the workload with another duration. Its rate of requests stays, unless `n_requests` is given."""
+        """Return the workload with a different duration. The request rate is kept unless `n_requests` is given."""
         seconds = SECONDS_PER_HOUR * hours
         if n_requests is None:
             n_requests = max(1, round(seconds * self.per_second))
@@ -102,8 +102,8 @@ MSR_LIKE = {
 # The medians of 106 CloudPhysics workloads (same paper) at a twentieth of their length, and the same with their 95 %
 # quantile of writes.
 CLOUDPHYSICS_LIKE = {
-    "cloudphysics_median": Workload("cloudphysics_median", 0.49, 21.5, 9.8, 288_000, sequential_share=0.22),
-    "cloudphysics_writes": Workload("cloudphysics_writes", 0.99, 21.5, 9.8, 288_000, sequential_share=0.22),
+    "cloudphysics_median": Workload("cloudphysics_median", 0.49, 21.5, 9.8, 288_000, sequential_fraction=0.22),
+    "cloudphysics_writes": Workload("cloudphysics_writes", 0.99, 21.5, 9.8, 288_000, sequential_fraction=0.22),
 }
 
 PRESETS = MSR_LIKE | CLOUDPHYSICS_LIKE

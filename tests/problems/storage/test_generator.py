@@ -16,10 +16,10 @@ def test_statistics_are_those_wanted(name):
     found = statistics(generate(w, np.random.default_rng(1)))
     assert found["requests"] == pytest.approx(w.requests, rel=0.01)
     assert found["unique_pages"] == pytest.approx(w.unique_pages, rel=0.01)
-    assert found["write_share"] == pytest.approx(w.write_share, rel=0.1, abs=0.005)
+    assert found["write_fraction"] == pytest.approx(w.write_fraction, rel=0.1, abs=0.005)
     assert found["mean_kib"] == pytest.approx(w.mean_kib, rel=0.1)
     assert found["accesses_per_page"] == pytest.approx(w.accesses_per_page, rel=0.1)
-    assert found["sequential_share"] == pytest.approx(w.sequential_share, rel=0.1, abs=0.02)
+    assert found["sequential_fraction"] == pytest.approx(w.sequential_fraction, rel=0.1, abs=0.02)
     assert found["seconds"] == pytest.approx(w.requests / w.per_second, rel=0.1)
 
 
@@ -30,7 +30,7 @@ def test_the_same_seed_gives_the_same_trace():
 
 def test_more_skew_concentrates_accesses():
     def top(skew):
-        w = Workload("w", 0.5, 4, 20, 5000, sequential_share=0, skew=skew, drift=0, recency=0)
+        w = Workload("w", 0.5, 4, 20, 5000, sequential_fraction=0, skew=skew, drift=0, recency=0)
         counts = np.sort(np.bincount(generate(w, np.random.default_rng(0)).page_accesses))
         return counts[-500:].sum() / counts.sum()
 
@@ -50,9 +50,9 @@ def test_a_trace_lasts_as_long_as_asked(hours, requests, expected, tmp_path):
     assert found["seconds"] == pytest.approx(3600 * hours, rel=0.1)
 
 
-@pytest.mark.parametrize("wrong", [{"write_share": 1.5}, {"mean_kib": 1}, {"accesses_per_page": 0.5}])
+@pytest.mark.parametrize("wrong", [{"write_fraction": 1.5}, {"mean_kib": 1}, {"accesses_per_page": 0.5}])
 def test_impossible_statistics_are_refused(wrong):
     with pytest.raises(ValueError, match="Expected"):
         Workload(
-            **({"name": "w", "write_share": 0.5, "mean_kib": 8, "accesses_per_page": 2, "unique_pages": 9} | wrong)
+            **({"name": "w", "write_fraction": 0.5, "mean_kib": 8, "accesses_per_page": 2, "unique_pages": 9} | wrong)
         )

@@ -51,7 +51,7 @@ def test_what_is_infinite_is_kept(tmp_path):
     ("text", "message"),
     [
         ("[]", "content: found []"),
-        ("{", "expected JSON of a device"),
+        ("{", "expected a device in JSON format"),
         ('{"speed": 3}', "speed: found 3, expected fields among name"),
         ('{"name": 3}', "name: found 3, expected a name"),
         ('{"name": "d", "read_us": "fast"}', "read_us: found 'fast', expected a number"),

@@ -16,7 +16,7 @@ from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.readers import TraceOptions
 from allocenv.problems.storage.simulation import measure_second_half
 from allocenv.problems.storage.solvers.heuristics import FixedTarget, lru_tuned_in_hindsight
-from allocenv.problems.storage.system import System, parse_shares
+from allocenv.problems.storage.system import System, parse_capacities
 from allocenv.problems.storage.trace import Trace
 from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.io import write_atomically
@@ -82,7 +82,7 @@ def evaluate_export(policy: PlacementPolicy, trace: Trace, system: System, seed:
 
 
 def _export_new_policy(source: TraceOptions, options: ExportOptions) -> None:
-    system = System.from_names(options.devices, parse_shares(options.fast))
+    system = System.from_names(options.devices, parse_capacities(options.fast))
     trace = source.read().trace
     first_half, _ = trace.halves()
 
@@ -107,7 +107,7 @@ def _export_saved_policy(weights: Path, options: ExportOptions) -> None:
     if options.source is None:
         typer.echo("Not evaluated: to see the policy's latency, pass the --trace and --devices it was trained for.")
     else:
-        system = System.from_names(options.devices, parse_shares(options.fast))
+        system = System.from_names(options.devices, parse_capacities(options.fast))
         _report_and_validate(policy, options.source.read().trace, system, options)
 
     _write_header(policy, f"the training data of {weights.name}", options)

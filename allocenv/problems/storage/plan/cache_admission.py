@@ -1,4 +1,4 @@
-"""The admission rules of real caches: Open CAS's promotion policy `nhit`, sequential cut-offs and limits on size.
+"""The admission rules of real caches: Open CAS's promotion policy `nhit`, sequential cut-offs and size limits.
 
 Sources: the Open CAS Linux administration guide; Linux, Documentation/admin-guide/bcache.rst.
 """
@@ -17,10 +17,10 @@ from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import Rules
 from allocenv.problems.storage.trace import Requests
 
-N_STREAMS = 128  # the sequential streams that bcache tracks, and Open CAS for each core device
-LIST_HEAD = N_STREAMS  # the entry of the circular list of streams that lies between the newest and the oldest
-AVERAGE_WEIGHT = 8  # of bcache's moving average of stream lengths
-FULL_MARGIN = 512  # Open CAS treats a cache as full if it has no more free pages than these plus the request's
+N_STREAMS = 128  # the number of sequential streams tracked by bcache, and by Open CAS per core device
+LIST_HEAD = N_STREAMS  # the sentinel node of the circular stream list, between the newest and the oldest stream
+AVERAGE_WEIGHT = 8  # in bcache's moving average of stream lengths, a new length has weight 1 / AVERAGE_WEIGHT
+FULL_MARGIN = 512  # Open CAS treats a cache as full if a request would leave at most this many free pages
 EMPTY = -1
 
 
@@ -29,9 +29,9 @@ class AdmissionRule(NamedTuple):
 
     reads: bool = True
     writes: bool = True
-    max_pages: int = 1 << 30  # of a request
+    max_pages: int = 1 << 30  # the largest request that is admitted
     hits: int = 0  # Open CAS's nhit: the requests that each page needs, including this one; 0 for no condition
-    min_fill: float = 0.0  # the used share of the cache from which `hits` applies
+    min_fill: float = 0.0  # `hits` applies once this fraction of the cache is in use
     cutoff: int = 0  # a sequential stream of at least this many pages bypasses the cache; 0 for no cut-off
     by_task: bool = False  # bcache: a stream's first request may bypass too, and so does a task with long streams
     when_full: bool = False  # Open CAS: the cut-off applies only while the cache is full
@@ -49,12 +49,12 @@ class HitCounts(NamedTuple):
 class Streams(NamedTuple):
     """The most recent sequential streams. A stream's key is `2 * page + op`, with its last page."""
 
-    stream_of: IntArray  # [2 * M]  the stream with this key, if its `key` still agrees
+    stream_by_key: IntArray  # [2 * M]  the stream with this key, if its `key` still agrees
     key: IntArray  # [N_STREAMS]  or EMPTY
     length: LongArray  # [N_STREAMS]  pages
     newer: IntArray  # [N_STREAMS + 1]  a circular list, in the order of use
     older: IntArray  # [N_STREAMS + 1]
-    last_length: Array  # [1]  of the stream of the last request
+    last_length: Array  # [1]  the length of the last request's stream
     mean_length: Array  # [1]  the moving average over the streams
 
 
@@ -88,7 +88,7 @@ def _empty_hit_counts(n_pages: int, capacity: int) -> HitCounts:
 def _empty_streams(n_pages: int) -> Streams:
     entries = np.arange(N_STREAMS + 1, dtype=np.int32)
     return Streams(
-        stream_of=np.zeros(2 * n_pages, np.int32),
+        stream_by_key=np.zeros(2 * n_pages, np.int32),
         key=np.full(N_STREAMS, EMPTY, np.int32),
         length=np.zeros(N_STREAMS, np.int64),
         newer=np.roll(entries, -1),
@@ -191,7 +191,7 @@ def _is_cut_off(requests: Requests, request: int, rule: AdmissionRule, streams: 
 
     key = 2 * (first_page + n_pages - 1) + op
     streams.key[stream] = key
-    streams.stream_of[key] = stream
+    streams.stream_by_key[key] = stream
     streams.length[stream] += n_pages
     streams.last_length[0] = streams.length[stream]
     _mark_newest(streams, stream)
@@ -209,7 +209,7 @@ def _find_stream(requests: Requests, streams: Streams, first_page: int, op: int)
         return EMPTY
 
     key = 2 * (first_page - 1) + op
-    stream: int = streams.stream_of[key]
+    stream: int = streams.stream_by_key[key]
     return stream if streams.key[stream] == key else EMPTY
 
 

@@ -10,7 +10,7 @@ from allocenv.problems.storage.plan.planner import advise
 from allocenv.problems.storage.plan.report import Plan, print_plan, to_document
 from allocenv.problems.storage.plan.stacks import NOT_SIMULATED, STACK_NAMES, STACKS
 from allocenv.problems.storage.readers import TraceOptions
-from allocenv.problems.storage.system import System, parse_shares
+from allocenv.problems.storage.system import System, parse_capacities
 from allocenv.problems.storage.trace import Trace
 from allocenv.utils.console import progress_bar, report_console
 from allocenv.utils.io import validate_folder, write_atomically
@@ -20,19 +20,25 @@ from allocenv.utils.spelling import parse_names
 def run_plan(source: TraceOptions, devices: str, fast: str | None, loop: str | None, stacks: str, out: Path) -> None:
     """Choose the settings, write plan.json into the folder `out`, and print the latencies and the commands.
 
-    The arguments are the command's options.
+    Args:
+        source: the trace and how to read it.
+        devices: the names of the cache device and the backing device.
+        fast: the cache capacity, as a fraction or a size; None for the default.
+        loop: `open` or `closed`; None to use an open loop if the trace's timestamps are fine-grained enough.
+        stacks: comma-separated stack names, or `all`.
+        out: the output folder.
 
     Raises:
         ValueError: a stack is unknown, there are not exactly two devices, or the trace is too short.
     """
     stack_names = parse_names(stacks, STACK_NAMES, "--stack")
     validate_folder(out)
-    system = System.from_names(devices, parse_shares(fast), loop=loop or "closed", kind="cache")
+    system = System.from_names(devices, parse_capacities(fast), loop=loop or "closed", kind="cache")
 
     trace = source.read().trace
     if len(trace) < 2:
         raise ValueError("Expected a trace of at least 2 requests: one half to tune on, and one to evaluate on.")
-    if loop is None and _has_fine_clock(trace):
+    if loop is None and _has_fine_grained_timestamps(trace):
         system = replace(system, loop="open")
 
     console = report_console()
@@ -52,7 +58,7 @@ def run_plan(source: TraceOptions, devices: str, fast: str | None, loop: str | N
     console.print(f"Written: {path}", soft_wrap=True, markup=False)
 
 
-def _has_fine_clock(trace: Trace) -> bool:
+def _has_fine_grained_timestamps(trace: Trace) -> bool:
     """Return whether at least half of the requests have a later timestamp than the previous one."""
-    n_ticks = int(np.count_nonzero(np.diff(trace.requests.time)))
-    return 2 * n_ticks >= len(trace)
+    n_time_increases = int(np.count_nonzero(np.diff(trace.requests.time)))
+    return 2 * n_time_increases >= len(trace)

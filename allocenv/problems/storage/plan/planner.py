@@ -3,11 +3,14 @@
 A cache replies first and moves pages afterwards, but requests have to wait if it is full of dirty pages. So each
 setting is simulated both ways: with moves in the background, and with requests waiting for them.
 
-Settings are chosen on each half of the trace and evaluated on the other, which is replayed second, so that the cache is
-warm. The mean over both halves counts. A setting is recommended only if it is no slower than the stack's default and
-than no cache, in both ways. If there is none, the faster of these two is recommended: a user has them without any
-advice, so neither may beat the advice. Where a difference may be noise, the simpler choice wins. In an open loop, a
-setting is never recommended if the slow device cannot keep up with the requests.
+The selection rules are:
+
+- Settings are tuned on each half of the trace and evaluated on the other half, which is replayed second so that the
+  cache is warm. The two results are averaged.
+- A setting is recommended only if, in both simulations, it is no slower than the stack's default or than no cache.
+  If none qualifies, the faster of those two baselines is recommended.
+- When a difference could be noise, the simpler choice wins.
+- In an open loop, a setting is never recommended if the slow device cannot keep up with the requests.
 """
 
 import math
@@ -21,7 +24,7 @@ import numpy as np
 from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.moves import BACKING, CACHE
 from allocenv.problems.storage.plan.cache_admission import CachePolicy
-from allocenv.problems.storage.plan.stacks import Setting, Stack, commands_of, rule_of
+from allocenv.problems.storage.plan.stacks import Setting, Stack, admission_rule, setting_commands
 from allocenv.problems.storage.simulation import Summary, measure
 from allocenv.problems.storage.solvers.heuristics import FixedTarget
 from allocenv.problems.storage.system import System
@@ -30,15 +33,15 @@ from allocenv.problems.storage.trace import Trace
 MIN_TUNING_GAIN = 0.02  # a setting needs this relative gain on the half on which it is chosen
 TIE_TOLERANCE = 0.01  # smaller relative gains over both halves are noise
 MAX_CANDIDATES = 2  # settings chosen on each half
-MAX_TUNING_REQUESTS = 300_000  # the last ones of a half
+MAX_TUNING_REQUESTS = 300_000  # tuning uses only the last requests of a longer half
 
 
 class Latency(NamedTuple):
     """The mean latencies of a setting, in microseconds. The fields are keys of plan.json."""
 
-    usual: float  # if pages move in the background
-    waiting: float  # if requests wait for the moves that they cause
-    slow_load: float | None = None  # in an open loop: the slow device's busy time / the time in which requests arrive
+    usual: float  # the latency if pages move in the background
+    waiting: float  # the latency if requests wait for the moves that they cause
+    slow_load: float | None = None  # in an open loop: the slow device's busy time / the trace's duration
     cache_written_gb: float = 0.0
 
     @classmethod
@@ -62,11 +65,11 @@ class Latency(NamedTuple):
         return (self.usual + self.waiting) / 2
 
     def beats(self, other: "Latency") -> bool:
-        """Return whether it is lower than the other by more than noise, and does not merely delay an overload."""
+        """Return whether this latency is lower than `other` by more than noise, without overloading the slow device."""
         return self.usual < (1 - TIE_TOLERANCE) * other.usual and not self.overloaded
 
     def is_no_worse_than(self, *others: "Latency") -> bool:
-        """Return whether both of its latencies are at most those of each of the others."""
+        """Return whether neither `usual` nor `waiting` is higher than in any of `others`."""
         return all(self.usual <= other.usual and self.waiting <= other.waiting for other in others)
 
 
@@ -76,9 +79,9 @@ class Advice:
 
     stack: Stack
     setting: Setting | None  # None: switch the cache off
-    latency: Latency  # of this setting
-    off: Latency  # without a cache
-    default: Latency  # of the stack's default setting
+    latency: Latency  # the latency with this setting
+    off: Latency  # the latency without a cache
+    default: Latency  # the latency with the stack's default setting
 
     # For each half of the trace, the usual latency with a cache (in this setting, or else the default) and without
     halves: tuple[tuple[float, float], ...]
@@ -99,11 +102,11 @@ class Advice:
             return []
         if self.setting is None:
             return list(self.stack.off_commands)
-        return commands_of(self.setting)
+        return setting_commands(self.setting)
 
 
 class _Fold(NamedTuple):
-    """A trace whose requests before `split` are for tuning, and the others for evaluation."""
+    """A cross-validation fold: requests before `split` are used for tuning, and the rest for evaluation."""
 
     trace: Trace
     split: int
@@ -113,7 +116,7 @@ def advise(trace: Trace, system: System, stack: Stack) -> Advice:
     """Return the best setting of a stack for a trace.
 
     Args:
-        trace: of at least two requests.
+        trace: the trace, with at least two requests.
         system: the cache device and the device behind it. Its `kind` and `accounting` are ignored.
         stack: the settings to choose from.
     """
@@ -121,32 +124,47 @@ def advise(trace: Trace, system: System, stack: Stack) -> Advice:
     folds = [_Fold(_swap_halves(trace), len(trace) - middle), _Fold(trace, middle)]
 
     candidates = [setting for fold in folds for setting in _tune(fold, system, stack)]
-    by_half: dict[Setting | None, list[Latency]] = {}
+    latencies_by_half: dict[Setting | None, list[Latency]] = {}
     for setting in dict.fromkeys([None, stack.default, *candidates]):
-        by_half[setting] = [simulate(fold.trace, system, setting, begin=fold.split) for fold in folds]
+        latencies_by_half[setting] = [simulate(fold.trace, system, setting, begin=fold.split) for fold in folds]
 
-    overall = {setting: Latency.mean(halves) for setting, halves in by_half.items()}
-    off = overall[None]
-    default = overall[stack.default]
+    mean_latencies = {setting: Latency.mean(halves) for setting, halves in latencies_by_half.items()}
+    best = _choose_setting(stack, candidates, mean_latencies)
+
+    with_and_without_cache = zip(latencies_by_half[best or stack.default], latencies_by_half[None], strict=True)
+    halves = tuple((cached.usual, uncached.usual) for cached, uncached in with_and_without_cache)
+    return Advice(
+        stack=stack,
+        setting=best,
+        latency=mean_latencies[best],
+        off=mean_latencies[None],
+        default=mean_latencies[stack.default],
+        halves=halves,
+    )
+
+
+def _choose_setting(
+    stack: Stack, candidates: list[Setting], latencies: dict[Setting | None, Latency]
+) -> Setting | None:
+    """Return the setting to recommend, or None to switch the cache off."""
+    off = latencies[None]
+    default = latencies[stack.default]
 
     best = stack.default if default.beats(off) else None
     for setting in dict.fromkeys(candidates):
-        latency = overall[setting]
+        latency = latencies[setting]
         is_safe = latency.beats(off) and latency.is_no_worse_than(off, default)
-        if is_safe and latency.score < (1 - TIE_TOLERANCE) * overall[best].score:
+        if is_safe and latency.score < (1 - TIE_TOLERANCE) * latencies[best].score:
             best = setting
-
-    with_and_without_cache = zip(by_half[best or stack.default], by_half[None], strict=True)
-    halves = tuple((cached.usual, uncached.usual) for cached, uncached in with_and_without_cache)
-    return Advice(stack=stack, setting=best, latency=overall[best], off=off, default=default, halves=halves)
+    return best
 
 
 def simulate(
-    trace: Trace, system: System, setting: Setting | None, begin: int = 0, max_usual: float = math.inf
+    trace: Trace, system: System, setting: Setting | None, begin: int = 0, max_usual_us: float = math.inf
 ) -> Latency:
     """Return the latency of a setting, or without a cache, on the requests from `begin` on.
 
-    If the usual latency is above `max_usual`, the second simulation is skipped, and `waiting` is infinite.
+    If the usual latency is above `max_usual_us`, the second simulation is skipped, and `waiting` is infinite.
     """
     summary = _replay(trace, replace(system, accounting="background"), setting, begin)
 
@@ -159,7 +177,7 @@ def simulate(
         return Latency(usual=summary.mean, waiting=summary.mean, slow_load=slow_load)
 
     waiting = math.inf
-    if summary.mean <= max_usual:
+    if summary.mean <= max_usual_us:
         waiting = _replay(trace, replace(system, accounting="charged"), setting, begin).mean
     return Latency(summary.mean, waiting, slow_load, cache_written_gb=summary.written_gb[CACHE])
 
@@ -168,7 +186,7 @@ def _replay(trace: Trace, system: System, setting: Setting | None, begin: int) -
     if setting is None:
         return measure(trace, system, FixedTarget(STAY), begin)
 
-    rule, write_through = rule_of(setting, trace.page_bytes)
+    rule, write_through = admission_rule(setting, trace.page_bytes)
     return measure(trace, replace(system, kind="cache", write_through=write_through), CachePolicy(rule), begin)
 
 
@@ -177,14 +195,14 @@ def _tune(fold: _Fold, system: System, stack: Stack) -> list[Setting]:
     trace = fold.trace.part(max(0, fold.split - MAX_TUNING_REQUESTS), fold.split)
     off = simulate(trace, system, None)
     default = simulate(trace, system, stack.default)
-    max_usual = (1 - MIN_TUNING_GAIN) * min(off.usual, default.usual)
+    max_usual_us = (1 - MIN_TUNING_GAIN) * min(off.usual, default.usual)
     latencies = {stack.default: default}
 
     def try_settings(settings: Iterable[Setting]) -> Setting:
         """Simulate these settings, and return the best of all so far."""
         for setting in settings:
             if setting not in latencies:
-                latencies[setting] = simulate(trace, system, setting, max_usual=max_usual)
+                latencies[setting] = simulate(trace, system, setting, max_usual_us=max_usual_us)
         return min(latencies, key=lambda setting: latencies[setting].score)
 
     # Try all combinations of the coupled knobs, and then the other knobs one at a time.
@@ -195,7 +213,7 @@ def _tune(fold: _Fold, system: System, stack: Stack) -> list[Setting]:
 
     candidates = []
     for setting, latency in latencies.items():
-        if latency.usual <= max_usual and latency.is_no_worse_than(off, default) and not latency.overloaded:
+        if latency.usual <= max_usual_us and latency.is_no_worse_than(off, default) and not latency.overloaded:
             candidates.append(setting)
     candidates.sort(key=lambda setting: latencies[setting].score)
     return candidates[:MAX_CANDIDATES]
@@ -207,10 +225,10 @@ def _swap_halves(trace: Trace) -> Trace:
     middle = len(trace) // 2
     second_half_time = requests.time[middle:] - requests.time[middle]
 
-    swapped = requests._replace(
+    swapped_requests = requests._replace(
         time=np.concatenate([second_half_time, requests.time[:middle] + second_half_time[-1]]),
         first_page=np.roll(requests.first_page, -middle),
         n_pages=np.roll(requests.n_pages, -middle),
         is_write=np.roll(requests.is_write, -middle),
     )
-    return replace(trace, requests=swapped)
+    return replace(trace, requests=swapped_requests)

@@ -10,7 +10,7 @@ from rich.console import Console
 from allocenv.problems.storage.devices import Device
 from allocenv.problems.storage.moves import BACKING, CACHE
 from allocenv.problems.storage.plan.planner import TIE_TOLERANCE, Advice
-from allocenv.problems.storage.plan.stacks import format_size, label_of, rule_of
+from allocenv.problems.storage.plan.stacks import admission_rule, format_size, setting_label
 from allocenv.problems.storage.simulation import MIN_RELIABLE_REQUESTS
 from allocenv.problems.storage.system import DAY_US, System
 from allocenv.problems.storage.trace import Trace
@@ -25,8 +25,8 @@ class Plan:
 
     trace: Trace
     system: System
-    advice: Mapping[str, Advice]  # by the stack's name
-    not_simulated: Mapping[str, str]  # the reason, by the cache's title
+    advice: Mapping[str, Advice]  # keyed by stack name
+    not_simulated: Mapping[str, str]  # maps a cache's title to the reason why it cannot be simulated
 
     @property
     def is_reliable(self) -> bool:
@@ -39,8 +39,8 @@ class Plan:
         return int(self.system.rules(self.trace).capacity[CACHE])
 
     @property
-    def cache_share(self) -> float | None:
-        """The capacity as a share of the touched data; None if the user gave it in bytes."""
+    def cache_fraction(self) -> float | None:
+        """The capacity as a fraction of the touched data; None if the user gave it in bytes."""
         capacity = self.system.shares[CACHE]
         return capacity if capacity <= 1 else None
 
@@ -52,16 +52,16 @@ def exceeded_limits(plan: Plan) -> list[str]:
     sentences = []
 
     cache_bytes = plan.system.shares[CACHE]
-    if plan.cache_share is not None:
-        cache_bytes = plan.cache_share * trace.n_pages * trace.page_bytes
+    if plan.cache_fraction is not None:
+        cache_bytes = plan.cache_fraction * trace.n_pages * trace.page_bytes
     cache_gb = cache_bytes / 1e9
     if cache_gb > fast.gigabytes:
         sentences.append(f"A cache of {cache_gb:,.4g} GB does not fit on {fast.name} ({fast.gigabytes:,.4g} GB).")
 
-    ticks = np.diff(np.unique(trace.requests.time))
-    if not plan.advice or len(ticks) == 0 or not plan.is_reliable:
+    time_gaps = np.diff(np.unique(trace.requests.time))
+    if not plan.advice or len(time_gaps) == 0 or not plan.is_reliable:
         return sentences
-    seconds = float(ticks.sum() + ticks.min()) / 1e9  # the last tick of a coarse clock holds requests too
+    seconds = float(time_gaps.sum() + time_gaps.min()) / 1e9  # the last tick of a coarse clock holds requests too
 
     # In an open loop, an overload is part of the advice itself.
     uncached_us = next(iter(plan.advice.values())).off.usual
@@ -69,7 +69,7 @@ def exceeded_limits(plan: Plan) -> list[str]:
     if plan.system.loop == "closed" and slow_load > 1:
         sentences.append(
             f"{slow.name} alone needs {slow_load:.1f} times as long for the requests as they take to arrive, unless it "
-            "serves several at once. The latencies leave that wait out; --loop open includes it."
+            "serves several at once. The latencies exclude that queueing time; --loop open includes it."
         )
 
     for advice in plan.advice.values():
@@ -92,7 +92,7 @@ def to_document(plan: Plan) -> dict[str, Any]:
         "trace": plan.trace.name,
         "requests": len(plan.trace),
         "devices": [device.name for device in plan.system.devices],
-        "fast_share": plan.cache_share,
+        "fast_share": plan.cache_fraction,
         "fast_bytes": plan.cache_pages * plan.trace.page_bytes,
         "loop": plan.system.loop,
         "unit": "mean latency in microseconds; `waiting`: where requests wait for the pages that they move",
@@ -105,7 +105,7 @@ def to_document(plan: Plan) -> dict[str, Any]:
 def _stack_entry(advice: Advice, is_reliable: bool) -> dict[str, Any]:
     setting = None
     if is_reliable and not advice.needs_faster_device:
-        setting = "off" if advice.setting is None else label_of(advice.setting)
+        setting = "off" if advice.setting is None else setting_label(advice.setting)
 
     return {
         "stack": advice.stack.title,
@@ -148,9 +148,9 @@ def _describe_assumptions(plan: Plan) -> str:
     """Return the devices and the size of the cache, on which the advice depends."""
     trace = plan.trace
     fast, slow = plan.system.devices
-    share = plan.cache_share or plan.cache_pages / trace.n_pages
-    capacity = f"{100 * share:.3g} % of the touched data ({format_size(plan.cache_pages * trace.page_bytes)})"
-    arrival = "by the trace's clock" if plan.system.loop == "open" else "one at a time, whatever the trace's clock says"
+    fraction = plan.cache_fraction or plan.cache_pages / trace.n_pages
+    capacity = f"{100 * fraction:.3g} % of the touched data ({format_size(plan.cache_pages * trace.page_bytes)})"
+    arrival = "at their timestamps" if plan.system.loop == "open" else "one at a time, ignoring their timestamps"
 
     return (
         f"Fast device {fast.name}, {_describe_speed(fast)} a page, caches {capacity}; "
@@ -171,7 +171,7 @@ def _table_title(trace: Trace) -> str:
 
 
 def _print_defaults(console: Console, plan: Plan) -> None:
-    """Print what can be said about a trace that is too short for a recommendation."""
+    """Print the latencies with no cache and with the defaults, for a trace too short for a recommendation."""
     rows = []
     for advice in plan.advice.values():
         rows.append((advice.stack.title, f"{advice.off.usual:,.1f}", f"{advice.default.usual:,.1f}"))
@@ -203,8 +203,8 @@ def _print_best_settings(console: Console, plan: Plan) -> None:
 
     if any(map(_delays_writes, plan.advice.values())):
         console.print(
-            "\nCaution: with write-back and writecache, written data are on the cache device alone for a while. If it "
-            "fails, they are lost: mirror it, or use write-through.",
+            "\nCaution: with write-back and writecache, new data is stored only on the cache device for a while. If it "
+            "fails, that data is lost: mirror it, or use write-through.",
             highlight=False,
         )
 
@@ -223,7 +223,7 @@ def _print_stack(console: Console, advice: Advice, slow_name: str) -> None:
     elif _halves_disagree(advice):
         (first_cached, first_off), (second_cached, second_off) = advice.halves
         console.print(
-            f"  The halves of the trace disagree: {label_of(advice.setting or advice.stack.default)} takes "
+            f"  The halves of the trace disagree: {setting_label(advice.setting or advice.stack.default)} takes "
             f"{first_cached:,.1f} us against {first_off:,.1f} off in the first, "
             f"{second_cached:,.1f} against {second_off:,.1f} in the second.",
             highlight=False,
@@ -241,9 +241,9 @@ def _headline(advice: Advice) -> str:
     elif advice.setting is None:
         verdict = "switch it off"
     elif advice.is_default:
-        verdict = f"keep the default: {label_of(advice.setting)}"
+        verdict = f"keep the default: {setting_label(advice.setting)}"
     else:
-        verdict = label_of(advice.setting)
+        verdict = setting_label(advice.setting)
     return f"{advice.stack.title}: {verdict}"
 
 
@@ -264,23 +264,25 @@ def _cautions(advice: Advice, slow_name: str) -> Iterator[str]:
 
 
 def _delays_writes(advice: Advice) -> bool:
-    """Return whether, in the recommended setting, written data may be on the cache device alone."""
+    """Return whether, in the recommended setting, written data may be stored only on the cache device."""
     if advice.setting is None:
         return False
 
-    rule, write_through = rule_of(advice.setting)
+    rule, write_through = admission_rule(advice.setting)
     return rule.writes and not write_through
 
 
 def _recommendation(all_advice: list[Advice]) -> str:
     """Return which cache to choose, in one sentence."""
-    helpful = [advice for advice in all_advice if advice.setting is not None]
-    if not helpful:
+    helpful_advice = [advice for advice in all_advice if advice.setting is not None]
+    if not helpful_advice:
         if any(advice.needs_faster_device for advice in all_advice):
             return "Recommended: no cache, but a faster device."
         return "Recommended: no cache."
 
-    best = min(helpful, key=lambda advice: advice.latency.score)
-    tied = [advice for advice in helpful if (1 - TIE_TOLERANCE) * advice.latency.score <= best.latency.score]
-    choices = " or ".join(f"{advice.stack.title} ({label_of(advice.setting or ())})" for advice in tied)
+    best = min(helpful_advice, key=lambda advice: advice.latency.score)
+    tied_advice = [
+        advice for advice in helpful_advice if (1 - TIE_TOLERANCE) * advice.latency.score <= best.latency.score
+    ]
+    choices = " or ".join(f"{advice.stack.title} ({setting_label(advice.setting or ())})" for advice in tied_advice)
     return f"Recommended: {choices}: {best.latency.usual:,.1f} us against {best.off.usual:,.1f} without."

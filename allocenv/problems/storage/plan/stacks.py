@@ -22,7 +22,7 @@ class Option(NamedTuple):
     """One option of a knob."""
 
     label: str  # not shown if empty
-    commands: tuple[str, ...]  # for the shell
+    commands: tuple[str, ...]  # the shell commands that apply it
     effects: tuple[tuple[str, int], ...]  # see `_option`
 
 
@@ -34,9 +34,9 @@ class Stack(NamedTuple):
     """A caching stack that can be simulated."""
 
     title: str
-    off_commands: tuple[str, ...]  # switch the cache off
+    off_commands: tuple[str, ...]  # the shell commands that switch the cache off
     knobs: tuple[Knob, ...]
-    n_coupled: int  # so many of the first knobs depend on each other, so all their combinations are tried
+    n_coupled: int  # the number of leading knobs that interact; all their combinations are tried
 
     @property
     def default(self) -> Setting:
@@ -49,17 +49,17 @@ class Stack(NamedTuple):
         return [(*options, *other_options) for options in product(*self.knobs[: self.n_coupled])]
 
 
-def label_of(setting: Setting) -> str:
+def setting_label(setting: Setting) -> str:
     """Return a short label of the setting."""
     return ", ".join(option.label for option in setting if option.label)
 
 
-def commands_of(setting: Setting) -> list[str]:
+def setting_commands(setting: Setting) -> list[str]:
     """Return the shell commands that apply the setting."""
     return [command for option in setting for command in option.commands]
 
 
-def rule_of(setting: Setting, page_bytes: int = PAGE_BYTES) -> tuple[AdmissionRule, bool]:
+def admission_rule(setting: Setting, page_bytes: int = PAGE_BYTES) -> tuple[AdmissionRule, bool]:
     """Return the setting's admission rule, and whether the cache is write-through."""
     effects: dict[str, Any] = {}
     for option in setting:
@@ -169,15 +169,15 @@ def _lvm_writecache() -> Stack:
 
 STACKS = {"opencas": _open_cas(), "bcache": _bcache(), "lvm": _lvm_writecache()}
 
-# The caches that cannot be simulated, with the reasons, under the names that `--stack` takes
+# The caches that cannot be simulated, and why, by `--stack` name
 NOT_SIMULATED = {
     "lvm": {
-        "LVM cache (dm-cache)": "its policy smq admits by a hot-spot queue of its own that has no setting; the "
-        "settings of the older mq are accepted and ignored",
+        "LVM cache (dm-cache)": "its smq policy admits blocks through an internal hot-spot queue that cannot be tuned; "
+        "the older mq policy's settings are accepted but ignored",
     },
     "zfs": {
         "ZFS L2ARC": "it is fed with what the ARC in memory is about to drop, which a block trace does not show",
-        "ZFS special vdev": "it takes blocks by their size when they are written and never moves them",
+        "ZFS special vdev": "it selects blocks by size when they are written and never moves them",
     },
 }
 

@@ -24,7 +24,7 @@ def known_traces() -> dict[str, str]:
     descriptions = dict(REAL_TRACES)
     for name, workload in PRESETS.items():
         descriptions[name] = (
-            f"synthetic, like {name}: {workload.write_share:.0%} writes, {workload.mean_kib:g} KiB, "
+            f"synthetic, like {name}: {workload.write_fraction:.0%} writes, {workload.mean_kib:g} KiB, "
             f"{workload.unique_pages} pages"
         )
     return descriptions

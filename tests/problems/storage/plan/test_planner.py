@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from allocenv.core import resource_state
 from allocenv.problems.storage.plan.cache_admission import AdmissionRule, CachePolicy
 from allocenv.problems.storage.plan.planner import advise
-from allocenv.problems.storage.plan.stacks import STACKS, commands_of, rule_of
+from allocenv.problems.storage.plan.stacks import STACKS, admission_rule, setting_commands
 from allocenv.problems.storage.readers import find_trace
 from allocenv.problems.storage.simulation import Simulation, measure_second_half
 from allocenv.problems.storage.solvers.registry import POLICIES
@@ -124,17 +124,17 @@ def admitted(trace, rule):
 
 def test_bcache_passes_runs_of_the_cutoff_by_from_their_first_request_on():
     """sequential_cutoff = 65536: a request of 64 KiB passes by, one of 60 KiB does not."""
-    rule = rule_of((STACKS["bcache"].knobs[0][0], _option("bcache", "64 KiB")))[0]
+    rule = admission_rule((STACKS["bcache"].knobs[0][0], _option("bcache", "64 KiB")))[0]
     assert admitted(trace_of([0, 100, 200], [15, 16, 4]), rule) == [True, False, True]
 
 
 def test_open_cas_never_passes_the_first_request_of_a_run_by():
-    rule = rule_of((_option("opencas", "seq-cutoff 64 KiB"),))[0]
+    rule = admission_rule((_option("opencas", "seq-cutoff 64 KiB"),))[0]
     assert admitted(trace_of([0, 100, 116, 120], [15, 16, 4, 1]), rule) == [True, True, False, False]
 
 
 def test_nhit_counts_the_request_itself():
-    rule = rule_of((_option("opencas", "nhit 3"),))[0]
+    rule = admission_rule((_option("opencas", "nhit 3"),))[0]
     assert admitted(trace_of([0, 0, 0, 0, 1]), rule) == [False, False, True, False, False]
 
 
@@ -147,7 +147,7 @@ def test_every_setting_has_commands_and_a_rule_of_its_own(stack):
     for knob in STACKS[stack].knobs:
         assert len({option.effects for option in knob}) == len(knob)
         assert all(option.commands for option in knob[1:])
-    assert commands_of(STACKS[stack].default)
+    assert setting_commands(STACKS[stack].default)
 
 
 def test_where_nothing_comes_again_the_cache_is_left_off_or_does_no_harm():
