@@ -60,7 +60,7 @@ def can_admit(requests: Requests, rules: Rules, state: State, row: int) -> bool:
     request = state.next_request[row]
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
-    if next_target(rules.capacity, rules.max_write_rate, state.clock, state.written, row, 0, n_pages) != 0:
+    if next_target(rules.capacity, rules.max_write_rate, state.clock, state.pages_written, row, 0, n_pages) != 0:
         return False
 
     n_missing = 0

@@ -40,7 +40,7 @@ def choose_candidates(state: State, progress: Progress, row: int) -> None:
 
 @merged
 def _choose_promotions(state: State, candidates: IntArray, row: int, n_promotions: int) -> None:
-    n_devices = state.busy.shape[1]
+    n_devices = state.busy_us.shape[1]
     for device in range(1, n_devices):
         page = state.alloc.first_held[row, device]
         for _ in range(RECENT_PAGES):
@@ -53,7 +53,7 @@ def _choose_promotions(state: State, candidates: IntArray, row: int, n_promotion
 @merged
 def _choose_demotions(state: State, candidates: IntArray, row: int, n_promotions: int) -> None:
     """Divide the slots after the promotions evenly among all devices but the slowest."""
-    n_sources = state.busy.shape[1] - 1
+    n_sources = state.busy_us.shape[1] - 1
     n_demotions = candidates.shape[1] - n_promotions
 
     index = n_promotions

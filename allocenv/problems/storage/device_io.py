@@ -24,13 +24,13 @@ def service_us(rules: Rules, state: State, row: int, device: int, op: int, addre
     span = rules.span
     head = state.head
     noise = state.noise
-    busy = state.busy
+    busy_us = state.busy_us
 
     duration: float = timing.first_page_us[op, device] + (n_pages - 1) * timing.next_page_us[op, device]
     if timing.full_seek_us[device] > 0.0 or timing.sigma[op, device] > 0.0:
         duration = _add_seek_and_noise(timing, span, head, noise, row, device, op, address, n_pages, duration)
 
-    busy[row, device] += duration
+    busy_us[row, device] += duration
     return duration
 
 
@@ -87,7 +87,7 @@ def queue_request_io(
 ) -> float:
     """Queue one I/O of the current request on a device, and return the time at which it finishes."""
     free_at = state.free_at
-    state.written[row, device] += n_pages * (op == WRITE)  # only writes wear the device
+    state.pages_written[row, device] += n_pages * (op == WRITE)  # only writes wear the device
 
     start = max(state.clock[row], free_at[row, device])
     finish: float = start + service_us(rules, state, row, device, op, requests.address[first_page], n_pages)

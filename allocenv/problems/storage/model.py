@@ -81,10 +81,10 @@ def serve_on_tiers(
 
     max_write_rate = rules.max_write_rate
     clock = state.clock
-    written = state.written
+    pages_written = state.pages_written
     if target != STAY:
-        target = next_target(rules.capacity, max_write_rate, clock, written, row, target, n_pages)
-    elif op == WRITE and not may_write_in_place(max_write_rate, clock, written, bin_of, row, first_page, n_pages):
+        target = next_target(rules.capacity, max_write_rate, clock, pages_written, row, target, n_pages)
+    elif op == WRITE and not may_write_in_place(max_write_rate, clock, pages_written, bin_of, row, first_page, n_pages):
         target = rules.capacity.size - 1
 
     _record_access(state, row, first_page, n_pages, request)
@@ -123,7 +123,8 @@ def serve_cached(requests: Requests, rules: Rules, state: State, row: int, targe
 
     is_admitted = (
         target == CACHE
-        and next_target(rules.capacity, rules.max_write_rate, state.clock, state.written, row, CACHE, n_pages) == CACHE
+        and next_target(rules.capacity, rules.max_write_rate, state.clock, state.pages_written, row, CACHE, n_pages)
+        == CACHE
     )
 
     _record_access(state, row, first_page, n_pages, request)
@@ -183,7 +184,7 @@ def serve_by_page(
     capacity = rules.capacity
     max_write_rate = rules.max_write_rate
     clock = state.clock
-    written = state.written
+    pages_written = state.pages_written
     bin_of = state.alloc.bin_of
 
     request = state.next_request[row]
@@ -197,8 +198,8 @@ def serve_by_page(
         if targets[i] == STAY:
             targets[i] = source
         needs_write = op == WRITE or targets[i] != source
-        if needs_write and not may_write(max_write_rate, clock, written, row, targets[i], n_pages):
-            targets[i] = next_target(capacity, max_write_rate, clock, written, row, targets[i] + 1, n_pages)
+        if needs_write and not may_write(max_write_rate, clock, pages_written, row, targets[i], n_pages):
+            targets[i] = next_target(capacity, max_write_rate, clock, pages_written, row, targets[i] + 1, n_pages)
 
     _record_access(state, row, first_page, n_pages, request)
     for i in range(n_victims - 1, -1, -1):
@@ -234,14 +235,14 @@ def serve_by_page(
 def may_migrate(rules: Rules, state: State, row: int, page: int, target: int) -> bool:
     """Return whether the page is elsewhere, and the migration bandwidth and the target's endurance allow moving it."""
     # A migration moves at most one page per device: the page itself, and one eviction from each full device.
-    max_migrated = state.migrated[row] + rules.capacity.size
+    max_migrated = state.n_migrated[row] + rules.capacity.size
 
     # Without a limit, the product is NaN at time 0, so the comparison must stay this way round.
     exceeds_bandwidth = max_migrated > rules.max_migration_rate * current_time(rules, state, row)
     return (
         not exceeds_bandwidth
         and state.alloc.bin_of[row, page] != target
-        and may_write(rules.max_write_rate, state.clock, state.written, row, target, 1)
+        and may_write(rules.max_write_rate, state.clock, state.pages_written, row, target, 1)
     )
 
 
@@ -259,8 +260,8 @@ def migrate(requests: Requests, rules: Rules, state: State, row: int, page: int,
     move_us += copy_run(requests, rules, state, row, source, target, page, 1, start)
     relocate(state, row, page, page, 1, target, state.next_request[row])
 
-    state.written[row, target] += 1
-    state.migrated[row] += 1 + state.last_evictions[row]
+    state.pages_written[row, target] += 1
+    state.n_migrated[row] += 1 + state.last_evictions[row]
     if rules.accounting == CHARGED:
         state.finish_time[row] += move_us
         state.latency[row] += move_us
@@ -326,7 +327,7 @@ def _finish_request(
     state.last_latency[row] = latency
 
     timing = rules.timing
-    state.served[row] += 1
+    state.n_served[row] += 1
     state.latency[row] += latency
     state.fast_only_latency[row] += timing.first_page_us[op, 0] + (n_pages - 1) * timing.next_page_us[op, 0]
     return latency

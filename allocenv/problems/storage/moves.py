@@ -29,8 +29,8 @@ def relocate(state: State, row: int, front: int, back: int, n_pages: int, dest: 
     next_held = state.alloc.next_held
 
     is_promotion = dest < state.alloc.bin_of[row, front]
-    state.promoted[row] += n_pages * is_promotion
-    state.demoted[row] += n_pages * (not is_promotion)
+    state.n_promoted[row] += n_pages * is_promotion
+    state.n_demoted[row] += n_pages * (not is_promotion)
     move_run(state.alloc, row, front, back, n_pages, dest)
 
     page = front
@@ -69,7 +69,7 @@ def move_to_target(
         if run_end > page:
             _relocate_range(state, row, page, run_end, target, request)
             if not already_written:
-                state.written[row, target] += run_end - page
+                state.pages_written[row, target] += run_end - page
                 move_us += queue_move_io(requests, rules, state, row, target, WRITE, page, run_end - page, start)
         page = max(run_end, page + 1)
     return move_us
@@ -120,7 +120,7 @@ def move_by_page(
         elif run_length > 0:
             if op == READ:
                 run_begin = page - run_length
-                state.written[row, device] += run_length
+                state.pages_written[row, device] += run_length
                 move_us += queue_move_io(requests, rules, state, row, device, WRITE, run_begin, run_length, start)
             run_length = 0
     return move_us
@@ -141,7 +141,7 @@ def make_room(
     capacity = rules.capacity
     max_write_rate = rules.max_write_rate
     used = state.alloc.used
-    written = state.written
+    pages_written = state.pages_written
     clock = state.clock
     last_eviction_us = state.last_eviction_us
 
@@ -159,7 +159,7 @@ def make_room(
             room = 0
             while room < 1:
                 dest += 1
-                room = writable_room(capacity, max_write_rate, used, written, clock, row, dest)
+                room = writable_room(capacity, max_write_rate, used, pages_written, clock, row, dest)
 
             n_evicted = min(n_to_evict, room)
             source_us += _evict_lru(requests, rules, state, row, source, dest, n_evicted, start)
@@ -179,7 +179,7 @@ def _evict_lru(
     prev_held = state.alloc.prev_held
     back = state.alloc.last_held[row, source]
 
-    state.written[row, dest] += n_pages
+    state.pages_written[row, dest] += n_pages
     state.last_evictions[row] += n_pages
 
     # Walk from the back of the list towards its front, and copy each run of neighbouring addresses.
@@ -221,8 +221,8 @@ def make_room_in_cache(requests: Requests, rules: Rules, state: State, row: int,
             if run_length == 0:
                 run_begin = page
             run_length += 1
-            state.written[row, BACKING] += 1
-            state.demoted[row] += 1
+            state.pages_written[row, BACKING] += 1
+            state.n_demoted[row] += 1
 
         drop_from_cache(state, row, page, state.next_request[row])
         state.last_evictions[row] += 1

@@ -164,7 +164,7 @@ def _write_request_mask(
     capacity = rules.capacity
     max_write_rate = rules.max_write_rate
     clock = state.clock
-    written = state.written
+    pages_written = state.pages_written
     request = state.next_request[row]
 
     has_choice = params.mode != MIGRATION and progress.steps_left[row] > 0
@@ -174,7 +174,7 @@ def _write_request_mask(
     for device in range(slowest):
         is_offered = has_choice and (device == 0 or params.mode != ADMISSION)
         legal[row, REQUEST_SLOT, device] = (
-            is_offered and next_target(capacity, max_write_rate, clock, written, row, device, n_pages) == device
+            is_offered and next_target(capacity, max_write_rate, clock, pages_written, row, device, n_pages) == device
         )
     legal[row, REQUEST_SLOT, slowest] = True
 
@@ -199,8 +199,8 @@ def _write_device_features(
     alloc = state.alloc
     last_access = state.last_access
     free_at = state.free_at
-    busy = state.busy
-    written = state.written
+    busy_us = state.busy_us
+    pages_written = state.pages_written
     first_page_us = rules.timing.first_page_us
     slow_read_us = params.slow_read_us
 
@@ -218,9 +218,9 @@ def _write_device_features(
         features[1] = _encode_wait(requests, rules, slow_read_us, request, free_at[row, device], now)
         features[2] = first_page_us[READ, device] / (first_page_us[READ, device] + slow_read_us)
         features[3] = first_page_us[WRITE, device] / (first_page_us[WRITE, device] + slow_read_us)
-        features[4] = min(busy[row, device] / elapsed, 1.0) if elapsed > 0.0 else 0.0
+        features[4] = min(busy_us[row, device] / elapsed, 1.0) if elapsed > 0.0 else 0.0
         features[5] = 1.0 if lru_page == NO_ITEM else _encode_interval(request, last_access[row, lru_page])
-        features[6] = min(written[row, device] / (rules.max_write_rate[device] * wear_period), 1.0)
+        features[6] = min(pages_written[row, device] / (rules.max_write_rate[device] * wear_period), 1.0)
 
 
 @merged
@@ -229,7 +229,7 @@ def _write_context(
 ) -> None:
     latency = state.last_latency[row] / params.slow_read_us
     n_evicted = state.last_evictions[row]
-    n_migrated = state.migrated[row]
+    n_migrated = state.n_migrated[row]
     max_migrated = rules.max_migration_rate * current_time(rules, state, row)
     window_end = progress.end[row]
 

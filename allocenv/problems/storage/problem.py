@@ -331,10 +331,10 @@ class Storage(Problem[Episode, Window]):
         latency = model.latency.item(row)
         return {
             "objective": self.cost(state, row),
-            "mean_latency_us": latency / (model.served.item(row) or 1),
+            "mean_latency_us": latency / (model.n_served.item(row) or 1),
             "normalised": latency / (model.fast_only_latency.item(row) or 1.0),
-            "promoted": float(model.promoted.item(row)),
-            "demoted": float(model.demoted.item(row)),
+            "promoted": float(model.n_promoted.item(row)),
+            "demoted": float(model.n_demoted.item(row)),
             "on_fastest": model.fast_pages.item(row) / (model.pages_served.item(row) or 1),
             "illegal": float(model.n_illegal.item(row)),
         }
@@ -427,12 +427,12 @@ def _load_row(state: Episode, row: int, saved: Mapping[str, Array]) -> None:
 def _check_limits(rules: Rules, state: Episode, row: int) -> None:
     model = state.model
     max_written = rules.max_write_rate * (model.clock[row] + WEAR_CREDIT_US)
-    within_endurance = model.written[row, :-1] <= max_written[:-1] + TOLERANCE
+    within_endurance = model.pages_written[row, :-1] <= max_written[:-1] + TOLERANCE
     _require(within_endurance.all(), row, "no device is written beyond its endurance")
 
     if math.isfinite(rules.max_migration_rate):
         max_migrated = rules.max_migration_rate * current_time(rules, model, row)
-        _require(model.migrated[row] <= max_migrated + TOLERANCE, row, "migration stays within its bandwidth")
+        _require(model.n_migrated[row] <= max_migrated + TOLERANCE, row, "migration stays within its bandwidth")
 
 
 def _check_totals(requests: Requests, rules: Rules, state: Episode, row: int) -> None:
@@ -442,7 +442,7 @@ def _check_totals(requests: Requests, rules: Rules, state: Episode, row: int) ->
     n_pages = requests.n_pages[begin:end].sum()
     fast_only_us = idle_latency_us(requests, rules.timing, device=0)[begin:end].sum()
 
-    _require(model.served[row] == end - begin, row, "`served` counts the requests since the window began")
+    _require(model.n_served[row] == end - begin, row, "`n_served` counts the requests since the window began")
     _require(model.pages_served[row] == n_pages, row, "`pages_served` counts the pages of these requests")
     _require(
         np.isclose(fast_only_us, model.fast_only_latency[row]), row, "`fast_only_latency` is their minimum latency"

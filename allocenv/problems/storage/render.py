@@ -54,14 +54,14 @@ def _headline(system: System, trace_name: str, episode: Episode, row: int) -> st
     state = episode.model
     begin = episode.progress.begin[row]
     end = episode.progress.end[row]
-    n_served = int(state.served[row])
+    n_served = int(state.n_served[row])
     mean_us = state.latency[row] / max(n_served, 1)
     normalised = state.latency[row] / (state.fast_only_latency[row] or 1.0)
 
     return (
         f"{trace_name}, requests {begin} to {end}, {system.label}\n"
         f"{n_served} of {end - begin} requests, {mean_us:.1f} us each = {normalised:.2f} x Fast-Only; "
-        f"{state.promoted[row]} pages up, {state.demoted[row]} down, {state.migrated[row]} in the background"
+        f"{state.n_promoted[row]} pages up, {state.n_demoted[row]} down, {state.n_migrated[row]} in the background"
     )
 
 
@@ -71,7 +71,7 @@ def _fill_and_load(episode: Episode, row: int) -> tuple[Array, Array]:
     elapsed = max(float(state.finish_time[row] - episode.progress.start_time[row]), 1e-9)
 
     fill = state.alloc.used[row, 0] / state.alloc.capacity[row, 0]
-    load = np.minimum(state.busy[row] / elapsed, 1.0)
+    load = np.minimum(state.busy_us[row] / elapsed, 1.0)
     return fill, load
 
 
@@ -98,7 +98,7 @@ def _plot_latency(axes: "Axes", episode: Episode, row: int) -> None:
     """Plot the mean latency in each segment of the window, as far as it has been served."""
     progress = episode.progress
     n_requests = int(progress.end[row] - progress.begin[row])
-    n_served = int(episode.model.served[row])
+    n_served = int(episode.model.n_served[row])
 
     axes.set_xlim(0, n_requests)
     axes.set_xlabel("requests of the window")

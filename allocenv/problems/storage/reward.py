@@ -26,7 +26,7 @@ LATENCY, HINDSIGHT = range(2)
 def total_cost(state: State, row: int) -> float:
     """Return the cost of the episode so far, in microseconds.
 
-    To penalise wear as well, for example, add a multiple of `state.written[row, 0]`.
+    To penalise wear as well, for example, add a multiple of `state.pages_written[row, 0]`.
     """
     cost: float = state.latency[row]
     return cost

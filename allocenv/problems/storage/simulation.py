@@ -89,7 +89,7 @@ class Simulation:
         reset_totals(self.state, 0)
         self._first_measured = self.next_request
         self._start_us = float(self.state.finish_time[0])
-        self._written_before: LongArray = self.state.written[0].copy()
+        self._written_before: LongArray = self.state.pages_written[0].copy()
         self._cpu_seconds = 0.0
 
     def run(
@@ -129,7 +129,7 @@ class Simulation:
     def summary(self) -> Summary:
         """Return the metrics since `measure_from_here`. Raises ValueError if no request was served."""
         state = self.state
-        n_served = int(state.served[0])
+        n_served = int(state.n_served[0])
         if n_served == 0:
             raise ValueError("Expected at least one request served, got 0.")
 
@@ -137,7 +137,7 @@ class Simulation:
         p50, p99 = np.percentile(self.latency[self._first_measured : self.next_request], [50, 99])
         elapsed_us = max(float(state.finish_time[0]) - self._start_us, MIN_ELAPSED_US)
 
-        written_gb = (state.written[0] - self._written_before) * self.trace.page_bytes / 1e9
+        written_gb = (state.pages_written[0] - self._written_before) * self.trace.page_bytes / 1e9
         capacity_gb = np.array([device.gigabytes for device in self.system.devices])
         drive_writes_per_day = written_gb / capacity_gb / (elapsed_us / DAY_US)
 
@@ -147,10 +147,10 @@ class Simulation:
             normalised=total_latency / float(state.fast_only_latency[0]),
             p50=float(p50),
             p99=float(p99),
-            load=tuple((state.busy[0] / elapsed_us).tolist()),
+            load=tuple((state.busy_us[0] / elapsed_us).tolist()),
             on_fastest=float(state.fast_pages[0]) / float(state.pages_served[0]),
-            promoted=int(state.promoted[0]),
-            demoted=int(state.demoted[0]),
+            promoted=int(state.n_promoted[0]),
+            demoted=int(state.n_demoted[0]),
             written_gb=tuple(written_gb.tolist()),
             dwpd=tuple(drive_writes_per_day.tolist()),
             seconds=elapsed_us / 1e6,

@@ -31,8 +31,8 @@ class State(NamedTuple):
     # Devices
     free_at: Annotated[Array, "B D"]  # the time at which the device's queue will be empty
     head: Annotated[LongArray, "B D"]  # a disk's head position: the address after the last one accessed
-    busy: Annotated[Array, "B D"]  # total service time
-    written: Annotated[LongArray, "B D"]  # pages written, which wear the device
+    busy_us: Annotated[Array, "B D"]  # total service time
+    pages_written: Annotated[LongArray, "B D"]  # pages written, which wear the device
 
     # Position in the trace
     clock: Annotated[Array, "B"]  # the time at which the last request arrived
@@ -40,7 +40,7 @@ class State(NamedTuple):
     next_request: Annotated[LongArray, "B"]
 
     # Totals over the requests served
-    served: Annotated[LongArray, "B"]  # the number of requests
+    n_served: Annotated[LongArray, "B"]  # the number of requests
     latency: Annotated[Array, "B"]
     fast_only_latency: Annotated[Array, "B"]  # the total latency on a fastest device of unlimited capacity
     pages_served: Annotated[LongArray, "B"]
@@ -52,9 +52,9 @@ class State(NamedTuple):
     last_eviction_us: Annotated[Array, "B"]  # the service time of these evictions
 
     # Totals of page moves
-    promoted: Annotated[LongArray, "B"]  # pages moved to a faster device
-    demoted: Annotated[LongArray, "B"]  # pages moved to a slower device
-    migrated: Annotated[LongArray, "B"]  # pages moved in the background, which use the migration bandwidth
+    n_promoted: Annotated[LongArray, "B"]  # pages moved to a faster device
+    n_demoted: Annotated[LongArray, "B"]  # pages moved to a slower device
+    n_migrated: Annotated[LongArray, "B"]  # pages moved in the background, which use the migration bandwidth
 
     n_illegal: Annotated[LongArray, "B"]  # the number of illegal actions
     noise: Annotated[Array, "B 1", np.uint64]  # each row's `KernelRng`, for random service times
@@ -93,7 +93,7 @@ def reset_state(rules: Rules, state: State, row: int, first_request: int) -> Non
 def reset_clocks(state: State, row: int) -> None:
     """Reset the clocks, the wear and all totals. Pages and disk heads stay where they are."""
     state.free_at[row] = 0
-    state.written[row] = 0
+    state.pages_written[row] = 0
     state.clock[row] = 0
     state.finish_time[row] = 0
     reset_totals(state, row)
@@ -101,8 +101,8 @@ def reset_clocks(state: State, row: int) -> None:
 
 def reset_totals(state: State, row: int) -> None:
     """Reset the totals, so that a measurement can begin. Pages, clocks and wear are kept."""
-    state.busy[row] = 0
-    state.served[row] = 0
+    state.busy_us[row] = 0
+    state.n_served[row] = 0
     state.latency[row] = 0
     state.fast_only_latency[row] = 0
     state.pages_served[row] = 0
@@ -112,9 +112,9 @@ def reset_totals(state: State, row: int) -> None:
     state.last_evictions[row] = 0
     state.last_eviction_us[row] = 0
 
-    state.promoted[row] = 0
-    state.demoted[row] = 0
-    state.migrated[row] = 0
+    state.n_promoted[row] = 0
+    state.n_demoted[row] = 0
+    state.n_migrated[row] = 0
 
 
 @merged

@@ -125,7 +125,7 @@ def test_the_environment_and_the_simulator_decide_alike():
     while not batch.outcome.truncated[0]:
         batch.step(AdmissionPolicy(weights)(batch))
         steps += 1
-    assert 0 < batch.state.model.promoted[0] == run.state.promoted[0]
+    assert 0 < batch.state.model.n_promoted[0] == run.state.n_promoted[0]
     assert batch.state.model.latency[0] == pytest.approx(run.state.latency[0])
     assert steps < 3000  # requests without a choice take no step
 
@@ -136,7 +136,7 @@ def test_hindsight_pays_for_the_uses_that_follow():
     batch = Batch(Storage.on(Window(trace, 0, 5), mode="admission", reward="hindsight"), 1)
     batch.reset()
     assert batch.step(np.array([[0, 0]])).rewards[0] == pytest.approx((3 * 27 - 10) / (27 + 10))
-    assert batch.state.model.served[0] == 4  # three reads of page 0 leave no choice
+    assert batch.state.model.n_served[0] == 4  # three reads of page 0 leave no choice
     assert batch.step(np.array([[0, 1]])).rewards[0] == 0
 
 

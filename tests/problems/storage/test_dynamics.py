@@ -88,14 +88,14 @@ def assert_agree(twin, rules, s):
     assert s.alloc.bin_of[0].tolist() == [twin.where(page) for page in range(len(twin.address))]
     for d, device in enumerate(twin.devices):
         assert resource_state._linked_items(s.alloc, 0, d) == device.pages  # in order of recency
-    assert s.written[0].tolist() == [device.written for device in twin.devices]
+    assert s.pages_written[0].tolist() == [device.written for device in twin.devices]
     assert s.free_at[0] == pytest.approx([device.free_at for device in twin.devices])
-    assert (s.promoted[0], s.demoted[0], s.migrated[0]) == (twin.promoted, twin.demoted, twin.migrated)
+    assert (s.n_promoted[0], s.n_demoted[0], s.n_migrated[0]) == (twin.promoted, twin.demoted, twin.migrated)
     assert s.finish_time[0] == pytest.approx(twin.done)
     resource_state.check(s.alloc, 0)
     limit = rules.max_write_rate * (s.clock[0] + WEAR_CREDIT_US)
-    assert (s.written[0, :-1] <= limit[:-1] + 1e-9).all()
-    assert np.isinf(rules.max_migration_rate) or s.migrated[0] <= rules.max_migration_rate * twin.now()
+    assert (s.pages_written[0, :-1] <= limit[:-1] + 1e-9).all()
+    assert np.isinf(rules.max_migration_rate) or s.n_migrated[0] <= rules.max_migration_rate * twin.now()
 
 
 # Victims that are neighbours, more of them than the frail device below may still take.

@@ -76,7 +76,7 @@ def test_a_request_larger_than_a_device_may_not_go_there():
     outcome = batch.step(np.array([[0, 0]]))
     assert outcome.illegal[0]
     assert outcome.rewards[0] < -1
-    assert batch.state.model.served[0] == 0
+    assert batch.state.model.n_served[0] == 0
     assert outcome.truncated[0]  # one request, one step
 
 
@@ -94,7 +94,7 @@ def test_going_on_serves_a_stride_of_requests_in_place():
     problem, batch = begin(mode="migration", stride=4, candidates=2)
     assert problem.max_steps == 2 * (1 + 2)
     assert act(batch, (0, 1)) == pytest.approx([-1.0])  # the mean of four
-    assert batch.state.model.served[0] == 4
+    assert batch.state.model.n_served[0] == 4
     assert act(batch, (0, 1)) == pytest.approx([-0.5])  # two were left of a stride of four
     assert batch.outcome.truncated[0]
 
@@ -107,7 +107,7 @@ def test_a_migration_is_paid_for_and_pays():
     assert batch.state.progress.candidates[0, 0] == 0
     assert act(batch, (1, 0), (0, 1)) == pytest.approx([-47 / 37 / 4, -47 / 37 / 4])
     assert batch.state.model.alloc.bin_of[0, 0] == 0
-    assert batch.state.model.migrated[0] == 1
+    assert batch.state.model.n_migrated[0] == 1
 
 
 def test_no_more_pages_are_migrated_in_a_stride_than_there_are_candidates():
@@ -166,7 +166,7 @@ def test_a_window_begins_as_lru_left_the_devices():
     batch.reset()
     s = batch.state.model
     assert s.alloc.bin_of[0].tolist() == [1, 1, 0] + [1] * 7
-    assert (s.clock[0], s.latency[0], s.written[0].sum()) == (0, 0, 0)
+    assert (s.clock[0], s.latency[0], s.pages_written[0].sum()) == (0, 0, 0)
     assert s.accesses[0].tolist() == [1, 1, 1] + [0] * 7
 
 
@@ -181,7 +181,7 @@ def test_rows_of_several_traces_do_not_mix():
             batch.problem.check(batch.state, b)
             alone = Batch(Storage.on(window, mode="placement"), 1)
             alone.load([window])
-            for _ in range(int(batch.state.model.served[b])):
+            for _ in range(int(batch.state.model.n_served[b])):
                 alone.step(np.zeros((1, 2), np.int32))
             assert batch.state.model.latency[b] == alone.state.model.latency[0]
 

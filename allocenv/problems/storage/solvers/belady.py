@@ -193,12 +193,12 @@ def _choose_targets(
     targets = oracle.targets
     for k in range(n_pages):
         targets[k] = STAY
-    if not may_write(rules.max_write_rate, state.clock, state.written, row, 0, n_pages):
+    if not may_write(rules.max_write_rate, state.clock, state.pages_written, row, 0, n_pages):
         return 0
 
     total_pages = len(heap.key)
     never_used_key = np.int64(len(future.first_access) - 1) * total_pages
-    slower_device = next_target(rules.capacity, rules.max_write_rate, state.clock, state.written, row, 1, n_pages)
+    slower_device = next_target(rules.capacity, rules.max_write_rate, state.clock, state.pages_written, row, 1, n_pages)
 
     n_victims = 0
     for k in range(n_pages):

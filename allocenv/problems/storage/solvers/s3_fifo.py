@@ -87,7 +87,9 @@ def _replay(requests: Requests, rules: Rules, state: State, row: int, queues: Qu
         first_page = requests.first_page[request]
         n_pages = requests.n_pages[request]
         end_page = first_page + n_pages
-        slower_device = next_target(rules.capacity, rules.max_write_rate, state.clock, state.written, row, 1, n_pages)
+        slower_device = next_target(
+            rules.capacity, rules.max_write_rate, state.clock, state.pages_written, row, 1, n_pages
+        )
 
         n_victims = 0
         for page in range(first_page, end_page):

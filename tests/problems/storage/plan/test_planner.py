@@ -75,8 +75,8 @@ def test_the_kernels_do_what_the_slow_twin_does(trace, rule, devices, accounting
         assert run.latency[i] == pytest.approx(took)
         assert resource_state._linked_items(s.alloc, 0, 0) == list(cache.held)[::-1]
         assert [bool(s.dirty[0, page]) for page in cache.held] == list(cache.held.values())
-    assert (s.promoted[0], s.demoted[0]) == (cache.promoted, cache.demoted)
-    assert s.written[0].tolist() == [cache.fast.written, cache.slow.written]
+    assert (s.n_promoted[0], s.n_demoted[0]) == (cache.promoted, cache.demoted)
+    assert s.pages_written[0].tolist() == [cache.fast.written, cache.slow.written]
     resource_state.check(s.alloc, 0)
 
 
@@ -116,9 +116,9 @@ def admitted(trace, rule):
     run = Simulation(trace, System.from_names("H&M", (1.0,), kind="cache"))
     policy, found = CachePolicy(rule), []
     for _ in range(len(trace)):
-        before = int(run.state.promoted[0])
+        before = int(run.state.n_promoted[0])
         run.run(policy, 1)
-        found.append(int(run.state.promoted[0]) > before)
+        found.append(int(run.state.n_promoted[0]) > before)
     return found
 
 

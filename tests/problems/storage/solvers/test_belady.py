@@ -117,7 +117,7 @@ def test_the_state_stays_sound_whatever_the_requests(requests, shares, endurance
     assert (run.latency > 0).all()
     if endurance is not None:
         allowed = run.rules.max_write_rate[:-1] * (run.state.finish_time[0] + 3_600e6)
-        assert (run.state.written[0, :-1] <= allowed).all()
+        assert (run.state.pages_written[0, :-1] <= allowed).all()
 
 
 def test_the_best_of_the_grid_is_no_worse_than_belady():

@@ -124,4 +124,4 @@ def test_the_seed_decides_everything_and_chunks_nothing():
         parts.run(agent)
         assert np.array_equal(whole.latency, parts.latency)
         check(whole.state.alloc, 0)
-        assert whole.state.migrated[0] <= whole.rules.max_migration_rate * whole.state.finish_time[0]
+        assert whole.state.n_migrated[0] <= whole.rules.max_migration_rate * whole.state.finish_time[0]
