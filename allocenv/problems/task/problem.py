@@ -398,7 +398,7 @@ class Task(Problem[Episode, Mission]):
         rules = self.rules  # validates the preset and the mode
         self._size_ranges()  # validates the sizes
         if self.observation == "raw" and rules.leave_individually:
-            raise ValueError("Expected commit 'team' with observation 'raw', got commit 'single'.")
+            raise ValueError("Observation 'raw' requires that teams leave together, got commit 'single'.")
 
     def _resolve_action(self) -> None:
         """Fill in the default `action`, and reject incompatible parameters."""
