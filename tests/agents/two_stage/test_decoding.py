@@ -48,7 +48,7 @@ def expect_as_encoded_afresh(policy, batch):
     seen = batch.observe()
     fresh = Scorer(policy.network, seen)
     fresh.slot_logits(seen)
-    for name in ("slots", "slot_hidden", "bins", "real", "global_view"):
+    for name in ("slots", "slot_hidden", "bins", "is_real_bin", "global_view"):
         assert np.array_equal(getattr(policy._scorer.encoding, name), getattr(fresh.encoding, name)), name
 
 
