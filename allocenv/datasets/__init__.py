@@ -1,1 +1,1 @@
-"""The published data of the benchmarks: where it comes from, and how `allocenv data get` downloads and converts it."""
+"""The published benchmark data sets, and the code behind `allocenv data get` that downloads and converts them."""

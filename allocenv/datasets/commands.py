@@ -1,4 +1,4 @@
-"""What `allocenv data` and `allocenv data get` do and print."""
+"""The implementation of `allocenv data` and `allocenv data get`."""
 
 import os
 from collections.abc import Sequence
@@ -31,33 +31,33 @@ def print_datasets() -> None:
 
 
 def select_datasets(names: Sequence[str]) -> dict[str, Dataset]:
-    """Return the data sets that match any of the names, in the order of the registry.
+    """Return the data sets that match any of the names, in registry order.
 
-    A name is that of a data set, that of a problem, or a path below the data folder. No names stand for all problems.
-    The name of a problem does not select data sets with an `opt_in_reason`.
+    Each name is a data set name, a problem name, or a path relative to the data folder. An empty list selects all
+    problems. A problem name does not select data sets that have an `opt_in_reason`.
 
     Raises:
         ValueError: a name matches no data set.
     """
-    selected = set()
+    selected_keys = set()
     for name in names or {dataset.problem for dataset in DATASETS.values()}:
         matches = {key for key, dataset in DATASETS.items() if name == key or _is_covered_by(name, dataset)}
         if not matches:
-            raise ValueError(f"Expected names of data sets among {', '.join(DATASETS)}; got {name!r}.")
-        selected |= matches
-    return {key: dataset for key, dataset in DATASETS.items() if key in selected}
+            raise ValueError(f"Expected data set names among {', '.join(DATASETS)}; got {name!r}.")
+        selected_keys |= matches
+    return {key: dataset for key, dataset in DATASETS.items() if key in selected_keys}
 
 
 def get_datasets(names: Sequence[str], mirror: str | None = None) -> bool:
-    """Download data sets into the data folder, unless they are there and intact. Return whether all are present now.
+    """Download any missing or corrupt data sets into the data folder. Return whether all are now present.
 
     Args:
-        names: as in `select_datasets`.
-        mirror: as in `download`.
+        names: the data sets, problems or paths to download; see `select_datasets`.
+        mirror: a base URL to use instead of GitHub; see `download`.
 
     Raises:
         ValueError: a name is unknown, or the data folder cannot be created or written.
-        HostError: the host cannot be reached, or refuses further requests for now.
+        HostError: the host cannot be reached, or is rate-limiting requests.
     """
     datasets = select_datasets(names)
     folder = _writable_data_folder()
@@ -68,7 +68,7 @@ def get_datasets(names: Sequence[str], mirror: str | None = None) -> bool:
         if dataset.opt_in_reason:
             console.print(f"Note on {name}: {dataset.opt_in_reason}.")
 
-    failed = []
+    failed_names = []
     for name, dataset in datasets.items():
         if is_downloaded(dataset, folder):
             console.print(f"{name}: already downloaded.")
@@ -81,18 +81,20 @@ def get_datasets(names: Sequence[str], mirror: str | None = None) -> bool:
         except (DownloadError, ImportError, OSError) as error:
             hint = f". Install it first: pip install {error.name}" if isinstance(error, ImportError) else ""
             console.print(f"{name}: {error}{hint}", soft_wrap=True)
-            failed.append(name)
+            failed_names.append(name)
         else:
             console.print(f"{name}: {dataset.description}.")
             console.print(f"  Licence: {dataset.licence}. Cite: {dataset.cite}.", soft_wrap=True)
 
-    if failed:
-        console.print(f"Not downloaded: {', '.join(failed)}. To retry: allocenv data get {' '.join(failed)}")
-    return not failed
+    if failed_names:
+        console.print(
+            f"Not downloaded: {', '.join(failed_names)}. To retry: allocenv data get {' '.join(failed_names)}"
+        )
+    return not failed_names
 
 
 def _is_covered_by(name: str, dataset: Dataset) -> bool:
-    """Return whether the name is the data set's problem, one of its files, or a folder above one."""
+    """Return whether the name is the data set's problem, one of its files, or a parent folder of one."""
     if name == dataset.problem:
         return not dataset.opt_in_reason
     return any(Path(file).is_relative_to(name) for file in dataset.files)
@@ -104,7 +106,7 @@ def _writable_data_folder() -> Path:
         folder.mkdir(parents=True, exist_ok=True)
 
     if not (folder.is_dir() and os.access(folder, os.W_OK)):
-        raise ValueError(f"{folder}: expected a data folder that can be written. Set ALLOCENV_DATA to another.")
+        raise ValueError(f"{folder}: expected a writable data folder. Set ALLOCENV_DATA to a different path.")
     return folder
 
 

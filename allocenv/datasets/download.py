@@ -1,4 +1,4 @@
-"""Downloading one data set: its originals are fetched, verified, converted and written into the data folder."""
+"""Download one data set: fetch and verify the original files, convert them, and write them to the data folder."""
 
 import io
 import lzma
@@ -16,8 +16,8 @@ from allocenv.utils.io import compress, decompress, write_atomically
 FILE_HOST = "https://raw.githubusercontent.com"
 ARCHIVE_HOST = "https://github.com"
 
-# More originals than this come as one archive, because GitHub limits how many files an anonymous client gets per hour.
-MAX_SINGLE_FILES = 3
+# Data sets with more files than this are fetched as one archive, because GitHub rate-limits anonymous clients.
+MAX_INDIVIDUAL_DOWNLOADS = 3
 
 
 def is_downloaded(dataset: Dataset, folder: Path) -> bool:
@@ -35,17 +35,17 @@ def download(
     mirror: str | None = None,
     on_progress: ProgressCallback = lambda n_bytes, wait_seconds: None,
 ) -> None:
-    """Fetch the originals of a data set, verify them, and write the files that are made from them.
+    """Fetch and verify a data set's original files, then convert them and write the results.
 
     Args:
-        dataset: what to fetch.
+        dataset: the data set to download.
         folder: the data folder, which is created if necessary.
-        mirror: a URL with OWNER/NAME/COMMIT/PATH below it, to use instead of GitHub. It may be a `file://` URL.
-        on_progress: called as bytes arrive, and before each wait.
+        mirror: a base URL to use instead of GitHub, laid out as OWNER/NAME/COMMIT/PATH. `file://` URLs work too.
+        on_progress: a callback invoked as bytes arrive, and before each wait.
 
     Raises:
         DownloadError: the data set is not available, or differs from what was published. The folder is unchanged.
-        HostError: the host cannot be reached, or refuses further requests for now.
+        HostError: the host cannot be reached, or is rate-limiting requests.
         OSError: the files cannot be written.
     """
     originals = _fetch_originals(dataset, mirror, on_progress)
@@ -59,7 +59,7 @@ def download(
 
     contents = dataset.convert(originals)
     if content_checksum(contents) != dataset.content_sha256:
-        raise DownloadError("The converted files differ from those that the benchmarks were run on.")
+        raise DownloadError("The converted files differ from the files used for the benchmarks.")
 
     for file, content in zip(dataset.files, contents, strict=True):
         write_atomically(folder / file, compress(file, content))
@@ -74,7 +74,7 @@ def joined_checksum(contents: Iterable[bytes]) -> str:
 
 
 def content_checksum(contents: Iterable[bytes]) -> str:
-    """Return `joined_checksum` after decompressing, because compressed bytes differ between versions of libraries."""
+    """Return `joined_checksum` after decompressing, because compressed bytes differ between library versions."""
     return joined_checksum(decompress(content) for content in contents)
 
 
@@ -84,32 +84,32 @@ def _file_url(dataset: Dataset, path: str, mirror: str | None) -> str:
 
 def _fetch_originals(dataset: Dataset, mirror: str | None, on_progress: ProgressCallback) -> dict[str, bytes]:
     """Return the content of each original by its path, in the data set's order."""
-    archived = {}
-    if len(dataset.originals) > MAX_SINGLE_FILES:
-        archived = _fetch_from_archive(dataset, mirror, on_progress)
+    archive_files = {}
+    if len(dataset.originals) > MAX_INDIVIDUAL_DOWNLOADS:
+        archive_files = _fetch_from_archive(dataset, mirror, on_progress)
 
     originals = {}
     for path in dataset.originals:
-        if path in archived:
-            originals[path] = archived[path]
+        if path in archive_files:
+            originals[path] = archive_files[path]
         else:
             originals[path] = fetch_url(_file_url(dataset, path, mirror), on_progress)
     return originals
 
 
 def _fetch_from_archive(dataset: Dataset, mirror: str | None, on_progress: ProgressCallback) -> dict[str, bytes]:
-    """Return the originals that the repository's archive holds; none if it is missing or damaged."""
+    """Return the originals found in the repository archive, or nothing if it is missing or corrupt."""
     url = f"{mirror or ARCHIVE_HOST}/{dataset.repository}/archive/{dataset.commit}.tar.gz"
     try:
         return _extract(fetch_url(url, on_progress), dataset.originals)
     except HostError:
         raise
     except (DownloadError, tarfile.TarError, EOFError, OSError):
-        return {}  # a mirror may hold only the single files
+        return {}  # a mirror may hold only the individual files
 
 
 def _extract(archive: bytes, paths: Collection[str]) -> dict[str, bytes]:
-    """Return the files of an archive that have these paths below its top folder."""
+    """Extract the given paths, which are relative to the archive's top-level folder."""
     contents = {}
     with tarfile.open(fileobj=io.BytesIO(archive), mode="r:gz") as tar:
         for member in tar:

@@ -1,6 +1,6 @@
-"""Reading a URL, with retries after temporary errors.
+"""Fetch a URL, retrying after transient errors.
 
-pooch does not fit here: it cannot read `file://` mirrors, ignores `Retry-After`, and retries even a 404.
+We do not use pooch: it cannot read `file://` mirrors, ignores `Retry-After`, and retries even a 404.
 """
 
 import time
@@ -24,7 +24,7 @@ DEFAULT_RETRY_AFTER_SECONDS = 10.0  # if a busy host does not say how long to wa
 MAX_WAIT_SECONDS = 90.0  # if it asks for more, the user is told to come back later
 TEMPORARY_STATUSES = (429, 500, 502, 503, 504)
 
-#: Called with the number of bytes that have just arrived, and the seconds of a wait that is about to begin.
+#: Called with the number of bytes just received and the length of any upcoming wait, in seconds.
 ProgressCallback: TypeAlias = Callable[[int, float], None]
 
 
@@ -33,7 +33,7 @@ class DownloadError(ValueError):
 
 
 class HostError(DownloadError):
-    """The host cannot be reached, or refuses further requests for now. Other data sets would fail too."""
+    """The host cannot be reached, or is rate-limiting requests. Other data sets would fail too."""
 
 
 def fetch_url(url: str, on_progress: ProgressCallback) -> bytes:
@@ -41,7 +41,7 @@ def fetch_url(url: str, on_progress: ProgressCallback) -> bytes:
 
     Raises:
         DownloadError: the file is not available, or the connection broke every time.
-        HostError: the host cannot be reached, or refuses further requests for now.
+        HostError: the host cannot be reached, or is rate-limiting requests.
     """
     attempt = 1
     while True:  # `_retry_delay` raises an error after the last attempt
@@ -88,7 +88,7 @@ def _retry_delay(url: str, error: Exception, is_last_attempt: bool) -> float:
         if wait_seconds > MAX_WAIT_SECONDS or (error.code == HTTPStatus.TOO_MANY_REQUESTS and is_last_attempt):
             minutes = max(1, round(wait_seconds / 60))
             raise HostError(
-                f"{host} takes no more requests for {minutes} min: run the same command again then; "
+                f"{host} is rate-limiting requests. Run the same command again in {minutes} min; "
                 "it resumes where it stopped."
             ) from None
 
@@ -97,7 +97,7 @@ def _retry_delay(url: str, error: Exception, is_last_attempt: bool) -> float:
             raise DownloadError(f"{url}: {error.reason}") from None
         if is_last_attempt:
             raise HostError(
-                f"{host} cannot be reached ({error.reason}). Name a mirror with --base, or copy the data folder "
+                f"{host} cannot be reached ({error.reason}). Specify a mirror with --base, or copy the data folder "
                 "from another machine."
             ) from None
 
@@ -107,7 +107,7 @@ def _retry_delay(url: str, error: Exception, is_last_attempt: bool) -> float:
 
 
 def _retry_after(error: HTTPError) -> float:
-    """Return the seconds that a response asks to wait. Its header holds a number or a date."""
+    """Return the response's Retry-After delay in seconds. The header holds either a number or a date."""
     header = error.headers.get("Retry-After") or ""
     if header.isdecimal():
         return float(header)

@@ -1,4 +1,4 @@
-"""The published data sets of the benchmarks: their sources, their licences, and the files that are made from them."""
+"""The published benchmark data sets: their sources, licences and converted files."""
 
 from typing import NamedTuple
 
@@ -6,20 +6,20 @@ from allocenv.datasets.converters import budget, common, storage, task
 
 
 class Dataset(NamedTuple):
-    """Files of a public GitHub repository, pinned to a commit, and the data files that are made from them."""
+    """Files in a public GitHub repository, pinned to a commit, and the data files converted from them."""
 
     problem: str
     description: str
-    licence: str  # of the data, or of the repository that contains it
+    licence: str  # the data's own licence, or else the repository's
     cite: str
     repository: str  # OWNER/NAME
     commit: str
     originals: tuple[str, ...]  # paths in the repository
-    sha256: str  # of the originals, joined in this order
-    files: tuple[str, ...]  # paths below the data folder
-    content_sha256: str  # of the files, decompressed and joined
-    convert: common.Converter = common.copy  # makes the files from the originals
-    opt_in_reason: str = ""  # why the data set is downloaded only when it is named
+    sha256: str  # checksum of the originals, concatenated in order
+    files: tuple[str, ...]  # output paths, relative to the data folder
+    content_sha256: str  # checksum of the output files, decompressed and concatenated
+    convert: common.Converter = common.copy  # converts the originals to the output files
+    opt_in_reason: str = ""  # why the data set is downloaded only when requested by name
 
 
 _ROUTING_IDS = [i for i in range(50) if i % 3 != 2]  # our published results use two of every three problems
@@ -68,7 +68,7 @@ DATASETS: dict[str, Dataset] = {
     ),
     "cloudphysics": Dataset(
         problem="storage",
-        description="a VMware virtual disk, 2 h, reads and writes with times",
+        description="a VMware virtual disk, 2 h, timestamped reads and writes",
         licence="GPL-3.0 (repository)",
         cite="Waldspurger et al., SHARDS, FAST 2015",
         repository="cacheMon/libCacheSim",
@@ -106,8 +106,8 @@ DATASETS: dict[str, Dataset] = {
     ),
     "OLTP": Dataset(
         problem="storage",
-        description="a CODASYL database, reads of pages without times",
-        licence="none, to be cited",
+        description="a CODASYL database, page reads without timestampstamps",
+        licence="none; please cite",
         cite="Megiddo and Modha, ARC, FAST 2003",
         repository="moka-rs/cache-trace",
         commit="ef0a9de8cf0202a1f2fee186a0af497774b0f0a9",
@@ -119,8 +119,8 @@ DATASETS: dict[str, Dataset] = {
     ),
     "P2": Dataset(
         problem="storage",
-        description="a Windows NT workstation, reads without times",
-        licence="none, to be cited",
+        description="a Windows NT workstation, reads without timestamps",
+        licence="none; please cite",
         cite="Megiddo and Modha, ARC, FAST 2003",
         repository="moka-rs/cache-trace",
         commit="ef0a9de8cf0202a1f2fee186a0af497774b0f0a9",
@@ -132,8 +132,8 @@ DATASETS: dict[str, Dataset] = {
     ),
     "P3": Dataset(
         problem="storage",
-        description="a Windows NT workstation, reads without times",
-        licence="none, to be cited",
+        description="a Windows NT workstation, reads without timestamps",
+        licence="none; please cite",
         cite="Megiddo and Modha, ARC, FAST 2003",
         repository="moka-rs/cache-trace",
         commit="ef0a9de8cf0202a1f2fee186a0af497774b0f0a9",
@@ -184,7 +184,7 @@ DATASETS: dict[str, Dataset] = {
     ),
     "heteromrta": Dataset(
         problem="task",
-        description="34 coalition routing problems: 15 robots of 5 skills, 20 tasks",
+        description="34 coalition routing problems: 15 robots, 5 skills, 20 tasks",
         licence="Apache-2.0",
         cite="Dai et al., Heterogeneous Multi-robot Task Allocation and Scheduling, RA-L 2025",
         repository="FansenMeng3044/HeteroMRTA",
@@ -211,7 +211,7 @@ DATASETS: dict[str, Dataset] = {
         files=("task/taskalloc_presets.json",),
         content_sha256="5a88c882543a74deca54c09515bbccea349024297df8bbab5dc211a014d08d86",
         convert=task.taskalloc_presets,
-        opt_in_reason="its repository has no licence: use it to compare on your own machine, do not pass it on",
+        opt_in_reason="its repository has no licence: use it for local comparisons only, and do not redistribute it",
     ),
     "grpo": Dataset(
         problem="budget",

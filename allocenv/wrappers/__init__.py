@@ -1,4 +1,4 @@
 """Adapters from a `Batch` to Gymnasium (`single`, `vector`), Stable-Baselines3, PettingZoo and RLlib.
 
-They hold no rules of any problem. The other modules of this package contain what the adapters share.
+The adapters contain no problem-specific logic. The remaining modules are shared helpers.
 """

@@ -1,4 +1,4 @@
-"""Conversions between the arguments, observations and actions of RL libraries and those of a `Batch`."""
+"""Convert arguments, observations and actions between the formats of RL libraries and `Batch`."""
 
 from collections.abc import Mapping
 from typing import Any, TypeAlias
@@ -14,11 +14,11 @@ ObsDict: TypeAlias = dict[str, Array]  # an observation as Gymnasium's `Dict` sp
 
 
 def as_problem(problem: str | Problem, params: Mapping[str, Any]) -> Problem:
-    """Return the problem itself, or create the problem of this name with these parameters."""
+    """Return a `Problem` unchanged, or create one from its name and parameters."""
     if isinstance(problem, str):
         return make_problem(problem, **params)
     if params:
-        raise ValueError(f"Expected parameters only beside the name of a problem, got {', '.join(params)}.")
+        raise ValueError(f"Expected parameters only with a problem name, got {', '.join(params)}.")
     return problem
 
 
@@ -30,7 +30,7 @@ def as_dict(observation: Observation) -> ObsDict:
 
 
 def from_dict(obs: Mapping[str, Array]) -> Observation:
-    """Return the inverse of `as_dict`, again without copying. Further keys are ignored."""
+    """Invert `as_dict`, again without copying. Extra keys are ignored."""
     observation = Observation._make(obs[name] for name in Observation._fields)
     return observation._replace(slot_mask=observation.slot_mask.view(np.bool_))
 
@@ -41,7 +41,7 @@ def copy_row(obs: Mapping[str, Array], row: int) -> ObsDict:
 
 
 def one_slot_choices(batch: Batch) -> ObsDict:
-    """Return the keys that the observation of a problem with one slot has in addition; for other problems, none.
+    """Return the extra observation entries for a single-slot problem, or an empty dict for other problems.
 
     They are `placements`, [B, N * V, P], and `action_mask`, [B, N * V].
     """
@@ -56,7 +56,7 @@ def one_slot_choices(batch: Batch) -> ObsDict:
 
 
 def action_masks(batch: Batch, slot_mask: BoolArray) -> BoolArray:
-    """Return the action masks in sb3-contrib's format: the masks of an action's parts side by side.
+    """Return the action masks in sb3-contrib's format: the masks for each action dimension, concatenated.
 
     With one slot, the result is exact, [B, N * V]. Otherwise it is [B, S + N * V]: `slot_mask`, [B, S], followed by
     True for every placement, because which ones are legal depends on the slot. `TwoStepBatch` has exact masks.
@@ -65,12 +65,12 @@ def action_masks(batch: Batch, slot_mask: BoolArray) -> BoolArray:
     if sizes.slots == 1:
         return batch.placement_mask(np.zeros(batch.n, np.int32))
 
-    any_placement = np.ones((batch.n, sizes.placements), np.bool_)
-    return np.concatenate([slot_mask, any_placement], axis=1)
+    all_placements = np.ones((batch.n, sizes.placements), np.bool_)
+    return np.concatenate([slot_mask, all_placements], axis=1)
 
 
 def as_pairs(actions: ArrayLike, n_rows: int, sizes: Sizes) -> IntArray:
-    """Return one action of `spaces.action_space` per row as a new array of pairs (slot, placement), [B, 2].
+    """Convert one `spaces.action_space` action per row to a new array of (slot, placement) pairs, [B, 2].
 
     Raises:
         ValueError: the actions have the wrong shape.

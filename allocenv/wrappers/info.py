@@ -1,7 +1,7 @@
 """A problem's metrics as entries of an environment's `info`.
 
-Infos are flat and hold NumPy values, so that every tool can stack them: Gymnasium's vector environments make an array
-of each key, and TorchRL a tensor. A flag is an array of shape (), because Gymnasium would store other NumPy booleans
+Infos are flat and hold NumPy values, so that every tool can stack them: Gymnasium's vector environments build an array
+per key, and TorchRL builds a tensor. Flags are 0-d arrays, because Gymnasium would store other NumPy booleans
 as objects.
 """
 
@@ -22,18 +22,18 @@ def metric_infos(metrics: Mapping[str, float]) -> Info:
     return {_info_key(name): np.float64(value) for name, value in metrics.items()}
 
 
-def vector_metric_infos(batch: Batch, included: BoolArray) -> dict[str, Array]:
-    """Return the metrics of the included rows, [B], as entries of a vector environment's `infos`.
+def vector_metric_infos(batch: Batch, row_mask: BoolArray) -> dict[str, Array]:
+    """Return the metrics of the rows in `row_mask`, [B], as entries of a vector environment's `infos`.
 
     As Gymnasium requires, each key holds an array [B], and `_KEY` is the mask of the rows that have a value.
     """
     infos: dict[str, Array] = {}
-    for row in np.flatnonzero(included).tolist():
+    for row in np.flatnonzero(row_mask).tolist():
         metrics = batch.problem.metrics(batch.state, row)
         for key, value in metric_infos(metrics).items():
             infos.setdefault(key, np.zeros(batch.n))[row] = value
 
-    masks = {f"_{key}": included.copy() for key in infos}
+    masks = {f"_{key}": row_mask.copy() for key in infos}
     return infos | masks
 
 

@@ -1,4 +1,4 @@
-"""The PettingZoo environment of a problem: several agents share one instance, and each has its own slots."""
+"""A PettingZoo wrapper: several agents share one instance, and each has its own slots."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -19,7 +19,7 @@ INVALID_SLOT = -1
 
 
 class MultiAgentEnv(ParallelEnv):  # type: ignore[misc]
-    """A PettingZoo parallel environment of a problem with `agent_slots`.
+    """A PettingZoo parallel environment for problems that define `agent_slots`.
 
     Hybrid storage has two agents, `migration` and `placement` (Harmonia, arXiv 2503.20507). Here they act at random:
 
@@ -31,11 +31,13 @@ class MultiAgentEnv(ParallelEnv):  # type: ignore[misc]
             actions = {agent: env.action_space(agent).sample() for agent in env.agents}
             observations, rewards, terminations, truncations, infos = env.step(actions)
 
-    An agent observes its own slots, all bins and the context, under the keys of `spaces.state_space`. An agent with one
-    slot always acts: Discrete(N * V). An agent with several slots may pass: MultiDiscrete([its slots + 1, N * V]),
-    where the last slot index passes.
+    An agent observes its own slots, all bins and the context, under the keys of `spaces.state_space`. Its action space
+    is:
 
-    Within a step, all agents choose from the same observation, and their actions are carried out in the problem's
+    - Discrete(N * V) if it has one slot. Such an agent always acts.
+    - MultiDiscrete([n_slots + 1, N * V]) if it has several. The last slot index means "pass".
+
+    Within a step, all agents choose from the same observation, and their actions are applied in the problem's
     order. Every agent gets the sum of the rewards, because they share one objective.
 
     An agent's info holds `illegal` for its own action, `metrics/objective` and the problem's other metrics, and
@@ -44,7 +46,7 @@ class MultiAgentEnv(ParallelEnv):  # type: ignore[misc]
     Args:
         problem: a name such as `storage`, `module:Class`, or a `Problem`.
         render_mode: `ansi`, `rgb_array`, `human` or None.
-        params: the parameters of a named problem.
+        params: the problem's parameters, if it is given by name.
     """
 
     metadata = {"render_modes": RENDER_MODES, "render_fps": RENDER_FPS, "name": "allocenv"}  # noqa: RUF012
@@ -56,7 +58,7 @@ class MultiAgentEnv(ParallelEnv):  # type: ignore[misc]
 
         self.slots = {agent: list(slots) for agent, slots in self.problem.agent_slots.items()}
         if not self.slots:
-            raise ValueError("Expected a problem whose slots belong to agents; this one has none.")
+            raise ValueError("Expected a problem whose slots belong to agents, but its agent_slots is empty.")
 
         self.batch = Batch(self.problem, 1)
         self.possible_agents = list(self.slots)
@@ -105,7 +107,7 @@ class MultiAgentEnv(ParallelEnv):  # type: ignore[misc]
     def step(
         self, actions: Mapping[str, ArrayLike]
     ) -> tuple[dict[str, ObsDict], dict[str, float], dict[str, bool], dict[str, bool], dict[str, Info]]:
-        """Carry out each agent's action. Return observations, rewards, terminations, truncations and infos by agent."""
+        """Apply each agent's action. Return observations, rewards, terminations, truncations and infos by agent."""
         total_reward = 0.0
         terminated = False
         truncated = False

@@ -1,4 +1,4 @@
-"""The reference page of an environment, generated from the problem's code in the layout of Gymnasium's own pages."""
+"""Generate an environment's reference page from the problem's code, in the style of Gymnasium's documentation."""
 
 import re
 from collections.abc import Sequence
@@ -29,23 +29,23 @@ _SECTION_TITLE = re.compile(rf"^({'|'.join(SECTIONS)}):[ \n]", re.MULTILINE)
 
 
 def environment_page(name: str, picture: str | None = None) -> str:
-    """Return the page of a built-in problem's default environment as Markdown.
+    """Return the Markdown page for a built-in problem's default environment.
 
     Args:
         name: the problem's name, such as `vm`.
-        picture: the address of an image to show below the description.
+        picture: the URL of an image to show below the description.
 
     Raises:
-        ValueError: an unknown problem, or one whose docstring lacks a section.
+        ValueError: the problem is unknown, or its docstring lacks a section.
     """
     problem_class = PROBLEMS.find(name)
     problem = problem_class()
     entry = REGISTRY[name]
 
     description, sections = split_sections(getdoc(problem_class) or "")
-    missing = [f"`{title}:`" for title in SECTIONS if title not in sections]
-    if missing:
-        raise ValueError(f"{problem_class.__name__}: expected {', '.join(missing)} in its docstring.")
+    missing_titles = [f"`{title}:`" for title in SECTIONS if title not in sections]
+    if missing_titles:
+        raise ValueError(f"{problem_class.__name__}: expected {', '.join(missing_titles)} in its docstring.")
 
     env_id = entry.two_step_env_name if entry.two_step else entry.env_name
     space = two_step_space(problem.sizes) if entry.two_step else observation_space(problem.sizes)
@@ -56,7 +56,7 @@ def environment_page(name: str, picture: str | None = None) -> str:
         paragraphs.append(f"![An episode of {entry.env_name}]({picture})")
     paragraphs += [
         f'```python\nenv = allocenv.make("{name}")  # or:\nenv = gymnasium.make("allocenv:allocenv/{env_id}")\n```',
-        "Spaces and features are those of the default arguments.",
+        "Spaces and features are shown for the default arguments.",
         "## Action space",
         _describe_action_space(problem, entry),
         _capitalize(sections["Action"]),
@@ -122,12 +122,12 @@ def _feature_list(key: str, feature_names: Sequence[str]) -> str:
 
 
 def _argument_list(problem_class: type, args_section: str) -> str:
-    """Return the section `Args` of a problem's docstring as a list, with the default of each argument."""
+    """Return the `Args` section of a problem's docstring as a list, with the default of each argument."""
     defaults = {field.name: field.default for field in fields(problem_class)}
 
     def list_item(match: re.Match[str]) -> str:
         name = match[1]
         return f"- `{name}={defaults[name]!r}`:"
 
-    unwrapped = re.sub(r"\n +", " ", args_section)
-    return re.sub(r"^(\w+):", list_item, unwrapped, flags=re.MULTILINE)
+    unwrapped_text = re.sub(r"\n +", " ", args_section)
+    return re.sub(r"^(\w+):", list_item, unwrapped_text, flags=re.MULTILINE)

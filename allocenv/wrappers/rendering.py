@@ -9,7 +9,7 @@ from allocenv.utils.plotting import to_pixels
 
 HUMAN = "human"
 VECTOR_RENDER_MODES = ["ansi", "rgb_array"]
-RENDER_MODES = [*VECTOR_RENDER_MODES, HUMAN]  # in mode `human`, a single environment renders itself at every step
+RENDER_MODES = [*VECTOR_RENDER_MODES, HUMAN]  # in `human` mode, a single environment renders itself at every step
 RENDER_FPS = 4
 
 _CLEAR_SCREEN = "\x1b[H\x1b[2J"

@@ -5,7 +5,7 @@
     rllib.register()
     config = (
         PPOConfig()
-        .environment("allocenv/storage", env_config={"source": "prxy_1"})  # the parameters of the problem
+        .environment("allocenv/storage", env_config={"source": "prxy_1"})  # problem parameters
         .env_runners(
             num_env_runners=2,
             num_envs_per_env_runner=64,
@@ -17,7 +17,7 @@
 With `vector_entry_point`, a runner steps its environments as one batch. `allocenv/<problem>-two-step` takes the slot
 and the placement in two steps, for algorithms with Discrete actions such as DQN; it is not vectorised.
 
-To train the agents of this package, use `allocenv train CONFIG --engine ray`: it is faster, and uses the action masks.
+To train this package's agents, use `allocenv train CONFIG --engine ray`: it is faster, and uses the action masks.
 """
 
 from collections.abc import Mapping

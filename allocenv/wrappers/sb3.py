@@ -1,4 +1,4 @@
-"""The Stable-Baselines3 VecEnv of a problem: one batch, without environment objects or subprocesses."""
+"""A Stable-Baselines3 VecEnv backed by a single `Batch`, without per-environment objects or subprocesses."""
 
 import time
 from collections.abc import Sequence
@@ -29,17 +29,17 @@ from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
 
 class AllocVecEnv(VecEnv):
-    """A VecEnv whose actions are pairs (slot, placement), or placements if the problem has one slot.
+    """A VecEnv whose actions are (slot, placement) pairs, or placements if the problem has one slot.
 
     Every info holds `illegal`. A row whose episode ends restarts in the same step, as SB3 expects. Its info then also
     holds `terminal_observation`, `TimeLimit.truncated`, `metrics/objective` and the other metrics, and `episode`. As
-    with SB3's Monitor, `episode` has the return `r`, the length `l` and the seconds `t`; it repeats the metrics.
+    with SB3's Monitor, `episode` has the return `r`, the length `l` and the elapsed seconds `t`, plus the metrics.
 
     Args:
-        problem: the problem of all rows.
+        problem: the problem that every row runs.
         n_envs: the number of rows, B.
-        seed: the seed of the rows' generators.
-        threads: how many threads share the rows. Only the speed depends on it.
+        seed: the seed for the per-row random generators.
+        threads: the number of threads that step the rows. It does not affect the results.
         render_mode: `ansi`, `rgb_array`, `human` or None.
     """
 
@@ -109,7 +109,7 @@ class AllocVecEnv(VecEnv):
     def env_method(
         self, method_name: str, *method_args: Any, indices: VecEnvIndices = None, **method_kwargs: Any
     ) -> list[Any]:
-        """Return `action_masks` of the requested rows. There are no environment objects with other methods."""
+        """Call `action_masks` for the requested rows. No other method is supported."""
         if method_name != "action_masks":
             raise AttributeError(f"Expected the method 'action_masks', got {method_name!r}.")
 
@@ -125,7 +125,7 @@ class AllocVecEnv(VecEnv):
         return [value for _ in self._get_indices(indices)]
 
     def set_attr(self, attr_name: str, value: Any, indices: VecEnvIndices = None) -> None:
-        raise AttributeError(f"Expected no attribute to be set on single rows of a batch, got {attr_name!r}.")
+        raise AttributeError(f"Cannot set {attr_name!r}: the rows of a batch have no attributes of their own.")
 
     def env_is_wrapped(self, wrapper_class: type[Any], indices: VecEnvIndices = None) -> list[bool]:
         """Return True for each row if the wrapper is SB3's Monitor, whose statistics this class keeps itself."""
@@ -145,7 +145,7 @@ class AllocVecEnv(VecEnv):
         self.batch.close()
 
     def state_dict(self) -> dict[str, Any]:
-        """Return a copy of everything that determines the future."""
+        """Return a copy of the full state, for resuming later."""
         return {
             "batch": self.batch.state_dict(),
             "returns": self._episode_returns.copy(),
@@ -247,7 +247,7 @@ def make_sb3(
 ) -> AllocVecEnv:
     """Create a Stable-Baselines3 VecEnv. By default its actions are Discrete, with exact masks.
 
-    `problem`, `two_step` and `params` are as in `make`, and the other arguments as in `AllocVecEnv`.
+    `problem`, `two_step` and `params` are described in `make`, and the other arguments in `AllocVecEnv`.
     """
     problem = as_problem(problem, params)
     env_class = TwoStepVecEnv if is_two_step(problem, two_step) else AllocVecEnv

@@ -1,4 +1,4 @@
-"""The seeds that `reset` accepts, and the random generators that they give the rows of a batch."""
+"""Turn the `seed` argument of `reset` into per-row random generators."""
 
 import operator
 from collections.abc import Sequence
@@ -14,11 +14,11 @@ Seeds: TypeAlias = int | Sequence[int | None] | Array | None
 def row_generators(seeds: Seeds, n_rows: int) -> list[np.random.Generator | None]:
     """Return a new generator for each row, or None where a row keeps its generator.
 
-    An integer seeds the whole batch: each row draws from `[seed, row]`. A sequence or an array holds a seed or None for
-    each row, which then starts like a single environment with that seed.
+    An integer seeds the whole batch: each row is seeded with `[seed, row]`. A sequence or an array holds a seed or None
+    for each row, which then starts like a single environment with that seed.
 
     Raises:
-        ValueError: there is not one seed per row, or a seed is not a non-negative integer.
+        ValueError: the number of seeds is wrong, or a seed is not a non-negative integer.
     """
     if seeds is None:
         return [None] * n_rows
@@ -34,7 +34,7 @@ def row_generators(seeds: Seeds, n_rows: int) -> list[np.random.Generator | None
 
 
 def batch_seed(seeds: Seeds) -> int | None:
-    """Return the seed of the whole batch; None if there is no seed, or one for each row."""
+    """Return the seed shared by the whole batch, or None if `seeds` is None or gives per-row seeds."""
     if seeds is None or np.asarray(seeds, object).ndim > 0:
         return None
     return validate_seed(seeds)

@@ -1,4 +1,4 @@
-"""The Gymnasium environment of a problem: a batch of one row."""
+"""Gymnasium environments, backed by a `Batch` with a single row."""
 
 from typing import Any
 
@@ -20,9 +20,9 @@ from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 class AllocEnv(gymnasium.Env[ObsDict, Any]):
     """A Gymnasium environment that runs one instance of a problem at a time.
 
-    An action is a pair (slot, placement), MultiDiscrete([S, N * V]). If the problem has one slot, it is the placement
+    An action is a (slot, placement) pair, MultiDiscrete([S, N * V]). If the problem has one slot, it is the placement
     alone, Discrete(N * V). An illegal action never raises: it has no effect, is penalised and sets `info["illegal"]`.
-    Which placements are legal depends on the slot, and a mask of MultiDiscrete cannot express that. So call
+    Which placements are legal depends on the slot, which a MultiDiscrete mask cannot express. Either call
     `placement_mask(slot)` after choosing the slot, or use `TwoStepEnv`.
 
     `info` has the same keys after `reset` and after `step`:
@@ -32,13 +32,13 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
     - `slot_mask`: int8 [S], the slots with at least one legal placement. A problem with one slot has `action_mask`
       instead, int8 [N * V]; its observation then holds `action_mask` and `placements` too.
 
-    `reset(seed=s)` starts the same episode as row 0 of any `Batch` with the seed s. `copy.deepcopy` and `pickle` give
+    `reset(seed=s)` starts the same episode as row 0 of any `Batch` with seed s. `copy.deepcopy` and `pickle` give
     an independent environment that continues from the same state.
 
     Args:
         problem: a name such as `vm`, `module:Class`, or a `Problem`.
         render_mode: `ansi`, `rgb_array`, `human` or None.
-        params: the parameters of a named problem.
+        params: the problem's parameters, if it is given by name.
     """
 
     metadata = {"render_modes": RENDER_MODES, "render_fps": RENDER_FPS}  # noqa: RUF012
@@ -78,7 +78,7 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
         return obs, self._info(obs, illegal=False)
 
     def step(self, action: ArrayLike) -> tuple[ObsDict, float, bool, bool, Info]:
-        """Carry out an action. Return the observation, the reward, `terminated`, `truncated` and `info`."""
+        """Apply an action. Return the observation, the reward, `terminated`, `truncated` and `info`."""
         outcome = self._apply(action)
         obs = self._observe()
         info = self._info(obs, outcome.illegal.item(0))
@@ -88,7 +88,7 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
         return obs, outcome.rewards.item(0), outcome.terminated.item(0), outcome.truncated.item(0), info
 
     def placement_mask(self, slot: int) -> Array:
-        """Return the legal placements of a slot, int8 [N * V], which is the form that `Discrete.sample` takes."""
+        """Return the legal placements of a slot, int8 [N * V], in the format that `Discrete.sample` expects."""
         masks: Array = np.zeros((1, self.problem.sizes.placements), np.int8)
         self._slot_buffer[0] = slot
         self.problem.placement_mask(self.batch.state, self._slot_buffer, masks.view(np.bool_), 0, 1)
@@ -104,7 +104,7 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
     def render(self) -> Any:
         """Return the instance as text (`ansi`) or as an image, uint8 [height, width, 3] (`rgb_array`).
 
-        Return None without a render mode, and in mode `human`, which prints the text.
+        Return None if there is no render mode, or in `human` mode, which prints the text instead.
         """
         return render_row(self.batch, 0, self.render_mode)
 
@@ -158,14 +158,14 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
 
 
 class TwoStepEnv(AllocEnv):
-    """A Gymnasium environment that takes the slot and the placement in two steps, each of Discrete(max(S, N * V)).
+    """A Gymnasium environment that takes the slot and the placement in two steps, each Discrete(max(S, N * V)).
 
     The observation has four more keys:
 
     - `stage`: 0 to choose a slot, 1 to choose its placement.
     - `chosen`: the chosen slot, or -1.
     - `placements`: the features of every placement of the chosen slot.
-    - `action_mask`: the legal choices, which `info` and `action_masks()` repeat.
+    - `action_mask`: the legal choices, also available from `info` and `action_masks()`.
 
     A slot outside the mask is accepted, but then no placement is legal, and the penalty comes with the second step.
     Everything else is as in `AllocEnv`.
@@ -203,12 +203,12 @@ def make(
     Args:
         problem: a name such as `vm`, `module:Class`, or a `Problem`.
         render_mode: `ansi`, `rgb_array`, `human` or None.
-        two_step: whether slot and placement are chosen in two steps; by default, if there are several slots. With
-            False an action is the pair (slot, placement), for which no mask is exact.
-        params: the parameters of a named problem; `allocenv list PROBLEM` shows them.
+        two_step: whether slot and placement are chosen in two steps. Defaults to True if there are several slots. If
+            False, an action is a (slot, placement) pair, which cannot be masked exactly.
+        params: the problem's parameters, if it is given by name; `allocenv list PROBLEM` shows them.
 
     Raises:
-        ValueError: an unknown problem, render mode or value of a parameter.
+        ValueError: the problem or render mode is unknown, or a parameter is invalid.
     """
     problem = as_problem(problem, params)
     env_class = TwoStepEnv if is_two_step(problem, two_step) else AllocEnv
@@ -221,8 +221,8 @@ def make_two_step(problem: str | Problem, render_mode: str | None = None, **para
 
 
 def _instance_option(options: dict[str, Any]) -> Instance | None:
-    """Return the instance among the options of `reset`, if any. Raises ValueError for other options."""
-    unknown = sorted(options.keys() - {"instance"})
-    if unknown:
-        raise ValueError(f"Expected no reset option but 'instance', got {', '.join(unknown)}.")
+    """Return the `instance` reset option, if given. Raises ValueError for any other option."""
+    unknown_options = sorted(options.keys() - {"instance"})
+    if unknown_options:
+        raise ValueError(f"Expected only the reset option 'instance', got {', '.join(unknown_options)}.")
     return options.get("instance")

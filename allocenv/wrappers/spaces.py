@@ -1,4 +1,4 @@
-"""The observation and action spaces of an environment, which depend only on the sizes of its problem.
+"""The observation and action spaces of an environment, derived from the problem's `Sizes`.
 
 S is the number of slots, N of bins, V of variants, and P of features per placement.
 """
@@ -15,7 +15,7 @@ FEATURE_BOUND = 1000.0
 
 
 def state_space(sizes: Sizes) -> spaces.Dict:
-    """Return the space of the arrays of `Observation`, for one instance."""
+    """Return the space that describes one row of an `Observation`."""
     return spaces.Dict(
         {
             "slots": _feature_space(sizes.slots, sizes.slot_features),
@@ -35,14 +35,14 @@ def observation_space(sizes: Sizes) -> spaces.Dict:
 
 
 def action_space(sizes: Sizes) -> spaces.MultiDiscrete | spaces.Discrete:
-    """Return the space of pairs (slot, placement), or of placements alone if there is one slot."""
+    """Return the space of (slot, placement) pairs, or of placements alone if there is one slot."""
     if sizes.slots == 1:
         return spaces.Discrete(sizes.placements)
     return spaces.MultiDiscrete([sizes.slots, sizes.placements])
 
 
 def two_step_space(sizes: Sizes) -> spaces.Dict:
-    """Return the observation space of one instance whose slot and placement are chosen in two steps."""
+    """Return the observation space of one instance in the two-step form."""
     return spaces.Dict(
         {
             **state_space(sizes),
@@ -54,7 +54,7 @@ def two_step_space(sizes: Sizes) -> spaces.Dict:
 
 
 def n_choices(sizes: Sizes) -> int:
-    """Return the number of actions of the two-step form. Depending on the stage, the first S or N * V can be legal."""
+    """Return the size of the two-step action space. Depending on the stage, the first S or N * V can be legal."""
     return max(sizes.slots, sizes.placements)
 
 

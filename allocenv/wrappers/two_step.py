@@ -1,6 +1,6 @@
 """The two-step form of a batch: an agent chooses a slot, and then its placement.
 
-Which placements are legal depends on the slot. Two Discrete steps therefore have exact masks, and a pair does not.
+Which placements are legal depends on the slot. Two Discrete steps can therefore be masked exactly; a pair cannot.
 """
 
 from collections.abc import Iterable, Sequence
@@ -36,7 +36,7 @@ class TwoStepBatch:
 
     Attributes:
         stage: SLOT or PLACEMENT for each row, [B].
-        chosen: the slot of each row that is at the stage PLACEMENT, else NO_CHOICE, [B].
+        chosen: each row's chosen slot while in PLACEMENT, otherwise NO_CHOICE, [B].
     """
 
     def __init__(self, batch: Batch) -> None:
@@ -82,7 +82,7 @@ class TwoStepBatch:
 
         slots = _within_range(choices, self._sizes.slots)
         self.chosen = np.where(self.stage == SLOT, slots, NO_CHOICE).astype(np.int32)
-        self.stage = PLACEMENT - self.stage  # swaps the two stages
+        self.stage = np.where(self.stage == SLOT, PLACEMENT, SLOT).astype(np.int32)
         return outcome
 
     def observe(self) -> ObsDict:
@@ -101,7 +101,7 @@ class TwoStepBatch:
         return self._action_mask(self.batch.observe().slot_mask)
 
     def state_dict(self) -> dict[str, Any]:
-        """Return a copy of everything that determines the future."""
+        """Return a copy of the full state, for resuming later."""
         return {"batch": self.batch.state_dict(), "stage": self.stage.copy(), "chosen": self.chosen.copy()}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:

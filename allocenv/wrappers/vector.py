@@ -1,4 +1,4 @@
-"""The Gymnasium vector environment of a problem: one batch, stepped without a Python loop over its rows."""
+"""Gymnasium vector environments, backed by a single `Batch` and stepped without a Python loop over its rows."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -28,9 +28,11 @@ from allocenv.wrappers.seeding import Seeds, batch_seed, row_generators
 from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
 from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
+ILLEGAL_INDEX = -1  # never a valid slot or placement
+
 
 class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
-    """A Gymnasium vector environment. Its spaces are those of `AllocEnv`, with a first axis of `num_envs` rows.
+    """A Gymnasium vector environment. It has the same spaces as `AllocEnv`, with a leading `num_envs` axis.
 
     `infos` holds `illegal` for every row, and `action_mask` if the problem has one slot. For the rows whose episode has
     just ended, it also holds `metrics/objective` and the other metrics. The legal slots are part of the observation.
@@ -38,12 +40,13 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
     Args:
         problem: a name such as `vm`, `module:Class`, or a `Problem`.
         num_envs: the number of rows, B.
-        autoreset_mode: what happens to a row whose episode has ended. NEXT_STEP restarts it in place of its next step,
-            which ignores the action and has the reward 0. SAME_STEP restarts it at once, and puts its last observation
-            and info into `infos["final_obs"]` and `infos["final_info"]`. With DISABLED, the caller has to `reset` it.
-        threads: how many threads share the rows. Only the speed depends on it.
+        autoreset_mode: what happens to a row whose episode has ended. NEXT_STEP restarts it on the next step,
+            ignoring the action and returning a reward of 0. SAME_STEP restarts it at once, and puts its last
+            observation and info into `infos["final_obs"]` and `infos["final_info"]`. With DISABLED, the caller has to
+            `reset` it.
+        threads: the number of threads that step the rows. It does not affect the results.
         render_mode: `ansi`, `rgb_array` or None.
-        params: the parameters of a named problem.
+        params: the problem's parameters, if it is given by name.
     """
 
     def __init__(
@@ -82,7 +85,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         Args:
             seed: an integer starts the same episodes as a `Batch` with that seed. With a sequence or an array, each
                 row starts the same episode as a single environment with the row's seed.
-            options: `reset_mask`, bool [B], resets only these rows. `instances` holds an instance to start on for each
+            options: `reset_mask`, bool [B], resets only these rows. `instances` holds the starting instance for each
                 row that is reset.
         """
         options = options or {}
@@ -96,7 +99,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         return obs, self._infos(obs, illegal=np.zeros(self.num_envs, np.bool_))
 
     def step(self, actions: ArrayLike) -> tuple[ObsDict, Array, BoolArray, BoolArray, Info]:
-        """Carry out one action per row. Return the observations, rewards, `terminated`, `truncated` and `infos`."""
+        """Apply one action per row. Return the observations, rewards, `terminated`, `truncated` and `infos`."""
         reset_rows = np.flatnonzero(self._needs_reset).tolist()
         if reset_rows and self.autoreset_mode == AutoresetMode.DISABLED:
             raise ResetNeeded(f"Expected the ended rows {reset_rows} to be reset before the next step.")
@@ -108,13 +111,13 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
             for array in outcome:
                 array[reset_rows] = 0
 
-        ended = outcome.terminated | outcome.truncated
+        dones = outcome.terminated | outcome.truncated
         obs = self._observe()
         if self.autoreset_mode == AutoresetMode.SAME_STEP:
-            obs, infos = self._reset_in_same_step(obs, ended, outcome.illegal)
+            obs, infos = self._reset_in_same_step(obs, dones, outcome.illegal)
         else:
-            self._needs_reset = ended
-            infos = self._infos(obs, outcome.illegal) | vector_metric_infos(self.batch, ended)
+            self._needs_reset = dones
+            infos = self._infos(obs, outcome.illegal) | vector_metric_infos(self.batch, dones)
 
         return obs, outcome.rewards, outcome.terminated, outcome.truncated, infos
 
@@ -138,9 +141,9 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
 
     def _rows_to_reset(self, options: dict[str, Any]) -> list[int]:
         """Validate the options of `reset`, and return the rows that they select."""
-        unknown = sorted(options.keys() - {"reset_mask", "instances"})
-        if unknown:
-            raise ValueError(f"Expected reset options 'reset_mask' and 'instances', got {', '.join(unknown)}.")
+        unknown_options = sorted(options.keys() - {"reset_mask", "instances"})
+        if unknown_options:
+            raise ValueError(f"Expected reset options 'reset_mask' and 'instances', got {', '.join(unknown_options)}.")
 
         mask = options.get("reset_mask", np.ones(self.num_envs, np.bool_))
         if not isinstance(mask, np.ndarray) or mask.dtype != np.bool_ or mask.shape != (self.num_envs,):
@@ -152,7 +155,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         return rows
 
     def _seed_rows(self, seed: Seeds, rows: list[int]) -> None:
-        """Give these rows the generators of the seed. The first reset seeds all rows, even without a seed."""
+        """Reseed the given rows. The first reset seeds all rows, even without a seed."""
         new_rngs = row_generators(seed, self.num_envs)
         super().reset(seed=batch_seed(seed))
 
@@ -165,26 +168,26 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
             if rng is not None:
                 self.batch.rngs[row] = rng
 
-    def _reset_in_same_step(self, obs: ObsDict, ended: BoolArray, illegal: BoolArray) -> tuple[ObsDict, Info]:
+    def _reset_in_same_step(self, obs: ObsDict, dones: BoolArray, illegal: BoolArray) -> tuple[ObsDict, Info]:
         """Restart the rows that have ended. Return the new observation, and infos that hold their final values."""
-        rows = np.flatnonzero(ended).tolist()
+        rows = np.flatnonzero(dones).tolist()
         if not rows:
             return obs, self._infos(obs, illegal)
 
         final_obs = np.full(self.num_envs, None, object)
         for row in rows:
             final_obs[row] = copy_row(obs, row)
-        final_info = {"illegal": illegal, "_illegal": ended.copy(), **vector_metric_infos(self.batch, ended)}
+        final_info = {"illegal": illegal, "_illegal": dones.copy(), **vector_metric_infos(self.batch, dones)}
 
         self._start_episodes(rows)
         obs = self._refresh_observation(obs, rows)
 
         return obs, {
             "final_obs": final_obs,
-            "_final_obs": ended,
+            "_final_obs": dones,
             "final_info": final_info,
-            "_final_info": ended.copy(),
-            **self._infos(obs, illegal & ~ended),
+            "_final_info": dones.copy(),
+            **self._infos(obs, illegal & ~dones),
         }
 
     def _infos(self, obs: ObsDict, illegal: BoolArray) -> Info:
@@ -214,7 +217,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
 
     def _apply(self, actions: ArrayLike, ignored_rows: list[int]) -> Outcome:
         pairs = as_pairs(actions, self.num_envs, self.problem.sizes)
-        pairs[ignored_rows] = -1  # an illegal action has no effect
+        pairs[ignored_rows] = ILLEGAL_INDEX  # an illegal action has no effect
         return self.batch.step(pairs)
 
     def _observe(self) -> ObsDict:
@@ -229,7 +232,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
 class TwoStepVectorEnv(AllocVectorEnv):
     """A vector environment with the two-step actions of `TwoStepEnv`. Everything else is as in `AllocVectorEnv`.
 
-    `infos["action_mask"]` repeats the masks of the observation.
+    `infos["action_mask"]` is the same as the observation's `action_mask`.
     """
 
     def __init__(self, problem: str | Problem, num_envs: int = 1, *args: Any, **params: Any) -> None:
@@ -271,7 +274,7 @@ def make_vec(
 ) -> AllocVectorEnv:
     """Create a native Gymnasium vector environment of `num_envs` instances.
 
-    `problem`, `two_step` and `params` are as in `make`, and the other arguments as in `AllocVectorEnv`.
+    `problem`, `two_step` and `params` are described in `make`, and the other arguments in `AllocVectorEnv`.
     """
     problem = as_problem(problem, params)
     env_class = TwoStepVectorEnv if is_two_step(problem, two_step) else AllocVectorEnv

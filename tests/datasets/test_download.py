@@ -128,7 +128,7 @@ def test_a_host_that_asks_for_a_pause_gets_it(host, tmp_path, after):
 
 def test_a_long_pause_ends_the_command_with_what_to_do(host, tmp_path):
     host.answers[f"{PLACE}/a.txt"] = [(429, {"Retry-After": "3000"}, b"")]
-    with pytest.raises(HostError, match="no more requests for 50 min: run the same command again"):
+    with pytest.raises(HostError, match="Run the same command again in 50 min"):
         download(dataset(), tmp_path, host.base)
     assert fetch.time.waited == []
 

@@ -71,7 +71,7 @@ def test_an_instance_can_be_given():
 
 
 def test_an_unknown_reset_option_is_refused():
-    with pytest.raises(ValueError, match="no reset option but 'instance', got instances"):
+    with pytest.raises(ValueError, match="only the reset option 'instance', got instances"):
         begin().reset(options={"instances": []})
 
 
@@ -146,5 +146,5 @@ def test_for_humans_every_step_is_printed(capsys):
 
 
 def test_parameters_beside_a_problem_are_refused():
-    with pytest.raises(ValueError, match="only beside the name of a problem, got steps"):
+    with pytest.raises(ValueError, match="only with a problem name, got steps"):
         AllocEnv(Toy(), steps=3)

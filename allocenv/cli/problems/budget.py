@@ -1,4 +1,4 @@
-"""Options and help of `allocenv plan budget` and `allocenv evaluate budget`.
+"""Options and help texts for `allocenv plan budget` and `allocenv evaluate budget`.
 
 The commands import their implementations only when they run, so that `--help` is fast.
 """
@@ -13,7 +13,7 @@ from allocenv.cli.evaluate import evaluate_episodes
 from allocenv.utils.io import validate_folder
 from allocenv.utils.spelling import parse_names
 
-#: The parameters of `evaluate budget` that apply only to the replay of a run.
+#: The parameters of `evaluate budget` that apply only when replaying a run.
 REPLAY_OPTIONS = ("rules", "part", "group", "batch", "warm_up", "run")
 
 
@@ -24,10 +24,10 @@ def plan_command(
             "--history",
             "--input",
             help="Rollout history as CSV, JSON or Parquet: prompt_id, correct (or pass_rate) and rollouts for each "
-            "visit, or prompt_id, reward, step for each rollout; or the folder of TRL's or verl's rollout logs.",
+            "visit, or prompt_id, reward, step for each rollout; or a TRL or verl rollout log folder.",
         ),
     ],
-    total: Annotated[int, typer.Option(min=1, help="Rollouts to allocate to the prompts of the history.")],
+    total: Annotated[int, typer.Option(min=1, help="Rollouts to allocate across the prompts in the history.")],
     rule: Annotated[
         str, typer.Option(help="Success-rate model: posterior (a Beta per prompt) or rasch (one common ability).")
     ] = "posterior",
@@ -38,7 +38,7 @@ def plan_command(
         bool,
         typer.Option(
             "--costs",
-            help="Allocate by tokens: as many as --total rollouts in equal groups would use. Needs a column tokens.",
+            help="Allocate by tokens: as many as --total rollouts in equal groups would use. Needs a tokens column.",
         ),
     ] = False,
     forget: Annotated[
@@ -47,7 +47,7 @@ def plan_command(
     ] = None,
     columns: Annotated[
         str | None,
-        typer.Option(help="Columns of the history with other names, such as prompt_id=uid,reward=accuracy."),
+        typer.Option(help="Map fields to the history's column names, such as prompt_id=uid,reward=accuracy."),
     ] = None,
     out: Annotated[
         Path, typer.Option(help="Folder for allocation.csv, allocation.json, the plot and allocator.npz.")
@@ -74,7 +74,7 @@ def evaluate_command(
     ] = None,
     group: Annotated[int, typer.Option(min=3, max=127, help="Average rollouts per prompt.")] = 8,
     batch: Annotated[int, typer.Option(min=1, help="Maximum prompts per step.")] = 256,
-    warm_up: Annotated[int, typer.Option(min=0, help="Passes with equal groups before the measurement.")] = 2,
+    warm_up: Annotated[int, typer.Option(min=0, help="Passes with equal groups before measuring starts.")] = 2,
     run: Annotated[
         Path | None,
         typer.Option(help="Your own run to replay: a history as for `plan budget`, or in the published run's format."),
@@ -94,13 +94,13 @@ def evaluate_command(
     processes: options.Processes = None,
     out: options.Out = None,
 ) -> None:
-    """Compare allocation rules on a replayed GRPO run, or agents and solvers on episodes of the environment.
+    """Compare allocation rules on a replayed GRPO run, or agents and solvers on simulated episodes.
 
-    By default, the rules replay a run, and the options from --rules to --run apply. Outcomes are sampled from the
-    success rates of the run, and are the same for all rules.
+    By default, the rules replay a run, and the options from --rules to --run apply. Outcomes are sampled from the run's
+    success rates and are the same for all rules.
 
-    With any option from --instances to --limit, the evaluation is instead that of every problem, as in `allocenv
-    evaluate budget-episodes`.
+    Any option from --instances to --limit switches to the standard episode evaluation, as in `allocenv evaluate
+    budget-episodes`.
     """
     episode_flags = options.given_options(context, [*options.EPISODE_OPTIONS, "limit"])
     if episode_flags:

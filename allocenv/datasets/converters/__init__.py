@@ -1,5 +1,5 @@
-"""Converters from published files to the formats of our readers: the same content in fewer bytes and files.
+"""Converters from the published files to the more compact formats that our readers use.
 
-A converter takes the content of each original by its path, in the order of `Dataset.originals`. It returns the
-uncompressed content of each of `Dataset.files`. The bytes must never change, because their checksum is published.
+A converter takes a mapping from path to content, ordered like `Dataset.originals`, and returns the uncompressed content
+of each file in `Dataset.files`. Its output must never change, because the checksums are pinned in the registry.
 """

@@ -1,4 +1,4 @@
-"""Converters of a language model's rollouts to CSV."""
+"""Convert language model rollouts to CSV."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Converters that need to know nothing about a problem, and what the others share."""
+"""Problem-independent converters and shared helpers."""
 
 import json
 from collections.abc import Callable, Iterable, Mapping

@@ -1,4 +1,4 @@
-"""Reading the numbers in other people's pickles without running their code."""
+"""Load numeric data from untrusted pickles without running their code."""
 
 import io
 import pickle

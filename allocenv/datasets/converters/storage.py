@@ -1,4 +1,4 @@
-"""Converters of block traces to CSV."""
+"""Convert block traces to CSV."""
 
 import numpy as np
 
@@ -20,7 +20,7 @@ DISKSIM_OPERATIONS = {0: "W", 1: "R"}
 
 
 def vscsi_trace(originals: Originals) -> list[bytes]:
-    """Convert a VMware vscsi trace of version 1. Its times then start at 0."""
+    """Convert a version 1 VMware vscsi trace, shifting its timestamps to start at 0."""
     (content,) = originals.values()
     records = np.frombuffer(content, VSCSI_RECORD)
 
@@ -42,7 +42,7 @@ def disksim_trace(originals: Originals) -> list[bytes]:
 
 
 def arc_trace(originals: Originals) -> list[bytes]:
-    """Convert a zstd-compressed trace of ARC's authors. Of the four numbers in a line, the last two are unused."""
+    """Convert a zstd-compressed trace from the ARC paper. Only the first two of its four columns are used."""
     import zstandard
 
     (content,) = originals.values()

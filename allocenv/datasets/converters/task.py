@@ -1,4 +1,4 @@
-"""Converters of the published task-allocation benchmarks to JSON."""
+"""Convert the published task-allocation benchmarks to JSON."""
 
 import ast
 import csv
@@ -24,13 +24,13 @@ DCMRTA_GLOBALS: AllowedGlobals = {
 }
 
 HETEROMRTA_VELOCITY = 0.2
-CTASD_TIME_SCALE = 100  # the results of the solver CTAS-D are in hundredths of the problem's unit of time
+CTASD_TIME_SCALE = 100  # the CTAS-D solver reports times in hundredths of the problem's time unit
 
 N_MATERIAL_AGENTS = 100
 
 
 def dcmrta_problems(originals: Originals) -> list[bytes]:
-    """Return the routing problems of DCMRTA, with the makespans that its authors report."""
+    """Return the DCMRTA routing problems, with the makespans that its authors report."""
     folder = next(iter(originals)).partition("/")[0]
     makespans = {method: _read_makespans(originals[f"{folder}/{method}.csv"]) for method in DCMRTA_METHODS}
 
@@ -60,7 +60,7 @@ def dcmrta_problems(originals: Originals) -> list[bytes]:
 
 
 def heteromrta_problems(originals: Originals) -> list[bytes]:
-    """Return the routing problems of HeteroMRTA, with the makespans of its reference solutions."""
+    """Return the HeteroMRTA routing problems, with the makespans of its reference solutions."""
     problems = []
     for path, content in originals.items():
         folder, _, file_name = path.rpartition("/")
@@ -85,7 +85,7 @@ def heteromrta_problems(originals: Originals) -> list[bytes]:
 
 
 def taskalloc_presets(originals: Originals) -> list[bytes]:
-    """Return the tables of numbers in the environments of arXiv 2407.00496, without running their code."""
+    """Extract the constant tables from the environments in arXiv 2407.00496, without running their code."""
     rbf, material, electric = (content.decode() for content in originals.values())
     presets = {
         "rbf": {
@@ -121,7 +121,7 @@ def assigned_list(source: str, attribute: str, occurrence: int = 0, dtype: type 
     """Return the nested list of numbers that Python source assigns to `self.ATTRIBUTE`.
 
     Args:
-        source: the code. Assignments that are commented out count too.
+        source: the Python source code. Commented-out assignments count too.
         attribute: the name after `self.`.
         occurrence: the index of the assignment, if there are several.
         dtype: the type of the numbers.
@@ -130,19 +130,24 @@ def assigned_list(source: str, attribute: str, occurrence: int = 0, dtype: type 
     assignments = list(re.finditer(rf"self\.{attribute} = (?:np\.array\()?(?=\[)", code))
     remainder = code[assignments[occurrence].end() :]
 
-    # The literal ends where its first bracket closes.
-    depths = np.cumsum([(character == "[") - (character == "]") for character in remainder])
-    literal = remainder[: np.flatnonzero(depths == 0)[0] + 1]
+    literal = _leading_list_literal(remainder)
 
     values: list[Any] = np.array(ast.literal_eval(literal), dtype).tolist()
     return values
+
+
+def _leading_list_literal(code: str) -> str:
+    """Return the start of `code` up to and including the bracket that closes its opening bracket."""
+    depth_changes = {"[": 1, "]": -1}
+    depths = np.cumsum([depth_changes.get(character, 0) for character in code])
+    return code[: np.flatnonzero(depths == 0)[0] + 1]
 
 
 def makespan(problem: Mapping[str, Any], routes: Sequence[Sequence[int]]) -> float:
     """Return the time at which the last robot is back at its start.
 
     Args:
-        problem: as `heteromrta_problems` writes it.
+        problem: one problem in the format written by `heteromrta_problems`.
         routes: each robot's stops. Stop 0 is its start. Stop k is task k - 1, which begins once its team is there.
 
     Raises:
@@ -169,21 +174,21 @@ def makespan(problem: Mapping[str, Any], routes: Sequence[Sequence[int]]) -> flo
 
 
 def _next_ready_stop(remaining_stops: Sequence[Sequence[int]]) -> tuple[int, list[int]]:
-    """Return a stop that is the next one of all robots that visit it, and these robots."""
+    """Return a stop that is next for every robot that visits it, together with those robots."""
     for stop in {stops[0] for stops in remaining_stops if stops}:
         team = [robot for robot, stops in enumerate(remaining_stops) if stop in stops]
         if all(remaining_stops[robot][0] == stop for robot in team):
             return stop, team
-    raise ValueError("Expected routes that can be driven, got robots that wait for each other.")
+    raise ValueError("Expected feasible routes, got robots that wait for each other.")
 
 
 def _reference_makespans(problem: Mapping[str, Any], originals: Originals, folder: str) -> dict[str, float]:
-    """Return what CTAS-D reports for a problem of HeteroMRTA, and the makespans of the published routes."""
+    """Return CTAS-D's reported results for a HeteroMRTA problem, and the makespans of the published routes."""
     report = originals[f"{folder}/results.yaml"].decode()
-    reported = dict(re.findall(r"^  (timeCost|objBound): (.*)$", report, re.MULTILINE))
+    report_fields = dict(re.findall(r"^  (timeCost|objBound): (.*)$", report, re.MULTILINE))
     makespans = {
-        "CTASD_600s": float(reported["timeCost"]) / CTASD_TIME_SCALE,
-        "CTASD_lower_bound": float(reported["objBound"]) / CTASD_TIME_SCALE,
+        "CTASD_600s": float(report_fields["timeCost"]) / CTASD_TIME_SCALE,
+        "CTASD_lower_bound": float(report_fields["objBound"]) / CTASD_TIME_SCALE,
     }
 
     for method in ("TACO", "SAS"):
@@ -193,7 +198,7 @@ def _reference_makespans(problem: Mapping[str, Any], originals: Originals, folde
 
 
 def _read_makespans(table: bytes) -> dict[str, float]:
-    """Return the makespans in a CSV file of DCMRTA by the problem's id, whose column has no name."""
+    """Return the makespans in a DCMRTA CSV file by problem id. The id column has an empty header."""
     return {row[""]: float(row["makespan"]) for row in csv.DictReader(table.decode().splitlines())}
 
 
@@ -203,7 +208,7 @@ def _to_json_value(array: Array) -> object:
 
 
 def _material_agents() -> Array:
-    """Return the agents of the environment Material, by the same random draws as its code.
+    """Return the Material environment's agents, reproducing the original code's random draws.
 
     The columns are the cost, three abilities that sum to five times the cost, and the position (x, y).
     """

@@ -1,4 +1,4 @@
-"""GRPO's advantages for groups of unequal size, in place of a trainer's `rewards.view(-1, num_generations)`."""
+"""GRPO's advantages for groups of unequal size, replacing a trainer's `rewards.view(-1, num_generations)`."""
 
 from collections.abc import Sequence
 from typing import Any, NamedTuple
@@ -27,17 +27,18 @@ def group_advantages(
     """Return the advantages of rollouts in unequal groups, computed as TRL does for equal ones.
 
     Args:
-        rewards: of each rollout, [T]. NaN marks a rollout without a score, which is excluded from its group's mean.
+        rewards: the reward of each rollout, [T]. NaN marks an unscored rollout, which is excluded from its group's
+            mean.
         prompt_ids: the prompt of each rollout, [T].
-        scale: whether to divide by the standard deviation of the `group`, by that of the `batch`, or by `none`
-            (Dr. GRPO, arXiv 2503.20783).
-        epsilon: added to the standard deviation.
+        scale: `group` or `batch` divides by the corresponding standard deviation; `none` does not scale (Dr. GRPO,
+            arXiv 2503.20783).
+        epsilon: a small constant added to the standard deviation to avoid division by zero.
 
     Raises:
         ValueError: `scale` is unknown.
     """
     if scale not in SCALINGS:
-        raise ValueError(f"Expected scale_rewards among {', '.join(SCALINGS)}, got {scale!r}.")
+        raise ValueError(f"Expected scale_rewards to be one of {', '.join(SCALINGS)}, got {scale!r}.")
 
     distinct_ids, groups = group_by_prompt(prompt_ids)
     is_scored = ~np.isnan(rewards)
@@ -48,15 +49,15 @@ def group_advantages(
     n_scored = sum_by_group(np.ones(len(rewards)))
     with np.errstate(invalid="ignore", divide="ignore"):  # groups with too few scores get NaN
         mean = (sum_by_group(rewards) / n_scored)[groups]
-        centred = rewards - mean
+        centred_rewards = rewards - mean
         degrees_of_freedom = np.where(n_scored > 1, n_scored - 1, np.nan)
-        std = np.sqrt(sum_by_group(centred**2) / degrees_of_freedom)[groups]
+        std = np.sqrt(sum_by_group(centred_rewards**2) / degrees_of_freedom)[groups]
 
     if scale == "batch":
         batch_std = rewards[is_scored].std(ddof=1) if is_scored.sum() > 1 else 0.0
         std = np.full(len(rewards), batch_std)
 
-    advantages = centred if scale == "none" else centred / (std + epsilon)
+    advantages = centred_rewards if scale == "none" else centred_rewards / (std + epsilon)
     return GroupAdvantages(
         advantages=np.nan_to_num(advantages, nan=0.0),
         mean=mean,

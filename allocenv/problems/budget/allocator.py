@@ -8,11 +8,11 @@
         allocator.observe_rewards([prompt_ids[row] for row in rows], rewards)
 
 Rewards may be binary or graded, and may be reported all at once or one by one. The allocator learns each prompt's
-success rate from its outcomes. Under this belief, its allocation is optimal for the chosen value, which is a proxy for
-what training gains. The package `trainers` connects it to TRL and verl, and PLANNING.md is the manual.
+success rate from its outcomes. Under this belief, its allocation is optimal for the chosen value function, a proxy
+for training progress. See the `trainers` package for the TRL and verl integrations, and PLANNING.md for the user guide.
 
-Users install the allocator without most of allocenv's dependencies. So neither this module nor any that it imports may
-import msgspec, SciPy, rich or torch.
+The allocator can be installed without most of allocenv's dependencies, so this module must not import msgspec, SciPy,
+rich or torch, even indirectly.
 """
 
 import json
@@ -58,14 +58,14 @@ EstimatorFactory: TypeAlias = Callable[[int], Estimator]  # takes the number of 
 NAMED_VALUES = {"grpo": VALUES["infogain"], **VALUES}
 DEFAULT_FORGET = 0.9  # a flat optimum on a real run of 1,209 prompts and 46 epochs
 
-MIN_GROUPS_FOR_SHARE_WARNING = 8  # fewer groups may all have at most one correct rollout by chance
+MIN_GROUPS_FOR_FRACTION_WARNING = 8  # fewer groups may all have at most one correct rollout by chance
 SOLVED_STREAK_FOR_WARNING = 64  # consecutive groups without a wrong answer
 
 # The saved state
 STATE_FORMAT = "2"
 ESTIMATOR_PREFIX = "estimator."
 OPEN_GROUPS_PREFIX = "open."
-CUSTOM_ESTIMATOR = "own"  # in place of the name of a built-in estimator
+CUSTOM_ESTIMATOR = "own"  # saved as the estimator name when a custom factory is used
 MALFORMED_STATE_ERRORS = (KeyError, TypeError, AttributeError, IndexError)
 
 
@@ -77,12 +77,13 @@ class Allocator:
     Args:
         n_low: the minimum rollouts per prompt. 0 allows prompts to be skipped.
         n_up: the maximum rollouts per prompt.
-        value: what to maximise: `grpo` (the same as `infogain`), another name in `values.VALUES`, or a `Value`.
+        value: the value function to maximise: `grpo` (the same as `infogain`), another name in `values.VALUES`, or a
+            `Value`.
         estimator: `beta` (a discounted Beta distribution per prompt), `rasch` (one common ability; slower), or a
-            function that returns an `Estimator` for a number of prompts.
-        forget: the factor on a prompt's counts at each visit, for `beta` and for tokens. The default is 0.9; lower it
-            if the model changes fast.
-        n_prompts: the size of the data set, if known, for a better prior in the first epoch. More prompts may follow.
+            function that takes the number of prompts and returns an `Estimator`.
+        forget: the discount factor applied to a prompt's counts at each visit, used by `beta` and for token costs.
+            Defaults to 0.9; lower it if the model changes quickly.
+        n_prompts: the data set size, if known, which improves the prior in the first epoch. It is not a limit.
 
     Raises:
         ValueError: an argument is invalid.
@@ -105,7 +106,7 @@ class Allocator:
         if forget is not None and not 0 < forget <= 1:
             raise ValueError(f"Expected 0 < forget <= 1, got {forget}.")
         if forget is not None and estimator == "rasch":
-            raise ValueError("Expected forget with the estimator `beta` only: `rasch` does not discount.")
+            raise ValueError("Expected forget only with the `beta` estimator: `rasch` does not discount.")
 
         self.n_low = n_low
         self.n_up = n_up
@@ -125,7 +126,7 @@ class Allocator:
         self._open_groups = OpenGroups(self._capacity)
         self._solved_streak = 0
 
-        # The expected statistics of an allocation are computed only when they are requested.
+        # An allocation's expected statistics are computed lazily.
         self._unsummarised_allocation: tuple[Belief, LongArray] | None = None
         self._expected_stats: dict[str, float] = {}
         self._observed_stats: dict[str, float] = {}
@@ -133,12 +134,12 @@ class Allocator:
     # The training loop
 
     def allocate(self, prompt_ids: Sequence[Any], total: float, costs: ArrayLike | str | None = None) -> LongArray:
-        """Return the number of rollouts of each prompt, [M], that maximises the expected value.
+        """Return the rollout counts, [M], that maximise the expected value.
 
         Args:
             prompt_ids: M distinct prompts, known or new.
-            total: the number of rollouts, to which the result sums. With `costs`, it is a budget of tokens.
-            costs: the tokens per rollout of each prompt, [M], or `observed` to estimate them from what was reported to
+            total: the number of rollouts to allocate, or the token budget if `costs` is given.
+            costs: each prompt's tokens per rollout, [M], or `observed` to estimate them from the tokens passed to
                 `observe`.
 
         Raises:
@@ -179,18 +180,18 @@ class Allocator:
         tokens: ArrayLike | None = None,
         allow_new: bool = False,
     ) -> None:
-        """Learn from the number of correct rollouts of each prompt. An error changes nothing.
+        """Learn from the number of correct rollouts of each prompt. The state is unchanged on error.
 
         Outcomes may be reported in parts, down to single rollouts. A group counts once all of its allocated rollouts
         have been reported, or when its prompt is allocated again.
 
         Args:
             prompt_ids: M distinct prompts. Each must have been allocated before, unless `allow_new` is set.
-            n_correct: the correct rollouts of each prompt, or the sum of their credits between 0 and 1, [M]. For
-                partial credit, `observe_rewards` is better, because only single rewards show how much they differ.
-            n_rollouts: the rollouts of each prompt, [M]. Prompts with none are ignored.
+            n_correct: the number of correct rollouts per prompt, or the sum of their partial credits (0 to 1 each),
+                [M]. Prefer `observe_rewards` for partial credit, since a sum hides how much the rewards differ.
+            n_rollouts: the number of rollouts per prompt, [M]. Prompts with none are ignored.
             tokens: the total length of each prompt's rollouts, [M], for `costs="observed"`.
-            allow_new: accept prompts that were never allocated, such as those of an old log.
+            allow_new: accept prompts that were never allocated, for example from an old log.
 
         Raises:
             ValueError: an id is unknown, a number is negative or NaN, or `n_correct` exceeds `n_rollouts`.
@@ -201,8 +202,8 @@ class Allocator:
         if tokens is not None:
             tokens = validate_amounts("tokens", tokens, ids)
 
-        if _look_like_shares(n_correct, n_rollouts):
-            message = "Expected n_correct: how many of the rollouts were correct, got what looks like shares of them."
+        if _look_like_fractions(n_correct, n_rollouts):
+            message = "Expected n_correct to count the correct rollouts, but it looks like fractions."
             warnings.warn(message, stacklevel=2)
 
         self._record(ids, lookup, power_sums_of_counts(n_correct, n_rollouts), n_rollouts)
@@ -216,7 +217,7 @@ class Allocator:
         rollout_ids: Sequence[Any] | None = None,
         allow_new: bool = False,
     ) -> None:
-        """Learn from the reward of each rollout, in any order and on any scale. An error changes nothing.
+        """Learn from the reward of each rollout, in any order and on any scale. The state is unchanged on error.
 
         As in GRPO, only the differences between the rewards of one prompt matter, and a group of equal rewards gives no
         gradient. If a format reward is added to correctness, report correctness alone.
@@ -242,7 +243,7 @@ class Allocator:
         n_rollouts = np.bincount(groups, minlength=len(ids))
         self._record(ids, lookup, power_sums_of_rewards(rewards, groups, len(ids)), n_rollouts)
 
-    # What has been learned
+    # Estimates and metrics
 
     def posterior(self, prompt_ids: Sequence[Any]) -> Belief:
         """Return the belief about the success rates of M prompts. Raises ValueError for unknown prompts."""
@@ -253,7 +254,7 @@ class Allocator:
         return self._estimator.mean(self._known_indices(prompt_ids))
 
     def expected_tokens(self, prompt_ids: Sequence[Any]) -> Array:
-        """Return the expected tokens per rollout, [M]. Raises ValueError for unknown prompts or without any data."""
+        """Return the expected tokens per rollout, [M]. Raises ValueError for unknown prompts or if there is no data."""
         return self._token_costs.estimate(self._known_indices(prompt_ids))
 
     def stats(self) -> dict[str, float]:
@@ -261,9 +262,9 @@ class Allocator:
 
         A group is "effective" if it has both outcomes, and so gives a gradient.
 
-        - `effective_prompts`, `effective_rollouts`: the expected shares of prompts and of rollouts in effective groups.
+        - `effective_prompts`, `effective_rollouts`: the expected fractions of prompts and rollouts in effective groups.
         - `value`: the expected value per prompt.
-        - `hard_*`, `easy_*`: the shares of prompts and of rollouts with an expected rate below 0.1, and above 0.9.
+        - `hard_*`, `easy_*`: the fractions of prompts and rollouts with an expected rate below 0.1 and above 0.9.
         - `observed_*`: the same for the observed outcomes. `observed_rate` is the mean reward.
         """
         return {"prompts_known": float(len(self._prompts)), **self._current_expected_stats(), **self._observed_stats}
@@ -271,17 +272,17 @@ class Allocator:
     # Saving and loading
 
     def state_dict(self) -> dict[str, Any]:
-        """Return everything that was learned, from which another allocator continues bit for bit.
+        """Return the learned state. An allocator that loads it continues bit for bit.
 
         It holds only strings, numbers and lists, so it survives JSON and `torch.load` with its default settings.
         """
         return to_builtin_types(self.arrays())
 
     def load_state_dict(self, state: Mapping[str, Any]) -> None:
-        """Restore a state. The bounds and the value remain those of this allocator. An error changes nothing.
+        """Restore a state, keeping this allocator's bounds and value function. Nothing changes on error.
 
         Raises:
-            ValueError: this is not the state of an allocator with the same estimator and forget factor.
+            ValueError: the state is malformed, or was saved with a different estimator or forget factor.
         """
         try:
             self._restore(from_builtin_types(state))
@@ -289,7 +290,7 @@ class Allocator:
             raise _malformed_state(error) from None
 
     def arrays(self) -> SavedState:
-        """Return the state as arrays and strings, for a file format of your own. `load_arrays` restores it."""
+        """Return the state as arrays and strings, for use in a custom file format. `load_arrays` restores it."""
         settings = {
             "n_low": self.n_low,
             "n_up": self.n_up,
@@ -324,7 +325,7 @@ class Allocator:
         """Return the saved allocator with its settings. A custom estimator must be passed again.
 
         Raises:
-            InputError: the file cannot be read or has another format.
+            InputError: the file cannot be read or has the wrong format.
             ValueError: the state does not fit the estimator.
         """
         state = read_state(path)
@@ -343,7 +344,7 @@ class Allocator:
 
     @classmethod
     def _from_settings(cls, settings: Mapping[str, Any], estimator: EstimatorFactory | None) -> "Allocator":
-        """Return an allocator with saved settings that has learned nothing yet."""
+        """Return a fresh allocator with the saved settings."""
         estimator_name = settings["estimator"]
         if estimator is None and estimator_name == CUSTOM_ESTIMATOR:
             raise ValueError("Expected the estimator that this state was saved with.")
@@ -375,7 +376,7 @@ class Allocator:
 
         token_sums = np.array(state["tokens"], np.float64)
         if token_sums.ndim != 2 or len(token_sums) != 2 or token_sums.shape[1] < max(len(prompts), 1):
-            raise ValueError(f"Expected tokens of {len(prompts)} prompts, got shape {token_sums.shape}.")
+            raise ValueError(f"Expected token sums for {len(prompts)} prompts, got shape {token_sums.shape}.")
         capacity = token_sums.shape[1]
 
         estimator = self._make_estimator(capacity)
@@ -445,7 +446,7 @@ class Allocator:
         if has_too_many.any():
             i = int(np.argmax(has_too_many))
             warnings.warn(
-                f"Expected outcomes of {outstanding[i]} rollouts of prompt {short_repr(prompt_ids[i])}, got "
+                f"Expected outcomes for {outstanding[i]} rollouts of prompt {short_repr(prompt_ids[i])}, got "
                 f"{n_rollouts[i]}. If a rollout has several rows, such as turns, pass rollout_ids so that it "
                 "counts once.",
                 stacklevel=3,
@@ -469,7 +470,7 @@ class Allocator:
         self._solved_streak = previous_streak + len(prompts) if all_solved else 0
         if previous_streak < SOLVED_STREAK_FOR_WARNING <= self._solved_streak:
             warnings.warn(
-                f"Each of the last {self._solved_streak} groups seems solved: its rewards are all equal and high. Such "
+                f"The last {self._solved_streak} groups all appear solved: their rewards are all equal and high. Such "
                 "groups give no gradient, and their prompts cannot be told apart. If a format reward is added to "
                 "correctness, report correctness alone.",
                 stacklevel=4,
@@ -502,7 +503,7 @@ def _resolve_estimator(estimator: str | EstimatorFactory, forget: float) -> Esti
 
 
 def _copy_into_larger(estimator: Estimator, larger: Estimator) -> Estimator:
-    """Give a new estimator with room for more prompts what `estimator` has learned, and return it."""
+    """Copy the state of `estimator` into `larger`, which has room for more prompts, and return `larger`."""
     state = larger.state_dict()
     for name, array in estimator.state_dict().items():
         if state[name].shape == array.shape:
@@ -514,15 +515,15 @@ def _copy_into_larger(estimator: Estimator, larger: Estimator) -> Estimator:
     return larger
 
 
-def _look_like_shares(n_correct: Array, n_rollouts: LongArray) -> bool:
-    """Return whether a trainer seems to report the share of correct rollouts in place of their number."""
-    if len(n_correct) < MIN_GROUPS_FOR_SHARE_WARNING:
+def _look_like_fractions(n_correct: Array, n_rollouts: LongArray) -> bool:
+    """Return whether a trainer seems to report the fraction of correct rollouts instead of their count."""
+    if len(n_correct) < MIN_GROUPS_FOR_FRACTION_WARNING:
         return False
     return bool(n_correct.max() <= 1 and n_rollouts.min() > 1 and (n_correct % 1).any())
 
 
 def _last_row_of_each_rollout(groups: LongArray, rollout_ids: Sequence[Any]) -> LongArray:
-    """Return the indices of those of T rows that end a rollout. Rollout ids need only be unique within a group."""
+    """Return the index of each rollout's last row. Rollout ids need only be unique within a group."""
     if len(rollout_ids) != len(groups):
         raise ValueError(f"Expected rollout_ids: one for each of {len(groups)} rewards, got {len(rollout_ids)}.")
 
@@ -532,4 +533,4 @@ def _last_row_of_each_rollout(groups: LongArray, rollout_ids: Sequence[Any]) -> 
 
 
 def _malformed_state(error: Exception) -> ValueError:
-    return ValueError(f"Expected a state of Allocator.state_dict: {type(error).__name__} {error}.")
+    return ValueError(f"Expected a state from Allocator.state_dict: {type(error).__name__} {error}.")

@@ -1,6 +1,6 @@
-"""What an agent of the environment knows about the success rates of the prompts.
+"""The agent's beliefs about the prompts' success rates.
 
-This is the estimator `DiscountedBeta`, compiled for a batch of learners. A test checks that the two agree.
+This is the `DiscountedBeta` estimator, compiled for a batch of learners. A test checks that the two agree.
 """
 
 from typing import Annotated, NamedTuple
@@ -32,10 +32,10 @@ class Beliefs(NamedTuple):
 
     correct: Annotated[Array, "B P"]  # discounted count
     wrong: Annotated[Array, "B P"]  # discounted count
-    pool: Annotated[Array, "B 3"]  # discounted sums over all groups: of 1, of k/n and of k(k-1)/(n(n-1))
+    pool: Annotated[Array, "B 3"]  # discounted sums over all groups of 1, k/n and k(k-1)/(n(n-1))
     prior: Annotated[Array, "B 2"]  # the parameters of the Beta distribution fitted to these sums
     visits: Annotated[IntArray, "B P"]
-    last_visit: Annotated[LongArray, "B P"]  # the number of its update, or NEVER_VISITED
+    last_visit: Annotated[LongArray, "B P"]  # the update index, or NEVER_VISITED
     last_outcome: Annotated[IntArray, "B P"]
 
 
@@ -58,7 +58,7 @@ def reset_beliefs(beliefs: Beliefs, row: int) -> None:
 
 @inlined
 def posterior(beliefs: Beliefs, learner: LearnerState, row: int, slot: int) -> tuple[float, float]:
-    """Return the Beta parameters of the success rate of a prompt in the batch, given also its rollouts so far."""
+    """Return the Beta posterior parameters for the prompt in `slot`, including its rollouts in this batch."""
     prompt = learner.prompt[row, slot]
     n_rollouts = learner.rollouts[row, slot]
     n_correct = learner.correct[row, slot]
@@ -70,7 +70,7 @@ def posterior(beliefs: Beliefs, learner: LearnerState, row: int, slot: int) -> t
 
 @kernel
 def update_beliefs(beliefs: Beliefs, learner: LearnerState, row: int, forget: float) -> None:
-    """Add the outcomes of the current batch. `forget` is the factor on the earlier counts of its prompts."""
+    """Add the current batch's outcomes, after discounting its prompts' earlier counts by `forget`."""
     n_groups = 0
     rate_sum = 0.0
     square_sum = 0.0

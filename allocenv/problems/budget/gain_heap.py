@@ -31,7 +31,7 @@ def sift_down(gains: Array, prompts: IntArray, counts: LongArray, position: int,
             if gains[right] == gains[child]:
                 child += int(_wins_tie(counts, prompts[right], prompts[child]))
             else:
-                child += int(gains[right] > gains[child])  # the processor could not predict a branch here
+                child += int(gains[right] > gains[child])  # branch-free, because this comparison is unpredictable
 
         if gain > gains[child] or (gain == gains[child] and _wins_tie(counts, prompt, prompts[child])):
             break

@@ -1,4 +1,4 @@
-"""Instances of the rollout budget environment: simulated learners at some point of their training."""
+"""Instances of the rollout budget environment: simulated learners partway through training."""
 
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -9,23 +9,23 @@ from allocenv.core import Array
 from allocenv.core.instance_sets import bare_name
 from allocenv.problems.budget.simulator import Learner, sample_learner, sample_traits
 
-VERSION = 1  # raised whenever the content of a set changes
+VERSION = 1  # incremented whenever the content of a set changes
 LEARNERS_PER_SET = 16
-SEEDS = {"default": 500_000, "validation": 500_001}  # far from the small seeds of training
+SEEDS = {"default": 500_000, "validation": 500_001}  # far from the small seeds used in training
 
 #: The description of each set, for `allocenv list budget`.
 INSTANCE_SETS = {
     "default": f"{LEARNERS_PER_SET} simulated learners of all kinds, partway through training; needs no data",
-    "validation": "the same with other seeds, for tuning and model selection",
+    "validation": "the same with different seeds, for tuning and model selection",
 }
 
 
 class Instance(NamedTuple):
-    """A learner and the point of its training at which an episode starts."""
+    """A learner and the point in training at which an episode starts."""
 
     learner: Learner
-    warm_up_updates: int  # with equal groups, before the episode
-    snapshot: dict[str, Array] | None = None  # a row of the state in mid-episode, which replaces the warm-up
+    warm_up_updates: int  # updates with equal groups before the episode starts
+    snapshot: dict[str, Array] | None = None  # a mid-episode state row to resume from instead of warming up
 
 
 def sample_instance(rng: np.random.Generator, n_prompts: int, max_warm_up: int) -> Instance:
@@ -35,7 +35,7 @@ def sample_instance(rng: np.random.Generator, n_prompts: int, max_warm_up: int) 
 
 
 def instance_set(name: str, n_prompts: int, max_warm_up: int) -> Iterator[tuple[str, Instance]]:
-    """Yield the label and the instance of each member of a set. Raises ValueError for an unknown name or version."""
+    """Yield the (label, instance) pairs of a set. Raises ValueError for an unknown name or version."""
     name = bare_name(name, VERSION)
     if name not in INSTANCE_SETS:
         raise ValueError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")

@@ -2,28 +2,30 @@
 
     maximise sum_i V_i(n_i)   subject to   sum_i n_i = total,   low_i <= n_i <= up_i
 
-Why greedy is exact. The gain D(N) = V(N+1) - V(N) falls with N: for the gradient, D(N+1) - D(N) =
--g [p^N (1-p)^2 + (1-p)^N p^2] < 0, and likewise for the other shapes. A mean of falling curves falls too, so V_i is
-concave whether the rate is known or not. Let n be the greedy allocation, which always takes the largest gain, and m
-any other one with the same total. Then some i has n_i > m_i and some j has n_j < m_j. Greedy took the last rollout of
-i although rollout n_j + 1 of j was available, so by concavity
+Why greedy is exact: the gain D(N) = V(N+1) - V(N) decreases with N. For the gradient shape, D(N+1) - D(N) =
+-g [p^N (1-p)^2 + (1-p)^N p^2] < 0, and likewise for the other shapes. An average of decreasing curves also decreases,
+so V_i is concave whether or not the rate is known. Let n be the greedy allocation, which always takes the largest gain,
+and m any other allocation with the same total. Then n_i > m_i for some i, and n_j < m_j for some j. Greedy took the
+last rollout of i although rollout n_j + 1 of j was available, so by concavity
 
     D_i(m_i) >= D_i(n_i - 1) >= D_j(n_j) >= D_j(m_j - 1).
 
 Moving one rollout from j to i in m therefore loses nothing and brings m closer to n. Repeating this turns m into n.
 
 The one exception is that a gradient needs two rollouts: V(0) = V(1) = 0. With low_i = 0, the chord from 0 to 2 has
-the slope p (1-p) g = D(2). If the first two rollouts are one item, a "pair", the slopes fall again and the same proof
-holds, unless a single rollout is left and the best item is a pair. Let s be that pair's slope, the marginal value of a
-rollout. Against the bound at the price s, an allocation loses the sum of what each prompt loses against its own best
-count at that price. The odd rollout must cause a loss somewhere, and only these options can be the cheapest:
+slope p (1-p) g = D(2). Treating the first two rollouts as a single item, a "pair", restores decreasing slopes. The same
+proof then holds, unless exactly one rollout is left and the best item is a pair.
+
+In that case, take the pair's slope s as the price of a rollout. An allocation falls short of the Lagrangian bound by
+the sum of each prompt's loss relative to its best count at that price. The odd rollout must cause a loss somewhere,
+and the cheapest option is one of these:
 
     another prompt takes it      loses s - (its gain)
     it is wasted                 loses s
     a prompt gives one back      loses (its last gain) - s, and the pair is taken
     a pair is given back         loses 2 (its slope - s), and a skipped prompt of slope r takes three: 3 (s - r)
 
-The problem is that of Knapsack RL (arXiv 2509.25849), which solves it by dynamic programming.
+Knapsack RL (arXiv 2509.25849) poses the same problem and solves it by dynamic programming.
 """
 
 from typing import NamedTuple
@@ -48,28 +50,28 @@ from allocenv.problems.budget.values import (
 
 MIN_PROMPTS_FOR_SAMPLING = 128  # with fewer prompts, estimating a price first saves no time
 SAMPLE_STRIDE = 8  # one in this many prompts is in the sample
-PRICE_MARGIN = 1.2  # factor on the sampled price, so that it is seldom too low
+PRICE_MARGIN = 1.2  # inflates the sampled price so that it is rarely too low
 CONCAVITY_TOLERANCE = 1e-12
 
 NO_PROMPT = -1
-OVER_BUDGET = -1  # in place of the number of rollouts left
+OVER_BUDGET = -1  # returned instead of the number of rollouts left
 
 
 class Knapsack(NamedTuple):
     """The items that each of M prompts offers. An item is one rollout, or a pair of the first two."""
 
     low: LongArray  # [M]  the minimum number of rollouts
-    up: LongArray  # [M]  the maximum
+    up: LongArray  # [M]  the maximum number of rollouts
     curve_start: LongArray  # [M]  the count at which the gain curve starts: `low`, or 1 if one rollout has no value
-    paired: BoolArray  # [M]  the first two rollouts are one item
-    worthless: BoolArray  # [M]  the prompt needs a pair, but `up` does not allow one
+    is_paired: BoolArray  # [M]  the first two rollouts are one item
+    is_worthless: BoolArray  # [M]  the prompt needs a pair, but `up` does not allow one
 
 
 def make_knapsack(value: Value, n_prompts: int, low: ArrayLike, up: ArrayLike) -> Knapsack:
-    """Return the knapsack for these bounds, each of which is one integer for all prompts or one for each.
+    """Return the knapsack for these bounds, each given as a single integer or one per prompt.
 
     Raises:
-        ValueError: a bound is not an integer of at least 0, `low` exceeds `up`, or `low` is below 2 for `variance`.
+        ValueError: a bound is not a non-negative integer, `low` exceeds `up`, or `low` is below 2 for `variance`.
     """
     low = _broadcast_bound("low", low, n_prompts)
     up = _broadcast_bound("up", up, n_prompts)
@@ -81,18 +83,20 @@ def make_knapsack(value: Value, n_prompts: int, low: ArrayLike, up: ArrayLike) -
         raise ValueError(f"Expected low >= 2 for the value `variance`, got {low.min()}.")
 
     needs_pair = (low == 0) & (value.shape == GRADIENT)
-    paired = needs_pair & (up >= 2)
-    return Knapsack(low, up, curve_start=np.where(needs_pair, 1, low), paired=paired, worthless=needs_pair & ~paired)
+    is_paired = needs_pair & (up >= 2)
+    return Knapsack(
+        low, up, curve_start=np.where(needs_pair, 1, low), is_paired=is_paired, is_worthless=needs_pair & ~is_paired
+    )
 
 
 def allocate(value: Value, belief: Belief, total: int, low: ArrayLike = 2, up: ArrayLike = 128) -> LongArray:
-    """Return the rollouts of each prompt, [M], that maximise the expected value and sum to `total`.
+    """Return the rollout counts, [M], that maximise the expected value and sum to `total`.
 
-    Ties go to the prompt with fewer rollouts, then to the first one. The time is O(M + total log M).
+    Ties go to the prompt with fewer rollouts, then to the first one. Runs in O(M + total log M).
 
     Args:
-        value: what to maximise, such as `VALUES["infogain"]`.
-        belief: about the M success rates.
+        value: the value function to maximise, such as `VALUES["infogain"]`.
+        belief: the belief about the M success rates.
         total: the number of rollouts to allocate.
         low: the minimum rollouts per prompt, one integer or [M]. 0 allows prompts to be skipped.
         up: the maximum rollouts per prompt, one integer or [M].
@@ -100,18 +104,18 @@ def allocate(value: Value, belief: Belief, total: int, low: ArrayLike = 2, up: A
     Raises:
         ValueError: the bounds are invalid (see `make_knapsack`) or do not allow this total.
     """
-    n_prompts = len(belief.wins)
+    n_prompts = len(belief.alpha)
     knapsack = make_knapsack(value, n_prompts, low, up)
 
     min_total = int(knapsack.low.sum())
     max_total = int(knapsack.up.sum())
     if not min_total <= total <= max_total or total != int(total):
         raise ValueError(
-            f"Expected a whole total from {min_total} to {max_total} for {n_prompts} prompts and their bounds, "
+            f"Expected an integer total from {min_total} to {max_total} for {n_prompts} prompts and their bounds, "
             f"got {total}."
         )
 
-    counts, curves, n_left = _head_start(value, belief, knapsack, int(total) - min_total)
+    counts, curves, n_left = _allocate_in_bulk(value, belief, knapsack, int(total) - min_total)
     n_left, _ = _fill_greedily(curves, counts, knapsack, n_left)
     if n_left > 0:
         _place_odd_rollout(value, belief, knapsack, counts)
@@ -122,7 +126,7 @@ def take_largest(gains: Array, n_rollouts: int) -> LongArray:
     """Return how many of the `n_rollouts` largest entries of `gains`, [M, L], lie in each row.
 
     This is the exact allocation for concave values that are given as a table. Ties go to the lower column, then to the
-    lower row. The time is O(M L log(M L)).
+    lower row. Runs in O(M L log(M L)).
 
     Raises:
         ValueError: `n_rollouts` is not between 0 and M L, or the gains rise along a row.
@@ -130,15 +134,15 @@ def take_largest(gains: Array, n_rollouts: int) -> LongArray:
     if not 0 <= n_rollouts <= gains.size:
         raise ValueError(f"Expected n_rollouts from 0 to {gains.size}, got {n_rollouts}.")
     if (np.diff(gains, axis=1) > CONCAVITY_TOLERANCE).any():
-        raise ValueError("Expected gains that fall along each row.")
+        raise ValueError("Expected non-increasing gains along each row.")
 
     n_prompts = len(gains)
     if n_prompts == 0:
         return np.zeros(0, np.int64)
 
-    falling = np.minimum.accumulate(gains, axis=1)  # removes rises that are rounding noise
-    taken = np.argsort(-falling.T, axis=None, kind="stable")[:n_rollouts]
-    return np.bincount(taken % n_prompts, minlength=n_prompts).astype(np.int64)
+    monotone_gains = np.minimum.accumulate(gains, axis=1)  # removes increases caused by rounding
+    top_indices = np.argsort(-monotone_gains.T, axis=None, kind="stable")[:n_rollouts]
+    return np.bincount(top_indices % n_prompts, minlength=n_prompts).astype(np.int64)
 
 
 def _broadcast_bound(name: str, bound: ArrayLike, n_prompts: int) -> LongArray:
@@ -153,46 +157,50 @@ def _broadcast_bound(name: str, bound: ArrayLike, n_prompts: int) -> LongArray:
     return np.array(np.broadcast_to(array, (n_prompts,)), np.int64)
 
 
-# A head start without the heap
+# Bulk allocation before the heap is used
 
 
-def _head_start(value: Value, belief: Belief, knapsack: Knapsack, n_left: int) -> tuple[LongArray, GainCurves, int]:
+def _allocate_in_bulk(
+    value: Value, belief: Belief, knapsack: Knapsack, n_left: int
+) -> tuple[LongArray, GainCurves, int]:
     """Allocate most of `n_left` rollouts beyond the minimum. Return the counts, their curves and the rollouts left.
 
-    At any price that leaves some rollouts over, every item that gains more is part of the greedy allocation. A sample
-    of the prompts gives such a price. If it turns out too low, nothing is allocated and the heap does all the work.
+    If taking every item that gains more than some price stays within budget, all those items belong to the greedy
+    allocation. The price is estimated from a sample of prompts. If it proves too low, the heap does all the work.
     """
     if len(knapsack.low) >= MIN_PROMPTS_FOR_SAMPLING:
         counts = knapsack.low.copy()
         curves = gain_curves(value, belief, knapsack.curve_start)
         price = _estimate_price(value, belief, knapsack, n_left)
 
-        n_over = _take_above_price(curves, counts, knapsack.up, knapsack.paired, knapsack.worthless, price, n_left)
-        if n_over != OVER_BUDGET:
-            return counts, curves, n_over
+        n_remaining = _take_above_price(
+            curves, counts, knapsack.up, knapsack.is_paired, knapsack.is_worthless, price, n_left
+        )
+        if n_remaining != OVER_BUDGET:
+            return counts, curves, n_remaining
 
     return knapsack.low.copy(), gain_curves(value, belief, knapsack.curve_start), n_left
 
 
 def _estimate_price(value: Value, belief: Belief, knapsack: Knapsack, n_left: int) -> float:
-    """Return a little more than the gain from the last rollout, estimated on a sample of the prompts, without pairs."""
+    """Estimate the marginal gain of the last rollout from a sample of prompts, ignoring pairs, and add a margin."""
     sample = slice(None, None, SAMPLE_STRIDE)
     sample_belief = Belief(
         weight=np.ascontiguousarray(belief.weight[sample]),
-        wins=np.ascontiguousarray(belief.wins[sample]),
-        losses=np.ascontiguousarray(belief.losses[sample]),
-        spread=belief.spread,
+        alpha=np.ascontiguousarray(belief.alpha[sample]),
+        beta=np.ascontiguousarray(belief.beta[sample]),
+        increment=belief.increment,
     )
 
     counts = knapsack.curve_start[sample].copy()
     up = knapsack.up[sample].copy()
-    no_prompts = np.zeros(len(counts), np.bool_)
-    sample_knapsack = Knapsack(low=counts, up=up, curve_start=counts, paired=no_prompts, worthless=no_prompts)
+    all_false = np.zeros(len(counts), np.bool_)
+    sample_knapsack = Knapsack(low=counts, up=up, curve_start=counts, is_paired=all_false, is_worthless=all_false)
 
-    fair_share = n_left * len(counts) // len(knapsack.low)
+    sample_budget = n_left * len(counts) // len(knapsack.low)
     capacity = int((up - counts).clip(0).sum())
     curves = gain_curves(value, sample_belief, counts)
-    _, marginal_gain = _fill_greedily(curves, counts, sample_knapsack, min(fair_share, capacity))
+    _, marginal_gain = _fill_greedily(curves, counts, sample_knapsack, min(sample_budget, capacity))
     return PRICE_MARGIN * marginal_gain
 
 
@@ -201,15 +209,15 @@ def _take_above_price(
     curves: GainCurves,
     counts: LongArray,
     up: LongArray,
-    paired: BoolArray,
-    worthless: BoolArray,
+    is_paired: BoolArray,
+    is_worthless: BoolArray,
     price: float,
     n_left: int,
 ) -> int:
     """Add every item that gains more than `price` per rollout to `counts`. Return the rollouts left, or OVER_BUDGET."""
     for prompt in range(counts.size):
-        while counts[prompt] < up[prompt] and not worthless[prompt]:
-            is_pair = paired[prompt] and counts[prompt] == 0
+        while counts[prompt] < up[prompt] and not is_worthless[prompt]:
+            is_pair = is_paired[prompt] and counts[prompt] == 0
             if next_gain(curves, prompt) * (0.5 if is_pair else 1.0) <= price:
                 break
 
@@ -230,13 +238,13 @@ def _fill_greedily(curves: GainCurves, counts: LongArray, knapsack: Knapsack, n_
     """Add `n_left` rollouts to `counts`, the largest gain first.
 
     Returns:
-        The rollouts left, which is 1 if the best item is a pair that no longer fits and otherwise 0; and the gain per
-        rollout of the best item that was not taken.
+        The number of rollouts left (1 if the best item is a pair that no longer fits, otherwise 0), and the gain per
+        rollout of the best remaining item.
     """
     heap_gains = np.zeros(len(counts))
     heap_prompts = np.empty(len(counts), np.int32)
     n_left = _fill_from_heap(
-        curves, counts, knapsack.up, knapsack.paired, knapsack.worthless, n_left, heap_gains, heap_prompts
+        curves, counts, knapsack.up, knapsack.is_paired, knapsack.is_worthless, n_left, heap_gains, heap_prompts
     )
 
     marginal_gain = float(heap_gains[0]) if len(counts) else 0.0
@@ -248,8 +256,8 @@ def _fill_from_heap(
     curves: GainCurves,
     counts: LongArray,
     up: LongArray,
-    paired: BoolArray,
-    worthless: BoolArray,
+    is_paired: BoolArray,
+    is_worthless: BoolArray,
     n_left: int,
     heap_gains: Array,
     heap_prompts: IntArray,
@@ -259,15 +267,15 @@ def _fill_from_heap(
     for prompt in range(counts.size):
         if counts[prompt] < up[prompt]:
             heap_prompts[size] = prompt
-            heap_gains[size] = 0.0 if worthless[prompt] else next_gain(curves, prompt)
-            if paired[prompt] and counts[prompt] == 0:
+            heap_gains[size] = 0.0 if is_worthless[prompt] else next_gain(curves, prompt)
+            if is_paired[prompt] and counts[prompt] == 0:
                 heap_gains[size] *= 0.5
             size += 1
     heapify(heap_gains, heap_prompts, counts, size)
 
     while n_left > 0 and size > 0:
         best = heap_prompts[0]
-        if paired[best] and counts[best] == 0:
+        if is_paired[best] and counts[best] == 0:
             if n_left == 1:
                 return 1
             advance_curve(curves, best, 1)
@@ -290,26 +298,26 @@ def _fill_from_heap(
 
 def _place_odd_rollout(value: Value, belief: Belief, knapsack: Knapsack, counts: LongArray) -> None:
     """Add the last rollout to `counts` when the best item is a pair. The module's docstring derives the options."""
-    next_gain_of = next_gains(value, belief, counts)  # 0 for a skipped prompt, where the rollout would be wasted
-    last_gain_of = next_gains(value, belief, np.maximum(counts - 1, 0))
+    next_rollout_gains = next_gains(value, belief, counts)  # 0 for a skipped prompt, where the rollout would be wasted
+    last_rollout_gains = next_gains(value, belief, np.maximum(counts - 1, 0))
     pair_slope = next_gains(value, belief, np.full_like(counts, 2))
 
-    skipped = knapsack.paired & (counts == 0)
-    best_pair = _argmax_among(pair_slope, skipped)
+    is_skipped = knapsack.is_paired & (counts == 0)
+    best_pair = _argmax_among(pair_slope, is_skipped)
     price = pair_slope[best_pair]
 
     # Another prompt takes the rollout.
-    taker = _argmax_among(next_gain_of, counts < knapsack.up)
-    taking_loss = price - next_gain_of[taker]
+    taker = _argmax_among(next_rollout_gains, counts < knapsack.up)
+    taking_loss = price - next_rollout_gains[taker]
 
     # A prompt gives a rollout back, so that the pair fits.
-    can_give = (counts > knapsack.low) & ~(knapsack.paired & (counts <= 2))
-    giver = _argmax_among(-last_gain_of, can_give)
-    giving_loss = np.inf if giver == NO_PROMPT else last_gain_of[giver] - price
+    can_give = (counts > knapsack.low) & ~(knapsack.is_paired & (counts <= 2))
+    giver = _argmax_among(-last_rollout_gains, can_give)
+    giving_loss = np.inf if giver == NO_PROMPT else last_rollout_gains[giver] - price
 
     # A pair is given back, and a skipped prompt takes three.
-    worst_pair = _argmax_among(-pair_slope, knapsack.paired & (counts == 2))
-    best_triple = _argmax_among(pair_slope, skipped & (knapsack.up >= 3))
+    worst_pair = _argmax_among(-pair_slope, knapsack.is_paired & (counts == 2))
+    best_triple = _argmax_among(pair_slope, is_skipped & (knapsack.up >= 3))
     swapping_loss = np.inf
     if worst_pair != NO_PROMPT and best_triple != NO_PROMPT:
         swapping_loss = 2 * (pair_slope[worst_pair] - price) + 3 * (price - pair_slope[best_triple])
@@ -324,8 +332,8 @@ def _place_odd_rollout(value: Value, belief: Belief, knapsack: Knapsack, counts:
         counts[best_triple] = 3
 
 
-def _argmax_among(scores: Array, eligible: BoolArray) -> int:
+def _argmax_among(scores: Array, is_eligible: BoolArray) -> int:
     """Return the first eligible prompt with the highest score, or NO_PROMPT."""
-    if not eligible.any():
+    if not is_eligible.any():
         return NO_PROMPT
-    return int(np.argmax(np.where(eligible, scores, -np.inf)))
+    return int(np.argmax(np.where(is_eligible, scores, -np.inf)))

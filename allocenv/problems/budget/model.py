@@ -2,13 +2,13 @@
 
 Each update of the learner has a batch of M prompts and a budget of rollouts, divided into one or more pools. An action
 raises one prompt to a level, which is a number of rollouts. The missing rollouts are sampled at once, and the agent
-sees their outcomes before its next action. A prompt stays in the pool of its first rollouts.
+sees their outcomes before its next action. A prompt stays in the pool that paid for its first rollouts.
 
-The stop action spreads the remaining budget evenly over the batch, updates the learner and loads the next batch. So an
-agent that always stops at once trains with equal groups.
+The stop action spreads the remaining budget evenly over the batch, updates the learner and loads the next batch. An
+agent that always stops immediately therefore trains with equal groups.
 
-In the terms of `ResourceState`, prompts are items, pools are bins, levels are variants, and rollouts are the resource.
-The learner is in `simulator.py`, and what agents know about it is in `beliefs.py`.
+In `ResourceState` terms, prompts are items, pools are bins, levels are variants, and rollouts are the resource.
+The learner is in `simulator.py`, and the agent's beliefs are in `beliefs.py`.
 """
 
 from typing import Annotated, NamedTuple
@@ -35,11 +35,11 @@ from allocenv.problems.budget.simulator import (
     update_learner,
 )
 
-PERCENTAGE_POINTS = 100.0  # rewards are gains of the mean success rate in this unit
-HARD_BELOW = 0.1  # the true success rate of a hard prompt
+PERCENTAGE_POINTS = 100.0  # converts a gain in mean success rate to a reward
+HARD_THRESHOLD = 0.1  # a prompt is hard if its true success rate is below this
 
 # The columns of `State.totals`. A group is "effective" if it has both outcomes.
-RATE_GAIN = 0  # of the mean success rate
+RATE_GAIN = 0  # the gain in mean success rate
 GROUPS = 1  # prompts that got rollouts
 EFFECTIVE_GROUPS = 2
 ROLLOUTS = 3
@@ -53,15 +53,15 @@ N_TOTALS = 10
 
 
 class Rules(NamedTuple):
-    """The parameters of the problem that kernels need."""
+    """The problem parameters that the kernels need."""
 
     group_size: int  # the mean number of rollouts per prompt
-    n_updates: int  # per episode
+    n_updates: int  # learner updates per episode
     forget: float  # the discount factor of the beliefs
 
 
 class State(NamedTuple):
-    """B episodes. Only this module writes to it."""
+    """The state of B episodes. Only this module writes to it."""
 
     alloc: ResourceState
     learner: LearnerState
@@ -85,8 +85,9 @@ def allocate_state(
     alloc.n_variants[:] = len(levels)
     alloc.demand[:, 0, :, 0] = levels
 
-    share, remainder = divmod(batch_size * rules.group_size, n_pools)
-    alloc.capacity[:, 0, :] = share + (np.arange(n_pools) < remainder)
+    pool_size, remainder = divmod(batch_size * rules.group_size, n_pools)
+    alloc.capacity[:, 0, :] = pool_size
+    alloc.capacity[:, 0, :remainder] += 1
 
     return allocate_arrays(State, B=n_rows, T=N_TOTALS)._replace(
         alloc=alloc,
@@ -142,13 +143,13 @@ def is_over(state: State, row: int) -> bool:
 
 @merged
 def rollouts_left(alloc: ResourceState, row: int, pool: int) -> int:
-    """Return how much of a pool's budget is not spent yet."""
+    """Return a pool's remaining budget."""
     return int(alloc.capacity[row, 0, pool] - alloc.used[row, 0, pool])
 
 
 @merged
 def next_level(alloc: ResourceState, row: int, slot: int) -> int:
-    """Return the index of the level above the prompt's current one. After the last level, it is their number."""
+    """Return the index of the prompt's next level, or the number of levels if it is already at the top."""
     return 0 if alloc.bin_of[row, slot] == UNPLACED else int(alloc.variant_of[row, slot] + 1)
 
 
@@ -181,7 +182,7 @@ def is_legal(state: State, row: int, slot: int, placement: int) -> bool:
 def step(
     params: SimulatorParams, rules: Rules, state: State, actions: IntArray, out: Outcome, lo: int, hi: int
 ) -> None:
-    """Carry out one action, [B, 2], in each row. After the end of an episode, actions have no effect."""
+    """Apply one action, [B, 2], in each row. After the end of an episode, actions have no effect."""
     stop_slot = state.alloc.bin_of.shape[1]
     n_levels = state.alloc.demand.shape[2]
 
@@ -211,7 +212,7 @@ def step(
 
 @inlined
 def _raise_to_level(state: State, row: int, slot: int, pool: int, level: int) -> None:
-    """Sample the rollouts that the prompt lacks for this level, at the pool's expense."""
+    """Sample the extra rollouts needed to reach this level, and charge them to the pool."""
     if state.alloc.bin_of[row, slot] != UNPLACED:
         remove(state.alloc, row, slot)
     place(state.alloc, row, slot, pool, level)
@@ -229,8 +230,8 @@ def _finish_batch(params: SimulatorParams, rules: Rules, state: State, row: int)
 
     batch_size = state.learner.prompt.shape[1]
     for slot in range(batch_size):
-        gets_extra = slot < n_left % batch_size
-        sample_rollouts(state.learner, row, slot, n_left // batch_size + gets_extra)
+        n_extra = 1 if slot < n_left % batch_size else 0
+        sample_rollouts(state.learner, row, slot, n_left // batch_size + n_extra)
 
     clear(state.alloc, row)
     state.updates_left[row] -= 1
@@ -260,15 +261,17 @@ def _add_batch_to_totals(learner: LearnerState, row: int, totals: Array) -> None
 
         totals[row, TOKENS] += learner.tokens[row, slot]
         totals[row, ROLLOUTS] += n_rollouts
-        totals[row, GROUPS] += n_rollouts > 0
         totals[row, LARGEST_GROUP] = max(totals[row, LARGEST_GROUP], n_rollouts)
 
+        if n_rollouts > 0:
+            totals[row, GROUPS] += 1
         if 0 < n_correct < n_rollouts:
             totals[row, EFFECTIVE_GROUPS] += 1
             totals[row, EFFECTIVE_ROLLOUTS] += n_rollouts
-        if learner.rate[row, slot] < HARD_BELOW:
+        if learner.rate[row, slot] < HARD_THRESHOLD:
             totals[row, HARD_PROMPTS] += 1
-            totals[row, HARD_SOLVED] += n_correct > 0
+            if n_correct > 0:
+                totals[row, HARD_SOLVED] += 1
 
 
 def check(params: SimulatorParams, state: State, row: int) -> None:
@@ -283,7 +286,9 @@ def check(params: SimulatorParams, state: State, row: int) -> None:
         "every prompt has the rollouts of its level": np.array_equal(level_rollouts, learner.rollouts[row]),
         "no prompt has more correct rollouts than rollouts": (learner.correct[row] <= learner.rollouts[row]).all(),
         "a pass visits every prompt once": np.array_equal(np.sort(learner.order[row]), all_prompts),
-        "the mean rate is that of the pool": np.isclose(learner.mean_rate[row], pool_mean_rate(params, learner, row)),
+        "the stored mean rate matches the prompt pool": np.isclose(
+            learner.mean_rate[row], pool_mean_rate(params, learner, row)
+        ),
         "the gains of the updates add up": np.isclose(state.totals[row, RATE_GAIN], gain),
     }
     for description, holds in invariants.items():

@@ -1,7 +1,7 @@
 """The observation of the rollout budget environment: the meaning, scale and order of its features.
 
-The true success rates and the learner's traits and ability are hidden. The "posterior" of a prompt is the Beta
-distribution of its success rate, given the outcomes of earlier updates and those of the current batch so far.
+The true success rates and the learner's traits and ability are hidden. A prompt's "posterior" is the Beta
+distribution of its success rate, given all outcomes so far, including the current batch.
 """
 
 import numpy as np
@@ -22,23 +22,23 @@ SLOT_FEATURES = (
     "the last group had both outcomes",
     "the last group was all correct",
     "rollouts so far / mean group size / 4",
-    "share of correct rollouts so far",
+    "fraction of correct rollouts so far",
     "has both outcomes so far",
 )
 BIN_FEATURES = (
-    "share of the pool's rollouts that are left",
-    "share of the batch's prompts that use the pool",
+    "fraction of the pool's rollouts that are left",
+    "fraction of the batch's prompts that use the pool",
 )
 CONTEXT_FEATURES = (
-    "share of the batch's rollouts that are left",
-    "share of the episode's updates that are left",
-    "share of the prompts with rollouts",
-    "share of the prompts with both outcomes",
+    "fraction of the batch's rollouts that are left",
+    "fraction of the episode's updates that are left",
+    "fraction of the prompts with rollouts",
+    "fraction of the prompts with both outcomes",
     "mean of the prior",
     "log(first parameter of the prior) / 3",
     "log(second parameter of the prior) / 3",
     "signal of the last update x 2",
-    "share of effective rollouts in the last update",
+    "fraction of effective rollouts in the last update",
 )
 PLACEMENT_FEATURES = (
     "is the stop action",
@@ -46,11 +46,11 @@ PLACEMENT_FEATURES = (
     "increase in the probability of both outcomes",
     "that increase per added rollout x 8",
     "that increase per added rollout, weighted by p (1-p)^2 as in Knapsack RL, x 50",
-    "share of the pool's rollouts that are left afterwards",
+    "fraction of the pool's rollouts that are left afterwards",
 )
 FEATURE_NAMES = FeatureNames(SLOT_FEATURES, BIN_FEATURES, CONTEXT_FEATURES, PLACEMENT_FEATURES)
 
-MAX_HISTORY_FEATURE = 2.0  # the cap on the scaled visits, and on the scaled time since the last one
+MAX_HISTORY_FEATURE = 2.0  # caps the scaled visit count and the scaled time since the last visit
 
 
 @kernel
@@ -141,8 +141,10 @@ def _write_context(rules: Rules, state: State, row: int, out: FloatArray) -> Non
     n_groups = 0
     n_effective = 0
     for slot in range(batch_size):
-        n_groups += learner.rollouts[row, slot] > 0
-        n_effective += 0 < learner.correct[row, slot] < learner.rollouts[row, slot]
+        if learner.rollouts[row, slot] > 0:
+            n_groups += 1
+        if 0 < learner.correct[row, slot] < learner.rollouts[row, slot]:
+            n_effective += 1
     out[row, 2] = n_groups / batch_size
     out[row, 3] = n_effective / batch_size
 
@@ -180,7 +182,7 @@ def placement_features(rules: Rules, state: State, slots: IntArray, out: FloatAr
 
 @inlined
 def _write_level_features(rules: Rules, state: State, row: int, slot: int, out: FloatArray) -> None:
-    """Write what it would cost and gain to raise a prompt to each level, in each pool."""
+    """Write the cost and gain of raising a prompt to each level, in each pool."""
     alloc = state.alloc
     n_levels = alloc.demand.shape[2]
     alpha, beta = posterior(state.beliefs, state.learner, row, slot)

@@ -1,4 +1,4 @@
-"""Groups whose rewards are still coming in, so that rollouts that are reported one by one count as one group."""
+"""Buffers for partly reported groups, so that rollouts reported one at a time still count as one group."""
 
 from collections.abc import Mapping
 from math import ceil
@@ -14,9 +14,9 @@ class OpenGroups:
 
     Attributes:
         outstanding: the rollouts that were allocated but not yet reported, [P].
-        power_sums: of the reported rewards, [4, P]. `rewards.py` explains these and the next two.
-        solved: whether the prompt's equal rewards last counted as correct, [P].
-        recent_scales: of the latest groups whose rewards differed, [n, 2].
+        power_sums: the power sums of the rewards reported so far, [4, P]; see `rewards.py`.
+        solved: 1 if a group of equal rewards currently counts as correct for the prompt, otherwise 0, [P].
+        recent_scales: the reward scales of the latest groups with differing rewards, [n, 2]; see `rewards.py`.
     """
 
     def __init__(self, n_prompts: int) -> None:
@@ -49,7 +49,7 @@ class OpenGroups:
         return has_rewards
 
     def close(self, prompts: LongArray) -> tuple[Array, LongArray]:
-        """Clear the groups of M prompts. Return their numbers of correct rollouts and of all rollouts, both [M]."""
+        """Clear the groups of M prompts. Return their correct and total rollout counts, both [M]."""
         power_sums = self.power_sums[:, prompts]
         conversion = equivalent_correct(power_sums, self.recent_scales, self.solved[prompts])
 
@@ -69,7 +69,7 @@ class OpenGroups:
         }
 
     def load_state_dict(self, state: Mapping[str, Array]) -> None:
-        """Restore a state. Raises ValueError if it is for another number of prompts."""
+        """Restore a state. Raises ValueError if it is for a different number of prompts."""
         scales = state["scale"]
         if scales.shape == (3,):
             scales = _scales_from_version_0_2(scales)
@@ -80,14 +80,14 @@ class OpenGroups:
         self.recent_scales = self._copy_as(scales, np.zeros((len(scales), 2)))
 
     def _copy_as(self, saved: Array, template: Array) -> Array:
-        """Return a copy of a saved array with the template's type. It must have the template's shape."""
+        """Return a copy of a saved array with the template's dtype. The shapes must match."""
         if saved.shape != template.shape:
             raise ValueError(f"Expected open groups of {len(self.outstanding)} prompts, got shape {saved.shape}.")
         return np.array(saved, template.dtype)
 
 
 def _scales_from_version_0_2(saved: Array) -> Array:
-    """Return recent scales, [n, 2], for a state that holds only the number of groups and the sums of their scales."""
+    """Rebuild the recent scales, [n, 2], from a version 0.2 state, which stores only their count and sums."""
     n_groups = float(saved[0])
     mean_scale = saved[1:] / max(n_groups, 1)
     return np.tile(mean_scale, (min(ceil(n_groups), MAX_RECENT_SCALES), 1))

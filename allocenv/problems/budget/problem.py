@@ -53,8 +53,8 @@ class Budget(Problem[State, Instance]):
 
     Rewards: the gain in the mean success rate from each update, in percentage points.
 
-    Start: a learner at some point of its training. How directly it learns and how noisy its steps are is sampled for
-        each episode, and hidden.
+    Start: a learner partway through training. Its hidden traits (how well learning transfers between prompts, and how
+        noisy its steps are) are sampled for each episode.
 
     End: terminated after `updates` updates. That number is part of the problem, and the agent observes it.
 
@@ -63,11 +63,11 @@ class Budget(Problem[State, Instance]):
         batch: the number of prompts per update, M.
         group: the mean number of rollouts per prompt, so that each update has a budget of `batch * group`.
         updates: the number of updates per episode.
-        levels: the numbers of rollouts to which a prompt can be raised, in ascending order.
+        levels: the group sizes that a prompt can be raised to, in ascending order.
         pools: the number of equal shares of the budget, such as one per worker. A prompt stays in one pool.
-        forget: the factor on a prompt's observed counts at each visit.
-        warm: an episode starts after 1 to `warm` updates with equal groups.
-        instances: those that episodes start from. If there are none, each episode has a random learner.
+        forget: the discount factor applied to a prompt's observed counts at each visit.
+        warm: the maximum warm-up length. An episode starts after 1 to `warm` updates with equal groups.
+        instances: the instances that episodes start from. If empty, each episode has a random learner.
 
     The objective is 1 - the mean success rate over all prompts.
 
@@ -146,7 +146,7 @@ class Budget(Problem[State, Instance]):
         return instance._replace(snapshot=model.copy_row(state, row))
 
     def resample_future(self, instance: Instance, rng: np.random.Generator) -> Instance:
-        """Return the same learner with the same history, but with other outcomes and noise from now on."""
+        """Return the same learner with the same history, but with fresh outcomes and noise from now on."""
         state = self.allocate_state(1)
         self.reset_row(state, 0, instance)
         seed_row(state.learner, 0, int(rng.integers(1, MAX_SEED)))

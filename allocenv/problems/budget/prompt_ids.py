@@ -1,4 +1,4 @@
-"""Prompt ids as users give them, and their mapping to the indices 0, 1, 2, ... of the allocator's arrays."""
+"""User-supplied prompt ids, and their mapping to the indices 0, 1, 2, ... of the allocator's arrays."""
 
 import json
 from collections.abc import Iterable, Sequence
@@ -11,7 +11,7 @@ from allocenv.core import LongArray
 PromptId: TypeAlias = str | int | tuple["PromptId", ...]
 
 SIMPLE_ID_TYPES = (str, int)  # ids of exactly these types need no normalising
-MAX_REPR_LENGTH = 60  # characters of a value in an error message
+MAX_REPR_LENGTH = 60  # maximum characters shown for a value in an error message
 
 
 class Lookup(NamedTuple):
@@ -46,22 +46,22 @@ class PromptIndex:
             ValueError: the argument is not a list, or an id is invalid or occurs twice.
         """
         ids = as_list(prompt_ids)
-        known = self._index_of
-        new: dict[PromptId, int] = {}
+        known_indices = self._index_of
+        new_indices: dict[PromptId, int] = {}
         indices = []
 
         for prompt_id in ids:
             if type(prompt_id) not in SIMPLE_ID_TYPES:
                 prompt_id = _normalise(prompt_id)
-            index = known.get(prompt_id)
+            index = known_indices.get(prompt_id)
             if index is None:
-                index = new.setdefault(prompt_id, len(known) + len(new))
+                index = new_indices.setdefault(prompt_id, len(known_indices) + len(new_indices))
             indices.append(index)
 
         if len(set(indices)) < len(indices):
             duplicate = next(ids[i] for i, index in enumerate(indices) if index in indices[:i])
             raise ValueError(f"Expected each prompt id once, got {short_repr(duplicate)} twice.")
-        return Lookup(np.array(indices, np.int64), list(new))
+        return Lookup(np.array(indices, np.int64), list(new_indices))
 
     def to_json(self) -> str:
         """Return all ids in the order of their indices. Tuples become lists."""
@@ -91,7 +91,7 @@ def group_by_prompt(prompt_ids: Sequence[Any]) -> tuple[list[Any], LongArray]:
     try:
         groups = [group_of.setdefault(prompt_id, len(group_of)) for prompt_id in ids]
     except TypeError:  # not hashable
-        raise ValueError("Expected prompt ids: text, whole numbers or tuples of them.") from None
+        raise ValueError("Expected prompt ids: strings, integers or tuples of these.") from None
     return list(group_of), np.array(groups, np.int64)
 
 
@@ -103,7 +103,7 @@ def as_list(ids: object) -> list[Any]:
             return ids
     elif isinstance(ids, Iterable) and not isinstance(ids, (str, bytes, dict)):
         return list(ids)
-    raise ValueError(f"Expected prompt_ids: a list of text or whole numbers, got {short_repr(ids)}.")
+    raise ValueError(f"Expected prompt_ids: a list of strings or integers, got {short_repr(ids)}.")
 
 
 def short_repr(value: object) -> str:
@@ -125,7 +125,7 @@ def _normalise(prompt_id: object) -> PromptId:
         return int(prompt_id)
 
     actual = f"{short_repr(prompt_id)} ({type(prompt_id).__name__})"
-    raise ValueError(f"Expected a prompt id: text, a whole number or a tuple of them, got {actual}.")
+    raise ValueError(f"Expected a prompt id: a string, an integer or a tuple of these, got {actual}.")
 
 
 def _lists_to_tuples(entry: object) -> object:

@@ -19,10 +19,10 @@ MIN_AXIS_HEIGHT = 8  # rollouts
 
 
 class BatchView(NamedTuple):
-    """What is rendered of M prompts."""
+    """The data needed to render M prompts."""
 
     title: str
-    prompts: IntArray  # [M]  their numbers
+    prompts: IntArray  # [M]  the prompt indices
     estimated_rates: Array  # [M]
     rollouts: IntArray  # [M]
     correct: IntArray  # [M]

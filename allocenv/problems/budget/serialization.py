@@ -18,11 +18,11 @@ from allocenv.utils.io import write_atomically
 
 SavedState: TypeAlias = dict[str, Array | str]
 
-STATE_FILE = "allocator.npz"  # in checkpoints and plans
-TEXT_PREFIX = "text:"  # of the NPZ entries that hold a string as UTF-8 bytes
+STATE_FILE = "allocator.npz"  # the file name used in checkpoints and plans
+TEXT_PREFIX = "text:"  # marks NPZ entries that hold a string as UTF-8 bytes
 NUMERIC_DTYPE_KINDS = "iufb"
 
-# What decoding a damaged or foreign file can raise
+# Exceptions that decoding a corrupt or unrelated file can raise
 DECODING_ERRORS = (
     ValueError,
     KeyError,
@@ -48,7 +48,7 @@ def read_state(path: str | os.PathLike[str]) -> SavedState:
     """Read a state that `write_state` wrote, bit for bit.
 
     Raises:
-        InputError: the file cannot be read, is damaged or has another format.
+        InputError: the file cannot be read, is corrupt or has the wrong format.
     """
     source = os.fspath(path)
     try:
@@ -69,12 +69,12 @@ def to_builtin_types(state: SavedState) -> dict[str, Any]:
 
 
 def from_builtin_types(state: Mapping[str, Any]) -> SavedState:
-    """Return the state that `to_builtin_types` converted, bit for bit."""
+    """Invert `to_builtin_types`, bit for bit."""
     return {name: value if isinstance(value, str) else _array_from_dict(value) for name, value in state.items()}
 
 
 def add_prefix(prefix: str, arrays: Mapping[str, Array]) -> SavedState:
-    """Return the arrays of one component under the names that they have in the whole state."""
+    """Prefix the names of one component's arrays, so that they can be merged into the full state."""
     return {prefix + name: array for name, array in arrays.items()}
 
 

@@ -2,21 +2,21 @@
 
     p_i = sigmoid(s (a_i theta + d_i - b_i))
 
-theta is the ability, which is common to all prompts. Prompt i has the slope a_i and the difficulty b_i, and d_i is what
+theta is the ability, which is common to all prompts. Prompt i has slope a_i and difficulty b_i, and d_i is what
 was learned directly from it. s is the sharpening. An update with n_i rollouts per prompt, k_i of them correct, does:
 
     s_i = sqrt(k_i/n_i (1 - k_i/n_i))       the size of a GRPO group's mean gradient, for a Bernoulli logit
     S = sum n_i s_i / sum n                 the signal
-    E = share of the rollouts in groups with both outcomes; the noise power is proportional to E / sum n
+    E = fraction of the rollouts in groups with both outcomes; the noise power is proportional to E / sum n
     D = 1 for plain SGD, otherwise sqrt(S^2 + kappa E / sum n), like Adam
 
     theta += (1 - rho) eta S / D
     d_i   += rho eta n_i s_i P / (sum n) / D
 
 eta is chosen so that equal groups learn at the fitted step size, and gain about as much as the run, whatever D and rho
-are. The run had only equal groups, so how learning depends on the group sizes is an assumption and not data.
+are. The run had only equal groups, so how learning depends on the group sizes is assumed, not measured.
 
-Sources: the run is that of One-Shot RLVR (arXiv 2504.20571); GRPO is by Shao et al. (arXiv 2402.03300).
+Sources: the run is from One-Shot RLVR (arXiv 2504.20571); GRPO is by Shao et al. (arXiv 2402.03300).
 """
 
 from typing import Annotated, NamedTuple
@@ -36,11 +36,11 @@ class SimulatorParams(NamedTuple):
     initial_beta: float
     slope_std: float  # the slopes follow a Gamma distribution with mean 1 and this standard deviation
     step_size: float  # logits gained per update with equal groups, on average over the prompts
-    early_boost: float  # the first step is larger by this share
+    early_boost: float  # the first step is larger by this fraction
     early_boost_updates: float  # the number of updates after which the boost has fallen to 1/e
     sharpening: float  # the relative growth of positive logits per logit of progress
-    slip_rate: float  # the share of correct rollouts that are initially lost to format and length
-    slip_updates: float  # the number of updates after which that share has fallen to 1/e
+    slip_rate: float  # the fraction of correct rollouts that are initially lost to format and length
+    slip_updates: float  # the number of updates after which that fraction has fallen to 1/e
 
 
 # Printed by tests/support/simulator_fit.py
@@ -56,23 +56,23 @@ FITTED_PARAMS = SimulatorParams(
     slip_updates=30.7,
 )
 
-# S and E with equal groups of 8, from the same script. Steps are scaled by them, so that every kind of learner gains
-# about as much as the real one.
+# S and E for equal groups of 8, from the same script. Steps are normalised by these, so that every kind of learner
+# gains about as much as the real one.
 REFERENCE_SIGNAL = 0.212
 REFERENCE_EFFECTIVE = 0.511
 
-# Direct learning acts where the rate moves most, so it gains more than common learning of the same mean in logits. This
-# relative advantage is divided out. It was chosen so that equal groups gain the same in 430 updates at any directness.
+# Direct learning targets the prompts whose rates move most, so it gains more than shared learning of the same mean size
+# in logits. Steps are corrected by this factor, chosen so that equal groups gain the same over 430 updates at any rho.
 DIRECT_LEARNING_ADVANTAGE = 0.6
 
-PLAIN_SGD_SHARE = 0.25  # of the random learners
+PLAIN_SGD_FRACTION = 0.25  # the fraction of random learners that use plain SGD
 MAX_LOG10_NOISE = 4.0
-PLAIN_SGD = -1.0  # in place of kappa
+PLAIN_SGD = -1.0  # sentinel stored instead of kappa
 MAX_INITIAL_LOGIT = 14.0
 
-# The lengths of answers, as measured on samples for MATH
-PROMPT_LENGTH_STD = 0.36  # of the logarithm, between prompts
-ROLLOUT_LENGTH_STD = 0.13  # relative, between the rollouts of a prompt
+# Answer lengths, measured on MATH samples
+PROMPT_LENGTH_STD = 0.36  # standard deviation of the log length across prompts
+ROLLOUT_LENGTH_STD = 0.13  # relative standard deviation across one prompt's rollouts
 WRONG_ANSWER_LENGTH = 1.3  # relative to a correct answer
 MIN_LENGTH_FACTOR = 0.1
 
@@ -84,7 +84,7 @@ BELOW_ONE = 1.0 - 1e-15  # keeps a rate of 1 times RANDOM_RANGE within int64
 class Traits(NamedTuple):
     """How one learner learns. Agents cannot observe this."""
 
-    directness: float  # rho: the share of the learning that stays with the prompt it came from
+    directness: float  # rho: the fraction of the learning that stays with the prompt it came from
     noise: float  # kappa: how much the gradient's noise, instead of its size, sets the length of a step
     plain_sgd: bool  # the step is proportional to the gradient, and `noise` is ignored
 
@@ -96,7 +96,7 @@ class Learner(NamedTuple):
     ease: Array  # [P]
     length: Array  # [P]
     traits: Traits
-    seed: int  # of everything that happens during training
+    seed: int  # seeds all randomness during training
 
 
 class LearnerState(NamedTuple):
@@ -136,7 +136,7 @@ def sample_traits(rng: np.random.Generator) -> Traits:
     return Traits(
         directness=float(rng.random()),
         noise=float(10 ** rng.uniform(0.0, MAX_LOG10_NOISE)),
-        plain_sgd=bool(rng.random() < PLAIN_SGD_SHARE),
+        plain_sgd=bool(rng.random() < PLAIN_SGD_FRACTION),
     )
 
 
@@ -172,7 +172,7 @@ def load_learner(state: LearnerState, row: int, learner: Learner) -> None:
     """Write an untrained learner into a row. Call `start_training` next.
 
     Raises:
-        ValueError: the learner has another number of prompts than the state.
+        ValueError: the learner and the state have different numbers of prompts.
     """
     n_prompts = state.ease.shape[1]
     if len(learner.ease) != n_prompts:
@@ -327,7 +327,7 @@ def update_learner(params: SimulatorParams, state: LearnerState, row: int) -> fl
 
 @merged
 def _measure_batch(state: LearnerState, row: int) -> float:
-    """Set the signal S and the effective share E of the current batch. Return its number of rollouts."""
+    """Set the signal S and the effective fraction E of the current batch. Return its number of rollouts."""
     n_rollouts = 0.0
     signal = 0.0
     effective = 0.0

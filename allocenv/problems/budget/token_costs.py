@@ -4,8 +4,8 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 
-# The weight of the mean length of all prompts, in rollouts. It is small because lengths differ more between prompts
-# than between the rollouts of one prompt.
+# The weight of the global mean length, in rollouts. It is small because lengths vary more across prompts than within
+# one prompt.
 PRIOR_WEIGHT = 1.0
 
 
@@ -13,7 +13,7 @@ class TokenCosts:
     """The mean length of each prompt's recent rollouts, shrunk towards the mean of all prompts.
 
     Args:
-        sums: each prompt's discounted number of rollouts, and their discounted tokens, [2, P].
+        sums: each prompt's discounted rollout count and token count, [2, P].
     """
 
     def __init__(self, sums: Array) -> None:
@@ -26,10 +26,10 @@ class TokenCosts:
 
     def observe(self, prompts: LongArray, n_rollouts: LongArray, tokens: Array, forget: float) -> None:
         """Add one group for each of M prompts, after multiplying their earlier sums by `forget`."""
-        nonempty = n_rollouts > 0
-        visited = prompts[nonempty]
-        new_sums = np.stack([n_rollouts[nonempty], tokens[nonempty]])
-        self.sums[:, visited] = forget * self.sums[:, visited] + new_sums
+        is_nonempty = n_rollouts > 0
+        visited_prompts = prompts[is_nonempty]
+        new_sums = np.stack([n_rollouts[is_nonempty], tokens[is_nonempty]])
+        self.sums[:, visited_prompts] = forget * self.sums[:, visited_prompts] + new_sums
 
     def estimate(self, prompts: LongArray) -> Array:
         """Return the expected tokens per rollout, [M]. Prompts beyond the first P get the mean of all prompts.
@@ -39,7 +39,7 @@ class TokenCosts:
         """
         total_rollouts, total_tokens = self.sums.sum(axis=1)
         if total_rollouts == 0 or total_tokens == 0:
-            raise ValueError("Expected tokens in observe before costs='observed', got none so far.")
+            raise ValueError("Expected tokens to be passed to observe() before using costs='observed'.")
 
         is_stored = prompts < self.sums.shape[1]
         sums = np.zeros((2, len(prompts)))

@@ -30,7 +30,7 @@ from allocenv.problems.budget.values import (
 class TokenAllocation(NamedTuple):
     """The result of `allocate_tokens`."""
 
-    counts: LongArray  # [M]  the rollouts of each prompt
+    counts: LongArray  # [M]  the rollout counts
     value: float  # their total expected value
     bound: float  # no allocation within the budget has a higher value
     tokens: float  # the tokens that they use
@@ -39,20 +39,20 @@ class TokenAllocation(NamedTuple):
 def allocate_tokens(
     value: Value, belief: Belief, costs: ArrayLike, tokens: float, low: ArrayLike = 2, up: ArrayLike = 128
 ) -> TokenAllocation:
-    """Return an allocation of nearly the highest expected value within a token budget, in O(M + rollouts log M).
+    """Return a near-optimal allocation within a token budget, in O(M + rollouts log M).
 
     Args:
-        value: what to maximise, such as `VALUES["infogain"]`.
-        belief: about the M success rates.
-        costs: the tokens of one rollout of each prompt, [M].
-        tokens: the budget.
+        value: the value function to maximise, such as `VALUES["infogain"]`.
+        belief: the belief about the M success rates.
+        costs: each prompt's tokens per rollout, [M].
+        tokens: the token budget.
         low: the minimum rollouts per prompt, one integer or [M].
         up: the maximum rollouts per prompt, one integer or [M].
 
     Raises:
         ValueError: the bounds are invalid, a cost is not positive, or the budget does not cover the minimum rollouts.
     """
-    n_prompts = len(belief.wins)
+    n_prompts = len(belief.alpha)
     knapsack = make_knapsack(value, n_prompts, low, up)
     costs = _validate_costs(costs, n_prompts)
 
@@ -65,8 +65,8 @@ def allocate_tokens(
         gain_curves(value, belief, knapsack.curve_start),
         counts,
         knapsack.up,
-        knapsack.paired,
-        knapsack.worthless,
+        knapsack.is_paired,
+        knapsack.is_worthless,
         costs,
         float(tokens) - min_tokens,
         np.empty(n_prompts),
@@ -94,8 +94,8 @@ def _fill_by_gain_per_token(
     curves: GainCurves,
     counts: LongArray,
     up: LongArray,
-    paired: BoolArray,
-    worthless: BoolArray,
+    is_paired: BoolArray,
+    is_worthless: BoolArray,
     costs: Array,
     tokens_left: float,
     heap_gains: Array,
@@ -103,12 +103,12 @@ def _fill_by_gain_per_token(
 ) -> float:
     """Add rollouts to `counts` until nothing fits. Return an upper bound on the value that any allocation can add.
 
-    `up`, `paired` and `worthless` are fields of the `Knapsack`. The heap's arrays, [M], are scratch space.
+    `up`, `is_paired` and `is_worthless` are fields of the `Knapsack`. The heap's arrays, [M], are scratch space.
     """
     size = 0
     for prompt in range(counts.size):
-        if counts[prompt] < up[prompt] and not worthless[prompt]:
-            item_cost = 2.0 * costs[prompt] if paired[prompt] else costs[prompt]
+        if counts[prompt] < up[prompt] and not is_worthless[prompt]:
+            item_cost = 2.0 * costs[prompt] if is_paired[prompt] else costs[prompt]
             heap_prompts[size] = prompt
             heap_gains[size] = next_gain(curves, prompt) / item_cost
             size += 1
@@ -119,7 +119,7 @@ def _fill_by_gain_per_token(
     all_items_fit = True
     while size > 0:
         best = heap_prompts[0]
-        is_pair = paired[best] and counts[best] == 0
+        is_pair = is_paired[best] and counts[best] == 0
         item_cost = 2.0 * costs[best] if is_pair else costs[best]
         item_fits = item_cost <= tokens_left
 

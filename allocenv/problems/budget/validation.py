@@ -1,4 +1,4 @@
-"""Validation of the numbers that a trainer passes to `Allocator`. Each failure is a ValueError of one line."""
+"""Validate the numbers that a trainer passes to `Allocator`. Failures raise ValueError with a one-line message."""
 
 from collections.abc import Sequence
 
@@ -29,7 +29,7 @@ def validate_amounts(name: str, values: ArrayLike, prompt_ids: Sequence[object])
 def validate_outcomes(
     n_correct: ArrayLike, n_rollouts: ArrayLike, prompt_ids: Sequence[object]
 ) -> tuple[Array, LongArray]:
-    """Return the numbers of correct rollouts and of all rollouts as arrays with one entry per prompt."""
+    """Return the correct and total rollout counts as arrays with one entry per prompt."""
     n_correct = validate_amounts("n_correct", n_correct, prompt_ids)
     n_rollouts = validate_amounts("n_rollouts", n_rollouts, prompt_ids)
 
@@ -79,7 +79,7 @@ def validate_rollout_budget(total: float, n_prompts: int, n_low: int, n_up: int)
     max_total = n_up * n_prompts
     if not _is_integer(total) or not min_total <= total <= max_total:
         raise ValueError(
-            f"Expected a whole total from {min_total} to {max_total} rollouts "
+            f"Expected an integer total from {min_total} to {max_total} rollouts "
             f"({n_prompts} prompts with {n_low} to {n_up} each), got {short_repr(total)}."
         )
 

@@ -34,16 +34,16 @@ GRADIENT = 0
 HIT = 1
 VARIANCE = 2
 
-#: For each shape, the largest number of rollouts whose value is still zero.
-ZERO_VALUE_UP_TO = {GRADIENT: 1, HIT: 0, VARIANCE: 2}
+#: For each shape, the largest number of rollouts that still has zero value.
+MAX_ZERO_VALUE_COUNT = {GRADIENT: 1, HIT: 0, VARIANCE: 2}
 
 
 class Value(NamedTuple):
     """The function V(N, p) that an allocation maximises."""
 
     shape: int  # GRADIENT, HIT or VARIANCE
-    success: float  # a, the exponent of p; at least 0
-    failure: float  # b, the exponent of 1 - p; at least 0
+    success_exponent: float  # a, the exponent of p; at least 0
+    failure_exponent: float  # b, the exponent of 1 - p; at least 0
 
 
 VALUES: Mapping[str, Value] = {
@@ -58,10 +58,10 @@ VALUES: Mapping[str, Value] = {
 class Belief(NamedTuple):
     """A belief about the success rates of M prompts. Each is a mixture of K Beta distributions or of K known rates."""
 
-    weight: Array  # [M, K]  of each component; a row sums to 1
-    wins: Array  # [M, K]  the first parameter of a Beta distribution, or the rate p
-    losses: Array  # [M, K]  the second parameter, or 1 - p
-    spread: float  # what one observed rollout adds to a parameter: 1 for Beta distributions, 0 for known rates
+    weight: Array  # [M, K]  the mixture weights; each row sums to 1
+    alpha: Array  # [M, K]  the first parameter of a Beta distribution, or the rate p
+    beta: Array  # [M, K]  the second parameter, or 1 - p
+    increment: float  # what one observed rollout adds to a parameter: 1 for Beta distributions, 0 for known rates
 
 
 class GainCurves(NamedTuple):
@@ -71,7 +71,7 @@ class GainCurves(NamedTuple):
     failure_term: Array  # [M, K]  weight * E[g (1-p)^N p]
     alpha: Array  # [M, K]  x', the first parameter of the tilted Beta distribution
     beta: Array  # [M, K]  y'
-    spread: float  # as in `Belief`
+    increment: float  # as in `Belief`
 
 
 # Beliefs
@@ -88,28 +88,28 @@ def known_rates(rates: ArrayLike) -> Belief:
     is_valid = (column >= 0) & (column <= 1)
     if not is_valid.all():
         raise ValueError(f"Expected rates from 0 to 1, got {column[~is_valid][0]}.")
-    return Belief(weight=np.ones_like(column), wins=column, losses=1.0 - column, spread=0.0)
+    return Belief(weight=np.ones_like(column), alpha=column, beta=1.0 - column, increment=0.0)
 
 
-def beta_belief(wins: ArrayLike, losses: ArrayLike) -> Belief:
-    """Return the belief that the success rates follow Beta(wins, losses), both [M].
+def beta_belief(alpha: ArrayLike, beta: ArrayLike) -> Belief:
+    """Return the belief that the success rates follow Beta(alpha, beta), both [M].
 
     Raises:
         ValueError: a parameter is not positive and finite, or the lengths differ.
     """
-    alpha = np.asarray(wins, np.float64).reshape(-1, 1)
-    beta = np.asarray(losses, np.float64).reshape(-1, 1)
+    alpha = np.asarray(alpha, np.float64).reshape(-1, 1)
+    beta = np.asarray(beta, np.float64).reshape(-1, 1)
 
     if alpha.shape != beta.shape:
-        raise ValueError(f"Expected as many losses as wins, got {len(beta)} and {len(alpha)}.")
+        raise ValueError(f"Expected alpha and beta of equal length, got {len(alpha)} and {len(beta)}.")
     if not ((alpha > 0) & (beta > 0) & (alpha + beta < np.inf)).all():
         raise ValueError("Expected finite Beta parameters above 0.")
-    return Belief(weight=np.ones_like(alpha), wins=alpha, losses=beta, spread=1.0)
+    return Belief(weight=np.ones_like(alpha), alpha=alpha, beta=beta, increment=1.0)
 
 
 def mean_rates(belief: Belief) -> Array:
     """Return the expected success rates, [M]."""
-    rates: Array = (belief.weight * belief.wins / (belief.wins + belief.losses)).sum(axis=1)
+    rates: Array = (belief.weight * belief.alpha / (belief.alpha + belief.beta)).sum(axis=1)
     return rates
 
 
@@ -118,7 +118,7 @@ def mean_rates(belief: Belief) -> Array:
 
 def expected_value(value: Value, belief: Belief, counts: LongArray) -> Array:
     """Return the expected value, [M], of giving each prompt `counts` rollouts, [M]."""
-    start = ZERO_VALUE_UP_TO[value.shape]
+    start = MAX_ZERO_VALUE_COUNT[value.shape]
     curves = gain_curves(value, belief, np.full_like(counts, start))
 
     values = np.empty(len(counts))
@@ -133,8 +133,8 @@ def effective_probability(belief: Belief, counts: LongArray) -> Array:
 
 def value_table(value: Value, belief: Belief, max_count: int) -> Array:
     """Return the expected value of 0 to `max_count` rollouts of each prompt, [M, max_count + 1]."""
-    n_prompts = len(belief.wins)
-    start = ZERO_VALUE_UP_TO[value.shape]
+    n_prompts = len(belief.alpha)
+    start = MAX_ZERO_VALUE_COUNT[value.shape]
     curves = gain_curves(value, belief, np.full(n_prompts, start, np.int64))
 
     table = np.zeros((n_prompts, max(max_count, start) + 1))
@@ -146,20 +146,20 @@ def next_gains(value: Value, belief: Belief, counts: LongArray) -> Array:
     """Return the gain, [M], from one more rollout of each prompt that has `counts` rollouts."""
     curves = gain_curves(value, belief, counts)
     gains = (curves.success_term + curves.failure_term).sum(axis=1)
-    return np.where(counts < ZERO_VALUE_UP_TO[value.shape], 0.0, gains)
+    return np.where(counts < MAX_ZERO_VALUE_COUNT[value.shape], 0.0, gains)
 
 
 def gain_curves(value: Value, belief: Belief, counts: LongArray) -> GainCurves:
     """Return the gain curves of prompts that have `counts` rollouts, [M]."""
-    shape = belief.wins.shape
+    shape = belief.alpha.shape
     curves = GainCurves(
         success_term=np.empty(shape),
         failure_term=np.empty(shape),
         alpha=np.empty(shape),
         beta=np.empty(shape),
-        spread=1.0 if value.shape == VARIANCE else belief.spread,
+        increment=1.0 if value.shape == VARIANCE else belief.increment,
     )
-    _start_curves(value.shape, float(value.success), float(value.failure), belief, counts, curves)
+    _start_curves(value.shape, float(value.success_exponent), float(value.failure_exponent), belief, counts, curves)
     return curves
 
 
@@ -178,47 +178,45 @@ def advance_curve(curves: GainCurves, prompt: int, count: int) -> None:
     for k in range(curves.success_term.shape[1]):
         alpha = curves.alpha[prompt, k]
         beta = curves.beta[prompt, k]
-        scale = 1.0 / (alpha + beta + curves.spread * (count + 1.0))
+        scale = 1.0 / (alpha + beta + curves.increment * (count + 1.0))
 
-        curves.success_term[prompt, k] *= (alpha + curves.spread * count) * scale
-        curves.failure_term[prompt, k] *= (beta + curves.spread * count) * scale
+        curves.success_term[prompt, k] *= (alpha + curves.increment * count) * scale
+        curves.failure_term[prompt, k] *= (beta + curves.increment * count) * scale
 
 
 @inlined
-def _expected_weight(alpha: float, beta: float, spread: float, success: float, failure: float) -> float:
-    """Return E[p^success (1-p)^failure] under one component of a belief."""
+def _expected_weight(alpha: float, beta: float, increment: float, a: float, b: float) -> float:
+    """Return E[p^a (1-p)^b] under one component of a belief."""
     # Integer powers are multiplied in one by one, which is faster and more accurate than gamma functions.
     product = 1.0
-    while success >= 1.0:
+    while a >= 1.0:
         product *= alpha / (alpha + beta)
-        alpha += spread
-        success -= 1.0
-    while failure >= 1.0:
+        alpha += increment
+        a -= 1.0
+    while b >= 1.0:
         product *= beta / (alpha + beta)
-        beta += spread
-        failure -= 1.0
+        beta += increment
+        b -= 1.0
 
-    if success + failure == 0.0:
+    if a + b == 0.0:
         return product
-    if spread == 0.0:
-        return float(product * alpha**success * beta**failure)
+    if increment == 0.0:
+        return float(product * alpha**a * beta**b)
 
-    log_tilted = lgamma(alpha + success) + lgamma(beta + failure) - lgamma(alpha + beta + success + failure)
+    log_tilted = lgamma(alpha + a) + lgamma(beta + b) - lgamma(alpha + beta + a + b)
     return product * exp(log_tilted - lgamma(alpha) - lgamma(beta) + lgamma(alpha + beta))
 
 
 @kernel
-def _start_curves(
-    shape: int, success: float, failure: float, belief: Belief, counts: LongArray, out: GainCurves
-) -> None:
-    """Write the gain curves of prompts that have `counts` rollouts, for the value with these three fields."""
+def _start_curves(shape: int, a: float, b: float, belief: Belief, counts: LongArray, out: GainCurves) -> None:
+    """Write the gain curves of prompts that have `counts` rollouts, for a value with weight p^a (1-p)^b."""
     for prompt in range(counts.size):
         count = counts[prompt]
 
-        for k in range(belief.wins.shape[1]):
-            alpha = belief.wins[prompt, k]
-            beta = belief.losses[prompt, k]
-            weight = belief.weight[prompt, k] * _expected_weight(alpha, beta, belief.spread, success, failure)
+        for k in range(belief.alpha.shape[1]):
+            alpha = belief.alpha[prompt, k]
+            beta = belief.beta[prompt, k]
+            weight = belief.weight[prompt, k] * _expected_weight(alpha, beta, belief.increment, a, b)
 
             if shape == VARIANCE:
                 # D(N + 1) / D(N) = (N - 1) / (N + 1), which is the recurrence with alpha = -1 and beta = 1.
@@ -227,8 +225,8 @@ def _start_curves(
                 out.success_term[prompt, k] = weight / max(count * (count - 1), 1)
                 out.failure_term[prompt, k] = 0.0
             else:
-                alpha += belief.spread * success
-                beta += belief.spread * failure
+                alpha += belief.increment * a
+                beta += belief.increment * b
                 out.alpha[prompt, k] = alpha
                 out.beta[prompt, k] = beta
                 out.success_term[prompt, k] = weight * beta / (alpha + beta) if shape == GRADIENT else 0.0

@@ -257,5 +257,5 @@ def test_ids_survive_their_file(ids):
 def test_shares_in_place_of_counts_are_remarked():
     allocator, ids = Allocator(), list(range(8))
     allocator.allocate(ids, 64)
-    with pytest.warns(UserWarning, match="looks like shares"):
+    with pytest.warns(UserWarning, match="looks like fractions"):
         allocator.observe(ids, np.linspace(0, 1, 8), np.full(8, 8))

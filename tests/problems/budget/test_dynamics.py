@@ -7,7 +7,7 @@ from allocenv import Allocator
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import rollout
 from allocenv.problems.budget.instance_sets import Instance
-from allocenv.problems.budget.model import HARD_BELOW, HARD_PROMPTS, LARGEST_GROUP, RATE_GAIN, ROLLOUTS
+from allocenv.problems.budget.model import HARD_PROMPTS, HARD_THRESHOLD, LARGEST_GROUP, RATE_GAIN, ROLLOUTS
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.simulator import FITTED_PARAMS, Traits, sample_learner
 from allocenv.problems.budget.solvers.allocator_policy import allocator_policy
@@ -147,7 +147,7 @@ def test_a_plan_that_was_cut_off_is_still_one():
 
 def test_hard_prompts_are_counted():
     _, batch = start()
-    hard = int((batch.state.learner.rate[0] < HARD_BELOW).sum())
+    hard = int((batch.state.learner.rate[0] < HARD_THRESHOLD).sum())
     batch.step(np.array([batch.problem.noop_action]))
     assert batch.state.totals[0, HARD_PROMPTS] == hard
 

@@ -89,8 +89,8 @@ def test_old_counts_shrink_at_each_visit():
     estimator.observe([0], [4], [8])
     estimator.observe([0], [8], [8])
     belief = estimator.posterior([0, 1])
-    assert belief.wins[:, 0].tolist() == [10.5, 0.5]
-    assert belief.losses[:, 0].tolist() == [2.5, 0.5]
+    assert belief.alpha[:, 0].tolist() == [10.5, 0.5]
+    assert belief.beta[:, 0].tolist() == [2.5, 0.5]
 
 
 @pytest.mark.parametrize("group", [2, 8, 40])

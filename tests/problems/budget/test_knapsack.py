@@ -96,7 +96,7 @@ def test_the_first_infogain_rollouts_go_where_the_gain_is_largest():
 
 @pytest.mark.parametrize("total", [5, 13, 7.5])
 def test_an_impossible_total_is_refused_with_both_numbers(total):
-    with pytest.raises(ValueError, match=f"whole total from 6 to 12 for 3 prompts.*got {total}"):
+    with pytest.raises(ValueError, match=f"integer total from 6 to 12 for 3 prompts.*got {total}"):
         allocate(INFOGAIN, beta_belief([1, 1, 1], [1, 1, 1]), total, 2, 4)
 
 
@@ -155,7 +155,7 @@ def test_the_largest_of_a_gain_table_are_taken():
     gains = np.array([[5.0, 3.0, 1.0], [4.0, 4.0, 0.0]])
     assert take_largest(gains, 4).tolist() == [2, 2]
     assert take_largest(gains, 0).tolist() == [0, 0]
-    with pytest.raises(ValueError, match="fall"):
+    with pytest.raises(ValueError, match="non-increasing"):
         take_largest(gains[:, ::-1], 1)
     with pytest.raises(ValueError, match="from 0 to 6"):
         take_largest(gains, 7)

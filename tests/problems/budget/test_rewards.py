@@ -134,7 +134,7 @@ def test_a_rollout_of_several_rows_counts_once():
     plain.observe_rewards(["x"] * 4, [1, 0, 0, 1])
     assert turns.state_dict() == plain.state_dict()
     turns.allocate(["x"], 4)
-    with pytest.warns(UserWarning, match="outcomes of 4 rollouts of prompt 'x', got 8.*rollout_ids"):
+    with pytest.warns(UserWarning, match="outcomes for 4 rollouts of prompt 'x', got 8.*rollout_ids"):
         turns.observe_rewards(["x"] * 8, [0.0] * 8)
 
 

@@ -1,4 +1,4 @@
-"""Tasks with samples of a fixed model, real and synthetic, and the named sets for evaluation."""
+"""Real and synthetic best-of-n tasks, and the named instance sets used for evaluation."""
 
 import json
 from collections.abc import Iterator
@@ -11,12 +11,12 @@ from allocenv.core import LongArray
 from allocenv.core.instance_sets import bare_name
 from allocenv.utils.io import read_text
 
-SAMPLES = 100  # per task
+SAMPLES_PER_TASK = 100
 INSTANCES_PER_SET = 16
 HUMANEVAL = Path(__file__).with_name("humaneval.json")
-EVALUATION_SEED = 600_000  # far from the small seeds of training
+EVALUATION_SEED = 600_000  # far from the small seeds used in training
 VALIDATION_SEED = 600_001
-VERSION = 1  # raised whenever the content of a set changes
+VERSION = 1  # incremented whenever the content of a set changes
 
 #: The description of each set, for `allocenv list best_of_n`.
 INSTANCE_SETS = {
@@ -28,59 +28,62 @@ INSTANCE_SETS = {
 class Tasks(NamedTuple):
     """T tasks and the order of their samples."""
 
-    passing: LongArray  # [T]  how many of the SAMPLES samples pass
-    needed: LongArray  # [T]  samples until the first that passes; SAMPLES + 1 if none does
+    passing: LongArray  # [T]  the number of passing samples
+    needed: LongArray  # [T]  1-based position of the first passing sample; SAMPLES_PER_TASK + 1 if none passes
     used: LongArray  # [T]  samples taken so far
 
 
-def first_pass(rng: np.random.Generator, passing: LongArray, samples: LongArray) -> LongArray:
-    """Draw the position [T] of the first of `passing` [T] samples in a random order of `samples` [T], from 1 on.
+def sample_first_pass(rng: np.random.Generator, n_passing: LongArray, n_samples: LongArray) -> LongArray:
+    """Shuffle each task's samples and return the 1-based position of the first passing one, [T].
 
-    If none passes, it is the number of samples + 1.
+    Args:
+        rng: the random generator.
+        n_passing: the number of passing samples per task, [T]. If it is 0, the position is `n_samples + 1`.
+        n_samples: the total number of samples per task, [T].
     """
-    n_drawn = np.arange(SAMPLES)
-    n_failing_left = (samples - passing)[:, None] - n_drawn
-    n_left = samples[:, None] - n_drawn
-    next_fails = np.clip(n_failing_left / np.maximum(n_left, 1), 0.0, 1.0)
-    all_fail = np.cumprod(next_fails, axis=1)  # [T, SAMPLES]  the probability that the first 1, 2, ... samples all fail
+    n_drawn = np.arange(SAMPLES_PER_TASK)
+    n_failing_left = (n_samples - n_passing)[:, None] - n_drawn
+    n_left = n_samples[:, None] - n_drawn
+    next_fail_prob = np.clip(n_failing_left / np.maximum(n_left, 1), 0.0, 1.0)
+    all_fail_prob = np.cumprod(next_fail_prob, axis=1)  # column n: the first n + 1 samples all fail
 
     # Inverse transform sampling of the number of failures before the first pass
-    failures: LongArray = (all_fail > rng.random((len(passing), 1))).sum(axis=1)
-    return 1 + np.minimum(failures, samples)
+    n_failures: LongArray = (all_fail_prob > rng.random((len(n_passing), 1))).sum(axis=1)
+    return 1 + np.minimum(n_failures, n_samples)
 
 
 def shuffle_samples(rng: np.random.Generator, passing: LongArray) -> Tasks:
     """Return tasks with `passing` [T] passing samples each, in a random order."""
-    n_samples = np.full(len(passing), SAMPLES)
-    return Tasks(passing, first_pass(rng, passing, n_samples), np.zeros(len(passing), np.int64))
+    n_samples = np.full(len(passing), SAMPLES_PER_TASK)
+    return Tasks(passing, sample_first_pass(rng, passing, n_samples), np.zeros(len(passing), np.int64))
 
 
-def synthetic_tasks(rng: np.random.Generator, tasks: int, prior: tuple[float, float]) -> Tasks:
+def synthetic_tasks(rng: np.random.Generator, n_tasks: int, prior: tuple[float, float]) -> Tasks:
     """Return synthetic tasks, whose pass rates are drawn from the Beta `prior`."""
-    return shuffle_samples(rng, rng.binomial(SAMPLES, rng.beta(*prior, tasks)))
+    return shuffle_samples(rng, rng.binomial(SAMPLES_PER_TASK, rng.beta(*prior, n_tasks)))
 
 
 def read_humaneval() -> LongArray:
-    """Return how many of 100 samples of CodeGen-16B pass for each of HumanEval's 164 tasks."""
+    """Return the number of passing CodeGen-16B samples, out of 100, for each of HumanEval's 164 tasks."""
     bit_masks = json.loads(read_text(HUMANEVAL))["passed"]  # hexadecimal, with one bit per sample
     return np.array([int(mask, 16).bit_count() for mask in bit_masks])
 
 
-def instance_set(name: str, tasks: int, prior: tuple[float, float]) -> Iterator[tuple[str, Tasks]]:
-    """Yield pairs (label, tasks). Raises ValueError for an unknown name or version, or more tasks than there are."""
+def instance_set(name: str, n_tasks: int, prior: tuple[float, float]) -> Iterator[tuple[str, Tasks]]:
+    """Yield (label, tasks) pairs. Raises ValueError for an unknown name or version, or too many tasks."""
     name = bare_name(name, VERSION)
     if name not in INSTANCE_SETS:
         raise ValueError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
 
     if name == "validation":
         for i in range(INSTANCES_PER_SET):
-            yield f"made-up-{i}", synthetic_tasks(np.random.default_rng([VALIDATION_SEED, i]), tasks, prior)
+            yield f"made-up-{i}", synthetic_tasks(np.random.default_rng([VALIDATION_SEED, i]), n_tasks, prior)
         return
 
     passing = read_humaneval()
-    if tasks > len(passing):
-        raise ValueError(f"Expected at most {len(passing)} tasks for the instance set {name!r}, got {tasks}.")
+    if n_tasks > len(passing):
+        raise ValueError(f"Expected at most {len(passing)} tasks for the instance set {name!r}, got {n_tasks}.")
 
     for i in range(INSTANCES_PER_SET):
         rng = np.random.default_rng([EVALUATION_SEED, i])
-        yield f"humaneval-{i}", shuffle_samples(rng, rng.choice(passing, tasks, replace=False))
+        yield f"humaneval-{i}", shuffle_samples(rng, rng.choice(passing, n_tasks, replace=False))

@@ -15,7 +15,13 @@ from allocenv.core import Array, BoolArray, FeatureNames, FloatArray, IntArray, 
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.problem import ILLEGAL_REWARD, Outcome, Problem
 from allocenv.problems.budget import render
-from allocenv.problems.budget.best_of_n.instance_sets import SAMPLES, Tasks, first_pass, instance_set, synthetic_tasks
+from allocenv.problems.budget.best_of_n.instance_sets import (
+    SAMPLES_PER_TASK,
+    Tasks,
+    instance_set,
+    sample_first_pass,
+    synthetic_tasks,
+)
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -30,7 +36,7 @@ BIN_FEATURES = (
     "samples used / 100",
     "samples used / average budget / 4, at most 4",
 )
-CONTEXT_FEATURES = ("share of the tasks solved", "price of a sample, x 10")
+CONTEXT_FEATURES = ("fraction of the tasks solved", "price of a sample, x 10")
 PLACEMENT_FEATURES = ("expected reward",)
 
 MAX_TASKS = 10_000
@@ -39,8 +45,8 @@ MAX_TASKS = 10_000
 class State(NamedTuple):
     """B sets of T tasks."""
 
-    passing: Annotated[LongArray, "B T"]  # how many of the SAMPLES samples pass; hidden
-    needed: Annotated[LongArray, "B T"]  # samples until the first that passes; SAMPLES + 1 if none does; hidden
+    passing: Annotated[LongArray, "B T"]  # the number of passing samples; hidden
+    needed: Annotated[LongArray, "B T"]  # position of the first passing sample, as in `Tasks`; hidden
     used: Annotated[LongArray, "B T"]  # samples taken so far
     stopped: Annotated[BoolArray, "B"]
     steps_left: Annotated[LongArray, "B"]
@@ -49,30 +55,30 @@ class State(NamedTuple):
 
 @dataclass(frozen=True)
 class BestOfN(Problem[State, Tasks]):
-    """Best-of-n sampling with a verifier: which task gets the next sample of a fixed model, and when to stop.
+    """Best-of-n sampling with a verifier: choose which task a fixed model samples next, and when to stop.
 
-    A task is solved by its first sample that passes. All tasks share one budget.
+    A task is solved as soon as one of its samples passes. All tasks share one budget.
 
-    Action: the task that gets the next sample; the number after the last task stops. A solved task gets no more.
+    Action: the index of the unsolved task to sample next. The last index, T, stops the episode.
 
     Observation: the slot is the next sample, and bins are the tasks. Their true pass rates are hidden.
 
-    Rewards: 1 for a solved task, less the price of each sample. The objective is the share of unsolved tasks, plus the
-        price of all samples divided by the number of tasks.
+    Rewards: 1 for a solved task, less the price of each sample. The objective is the fraction of unsolved tasks, plus
+        the price of all samples divided by the number of tasks.
 
-    Start: tasks of unknown difficulty, whose pass rates are drawn from the prior. The instance set `default` has real
+    Start: tasks of unknown difficulty, whose pass rates are drawn from the prior. The `default` instance set has real
         tasks and samples.
 
     End: the budget is spent, no task is left, or the agent stops. Truncated after as many steps as there are samples.
 
     Args:
-        tasks: T.
-        average: samples per task; the budget is T times as many.
-        price: of a sample, in solved tasks.
-        prior: Beta of the pass rates; by default that of CodeGen-16B on HumanEval.
-        instances: those that episodes start from; random if empty.
+        tasks: the number of tasks, T.
+        average: the mean number of samples per task; the total budget is `tasks * average`.
+        price: the cost of one sample, where solving a task is worth 1.
+        prior: the parameters of the Beta prior over pass rates; the default is fitted to CodeGen-16B on HumanEval.
+        instances: the instances that episodes start from. If empty, tasks are generated randomly.
 
-    Source: adaptive best-of-k (arXiv 2410.04707) for the problem; samples of CodeT (arXiv 2207.10397).
+    Source: adaptive best-of-k (arXiv 2410.04707) for the problem; CodeT (arXiv 2207.10397) for the samples.
     """
 
     may_stop = True
@@ -89,8 +95,8 @@ class BestOfN(Problem[State, Tasks]):
     def __post_init__(self) -> None:
         if not 1 <= self.tasks <= MAX_TASKS:
             raise ValueError(f"Expected tasks from 1 to {MAX_TASKS}, got {self.tasks}.")
-        if not 1 <= self.average <= SAMPLES:
-            raise ValueError(f"Expected average from 1 to {SAMPLES}, got {self.average}.")
+        if not 1 <= self.average <= SAMPLES_PER_TASK:
+            raise ValueError(f"Expected average from 1 to {SAMPLES_PER_TASK}, got {self.average}.")
         if not 0 <= self.price < 1:
             raise ValueError(f"Expected 0 <= price < 1, got {self.price}.")
         if len(self.prior) != 2 or min(self.prior) <= 0:
@@ -145,16 +151,16 @@ class BestOfN(Problem[State, Tasks]):
         return instance._replace(used=state.used[row].copy())
 
     def resample_future(self, instance: Tasks, rng: np.random.Generator) -> Tasks:
-        """Return the same tasks with the same samples so far and the remaining ones in another order."""
-        needed = instance.used + first_pass(rng, instance.passing, SAMPLES - instance.used)
+        """Return the same tasks with their unused samples reshuffled."""
+        needed = instance.used + sample_first_pass(rng, instance.passing, SAMPLES_PER_TASK - instance.used)
         return instance._replace(needed=np.where(instance.used < instance.needed, needed, instance.needed))
 
     def open_tasks(self, state: State) -> BoolArray:
         """Return the mask of tasks [B, T] that may get a sample."""
-        running = ~state.stopped & (state.steps_left > 0) & (state.used.sum(axis=1) < self.max_steps)
-        unsolved: BoolArray = (state.used < state.needed) & (state.used < SAMPLES)
-        unsolved &= running[:, None]
-        return unsolved
+        is_running = ~state.stopped & (state.steps_left > 0) & (state.used.sum(axis=1) < self.max_steps)
+        is_open: BoolArray = (state.used < state.needed) & (state.used < SAMPLES_PER_TASK)
+        is_open &= is_running[:, None]
+        return is_open
 
     def legal_placements(self, state: State) -> BoolArray:
         """Return the mask of legal placements [B, T + 1]: open tasks, and stopping while there are any."""
@@ -170,13 +176,14 @@ class BestOfN(Problem[State, Tasks]):
         is_legal = in_range & self.legal_placements(state)[rows, np.where(in_range, tasks, 0)]
         takes_sample = is_legal & (tasks < self.tasks)
 
-        sampled = (rows[takes_sample], tasks[takes_sample])
-        state.used[sampled] += 1
+        sampled_index = (rows[takes_sample], tasks[takes_sample])
+        state.used[sampled_index] += 1
         state.stopped[is_legal & ~takes_sample] = True
         state.illegal[~is_legal] += 1
 
         rewards = np.where(is_legal, 0.0, ILLEGAL_REWARD)
-        rewards[takes_sample] = (state.used[sampled] == state.needed[sampled]) - self.price
+        is_solved = state.used[sampled_index] == state.needed[sampled_index]
+        rewards[takes_sample] = np.where(is_solved, 1.0, 0.0) - self.price
         terminated = state.stopped | ~self.open_tasks(state).any(axis=1)
         state.steps_left[:] -= 1
 
@@ -187,12 +194,12 @@ class BestOfN(Problem[State, Tasks]):
 
     def observe(self, state: State, out: Observation, lo: int, hi: int) -> None:
         state = _view_rows(state, lo, hi)
-        solved = state.used >= state.needed
-        rates = np.where(solved, 0.0, self.pass_rates(state))
+        is_solved = state.used >= state.needed
+        rates = np.where(is_solved, 0.0, self.pass_rates(state))
 
         out.bins[lo:hi, -1, 0] = 1.0
         task_features = out.bins[lo:hi, :-1]
-        task_features[..., 1] = solved
+        task_features[..., 1] = is_solved
         task_features[..., 2] = rates
         task_features[..., 3] = 2.0 * np.sqrt(rates * (1.0 - rates) / (sum(self.prior) + state.used + 1.0))
         task_features[..., 4] = state.used / 100.0
@@ -200,7 +207,7 @@ class BestOfN(Problem[State, Tasks]):
 
         out.slots[lo:hi, 0, 0] = 1.0 - state.used.sum(axis=1) / self.max_steps
         out.slot_mask[lo:hi, 0] = self.open_tasks(state).any(axis=1)
-        out.context[lo:hi, 0] = solved.mean(axis=1)
+        out.context[lo:hi, 0] = is_solved.mean(axis=1)
         out.context[lo:hi, 1] = 10.0 * self.price
 
     def placement_mask(self, state: State, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
@@ -216,8 +223,8 @@ class BestOfN(Problem[State, Tasks]):
         return alpha / (alpha + beta + state.used)
 
     def cost(self, state: State, row: int) -> float:
-        unsolved = float((state.used[row] < state.needed[row]).sum())
-        return (unsolved + self.price * float(state.used[row].sum())) / self.tasks
+        n_unsolved = float((state.used[row] < state.needed[row]).sum())
+        return (n_unsolved + self.price * float(state.used[row].sum())) / self.tasks
 
     def metrics(self, state: State, row: int) -> dict[str, float]:
         return {
@@ -228,8 +235,10 @@ class BestOfN(Problem[State, Tasks]):
         }
 
     def check(self, state: State, row: int) -> None:
-        if (state.used[row] > np.minimum(state.needed[row], SAMPLES)).any() or state.used[row].sum() > self.max_steps:
-            raise ValueError(f"Row {row} is inconsistent: expected no sample after the first that passes or the last.")
+        used = state.used[row]
+        max_useful = np.minimum(state.needed[row], SAMPLES_PER_TASK)
+        if (used > max_useful).any() or used.sum() > self.max_steps:
+            raise ValueError(f"Row {row} is inconsistent: expected no samples after a pass or beyond the budget.")
 
     def for_instances(self, instances: Sequence[Tasks]) -> Self:
         return replace(self, tasks=len(instances[0].used), instances=tuple(instances))
@@ -245,13 +254,13 @@ class BestOfN(Problem[State, Tasks]):
 
     def _view(self, state: State, row: int) -> render.BatchView:
         used = state.used[row]
-        solved = used >= state.needed[row]
+        is_solved = used >= state.needed[row]
         return render.BatchView(
-            title=f"{solved.sum()} of {self.tasks} tasks solved; {self.max_steps - used.sum()} samples left",
+            title=f"{is_solved.sum()} of {self.tasks} tasks solved; {self.max_steps - used.sum()} samples left",
             prompts=np.arange(self.tasks, dtype=np.int32),
             estimated_rates=self.pass_rates(_view_rows(state, row, row + 1))[0],
             rollouts=used,
-            correct=solved.astype(np.int32),
+            correct=is_solved.astype(np.int32),
             prompt_label="task",
             correct_label="passed",
         )

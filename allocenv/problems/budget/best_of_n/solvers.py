@@ -6,17 +6,17 @@ from allocenv.core import Array, FloatArray, IntArray
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import Policy, PolicySolver, rollout
 from allocenv.core.solver import ORACLE, SolverSpec
-from allocenv.problems.budget.best_of_n.instance_sets import SAMPLES, Tasks
+from allocenv.problems.budget.best_of_n.instance_sets import SAMPLES_PER_TASK, Tasks
 from allocenv.problems.budget.best_of_n.problem import BestOfN, State
 
 
 def uniform(batch: Batch[BestOfN]) -> IntArray:
-    """Give every task equally many samples, as is usual. A solved task leaves the rest of its share unused."""
+    """Give every task the same quota of samples (standard best-of-n). A solved task leaves the rest unused."""
     state: State = batch.state
-    share = batch.problem.average
+    quota = batch.problem.average
 
     # Scores lie between 1 and 2, which is above any price.
-    scores = np.where(state.used < share, 2.0 - state.used / share, 0.0)
+    scores = np.where(state.used < quota, 2.0 - state.used / quota, 0.0)
     return _sample_best_task(batch, scores)
 
 
@@ -30,9 +30,9 @@ def posterior_index(batch: Batch[BestOfN]) -> IntArray:
 
 
 def oracle_index(batch: Batch[BestOfN]) -> IntArray:
-    """Choose the task with the largest share of passing samples among those that are left."""
+    """Choose the task with the highest pass rate among its remaining samples."""
     state: State = batch.state
-    return _sample_best_task(batch, state.passing / np.maximum(SAMPLES - state.used, 1))
+    return _sample_best_task(batch, state.passing / np.maximum(SAMPLES_PER_TASK - state.used, 1))
 
 
 def oracle_exact(batch: Batch[BestOfN]) -> IntArray:
@@ -41,7 +41,7 @@ def oracle_exact(batch: Batch[BestOfN]) -> IntArray:
     n_missing = np.maximum(state.needed - state.used, 1)
     budget_left = batch.problem.max_steps - state.used.sum(axis=1, keepdims=True)
 
-    is_solvable = (state.needed <= SAMPLES) & (n_missing <= budget_left)
+    is_solvable = (state.needed <= SAMPLES_PER_TASK) & (n_missing <= budget_left)
     return _sample_best_task(batch, np.where(is_solvable, 1.0 / n_missing, 0.0))
 
 
@@ -73,7 +73,7 @@ SOLVERS = {name: _solver_spec(name, policy) for name, policy in POLICIES.items()
 
 
 def solvers_for(problem: BestOfN) -> dict[str, SolverSpec]:
-    """Return the solvers by name. All of them suit any parameters."""
+    """Return the solvers by name. Every solver supports all problem parameters."""
     return SOLVERS
 
 

@@ -1,4 +1,4 @@
-"""The interface of all estimators of success rates."""
+"""The interface shared by all success-rate estimators."""
 
 from typing import Protocol
 
@@ -11,12 +11,12 @@ from allocenv.problems.budget.values import Belief
 
 
 class Estimator(Protocol):
-    """An estimator of the success rates of P prompts, numbered from 0, which learns from groups of rollouts.
+    """Estimates the success rates of P prompts, indexed from 0, from groups of rollouts.
 
     Attributes:
         n_prompts: the size of the data set. The arrays may have room for more.
-        state: everything that was learned, as a NamedTuple of arrays. An array with an entry per prompt has the prompts
-            on its first axis, so that `Allocator` can enlarge it.
+        state: the learned state, as a NamedTuple of arrays. Per-prompt arrays must have the prompts on their first
+            axis, so that `Allocator` can grow them.
     """
 
     n_prompts: int
@@ -39,7 +39,7 @@ class Estimator(Protocol):
         return copy_arrays(self.state)
 
     def load_state_dict(self, saved: dict[str, Array]) -> None:
-        """Restore a state. Raises ValueError if it has other fields or sizes."""
+        """Restore a state. Raises ValueError if its fields or shapes do not match."""
         load_arrays(self.state, saved)
 
 
@@ -48,11 +48,11 @@ def nonempty_groups(
 ) -> tuple[LongArray, Array, LongArray]:
     """Return the arguments of `Estimator.observe` as arrays, without the groups that have no rollouts.
 
-    Nothing is validated here, because `Allocator` does that for what users report.
+    Nothing is validated here: `Allocator` validates user input.
     """
     prompts = np.asarray(prompts, np.int64)
     n_correct = np.asarray(n_correct, np.float64)
     n_rollouts = np.asarray(n_rollouts, np.int64)
 
-    nonempty = n_rollouts > 0
-    return prompts[nonempty], n_correct[nonempty], n_rollouts[nonempty]
+    is_nonempty = n_rollouts > 0
+    return prompts[is_nonempty], n_correct[is_nonempty], n_rollouts[is_nonempty]

@@ -1,9 +1,8 @@
-"""A Beta distribution for each prompt's success rate, in which old rollouts count less.
+"""A Beta distribution for each prompt's success rate, with older rollouts discounted.
 
-A prompt's counts shrink by the factor `forget` at each visit, because the model in training changes. The prior is the
-Beta distribution whose first two moments are those of the recent groups of all prompts, the "pool" (empirical Bayes).
-For k correct rollouts of n, k/n and k(k-1)/(n(n-1)) are unbiased estimates of E[p] and E[p^2], whichever n the
-allocator chose.
+A prompt's counts are multiplied by `forget` at each visit, because the model changes during training. The prior is
+fitted by empirical Bayes: it matches the first two moments of the "pool", the recent groups of all prompts. With k
+correct rollouts out of n, k/n and k(k-1)/(n(n-1)) are unbiased estimates of E[p] and E[p^2] for any group size n.
 """
 
 from typing import NamedTuple
@@ -21,13 +20,13 @@ JEFFREYS_PRIOR = (0.5, 0.5)
 MIN_GROUPS_FOR_PRIOR = 8  # until the pool has this many groups, the prior is Jeffreys'
 MIN_PRIOR_PARAMETER = 0.02
 MAX_PRIOR_PARAMETER = 20.0
-MIN_VARIANCE = 1e-3  # of the pool's success rates
+MIN_VARIANCE = 1e-3  # lower bound on the variance of the pool's success rates
 
 
 @inlined
 def fit_beta(mean: float, mean_square: float) -> tuple[float, float]:
     """Return the parameters of the Beta distribution with this E[p] and E[p^2], clipped to a sensible range."""
-    # Beta(m s, (1-m) s) has the mean m and the variance v if s = m (1-m) / v - 1.
+    # Beta(m s, (1-m) s) has mean m and variance v if s = m (1-m) / v - 1.
     variance = max(mean_square - mean * mean, MIN_VARIANCE)
     strength = mean * (1 - mean) / variance - 1
 
@@ -42,17 +41,17 @@ _fit_beta_in_python = interpreted(fit_beta)  # saves compiling it for one call p
 class Counts(NamedTuple):
     """The state of `DiscountedBeta`. Saved allocators use the field names as keys."""
 
-    correct: Array  # [P]  discounted
-    wrong: Array  # [P]  discounted
-    pool: Array  # [3]  discounted sums over the groups of all prompts: of 1, of k/n and of k(k-1)/(n(n-1))
+    correct: Array  # [P]  discounted count of correct rollouts
+    wrong: Array  # [P]  discounted count of wrong rollouts
+    pool: Array  # [3]  discounted sums over all groups of 1, k/n and k(k-1)/(n(n-1))
 
 
 class DiscountedBeta(Estimator):
     """An estimator with a Beta distribution for each prompt.
 
     Args:
-        n_prompts: P.
-        forget: the factor on a prompt's counts at each visit; above 0 and at most 1.
+        n_prompts: the number of prompts, P.
+        forget: the discount factor applied to a prompt's counts at each visit, in (0, 1].
     """
 
     state: Counts

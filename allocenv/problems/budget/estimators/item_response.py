@@ -1,12 +1,12 @@
-"""A Rasch model with a changing ability, through which prompts share information.
+"""A Rasch model in which prompts share information through a common, drifting ability.
 
 A prompt's success rate is sigmoid(ability + ease). The ability is common to all prompts and changes with training, so
 the outcomes of one prompt inform the others.
 
-The ease of a prompt is a distribution over a grid of G logits. That is exact for any shape, whereas a Gaussian or
-Laplace approximation fails where no rollout was ever correct. Between visits the distribution widens a little, because
-prompts also change individually. A new prompt starts with the ease that others had at their first visit (empirical
-Bayes).
+Each prompt's ease is tracked as a distribution over a grid of G logits. A grid can represent any shape, whereas a
+Gaussian or Laplace approximation fails for prompts that were never solved. The distribution widens slightly between
+visits, because prompts also drift individually. The prior for a new prompt is the average ease of the other prompts
+after their first visit (empirical Bayes).
 
 A Kalman filter tracks the ability from the score of each batch. By Fisher's identity, the derivative of
 log P(outcomes) is the posterior mean of k - n p, and the sum of its squares estimates the information.
@@ -34,29 +34,33 @@ INITIAL_ABILITY_VARIANCE = 0.01  # logits^2
 NEVER_VISITED = -1.0
 
 MIN_RATE = 1e-9  # keeps logarithms finite
-MIN_GRID_WEIGHT = 1e-12  # so that no ease is ruled out for good
-MAX_DIFFUSION_PER_STEP = 1 / 3  # the share of a weight that moves to each neighbour; more would be unstable
+MIN_GRID_WEIGHT = 1e-12  # ensures that no grid point is ruled out permanently
+MAX_DIFFUSION_PER_STEP = 1 / 3  # the fraction of a weight that moves to each neighbour; more would be unstable
 MAX_DIFFUSION_STEPS = 30
 
 
+# State fields that are saved under a different key, for compatibility with existing checkpoints
+SAVED_KEYS = {"last_visit": "met", "prior_weight": "known"}
+
+
 class ItemResponseState(NamedTuple):
-    """The state of `ItemResponse`. Saved allocators use the field names as keys."""
+    """The state of `ItemResponse`. Saved allocators use the field names as keys, except for SAVED_KEYS."""
 
     ease: Array  # [P, G]  each prompt's distribution over the grid at its last visit
-    met: Array  # [P]  the clock at that visit, or NEVER_VISITED
+    last_visit: Array  # [P]  the clock at that visit, or NEVER_VISITED
     prior: Array  # [G]  the distribution of a new prompt's ease
-    ability: Array  # [2]  its mean and variance, in logits
+    ability: Array  # [2]  the mean and variance of the ability, in logits
     clock: Array  # [1]  passes over the data set so far: groups / P
-    known: Array  # [1]  the weight of the prior, in prompts
+    prior_weight: Array  # [1]  the weight of the prior, in prompts
 
 
 class ItemResponse(Estimator):
     """An estimator with one ability that is common to all prompts.
 
     Args:
-        n_prompts: P.
+        n_prompts: the number of prompts, P.
         ease_drift: the variance that a prompt's ease gains per pass over the data set, in logits^2.
-        ability_drift: the same for the ability.
+        ability_drift: the variance that the ability gains per pass, in logits^2.
     """
 
     state: ItemResponseState
@@ -77,11 +81,11 @@ class ItemResponse(Estimator):
 
         self.state = ItemResponseState(
             ease=np.tile(prior, (n_prompts, 1)),
-            met=np.full(n_prompts, NEVER_VISITED),
+            last_visit=np.full(n_prompts, NEVER_VISITED),
             prior=prior,
             ability=np.array([0.0, INITIAL_ABILITY_VARIANCE]),
             clock=np.zeros(1),
-            known=np.full(1, INITIAL_PRIOR_WEIGHT),
+            prior_weight=np.full(1, INITIAL_PRIOR_WEIGHT),
         )
 
     def observe(self, prompts: ArrayLike, n_correct: ArrayLike, n_rollouts: ArrayLike) -> None:
@@ -93,7 +97,7 @@ class ItemResponse(Estimator):
         rates = self.grid_rates()
         score, information = _apply_bayes_rule(ease, rates, np.log(rates), np.log1p(-rates), n_correct, n_rollouts)
 
-        is_new = self.state.met[prompts] == NEVER_VISITED
+        is_new = self.state.last_visit[prompts] == NEVER_VISITED
         if is_new.any():
             self._update_prior(ease[is_new])
 
@@ -102,7 +106,7 @@ class ItemResponse(Estimator):
 
         self.state.ease[prompts] = ease
         self.state.clock[0] += passes
-        self.state.met[prompts] = self.state.clock[0]
+        self.state.last_visit[prompts] = self.state.clock[0]
 
     def grid_rates(self) -> Array:
         """Return the success rate at each ease of the grid, [G], given the current ability."""
@@ -115,11 +119,18 @@ class ItemResponse(Estimator):
         """Return a mixture of G known rates for each prompt."""
         ease = self._current_ease(np.asarray(prompts, np.int64))
         rates = np.tile(self.grid_rates(), (len(ease), 1))
-        return Belief(weight=ease, wins=rates, losses=1.0 - rates, spread=0.0)
+        return Belief(weight=ease, alpha=rates, beta=1.0 - rates, increment=0.0)
+
+    def state_dict(self) -> dict[str, Array]:
+        return {SAVED_KEYS.get(field, field): array for field, array in super().state_dict().items()}
+
+    def load_state_dict(self, saved: dict[str, Array]) -> None:
+        field_names = {key: field for field, key in SAVED_KEYS.items()}
+        super().load_state_dict({field_names.get(key, key): array for key, array in saved.items()})
 
     def _current_ease(self, prompts: LongArray) -> Array:
         """Return the distributions of the prompts' ease, [M, G], widened for the time since their last visit."""
-        last_visit = self.state.met[prompts]
+        last_visit = self.state.last_visit[prompts]
         is_new = last_visit == NEVER_VISITED
         ease = np.where(is_new[:, None], self.state.prior, self.state.ease[prompts])
 
@@ -130,9 +141,9 @@ class ItemResponse(Estimator):
     def _update_prior(self, new_ease: Array) -> None:
         """Average the posteriors of prompts after their first visit, [n, G], into the prior."""
         n_new = len(new_ease)
-        share = n_new / (self.state.known[0] + n_new)
-        self.state.prior[:] += share * (new_ease.mean(axis=0) - self.state.prior)
-        self.state.known[0] += n_new
+        step_size = n_new / (self.state.prior_weight[0] + n_new)
+        self.state.prior[:] += step_size * (new_ease.mean(axis=0) - self.state.prior)
+        self.state.prior_weight[0] += n_new
 
     def _update_ability(self, score: float, information: float, passes: float) -> None:
         """Take one step of the Kalman filter."""
@@ -148,19 +159,19 @@ def _sigmoid(logits: Array) -> Array:
 
 @kernel
 def _diffuse(ease: Array, amounts: Array) -> None:
-    """Move the share `amounts`, [M], of each weight in `ease`, [M, G], to each neighbour. No weight leaves the grid."""
+    """Move a fraction `amounts`, [M], of each weight in `ease`, [M, G], to each neighbour, conserving the total."""
     last_point = ease.shape[1] - 1
 
     for prompt in range(ease.shape[0]):
         n_steps = min(ceil(amounts[prompt] / MAX_DIFFUSION_PER_STEP), MAX_DIFFUSION_STEPS)
         for _ in range(n_steps):
-            share = min(amounts[prompt] / n_steps, MAX_DIFFUSION_PER_STEP)
+            fraction = min(amounts[prompt] / n_steps, MAX_DIFFUSION_PER_STEP)
 
             left = ease[prompt, 0]
             for point in range(last_point + 1):
                 centre = ease[prompt, point]
                 right = ease[prompt, point + 1] if point < last_point else centre
-                ease[prompt, point] = centre + share * (left - 2.0 * centre + right)
+                ease[prompt, point] = centre + fraction * (left - 2.0 * centre + right)
                 left = centre
 
 
@@ -179,7 +190,7 @@ def _apply_bayes_rule(
         k = float(n_correct[prompt])
         n = float(n_rollouts[prompt])
 
-        # Likelihoods are taken relative to their maximum, so that those of large groups do not underflow.
+        # Likelihoods are taken relative to their maximum, to avoid underflow for large groups.
         observed_rate = min(max(k / n, MIN_RATE), 1.0 - MIN_RATE)
         max_log_likelihood = k * log(observed_rate) + (n - k) * log(1.0 - observed_rate)
 

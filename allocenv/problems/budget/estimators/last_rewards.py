@@ -1,4 +1,4 @@
-"""The mean of a prompt's latest rewards as its success rate, as in the code of Knapsack RL (liziniu/KnapsackRL)."""
+"""A sliding-window estimate of success rates, as in the Knapsack RL code (liziniu/KnapsackRL)."""
 
 from typing import NamedTuple
 
@@ -9,23 +9,23 @@ from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.budget.estimators.base import Estimator, nonempty_groups
 from allocenv.problems.budget.values import Belief, known_rates
 
-WINDOW = 16  # the number of rewards in an estimate, and so the number of visits that have to be kept
-MIN_REWARDS = 8  # for a reliable estimate
+WINDOW = 16  # rewards per estimate, and therefore the maximum number of visits to keep
+MIN_REWARDS = 8  # rewards needed for a reliable estimate
 UNSEEN_RATE = 0.5
 
 
 class RecentVisits(NamedTuple):
-    """The latest groups of P prompts, the newest first."""
+    """The latest groups of P prompts, newest first."""
 
     correct: Array  # [P, WINDOW]
     rollouts: LongArray  # [P, WINDOW]
 
 
 class LastRewards(Estimator):
-    """An estimator that takes the mean of the latest 16 rewards for the true success rate.
+    """An estimator that treats the mean of the latest 16 rewards as the true success rate.
 
     If the latest visit alone had more rollouts than that, they all count. The order of rewards within a visit is not
-    kept. So if only a part of an older visit lies in the window, the same part of its successes counts.
+    kept, so an older visit that is only partly inside the window contributes its successes pro rata.
     """
 
     state: RecentVisits

@@ -1,4 +1,4 @@
-"""The comparison of allocation rules on a replayed run: its table and its pictures."""
+"""Compare allocation rules on a replayed run, and build the results table and plots."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -13,10 +13,10 @@ from allocenv.problems.budget.solvers.rules.base import MAX_ROLLOUTS, MIN_ROLLOU
 from allocenv.problems.budget.solvers.rules.registry import RULES
 from allocenv.utils.hashing import fingerprint
 
-# These two are always run, because each rule is scored by the share of the gap between them that it closes.
+# These two are always run, because each rule is scored by how much of the gap between them it closes.
 BASELINE_RULE = "uniform"
 ORACLE_RULE = "oracle_exact"
-ALWAYS_PLOTTED = (BASELINE_RULE, ORACLE_RULE, "knapsack_rl")
+ALWAYS_PLOTTED_RULES = (BASELINE_RULE, ORACLE_RULE, "knapsack_rl")
 
 COLUMNS = (
     Column("gap closed %", "gap", digits=1, scale=100),
@@ -44,8 +44,8 @@ def compare_rules(
     Args:
         rates: the true success rates of P prompts at V visits, [P, V].
         rules: keys of `RULES`. The baseline and the oracle are always added.
-        settings: how the run is replayed.
-        data_name: what the results call the run.
+        settings: the replay settings.
+        data_name: the name of the run, as shown in the results.
 
     Raises:
         ValueError: there are no prompts, no visits follow the warm-up, or the group size leaves nothing to allocate.
@@ -108,7 +108,7 @@ def _run_rule(rates: Array, settings: ReplaySettings, rule_name: str, seed: int,
 
 
 def _add_gap_closed(rows: Sequence[Row]) -> list[Row]:
-    """Return the rows with the share of the gap between the baseline and the oracle that each closes, at its seed."""
+    """Add the `gap` metric to each row: the fraction of the baseline-to-oracle gap closed, for the same seed."""
     objectives = {(row.method, row.seed): row.objective for row in rows}
 
     completed_rows = []
@@ -122,7 +122,7 @@ def _add_gap_closed(rows: Sequence[Row]) -> list[Row]:
 
 def _draw_pictures(settings: ReplaySettings, results: Results) -> dict[str, Picture]:
     stored_curves = {row.method: row.curves for row in results.rows if row.curves}
-    curves = {rule: Curves.from_lists(stored_curves[rule]) for rule in leaders(results, ALWAYS_PLOTTED)}
+    curves = {rule: Curves.from_lists(stored_curves[rule]) for rule in leaders(results, ALWAYS_PLOTTED_RULES)}
 
     by_rate = plot_by_rate(curves, BASELINE_RULE, results.instances)
     over_time = plot_over_time(curves, BASELINE_RULE, results.instances, settings.warm_up)

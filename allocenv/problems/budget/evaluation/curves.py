@@ -1,4 +1,4 @@
-"""Where the rollouts of a replay went, by success rate and over time: the data, and the plots of it."""
+"""Collect and plot how a replay's rollouts are distributed, by success rate and over time."""
 
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
@@ -7,7 +7,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.charts import add_legend, panels, plot_lines
-from allocenv.problems.budget.allocator_stats import HARD_BELOW
+from allocenv.problems.budget.allocator_stats import HARD_THRESHOLD
 from allocenv.problems.budget.evaluation.replay import ReplayStep
 from allocenv.problems.budget.values import effective_probability, known_rates
 
@@ -25,11 +25,11 @@ class Curves(NamedTuple):
     rollouts_by_rate: Array  # [N_RATE_BINS]
     rollouts_by_visit: Array  # [V]
     effective_by_visit: Array  # [V]  the expected rollouts in groups with both outcomes
-    hard_by_visit: Array  # [V]  the rollouts of hard prompts
+    hard_by_visit: Array  # [V]  the rollouts spent on hard prompts
 
     @classmethod
     def zeros(cls, n_visits: int) -> "Curves":
-        """Return the curves before the first step."""
+        """Return empty curves."""
         return cls(
             prompts_by_rate=np.zeros(N_RATE_BINS),
             rollouts_by_rate=np.zeros(N_RATE_BINS),
@@ -40,11 +40,11 @@ class Curves(NamedTuple):
 
     @classmethod
     def from_lists(cls, lists: Mapping[str, Sequence[float]]) -> "Curves":
-        """Return the curves that `to_lists` converted."""
+        """Rebuild the curves from the output of `to_lists`."""
         return cls(**{name: np.array(values) for name, values in lists.items()})
 
     def to_lists(self) -> dict[str, list[float]]:
-        """Return the curves in the form in which results store them."""
+        """Return the curves as lists, for storing in the results."""
         return {name: values.tolist() for name, values in self._asdict().items()}
 
     def add(self, step: ReplayStep) -> None:
@@ -53,10 +53,10 @@ class Curves(NamedTuple):
         np.add.at(self.prompts_by_rate, rate_bins, 1)
         np.add.at(self.rollouts_by_rate, rate_bins, step.rollouts)
 
-        effective = effective_probability(known_rates(step.rates), step.rollouts)
+        effective_probs = effective_probability(known_rates(step.rates), step.rollouts)
         self.rollouts_by_visit[step.visit] += step.rollouts.sum()
-        self.effective_by_visit[step.visit] += (step.rollouts * effective).sum()
-        self.hard_by_visit[step.visit] += step.rollouts[step.rates < HARD_BELOW].sum()
+        self.effective_by_visit[step.visit] += (step.rollouts * effective_probs).sum()
+        self.hard_by_visit[step.visit] += step.rollouts[step.rates < HARD_THRESHOLD].sum()
 
 
 def plot_by_rate(curves_by_rule: Mapping[str, Curves], baseline: str, title: str) -> "Figure":
@@ -78,20 +78,20 @@ def plot_by_rate(curves_by_rule: Mapping[str, Curves], baseline: str, title: str
 
 
 def plot_over_time(curves_by_rule: Mapping[str, Curves], baseline: str, title: str, warm_up: int) -> "Figure":
-    """Plot the shares of rollouts in effective groups, and on hard prompts, for each pass after the warm-up."""
-    effective_shares = {}
-    hard_shares = {}
+    """Plot the fractions of rollouts in effective groups, and on hard prompts, for each pass after the warm-up."""
+    effective_fractions = {}
+    hard_fractions = {}
     for rule, curves in curves_by_rule.items():
         n_rollouts = np.maximum(curves.rollouts_by_visit, 1)
-        effective_shares[rule] = (curves.effective_by_visit / n_rollouts)[warm_up:]
-        hard_shares[rule] = (curves.hard_by_visit / n_rollouts)[warm_up:]
+        effective_fractions[rule] = (curves.effective_by_visit / n_rollouts)[warm_up:]
+        hard_fractions[rule] = (curves.hard_by_visit / n_rollouts)[warm_up:]
     passes = np.arange(warm_up, len(curves_by_rule[baseline].rollouts_by_visit))
 
     figure, (left, right) = panels(title, 2)
-    plot_lines(left, passes, effective_shares, baseline)
-    left.set_ylabel("share of rollouts in effective groups")
-    plot_lines(right, passes, hard_shares, baseline)
-    right.set_ylabel(f"share of rollouts on hard prompts (p < {HARD_BELOW})")
+    plot_lines(left, passes, effective_fractions, baseline)
+    left.set_ylabel("fraction of rollouts in effective groups")
+    plot_lines(right, passes, hard_fractions, baseline)
+    right.set_ylabel(f"fraction of rollouts on hard prompts (p < {HARD_THRESHOLD})")
 
     for axes in (left, right):
         axes.set_xlabel("pass over the prompts")

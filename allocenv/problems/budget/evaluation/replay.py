@@ -1,12 +1,13 @@
-"""The replay of a recorded GRPO run under one allocation rule.
+"""Replay a recorded GRPO run under one allocation rule.
 
-The run gives success rates, from which new outcomes are sampled; they are the same for all rules. A pass visits every
-prompt once, in batches of equal size. After a warm-up with equal groups, the rule allocates the rollouts of each batch.
-It sees the outcomes but never the rates. The allocation has no effect on learning: the rates stay those of the run.
+- New outcomes are sampled from the run's success rates, and are the same for all rules.
+- A pass visits every prompt once, in batches of equal size.
+- After a warm-up with equal groups, the rule allocates each batch. It sees the outcomes but never the rates.
+- The allocation does not affect learning: the rates always follow the recorded run.
 
-The metrics are expectations at the true rates, given the allocation. For rules with several rounds, whose counts depend
-on the outcomes, they are the observed values instead, which have the same mean and more variance. A group is
-"effective" if it has both outcomes.
+Metrics are expectations at the true rates, given the allocation. Multi-round rules adapt their counts to the outcomes,
+so they are scored on observed values instead, which have the same mean but a higher variance. A group is "effective"
+if it has both correct and wrong rollouts.
 """
 
 from collections.abc import Callable
@@ -17,18 +18,18 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.problems.budget.allocator_stats import HARD_BELOW
+from allocenv.problems.budget.allocator_stats import HARD_THRESHOLD
 from allocenv.problems.budget.solvers.rules.base import StepResult, run_step
 from allocenv.problems.budget.solvers.rules.registry import make_rule
 from allocenv.problems.budget.values import VALUES, effective_probability, expected_value, known_rates
 
-OUTCOME_BLOCK = 64  # the rollouts per prompt that are sampled at once
-MAX_REFILLS = 10  # of one batch, as in DAPO's recipe (max_num_gen_batches)
-RULE_STREAM = 1  # distinguishes the rule's generator from that of the outcomes
+OUTCOME_BLOCK = 64  # rollouts sampled at a time for each prompt
+MAX_REFILLS = 10  # refills per batch, as in DAPO's recipe (max_num_gen_batches)
+RULE_STREAM = 1  # keeps the rule's random stream separate from the outcome stream
 
 
 class ReplaySettings(NamedTuple):
-    """How a run is replayed."""
+    """The settings of a replay."""
 
     group: int = 8  # the mean number of rollouts per prompt
     batch: int = 256  # the maximum number of prompts per step
@@ -41,7 +42,7 @@ DEFAULT_SETTINGS = ReplaySettings()
 class ReplayStep(NamedTuple):
     """One allocated batch of M prompts."""
 
-    visit: int  # the number of the pass
+    visit: int  # the pass index
     rates: Array  # [M]  the true success rates
     rollouts: LongArray  # [M]
 
@@ -50,11 +51,11 @@ class ReplayMetrics(NamedTuple):
     """The results of one rule with one seed."""
 
     value: float  # Knapsack RL's value of a group, per prompt
-    effective_rollouts: float  # the share of rollouts in effective groups
-    effective_prompts: float  # the share of prompts with an effective group
+    effective_rollouts: float  # the fraction of rollouts in effective groups
+    effective_prompts: float  # the fraction of prompts with an effective group
     hard_solved: float  # the number of hard prompts with a correct rollout, per pass
-    effective_trained: float  # the share of effective groups among those that the update uses
-    budget_used: float  # the rollouts generated, as a share of the budget
+    effective_trained: float  # the fraction of effective groups among those that the update uses
+    budget_used: float  # the rollouts generated, as a fraction of the budget
     largest_group: float
 
     @property
@@ -75,9 +76,9 @@ def replay(
     Args:
         rates: the true success rates of P prompts at V visits, [P, V].
         rule_name: a key of `RULES`.
-        seed: of the order of the prompts, the outcomes, and the rule's random choices.
-        settings: the sizes of groups and batches, and the length of the warm-up.
-        on_step: called with every batch that the rule allocates.
+        seed: the random seed for the prompt order, the outcomes and the rule's random choices.
+        settings: the group size, batch size and warm-up length.
+        on_step: a callback that receives every batch that the rule allocates.
     """
     return _Replay(rates, rule_name, seed, settings, on_step).run()
 
@@ -129,17 +130,17 @@ class _Totals:
         had_one_round = result.first_round.sum() == counts.sum()
         if had_one_round:
             belief = known_rates(rates)
-            effective = effective_probability(belief, counts)
-            solved = expected_value(VALUES["hit"], belief, counts)
+            effective_probs = effective_probability(belief, counts)
+            solved_probs = expected_value(VALUES["hit"], belief, counts)
         else:
-            effective = is_effective.astype(np.float64)
-            solved = (result.correct > 0).astype(np.float64)
+            effective_probs = is_effective.astype(np.float64)
+            solved_probs = (result.correct > 0).astype(np.float64)
 
         information_gain = rates * (1 - rates) ** 2
-        self.value += float((information_gain * effective).sum())
-        self.effective_groups += float(effective.sum())
-        self.effective_rollouts += float((counts * effective).sum())
-        self.hard_solved += float(solved[rates < HARD_BELOW].sum())
+        self.value += float((information_gain * effective_probs).sum())
+        self.effective_groups += float(effective_probs.sum())
+        self.effective_rollouts += float((counts * effective_probs).sum())
+        self.hard_solved += float(solved_probs[rates < HARD_THRESHOLD].sum())
 
         self.trained_groups += int(is_trained.sum())
         self.trained_effective_groups += int((is_trained & is_effective).sum())
@@ -148,7 +149,7 @@ class _Totals:
 
 
 class _Replay:
-    """One call of `replay`."""
+    """The mutable state of one `replay` call."""
 
     def __init__(
         self, rates: Array, rule_name: str, seed: int, settings: ReplaySettings, on_step: Callable[[ReplayStep], None]
@@ -188,7 +189,7 @@ class _Replay:
         return rates
 
     def _run_batch(self, prompts: LongArray, outcomes: _Outcomes, rng: np.random.Generator) -> None:
-        """Let the rule allocate one batch, and then any prompts with which it replaces the groups that it drops."""
+        """Let the rule allocate one batch, then refill any groups it drops with other prompts."""
         for _ in range(1 + MAX_REFILLS):
             result = run_step(self.rule, prompts, self.settings.group * len(prompts), outcomes.generate, rng)
             is_trained = self.rule.trains_on(result.correct, result.rollouts)

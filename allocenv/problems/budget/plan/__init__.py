@@ -1,1 +1,1 @@
-"""`allocenv plan budget`: the next rollouts for the prompts of a log. Start reading at `command`."""
+"""`allocenv plan budget`: allocate the next rollouts based on a log. Start reading at `command`."""

@@ -18,13 +18,13 @@ from allocenv.utils.plotting import to_png
 
 
 def run_plan(log: Path, options: PlanOptions, out: Path, columns: str | None = None) -> None:
-    """Plan the next rollouts for the prompts of a log.
+    """Plan the next rollouts for the prompts in a log.
 
     Args:
-        log: the file or folder of the rollout history.
+        log: the rollout history file or folder.
         options: the budget and how to allocate it.
-        out: the folder for the plan's files.
-        columns: the columns that have other names in the log; see `read_history`.
+        out: the output folder.
+        columns: a mapping from fields to the log's column names; see `read_history`.
 
     Raises:
         ValueError: an option is invalid.
@@ -62,7 +62,7 @@ def _spinner(console: Console) -> Progress:
 
 
 def _write_files(log: Path, history: History, options: PlanOptions, plan: Plan, out: Path) -> list[Path]:
-    """Write the plan, its picture and the state of its allocator. Return the paths."""
+    """Write the plan, its plot and the allocator state. Return the paths."""
     settings = {
         "history": str(log),
         "rewards": report.describe_rewards(history),

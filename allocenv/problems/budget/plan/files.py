@@ -1,4 +1,4 @@
-"""A plan as CSV and as JSON."""
+"""Export a plan as CSV or JSON."""
 
 import csv
 import io
@@ -25,7 +25,7 @@ def plan_to_csv(plan: Plan) -> str:
 
 
 def plan_to_json(plan: Plan, settings: Mapping[str, object]) -> str:
-    """Return the settings with which the plan was made, its expected results, and the same rows as the CSV."""
+    """Return the plan's settings, its expected results, and the same rows as the CSV."""
     document = {
         "allocenv_budget_plan": FORMAT_VERSION,
         **settings,

@@ -1,4 +1,4 @@
-"""The allocation of the next rollouts to the prompts of a history, with estimates and the expected gain."""
+"""Allocate the next rollouts to the prompts in a history, and estimate the gain over equal groups."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -14,11 +14,11 @@ from allocenv.problems.budget.readers.history import History
 from allocenv.problems.budget.solvers.rules.apportion import equal_groups
 from allocenv.problems.budget.values import Belief, Value, effective_probability, expected_value, mean_rates
 
-ESTIMATOR_OF_RULE = {"posterior": "beta", "rasch": "rasch"}
+RULE_ESTIMATORS = {"posterior": "beta", "rasch": "rasch"}
 
-# A prompt is called hopeless or solved if its success rate is beyond one of these with at least this probability.
-HOPELESS_BELOW = 0.05
-SOLVED_ABOVE = 0.95
+# A prompt is labelled hopeless or solved if its rate is beyond the threshold with at least VERDICT_CONFIDENCE.
+HOPELESS_THRESHOLD = 0.05
+SOLVED_THRESHOLD = 0.95
 VERDICT_CONFIDENCE = 0.9
 
 CREDIBLE_INTERVAL = (0.05, 0.95)  # quantiles
@@ -27,7 +27,7 @@ BISECTION_STEPS = 40
 
 @dataclass(frozen=True)
 class PlanOptions:
-    """The options of `allocenv plan budget`, whose help describes them. The plan file records them by these names."""
+    """The options of `allocenv plan budget` (see its --help). The plan file uses the field names as keys."""
 
     total: int
     rule: str = "posterior"
@@ -39,14 +39,14 @@ class PlanOptions:
 
     def make_allocator(self, n_prompts: int = 0) -> Allocator:
         """Return a new allocator with these options. Raises ValueError if one is invalid."""
-        if self.rule not in ESTIMATOR_OF_RULE:
-            raise ValueError(f"--rule: expected one of {', '.join(ESTIMATOR_OF_RULE)}, got {self.rule!r}.")
+        if self.rule not in RULE_ESTIMATORS:
+            raise ValueError(f"--rule: expected one of {', '.join(RULE_ESTIMATORS)}, got {self.rule!r}.")
 
         return Allocator(
             n_low=self.low,
             n_up=self.up,
             value=self.value,
-            estimator=ESTIMATOR_OF_RULE[self.rule],
+            estimator=RULE_ESTIMATORS[self.rule],
             forget=self.forget,
             n_prompts=n_prompts,
         )
@@ -67,23 +67,23 @@ class PlanOptions:
 class Forecast(NamedTuple):
     """The expected result of an allocation. The plan file uses the field names as keys."""
 
-    value: float  # per prompt
-    effective_prompts: float  # the share of prompts whose group has both outcomes
-    effective_rollouts: float  # the share of rollouts in such groups
+    value: float  # the mean value per prompt
+    effective_prompts: float  # the fraction of prompts whose group has both outcomes
+    effective_rollouts: float  # the fraction of rollouts in such groups
     rollouts: int
     tokens: float | None  # None if the history has no tokens
 
 
 class Gain(NamedTuple):
-    """What a plan gains over equal groups. The plan file uses the field names as keys."""
+    """A plan's gain over equal groups. The plan file uses the field names as keys."""
 
-    value: float | None  # relative; None if equal groups have no value
-    effective_prompts: float  # the difference of the shares
+    value: float | None  # the relative gain; None if equal groups have no value
+    effective_prompts: float  # the absolute difference in the fraction
     effective_rollouts: float
 
 
 class Plan(NamedTuple):
-    """An allocation for P prompts, with what is known about each."""
+    """An allocation for P prompts, with each prompt's history and estimates."""
 
     ids: list[str]  # [P]
     rollouts: LongArray  # [P]
@@ -94,15 +94,15 @@ class Plan(NamedTuple):
     past_rollouts: LongArray  # [P]
 
     rate: Array  # [P]  the expected success rate
-    rate_low: Array  # [P]  its credible interval
-    rate_high: Array  # [P]
+    rate_low: Array  # [P]  the lower end of the credible interval
+    rate_high: Array  # [P]  the upper end
     hopeless: BoolArray  # [P]
     solved: BoolArray  # [P]
     tokens_per_rollout: Array | None  # [P]
 
     forecast: Forecast
-    uniform_forecast: Forecast  # for equal groups
-    allocator: Allocator  # it has learned from the history
+    uniform_forecast: Forecast  # the forecast for equal groups
+    allocator: Allocator  # the allocator after observing the history
 
     @property
     def gain(self) -> Gain:
@@ -122,7 +122,7 @@ def make_plan(history: History, options: PlanOptions) -> Plan:
     With `options.costs`, the budget is the number of tokens that `options.total` rollouts in equal groups would take.
 
     Raises:
-        ValueError: an option is invalid, the bounds do not allow the total, or `costs` has no tokens to use.
+        ValueError: an option is invalid, the bounds do not allow the total, or `costs` is set without token counts.
     """
     ids = history.ids
     n_prompts = len(ids)
@@ -136,7 +136,7 @@ def make_plan(history: History, options: PlanOptions) -> Plan:
     if not options.costs:
         rollouts = allocator.allocate(ids, options.total)
     elif tokens_per_rollout is None:
-        raise ValueError("--costs: expected a column tokens in the history, found none.")
+        raise ValueError("--costs: expected a tokens column in the history, found none.")
     else:
         token_budget = float(uniform_rollouts @ tokens_per_rollout)
         rollouts = allocator.allocate(ids, token_budget, costs=tokens_per_rollout)
@@ -152,8 +152,8 @@ def make_plan(history: History, options: PlanOptions) -> Plan:
         rate=mean_rates(belief),
         rate_low=_quantiles(belief, CREDIBLE_INTERVAL[0]),
         rate_high=_quantiles(belief, CREDIBLE_INTERVAL[1]),
-        hopeless=_cdf(belief, np.full(n_prompts, HOPELESS_BELOW)) >= VERDICT_CONFIDENCE,
-        solved=_cdf(belief, np.full(n_prompts, SOLVED_ABOVE)) <= 1 - VERDICT_CONFIDENCE,
+        hopeless=_cdf(belief, np.full(n_prompts, HOPELESS_THRESHOLD)) >= VERDICT_CONFIDENCE,
+        solved=_cdf(belief, np.full(n_prompts, SOLVED_THRESHOLD)) <= 1 - VERDICT_CONFIDENCE,
         tokens_per_rollout=tokens_per_rollout,
         forecast=_forecast(allocator.value, belief, rollouts, tokens_per_rollout),
         uniform_forecast=_forecast(allocator.value, belief, uniform_rollouts, tokens_per_rollout),
@@ -161,11 +161,11 @@ def make_plan(history: History, options: PlanOptions) -> Plan:
     )
 
 
-def sufficient_total(plan: Plan, value_share: float) -> int:
-    """Return the smallest total whose best allocation keeps this share of the plan's expected value."""
+def sufficient_total(plan: Plan, value_fraction: float) -> int:
+    """Return the smallest total whose best allocation keeps this fraction of the plan's expected value."""
     allocator = plan.allocator
     belief = allocator.posterior(plan.ids)
-    target_value = value_share * plan.forecast.value
+    target_value = value_fraction * plan.forecast.value
 
     # Bisection, since the value rises with the total
     lower = allocator.n_low * len(plan.ids)
@@ -192,7 +192,7 @@ def _observe_history(allocator: Allocator, history: History) -> None:
 
 
 def _batches(history: History) -> Iterator[LongArray]:
-    """Yield the indices of the visits in chronological batches. A batch has one step, and each prompt at most once."""
+    """Yield visit indices in chronological batches. A batch covers one step and has no repeated prompts."""
     steps = history.step.tolist()
     start = 0
     batch_prompts: set[int] = set()
@@ -208,12 +208,12 @@ def _batches(history: History) -> Iterator[LongArray]:
 
 
 def _forecast(value: Value, belief: Belief, rollouts: LongArray, tokens_per_rollout: Array | None) -> Forecast:
-    effective = effective_probability(belief, rollouts)
+    effective_probs = effective_probability(belief, rollouts)
     total = int(rollouts.sum())
     return Forecast(
         value=float(expected_value(value, belief, rollouts).mean()),
-        effective_prompts=float(effective.mean()),
-        effective_rollouts=float((effective * rollouts).sum() / max(total, 1)),
+        effective_prompts=float(effective_probs.mean()),
+        effective_rollouts=float((effective_probs * rollouts).sum() / max(total, 1)),
         rollouts=total,
         tokens=None if tokens_per_rollout is None else float(rollouts @ tokens_per_rollout),
     )
@@ -221,10 +221,10 @@ def _forecast(value: Value, belief: Belief, rollouts: LongArray, tokens_per_roll
 
 def _cdf(belief: Belief, rates: Array) -> Array:
     """Return the probability, [M], that each prompt's success rate is at most `rates`, [M]."""
-    if belief.spread:
-        component_cdfs = betainc(belief.wins, belief.losses, rates[:, None])
+    if belief.increment > 0:
+        component_cdfs = betainc(belief.alpha, belief.beta, rates[:, None])
     else:  # the components are known rates
-        component_cdfs = belief.wins <= rates[:, None]
+        component_cdfs = belief.alpha <= rates[:, None]
 
     probabilities: Array = (belief.weight * component_cdfs).sum(axis=1)
     return probabilities
@@ -232,8 +232,8 @@ def _cdf(belief: Belief, rates: Array) -> Array:
 
 def _quantiles(belief: Belief, probability: float) -> Array:
     """Return a quantile of each prompt's success rate, [M], by bisection."""
-    lower: Array = np.zeros(len(belief.wins))
-    upper: Array = np.ones(len(belief.wins))
+    lower: Array = np.zeros(len(belief.alpha))
+    upper: Array = np.ones(len(belief.alpha))
 
     for _ in range(BISECTION_STEPS):
         middle = (lower + upper) / 2

@@ -1,4 +1,4 @@
-"""The picture of a plan."""
+"""Plot a plan's allocation against the expected success rates."""
 
 from typing import TYPE_CHECKING
 
@@ -16,10 +16,10 @@ BAR_WIDTH = 0.45 / N_RATE_BINS  # two bars share a bin
 
 
 def plot_plan(plan: Plan) -> "Figure":
-    """Plot the rollouts of each prompt, and the shares of prompts and rollouts, against the expected success rate."""
+    """Plot the group sizes, and the fractions of prompts and rollouts, against the expected success rate."""
     figure, (left, right) = panels("Rollouts by expected success rate", 2)
     _plot_group_sizes(left, plan)
-    _plot_shares(right, plan)
+    _plot_distribution(right, plan)
 
     for axes in (left, right):
         axes.legend(frameon=False, fontsize=8)
@@ -36,14 +36,14 @@ def _plot_group_sizes(axes: "Axes", plan: Plan) -> None:
     axes.set_ylabel("rollouts per prompt")
 
 
-def _plot_shares(axes: "Axes", plan: Plan) -> None:
+def _plot_distribution(axes: "Axes", plan: Plan) -> None:
     edges = np.linspace(0, 1, N_RATE_BINS + 1)
     centres = (edges[:-1] + edges[1:]) / 2
     n_prompts, _ = np.histogram(plan.rate, edges)
     n_rollouts, _ = np.histogram(plan.rate, edges, weights=plan.rollouts)
 
-    prompt_shares = n_prompts / max(n_prompts.sum(), 1)
-    rollout_shares = n_rollouts / max(n_rollouts.sum(), 1)
-    axes.bar(centres - BAR_WIDTH / 2, prompt_shares, BAR_WIDTH, color=GREY, label="prompts")
-    axes.bar(centres + BAR_WIDTH / 2, rollout_shares, BAR_WIDTH, color=COLOURS[1], label="rollouts")
-    axes.set_ylabel("share")
+    prompt_fractions = n_prompts / max(n_prompts.sum(), 1)
+    rollout_fractions = n_rollouts / max(n_rollouts.sum(), 1)
+    axes.bar(centres - BAR_WIDTH / 2, prompt_fractions, BAR_WIDTH, color=GREY, label="prompts")
+    axes.bar(centres + BAR_WIDTH / 2, rollout_fractions, BAR_WIDTH, color=COLOURS[1], label="rollouts")
+    axes.set_ylabel("fraction")

@@ -1,4 +1,4 @@
-"""The tables and sentences that describe a plan in the terminal. A sentence that does not apply is an empty string."""
+"""The terminal report for a plan: tables and remarks. A remark that does not apply is an empty string."""
 
 from itertools import pairwise
 from math import ceil
@@ -8,8 +8,8 @@ from rich.table import Table
 
 from allocenv.core import BoolArray
 from allocenv.problems.budget.plan.planner import (
-    HOPELESS_BELOW,
-    SOLVED_ABOVE,
+    HOPELESS_THRESHOLD,
+    SOLVED_THRESHOLD,
     VERDICT_CONFIDENCE,
     Forecast,
     Plan,
@@ -23,13 +23,13 @@ RATE_BIN_EDGES = (0.0, 0.05, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 1.0)
 MAX_LISTED_PROMPTS = 5
 MAX_ID_LENGTH = 60  # characters
 
-# If more than this share of the rollouts is surplus, the report suggests a smaller total that keeps most of the value.
-MAX_SURPLUS_SHARE = 0.1
-KEPT_VALUE_SHARE = 0.95
+# If more than this fraction of rollouts is surplus, the report suggests a smaller total that keeps most of the value.
+MAX_SURPLUS_FRACTION = 0.1
+TARGET_VALUE_FRACTION = 0.95
 
 
 def summary_title(log_name: str, history: History, options: PlanOptions) -> str:
-    """Return the size of the history and the options of the plan."""
+    """Return a title that gives the history's size and the plan's options."""
     budget = f"{options.total:,} rollouts"
     if options.costs:
         budget = f"the tokens of {budget} in equal groups"
@@ -98,14 +98,14 @@ def remarks(history: History, plan: Plan, options: PlanOptions) -> list[str]:
     """Return the lines that follow the tables."""
     lines = []
     if history.distinct_rewards and not history.has_steps:
-        lines.append("The log has no column step, so all rollouts of a prompt count as one visit, of equal age.")
+        lines.append("The log has no step column, so all of a prompt's rollouts count as a single visit.")
     if history.n_unscored:
         lines.append(f"Left out: {history.n_unscored:,} rollouts without a reward.")
 
     lines += [
         describe_rewards(history),
-        _list_prompts(plan, plan.hopeless, "hopeless", f"below {HOPELESS_BELOW}"),
-        _list_prompts(plan, plan.solved, "solved", f"above {SOLVED_ABOVE}"),
+        _list_prompts(plan, plan.hopeless, "hopeless", f"below {HOPELESS_THRESHOLD}"),
+        _list_prompts(plan, plan.solved, "solved", f"above {SOLVED_THRESHOLD}"),
         _describe_surplus(plan, options),
         _describe_gain(plan),
     ]
@@ -113,7 +113,7 @@ def remarks(history: History, plan: Plan, options: PlanOptions) -> list[str]:
 
 
 def describe_rewards(history: History) -> str:
-    """Return how the rewards became success rates, unless they were simply right or wrong."""
+    """Explain how the rewards were converted to success rates, unless they were simply right or wrong."""
     rewards = history.distinct_rewards
     if len(rewards) == 2 and rewards != (0, 1):
         return f"Rewards are {rewards[0]:g} or {rewards[1]:g}: {rewards[1]:g} counts as correct."
@@ -121,14 +121,14 @@ def describe_rewards(history: History) -> str:
     if len(rewards) > 2:
         return (
             f"Rewards are graded, from {rewards[0]:g} to {rewards[-1]:g}. Only differences between the rollouts of a "
-            "prompt give a gradient. So each group counts as one with two rewards and the same mean, spread and "
-            "skewness, and its success rate is the share of the higher reward. Penalties for length or format make "
-            "unsolved prompts look half solved: if there are any, name a column of correctness with --columns "
+            "prompt give a gradient, so each group is treated as having two reward values with the same mean, variance "
+            "and skewness. Its success rate is the fraction at the higher value. Length or format penalties make "
+            "unsolved prompts look half solved: if there are any, select a correctness column with --columns "
             "reward=NAME."
         )
 
     if (history.correct % 1).any():
-        return "Some numbers of correct rollouts are fractions: they count as partial credit."
+        return "Some counts of correct rollouts are fractional, and are treated as partial credit."
     return ""
 
 
@@ -144,23 +144,21 @@ def _list_prompts(plan: Plan, mask: BoolArray, verdict: str, rate_range: str) ->
 
 
 def _describe_surplus(plan: Plan, options: PlanOptions) -> str:
-    """Return why many rollouts go to prompts that hardly give a gradient, and which total would suffice."""
+    """Explain why many rollouts go to prompts that rarely give a gradient, and suggest a smaller total."""
     is_settled = plan.hopeless | plan.solved
     total = plan.forecast.rollouts
     n_surplus = int((plan.rollouts[is_settled] - options.low).sum())
-    if n_surplus <= MAX_SURPLUS_SHARE * total or is_settled.all():
+    if n_surplus <= MAX_SURPLUS_FRACTION * total or is_settled.all():
         return ""
 
-    n_settled = int(plan.rollouts[is_settled].sum())
+    n_wasted = int(plan.rollouts[is_settled].sum())
     reason = (
-        f"{n_settled:,} of {total:,} rollouts go to prompts that are probably hopeless or solved: "
-        f"groups of the others already have both outcomes with {plan.effective[~is_settled].mean():.1%} probability."
+        f"{n_wasted:,} of {total:,} rollouts go to prompts that are probably hopeless or solved: "
+        f"the other groups already have both outcomes with {plan.effective[~is_settled].mean():.1%} probability."
     )
     if options.costs:
         return reason
-    return (
-        f"{reason} --total {sufficient_total(plan, KEPT_VALUE_SHARE)} would keep {KEPT_VALUE_SHARE:.0%} of the value."
-    )
+    return f"{reason} --total {sufficient_total(plan, TARGET_VALUE_FRACTION)} would keep {TARGET_VALUE_FRACTION:.0%} of the value."
 
 
 def _describe_gain(plan: Plan) -> str:

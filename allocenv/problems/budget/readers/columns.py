@@ -14,8 +14,8 @@ OUTCOME_FIELDS = ("correct", "pass_rate", "rollouts", "reward")
 FIELDS = ("prompt_id", *OUTCOME_FIELDS, "step", "tokens")
 VALID_OUTCOME_SETS = ({"correct", "rollouts"}, {"pass_rate", "rollouts"}, {"reward"}, {"correct"})
 
-# The logs of trainers
-PROMPT_TEXT_COLUMNS = ("prompt", "input")  # of TRL and of verl
+# Column names in trainer logs
+PROMPT_TEXT_COLUMNS = ("prompt", "input")  # used by TRL and verl, respectively
 VERL_REWARD_COLUMN = "score"
 VERL_ACCURACY_COLUMN = "acc"  # correctness alone, without any penalties
 TRL_COLUMNS = ("step", "prompt", "completion", "advantage")  # its other columns are the reward functions
@@ -29,21 +29,21 @@ SYNONYMS = {
     "reward": ("rewards", "acc"),
 }
 MIN_SPELLING_SIMILARITY = 0.8
-SUGGESTS_CORRECTNESS = re.compile("accura|(?<![a-z])acc(?![a-z])|correct|success|solved|passed", re.IGNORECASE)
+CORRECTNESS_PATTERN = re.compile("accura|(?<![a-z])acc(?![a-z])|correct|success|solved|passed", re.IGNORECASE)
 
 
 class Header(NamedTuple):
-    """The columns of consecutive lines, and how they are read. In JSON, the columns may change from line to line."""
+    """The columns shared by consecutive lines, and their mapping to fields. JSON lines may differ in their columns."""
 
     columns: list[str]
     column_of: dict[str, str]  # field -> column
 
 
 def parse_columns_option(text: str | None) -> dict[str, str]:
-    """Return the column of each field that `--columns` names, as in `prompt_id=uid,reward=accuracy`.
+    """Parse `--columns`, such as `prompt_id=uid,reward=accuracy`, into a mapping from field to column.
 
     Raises:
-        ValueError: the text has another form, or names an unknown field.
+        ValueError: the text is malformed or names an unknown field.
     """
     if not text:
         return {}
@@ -66,8 +66,8 @@ def match_columns(source: str, line: int, columns: list[str], overrides: Mapping
     Args:
         source: the file, for error messages.
         line: the first line with these columns, for error messages.
-        columns: the names in the file.
-        overrides: field -> column, from `--columns`.
+        columns: the column names in the file.
+        overrides: the field-to-column mapping from `--columns`.
 
     Raises:
         InputError: the columns do not give a prompt id and one of the VALID_OUTCOME_SETS.
@@ -77,41 +77,51 @@ def match_columns(source: str, line: int, columns: list[str], overrides: Mapping
         if column not in columns:
             raise InputError(source, location, ", ".join(columns), f"{column}, which --columns names")
 
-    # If the user names any outcome, no column counts as an outcome just because of its name.
-    ignored = OUTCOME_FIELDS if _outcomes(overrides) else ()
-    column_of = {field: field for field in FIELDS if field in columns and field not in ignored}
+    # If the user maps any outcome field, the other outcome fields are not matched by name.
+    ignored_fields = OUTCOME_FIELDS if _outcomes(overrides) else ()
+    column_of = {field: field for field in FIELDS if field in columns and field not in ignored_fields}
     column_of.update(overrides)
 
     for column in PROMPT_TEXT_COLUMNS:
         if column in columns:
             column_of.setdefault("prompt_id", column)
 
-    # verl's logs
+    _match_verl_reward(columns, column_of, overrides)
+    _match_trl_reward(source, location, columns, column_of)
+
+    if "prompt_id" not in column_of or _outcomes(column_of) not in VALID_OUTCOME_SETS:
+        expected = "prompt_id plus either correct and rollouts, pass_rate and rollouts, or the reward of each rollout"
+        raise InputError(source, location, ", ".join(columns) or "nothing", expected + _suggestion(columns, column_of))
+    return Header(columns, column_of)
+
+
+def _match_verl_reward(columns: Sequence[str], column_of: dict[str, str], overrides: Mapping[str, str]) -> None:
+    """Map the reward field to verl's `acc` or `score` column, preferring `acc`. Updates `column_of` in place."""
     if VERL_REWARD_COLUMN in columns and not _outcomes(column_of):
         column_of["reward"] = VERL_REWARD_COLUMN
     if VERL_ACCURACY_COLUMN in columns and "reward" in column_of and "reward" not in overrides:
         column_of["reward"] = VERL_ACCURACY_COLUMN
 
-    # TRL's logs
-    if set(TRL_COLUMNS) <= set(columns) and not _outcomes(column_of):
-        reward_functions = [column for column in columns if column not in (*TRL_COLUMNS, *column_of.values())]
-        if len(reward_functions) > 1:
-            expected = f"one reward: choose it with --columns, such as reward={reward_functions[0]}"
-            raise InputError(source, location, ", ".join(reward_functions), expected)
-        if reward_functions:
-            column_of["reward"] = reward_functions[0]
 
-    if "prompt_id" not in column_of or _outcomes(column_of) not in VALID_OUTCOME_SETS:
-        expected = "beside prompt_id: correct and rollouts, pass_rate and rollouts, or the reward of each rollout"
-        raise InputError(source, location, ", ".join(columns) or "nothing", expected + _suggestion(columns, column_of))
-    return Header(columns, column_of)
+def _match_trl_reward(source: str, location: str, columns: Sequence[str], column_of: dict[str, str]) -> None:
+    """Map the reward field to a TRL log's only reward function column. Updates `column_of` in place."""
+    is_trl_log = set(TRL_COLUMNS) <= set(columns)
+    if not is_trl_log or _outcomes(column_of):
+        return
+
+    reward_functions = [column for column in columns if column not in (*TRL_COLUMNS, *column_of.values())]
+    if len(reward_functions) > 1:
+        expected = f"one reward: choose it with --columns, such as reward={reward_functions[0]}"
+        raise InputError(source, location, ", ".join(reward_functions), expected)
+    if reward_functions:
+        column_of["reward"] = reward_functions[0]
 
 
 def reward_column_notes(source: str, headers: Sequence[Header]) -> list[str]:
     """Return a note for the user if the log has several columns that could measure success.
 
     Raises:
-        InputError: only some lines have the column `acc`, so it would be mixed with other rewards.
+        InputError: only some lines have an `acc` column, so it would be mixed with other rewards.
     """
     reward_columns = {header.column_of["reward"] for header in headers if "reward" in header.column_of}
 
@@ -126,7 +136,7 @@ def reward_column_notes(source: str, headers: Sequence[Header]) -> list[str]:
     for header in headers:
         unused_columns |= set(header.columns) - set(header.column_of.values())
 
-    candidates = sorted(column for column in unused_columns if SUGGESTS_CORRECTNESS.search(column))
+    candidates = sorted(column for column in unused_columns if CORRECTNESS_PATTERN.search(column))
     if not reward_columns or not candidates:
         return []
 
@@ -142,7 +152,7 @@ def _outcomes(column_of: Mapping[str, str]) -> set[str]:
 
 
 def _suggestion(columns: Sequence[str], column_of: Mapping[str, str]) -> str:
-    """Return a hint at the `--columns` that would supply the missing fields, or an empty string."""
+    """Suggest a `--columns` value that would supply the missing fields, or return an empty string."""
     guesses = {}
     for column in columns:
         field = None if column in FIELDS else _guess_field(column)

@@ -8,10 +8,10 @@ from allocenv.utils.errors import InputError
 from allocenv.utils.io import decode_text, read_content
 from allocenv.utils.tables import read_records
 
-SUFFIXES = (".parquet", ".jsonl", ".json", ".csv", ".gz")  # of the files that are read from a folder
+SUFFIXES = (".parquet", ".jsonl", ".json", ".csv", ".gz")  # the file types that are read from a folder
 PARQUET_MAGIC = b"PAR1"
 
-Lines: TypeAlias = Iterator[tuple[int, Mapping[str, object]]]  # the number of each line, and its cells by column
+Lines: TypeAlias = Iterator[tuple[int, Mapping[str, object]]]  # (line number, cells by column name)
 
 
 def read_lines(source: str) -> Lines:
@@ -38,7 +38,7 @@ def _parquet_rows(source: str, data: bytes) -> Lines:
         from pyarrow import ArrowException, BufferReader
         from pyarrow.parquet import read_table
     except ImportError:
-        raise InputError(source, "format", "Parquet", "pyarrow for it (pip install pyarrow), or CSV or JSON") from None
+        raise InputError(source, "format", "Parquet", "CSV or JSON (for Parquet, pip install pyarrow)") from None
 
     try:
         rows = read_table(BufferReader(data)).to_pylist()

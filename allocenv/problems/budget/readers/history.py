@@ -1,21 +1,26 @@
-"""The reader of rollout histories: which prompts were sampled when, and how many of their rollouts were correct.
+"""Read rollout histories: which prompts were sampled when, and how many of their rollouts were correct.
 
 A history has one of these sets of columns. A "visit" is the group of rollouts that a prompt got in one step.
 
     prompt_id,correct,rollouts      one line per visit
-    prompt_id,pass_rate,rollouts    one line per visit, with the share of correct rollouts, from 0 to 1
+    prompt_id,pass_rate,rollouts    one line per visit, with the fraction of correct rollouts, from 0 to 1
     prompt_id,reward                one line per rollout, graded on any scale, or true and false
     prompt_id,correct               one line per rollout, true and false, or 1 and 0
 
-Two more columns are optional. `tokens` is the length of the visit or rollout. `step` is a number: a prompt's rollouts
-in one step are one visit, and visits are sorted by step, whatever the order of the lines. Without `step`, the lines
-must be in chronological order, and all single rollouts of a prompt are one visit. Rollouts with an empty or NaN reward
-are left out. Other columns are ignored, and `--columns` maps other names to these.
+Other columns:
 
-Trainers log a folder with a file per step, which is read as it is: the Parquet files of TRL's `log_completions` (step,
-prompt, completion, advantage and a column per reward function), or the JSON lines of verl's `rollout_data_dir` (input,
-output, gts, score, step). If a log has `acc` as well as a reward, `acc` is used, because the reward may include
-penalties for length or format. `questions.py` tells apart questions that have the same text.
+- `tokens` (optional) is the length of the visit or rollout.
+- `step` (optional) is a number. A prompt's rollouts in the same step form one visit, and visits are sorted by step.
+  Without it, the lines must be in chronological order, and all of a prompt's single rollouts form one visit.
+- The rest are ignored, unless `--columns` maps them to one of the names above.
+
+Rollouts with an empty or NaN reward are skipped. Trainer log folders, with one file per step, can be read directly:
+
+- TRL's `log_completions`: Parquet files with step, prompt, completion, advantage and a column per reward function.
+- verl's `rollout_data_dir`: JSON lines with input, output, gts, score and step.
+
+If a log has `acc` as well as a reward, `acc` is used, because the reward may include length or format penalties.
+`questions.py` distinguishes questions that have the same text.
 """
 
 import os
@@ -48,23 +53,23 @@ class History(NamedTuple):
     prompt: LongArray  # [G]  an index into `ids`
     correct: Array  # [G]  fractional if the rewards are graded
     rollouts: LongArray  # [G]
-    tokens: LongArray  # [G]  of all the visit's rollouts together, or 0 if unknown
+    tokens: LongArray  # [G]  the total over the visit's rollouts, or 0 if unknown
     step: Array  # [G]  ascending; all 0 if the log has no steps
     distinct_rewards: tuple[float, ...]  # ascending; empty if the log has counts or pass rates
     n_unscored: int  # rollouts without a reward, which were left out
     has_steps: bool
-    notes: tuple[str, ...] = ()  # for the user, on how the columns were interpreted
+    notes: tuple[str, ...] = ()  # messages for the user about how the columns were interpreted
 
 
 def read_history(path: str | os.PathLike[str], columns: str | None = None) -> History:
-    """Read a history from a file, or from all files of a folder.
+    """Read a history from a file, or from all files in a folder.
 
     Args:
         path: CSV, JSON lines, a JSON list or Parquet, or a folder of these. Files may be compressed with gzip.
-        columns: the columns that have other names in the file, such as `prompt_id=uid,reward=accuracy`.
+        columns: a mapping from fields to the file's column names, such as `prompt_id=uid,reward=accuracy`.
 
     Raises:
-        InputError: a file cannot be read, lacks a column, has an invalid number, or has shares in place of counts.
+        InputError: a file cannot be read, lacks a column, has an invalid number, or has fractions instead of counts.
         ValueError: `columns` is invalid.
     """
     reader = _HistoryReader(os.fspath(path), parse_columns_option(columns))
@@ -84,7 +89,7 @@ class _VisitKey(NamedTuple):
 
     question: int
     step: float
-    serial: int  # keeps whole groups apart if the log has no steps; otherwise 0
+    serial: int  # a unique number for each per-visit line in a log without steps; otherwise 0
 
 
 class _HistoryReader:
@@ -92,7 +97,7 @@ class _HistoryReader:
 
     Args:
         source: the file or folder, for error messages.
-        overrides: field -> column, from `--columns`.
+        overrides: the field-to-column mapping from `--columns`.
     """
 
     def __init__(self, source: str, overrides: Mapping[str, str]) -> None:
@@ -103,12 +108,12 @@ class _HistoryReader:
         self.question_index: dict[Question, int] = {}
         self.has_steps: bool | None = None  # the first line decides
 
-        self.power_sums: dict[_VisitKey, Array] = {}  # of the visit's rewards, [4]; see `rewards.py`
+        self.power_sums: dict[_VisitKey, Array] = {}  # the power sums of each visit's rewards, [4]; see `rewards.py`
         self.tokens: dict[_VisitKey, float] = {}  # NaN if any line of the visit has none
         self.distinct_rewards: set[float] = set()
         self.n_unscored = 0
 
-        # For recognising shares in the column `correct`
+        # Used to detect fractions in the `correct` column
         self.max_correct: float | None = None
         self.fractional_count_error: InputError | None = None
 
@@ -125,12 +130,12 @@ class _HistoryReader:
 
         visits = list(self.power_sums)
         if self.has_steps:
-            # The order of lines within a step means nothing, so prompts are sorted by name, with q2 before q10.
+            # Line order within a step is arbitrary, so prompts are sorted by name, with q2 before q10.
             sort_keys = [(len(name), name) for name in question_names]
             visits.sort(key=lambda visit: (visit.step, sort_keys[visit.question]))
 
         power_sums = np.array([self.power_sums[visit] for visit in visits]).T
-        self._reject_shares(power_sums)
+        self._reject_group_means(power_sums)
         conversion = equivalent_correct(power_sums, recent_scales=np.zeros((0, 2)), solved=np.zeros(len(visits)))
 
         ids, prompts = group_by_prompt([question_names[visit.question] for visit in visits])
@@ -193,7 +198,7 @@ class _HistoryReader:
         if "correct" in record.fields:
             self.max_correct = max(self.max_correct or 0.0, n_correct)
             if n_correct % 1 and n_rollouts > 1 and self.fractional_count_error is None:
-                expected = "how many were correct; a share of the rollouts belongs in a column pass_rate"
+                expected = "the number of correct rollouts; fractions belong in a pass_rate column"
                 self.fractional_count_error = record.error("correct", n_correct, expected)
 
         return np.array([n_rollouts, n_correct, n_correct, n_correct], np.float64)
@@ -208,8 +213,8 @@ class _HistoryReader:
             notes += merged_group_notes([int(sums[0]) for sums in self.power_sums.values()])
         return notes
 
-    def _reject_shares(self, power_sums: Array) -> None:
-        """Raise InputError if the counts of correct rollouts, or the rewards of single ones, look like group means."""
+    def _reject_group_means(self, power_sums: Array) -> None:
+        """Raise InputError if the correct counts or per-rollout rewards look like group means."""
         if self.max_correct is not None:
             # Summed partial credit is fractional too, but it would exceed 1 somewhere.
             if self.fractional_count_error is not None and self.max_correct <= 1:
@@ -219,5 +224,5 @@ class _HistoryReader:
         group_sizes = power_sums[0]
         reward_sums = power_sums[1]
         if (group_sizes == 1).all() and len(np.unique(reward_sums)) > 2:
-            expected = "one for each rollout; means of several belong in a column pass_rate, beside rollouts"
-            raise InputError(self.source, "field reward", "a single graded one for each prompt and step", expected)
+            expected = "one reward per rollout; group means belong in a pass_rate column, with a rollouts column"
+            raise InputError(self.source, "field reward", "a single graded reward per prompt and step", expected)

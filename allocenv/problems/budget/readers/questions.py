@@ -1,4 +1,4 @@
-"""The identity of the questions in a rollout log.
+"""Identify the questions in a rollout log.
 
 Trainers log the text of a prompt, not its id. Different questions can share a text, for example with different images.
 """
@@ -7,21 +7,21 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
-#: The columns that belong to the question and not to one of its rollouts.
+#: Columns that describe the question rather than an individual rollout.
 DETAIL_COLUMNS = ("gts", "ground_truth", "data_source", "image_id", "image_path", "image_url")
 
-Details: TypeAlias = tuple[tuple[str, str], ...]  # pairs of a column and its value
+Details: TypeAlias = tuple[tuple[str, str], ...]  # (column, value) pairs
 
 
 class Question(NamedTuple):
-    """Everything on a line of a log that identifies its question."""
+    """The parts of a log line that identify its question."""
 
     name: str  # the prompt's id or text
     details: Details
 
 
 def question_details(cells: Mapping[str, object]) -> Details:
-    """Return those DETAIL_COLUMNS of a line that are not empty."""
+    """Return a line's non-empty DETAIL_COLUMNS."""
     return tuple((column, repr(cells[column])) for column in DETAIL_COLUMNS if cells.get(column) not in (None, ""))
 
 
@@ -48,7 +48,7 @@ def name_questions(questions: Sequence[Question]) -> tuple[list[str], list[str]]
 
 
 def merged_group_notes(group_sizes: Sequence[int]) -> list[str]:
-    """Return a warning if the rollouts per text and step look like equal groups, some of which were merged."""
+    """Return a warning if the group sizes suggest that equal groups with the same prompt text were merged."""
     usual_size = min(group_sizes)
     n_larger = sum(size > usual_size for size in group_sizes)
     if usual_size < 2 or n_larger == 0 or any(size % usual_size for size in group_sizes):

@@ -1,4 +1,4 @@
-"""The reader of the published GRPO run, a table with the columns problem_id and k0, k1, ..., one per visit.
+"""Read the published GRPO run: a table with a problem_id column and one column per visit (k0, k1, ...).
 
 The run trained Qwen2.5-Math-1.5B on DSR-sub (One-Shot-RLVR, Apache-2.0). The file has 806 of its 1,209 prompts, each
 with 44 to 57 visits of 8 rollouts.
@@ -30,11 +30,11 @@ class RecordedRun(NamedTuple):
 
 
 def read_real_run(path: str | os.PathLike[str] | None = None) -> RecordedRun:
-    """Read the published run from the data folder, or another file of its format.
+    """Read the published run from the data folder, or another file in the same format.
 
     Raises:
         FileNotFoundError: the run has not been downloaded.
-        InputError: the file has another format.
+        InputError: the file has the wrong format.
     """
     source = os.fspath(data_file(REAL_RUN_FILE) if path is None else path)
     records = list(read_records(source, read_text(source)))

@@ -6,7 +6,7 @@ from allocenv.problems.budget.readers.columns import Header
 from allocenv.problems.budget.readers.questions import Question, question_details
 from allocenv.utils.errors import InputError
 
-MAX_MAGNITUDE = 10**12  # of any number
+MAX_MAGNITUDE = 10**12  # the largest absolute value accepted in any field
 MAX_NUMBER_LENGTH = 30  # characters
 PASS_RATE_TOLERANCE = 0.005  # pass rates have at least two decimals
 BOOLEANS = {"true": 1.0, "false": 0.0}
@@ -17,10 +17,10 @@ class Record:
     """A line of a log. Each method reads one field, and raises InputError if its value is invalid.
 
     Args:
-        source: the file.
-        line: the number of the line.
+        source: the file name, for error messages.
+        line: the line number.
         cells: the line's values by column.
-        header: the column of each field.
+        header: the mapping from fields to columns.
     """
 
     def __init__(self, source: str, line: int, cells: Mapping[str, object], header: Header) -> None:
@@ -86,7 +86,7 @@ class Record:
 
         reward = self._number(field, -MAX_MAGNITUDE, MAX_MAGNITUDE)
         if field == "correct" and reward not in (0, 1):
-            expected = "true or false for one rollout, or a column rollouts with the size of the group"
+            expected = "true or false for one rollout, or a rollouts column with the group size"
             raise self.error(field, self.fields[field], expected)
         return reward
 

@@ -1,4 +1,4 @@
-"""The success rates of a recorded run at each visit of its prompts, smoothed over time. Replays take them as true."""
+"""Per-visit success rates from a recorded run, smoothed over time. Replays treat them as ground truth."""
 
 from pathlib import Path
 
@@ -12,12 +12,12 @@ from allocenv.utils.errors import InputError
 from allocenv.utils.io import decode_text, read_content
 
 PARTS = ("held-out", "tuning", "all")
-MIN_VISIT_COVERAGE = (
-    0.998  # the share of prompts that must have a visit for it to be used; 46 visits of the real run do
-)
 
-# Between visits, a rate drifts far less than 8 rollouts scatter: of the mean squared difference of 0.0259, 0.0258 is
-# binomial noise. So a mean over 10 to 20 visits is right, and this Gaussian kernel has the weight of 17.
+# A visit is used only if at least this fraction of the prompts reach it. In the real run, 46 visits qualify.
+MIN_VISIT_COVERAGE = 0.998
+
+# The drift between visits is tiny compared with the sampling noise of 8 rollouts: binomial noise explains 0.0258 of the
+# mean squared difference of 0.0259. Averaging over 10 to 20 visits is therefore appropriate; this kernel averages 17.
 KERNEL_STD_VISITS = 5.0
 
 # The Beta distribution of the real run's rates, whose parameters range over 0.30 to 0.35 and 0.34 to 0.71 during the
@@ -27,10 +27,10 @@ PRIOR_BETA = 0.45
 
 
 def read_success_rates(path: Path | None, part: str) -> Array:
-    """Return the smoothed success rates of P prompts at the first V visits, which nearly all of them have, [P, V].
+    """Return the smoothed success rates of P prompts over the first V visits (reached by nearly all), [P, V].
 
     Args:
-        path: a rollout history or a file in the format of the published run; by default, that run.
+        path: a rollout history or a file in the published run's format. Defaults to the published run.
         part: which prompts to use, one of PARTS.
 
     Raises:
@@ -86,7 +86,7 @@ def _read_history_as_run(path: Path) -> RecordedRun:
     history = read_history(path)
     if (history.correct % 1).any():
         expected = "rollouts that are right or wrong, because the replay samples new outcomes from success rates"
-        raise InputError(str(path), "rewards", "graded ones", expected)
+        raise InputError(str(path), "rewards", "graded rewards", expected)
 
     groups = np.flatnonzero(history.rollouts > 0)
     n_prompts = len(history.ids)

@@ -1,4 +1,4 @@
-"""The `Allocator` of real trainers as a policy of the simulated environment."""
+"""A policy that runs `Allocator`, as used in real trainers, in the simulated environment."""
 
 import numpy as np
 
@@ -22,20 +22,20 @@ def allocator_policy(batch: Batch[Budget]) -> IntArray:
         levels = state.alloc.demand[row, 0, :, 0]
         left_in_pool = state.alloc.capacity[row, 0] - state.alloc.used[row, 0]
         group_sizes = _round_to_levels(_allocate(state, row), levels)
-        pending = np.where(state.learner.rollouts[row] == 0, group_sizes, 0)
+        pending_sizes = np.where(state.learner.rollouts[row] == 0, group_sizes, 0)
 
         # The largest group goes into the emptiest pool, so that small ones fill the gaps.
-        affordable_size = min(pending.max(), left_in_pool.max())
+        affordable_size = min(pending_sizes.max(), left_in_pool.max())
         level = np.count_nonzero(levels <= affordable_size) - 1
         if level >= 0:
-            actions[row, 0] = pending.argmax()
+            actions[row, 0] = pending_sizes.argmax()
             actions[row, 1] = left_in_pool.argmax() * len(levels) + level
 
     return actions
 
 
 def _allocate(state: State, row: int) -> LongArray:
-    """Return the rollouts, [M], that an `Allocator` with the history of this row gives the current batch."""
+    """Return the rollouts, [M], that an `Allocator` with this row's history gives the current batch."""
     prompts = state.learner.prompt[row]
     beliefs = state.beliefs
     estimator = DiscountedBeta(len(prompts))
@@ -54,14 +54,14 @@ def _allocate(state: State, row: int) -> LongArray:
 def _round_to_levels(counts: LongArray, levels: IntArray) -> LongArray:
     """Round each count, [M], to a neighbouring level or to 0, by largest remainder. The sum does not grow."""
     sizes = np.concatenate([[0], levels])
-    below = np.searchsorted(sizes, counts, side="right") - 1
-    above = np.minimum(below + 1, len(levels))
-    rounded: LongArray = sizes[below]
-    gaps = sizes[above] - rounded
+    lower_index = np.searchsorted(sizes, counts, side="right") - 1
+    upper_index = np.minimum(lower_index + 1, len(levels))
+    rounded_counts: LongArray = sizes[lower_index]
+    gaps = sizes[upper_index] - rounded_counts
 
-    remainders = (counts - rounded) / np.maximum(gaps, 1)
+    remainders = (counts - rounded_counts) / np.maximum(gaps, 1)
     for prompt in np.argsort(-remainders, kind="stable"):
-        if rounded.sum() + gaps[prompt] <= counts.sum():
-            rounded[prompt] += gaps[prompt]
+        if rounded_counts.sum() + gaps[prompt] <= counts.sum():
+            rounded_counts[prompt] += gaps[prompt]
 
-    return rounded
+    return rounded_counts

@@ -1,4 +1,4 @@
-"""Policies that raise one prompt at a time, by an index and without learning.
+"""Hand-written index policies that raise one prompt at a time.
 
 A group contributes its size times the standard deviation of its rewards to the gradient (see `simulator.py`). So each
 rollout of a prompt adds about E[sqrt(p (1-p))] to the signal, however many rollouts the prompt already has. The
@@ -20,7 +20,7 @@ NO_PLACEMENT = -1
 
 
 def even(batch: Batch[Budget]) -> IntArray:
-    """Stop at once, which gives equal groups."""
+    """Stop immediately, which gives equal groups."""
     return np.tile(np.array(batch.problem.noop_action, np.int32), (batch.n, 1))
 
 

@@ -24,7 +24,7 @@ SOLVERS = {
 
 
 def solvers_for(problem: Budget) -> dict[str, SolverSpec]:
-    """Return the solvers by name. All of them suit any parameters."""
+    """Return the solvers by name. Every solver supports all problem parameters."""
     return SOLVERS
 
 

@@ -9,21 +9,23 @@
     trainer = Trainer(model=model, args=args, train_dataset=dataset, reward_funcs=[accuracy, format])
     trainer.train()
 
-`num_generations` becomes the mean group size. A column `prompt_id` identifies the prompts; without it, their row
-numbers do. A reward function that compares the completions of a prompt must group them by its argument `prompt_id`,
-because a chunk of `num_generations` completions now holds different prompts. The advantages in TRL's completion tables
-remain those of equal groups.
+Usage notes:
 
-Each checkpoint contains the state of the allocator, `allocator.npz`, which `Allocator.load` reads too. So a resumed run
-continues as if it had not been interrupted. If a checkpoint falls within a generated batch, TRL itself generates that
-batch again.
+- `num_generations` becomes the mean group size.
+- Prompts are identified by the `prompt_id` column, or by row number if there is none.
+- A reward function that compares a prompt's completions must group them by its `prompt_id` argument, because a chunk
+  of `num_generations` completions can now mix prompts.
+- TRL's completion tables still show the advantages computed for equal groups.
+- Each checkpoint includes `allocator.npz`, which `Allocator.load` can also read, so a resumed run continues exactly.
+  If a checkpoint falls in the middle of a generated batch, TRL regenerates that batch.
+- Each process has its own allocator. They stay in sync because they all observe every process's rewards.
+- The data loader fetches the next batch before the current one is scored, so the allocator is one batch behind.
 
-Each process has its own allocator. They all observe the rewards of all processes, so they stay equal. The data loader
-requests the next batch before the current one is rewarded, so the allocator is one batch behind.
+Unsupported settings, which are rejected before the first step:
 
-These are rejected before the first step: streaming data sets, duplicate prompt ids, vLLM in server mode (which
-generates `num_generations` completions for every `num_generations`-th prompt), and any `multi_objective_aggregation`
-but the default.
+- streaming data sets and duplicate prompt ids;
+- vLLM in server mode, which generates `num_generations` completions for every `num_generations`-th prompt;
+- a non-default `multi_objective_aggregation`.
 
 Tested with TRL 1.20.0; see its `trainer/grpo_trainer.py`, and `RepeatSampler` in `trainer/utils.py`.
 """
@@ -43,8 +45,8 @@ from allocenv.problems.budget.allocator import Allocator
 from allocenv.problems.budget.prompt_ids import PromptId, PromptIndex
 from allocenv.problems.budget.serialization import STATE_FILE, read_state, write_state
 
-# At run time, the mix-in has no base class, so that this module does not import TRL. To a type checker, it has the
-# unknown members of the trainer with which it is combined.
+# At run time, the mix-in has no base class, so that this module does not import TRL. For type checking, it derives
+# from Any, so that it can use the trainer's attributes.
 if TYPE_CHECKING:
     _Trainer = Any
 else:
@@ -53,6 +55,7 @@ else:
 ID_COLUMN = "prompt_id"
 SUPPORTED_AGGREGATION = "sum_then_normalize"
 NOT_ALLOCATED = -1
+NO_EPOCH = -1
 EPOCH_TOLERANCE = 1e-6  # TRL's epoch is a float, which may lie just below a whole number
 
 _log = logging.getLogger(__name__)
@@ -65,16 +68,15 @@ class UnequalRepeatSampler:
 
     Args:
         prompt_ids: the id of each row, [N].
-        allocator: is asked once for each chunk, when the chunk is needed.
+        allocator: the allocator, which is called lazily, once per chunk.
         mini_repeat_count: the mean group size, which is TRL's `num_generations`.
         batch_size: the number of prompts per chunk.
         repeat_count: how often each chunk is repeated as a whole.
-        seed: of the shuffling, which differs in each epoch. All processes need the same seed. None keeps the order of
-            the data set.
-        epoch: returns the number of the epoch that is starting.
+        seed: the shuffling seed, which must be the same in all processes. None disables shuffling.
+        epoch_fn: a function that returns the index of the epoch about to start.
 
     Attributes:
-        counts: the rollouts of each row, or NOT_ALLOCATED, [N].
+        counts: the rollout count for each row, or NOT_ALLOCATED, [N].
         counts_epoch: the epoch to which `counts` belong.
     """
 
@@ -86,7 +88,7 @@ class UnequalRepeatSampler:
         batch_size: int = 1,
         repeat_count: int = 1,
         seed: int | None = None,
-        epoch: Callable[[], int] = lambda: 0,
+        epoch_fn: Callable[[], int] = lambda: 0,
     ) -> None:
         self.prompt_ids = prompt_ids
         self.allocator = allocator
@@ -94,13 +96,13 @@ class UnequalRepeatSampler:
         self.batch_size = batch_size
         self.repeat_count = repeat_count
         self.seed = seed
-        self.epoch = epoch
+        self.epoch_fn = epoch_fn
 
         self.counts: LongArray = np.full(len(prompt_ids), NOT_ALLOCATED)
-        self.counts_epoch = -1
+        self.counts_epoch = NO_EPOCH
 
     def __iter__(self) -> Iterator[int]:
-        epoch = self.epoch()
+        epoch = self.epoch_fn()
         if epoch != self.counts_epoch:
             self.counts[:] = NOT_ALLOCATED
             self.counts_epoch = epoch
@@ -132,8 +134,8 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
 
     Attributes:
         allocator: an `Allocator` with your own options; by default, `Allocator()`.
-        correctness: the name of the reward function that defines success. By default, it is the weighted sum of all
-            reward functions, on which GRPO trains.
+        correctness: the name of the reward function that defines success. Defaults to the weighted sum of all reward
+            functions, which GRPO trains on.
     """
 
     allocator: Allocator | None = None
@@ -141,8 +143,8 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
 
     train_dataset: Any  # a `datasets.Dataset`
     _sampler: UnequalRepeatSampler
-    _batch_prompt_ids: list[PromptId]  # of the T rollouts of the current batch, from all processes
-    _batch_rewards: Array  # [T, F]  their reward from each function
+    _batch_prompt_ids: list[PromptId]  # [T]  the prompt of each rollout in the current batch, from all processes
+    _batch_rewards: Array  # [T, F]  each rollout's reward from each function
 
     def train(self, *args: Any, **kwargs: Any) -> Any:
         """Check that the settings and the data set allow unequal groups, then train as TRL does."""
@@ -160,7 +162,7 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
     # Overrides of TRL's private methods
 
     def _get_train_sampler(self, dataset: Any = None) -> UnequalRepeatSampler:
-        """Return the sampler of unequal groups in place of TRL's."""
+        """Return an unequal-group sampler instead of TRL's."""
         if dataset is None:
             dataset = self.train_dataset
 
@@ -171,7 +173,7 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
             batch_size=self._prompts_per_batch(),
             repeat_count=self.num_iterations * self.args.steps_per_generation,
             seed=self.args.seed if self.shuffle_dataset else None,
-            epoch=lambda: int((self.state.epoch or 0) + EPOCH_TOLERANCE),
+            epoch_fn=lambda: int((self.state.epoch or 0) + EPOCH_TOLERANCE),
         )
         return self._sampler
 
@@ -196,7 +198,7 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
         rewards = weighted_rewards(self._batch_rewards, np.array(self.reward_weights.tolist()))
         groups = group_advantages(rewards, prompt_ids, self.scale_rewards)
 
-        # The rewards are those of all processes, but the output is only this process's share.
+        # The rewards cover all processes, but the output holds only this process's slice.
         start = self.accelerator.process_index * len(inputs)
         local_advantages = groups.advantages[start : start + len(inputs)]
         output["advantages"] = output["advantages"].new_tensor(local_advantages.tolist())
@@ -212,7 +214,7 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
         return output
 
     def _save_checkpoint(self, model: Any, trial: Any) -> None:
-        """Save the allocator and this epoch's allocation, then what TRL saves."""
+        """Save the allocator and this epoch's allocation, then TRL's own checkpoint."""
         if self.args.should_save:
             state = self._get_allocator().arrays()
             state["sampler.epoch"] = np.array(self._sampler.counts_epoch)
@@ -223,7 +225,7 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
         super()._save_checkpoint(model, trial)
 
     def _load_optimizer_and_scheduler(self, checkpoint: str | None) -> None:
-        """Load what TRL loads, then the allocator and this epoch's allocation."""
+        """Load TRL's own state, then the allocator and this epoch's allocation."""
         super()._load_optimizer_and_scheduler(checkpoint)
         if checkpoint is None:
             return

@@ -10,7 +10,7 @@ Write this file, `unequal.py`:
     class Trainer(UnequalGroups, PPOTrainerSync):
         allocator = Allocator()
 
-    TRAINER_REGISTRY["sync"] = Trainer  # trainer.v1.trainer_mode; the asynchronous modes in the same way
+    TRAINER_REGISTRY["sync"] = Trainer  # trainer.v1.trainer_mode; the async modes work the same way
 
 Then run the usual command, with that file's folder on the path:
 
@@ -20,13 +20,13 @@ On a Ray cluster that is already running, add
 `+ray_kwargs.ray_init.runtime_env.env_vars.VERL_USE_EXTERNAL_MODULES=unequal`.
 
 `actor_rollout_ref.rollout.n` becomes the mean group size, so a batch has as many rollouts as before. Prompts are
-identified by `data_source` and `extra_info.index`, which verl's own data scripts write. Each checkpoint contains the
-state of the allocator, `global_step_N/allocator.npz`, which `Allocator.load` reads too.
+identified by `data_source` and `extra_info.index`, which verl's own data scripts write. Each checkpoint includes the
+allocator state, `global_step_N/allocator.npz`, which `Allocator.load` can also read.
 
 These are rejected before the first step: duplicate prompt ids, and `algorithm.filter_groups`, which would hide groups
 of equal rewards from the allocator.
 
-Tested with the functions of verl 0.9.1, for both generation and rewards; see its `trainer/ppo/v1/trainer_base.py` and
+Tested against verl 0.9.1's generation and reward functions; see its `trainer/ppo/v1/trainer_base.py` and
 `agent_loop_tq.py`.
 """
 
@@ -40,8 +40,8 @@ from allocenv.problems.budget.allocator import Allocator
 from allocenv.problems.budget.prompt_ids import PromptId, PromptIndex
 from allocenv.problems.budget.serialization import STATE_FILE, read_state
 
-# At run time, the mix-in has no base class, so that this module does not import verl. To a type checker, it has the
-# unknown members of the trainer with which it is combined.
+# At run time, the mix-in has no base class, so that this module does not import verl. For type checking, it derives
+# from Any, so that it can use the trainer's attributes.
 if TYPE_CHECKING:
     _Trainer = Any
 else:
@@ -52,7 +52,7 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
     """A mix-in that gives verl's trainers unequal groups. Set its attributes in your subclass.
 
     Attributes:
-        allocator: required.
+        allocator: the `Allocator` to use; required.
         correctness: the entry of the reward function's result that defines success, such as `acc`. By default, it is
             the score on which GRPO trains. Set it if that score also rewards the format.
     """
@@ -94,7 +94,7 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
         # Padding rows copy the fields of a real row, so they must not be counted.
         keys = [key for key, tag in zip(batch.keys, batch.tags, strict=True) if not tag.get("is_padding", False)]
 
-        # A key is ROLLOUT_TURN. Only the last turn has the rollout's reward, so that turn must come last.
+        # Keys have the form <rollout>_<turn>. Only the last turn has the rollout's reward, so that turn must come last.
         keys.sort(key=lambda key: int(key.rpartition("_")[2]))
         rollout_ids = [key.rpartition("_")[0] for key in keys]
 
@@ -113,12 +113,12 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
         return super()._compute_advantage(batch, metrics)
 
     def _save_checkpoint(self) -> None:
-        """Save the allocator, then what verl saves."""
+        """Save the allocator, then verl's own checkpoint."""
         self.allocator.save(os.path.join(self._current_checkpoint_folder(), STATE_FILE))
         super()._save_checkpoint()
 
     def _load_checkpoint(self) -> None:
-        """Load what verl loads, then the allocator."""
+        """Load verl's own checkpoint, then the allocator."""
         super()._load_checkpoint()
         if self.global_steps == 0:  # a new run
             return
@@ -139,7 +139,7 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
 
 
 def _validate_unique_prompts(dataframe: Any) -> None:
-    """Raise ValueError unless every row of a `datasets.Dataset` has a valid prompt id of its own."""
+    """Raise ValueError unless every row of a `datasets.Dataset` has a valid, unique prompt id."""
     if "extra_info" in dataframe.column_names:
         indices = [(info or {}).get("index", 0) for info in dataframe["extra_info"]]
     else:
@@ -149,7 +149,7 @@ def _validate_unique_prompts(dataframe: Any) -> None:
     try:
         PromptIndex().look_up(prompt_ids)
     except ValueError as error:
-        hint = "Give each row of a data_source a different whole number in extra_info.index."
+        hint = "Give each row of a data_source a unique integer in extra_info.index."
         raise ValueError(f"data.train_files: {error} {hint}") from None
 
 

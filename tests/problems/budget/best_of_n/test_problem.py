@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from allocenv.core.batch import Batch
-from allocenv.problems.budget.best_of_n.instance_sets import SAMPLES, Tasks, first_pass, read_humaneval
+from allocenv.problems.budget.best_of_n.instance_sets import SAMPLES_PER_TASK, Tasks, read_humaneval, sample_first_pass
 from allocenv.problems.budget.best_of_n.problem import BestOfN
 from allocenv.problems.budget.best_of_n.solvers import POLICIES
 
@@ -77,16 +77,16 @@ def test_no_choice_of_tasks_earns_more_than_the_exact_oracle(price):
 def test_the_first_passing_sample_comes_as_early_as_it_should():
     """Of 10 samples, 4 of which pass, the first stands at 11 / 5 on average; where none passes there is none."""
     rng = np.random.default_rng(0)
-    positions = first_pass(rng, np.full(20_000, 4), np.full(20_000, 10))
+    positions = sample_first_pass(rng, np.full(20_000, 4), np.full(20_000, 10))
     assert positions.mean() == pytest.approx(11 / 5, abs=0.03)
-    assert first_pass(rng, np.array([0]), np.array([SAMPLES])).tolist() == [SAMPLES + 1]
+    assert sample_first_pass(rng, np.array([0]), np.array([SAMPLES_PER_TASK])).tolist() == [SAMPLES_PER_TASK + 1]
 
 
 def test_the_samples_of_humaneval_are_those_of_the_paper():
     """pass@1 and pass@100 of CodeGen-16B as measured."""
     passing = read_humaneval()
     assert len(passing) == 164
-    assert passing.mean() / SAMPLES == pytest.approx(0.221, abs=0.001)
+    assert passing.mean() / SAMPLES_PER_TASK == pytest.approx(0.221, abs=0.001)
     assert (passing > 0).mean() == pytest.approx(0.738, abs=0.001)
 
 

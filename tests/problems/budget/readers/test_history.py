@@ -238,7 +238,7 @@ def test_a_history_replays_like_the_same_run_in_the_published_format(tmp_path):
     assert one.shape == (4, 5)
     assert one.tolist() == other.tolist()
     (tmp_path / "graded.csv").write_text("prompt_id,reward\na,0.1\na,0.5\na,2\n")
-    with pytest.raises(InputError, match="found 'graded ones', expected rollouts that are right or wrong"):
+    with pytest.raises(InputError, match="found 'graded rewards', expected rollouts that are right or wrong"):
         read_success_rates(tmp_path / "graded.csv", "all")
 
 

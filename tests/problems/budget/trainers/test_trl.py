@@ -54,7 +54,7 @@ def test_weighted_rewards_leave_out_what_no_function_scored():
 
 def test_the_order_is_the_same_in_all_processes_and_new_in_each_epoch():
     epoch = 0
-    one, other = (UnequalRepeatSampler(range(20), Allocator(), 4, 5, seed=3, epoch=lambda: epoch) for _ in range(2))
+    one, other = (UnequalRepeatSampler(range(20), Allocator(), 4, 5, seed=3, epoch_fn=lambda: epoch) for _ in range(2))
     first = list(one)
     assert first == list(other)
     assert len(first) == len(one) == 80

@@ -1,4 +1,4 @@
-"""Ways to divide a number of rollouts among M prompts in whole numbers."""
+"""Helpers that split an integer number of rollouts among M prompts."""
 
 import numpy as np
 
@@ -10,14 +10,14 @@ def equal_groups(total: int, n_prompts: int) -> LongArray:
     return spread_evenly(total, np.ones(n_prompts, np.bool_))
 
 
-def spread_evenly(total: int, eligible: BoolArray) -> LongArray:
+def spread_evenly(total: int, is_eligible: BoolArray) -> LongArray:
     """Return `total` rollouts spread evenly over the eligible prompts, [M]. The first of them get the remainder."""
-    counts = np.zeros(len(eligible), np.int64)
-    receivers = np.flatnonzero(eligible)
+    counts = np.zeros(len(is_eligible), np.int64)
+    receivers = np.flatnonzero(is_eligible)
 
     if len(receivers) > 0 and total > 0:
-        share, remainder = divmod(total, len(receivers))
-        counts[receivers] = share
+        group_size, remainder = divmod(total, len(receivers))
+        counts[receivers] = group_size
         counts[receivers[:remainder]] += 1
     return counts
 
@@ -33,17 +33,17 @@ def largest_remainder(weights: Array, total: int) -> LongArray:
     return counts
 
 
-def deal_chunks(eligible: BoolArray, chunk_size: int, n_left: int, rng: np.random.Generator) -> LongArray:
+def deal_chunks(is_eligible: BoolArray, chunk_size: int, n_left: int, rng: np.random.Generator) -> LongArray:
     """Return one chunk of rollouts for each eligible prompt, [M].
 
-    If `n_left` rollouts are too few for that, random prompts are served, and the last of them gets an incomplete chunk.
+    If `n_left` does not cover them all, prompts are served in random order, and the last one gets a partial chunk.
     """
-    receivers = np.flatnonzero(eligible)
+    receivers = np.flatnonzero(is_eligible)
     if chunk_size * len(receivers) > n_left:
         receivers = rng.permutation(receivers)
 
     n_chunks, remainder = divmod(n_left, chunk_size)
-    counts = np.zeros(len(eligible), np.int64)
+    counts = np.zeros(len(is_eligible), np.int64)
     counts[receivers[:n_chunks]] = chunk_size
     if n_chunks < len(receivers):
         counts[receivers[n_chunks]] = remainder

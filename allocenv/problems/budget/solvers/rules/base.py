@@ -13,18 +13,18 @@ from allocenv.problems.budget.estimators import Estimator
 MIN_ROLLOUTS = 2
 MAX_ROLLOUTS = 128
 
-Generate: TypeAlias = Callable[[LongArray], LongArray]  # numbers of rollouts [M] -> how many of them are correct [M]
-TrueRates: TypeAlias = Callable[[LongArray], Array]  # prompts [M] -> their true success rates [M]
+GenerateFn: TypeAlias = Callable[[LongArray], LongArray]  # rollout counts [M] -> correct counts [M]
+TrueRatesFn: TypeAlias = Callable[[LongArray], Array]  # prompts [M] -> their true success rates [M]
 
 
 class Rule(ABC):
     """A rule that divides the rollouts of a training step among its M prompts, in one round or several.
 
     Args:
-        estimator: receives the outcomes of each step. A rule without memory has none.
+        estimator: the estimator that observes each step's outcomes, or None for a stateless rule.
     """
 
-    #: Whether other prompts replace the groups that the rule does not train on, at an extra cost.
+    #: Whether dropped groups are replaced with other prompts, at the cost of extra rollouts.
     refills_batch = False
 
     def __init__(self, estimator: Estimator | None = None) -> None:
@@ -58,11 +58,13 @@ class StepResult(NamedTuple):
     """The groups of one training step."""
 
     first_round: LongArray  # [M]  the rollouts of the first round
-    correct: LongArray  # [M]  over all rounds
-    rollouts: LongArray  # [M]  over all rounds
+    correct: LongArray  # [M]  correct rollouts over all rounds
+    rollouts: LongArray  # [M]  total rollouts over all rounds
 
 
-def run_step(rule: Rule, prompts: LongArray, total: int, generate: Generate, rng: np.random.Generator) -> StepResult:
+def run_step(
+    rule: Rule, prompts: LongArray, total: int, generate_fn: GenerateFn, rng: np.random.Generator
+) -> StepResult:
     """Run all rounds of one training step, and let the rule observe its outcomes.
 
     Raises:
@@ -79,7 +81,7 @@ def run_step(rule: Rule, prompts: LongArray, total: int, generate: Generate, rng
         if n_spent > total:
             raise ValueError(f"Expected at most {total} rollouts, got {n_spent}.")
 
-        n_correct = n_correct + generate(counts)
+        n_correct = n_correct + generate_fn(counts)
         counts = rule.next_round(prompts, n_correct, n_rollouts, total - n_spent, rng)
 
     rule.observe(prompts, n_correct, n_rollouts)

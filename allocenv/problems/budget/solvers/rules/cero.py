@@ -8,14 +8,14 @@ from allocenv.problems.budget.knapsack import take_largest
 from allocenv.problems.budget.solvers.rules.apportion import equal_groups
 from allocenv.problems.budget.solvers.rules.base import MAX_ROLLOUTS, MIN_ROLLOUTS, Rule
 
-DISCOUNT = 0.9  # the factor on a prompt's cumulative rollouts at each visit
+DISCOUNT = 0.9  # applied to a prompt's cumulative rollouts at each visit
 
 
 class Cero(Rule):
     """Maximises the sum of E[p (1-p)] log(1 + cumulative rollouts), with a Beta posterior for each prompt.
 
-    The posterior and the concave utility are CERO's. It is adapted in one respect: CERO prices a budget for all epochs
-    by its Fenchel dual, whereas here the price is the one at which the current step's rollouts are used up exactly.
+    The posterior and the concave utility follow CERO, with one change: CERO prices a budget across all epochs through
+    its Fenchel dual, whereas here the price is set so that each step spends exactly its own budget.
     """
 
     estimator: DiscountedBeta
@@ -30,8 +30,8 @@ class Cero(Rule):
             return equal_groups(total, len(prompts))
 
         belief = self.estimator.posterior(prompts)
-        alpha = belief.wins[:, 0]
-        beta = belief.losses[:, 0]
+        alpha = belief.alpha[:, 0]
+        beta = belief.beta[:, 0]
         reward_variance = alpha * beta / ((alpha + beta) * (alpha + beta + 1))  # E[p (1-p)]
 
         group_sizes = np.arange(MIN_ROLLOUTS, MAX_ROLLOUTS + 1)

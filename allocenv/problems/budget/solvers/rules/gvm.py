@@ -7,7 +7,7 @@ from allocenv.problems.budget.estimators import LastRewards
 from allocenv.problems.budget.solvers.rules.apportion import equal_groups, largest_remainder
 from allocenv.problems.budget.solvers.rules.base import MIN_ROLLOUTS, Rule
 
-# The regularisation of the paper's formula
+# Regularisation constants from the paper's formula
 ALPHA = 1e-3
 BETA = 2.0
 

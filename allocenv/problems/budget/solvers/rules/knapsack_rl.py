@@ -1,8 +1,8 @@
 """Knapsack RL as published (arXiv 2509.25849, and its code at liziniu/KnapsackRL).
 
-Its objective has a quirk: no rollout beyond the first two has the value 0, but k >= 1 further rollouts have the whole
-value V(2 + k), not its increase over V(2). Since V(3) - 0 > V(4) - V(3) > ..., this objective is concave too, so greedy
-finds the same optimum as the published dynamic programme.
+Its objective has a quirk: zero extra rollouts (beyond the first two) are valued at 0, but k >= 1 extra rollouts get the
+full value V(2 + k) rather than the increase over V(2). Since V(3) - 0 > V(4) - V(3) > ..., this objective is still
+concave, so greedy finds the same optimum as the published dynamic program.
 """
 
 import numpy as np
@@ -15,11 +15,11 @@ from allocenv.problems.budget.solvers.rules.base import MAX_ROLLOUTS, MIN_ROLLOU
 from allocenv.problems.budget.values import VALUES, known_rates, value_table
 
 COLD_START_ROLLOUTS = 8  # for a prompt with too few rewards for an estimate
-FALLBACK_RISK = 0.1  # a prompt has enough rollouts once a group of only its likelier outcome is this improbable
+FALLBACK_RISK = 0.1  # a prompt has enough rollouts once P(all give its likelier outcome) falls to this
 
 
 class KnapsackRL(Rule):
-    """A knapsack at the mean of the latest 16 rewards. Prompts that look hopeless or solved get what is left."""
+    """Solves the knapsack using the mean of the latest 16 rewards. Hopeless or solved prompts get what is left."""
 
     estimator: LastRewards
 
@@ -35,7 +35,7 @@ class KnapsackRL(Rule):
 
         rates = self.estimator.mean(prompts)
         counts[has_estimate] += _allocate_extra(rates[has_estimate], n_left)
-        return _enforce_cap(counts, hopeless=rates <= 0)
+        return _enforce_cap(counts, is_hopeless=rates <= 0)
 
 
 def published_gains(rates: Array) -> Array:
@@ -47,40 +47,40 @@ def published_gains(rates: Array) -> Array:
 
 def _allocate_extra(rates: Array, n_extra: int) -> LongArray:
     """Return `n_extra` rollouts beyond the minimum, [M], for prompts with these estimated success rates."""
-    learnable = (rates > 0) & (rates < 1)
-    hopeless = rates <= 0
+    is_learnable = (rates > 0) & (rates < 1)
+    is_hopeless = rates <= 0
 
     # The paper's fallback: what the learnable prompts do not need goes to hopeless ones, or else to solved ones.
-    fallback = hopeless if hopeless.any() else ~learnable
-    if not learnable.any():
-        return spread_evenly(n_extra, fallback)
+    is_fallback = is_hopeless if is_hopeless.any() else ~is_learnable
+    if not is_learnable.any():
+        return spread_evenly(n_extra, is_fallback)
 
-    n_for_knapsack = min(n_extra, int(learnable.sum()) * (MAX_ROLLOUTS - MIN_ROLLOUTS))
-    if fallback.any():
-        likelier_outcome = np.maximum(rates, 1 - rates)[learnable]
+    n_for_knapsack = min(n_extra, int(is_learnable.sum()) * (MAX_ROLLOUTS - MIN_ROLLOUTS))
+    if is_fallback.any():
+        likelier_outcome = np.maximum(rates, 1 - rates)[is_learnable]
         n_needed = np.minimum(MAX_ROLLOUTS, np.log(FALLBACK_RISK) / np.log(likelier_outcome)).sum()
         n_for_knapsack = min(n_for_knapsack, int(n_needed))
     else:
-        fallback = learnable
+        is_fallback = is_learnable
 
-    extra = spread_evenly(n_extra - n_for_knapsack, fallback)
-    extra[learnable] += take_largest(published_gains(rates[learnable]), n_for_knapsack)
-    return extra
+    extra_counts = spread_evenly(n_extra - n_for_knapsack, is_fallback)
+    extra_counts[is_learnable] += take_largest(published_gains(rates[is_learnable]), n_for_knapsack)
+    return extra_counts
 
 
-def _enforce_cap(counts: LongArray, hopeless: BoolArray) -> LongArray:
+def _enforce_cap(counts: LongArray, is_hopeless: BoolArray) -> LongArray:
     """Return the counts with all rollouts above MAX_ROLLOUTS moved to other prompts, to hopeless ones first."""
-    capped = np.minimum(counts, MAX_ROLLOUTS)
-    n_excess = int(counts.sum() - capped.sum())
+    capped_counts = np.minimum(counts, MAX_ROLLOUTS)
+    n_excess = int(counts.sum() - capped_counts.sum())
 
     all_prompts = np.ones(len(counts), np.bool_)
-    for receivers in (hopeless, all_prompts):
+    for receivers in (is_hopeless, all_prompts):
         while n_excess > 0:
-            has_room = receivers & (capped < MAX_ROLLOUTS)
+            has_room = receivers & (capped_counts < MAX_ROLLOUTS)
             if not has_room.any():
                 break
 
-            added = np.minimum(spread_evenly(n_excess, has_room), MAX_ROLLOUTS - capped)
-            capped += added
-            n_excess -= int(added.sum())
-    return capped
+            added_counts = np.minimum(spread_evenly(n_excess, has_room), MAX_ROLLOUTS - capped_counts)
+            capped_counts += added_counts
+            n_excess -= int(added_counts.sum())
+    return capped_counts

@@ -9,17 +9,17 @@ from allocenv.problems.budget.solvers.rules.base import Rule
 PILOT_ROLLOUTS = 16
 COMMIT_ROLLOUTS = 48
 
-# Success rates in the pilot
-SKIP_ABOVE = 0.75
-DEFER_BELOW = 0.125
+# Thresholds on the pilot's success rate
+SKIP_THRESHOLD = 0.75
+DEFER_THRESHOLD = 0.125
 
 
 class PilotCommit(Rule):
     """A pilot of 16 rollouts, then 48 more unless the prompt looks solved (skipped) or hopeless (deferred).
 
-    Groups have their published size whatever the total is. So a small total serves some random prompts of the step, and
-    leaves the others without rollouts. Only as many prompts are piloted at a time as could all be committed to. What is
-    left at the end goes to the last pilots.
+    Groups keep their published sizes regardless of the total, so a small total covers only a random subset of the
+    prompts. Pilots are started only when the remaining budget could also pay for their commits. Any budget left at the
+    end goes to the last pilots.
     """
 
     def allocate(self, prompts: LongArray, total: int, rng: np.random.Generator) -> LongArray:
@@ -29,9 +29,9 @@ class PilotCommit(Rule):
         self, prompts: LongArray, n_correct: LongArray, n_rollouts: LongArray, n_left: int, rng: np.random.Generator
     ) -> LongArray:
         rates = n_correct / np.maximum(n_rollouts, 1)
-        promising = (n_rollouts == PILOT_ROLLOUTS) & (rates >= DEFER_BELOW) & (rates <= SKIP_ABOVE)
-        if promising.any():
-            return deal_chunks(promising, COMMIT_ROLLOUTS, n_left, rng)
+        is_promising = (n_rollouts == PILOT_ROLLOUTS) & (rates >= DEFER_THRESHOLD) & (rates <= SKIP_THRESHOLD)
+        if is_promising.any():
+            return deal_chunks(is_promising, COMMIT_ROLLOUTS, n_left, rng)
         return _start_pilots(n_rollouts, n_left, rng)
 
 

@@ -6,14 +6,14 @@ from allocenv.core import LongArray
 from allocenv.problems.budget.solvers.rules.apportion import deal_chunks
 from allocenv.problems.budget.solvers.rules.base import Rule
 
-QUOTA = 2  # the correct rollouts, and the wrong ones, that the paper's training group of 4 needs
+QUOTA = 2  # the paper's training group of 4 needs this many correct rollouts and this many wrong ones
 MAX_ROUNDS = 8
 
 
 class ReinforceAda(Rule):
-    """Rounds of equal chunks, which a prompt leaves once its quota is met. The rule has no memory of earlier steps.
+    """Samples equal chunks in rounds until each prompt meets its quota. The rule has no memory of earlier steps.
 
-    The published rule has at most 4 rounds of 8 rollouts, whatever that costs. To stay within the step's total, it is
+    The published rule has at most 4 rounds of 8 rollouts, regardless of cost. To stay within the step's total, it is
     adapted to at most 8 rounds of half the mean group size. If all quotas are met, the rest of the total is not spent.
 
     Args:
