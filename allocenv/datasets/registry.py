@@ -106,7 +106,7 @@ DATASETS: dict[str, Dataset] = {
     ),
     "OLTP": Dataset(
         problem="storage",
-        description="a CODASYL database, page reads without timestampstamps",
+        description="a CODASYL database, page reads without timestamps",
         licence="none; please cite",
         cite="Megiddo and Modha, ARC, FAST 2003",
         repository="moka-rs/cache-trace",

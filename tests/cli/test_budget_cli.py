@@ -72,7 +72,7 @@ def test_a_plan_shares_the_total_by_what_the_history_says(cli, tmp_path, history
 
 def test_rollouts_beyond_what_helps_are_explained_with_a_total_that_suffices(cli, tmp_path, history):
     out, _, much = planned(cli, tmp_path, history, "--total", 600)
-    enough = int(re.search(r"hopeless or solved: groups of the others .* --total (\d+) would keep 95% ", out)[1])
+    enough = int(re.search(r"hopeless or solved: the other groups .* --total (\d+) would keep 95% ", out)[1])
     out, _, less = planned(cli, tmp_path, history, "--total", enough)
     assert less["expected"]["value"] >= 0.95 * much["expected"]["value"]
     assert enough < 300

@@ -85,7 +85,7 @@ def test_gains_are_differences_of_the_table(name):
         (lambda: known_rates([0.5, np.nan]), "nan"),
         (lambda: known_rates([1.1]), "1.1"),
         (lambda: beta_belief([0.0], [1.0]), "above 0"),
-        (lambda: beta_belief([1.0, 2.0], [1.0]), "as many losses"),
+        (lambda: beta_belief([1.0, 2.0], [1.0]), "of equal length"),
     ],
 )
 def test_nonsense_is_refused(make, message):

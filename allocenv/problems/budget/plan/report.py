@@ -152,13 +152,16 @@ def _describe_surplus(plan: Plan, options: PlanOptions) -> str:
         return ""
 
     n_wasted = int(plan.rollouts[is_settled].sum())
+    effective_prob = plan.effective[~is_settled].mean()
     reason = (
         f"{n_wasted:,} of {total:,} rollouts go to prompts that are probably hopeless or solved: "
-        f"the other groups already have both outcomes with {plan.effective[~is_settled].mean():.1%} probability."
+        f"the other groups already have both outcomes with {effective_prob:.1%} probability."
     )
     if options.costs:
         return reason
-    return f"{reason} --total {sufficient_total(plan, TARGET_VALUE_FRACTION)} would keep {TARGET_VALUE_FRACTION:.0%} of the value."
+
+    smaller_total = sufficient_total(plan, TARGET_VALUE_FRACTION)
+    return f"{reason} --total {smaller_total} would keep {TARGET_VALUE_FRACTION:.0%} of the value."
 
 
 def _describe_gain(plan: Plan) -> str:

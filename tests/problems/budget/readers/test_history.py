@@ -105,16 +105,16 @@ def test_counts_rates_and_single_rollouts_say_the_same(tmp_path, text):
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("prompt_id,correct,rollouts\na,1,8\nb,0.25,8\n", "line 3, field correct: found 0.25, expected how many were"),
-        ("prompt_id,reward\na,0.25\nb,0.5\nc,0.125\n", "means of several belong in a column pass_rate"),
+        ("prompt_id,correct,rollouts\na,1,8\nb,0.25,8\n", "line 3, field correct: found 0.25, expected the number of"),
+        ("prompt_id,reward\na,0.25\nb,0.5\nc,0.125\n", "group means belong in a pass_rate column"),
         ("prompt_id,pass_rate,rollouts\na,25,8\n", "found '25', expected a number from 0 to 1"),
         ("prompt_id,pass_rate,rollouts\na,25%,8\n", "found '25%'"),
         (
             "prompt_id,correct\na,3\n",
-            "expected true or false for one rollout, or a column rollouts",
+            "expected true or false for one rollout, or a rollouts column",
         ),
         ("prompt_id,accuracy,n\na,0.5,8\n", "do you mean --columns pass_rate=accuracy,rollouts=n"),
-        ("prompt_id,pass_rate\na,0.5\n", "columns: found 'prompt_id, pass_rate', expected beside prompt_id"),
+        ("prompt_id,pass_rate\na,0.5\n", "columns: found 'prompt_id, pass_rate', expected prompt_id plus"),
     ],
 )
 def test_a_share_is_never_taken_for_a_count_nor_a_count_for_a_share(tmp_path, text, message):
@@ -127,7 +127,7 @@ def test_a_share_is_never_taken_for_a_count_nor_a_count_for_a_share(tmp_path, te
     [
         ("", "no visits"),
         ("prompt_id,correct,rollouts\n", "no visits"),
-        ("correct,rollouts\n1,2\n", "found 'correct, rollouts', expected beside prompt_id"),
+        ("correct,rollouts\n1,2\n", "found 'correct, rollouts', expected prompt_id plus"),
         ("prompt_id,correct,rollouts,reward\na,1,2,3\n", "columns: found 'prompt_id, correct, rollouts, reward'"),
         ("prompt_id,step,reward\na,first,1\n", "line 2, field step: found 'first', expected a number"),
         ("prompt_id,step,reward\na,1,1\na,,1\n", "line 3, field step: found None, expected a step on every line"),
