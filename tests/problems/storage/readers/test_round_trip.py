@@ -75,7 +75,7 @@ def test_small_blocks_are_joined(tmp_path, monkeypatch):
         assert as_read(read_trace(tmp_path / format)) == as_kept(trace, format)
 
 
-@pytest.mark.parametrize(("format", "message"), [("nope", "among"), ("blktrace", "multiple of 512")])
+@pytest.mark.parametrize(("format", "message"), [("nope", "expected one of"), ("blktrace", "multiple of 512")])
 def test_what_cannot_be_written_is_refused(format, message, tmp_path):
     trace = trace_of([(0, 5, 2, True)], page_bytes=1000)
     with pytest.raises(ValueError, match=message):
