@@ -286,9 +286,7 @@ def check(params: SimulatorParams, state: State, row: int) -> None:
         "every prompt has the rollouts of its level": np.array_equal(level_rollouts, learner.rollouts[row]),
         "no prompt has more correct rollouts than rollouts": (learner.correct[row] <= learner.rollouts[row]).all(),
         "a pass visits every prompt once": np.array_equal(np.sort(learner.order[row]), all_prompts),
-        "the stored mean rate matches the prompt pool": np.isclose(
-            learner.mean_rate[row], pool_mean_rate(params, learner, row)
-        ),
+        "the mean rate is up to date": np.isclose(learner.mean_rate[row], pool_mean_rate(params, learner, row)),
         "the gains of the updates add up": np.isclose(state.totals[row, RATE_GAIN], gain),
     }
     for description, holds in invariants.items():
