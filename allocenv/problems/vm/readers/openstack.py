@@ -289,7 +289,7 @@ def _group_rules(
         elif group.policy == "affinity":
             running_members = [vm_id for vm_id in members if vm_id in running_ids]
             affinities.append(on_one_machine(f"affinity ({group.id})", running_members, hosts))
-        elif group.policy.startswith("soft-"):
+        elif group.policy.startswith("soft-") and len(members) > 1:
             rule = PlacementRule(f"{group.policy} of group {group.id}", members, domains, members)
             preferences.append(
                 replace(rule, min_neighbours=1) if group.policy == "soft-affinity" else replace(rule, max_neighbours=0)
@@ -325,7 +325,7 @@ def _notes(servers: _Servers, has_aggregates: bool) -> list[str]:
     if servers.local_disks:
         notes.append("Moves that may copy a disk say so. The lists do not show whether their targets have room for it.")
 
-    failed = [entry.vm.id.partition(" (")[0] for entry in servers.pending if not entry.retried]
+    failed = [entry.vm.id.rpartition(" (")[0] for entry in servers.pending if not entry.retried]
     if failed:
         notes.append(
             f"In status ERROR without a host, so that Nova does not try again: {short_list(failed)}. "

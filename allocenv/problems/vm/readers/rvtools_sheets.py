@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from io import BytesIO
 from os.path import isdir
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from allocenv.problems.vm.cluster import INT_MAX
 from allocenv.problems.vm.readers.fields import Field, Row
@@ -23,6 +23,7 @@ _FALSE_WORDS = ("false", "0", "no", "falsch", "faux", "falso", "onwaar")
 _MEMORY_UNIT = re.compile(r" \(?mi?b\)?$")  # some versions append MB or (MiB) to the names of columns
 _ZERO_DECIMALS = re.compile(r"[.,]00?$")
 _THOUSANDS_SEPARATOR = re.compile(r"(?<=\d)[^\w-](?=\d{3}\b)")
+_FORMAT_LITERAL = re.compile(r'"[^"]*"|\\.')  # quoted or escaped text in an Excel number format
 
 _Records = Iterable[tuple[int, list[str]]]  # line number and cells
 
@@ -106,21 +107,30 @@ def _read_workbook(path: Path, suffixes: tuple[str, ...]) -> dict[str, _Records]
             for sheet in load_workbook(BytesIO(content), read_only=True, data_only=True):
                 if sheet.title.lower().endswith(suffixes):
                     sheet.reset_dimensions()  # some writers state too small a size, which would drop rows
-                    tables[f"{path}, sheet {sheet.title}"] = _to_records(sheet.values)
+                    tables[f"{path}, sheet {sheet.title}"] = _to_records(sheet.iter_rows())
     except Exception as error:  # openpyxl passes on whatever its zip and XML parsers raise
         expected = "an .xlsx workbook of RVTools without a password; save an .xls file as .xlsx"
         raise InputError(str(path), "workbook", str(error), expected) from None
     return tables
 
 
-def _to_records(sheet_values: Iterable[Sequence[object]]) -> _Records:
-    """Return the lines of a worksheet as text, without the empty ones."""
+def _to_records(sheet_rows: Iterable[Sequence[Any]]) -> _Records:
+    """Return the non-empty rows of a worksheet as text."""
     records = []
-    for line, values in enumerate(sheet_values, 1):
-        cells = ["" if value is None else str(value).strip() for value in values]
+    for line, row in enumerate(sheet_rows, 1):
+        cells = [_cell_text(cell) for cell in row]
         if any(cells):
             records.append((line, cells))
     return records
+
+
+def _cell_text(cell: Any) -> str:
+    """Return an openpyxl cell as text. Excel stores a cell that displays 45% as 0.45, so the percentage is restored."""
+    if cell.value is None:
+        return ""
+    if type(cell.value) in (int, float) and "%" in _FORMAT_LITERAL.sub("", cell.number_format):
+        return f"{100 * cell.value:.12g}%"
+    return str(cell.value).strip()
 
 
 def _to_rows(source: str, records: _Records, columns: Columns) -> list[Row]:

@@ -5,6 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from openpyxl import Workbook
 
 from allocenv.problems.vm.plan.check import check_plan
 from allocenv.problems.vm.plan.document import Move, Plan
@@ -13,6 +14,7 @@ from allocenv.problems.vm.plan.goals import default_objective
 from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.readers import openstack_lists
 from allocenv.problems.vm.readers.registry import read_cluster
+from allocenv.problems.vm.readers.rvtools_sheets import Columns, parse_percentage, read_sheets
 from allocenv.utils.errors import InputError
 
 GIB = 2**30
@@ -122,6 +124,19 @@ def test_openstack_soft_rules_are_kept_if_there_is_room_and_told_if_not(tmp_path
         plan = plan_snapshot(cluster, seconds=0.5, drain_pms=["nova1"]).document
         assert plan.emptied == ("nova1",)
         assert [*plan.breaks] == told
+
+
+def test_a_soft_affinity_group_with_one_member_is_no_rule(tmp_path):
+    only = server(1, "nova1")
+    group = {"ID": "g", "Name": "web", "Policy": "soft-affinity", "Members": [only["ID"]]}
+    cluster = read_cluster(openstack(tmp_path, [hypervisor("nova1", (4, 8704))], [only], [group]))
+    assert cluster.preferences == ()
+
+
+def test_notes_keep_parentheses_in_server_names(tmp_path):
+    servers = [server(1, "nova1"), server(2, None, status="ERROR", Name="web (old)")]
+    cluster = read_cluster(openstack(tmp_path, [hypervisor("nova1", (4, 8704))], servers))
+    assert any(": web (old). " in note for note in cluster.notes)
 
 
 def test_servers_that_are_shut_off_migrate_cold_where_that_is_allowed(tmp_path):
@@ -465,6 +480,22 @@ def test_the_script_stops_after_a_wave_in_which_a_migration_failed(tmp_path, ref
     assert (done.returncode, "STOPPED" in done.stderr) == (1, True)
     made = sorted((tmp_path / "log").read_text().split())
     assert made == ["/nodes/a/qemu/100/migrate", "/nodes/a/qemu/101/migrate"]
+
+
+@pytest.mark.parametrize(
+    ("value", "number_format"),
+    [(45, "General"), (0.45, "0%"), (0.45, "0.00%"), (45, '0" %"'), (45, r"0\%"), ("45%", "0%")],
+)
+def test_rvtools_percentages_are_read_as_excel_displays_them(tmp_path, value, number_format):
+    workbook = Workbook()
+    sheet = workbook.create_sheet("vHost")
+    sheet.append(["Cluster", "CPU usage %"])
+    sheet.append([None, value])
+    sheet["B2"].number_format = number_format
+    workbook.save(tmp_path / "export.xlsx")
+
+    (row,) = read_sheets(tmp_path / "export.xlsx", {"vHost": Columns(["CPU usage %"], [])})["vHost"]
+    assert parse_percentage(row, "CPU usage %") == pytest.approx(0.45)
 
 
 def test_vms_of_vmware_stay_in_their_cluster(tmp_path):
