@@ -1,1 +1,1 @@
-"""Readers of cluster snapshots, one for each format. Start with `registry.py`."""
+"""Cluster snapshot readers, one per format. Start with `registry.py`."""

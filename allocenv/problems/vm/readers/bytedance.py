@@ -1,8 +1,8 @@
-"""Reader and writer of the JSON format of ByteDance's two published clusters and of VMR2L's instance files.
+"""Reader and writer for the JSON format used by ByteDance's two published clusters and VMR2L's instance files.
 
 `cluster_list` contains `host_info` (PMs with their NUMA nodes) and `vm_instance` (VMs with the nodes they occupy).
 All clusters of a file are pooled into one. Stored free amounts are ignored, because in the published files the
-free memory of node 1 repeats node 0's. CPU is in cores; "MB" are MiB (16 GB of a VM are 16384).
+free memory of node 1 repeats node 0's. CPU is in cores; "MB" means MiB (a 16 GB VM has 16384).
 Source: bytedance/DRL-based-VM-Rescheduling, `data/*.json`.
 """
 
@@ -21,7 +21,7 @@ from allocenv.problems.vm.units import UNITS
 
 MAX_NUMA_INDEX = 1000
 
-_Capacities = tuple[Mapping[str, int], ...]  # of each NUMA node of a machine
+_Capacities = tuple[Mapping[str, int], ...]  # one mapping per NUMA node
 
 
 class _NumaDemand(NamedTuple):
@@ -32,7 +32,7 @@ class _NumaDemand(NamedTuple):
 
 
 def read_bytedance(path: str | Path, content: str | bytes | None = None) -> Cluster:
-    """Read a snapshot from a file, or from its `content` if it has been read already.
+    """Read a snapshot from a file, or from its `content` if it has already been read.
 
     A PM whose `status` is not ACTIVE becomes inactive. Optional fields: `status`, `rack_id`, `allow_migration`
     (default true), `instance_type`, `other_requirement`. Anti-affinity groups are the deployment sets: `granularity` is
@@ -129,7 +129,7 @@ def _parse_group(deployment_set: Field) -> Group:
 
 
 def write_bytedance(cluster: Cluster) -> str:
-    """Return a snapshot of CPU and memory on NUMA nodes as text in this format, with recomputed free amounts."""
+    """Serialise a cluster whose only resources are per-NUMA-node CPU and memory. Free amounts are recomputed."""
     type_counts = Counter(cluster.vm_types)
     entry = {
         "cluster_name": "cluster",

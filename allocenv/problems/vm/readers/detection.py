@@ -1,4 +1,4 @@
-"""Detection of a snapshot's format from the names and the content of its files."""
+"""Detection of a snapshot's format from its file names and content."""
 
 import re
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
@@ -30,12 +30,12 @@ _TOP_LEVEL_KEY = re.compile(b'"(cluster_list|items)"')
 _KNOWN_FORMATS = (
     "a ByteDance / VMR2L snapshot (JSON with `cluster_list`), `kubectl get nodes,pods -A -o json`, "
     "`pvesh get /cluster/resources`, an RVTools workbook, OpenB's node and pod lists (CSV), or a folder with "
-    "pms.csv and vms.csv, with nodes.json, with lists of the openstack client or with CSV files of RVTools"
+    "pms.csv and vms.csv, with nodes.json, with openstack client lists or with RVTools CSV files"
 )
 
 
 def detect_format(path: Path) -> tuple[str, bytes | None]:
-    """Return the name of the format of a file or folder, and the content of the file if it had to be read.
+    """Return the format of a file or folder, and the file's content if it had to be read.
 
     Raises:
         InputError: the format is not known.
@@ -45,7 +45,7 @@ def detect_format(path: Path) -> tuple[str, bytes | None]:
     if isdir(path):
         return _csv_format(path, "", "a folder without such files"), None
 
-    # The content is not decoded yet, since JSON may have hundreds of megabytes.
+    # The content is not decoded yet, since a JSON file may be hundreds of megabytes.
     content = read_content(path)
     if content.startswith(_WORKBOOK_SIGNATURES):
         return "rvtools", None
@@ -70,7 +70,7 @@ def _format_by_name(path: Path) -> str | None:
 
     if any(file.name.lower().endswith(_RVTOOLS_SUFFIXES) for file in files):
         return "rvtools"
-    if _FORMAT_BY_FILE_NAME.get(path.name) == "openstack":  # one list stands for its folder
+    if _FORMAT_BY_FILE_NAME.get(path.name) == "openstack":  # the reader then takes the whole folder
         return "openstack"
     return None
 

@@ -37,7 +37,7 @@ class Field:
 
     @property
     def location(self) -> str:
-        """The path in the document. Building it only for errors halves the time of reading."""
+        """The path in the document. It is only built for errors, which halves the reading time."""
         location = ""
         separator = ""
         if self.parent is not None:
@@ -49,11 +49,11 @@ class Field:
         return location
 
     def error(self, expected: str) -> InputError:
-        """Return the error that says what was expected instead of this value."""
+        """Return an error reporting that this value is not what was `expected`."""
         return InputError(self.source, self.location, self.value, expected)
 
     def missing_error(self, key: str, expected: str) -> InputError:
-        """Return the error that says what was expected instead of a missing member."""
+        """Return an error reporting that the member `key` is missing."""
         return InputError(self.source, f"{self.location}.{key}", "nothing", expected)
 
     # --- Members ---
@@ -84,7 +84,7 @@ class Field:
         raise InputError(self.source, f"{parent.location}.{keys[0]}", actual, "this field to be there")
 
     def members(self, *keys: str) -> "dict[str, Field]":
-        """Return the members of an object that are not null; empty if the object is missing."""
+        """Return an object's non-null members; empty if the object is missing."""
         parent = self.find(*keys)
         if parent is None:
             return {}
@@ -116,7 +116,7 @@ class Field:
 
     def text(self, *keys: str, max_length: int = MAX_NAME_LENGTH) -> str:
         """Return printable text; empty if it is missing."""
-        # This repeats the loop of `find`, since half of the time of reading is spent here.
+        # `find` is inlined here, since this method accounts for half of the reading time.
         value = self.value
         for key in keys:
             if type(value) is not dict:
@@ -131,11 +131,11 @@ class Field:
         raise self.require(*keys).error(f"printable text of at most {max_length} characters")
 
     def text_list(self, *keys: str) -> list[str]:
-        """Return a list of texts; empty if it is missing."""
+        """Return a list of strings; empty if it is missing."""
         return [element.text() for element in self.elements(*keys)]
 
     def text_map(self, *keys: str) -> dict[str, str]:
-        """Return an object that maps names to texts, such as labels; empty if it is missing."""
+        """Return a string-to-string mapping, such as labels; empty if it is missing."""
         return {key: member.text() for key, member in self.members(*keys).items()}
 
     def name(self, *keys: str) -> str:
@@ -151,7 +151,7 @@ class Field:
             return str(member.integer(-INT_MAX, INT_MAX))
         return self.text(*keys)
 
-    # --- Truth values and numbers ---
+    # --- Booleans and numbers ---
 
     def flag(self, *keys: str, default: bool = False) -> bool:
         """Return true or false; `default` if it is missing."""

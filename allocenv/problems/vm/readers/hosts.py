@@ -1,7 +1,9 @@
-"""Capacity of Proxmox and VMware hosts, inferred from what they sell and from their measured load.
+"""Capacity of Proxmox and VMware hosts, inferred from their current allocations and measured load.
 
-These systems set no limit to the vCPUs of a host, so plans keep two limits of their own: no host sells more vCPUs per
-core than the fullest of its cluster does now, and none is filled beyond `CPU_TARGET` of its CPU as measured.
+Neither system limits the vCPUs on a host, so plans impose two limits:
+
+- No host gets more vCPUs per core than the fullest host in its cluster has now.
+- No host's measured CPU usage is raised above `CPU_TARGET`.
 """
 
 from collections import defaultdict
@@ -13,29 +15,29 @@ from typing import NamedTuple
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, Overcommit
 from allocenv.problems.vm.placement_rules import Overload, PlacementRule, not_all_together
-from allocenv.problems.vm.readers.overcommit import exclude_small_hosts, millicores_of, raise_oversold_capacity
+from allocenv.problems.vm.readers.overcommit import exclude_small_hosts, millicores_of, raise_overloaded_capacity
 from allocenv.problems.vm.text import resolve_machine_names
 from allocenv.problems.vm.units import MEASURED_CPU
 
-MEMORY_RESERVE = 0.05  # share of a host's memory for its system and for the hypervisor itself
-CPU_TARGET = 0.8  # share of a host's CPU that plans may fill; all of it where another host has to be drained
-CPU_ALARM = 0.9  # a busier host is overloaded; the level of vCenter's default alarm
-DRAIN_MARGIN = 1.05  # on the ratio that just holds the VMs of drained hosts, since they do not pack perfectly
-LOAD_STEP = 10  # millicores; loads are rounded up to it, so that solvers see fewer kinds of VMs
+MEMORY_RESERVE = 0.05  # fraction of host memory reserved for the operating system and hypervisor
+CPU_TARGET = 0.8  # fraction of host CPU that plans may fill; a drain lifts this limit in its cluster
+CPU_ALARM = 0.9  # CPU usage above which a host is overloaded (vCenter's default alarm level)
+DRAIN_MARGIN = 1.05  # safety factor on the vCPU ratio that a drain needs, since VMs do not pack perfectly
+LOAD_STEP = 10  # loads are rounded up to this many millicores, so that solvers see fewer kinds of VMs
 
 
 @dataclass(frozen=True)
 class Host:
-    """A host of Proxmox or VMware with its measurements."""
+    """A Proxmox or VMware host with its measurements."""
 
     name: str
     cluster: str
     millicores: int
     memory: int  # MiB
     active: bool
-    cpu_usage: float | None  # share of its CPU; None: not measured
-    system_memory: int  # MiB in use beyond those of its VMs
-    speed: float = 1.0  # of a core, relative to the cores in which loads are counted
+    cpu_usage: float | None  # fraction of the CPU in use; None if not measured
+    system_memory: int  # MiB in use by anything other than VMs
+    speed: float = 1.0  # core speed, relative to the reference core that loads are measured in
 
 
 class _CpuLoad(NamedTuple):
@@ -59,12 +61,15 @@ def build_from_hosts(
     overcommit: Overcommit,
     drain: Collection[str],
 ) -> Cluster:
-    """Build the snapshot of hosts whose system sets no limits of its own.
+    """Build a snapshot for a system that sets no capacity limits itself.
 
     Args:
-        loads: millicores in use, for the VMs that were measured.
-        overcommit: vCPUs per core, as a rule for all hosts or as an earlier plan inferred them. None: infer them.
-        drain: hosts that have to be emptied. The others of their cluster may get fuller than usual.
+        source: the name of the input, for messages.
+        groups: the anti-affinity groups.
+        loads: the measured load in millicores, by VM id. Unmeasured VMs are left out.
+        overcommit: the vCPUs per core: one ratio for all hosts, or the per-cluster ratios that an earlier plan
+            inferred. If None, they are inferred.
+        drain: the hosts to empty. The other hosts in their clusters may get fuller than usual.
 
     Raises:
         ClusterError: see `build_cluster`.
@@ -82,9 +87,9 @@ def build_from_hosts(
         overcommit, note = _infer_ratios(clusters, guests, groups, overcommit or {}, drained)
         notes.append(note)
     pms = [_to_pm(host, guests[host.name], overcommit) for host in hosts]
-    pms, overloads = raise_oversold_capacity(pms, vms)
+    pms, overloads = raise_overloaded_capacity(pms, vms)
 
-    # Where it is measured, CPU load is a further resource of hosts and VMs.
+    # Where it is measured, CPU load becomes an additional resource.
     cpu_loads = _cpu_loads(hosts, guests, loads, drained)
     if cpu_loads:
         pms, vms = _with_cpu_loads(pms, vms, cpu_loads)
@@ -108,7 +113,7 @@ def build_from_hosts(
 
 
 def _failover_rule(cluster: str, hosts: Sequence[Host], guests: _GuestsByHost) -> PlacementRule:
-    """Return the rule that a cluster keeps two hosts in use, since with one it has no failover."""
+    """Return a rule that keeps at least two of the cluster's hosts in use, for failover."""
     vm_ids = [vm.id for host in hosts for vm in guests[host.name]]
     domains = {host.name: host.name for host in hosts}
     return not_all_together(f"VMs of {cluster} on more than one host", vm_ids, domains)
@@ -120,20 +125,20 @@ def _failover_rule(cluster: str, hosts: Sequence[Host], guests: _GuestsByHost) -
 def _to_pm(host: Host, guests: Sequence[VM], overcommit: float | Mapping[str, float]) -> PM:
     if isinstance(overcommit, (int, float)):
         cpu = int(host.millicores * overcommit)
-    else:  # an inferred ratio never makes a host oversold
-        cpu = max(round(host.millicores * overcommit[host.cluster]), _sold_millicores(guests))
+    else:  # an inferred ratio never overloads a host
+        cpu = max(round(host.millicores * overcommit[host.cluster]), _allocated_millicores(guests))
 
-    # A host that has sold its reserve of memory is full, but not yet oversold.
+    # A host whose VMs reach into its memory reserve is full, but not overloaded.
     usable_memory = min(int((1 - MEMORY_RESERVE) * host.memory), host.memory - host.system_memory)
-    memory = max(usable_memory, min(_sold_memory(guests), host.memory))
+    memory = max(usable_memory, min(_allocated_memory(guests), host.memory))
     return PM(host.name, ({"cpu": cpu, "memory": memory},), active=host.active)
 
 
-def _sold_millicores(guests: Sequence[VM]) -> int:
+def _allocated_millicores(guests: Sequence[VM]) -> int:
     return sum(millicores_of(vm) for vm in guests)
 
 
-def _sold_memory(guests: Sequence[VM]) -> int:
+def _allocated_memory(guests: Sequence[VM]) -> int:
     return sum(vm.per_cell["memory"] for vm in guests)
 
 
@@ -144,25 +149,23 @@ def _infer_ratios(
     known_ratios: Mapping[str, float],
     drained: Collection[str],
 ) -> tuple[dict[str, float], str]:
-    """Return the vCPUs per core of each cluster, and a note that tells the operator about them."""
+    """Return each cluster's vCPUs per core, and a note for the operator."""
     ratios = {}
     has_urgent_moves = bool(drained)
     for name, hosts in clusters.items():
-        sold = {host.name: _sold_millicores(guests[host.name]) for host in hosts}
-        to_repair = {host.name: _largest_to_repair(host, guests[host.name], groups) for host in hosts}
-        ratios[name] = known_ratios.get(name) or _infer_ratio(hosts, sold, to_repair, drained)
-        has_urgent_moves |= any(to_repair.values())
+        allocated = {host.name: _allocated_millicores(guests[host.name]) for host in hosts}
+        repair_sizes = {host.name: _largest_repair_size(host, guests[host.name], groups) for host in hosts}
+        ratios[name] = known_ratios.get(name) or _infer_ratio(hosts, allocated, repair_sizes, drained)
+        has_urgent_moves |= any(repair_sizes.values())
 
-    reason = "as the fullest host does"
-    if has_urgent_moves:
-        reason += " or urgent moves need"
-    listed = ", ".join(f"{ratio:.3g} in {name}" for name, ratio in ratios.items())
-    return ratios, f"vCPUs per core that hosts may sell, {reason} (see --overcommit): {listed}."
+    basis = "the fullest host and urgent moves" if has_urgent_moves else "the fullest host"
+    ratio_list = ", ".join(f"{ratio:.3g} in {name}" for name, ratio in ratios.items())
+    return ratios, f"Maximum vCPUs per core, inferred from {basis} (see --overcommit): {ratio_list}."
 
 
-def _largest_to_repair(host: Host, guests: Sequence[VM], groups: Sequence[Group]) -> int:
-    """Return the millicores of the largest VM that a repair may have to move off the host; 0 if all is in order."""
-    if (host.cpu_usage or 0) > CPU_ALARM or _sold_memory(guests) > host.memory:
+def _largest_repair_size(host: Host, guests: Sequence[VM], groups: Sequence[Group]) -> int:
+    """Return the millicores of the largest VM that a repair may have to move off the host; 0 if none is needed."""
+    if (host.cpu_usage or 0) > CPU_ALARM or _allocated_memory(guests) > host.memory:
         return max((millicores_of(vm) for vm in guests), default=0)
 
     guest_ids = {vm.id for vm in guests}
@@ -174,29 +177,29 @@ def _largest_to_repair(host: Host, guests: Sequence[VM], groups: Sequence[Group]
 
 
 def _infer_ratio(
-    hosts: Sequence[Host], sold: Mapping[str, int], to_repair: Mapping[str, int], drained: Collection[str]
+    hosts: Sequence[Host], allocated: Mapping[str, int], repair_sizes: Mapping[str, int], drained: Collection[str]
 ) -> float:
-    """Return the vCPUs per core that the fullest host of a cluster sells, or more if a drain or repair needs room.
+    """Return the vCPUs per core of a cluster's fullest host, or more if a drain or repair needs room.
 
     Args:
-        sold: the millicores that each host sells.
-        to_repair: the result of `_largest_to_repair` for each host.
+        allocated: the millicores allocated to VMs, by host name.
+        repair_sizes: the result of `_largest_repair_size`, by host name.
     """
     # A small host, such as a witness, says nothing about what the others can bear.
     mean_size = sum(host.millicores for host in hosts) / len(hosts)
     typical_hosts = [host for host in hosts if host.millicores >= mean_size / 2 > 0]
-    ratio = max([1.0, *(sold[host.name] / host.millicores for host in typical_hosts)])
+    ratio = max([1.0, *(allocated[host.name] / host.millicores for host in typical_hosts)])
 
-    # In an even cluster every host is the fullest, so none could take a VM.
-    largest = max(to_repair.values())
-    targets = [host for host in typical_hosts if host.active and not to_repair[host.name]]
-    ratios_after_repair = [(sold[host.name] + largest) / host.millicores for host in targets]
+    # In a balanced cluster every host is the fullest, so none could take a VM.
+    largest_repair = max(repair_sizes.values())
+    targets = [host for host in typical_hosts if host.active and not repair_sizes[host.name]]
+    ratios_after_repair = [(allocated[host.name] + largest_repair) / host.millicores for host in targets]
     ratio = max(ratio, min(ratios_after_repair, default=1.0))
 
-    remaining = sum(host.millicores for host in typical_hosts if host.active and host.name not in drained)
-    if remaining and any(host.name in drained for host in hosts):
-        needed = DRAIN_MARGIN * sum(sold.values()) / remaining
-        ratio = max(ratio, ceil(2 * needed) / 2)  # rounded up to a half
+    remaining_millicores = sum(host.millicores for host in typical_hosts if host.active and host.name not in drained)
+    if remaining_millicores and any(host.name in drained for host in hosts):
+        needed_ratio = DRAIN_MARGIN * sum(allocated.values()) / remaining_millicores
+        ratio = max(ratio, ceil(2 * needed_ratio) / 2)  # rounded up to a multiple of 0.5
     return ratio
 
 
@@ -222,32 +225,32 @@ def _cpu_loads(
 
 
 def _cpu_load(host: Host, guests: Sequence[VM], loads: Mapping[str, float], target: float) -> _CpuLoad:
-    """Return the load of a host that may be filled to the share `target`.
+    """Return the load of a host that may be filled up to the fraction `target`.
 
-    Load that no measured VM explains is shared among the other VMs by their vCPUs. Without such VMs it stays on the
-    host. On a host without a measurement, they count as busy until it is full.
+    Load that measured VMs do not account for is split among the unmeasured VMs in proportion to their vCPUs, or stays
+    on the host if there are none. If the host itself is unmeasured, those VMs count as fully busy, up to `CPU_TARGET`.
     """
     size = host.millicores * host.speed
-    explained = sum(loads.get(vm.id, 0.0) for vm in guests)
+    measured_load = sum(loads.get(vm.id, 0.0) for vm in guests)
     unmeasured_millicores = sum(millicores_of(vm) for vm in guests if vm.id not in loads)
     if host.cpu_usage is None:
-        in_use = min(explained + unmeasured_millicores, CPU_TARGET * size)
+        total_load = min(measured_load + unmeasured_millicores, CPU_TARGET * size)
     else:
-        in_use = host.cpu_usage * size
-    unexplained = max(in_use - explained, 0.0)
+        total_load = host.cpu_usage * size
+    unexplained_load = max(total_load - measured_load, 0.0)
 
     demands = {}
     for vm in guests:
-        estimate = unexplained * millicores_of(vm) / max(unmeasured_millicores, 1)
+        estimate = unexplained_load * millicores_of(vm) / max(unmeasured_millicores, 1)
         demands[vm.id] = LOAD_STEP * ceil(round(loads.get(vm.id, estimate)) / LOAD_STEP)
     total_demand = sum(demands.values())
 
-    if in_use > CPU_ALARM * size:
-        real_limit = total_demand - ceil(in_use - CPU_ALARM * size)
-        description = f"{host.name} is measured at {in_use / size:.1%} of its CPU, above {CPU_ALARM:.0%}"
+    if total_load > CPU_ALARM * size:
+        real_limit = total_demand - ceil(total_load - CPU_ALARM * size)
+        description = f"{host.name} is measured at {total_load / size:.1%} of its CPU, above {CPU_ALARM:.0%}"
         return _CpuLoad(total_demand, demands, Overload(host.name, MEASURED_CPU, real_limit, description))
 
-    system_load = 0 if unmeasured_millicores else unexplained
+    system_load = 0 if unmeasured_millicores else unexplained_load
     return _CpuLoad(max(int(target * size - system_load), total_demand), demands)
 
 

@@ -1,4 +1,4 @@
-"""Reader of the GPU cluster trace OpenB (Alibaba cluster-trace-gpu-v2023).
+"""Reader for the OpenB GPU cluster trace (Alibaba cluster-trace-gpu-v2023).
 
 The trace records when pods were created but not where they ran, so it is replayed: in order of creation, each pod is
 placed by best fit, and pods that fit nowhere are left out. The cells of a machine are its GPUs (`gpu`, 1000 each). CPU
@@ -43,7 +43,7 @@ class _Pod(NamedTuple):
     cpu: int
     memory: int
     n_gpus: int
-    gpu_milli: int  # of each of its GPUs
+    gpu_milli: int  # milli-GPUs requested on each GPU
     gpu_models: frozenset[str]  # empty: any
 
 
@@ -51,7 +51,7 @@ def read_openb(path: str | Path) -> Cluster:
     """Read the trace as if no pod had left.
 
     Args:
-        path: the pod list, with the node list in the same folder, or the folder of both. If a folder has several pod
+        path: the pod list, with the node list in the same folder, or that folder. If the folder has several pod
             lists, the one with `default` in its name is used.
 
     Raises:
@@ -176,11 +176,11 @@ def _parse_pod(row: Row) -> _Pod:
 
 
 class _BestFitScheduler:
-    """The free resources of the nodes while the trace is replayed."""
+    """Places pods by best fit, tracking each node's free resources during the replay."""
 
     def __init__(self, nodes: Sequence[_Node]) -> None:
         self.free = np.array([[node.cpu, node.memory] for node in nodes], np.int64)  # [N, 2]
-        self.largest = np.maximum(self.free.max(axis=0), 1)  # [2]
+        self.max_capacity = np.maximum(self.free.max(axis=0), 1)  # [2]
 
         self.max_gpus = max(node.n_gpus for node in nodes)
         self.free_gpu = np.zeros((len(nodes), self.max_gpus), np.int64)
@@ -210,9 +210,9 @@ class _BestFitScheduler:
         if len(candidates) == 0:
             return None
 
-        host_shares = (self.free[candidates] / self.largest).sum(axis=1)
-        gpu_shares = self.free_gpu[candidates].sum(axis=1) / (WHOLE_GPU * max(self.max_gpus, 1))
-        return int(candidates[(host_shares + gpu_shares).argmin()])
+        host_fractions = (self.free[candidates] / self.max_capacity).sum(axis=1)
+        gpu_fractions = self.free_gpu[candidates].sum(axis=1) / (WHOLE_GPU * max(self.max_gpus, 1))
+        return int(candidates[(host_fractions + gpu_fractions).argmin()])
 
     def place(self, pod: _Pod, node_index: int) -> tuple[int, ...]:
         """Place the pod on the fullest GPUs of the node that have room, and return them in ascending order."""

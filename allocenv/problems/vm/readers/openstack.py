@@ -1,21 +1,22 @@
-"""Reader of OpenStack clusters: a folder with lists of the command line client, as an administrator gets them.
+"""OpenStack reader. The input is a folder of JSON lists, exported by an administrator with the `openstack` client.
 
-`openstack_lists.COMMANDS` names the lists, each with the command that writes it.
+`openstack_lists.COMMANDS` gives the command for each list. The lists do not show Nova's scheduler configuration, so the
+reader is conservative (and Nova checks each target again during the migration):
 
-Servers stay in their availability zone, on hosts whose aggregates have the same properties as those of their own host,
-or none: no filter of Nova tells these apart. A trait that a flavor requires is known only of hosts that an aggregate
-reserves for it. Servers whose flavor asks for certain hosts or devices in other ways stay where they are, since the
-lists do not say which hosts would do. What a host has in use beyond the listed servers stays, so that no host is
-emptied by mistake. Disabled hosts take no servers, but may be emptied. Nova checks every target again when it migrates
-a server.
-
-Servers that are being built and have no host yet are pending, and so are those in status ERROR for which Nova found
-none. Nova does not try again for these, so plans make room for them only if `--objective pending` is named.
+- A server stays in its availability zone. It may move to hosts with the same aggregate properties as its current host.
+  If it needs no aggregate, it may also move to hosts without any properties.
+- A host is only known to have a trait if one of its aggregates requires that trait.
+- A server is pinned if its flavor selects hosts or devices in any other way.
+- Usage that the listed servers do not account for becomes a pinned placeholder VM, so no host is emptied by mistake.
+- Disabled hosts accept no servers, but may be emptied.
+- A server without a host is pending if its status is BUILD or ERROR. Nova does not retry servers in ERROR, so plans
+  only make room for them with an explicit `--objective pending`.
 """
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain
 from os.path import isfile
 from pathlib import Path
 
@@ -40,38 +41,38 @@ from allocenv.problems.vm.readers.overcommit import (
     MAX_RATIO,
     exclude_small_hosts,
     migration_cost,
-    raise_oversold_capacity,
+    raise_overloaded_capacity,
 )
-from allocenv.problems.vm.readers.pinning import SHUT_OFF, lifted_reasons
+from allocenv.problems.vm.readers.pinning import SHUT_OFF, ignored_pin_reasons
 from allocenv.problems.vm.text import short_list, singular
 from allocenv.problems.vm.units import UNITS
 
-LIVE_STATUSES = ("ACTIVE", "PAUSED")  # Nova migrates such a server without stopping it
+LIVE_STATUSES = ("ACTIVE", "PAUSED")  # statuses that allow live migration
 PENDING_STATUSES = ("BUILD", "ERROR")  # other servers without a host are deleted or shelved
 
 UNKNOWN_FLAVOR = "have a flavor that is not in flavors.json"
-UNLISTED = "stand for servers that are not listed (--all-projects; old clients: --limit -1) or not yet resized"
+UNLISTED_SERVERS = "stand for servers that are not listed (--all-projects; old clients: --limit -1) or not yet resized"
 
 
 def read_openstack(path: str | Path, overcommit: float | None = None, allow: Collection[str] = ()) -> Cluster:
-    """Read a snapshot from the lists of the OpenStack client.
+    """Read a snapshot from the lists exported with the OpenStack client.
 
     Args:
-        path: the folder of the lists, or one of them.
-        overcommit: the vCPUs per core that a host may sell.
-        allow: keys of `ALLOW_SWITCHES`.
+        path: the folder with the lists, or any one of the lists.
+        overcommit: the maximum number of vCPUs per physical core.
+        allow: keys of `ALLOW_SWITCHES`, which unpin some servers.
 
     Raises:
-        InputError: a missing list, or an invalid entry, with file and field.
+        InputError: a list is missing or has an invalid entry.
     """
     folder = Path(path).parent if isfile(path) else Path(path)
     lists = read_lists(folder)
     has_aggregates = AGGREGATES_FILE in lists
     flavors = parse_flavors(lists["flavors.json"], has_aggregates)
-    hosts, service_host_of = parse_hypervisors(lists)
+    hosts, service_hosts = parse_hypervisors(lists)
     server_groups = parse_server_groups(lists["groups.json"])
 
-    servers = _Servers(hosts, service_host_of, flavors, server_groups, allow)
+    servers = _ServerInventory(hosts, service_hosts, flavors, server_groups, allow)
     for server in lists["servers.json"]:
         servers.add(server)
 
@@ -80,17 +81,10 @@ def read_openstack(path: str | Path, overcommit: float | None = None, allow: Col
     pending_vms = exclude_small_hosts([entry.vm for entry in servers.pending], host_millicores)
     pending = [replace(entry, vm=vm) for entry, vm in zip(servers.pending, pending_vms, strict=True)]
 
-    pms = []
-    for name, host in hosts.items():
-        stand_ins = servers.stand_ins(name)
-        vms += stand_ins
-
-        # Memory that no server explains is Nova's own reserve, which does not keep a host from being emptied.
-        reserve = 0 if stand_ins else max(host.memory_used - servers.sold[name]["memory"], 0)
-        cpu = int(host_millicores[name] * _overcommit_ratio(folder, host, overcommit))
-        cell = {"cpu": cpu, "memory": max(host.memory - reserve, 0)}
-        pms.append(PM(id=name, cells=(cell,), active=host.is_up and host.is_enabled, rack=host.zone))
-    pms, overloads = raise_oversold_capacity(pms, vms)
+    placeholder_vms = {name: servers.placeholder_vms(name) for name in hosts}
+    vms += chain.from_iterable(placeholder_vms.values())
+    pms = _build_pms(folder, hosts, servers.allocated, placeholder_vms, overcommit)
+    pms, overloads = raise_overloaded_capacity(pms, vms)
 
     running_ids = {vm.id for vm in vms}
     groups, affinities, preferences = _group_rules(server_groups, servers.vm_ids, running_ids, hosts)
@@ -108,31 +102,31 @@ def read_openstack(path: str | Path, overcommit: float | None = None, allow: Col
     )
 
 
-class _Servers:
-    """The servers of the list, sorted into running, pending and unknown ones."""
+class _ServerInventory:
+    """Sorts the entries of `servers.json` into running, pending and unusable servers."""
 
     def __init__(
         self,
         hosts: Mapping[str, Hypervisor],
-        service_host_of: Mapping[str, str],
+        service_hosts: Mapping[str, str],
         flavors: Mapping[str, Flavor],
         groups: Sequence[ServerGroup],
         allow: Collection[str],
     ) -> None:
         self._hosts = hosts
-        self._service_host_of = service_host_of
+        self._service_hosts = service_hosts
         self._flavors = flavors
-        self._lifted = lifted_reasons(allow)
-        self._with_affinity = {uuid for group in groups if group.policy == "affinity" for uuid in group.members}
+        self._ignored_pin_reasons = ignored_pin_reasons(allow)
+        self._affinity_members = {uuid for group in groups if group.policy == "affinity" for uuid in group.members}
         self._target_cache: dict[tuple[str, Properties, bool], frozenset[str]] = {}
 
-        self.vm_ids: dict[str, str] = {}  # by UUID
+        self.vm_ids: dict[str, str] = {}  # server UUID -> VM id
         self.running: list[VM] = []
         self.pending: list[Waiting] = []
-        self.sold = defaultdict[str, Counter[str]](Counter)  # host -> vCPUs and MiB of its servers
-        self.without_flavor = defaultdict[str, list[str]](list)  # host -> servers whose flavor was deleted
-        self.local_disks: dict[str, int] = {}  # VM id -> GiB that may lie on its host
-        self.unknown_hosts: list[str] = []  # one entry for each server on such a host
+        self.allocated = defaultdict[str, Counter[str]](Counter)  # host -> vCPUs and MiB allocated to its servers
+        self.unsized_vm_ids = defaultdict[str, list[str]](list)  # host -> servers whose flavor was deleted
+        self.local_disks: dict[str, int] = {}  # VM id -> GiB of disk that may be host-local
+        self.unknown_hosts: list[str] = []  # hosts missing from hypervisors.json, repeated once per server
 
     def add(self, server: Field) -> None:
         """Add an entry of `servers.json`."""
@@ -141,7 +135,7 @@ class _Servers:
             raise server.missing_error("Host", f"it from `{COMMANDS['servers.json']}`")
         if not hostname and column_text(server, "Status") not in PENDING_STATUSES:
             return
-        if hostname and hostname not in self._service_host_of:
+        if hostname and hostname not in self._service_hosts:
             self.unknown_hosts.append(hostname)
             return
 
@@ -152,22 +146,22 @@ class _Servers:
         if not hostname:
             self._add_pending(server, uuid, flavor)
         elif flavor is None:
-            self.without_flavor[self._service_host_of[hostname]].append(self.vm_ids[uuid])
+            self.unsized_vm_ids[self._service_hosts[hostname]].append(self.vm_ids[uuid])
         else:
-            self._add_running(server, uuid, flavor, self._service_host_of[hostname])
+            self._add_running(server, uuid, flavor, self._service_hosts[hostname])
 
-    def stand_ins(self, host_name: str) -> list[VM]:
-        """Return pinned VMs for what a host has in use beyond the servers of known size, unless that is only memory."""
+    def placeholder_vms(self, host_name: str) -> list[VM]:
+        """Return pinned VMs for the usage that servers of known size do not explain; none if it is only memory."""
         host = self._hosts[host_name]
-        sold = self.sold[host_name]
-        unsized_ids = self.without_flavor[host_name]
-        vcpus = max(host.vcpus_used - sold["cpu"], 0)
+        allocated = self.allocated[host_name]
+        unsized_ids = self.unsized_vm_ids[host_name]
+        vcpus = max(host.vcpus_used - allocated["cpu"], 0)
         if not vcpus and not unsized_ids:
             return []
 
-        # The sizes of single servers are not known, so the first takes everything and the others 1 MiB each.
-        reason = UNKNOWN_FLAVOR if unsized_ids else UNLISTED
-        demand = {"cpu": UNITS["cpu"] * vcpus, "memory": max(host.memory_used - sold["memory"], 1)}
+        # Individual sizes are unknown, so the first VM gets the whole demand and the others 1 MiB each.
+        reason = UNKNOWN_FLAVOR if unsized_ids else UNLISTED_SERVERS
+        demand = {"cpu": UNITS["cpu"] * vcpus, "memory": max(host.memory_used - allocated["memory"], 1)}
         vms = []
         for vm_id in unsized_ids or [f"others on {host_name}"]:
             vms.append(VM(vm_id, host_name, (0,), demand, movable=False, pin_reason=reason))
@@ -177,17 +171,17 @@ class _Servers:
     def _add_running(self, server: Field, uuid: str, flavor: Flavor, host_name: str) -> None:
         host = self._hosts[host_name]
         vm_id = self.vm_ids[uuid]
-        self.sold[host_name].update(cpu=flavor.vcpus, memory=flavor.memory)
+        self.allocated[host_name].update(cpu=flavor.vcpus, memory=flavor.memory)
 
         pin_reason = self._pin_reason(server, uuid, flavor, host)
-        if pin_reason in self._lifted:
+        if pin_reason in self._ignored_pin_reasons:
             pin_reason = ""
 
         local_disk = flavor.ephemeral + (flavor.disk if _boots_from_image(server) else 0)
         if local_disk:
             self.local_disks[vm_id] = local_disk
 
-        # An image may ask for a trait, and the lists do not show that.
+        # The server's image may require a trait, which the lists do not show.
         has_traits = any(key.startswith("trait:") for key, _ in host.aggregate_properties)
         needs_aggregate = bool(flavor.aggregate_properties) or has_traits
         vm = VM(
@@ -197,17 +191,21 @@ class _Servers:
             per_cell=flavor.demand,
             movable=not pin_reason,
             cost=migration_cost(flavor.memory),
-            may_run_on=self._targets(host.zone, host.aggregate_properties, include_plain=not needs_aggregate),
+            may_run_on=self._eligible_hosts(
+                host.zone, host.aggregate_properties, include_unreserved=not needs_aggregate
+            ),
             pin_reason=pin_reason,
         )
         self.running.append(vm)
 
     def _add_pending(self, server: Field, uuid: str, flavor: Flavor | None) -> None:
         properties = flavor.aggregate_properties if flavor else frozenset()
-        may_run_on = self._targets(column_text(server, "Availability Zone"), properties, include_plain=False)
+        may_run_on = self._eligible_hosts(
+            column_text(server, "Availability Zone"), properties, include_unreserved=False
+        )
 
         reason = ""
-        if unknown_targets := self._why_targets_unknown(uuid, flavor, frozenset()):
+        if unknown_targets := self._unknown_targets_reason(uuid, flavor, frozenset()):
             reason = f"it {singular(unknown_targets)}"
         elif not may_run_on:
             reason = "no host is in its zone and aggregates"
@@ -215,11 +213,16 @@ class _Servers:
         vm = VM(self.vm_ids[uuid], "", (0,), flavor.demand if flavor else {}, may_run_on=may_run_on)
         self.pending.append(Waiting(vm, reason=reason, retried=column_text(server, "Status") == "BUILD"))
 
-    def _targets(self, zone: str, properties: Properties, include_plain: bool) -> frozenset[str]:
-        """Return the hosts of the zone (empty: any) with these properties; with `include_plain` also those without."""
-        key = (zone, properties, include_plain)
+    def _eligible_hosts(self, zone: str, properties: Properties, include_unreserved: bool) -> frozenset[str]:
+        """Return the hosts in `zone` that have exactly these aggregate properties.
+
+        Args:
+            zone: the availability zone; empty for any zone.
+            include_unreserved: whether to add the hosts that have no aggregate properties.
+        """
+        key = (zone, properties, include_unreserved)
         if key not in self._target_cache:
-            accepted = [properties, frozenset()] if include_plain else [properties]
+            accepted = [properties, frozenset()] if include_unreserved else [properties]
             self._target_cache[key] = frozenset(
                 name
                 for name, host in self._hosts.items()
@@ -235,23 +238,23 @@ class _Servers:
         status = column_text(server, "Status")
         if column_text(server, "Task State"):
             return "are busy with another task"
-        if reason := self._why_targets_unknown(uuid, flavor, host.aggregate_properties):
+        if reason := self._unknown_targets_reason(uuid, flavor, host.aggregate_properties):
             return reason
 
         if status in LIVE_STATUSES:
             return ""
         return SHUT_OFF if status == "SHUTOFF" else f"have the status {status}"
 
-    def _why_targets_unknown(self, uuid: str, flavor: Flavor | None, host_properties: Properties) -> str:
-        """Return why it is not known which hosts could take a server, given its current host; empty if it is known."""
+    def _unknown_targets_reason(self, uuid: str, flavor: Flavor | None, host_properties: Properties) -> str:
+        """Return why the server's eligible hosts cannot be determined; empty if they can."""
         if flavor is None:
             return UNKNOWN_FLAVOR
-        if uuid in self._with_affinity:
+        if uuid in self._affinity_members:
             return "have to share a host with others (affinity of a server group)"
 
         traits = {(key, value) for key, value in host_properties if key.startswith("trait:") and value == "required"}
-        if unexplained := flavor.host_requirements - traits:
-            key, _ = min(unexplained)
+        if unmet_requirements := flavor.host_requirements - traits:
+            key, _ = min(unmet_requirements)
             return f"have a flavor that asks for certain hosts or devices ({key})"
         return ""
 
@@ -261,8 +264,26 @@ def _boots_from_image(server: Field) -> bool:
     return bool(image) and not image.startswith("N/A")  # "N/A (booted from volume)"
 
 
+def _build_pms(
+    folder: Path,
+    hosts: Mapping[str, Hypervisor],
+    allocated: Mapping[str, Counter[str]],
+    placeholder_vms: Mapping[str, Sequence[VM]],
+    overcommit: float | None,
+) -> list[PM]:
+    """Convert the hypervisors to machines. `allocated` and `placeholder_vms` are keyed by host name."""
+    pms = []
+    for name, host in hosts.items():
+        # Unless a placeholder accounts for it, extra memory usage is Nova's own reserve and only reduces the capacity.
+        reserved_memory = 0 if placeholder_vms[name] else max(host.memory_used - allocated[name]["memory"], 0)
+        millicores = int(UNITS["cpu"] * host.vcpus * _overcommit_ratio(folder, host, overcommit))
+        cell = {"cpu": millicores, "memory": max(host.memory - reserved_memory, 0)}
+        pms.append(PM(id=name, cells=(cell,), active=host.is_up and host.is_enabled, rack=host.zone))
+    return pms
+
+
 def _overcommit_ratio(folder: Path, host: Hypervisor, overcommit: float | None) -> float:
-    """Return the vCPUs per core of a host: the lowest ratio that its aggregates or the user state, otherwise 1."""
+    """Return the host's vCPUs per core: the lowest ratio set by its aggregates or by the user, or 1 if none is."""
     ratios = [overcommit] if overcommit else []
     for key, value in host.aggregate_properties:
         if key == "cpu_allocation_ratio":
@@ -298,10 +319,10 @@ def _group_rules(
 
 
 def _assumptions(hosts: Mapping[str, Hypervisor], overcommit: float | None) -> list[str]:
-    """Return the rules of the snapshot that may be stricter than Nova's own."""
+    """Return the reader's assumptions that may be stricter than Nova's rules."""
     assumptions = []
     if not overcommit:  # Nova's own ratio is not in the lists
-        assumptions.append("an assumed ratio of vCPUs (see --overcommit)")
+        assumptions.append("an assumed vCPU ratio (see --overcommit)")
 
     # Nova's filters may allow more hosts than those with equal properties.
     if len({(host.zone, host.aggregate_properties) for host in hosts.values()}) > 1:
@@ -309,7 +330,7 @@ def _assumptions(hosts: Mapping[str, Hypervisor], overcommit: float | None) -> l
     return assumptions
 
 
-def _notes(servers: _Servers, has_aggregates: bool) -> list[str]:
+def _notes(servers: _ServerInventory, has_aggregates: bool) -> list[str]:
     notes = []
     if servers.unknown_hosts:
         hosts = short_list(sorted(set(servers.unknown_hosts)))
@@ -323,12 +344,12 @@ def _notes(servers: _Servers, has_aggregates: bool) -> list[str]:
         )
 
     if servers.local_disks:
-        notes.append("Moves that may copy a disk say so. The lists do not show whether their targets have room for it.")
+        notes.append("Moves that may copy a disk say so. The lists do not show whether the targets have disk space.")
 
-    failed = [entry.vm.id.rpartition(" (")[0] for entry in servers.pending if not entry.retried]
-    if failed:
+    failed_names = [entry.vm.id.rpartition(" (")[0] for entry in servers.pending if not entry.retried]
+    if failed_names:
         notes.append(
-            f"In status ERROR without a host, so that Nova does not try again: {short_list(failed)}. "
-            "--objective pending plans room to create them again."
+            f"Nova does not retry servers in status ERROR without a host: {short_list(failed_names)}. "
+            "--objective pending makes room to recreate them."
         )
     return notes

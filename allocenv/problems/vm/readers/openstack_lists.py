@@ -1,4 +1,4 @@
-"""The lists that the OpenStack command line client writes, parsed into flavors, hypervisors and server groups."""
+"""Parsing of the OpenStack client's JSON lists into flavors, hypervisors and server groups."""
 
 import re
 from collections import defaultdict
@@ -21,9 +21,9 @@ COMMANDS = {  # file name -> the command that writes it
     "groups.json": "openstack server group list --all-projects --long -f json",
     "aggregates.json": "openstack aggregate list --long -f json",
 }
-AGGREGATES_FILE = "aggregates.json"  # the only optional one
+AGGREGATES_FILE = "aggregates.json"  # the only optional list
 
-# Prefixes of flavor properties that any host can serve. Others select hosts or devices, or may do so.
+# Prefixes of flavor properties that work on any host. All others may select specific hosts or devices.
 _PORTABLE_PROPERTIES = (
     "quota:",
     "hw_rng:",
@@ -36,11 +36,11 @@ _PORTABLE_PROPERTIES = (
     "hw:boot_menu",
     "hw:vif_multiqueue_enabled",
 )
-_AGGREGATE_SPEC_PREFIX = "aggregate_instance_extra_specs:"  # the aggregates of a host must have such a property
-_NON_FILTERING_SUFFIXES = ("availability_zone", "_weight_multiplier")  # of properties of aggregates
+_AGGREGATE_SPEC_PREFIX = "aggregate_instance_extra_specs:"  # marks a property that the host must have
+_NON_FILTERING_SUFFIXES = ("availability_zone", "_weight_multiplier")  # aggregate properties to ignore
 _PROPERTY_AS_TEXT = re.compile("([^ ,=]+)='?([^',]*)")
 
-Properties = frozenset[tuple[str, str]]  # pairs of key and value
+Properties = frozenset[tuple[str, str]]  # (key, value) pairs
 
 
 class Flavor(NamedTuple):
@@ -50,12 +50,12 @@ class Flavor(NamedTuple):
     memory: int  # MiB
     disk: int  # GiB, unless the server boots from a volume
     ephemeral: int  # GiB
-    host_requirements: Properties  # these ask for hosts or devices that the lists may not show
-    aggregate_properties: Properties  # the aggregates of its host must have these
+    host_requirements: Properties  # host or device requirements that the lists may not cover
+    aggregate_properties: Properties  # properties required of the host's aggregates
 
     @property
     def demand(self) -> dict[str, int]:
-        """Millicores and MiB."""
+        """The flavor's CPU in millicores and memory in MiB."""
         return {"cpu": UNITS["cpu"] * self.vcpus, "memory": self.memory}
 
 
@@ -67,7 +67,7 @@ class Hypervisor(NamedTuple):
     vcpus_used: int
     memory_used: int
     zone: str
-    aggregate_properties: Properties  # those that may decide which servers it takes
+    aggregate_properties: Properties  # only the properties that may affect scheduling
     is_up: bool
     is_enabled: bool
 
@@ -98,7 +98,7 @@ def read_lists(folder: Path) -> dict[str, list[Field]]:
 
 
 def column_text(entry: Field, *columns: str) -> str:
-    """Return the text of the first of these columns that has a value. Some clients write "None" for no value."""
+    """Return the first non-empty value among these columns. Some clients write "None" for no value."""
     for column in columns:
         text = entry.as_text(column)
         if text not in ("", "None"):
@@ -107,15 +107,15 @@ def column_text(entry: Field, *columns: str) -> str:
 
 
 def parse_flavors(entries: Iterable[Field], has_aggregates: bool) -> dict[str, Flavor]:
-    """Return the flavors, both by name and by id."""
-    understood = (*_PORTABLE_PROPERTIES, _AGGREGATE_SPEC_PREFIX) if has_aggregates else _PORTABLE_PROPERTIES
+    """Return the flavors, keyed by both name and id."""
+    supported_prefixes = (*_PORTABLE_PROPERTIES, _AGGREGATE_SPEC_PREFIX) if has_aggregates else _PORTABLE_PROPERTIES
 
     flavors = {}
     for entry in entries:
         host_requirements = set()
         aggregate_properties = set()
         for key, value in _parse_properties(entry, "Properties").items():
-            if not key.startswith(understood):
+            if not key.startswith(supported_prefixes):
                 host_requirements.add((key, value))
             if key.startswith(_AGGREGATE_SPEC_PREFIX):
                 aggregate_properties.add((key.removeprefix(_AGGREGATE_SPEC_PREFIX), value))
@@ -134,17 +134,17 @@ def parse_flavors(entries: Iterable[Field], has_aggregates: bool) -> dict[str, F
 
 
 def parse_hypervisors(lists: Mapping[str, list[Field]]) -> tuple[dict[str, Hypervisor], dict[str, str]]:
-    """Join the lists of hypervisors, compute services and aggregates.
+    """Join the hypervisor, compute service and aggregate lists.
 
     Returns:
-        The hypervisors by the host name of their compute service, and a map from either name of a host to that one.
+        The hypervisors keyed by service host name, and a map from hypervisor or service host name to the latter.
     """
     properties_by_host = _parse_aggregates(lists.get(AGGREGATES_FILE, ()))
     services = {entry.name("Host"): entry for entry in lists["services.json"]}
     by_short_name = {host.partition(".")[0]: host for host in services}
 
     hypervisors = {}
-    service_host_of = {}
+    service_hosts = {}
     for entry in lists["hypervisors.json"]:
         hostname = entry.name("Hypervisor Hostname")
         host = hostname if hostname in services else by_short_name.get(hostname.partition(".")[0])
@@ -152,13 +152,13 @@ def parse_hypervisors(lists: Mapping[str, list[Field]]) -> tuple[dict[str, Hyper
             raise entry.require("Hypervisor Hostname").error("a host of services.json")
 
         hypervisors[host] = _parse_hypervisor(entry, services[host], properties_by_host.get(host, frozenset()))
-        service_host_of[hostname] = host
-        service_host_of[host] = host
-    return hypervisors, service_host_of
+        service_hosts[hostname] = host
+        service_hosts[host] = host
+    return hypervisors, service_hosts
 
 
 def parse_server_groups(entries: Iterable[Field]) -> list[ServerGroup]:
-    """Return each policy of each server group."""
+    """Return one record per server group and policy."""
     groups = {}
     for entry in entries:
         policy_column = entry.find("Policy") or entry.require("Policies")
@@ -192,21 +192,23 @@ def _parse_hypervisor(entry: Field, service: Field, aggregate_properties: Proper
 
 
 def _parse_aggregates(entries: Iterable[Field]) -> dict[str, Properties]:
-    """Return the properties of the aggregates that each host is in, without those that only order hosts."""
+    """Return each host's aggregate properties, except those that do not filter hosts."""
     properties_by_host = defaultdict[str, Properties](frozenset)
     for entry in entries:
         if entry.find("Hosts") is None:
             raise entry.missing_error("Hosts", "it from a newer openstack client")
 
         properties = _parse_properties(entry, "Properties")
-        filtering = {(key, value) for key, value in properties.items() if not key.endswith(_NON_FILTERING_SUFFIXES)}
+        filtering_properties = {
+            (key, value) for key, value in properties.items() if not key.endswith(_NON_FILTERING_SUFFIXES)
+        }
         for host in entry.elements("Hosts"):
-            properties_by_host[host.name()] |= filtering
+            properties_by_host[host.name()] |= filtering_properties
     return properties_by_host
 
 
 def _parse_properties(entry: Field, column: str) -> dict[str, str]:
-    """Return a column of keys and values. Old clients write it as text: hw:mem_page_size='large', ..."""
+    """Return a key-value column as a dict. Old clients write it as text: hw:mem_page_size='large', ..."""
     cell = entry.find(column)
     if cell is not None and type(cell.value) is str:
         return dict(_PROPERTY_AS_TEXT.findall(cell.text(max_length=INT_MAX)))

@@ -1,4 +1,4 @@
-"""Hosts that sell more vCPUs or memory than they have."""
+"""Helpers for overcommitted hosts, which allocate more vCPUs or memory than they physically have."""
 
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
@@ -27,25 +27,25 @@ def exclude_small_hosts(vms: Sequence[VM], host_millicores: Mapping[str, int]) -
     for size in {millicores_of(vm) for vm in vms}:
         hosts_by_size[size] = frozenset(name for name, millicores in host_millicores.items() if millicores >= size)
 
-    restricted = []
+    restricted_vms = []
     for vm in vms:
         hosts = hosts_by_size[millicores_of(vm)]
         if len(hosts) < len(host_millicores):
             vm = replace(vm, may_run_on=hosts if vm.may_run_on is None else hosts & vm.may_run_on)
-        restricted.append(vm)
-    return restricted
+        restricted_vms.append(vm)
+    return restricted_vms
 
 
-def raise_oversold_capacity(pms: Sequence[PM], vms: Sequence[VM]) -> tuple[list[PM], list[Overload]]:
-    """Raise the capacity of oversold machines to what they sell, since solvers need a feasible start.
+def raise_overloaded_capacity(pms: Sequence[PM], vms: Sequence[VM]) -> tuple[list[PM], list[Overload]]:
+    """Raise each overloaded machine's capacity to its allocation, since solvers need a feasible start.
 
     Returns:
-        All machines, and the real limits of the oversold ones.
+        All machines, and the real limits of the overloaded ones.
     """
-    sold = defaultdict[tuple[str, int], Counter[str]](Counter)
+    allocated = defaultdict[tuple[str, int], Counter[str]](Counter)
     for vm in vms:
         for cell in vm.cells:
-            sold[vm.pm, cell].update(vm.per_cell)
+            allocated[vm.pm, cell].update(vm.per_cell)
 
     feasible_pms = []
     overloads = []
@@ -53,7 +53,7 @@ def raise_oversold_capacity(pms: Sequence[PM], vms: Sequence[VM]) -> tuple[list[
         raised_cells = tuple(dict(capacity) for capacity in pm.cells)
         for cell, capacity in enumerate(pm.cells):
             for resource, limit in capacity.items():
-                amount = sold[pm.id, cell][resource]
+                amount = allocated[pm.id, cell][resource]
                 if amount > limit:
                     raised_cells[cell][resource] = amount
                     overloads.append(_overload(pm, cell, resource, amount))
@@ -65,7 +65,7 @@ def _overload(pm: PM, cell: int, resource: str, amount: int) -> Overload:
     limit = pm.cells[cell][resource]
     place = f"{pm.id} node {cell}" if len(pm.cells) > 1 else pm.id
 
-    description = f"{place} sells {amount_text(resource, amount)} but has {amount_text(resource, limit)}"
+    description = f"{place} allocates {amount_text(resource, amount)} but has {amount_text(resource, limit)}"
     if resource == "cpu":
         description += " (if that is intended, give the ratio with --overcommit)"
     return Overload(pm.id, resource, limit, description, cell)

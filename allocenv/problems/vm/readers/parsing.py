@@ -1,7 +1,7 @@
 """Parsing of JSON and CSV files into fields.
 
-A dump of a large cluster has hundreds of megabytes, most of which no reader needs. A *schema* names the parts to parse,
-which halves the time. It is one of:
+A large cluster dump is hundreds of megabytes, most of which no reader needs. A *schema* selects the parts to parse,
+which halves the parsing time. It is one of:
 
 - None: the whole value;
 - a dict: these members of an object, each with its own schema;
@@ -31,8 +31,8 @@ def read_json(path: str | Path, content: str | bytes | None = None, schema: Sche
     """Parse a JSON file.
 
     Args:
-        content: the content of the file, if it has been read already.
-        schema: the parts to parse; see above.
+        content: the file's content, if it has already been read.
+        schema: the parts to parse; see the module docstring.
 
     Raises:
         InputError: the file cannot be read, or is not a single JSON document.
@@ -58,7 +58,7 @@ def read_json(path: str | Path, content: str | bytes | None = None, schema: Sche
 
 
 def parse_elements(raw_list: Field, schema: Schema) -> Iterator[Field]:
-    """Parse the elements of a list that was read as `[Raw]`, one at a time, so that few are in memory."""
+    """Parse the elements of a list that was read as `[Raw]`, one at a time to save memory."""
     decoder = Decoder(_msgspec_type(schema))
     for i, element in enumerate(raw_list.elements()):
         if type(element.value) is not Raw:  # the plain parser has read the file
@@ -72,13 +72,13 @@ def parse_elements(raw_list: Field, schema: Schema) -> Iterator[Field]:
 
 
 def memoized(parse: Callable[[Field], T]) -> Callable[[Field], T]:
-    """Return a version of `parse` that parses equal values only once. Most VMs and pods are of a few kinds."""
+    """Return a version of `parse` that parses equal values only once. Most VMs and pods are near-copies."""
     cache: dict[bytes, T] = {}
 
     def parse_once(field: Field) -> T:
         try:
             key = encode(field.value)
-        except (OverflowError, ValueError, RecursionError):  # a huge number, or text that no file may hold
+        except (OverflowError, ValueError, RecursionError):  # a huge number, or invalid Unicode
             return parse(field)
 
         if key not in cache:
@@ -116,7 +116,7 @@ def read_rows(path: str | Path, required: Sequence[str]) -> tuple[list[str], lis
 
 
 def read_header(source: str, text: str) -> list[str]:
-    """Return the names of the columns of CSV text; empty if it has no line."""
+    """Return the column names of CSV text; empty if the text is."""
     for _, cells in read_cells(source, text):
         return cells
     return []
@@ -124,7 +124,7 @@ def read_header(source: str, text: str) -> list[str]:
 
 def _validate_header(source: str, header: Sequence[str], required: Sequence[str]) -> None:
     if not header:
-        raise InputError(source, "header", "nothing", "a first line with the names of the columns")
+        raise InputError(source, "header", "nothing", "a first line with the column names")
 
     for column in header:
         if not column or not column.isprintable() or header.count(column) > 1:

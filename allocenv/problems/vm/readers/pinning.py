@@ -1,7 +1,7 @@
 """Reasons why a VM or pod may not move, and the values of `--allow` that lift them.
 
-Reasons are worded to follow a count: "3 pods hold an emptyDir". This module has those that `--allow` or the planner
-refer to. Each reader defines further ones of its own.
+Reasons are worded to follow a count: "3 pods hold an emptyDir". This module defines the reasons that `--allow` or the
+planner refer to; each reader adds its own.
 """
 
 from collections.abc import Collection
@@ -16,7 +16,7 @@ TOPOLOGY_SPREAD = "have a topology spread constraint that a move might break"
 UNEVEN_SPREAD = "are spread unevenly, and move only to repair that"
 POD_NOT_READY = "are not ready, and may not become ready elsewhere either"
 
-# This switch pins no pod, but lets all pods of a controller end on one node.
+# This switch lifts no pin reason. It lets all of a controller's pods end up on one node.
 REPLICAS_TOGETHER = "replicas-together"
 
 ALLOW_SWITCHES: dict[str, tuple[str, ...]] = {
@@ -28,6 +28,6 @@ ALLOW_SWITCHES: dict[str, tuple[str, ...]] = {
 }
 
 
-def lifted_reasons(allow: Collection[str]) -> set[str]:
-    """Return the reasons that these keys of `ALLOW_SWITCHES` lift."""
+def ignored_pin_reasons(allow: Collection[str]) -> set[str]:
+    """Return the pin reasons to ignore, given keys of `ALLOW_SWITCHES`."""
     return {reason for switch in allow for reason in ALLOW_SWITCHES[switch]}

@@ -1,17 +1,19 @@
-"""Reader of Proxmox VE clusters.
+"""Proxmox VE reader. Export the input with:
 
     pvesh get /cluster/resources --output-format json > cluster.json
-    pvesh get /cluster/ha/rules --output-format json > rules.json           (beside it, if HA manages guests)
+    pvesh get /cluster/ha/rules --output-format json > rules.json           (same folder; only if HA manages guests)
 
 Before Proxmox VE 9, which has groups instead of rules:
 
     pvesh get /cluster/ha/groups --output-format json > rules.json
     pvesh get /cluster/ha/resources --output-format json > members.json
 
-The input is the first file, or a folder where it is called resources.json. Without the rules, guests that HA manages
-stay. With them, they go where HA would put them: to the available nodes with the highest priority. The tags of the load
-balancer ProxLB (`plb_ignore_...`, `plb_pin_NODE`, `plb_affinity_...`, `plb_anti_affinity_...`) are honoured. Nodes in
-maintenance take no guests, but may be emptied.
+Pass the first file, or a folder in which it is named resources.json.
+
+- Without the rules, HA-managed guests are pinned. With them, these guests go where HA would put them: to the available
+  nodes with the highest priority.
+- ProxLB tags (`plb_ignore_...`, `plb_pin_NODE`, `plb_affinity_...`, `plb_anti_affinity_...`) are honoured.
+- Nodes in maintenance accept no guests, but may be emptied.
 """
 
 import re
@@ -22,12 +24,12 @@ from os.path import isdir, isfile
 from pathlib import Path
 
 from allocenv.problems.vm.cluster import INT_MAX, VM, Cluster, Group, Overcommit
-from allocenv.problems.vm.placement_rules import on_one_machine, only_on
+from allocenv.problems.vm.placement_rules import PlacementRule, on_one_machine, only_on
 from allocenv.problems.vm.readers.fields import Field
 from allocenv.problems.vm.readers.hosts import Host, build_from_hosts
 from allocenv.problems.vm.readers.overcommit import migration_cost
 from allocenv.problems.vm.readers.parsing import read_json
-from allocenv.problems.vm.readers.pinning import CONTAINER, lifted_reasons
+from allocenv.problems.vm.readers.pinning import CONTAINER, ignored_pin_reasons
 from allocenv.problems.vm.text import resolve_machine_names
 from allocenv.problems.vm.units import UNITS
 from allocenv.utils.errors import InputError
@@ -37,12 +39,12 @@ RULES_FILE = "rules.json"
 MEMBERS_FILE = "members.json"
 
 MIB = 2**20  # bytes
-MAX_CPU_USAGE = 100  # times its cores; a guest may be measured above 1, since the threads of QEMU count too
-MAX_SYSTEM_MEMORY_SHARE = 0.25  # the system of a node seldom uses more
+MAX_CPU_USAGE = 100  # relative to the core count; a guest may exceed 1, since QEMU's own threads count too
+MAX_SYSTEM_MEMORY_FRACTION = 0.25  # a node's operating system seldom uses more
 MAX_PRIORITY_DIGITS = 9
-HA_PREFIXES = {"qemu": "vm", "lxc": "ct"}  # by type of guest; HA names guests vm:100 and ct:200
+HA_PREFIXES = {"qemu": "vm", "lxc": "ct"}  # by guest type; HA names guests vm:100 and ct:200
 
-UNLISTED = "stand for memory that no listed guest uses (root@pam sees all guests; or a large cache of ZFS)"
+UNLISTED_GUESTS = "stand for memory that no listed guest uses (root@pam sees all guests; or a large ZFS cache)"
 UNKNOWN_HA_RULES = (
     f"are managed by HA, whose rules are not known (put {RULES_FILE} beside the list: "
     "pvesh get /cluster/ha/rules --output-format json; before Proxmox VE 9, /cluster/ha/groups)"
@@ -61,16 +63,17 @@ class _HaRules:
 def read_proxmox(
     path: str | Path, overcommit: Overcommit = None, allow: Collection[str] = (), drain: Collection[str] = ()
 ) -> Cluster:
-    """Read a snapshot from the list of the cluster's resources, with the rules of HA beside it, or from their folder.
+    """Read a snapshot from the cluster's resource list, and from the HA rules in the same folder.
 
     Args:
-        overcommit: the vCPUs per core that a node may sell; None: see `hosts.py`, since Proxmox itself sets no limit.
-            Memory is never sold twice.
-        allow: keys of `ALLOW_SWITCHES`.
-        drain: nodes to be emptied, where HA puts no guests either.
+        path: the resource list, or its folder.
+        overcommit: the maximum number of vCPUs per physical core. If None, it is inferred (see `hosts.py`). Memory is
+            never overcommitted.
+        allow: keys of `ALLOW_SWITCHES`, which unpin some guests.
+        drain: the nodes to empty. They do not count as available to HA.
 
     Raises:
-        InputError: an invalid entry, with file and field.
+        InputError: an entry is invalid.
     """
     file = Path(path) / RESOURCES_FILE if isdir(path) else Path(path)
     resources = _read_list(file)
@@ -78,10 +81,9 @@ def read_proxmox(
     if not nodes:
         raise InputError(str(file), "document", "no node that is online", "`pvesh get /cluster/resources`, unfiltered")
 
-    available = {name for name, node in nodes.items() if _is_active(node)}.difference(
-        resolve_machine_names(drain, nodes)
-    )
-    ha_rules = _read_ha_rules(file.parent, available) if isfile(file.parent / RULES_FILE) else None
+    active_nodes = {name for name, node in nodes.items() if _is_active(node)}
+    available_nodes = active_nodes.difference(resolve_machine_names(drain, nodes))
+    ha_rules = _read_ha_rules(file.parent, available_nodes) if isfile(file.parent / RULES_FILE) else None
 
     all_guests = [guest for guest in _of_type(resources, *HA_PREFIXES) if guest.name("node") in nodes]
     guests = [guest for guest in all_guests if guest.as_text("status") != "stopped"]
@@ -93,21 +95,15 @@ def read_proxmox(
         if (usage := _cpu_usage(guest)) is not None:
             loads[vm.id] = usage * vm.per_cell["cpu"]
 
-    anti_affinities, affinities = _guest_groups(guests, ha_rules or _HaRules())
-    groups = [Group(tuple(members), id=name) for name, members in anti_affinities.items() if len(members) > 1]
-    hard_rules = [on_one_machine(f"affinity ({name})", members, nodes) for name, members in affinities.items()]
-    for vm in vms:
-        if vm.may_run_on is not None and vm.pm in available - vm.may_run_on:
-            hard_rules.append(only_on("node affinity (HA or plb_pin)", [vm.id], vm.may_run_on))
-
-    hosts, stand_ins = _parse_nodes(nodes, guests)
-    cluster = build_from_hosts(str(path), hosts, vms + stand_ins, groups, loads, overcommit, drain)
+    groups, hard_rules = _placement_rules(guests, vms, ha_rules or _HaRules(), nodes, available_nodes)
+    hosts, placeholder_vms = _parse_nodes(nodes, guests)
+    cluster = build_from_hosts(str(path), hosts, vms + placeholder_vms, groups, loads, overcommit, drain)
     notes = _notes(resources, n_stopped=len(all_guests) - len(guests))
     return replace(cluster, notes=(*notes, *cluster.notes), hard_rules=tuple(hard_rules))
 
 
 def _read_list(file: Path) -> list[Field]:
-    """Return the entries as `pvesh` prints them, or as the API does, within `data`."""
+    """Return the entries of a bare list (from `pvesh`) or of one wrapped in `data` (from the API)."""
     document = read_json(file)
     if isinstance(document.value, dict):
         document = document.require("data")
@@ -123,7 +119,7 @@ def _memory_bytes(resource: Field) -> int:
 
 
 def _cpu_usage(resource: Field) -> float | None:
-    """Return the measured share of a node's or guest's cores that is busy, if the list has it."""
+    """Return the CPU usage of a node or guest as a fraction of its cores; None if it is not listed."""
     usage = resource.find("cpu")
     return None if usage is None else usage.real(0, MAX_CPU_USAGE)
 
@@ -151,18 +147,20 @@ def _is_active(node: Field) -> bool:
 
 
 def _parse_nodes(nodes: Mapping[str, Field], guests: Sequence[Field]) -> tuple[list[Host], list[VM]]:
-    """Return the hosts, and a pinned VM for each that uses more memory than its guests and its system explain."""
+    """Return the hosts, and pinned placeholder VMs for memory that neither guests nor the system account for."""
     guest_bytes = Counter[str]()
     for guest in guests:
         guest_bytes[guest.name("node")] += guest.count("mem")
 
     hosts = []
-    stand_ins = []
+    placeholder_vms = []
     for name, node in nodes.items():
         system_bytes = node.count("mem") - guest_bytes[name]
-        if system_bytes > MAX_SYSTEM_MEMORY_SHARE * _memory_bytes(node):
+        if system_bytes > MAX_SYSTEM_MEMORY_FRACTION * _memory_bytes(node):
             demand = {"cpu": 0, "memory": system_bytes // MIB}
-            stand_ins.append(VM(f"others on {name}", name, (0,), demand, movable=False, pin_reason=UNLISTED))
+            placeholder_vms.append(
+                VM(f"others on {name}", name, (0,), demand, movable=False, pin_reason=UNLISTED_GUESTS)
+            )
             system_bytes = 0
 
         host = Host(
@@ -175,7 +173,7 @@ def _parse_nodes(nodes: Mapping[str, Field], guests: Sequence[Field]) -> tuple[l
             system_memory=system_bytes // MIB,
         )
         hosts.append(host)
-    return hosts, stand_ins
+    return hosts, placeholder_vms
 
 
 # --- Guests ---
@@ -238,11 +236,25 @@ def _pin_reason(guest: Field, ha_rules: _HaRules | None, allow: Collection[str])
         if ha_rules is None:
             return UNKNOWN_HA_RULES
         if any(_ha_name(guest) in members for members in ha_rules.affinities.values()):
-            return "must share a node with others (rule of HA)"
+            return "must share a node with others (HA rule)"
 
-    if guest.as_text("type") == "lxc" and CONTAINER not in lifted_reasons(allow):
+    if guest.as_text("type") == "lxc" and CONTAINER not in ignored_pin_reasons(allow):
         return CONTAINER
     return ""
+
+
+def _placement_rules(
+    guests: Sequence[Field], vms: Sequence[VM], ha_rules: _HaRules, nodes: Collection[str], available_nodes: Set[str]
+) -> tuple[list[Group], list[PlacementRule]]:
+    """Return the anti-affinity groups and the hard rules: guest affinities, and node affinities that are broken now."""
+    anti_affinities, affinities = _guest_groups(guests, ha_rules)
+    groups = [Group(tuple(members), id=name) for name, members in anti_affinities.items() if len(members) > 1]
+
+    hard_rules = [on_one_machine(f"affinity ({name})", members, nodes) for name, members in affinities.items()]
+    for vm in vms:
+        if vm.may_run_on is not None and vm.pm in available_nodes - vm.may_run_on:
+            hard_rules.append(only_on("node affinity (HA or plb_pin)", [vm.id], vm.may_run_on))
+    return groups, hard_rules
 
 
 def _guest_groups(guests: Sequence[Field], ha_rules: _HaRules) -> tuple[dict[str, list[str]], dict[str, list[str]]]:
@@ -266,8 +278,8 @@ def _guest_groups(guests: Sequence[Field], ha_rules: _HaRules) -> tuple[dict[str
 # --- High availability ---
 
 
-def _read_ha_rules(folder: Path, available: Set[str]) -> _HaRules:
-    """Read the rules, or the groups. HA moves guests back to their preferred nodes, so these are binding."""
+def _read_ha_rules(folder: Path, available_nodes: Set[str]) -> _HaRules:
+    """Read the HA rules or groups. HA moves guests back to their preferred nodes, so these are binding."""
     entries = _read_list(folder / RULES_FILE)
     has_groups = any(entry.find("group") for entry in entries)
     group_members = _read_group_members(folder / MEMBERS_FILE) if has_groups else {}
@@ -283,7 +295,7 @@ def _read_ha_rules(folder: Path, available: Set[str]) -> _HaRules:
             guests = group_members.get(entry.as_text("group"), [])
 
         if entry.as_text("type") in ("node-affinity", "group"):
-            nodes = _preferred_nodes(entry, available)
+            nodes = _preferred_nodes(entry, available_nodes)
             if nodes is not None:
                 rules.nodes.update(dict.fromkeys(guests, nodes))
         elif entry.as_text("affinity") == "negative":
@@ -307,10 +319,10 @@ def _read_group_members(file: Path) -> dict[str, list[str]]:
     return members
 
 
-def _preferred_nodes(rule: Field, available: Set[str]) -> frozenset[str] | None:
-    """Return the available nodes of the rule that have the highest priority; None if any node will do."""
+def _preferred_nodes(rule: Field, available_nodes: Set[str]) -> frozenset[str] | None:
+    """Return the rule's highest-priority available nodes; None if any node will do."""
     all_priorities = _parse_priorities(rule.require("nodes"))
-    priorities = {node: priority for node, priority in all_priorities.items() if node in available}
+    priorities = {node: priority for node, priority in all_priorities.items() if node in available_nodes}
     if not priorities:
         is_strict = "1" in (rule.as_text("strict"), rule.as_text("restricted"))
         return frozenset() if is_strict else None

@@ -28,7 +28,7 @@ class Reader(NamedTuple):
     """The reader of one format."""
 
     read: Callable[..., Cluster]
-    options: tuple[str, ...] = ()  # the keyword arguments that it takes besides the path
+    options: tuple[str, ...] = ()  # the keyword arguments that `read` accepts
 
 
 READERS = {
@@ -54,12 +54,12 @@ def read_cluster(
     """Read a cluster snapshot from a file or folder.
 
     Args:
-        format: one of `FORMATS`; None: detect it.
-        allow: keys of `ALLOW_SWITCHES`, which let VMs and pods move that would otherwise stay.
-        prices: a CSV file with the prices of instance types, for Kubernetes.
-        overcommit: the vCPUs per core that virtualisation hosts may sell. The default is 1; for Proxmox and VMware,
-            which have no such limit, see `hosts.py`.
-        drain: machines that have to be emptied, whatever the annotations of nodes or the rules of HA say.
+        format: one of `FORMATS`. If None, it is detected.
+        allow: keys of `ALLOW_SWITCHES`, which unpin some VMs and pods.
+        prices: a CSV file with instance type prices, for Kubernetes.
+        overcommit: the maximum number of vCPUs per physical core. The default is 1, except for Proxmox and VMware,
+            where it is inferred (see `hosts.py`).
+        drain: the machines to empty, regardless of node annotations or HA rules.
 
     Raises:
         InputError: the content is in none of `FORMATS`, or is invalid.
@@ -104,7 +104,7 @@ def _validate_options(
     if prices is not None and "prices" not in accepted:
         raise ValueError("--prices: expected a Kubernetes snapshot; the CSV tables have a column price in pms.csv.")
 
-    # Ratios by cluster come from an earlier plan, and only two readers infer them.
+    # Per-cluster ratios come from an earlier plan, and only two readers infer them.
     if isinstance(overcommit, dict) and format not in ("proxmox", "rvtools"):
         raise InputError(str(path), "format", format, "proxmox or rvtools, for which the plan was made")
     if overcommit is not None and "overcommit" not in accepted:
@@ -114,7 +114,7 @@ def _validate_options(
 
 @contextmanager
 def _garbage_collection_paused() -> Iterator[None]:
-    """Pause the collector: reading creates millions of lasting objects, and scanning them takes a third of its time."""
+    """Pause garbage collection, which would spend a third of the reading time scanning long-lived objects."""
     was_enabled = gc.isenabled()
     gc.disable()
     try:

@@ -1,9 +1,12 @@
-"""Reader of VMware clusters: the workbook that RVTools exports from a vCenter, or a folder with its sheets as CSV.
+"""VMware reader. The input is an RVTools workbook exported from vCenter, or a folder with its sheets as CSV files.
 
-vInfo and vHost are required. vCPU adds the load of each VM, vDatastore the hosts that see its files, vUSB its devices.
+The vInfo and vHost sheets are required. vCPU adds VM loads, vDatastore the hosts that mount each datastore, and vUSB
+the attached devices.
 
-VMs stay in their cluster of vCenter, and apart where an anti-affinity rule of DRS says so. Those in other rules do not
-move. Memory is never sold twice. VMs that are off and the agents of vSphere (vCLS) hold no machine.
+- VMs stay in their vCenter cluster.
+- DRS anti-affinity rules are enforced. VMs under any other DRS rule are pinned.
+- Memory is never overcommitted.
+- Powered-off VMs and vSphere agent VMs (vCLS) are ignored, so they do not keep a host in use.
 """
 
 import re
@@ -35,7 +38,7 @@ CLUSTER_COLUMNS = ("VI SDK Server", "Datacenter", "Cluster")  # together, they i
 CLOSED_COLUMNS = ("in Maintenance Mode", "in Quarantine Mode")
 USAGE_COLUMNS = ("Speed", "CPU usage %", "Memory usage %")
 
-# Column of vInfo -> the values that leave a VM free to move, and why it stays otherwise.
+# vInfo column -> (values that let a VM move, pin reason for any other value).
 PINNING_COLUMNS = {
     "Connection state": (("connected",), "are not connected to vCenter"),
     "FT State": (("notconfigured",), "have a copy for Fault Tolerance on another host"),
@@ -58,58 +61,58 @@ SHEETS = {
 
 
 class _DrsRule(NamedTuple):
-    """A rule of DRS that a VM is under."""
+    """A DRS rule that applies to a VM."""
 
     name: str
-    is_anti_affinity: bool  # it is known to do no more than keep VMs apart
+    is_anti_affinity: bool  # True only if the rule is known to do nothing but keep VMs apart
 
 
 def read_rvtools(path: str | Path, overcommit: Overcommit = None, drain: Collection[str] = ()) -> Cluster:
     """Read a snapshot from a workbook or from a folder of CSV files.
 
     Args:
-        overcommit: the vCPUs per core that a host may sell; None: see `hosts.py`.
+        overcommit: the maximum number of vCPUs per physical core. If None, it is inferred (see `hosts.py`).
         drain: hosts that have to be emptied.
 
     Raises:
-        InputError: a missing sheet or column, or an invalid cell, with file, line and column.
+        InputError: a sheet or column is missing, or a cell is invalid.
     """
     sheets = read_sheets(Path(path), SHEETS)
     host_rows = {row.name("Host"): row for row in sheets["vHost"]}
 
-    running = [row for row in sheets["vInfo"] if _is_powered_on(row) and not row["VM"].startswith("vCLS")]
-    without_host = [row for row in running if row["Host"] not in host_rows]
-    if without_host and len(without_host) == len(running):
-        raise without_host[0].require("Host").error("a host of vHost")
-    vm_rows = _by_unique_name([row for row in running if row["Host"] in host_rows])
+    running_rows = [row for row in sheets["vInfo"] if _is_powered_on(row) and not row["VM"].startswith("vCLS")]
+    orphan_rows = [row for row in running_rows if row["Host"] not in host_rows]
+    if orphan_rows and len(orphan_rows) == len(running_rows):
+        raise orphan_rows[0].require("Host").error("a host of vHost")
+    vm_rows = _by_unique_name([row for row in running_rows if row["Host"] in host_rows])
     vms = _parse_vms(vm_rows, host_rows, sheets)
 
-    sold_memory = Counter[str]()
+    allocated_memory = Counter[str]()
     for vm in vms:
-        sold_memory[vm.pm] += vm.per_cell["memory"]
+        allocated_memory[vm.pm] += vm.per_cell["memory"]
     max_mhz = max((parse_integer(row, "Speed") for row in sheets["vHost"] if row["Speed"]), default=0)
-    hosts = [_parse_host(row, sold_memory[row["Host"]], max_mhz) for row in sheets["vHost"]]
+    hosts = [_parse_host(row, allocated_memory[row["Host"]], max_mhz) for row in sheets["vHost"]]
 
     groups, affinities = _group_rules(vm_rows, host_rows)
     loads = _parse_loads(vm_rows, sheets["vCPU"], max_mhz)
     cluster = build_from_hosts(str(path), hosts, vms, groups, loads, overcommit, drain)
 
-    notes = _notes(running, without_host, has_datastores=bool(sheets["vDatastore"]))
+    notes = _notes(running_rows, orphan_rows, has_datastores=bool(sheets["vDatastore"]))
     return replace(cluster, notes=(*notes, *cluster.notes), hard_rules=tuple(affinities))
 
 
-def _notes(running: Sequence[Row], without_host: Sequence[Row], has_datastores: bool) -> list[str]:
-    has_rules = running and running[0].value.keys() >= {RULE_KINDS_COLUMN, RULE_NAMES_COLUMN}
-    unknown_rules = "VM-Host rules" if has_rules else "Rules"
+def _notes(running_rows: Sequence[Row], orphan_rows: Sequence[Row], has_datastores: bool) -> list[str]:
+    has_rules = running_rows and running_rows[0].value.keys() >= {RULE_KINDS_COLUMN, RULE_NAMES_COLUMN}
+    unknown_rules = "DRS VM-Host rules" if has_rules else "DRS rules"
     notes = [
-        f"{unknown_rules} of DRS, reservations, HA admission control, networks and PCI devices are not planned for: "
+        f"{unknown_rules}, reservations, HA admission control, networks and PCI devices are not planned for: "
         "vCenter checks them."
     ]
 
     if not has_datastores:
-        notes.append("Without the sheet vDatastore, it is not known which hosts see the disks of a VM.")
-    if without_host:
-        names = short_list([row.name("VM") for row in without_host])
+        notes.append("Without the vDatastore sheet, it is not known which hosts can access a VM's disks.")
+    if orphan_rows:
+        names = short_list([row.name("VM") for row in orphan_rows])
         notes.append(f"VMs whose hosts are not in vHost are left out: {names}.")
     return notes
 
@@ -127,7 +130,7 @@ def _has_vmotion(host: Row) -> bool:
     return parse_flag(host, "VMotion support", default=True)
 
 
-def _parse_host(row: Row, sold_memory: int, max_mhz: int) -> Host:
+def _parse_host(row: Row, allocated_memory: int, max_mhz: int) -> Host:
     memory = parse_integer(row, "# Memory", INT_MAX)
     return Host(
         name=row["Host"],
@@ -136,13 +139,13 @@ def _parse_host(row: Row, sold_memory: int, max_mhz: int) -> Host:
         memory=memory,
         active=not any(parse_flag(row, column) for column in CLOSED_COLUMNS) and _has_vmotion(row),
         cpu_usage=parse_percentage(row, "CPU usage %"),
-        system_memory=int((parse_percentage(row, "Memory usage %") or 0) * memory) - sold_memory,
+        system_memory=int((parse_percentage(row, "Memory usage %") or 0) * memory) - allocated_memory,
         speed=parse_integer(row, "Speed") / max_mhz if row["Speed"] and max_mhz else 1.0,
     )
 
 
 def _compatible_hosts(host_rows: Mapping[str, Row]) -> dict[str, frozenset[str]]:
-    """Return for each host those of its cluster that have the same CPU generation."""
+    """Map each host to the hosts in its cluster with the same CPU generation."""
     by_generation = defaultdict[tuple[str, str], set[str]](set)
     for name, row in host_rows.items():
         generation = row["Current EVC"] or row["Max EVC"]
@@ -165,15 +168,15 @@ def _is_powered_on(row: Row) -> bool:
 
 
 def _by_unique_name(rows: Sequence[Row]) -> dict[str, Row]:
-    """Return the rows by the name of their VM, numbered where folders have VMs of the same name."""
-    totals = Counter(row["VM"] for row in rows)
-    counts = Counter[str]()
+    """Return the rows keyed by VM name. Duplicate names, which vCenter allows across folders, are numbered."""
+    name_counts = Counter(row["VM"] for row in rows)
+    n_seen = Counter[str]()
 
     by_name = {}
     for row in rows:
         name = row.name("VM")
-        counts[name] += 1
-        unique_name = name if totals[name] == 1 else f"{name} ({counts[name]})"
+        n_seen[name] += 1
+        unique_name = name if name_counts[name] == 1 else f"{name} ({n_seen[name]})"
         if unique_name in by_name:
             raise row.require("VM").error("a name that no other VM has")
         by_name[unique_name] = row
@@ -181,11 +184,11 @@ def _by_unique_name(rows: Sequence[Row]) -> dict[str, Row]:
 
 
 def _parse_vms(vm_rows: Mapping[str, Row], host_rows: Mapping[str, Row], sheets: Mapping[str, list[Row]]) -> list[VM]:
-    """Return the VMs. Each may run on the hosts of its cluster that have its CPU generation and see its datastore."""
+    """Return the VMs. Each may run on hosts in its cluster with the same CPU generation and access to its datastore."""
     compatible = _compatible_hosts(host_rows)
-    with_usb = {row["VM"] for row in sheets["vUSB"] if parse_flag(row, "Connected", default=True)}
+    usb_vm_names = {row["VM"] for row in sheets["vUSB"] if parse_flag(row, "Connected", default=True)}
 
-    # By datastore and host, since the local datastores of different hosts may share a name.
+    # Keyed by (datastore, host), since local datastores on different hosts may share a name.
     targets: dict[tuple[str, str], frozenset[str]] = {}
     for row in sheets["vDatastore"]:
         mounted_on = set(_split_list(row["Hosts"]))
@@ -196,7 +199,7 @@ def _parse_vms(vm_rows: Mapping[str, Row], host_rows: Mapping[str, Row], sheets:
     for name, row in vm_rows.items():
         host = row["Host"]
         datastore = row["Path"].removeprefix("[").partition("]")[0]  # [datastore] folder/name.vmx
-        pin_reason = _pin_reason(row, host_rows[host], has_usb=row["VM"] in with_usb)
+        pin_reason = _pin_reason(row, host_rows[host], has_usb=row["VM"] in usb_vm_names)
         cpu = UNITS["cpu"] * parse_integer(row, "CPUs")
         memory = parse_integer(row, "Memory", INT_MAX)
 
@@ -218,7 +221,7 @@ def _pin_reason(row: Row, host: Row, has_usb: bool) -> str:
     """Return why the VM may not move; empty if it may."""
     for rule in _parse_drs_rules(row):
         if not rule.is_anti_affinity:
-            return f"have a rule of DRS that may tie them to others or to hosts ({rule.name})"
+            return f"have a DRS rule that may tie them to others or to hosts ({rule.name})"
 
     for column, (harmless_values, reason) in PINNING_COLUMNS.items():
         if row[column] and row[column].lower() not in harmless_values:
@@ -230,7 +233,7 @@ def _pin_reason(row: Row, host: Row, has_usb: bool) -> str:
 
 
 def _parse_loads(vm_rows: Mapping[str, Row], cpu_rows: Sequence[Row], max_mhz: int) -> dict[str, float]:
-    """Return the load of the VMs that the sheet vCPU identifies, in millicores of the fastest host."""
+    """Return the load of each VM with a unique row in the vCPU sheet, in millicores on the fastest host."""
     measurements = defaultdict[str, list[Row]](list)
     for row in cpu_rows:
         measurements[row["VM"]].append(row)
@@ -243,11 +246,11 @@ def _parse_loads(vm_rows: Mapping[str, Row], cpu_rows: Sequence[Row], max_mhz: i
     return loads
 
 
-# --- Rules of DRS ---
+# --- DRS rules ---
 
 
 def _group_rules(vm_rows: Mapping[str, Row], host_rows: Mapping[str, Row]) -> tuple[list[Group], list[PlacementRule]]:
-    """Return the rules that are known to keep VMs apart, and those known to keep them together."""
+    """Translate the DRS rules of known kind to anti-affinity groups and affinity rules."""
     members = defaultdict[tuple[str, str], list[str]](list)  # by cluster and rule
     anti_affinity_keys = set()
     affinity_keys = set()
@@ -278,7 +281,7 @@ def _parse_drs_rules(row: Row) -> list[_DrsRule]:
     if len(kinds) == len(names):
         return [_DrsRule(name, is_anti_affinity) for name, is_anti_affinity in zip(names, keeps_apart, strict=True)]
 
-    # One kind may hold for all names. Otherwise it is not known which rule is of which kind.
+    # Kinds cannot be paired with names, so a rule only counts as anti-affinity if all the listed kinds are.
     all_keep_apart = bool(kinds and names) and all(keeps_apart)
     return [_DrsRule(name, all_keep_apart) for name in names or kinds]
 

@@ -1,4 +1,4 @@
-"""The sheets and cells of an RVTools export, from its workbook or from a folder of CSV files."""
+"""Reading of RVTools sheets and cells, from a workbook or a folder of CSV files."""
 
 import re
 import warnings
@@ -16,11 +16,11 @@ from allocenv.utils.tables import read_cells
 
 MAX_PERCENTAGE = 200  # with turbo, CPU usage exceeds 100
 
-# Excel writes truth values in the language of its user.
+# Excel writes booleans in the user's language.
 _TRUE_WORDS = ("true", "1", "yes", "wahr", "vrai", "verdadero", "vero", "waar")
 _FALSE_WORDS = ("false", "0", "no", "falsch", "faux", "falso", "onwaar")
 
-_MEMORY_UNIT = re.compile(r" \(?mi?b\)?$")  # some versions append MB or (MiB) to the names of columns
+_MEMORY_UNIT = re.compile(r" \(?mi?b\)?$")  # some versions append MB or (MiB) to column names
 _ZERO_DECIMALS = re.compile(r"[.,]00?$")
 _THOUSANDS_SEPARATOR = re.compile(r"(?<=\d)[^\w-](?=\d{3}\b)")
 _FORMAT_LITERAL = re.compile(r'"[^"]*"|\\.')  # quoted or escaped text in an Excel number format
@@ -29,16 +29,16 @@ _Records = Iterable[tuple[int, list[str]]]  # line number and cells
 
 
 class Columns(NamedTuple):
-    """The columns that are read of a sheet. Others, such as notes, may have any content."""
+    """The columns to read from a sheet. All other columns are ignored."""
 
-    required: Sequence[str]  # if there is none, the whole sheet may be missing
+    required: Sequence[str]  # if empty, the sheet itself is optional
     optional: Sequence[str]
 
 
 def read_sheets(path: Path, layout: Mapping[str, Columns]) -> dict[str, list[Row]]:
-    """Return the rows of each sheet of `layout`, from a workbook, a folder, or the folder of a CSV file.
+    """Return the rows of each sheet in `layout`. `path` is a workbook, a folder of CSV files, or one of those files.
 
-    Names match in any case. Those of sheets and files may have a prefix, as in `RVTools_tabvInfo.csv`.
+    Names are case-insensitive. Sheet and file names may have a prefix, as in `RVTools_tabvInfo.csv`.
 
     Raises:
         InputError: a damaged workbook, a missing sheet or column, or several exports in one folder.
@@ -62,7 +62,7 @@ def read_sheets(path: Path, layout: Mapping[str, Columns]) -> dict[str, list[Row
 
 
 def parse_flag(row: Row, column: str, default: bool = False) -> bool:
-    """Return a truth value; `default` if the cell is empty."""
+    """Return a boolean; `default` if the cell is empty."""
     text = row[column].lower()
     if not text:
         return default
@@ -72,7 +72,7 @@ def parse_flag(row: Row, column: str, default: bool = False) -> bool:
 
 
 def parse_percentage(row: Row, column: str) -> float | None:
-    """Return a percentage as a share, or None if the cell is empty."""
+    """Return a percentage as a fraction, or None if the cell is empty."""
     text = row[column].removesuffix("%").strip().replace(",", ".")
     if not text:
         return None
@@ -80,7 +80,7 @@ def parse_percentage(row: Row, column: str) -> float | None:
 
 
 def parse_integer(row: Row, column: str, limit: int = INT_MAX // 1000) -> int:
-    """Return a whole number, which may have separators of thousands or decimal places that are zero.
+    """Return an integer. The cell may contain thousands separators and a zero decimal part.
 
     The default limit leaves room to convert cores to millicores.
     """
@@ -90,26 +90,26 @@ def parse_integer(row: Row, column: str, limit: int = INT_MAX // 1000) -> int:
 
 
 def _read_csv_files(folder: Path, suffixes: tuple[str, ...]) -> dict[str, _Records]:
-    """Return the records of the files whose names have these suffixes, by path."""
+    """Return the records of the files whose names have these suffixes, keyed by path."""
     files = [file for file in sorted(folder.glob("*.[cC][sS][vV]")) if file.stem.lower().endswith(suffixes)]
     return {str(file): read_cells(str(file), read_text(file)) for file in files}
 
 
 def _read_workbook(path: Path, suffixes: tuple[str, ...]) -> dict[str, _Records]:
-    """Return the records of the sheets whose names have these suffixes, by their name in messages."""
+    """Return the records of the sheets whose names have these suffixes, keyed by a label for error messages."""
     from openpyxl import load_workbook  # slow to import, and CSV files do not need it
 
     content = read_content(path)
     tables = {}
     try:
         with warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # about styles, which are not read
+            warnings.simplefilter("ignore")  # openpyxl warns about styles that do not matter here
             for sheet in load_workbook(BytesIO(content), read_only=True, data_only=True):
                 if sheet.title.lower().endswith(suffixes):
                     sheet.reset_dimensions()  # some writers state too small a size, which would drop rows
                     tables[f"{path}, sheet {sheet.title}"] = _to_records(sheet.iter_rows())
     except Exception as error:  # openpyxl passes on whatever its zip and XML parsers raise
-        expected = "an .xlsx workbook of RVTools without a password; save an .xls file as .xlsx"
+        expected = "an RVTools .xlsx workbook without a password; save an .xls file as .xlsx"
         raise InputError(str(path), "workbook", str(error), expected) from None
     return tables
 

@@ -1,4 +1,4 @@
-"""Reader of a plain CSV format, for clusters without a reader of their own: `pms.csv` and `vms.csv`.
+"""Reader for a plain CSV format, for systems without a dedicated reader: `pms.csv` and `vms.csv`.
 
 `pms.csv`, one line per machine:
 
@@ -6,11 +6,11 @@
 |---|---|
 | `id` | name |
 | `cpu`, `memory_gib` | cores and GiB of the whole machine; fractions are allowed |
-| `numa` | number of NUMA nodes, each with an equal part; default 1 |
+| `numa` | number of NUMA nodes, all of equal size; default 1 |
 | `rack` | rack, for `rack_group` |
 | `status` | `ACTIVE` (default); `DOWN`: its VMs stay; any other: it takes no VMs, but may be emptied |
 | `price` | hourly price; emptying machines then saves money (default: unknown) |
-| `overcommit` | vCPUs that may be sold per core; default: `--overcommit`, or 1 |
+| `overcommit` | maximum vCPUs per core; default: `--overcommit`, or 1 |
 | any other | an extended resource of the whole machine, such as `gpu` |
 
 `vms.csv`, one line per VM:
@@ -18,17 +18,17 @@
 | column | content |
 |---|---|
 | `id`, `pm` | name and machine; without a machine, the VM is pending |
-| `cpu`, `memory_gib` | of the whole VM, taken in equal parts from its NUMA nodes |
+| `cpu`, `memory_gib` | cores and GiB of the whole VM, split evenly across its NUMA nodes |
 | `numa_nodes` | `0`, `1`, `0+1`, ...; empty: as few nodes as have room, the fullest first |
 | `movable` | `true` (default) or `false` |
 | `cost` | cost of one migration, at least 0; default 1 |
 | `group`, `rack_group` | names, separated by `;`: VMs of one group share no host (no rack) |
 | `may_run_on` | machine names, separated by `;`; empty: any |
-| `type` | a name for equal VMs |
+| `type` | a label shared by identical VMs |
 | any other | demand on the extended resource of that name |
 
 Only `id`, `cpu`, `memory_gib` and `pm` are required. Empty cells mean the default (0 for extended resources).
-Plans move no VMs to an oversold machine, and relieve it first.
+Plans relieve overloaded machines first, and move no VMs to them.
 """
 
 from collections import Counter, defaultdict
@@ -45,7 +45,7 @@ from allocenv.problems.vm.cluster import MAX_VARIANTS, PM, VM, Cluster, Group, W
 from allocenv.problems.vm.pending import build_with_waiting
 from allocenv.problems.vm.placement_rules import only_on
 from allocenv.problems.vm.readers.fields import Row
-from allocenv.problems.vm.readers.overcommit import MAX_RATIO, raise_oversold_capacity
+from allocenv.problems.vm.readers.overcommit import MAX_RATIO, raise_overloaded_capacity
 from allocenv.problems.vm.readers.parsing import read_rows
 from allocenv.problems.vm.units import UNITS
 from allocenv.utils.errors import InputError
@@ -64,7 +64,7 @@ VM_COLUMNS = (
     "may_run_on",
     "type",
 )
-REQUIRED_COLUMNS = ("id", "cpu", "memory_gib")  # of both files
+REQUIRED_COLUMNS = ("id", "cpu", "memory_gib")  # in both files
 
 MAX_NUMA_NODES = 64
 MAX_PRICE = 10**6
@@ -92,29 +92,29 @@ def read_table(path: str | Path, overcommit: float | None = None) -> Cluster:
     """Read a snapshot from two CSV files.
 
     Args:
-        path: the folder of both files, or one of them.
-        overcommit: the vCPUs per core of machines without a ratio of their own.
+        path: the folder with both files, or either file.
+        overcommit: the vCPUs per core for machines with an empty `overcommit` column.
 
     Raises:
         InputError: a missing or unknown column, an invalid cell (with file, line and column), a VM without `numa_nodes`
             that does not fit on its machine, or an inconsistency found by `build_cluster`.
     """
     folder = Path(path) if isdir(path) else Path(path).parent
-    pm_rows, extended = _read_pm_rows(_table_path(folder, "pms"))
-    pms = {row["id"]: _parse_pm(row, extended, overcommit or 1.0) for row in pm_rows}
-    vm_rows = _read_vm_rows(_table_path(folder, "vms"), extended)
+    pm_rows, extended_resources = _read_pm_rows(_table_path(folder, "pms"))
+    pms = {row["id"]: _parse_pm(row, extended_resources, overcommit or 1.0) for row in pm_rows}
+    vm_rows = _read_vm_rows(_table_path(folder, "vms"), extended_resources)
 
     down_pms = {row["id"] for row in pm_rows if row["status"].upper() == "DOWN"}
     vms = []
-    for vm in _parse_running_vms([row for row in vm_rows if row["pm"]], extended, pms):
+    for vm in _parse_running_vms([row for row in vm_rows if row["pm"]], extended_resources, pms):
         if vm.pm in down_pms:
             vm = replace(vm, movable=False, pin_reason="run on a machine that is down")
         vms.append(vm)
 
     host_millicores = {row["id"]: _parse_size(row, round_up=False).cpu for row in pm_rows}
-    pending = [_parse_pending_vm(row, extended, pms, host_millicores) for row in vm_rows if not row["pm"]]
+    pending = [_parse_pending_vm(row, extended_resources, pms, host_millicores) for row in vm_rows if not row["pm"]]
 
-    feasible_pms, overloads = raise_oversold_capacity(list(pms.values()), vms)
+    feasible_pms, overloads = raise_overloaded_capacity(list(pms.values()), vms)
     cluster = build_with_waiting(str(folder), feasible_pms, vms, _parse_groups(vm_rows), {}, pending)
 
     broken_rules = []
@@ -147,8 +147,8 @@ def _read_pm_rows(path: Path) -> tuple[list[Row], list[str]]:
     """Return the rows of `pms.csv`, and the names of its extended resources."""
     header, rows = read_rows(path, REQUIRED_COLUMNS)
 
-    extended = [column for column in header if column not in PM_COLUMNS]
-    for column in extended:
+    extended_resources = [column for column in header if column not in PM_COLUMNS]
+    for column in extended_resources:
         if column in (*VM_COLUMNS, "memory"):
             raise InputError(str(path), "header", column, f"one of {', '.join(PM_COLUMNS)} or another name")
 
@@ -156,13 +156,13 @@ def _read_pm_rows(path: Path) -> tuple[list[Row], list[str]]:
     if len(id_counts) < len(rows):
         duplicate, _ = id_counts.most_common(1)[0]
         raise InputError(str(path), "column id", duplicate, "a different id on each line")
-    return rows, extended
+    return rows, extended_resources
 
 
-def _read_vm_rows(path: Path, extended: Sequence[str]) -> list[Row]:
+def _read_vm_rows(path: Path, extended_resources: Sequence[str]) -> list[Row]:
     header, rows = read_rows(path, (*REQUIRED_COLUMNS, "pm"))
 
-    known_columns = (*VM_COLUMNS, *extended)
+    known_columns = (*VM_COLUMNS, *extended_resources)
     for column in header:
         if column not in known_columns:
             raise InputError(str(path), "header", column, f"one of {', '.join(known_columns)}")
@@ -187,7 +187,7 @@ def _parse_names(row: Row, column: str) -> list[str]:
     return [name.strip() for name in row[column].split(";") if name.strip()]
 
 
-def _parse_pm(row: Row, extended: Sequence[str], default_ratio: float) -> PM:
+def _parse_pm(row: Row, extended_resources: Sequence[str], default_ratio: float) -> PM:
     n_nodes = row.require("numa").integer(1, MAX_NUMA_NODES) if row["numa"] else 1
     size = _parse_size(row, round_up=False)
     ratio = row.require("overcommit").decimal(1, MAX_RATIO) if row["overcommit"] else Decimal(repr(default_ratio))
@@ -196,28 +196,28 @@ def _parse_pm(row: Row, extended: Sequence[str], default_ratio: float) -> PM:
     return PM(
         id=row.name("id"),
         cells=(cell,) * n_nodes,
-        per_host=_parse_extended(row, extended, round_up=False),
+        per_host=_parse_extended(row, extended_resources, round_up=False),
         active=row["status"].upper() in ("", "ACTIVE"),
         rack=row["rack"],
         price=row.require("price").real(0, MAX_PRICE) if row["price"] else 0.0,
     )
 
 
-def _parse_vm(row: Row, extended: Sequence[str], cells: tuple[int, ...], size: _Size) -> VM:
+def _parse_vm(row: Row, extended_resources: Sequence[str], cells: tuple[int, ...], size: _Size) -> VM:
     movable = _MOVABLE_VALUES.get(row["movable"].lower())
     if movable is None:
         raise row.require("movable").error("true or false")
     if size.cpu == 0 and size.memory == 0:
         raise row.require("cpu").error("more than 0 of cpu or memory_gib")
 
-    part = size.per_node(len(cells))
+    node_demand = size.per_node(len(cells))
     permitted = _parse_names(row, "may_run_on")
     return VM(
         id=row.name("id"),
         pm=row["pm"],
         cells=cells,
-        per_cell={"cpu": part.cpu, "memory": part.memory},
-        per_host=_parse_extended(row, extended, round_up=True),
+        per_cell={"cpu": node_demand.cpu, "memory": node_demand.memory},
+        per_host=_parse_extended(row, extended_resources, round_up=True),
         movable=movable,
         cost=row.require("cost").real(0, MAX_COST) if row["cost"] else 1.0,
         may_run_on=frozenset(permitted) if permitted else None,
@@ -225,20 +225,20 @@ def _parse_vm(row: Row, extended: Sequence[str], cells: tuple[int, ...], size: _
     )
 
 
-def _parse_running_vms(rows: Sequence[Row], extended: Sequence[str], pms: Mapping[str, PM]) -> list[VM]:
-    """Return the VMs in file order. VMs without `numa_nodes` get theirs after the others, largest first."""
+def _parse_running_vms(rows: Sequence[Row], extended_resources: Sequence[str], pms: Mapping[str, PM]) -> list[VM]:
+    """Return the VMs in file order. Those without `numa_nodes` are assigned nodes last, largest first."""
     sizes = [_parse_size(row, round_up=True) for row in rows]
     for row in rows:
         if row["pm"] not in pms:
             raise row.require("pm").error("the id of a machine in pms.csv")
 
-    with_nodes = [i for i, row in enumerate(rows) if row["numa_nodes"]]
-    without_nodes = [i for i, row in enumerate(rows) if not row["numa_nodes"]]
-    without_nodes.sort(key=lambda i: sizes[i], reverse=True)
+    explicit_indices = [i for i, row in enumerate(rows) if row["numa_nodes"]]
+    implicit_indices = [i for i, row in enumerate(rows) if not row["numa_nodes"]]
+    implicit_indices.sort(key=lambda i: sizes[i], reverse=True)
 
     free = {pm.id: [dict(cell) for cell in pm.cells] for pm in pms.values()}
     cells = {}
-    for i in with_nodes + without_nodes:
+    for i in explicit_indices + implicit_indices:
         row = rows[i]
         pm = pms[row["pm"]]
         if row["numa_nodes"]:
@@ -246,12 +246,12 @@ def _parse_running_vms(rows: Sequence[Row], extended: Sequence[str], pms: Mappin
         else:
             cells[i] = _choose_numa_nodes(row, pm, free[pm.id], sizes[i])
 
-        part = sizes[i].per_node(len(cells[i]))
+        node_demand = sizes[i].per_node(len(cells[i]))
         for cell in cells[i]:
-            free[pm.id][cell]["cpu"] -= part.cpu
-            free[pm.id][cell]["memory"] -= part.memory
+            free[pm.id][cell]["cpu"] -= node_demand.cpu
+            free[pm.id][cell]["memory"] -= node_demand.memory
 
-    return [_parse_vm(row, extended, cells[i], sizes[i]) for i, row in enumerate(rows)]
+    return [_parse_vm(row, extended_resources, cells[i], sizes[i]) for i, row in enumerate(rows)]
 
 
 def _parse_numa_nodes(row: Row, pm: PM) -> tuple[int, ...]:
@@ -268,8 +268,8 @@ def _choose_numa_nodes(row: Row, pm: PM, free: Sequence[Mapping[str, int]], size
     for n_nodes in range(1, n_cells + 1):
         if comb(n_cells, n_nodes) > MAX_VARIANTS:
             break
-        part = size.per_node(n_nodes)
-        fitting = [cell for cell in range(n_cells) if part.fits_in(free[cell])]
+        node_demand = size.per_node(n_nodes)
+        fitting = [cell for cell in range(n_cells) if node_demand.fits_in(free[cell])]
         if len(fitting) >= n_nodes:
             choices = combinations(fitting, n_nodes)
             return min(choices, key=lambda cells: sum(free[cell]["cpu"] for cell in cells))
@@ -277,29 +277,29 @@ def _choose_numa_nodes(row: Row, pm: PM, free: Sequence[Mapping[str, int]], size
     # The machine is full. Choose as few nodes as could hold the VM alone, preferring those with the most free CPU.
     emptiest_first = sorted(range(n_cells), key=lambda cell: -free[cell]["cpu"])
     for n_nodes in range(1, n_cells + 1):
-        part = size.per_node(n_nodes)
-        if all(part.fits_in(capacity) for capacity in pm.cells):
+        node_demand = size.per_node(n_nodes)
+        if all(node_demand.fits_in(capacity) for capacity in pm.cells):
             return tuple(sorted(emptiest_first[:n_nodes]))
 
     raise row.require("cpu").error(f"at most what its host {pm.id} has")
 
 
 def _parse_pending_vm(
-    row: Row, extended: Sequence[str], pms: Mapping[str, PM], host_millicores: Mapping[str, int]
+    row: Row, extended_resources: Sequence[str], pms: Mapping[str, PM], host_millicores: Mapping[str, int]
 ) -> Waiting:
-    """Return a VM without a machine. It takes as many NUMA nodes as stated, or as few as can hold it."""
+    """Parse a VM that has no machine. It takes the stated number of NUMA nodes, or as few as can hold it."""
     size = _parse_size(row, round_up=True)
-    # vCPUs may share cores with those of other VMs, but not with those of their own.
+    # A VM's vCPUs may share cores with other VMs, but not with each other.
     candidates = [pm for pm in pms.values() if host_millicores[pm.id] >= size.cpu]
 
     if row["numa_nodes"]:
         n_nodes = 1 + row["numa_nodes"].count("+")
     else:
-        possible_counts = (n for n in range(1, MAX_NUMA_NODES + 1) if _large_enough(candidates, size, n))
+        possible_counts = (n for n in range(1, MAX_NUMA_NODES + 1) if _large_enough_pms(candidates, size, n))
         n_nodes = next(possible_counts, 1)
 
-    vm = _parse_vm(row, extended, tuple(range(n_nodes)), size)
-    may_run_on = _large_enough(candidates, size, n_nodes)
+    vm = _parse_vm(row, extended_resources, tuple(range(n_nodes)), size)
+    may_run_on = _large_enough_pms(candidates, size, n_nodes)
     if vm.may_run_on is not None:
         may_run_on &= vm.may_run_on
 
@@ -307,10 +307,10 @@ def _parse_pending_vm(
     return Waiting(replace(vm, may_run_on=may_run_on), reason=reason)
 
 
-def _large_enough(pms: Sequence[PM], size: _Size, n_nodes: int) -> frozenset[str]:
+def _large_enough_pms(pms: Sequence[PM], size: _Size, n_nodes: int) -> frozenset[str]:
     """Return the ids of the machines that could hold the VM on `n_nodes` NUMA nodes if they were empty."""
-    part = size.per_node(n_nodes)
-    return frozenset(pm.id for pm in pms if sum(part.fits_in(cell) for cell in pm.cells) >= n_nodes)
+    node_demand = size.per_node(n_nodes)
+    return frozenset(pm.id for pm in pms if sum(node_demand.fits_in(cell) for cell in pm.cells) >= n_nodes)
 
 
 def _parse_groups(rows: Sequence[Row]) -> list[Group]:

@@ -169,7 +169,7 @@ def test_nothing_moves_where_no_node_can_be_emptied(tmp_path):
 @pytest.mark.parametrize(
     ("case", "rule", "expected"),
     [
-        ("pve_oversold.json", "pve1 sells 70 GiB", ["pve1>pve2", "pve1>pve3"]),
+        ("pve_oversold.json", "pve1 allocates 70 GiB", ["pve1>pve2", "pve1>pve3"]),
         ("zone_back.json", "spread over topology.kubernetes.io/zone", ["n1>n3", "n2>n3"]),
         ("pve_anti_broken.json", "qemu/100 (vm0), qemu/101 (vm1) on pve1", ["pve1>pve3"]),
     ],

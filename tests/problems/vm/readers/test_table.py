@@ -120,7 +120,7 @@ def test_a_host_that_sells_more_than_it_has_takes_no_more_unless_its_ratio_is_na
     (overload,) = cluster.overloads
     assert (
         overload.description
-        == "a sells 40 cores but has 32 cores (if that is intended, give the ratio with --overcommit)"
+        == "a allocates 40 cores but has 32 cores (if that is intended, give the ratio with --overcommit)"
     )
     leaving = close_machines(cluster, ["a"])
     assert leaving.can_move.all()

@@ -511,7 +511,7 @@ def test_vms_of_vmware_stay_in_their_cluster(tmp_path):
     assert cluster.vm_ids == ("a (1)", "a (2)")
     assert cluster.capacity[:, 0].tolist() == [32_000, int(0.95 * 524_157)]
     assert cluster.allowed[cluster.class_of[0]].tolist() == [True, True, False]
-    assert "Rules of DRS" in cluster.notes[0]
+    assert "DRS rules" in cluster.notes[0]
     with pytest.raises(ValueError, match="got one of format rvtools"):
         validate_style("openstack", cluster.format)
 

@@ -75,7 +75,7 @@ def test_prices_of_spot_instances_come_before_those_of_the_type(tmp_path: Path) 
     nodes = [node("a", labels={TYPE: "m5.large"}), node("b", labels=spot)]
     found = read_kubernetes(Path("x"), json.dumps(cluster(*nodes, node("c"))), prices=read_prices(file))
     assert found.price.tolist() == [0.096, 0.035, 0.0]
-    assert "1 of 3 nodes are of no type in the list of prices" in found.notes[-1]
+    assert "1 of 3 nodes are of no type in the price list" in found.notes[-1]
     file.write_text("type,price\nm5.large,1\n")
     with pytest.raises(InputError, match="a column instance_type"):
         read_prices(file)

@@ -1,1 +1,1 @@
-"""Reader of Kubernetes snapshots. Start with `reader.py`."""
+"""Kubernetes snapshot reader. Start with `reader.py`."""

@@ -1,4 +1,4 @@
-"""The allocatable resources of nodes, and what pods use of them, in the units of a `Cluster`."""
+"""Allocatable node resources and pod usage, in `Cluster` units."""
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -36,12 +36,12 @@ MAX_AMOUNT = INT_MAX // 2  # leaves room for sums in 32 bits
 
 
 class NodeCapacity:
-    """What each node offers, and what pods take of it.
+    """The allocatable and used resources of each node.
 
     Attributes:
-        without_allocatable: the nodes that do not state their cpu and memory.
-        down: those, and the nodes that are not ready.
-        closed: the nodes that take no pods: down, cordoned, being deleted, or overfull for the moment.
+        nodes_without_allocatable: the nodes that report no allocatable cpu and memory.
+        down_nodes: those nodes, plus the nodes that are not ready.
+        closed_nodes: the nodes that accept no pods: down, cordoned, being deleted, or temporarily overfull.
     """
 
     def __init__(self, objects: ObjectsByKind, pods: Sequence[Pod], volumes: Volumes) -> None:
@@ -49,8 +49,8 @@ class NodeCapacity:
         volume_resources = sorted({resource for limits in volume_limits.values() for resource in limits})
         allocatable = {name_of(item): parse_resources(item, "status", "allocatable") for item in objects["Node"]}
 
-        samples = {_demand_key(pod): pod for pod in pods}  # one pod for all that have the same demand
-        byte_steps = _byte_steps(pods, samples.values(), allocatable.values())
+        sample_pods = {_demand_key(pod): pod for pod in pods}  # one pod per distinct demand
+        byte_steps = _byte_steps(pods, sample_pods.values(), allocatable.values())
 
         self._allocatable: dict[str, dict[str, int]] = {}
         for node, amounts in allocatable.items():
@@ -58,28 +58,18 @@ class NodeCapacity:
             for resource in volume_resources:
                 self._allocatable[node][resource] = volume_limits.get(node, {}).get(resource, MAX_AMOUNT)
 
-        # If any node limits the number of pods, a node without that limit takes none.
-        counts_pods = any("pods" in amounts for amounts in allocatable.values())
+        # If any node limits the number of pods, a node without that limit accepts none.
+        has_pod_limits = any("pods" in amounts for amounts in allocatable.values())
         self._demands = {}
-        for key, pod in samples.items():
-            slots = _slots(pod, volumes, volume_resources, counts_pods)
+        for key, pod in sample_pods.items():
+            slots = _slots(pod, volumes, volume_resources, has_pod_limits)
             current, replacement = (to_stored_units(part, byte_steps, round_up=True) for part in requests_of(pod))
             self._demands[key] = Requests(current + slots, replacement + slots)
-        self._growing = {key for key, demand in self._demands.items() if demand.replacement - demand.current}
+        self._growing_demands = {key for key, demand in self._demands.items() if demand.replacement - demand.current}
 
         self._count_usage(pods)
-        self._exceeded: dict[str, set[str]] = {}  # node -> resources of which pods take more than it has
-        for node, amounts_offered in self._allocatable.items():
-            used = self._used[node]
-            self._exceeded[node] = {resource for resource in used if used[resource] > amounts_offered.get(resource, 0)}
-        self._exceeded_anywhere = set[str]().union(*self._exceeded.values())
-
-        self.without_allocatable = {node for node in allocatable if not allocatable[node].keys() >= set(CELL_RESOURCES)}
-        self.down = self.without_allocatable | {name_of(item) for item in objects["Node"] if not is_ready(item)}
-        cordoned = {
-            name_of(item) for item in objects["Node"] if item.flag("spec", "unschedulable") or is_terminating(item)
-        }
-        self.closed = self.down | cordoned | {node for node in allocatable if self._is_briefly_overfull(node)}
+        self._find_exceeded_resources()
+        self._classify_nodes(objects["Node"], allocatable)
 
         self._filter_cache: dict[tuple[NodeSet, frozenset[str]], frozenset[str]] = {}
         self._upcoming_room_cache: dict[tuple[Template, NodeSet], str] = {}
@@ -90,28 +80,28 @@ class NodeCapacity:
 
     def would_grow(self, pod: Pod) -> bool:
         """Return whether the pod's replacement would request more of any resource than the pod has now."""
-        return _demand_key(pod) in self._growing
+        return _demand_key(pod) in self._growing_demands
 
     def filter_nodes(self, pod: Pod, allowed: NodeSet) -> NodeSet:
-        """Return those of the `allowed` nodes that are not over capacity in a resource that the pod requests."""
+        """Return the `allowed` nodes that are not over capacity in a resource that the pod requests."""
         if not self._exceeded_anywhere:
             return allowed
-        contested = frozenset(self.demand_of(pod).replacement.keys() & self._exceeded_anywhere)
-        if not contested:
+        scarce_resources = frozenset(self.demand_of(pod).replacement.keys() & self._exceeded_anywhere)
+        if not scarce_resources:
             return allowed
 
-        if (allowed, contested) not in self._filter_cache:
+        if (allowed, scarce_resources) not in self._filter_cache:
             candidates = frozenset(self._allocatable) if allowed is None else allowed
-            overfull = {node for node, exceeded in self._exceeded.items() if exceeded & contested}
-            self._filter_cache[allowed, contested] = candidates - overfull
-        return self._filter_cache[allowed, contested]
+            overfull = {node for node, exceeded in self._exceeded.items() if exceeded & scarce_resources}
+            self._filter_cache[allowed, scarce_resources] = candidates - overfull
+        return self._filter_cache[allowed, scarce_resources]
 
     def node_with_upcoming_room(self, pod: Pod, allowed: NodeSet) -> str:
         """Return an allowed node with room for a pending pod once terminating pods are gone; empty if there is none."""
         key = (pod.template, allowed)
         if key not in self._upcoming_room_cache:
-            candidates = [node for node in self._terminating if allowed is None or node in allowed]
-            fitting = (node for node in candidates if node not in self.closed and self._will_fit(pod, node))
+            candidates = [node for node in self._terminating_usage if allowed is None or node in allowed]
+            fitting = (node for node in candidates if node not in self.closed_nodes and self._will_fit(pod, node))
             self._upcoming_room_cache[key] = next(fitting, "")
         return self._upcoming_room_cache[key]
 
@@ -146,7 +136,7 @@ class NodeCapacity:
                 id=node.name,
                 cells=({resource: capacity[resource] for resource in CELL_RESOURCES},),
                 per_host={resource: capacity[resource] for resource in resources.difference(CELL_RESOURCES)},
-                active=node.name not in self.closed,
+                active=node.name not in self.closed_nodes,
                 rack=node.labels.get(rack_label, f"without {rack_label}: {node.name}"),
                 price=node_price(node.labels, prices),
             )
@@ -154,44 +144,65 @@ class NodeCapacity:
         return pms
 
     def overloads(self, pms: Iterable[PM]) -> Iterator[Overload]:
-        """Generate the resources of which running pods request more than their node has, given `to_pms`'s result."""
+        """Yield each resource that a node's running pods request beyond its capacity. `pms` comes from `to_pms`."""
         for pm in pms:
-            if pm.id in self.down:
+            if pm.id in self.down_nodes:
                 continue
 
             capacity = {**pm.cells[0], **pm.per_host}
-            # Of a resource that is counted twice, the exact count sorts last and replaces the one in MiB.
+            # If a resource is tracked in two units, the exact one sorts last and replaces the one in MiB.
             exceeded = {_plain_name(resource): resource for resource in sorted(self._exceeded[pm.id])}
             for resource in exceeded.values():
-                requested = self._lasting_use(pm.id, resource)
-                offered = self._allocatable[pm.id].get(resource, 0)
-                if requested > offered:
-                    has = amount_text(resource, offered)
-                    description = f"{pm.id} has {has}, its pods request {amount_text(resource, requested)}"
-                    yield Overload(pm.id, resource, capacity[resource] - requested + offered, description)
+                requested = self._lasting_usage(pm.id, resource)
+                allocatable = self._allocatable[pm.id].get(resource, 0)
+                if requested > allocatable:
+                    description = (
+                        f"{pm.id} has {amount_text(resource, allocatable)}, "
+                        f"its pods request {amount_text(resource, requested)}"
+                    )
+                    yield Overload(pm.id, resource, capacity[resource] - requested + allocatable, description)
 
     def _count_usage(self, pods: Sequence[Pod]) -> None:
-        """Sum the requests on each node: of all pods, of terminating ones, and of pending ones nominated for it."""
+        """Sum each node's requests: in total, for terminating pods, and for pending pods nominated to it."""
         self._used = defaultdict[str, Counter[str]](Counter)
-        self._terminating = defaultdict[str, Counter[str]](Counter)
-        self._nominated = defaultdict[str, Counter[str]](Counter)
+        self._terminating_usage = defaultdict[str, Counter[str]](Counter)
+        self._nominated_usage = defaultdict[str, Counter[str]](Counter)
 
         for pod in pods:
             node = pod.node or nominated_node(pod)
             demand = self.demand_of(pod).current
             _add(self._used[node], demand)
             if not pod.node:
-                _add(self._nominated[node], demand)
+                _add(self._nominated_usage[node], demand)
             elif pod.terminating:
-                _add(self._terminating[node], demand)
+                _add(self._terminating_usage[node], demand)
+
+    def _find_exceeded_resources(self) -> None:
+        """Record the resources that are over capacity, per node and cluster-wide."""
+        self._exceeded: dict[str, set[str]] = {}
+        for node, allocatable in self._allocatable.items():
+            used = self._used[node]
+            self._exceeded[node] = {resource for resource in used if used[resource] > allocatable.get(resource, 0)}
+        self._exceeded_anywhere = set[str]().union(*self._exceeded.values())
+
+    def _classify_nodes(self, items: Sequence[Field], allocatable: Mapping[str, Counter[str]]) -> None:
+        """Record which nodes are down or closed."""
+        self.nodes_without_allocatable = {
+            node for node, amounts in allocatable.items() if not amounts.keys() >= set(CELL_RESOURCES)
+        }
+        self.down_nodes = self.nodes_without_allocatable | {name_of(item) for item in items if not is_ready(item)}
+
+        cordoned_nodes = {name_of(item) for item in items if item.flag("spec", "unschedulable") or is_terminating(item)}
+        overfull_nodes = {node for node in allocatable if self._is_briefly_overfull(node)}
+        self.closed_nodes = self.down_nodes | cordoned_nodes | overfull_nodes
 
     def _free(self, node: str, resource: str) -> int:
         return self._allocatable[node].get(resource, 0) - self._used[node][resource]
 
-    def _lasting_use(self, node: str, resource: str) -> int:
-        """Return what the running pods of a node request, without those that are terminating."""
-        terminating = self._terminating[node][resource] if node in self._terminating else 0
-        return self._used[node][resource] - terminating - self._nominated[node][resource]
+    def _lasting_usage(self, node: str, resource: str) -> int:
+        """Return the requests of a node's running pods, excluding terminating pods."""
+        terminating = self._terminating_usage[node][resource] if node in self._terminating_usage else 0
+        return self._used[node][resource] - terminating - self._nominated_usage[node][resource]
 
     def _is_briefly_overfull(self, node: str) -> bool:
         """Return whether only terminating or nominated pods exceed its cpu or memory. That needs time, not a repair."""
@@ -199,11 +210,11 @@ class NodeCapacity:
         if not exceeded:
             return False
         return all(
-            self._lasting_use(node, resource) <= self._allocatable[node].get(resource, 0) for resource in exceeded
+            self._lasting_usage(node, resource) <= self._allocatable[node].get(resource, 0) for resource in exceeded
         )
 
     def _will_fit(self, pod: Pod, node: str) -> bool:
-        released = self._terminating[node]
+        released = self._terminating_usage[node]
         demand = self.demand_of(pod).replacement
         return all(amount <= self._free(node, resource) + released[resource] for resource, amount in demand.items())
 
@@ -226,14 +237,14 @@ def _plain_name(resource: str) -> str:
 
 
 def _volume_limits(csi_node: Field) -> dict[str, int]:
-    """Return the maximum number of volumes of each driver on a node, where there is a limit."""
+    """Return the node's volume limit for each CSI driver that has one."""
     drivers = [driver for driver in csi_node.elements("spec", "drivers") if driver.find("allocatable", "count")]
     return {f"volumes of {driver.name('name')}": driver.count("allocatable", "count") for driver in drivers}
 
 
-def _slots(pod: Pod, volumes: Volumes, volume_resources: Collection[str], counts_pods: bool) -> Counter[str]:
-    """Return what the pod takes of a node's limits on the numbers of pods and of attached volumes."""
-    slots = Counter({"pods": int(counts_pods)})
+def _slots(pod: Pod, volumes: Volumes, volume_resources: Collection[str], has_pod_limits: bool) -> Counter[str]:
+    """Return how much the pod counts towards a node's pod and attached-volume limits."""
+    slots = Counter({"pods": int(has_pod_limits)})
     if volume_resources:
         for driver in volumes.drivers_of(pod):
             resource = f"volumes of {driver}"
@@ -242,18 +253,20 @@ def _slots(pod: Pod, volumes: Volumes, volume_resources: Collection[str], counts
     return slots
 
 
-def _byte_steps(pods: Sequence[Pod], samples: Iterable[Pod], allocatable: Collection[Counter[str]]) -> dict[str, int]:
+def _byte_steps(
+    pods: Sequence[Pod], sample_pods: Iterable[Pod], allocatable: Collection[Counter[str]]
+) -> dict[str, int]:
     """Return the resources that are not requested in whole MiB, each with the largest unit that is exact, in bytes.
 
     If amounts in that unit would exceed `MAX_AMOUNT`, as for requests such as 123456789 in a cluster with large nodes,
     the unit is a coarser power of 2.
 
     Args:
-        samples: one pod for each different demand.
+        sample_pods: one pod for each distinct demand.
         allocatable: the resources of each node, in billionths.
     """
     requested_sizes = defaultdict[str, set[int]](set)
-    for pod in samples:
+    for pod in sample_pods:
         for amounts in requests_of(pod):
             for resource in filter(is_measured_in_bytes, amounts):
                 requested_sizes[resource].add(divide(amounts[resource], BILLION, round_up=True))

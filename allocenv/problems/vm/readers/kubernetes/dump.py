@@ -1,4 +1,4 @@
-"""Loading of Kubernetes objects from the JSON of `kubectl get`, or from the folder of a dump or support bundle."""
+"""Loading of Kubernetes objects from `kubectl get` JSON output, a cluster dump folder or a support bundle."""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -13,7 +13,7 @@ from allocenv.problems.vm.readers.kubernetes.objects import ObjectsByKind, Pod, 
 from allocenv.problems.vm.readers.parsing import Schema, memoized, parse_elements, read_json
 from allocenv.utils.errors import InputError
 
-# Older support bundles hold bare lists without kinds. There, the name of a file or of its folder tells the kind.
+# Older support bundles hold bare lists without kinds. The kind then follows from the file or folder name.
 _KIND_BY_FILE_NAME = {
     "nodes": "Node",
     "pods": "Pod",
@@ -27,11 +27,11 @@ _SKIPPED_NAMES = {"events", "custom-resources"}  # events are large, and custom 
 
 
 def _schema(*whole_members: str, **partial_members: Schema) -> dict[str, Schema]:
-    """Return the schema of an object, of which some members are parsed whole and others in part."""
+    """Return an object schema in which some members are parsed whole and others in part."""
     return {**dict.fromkeys(whole_members), **partial_members}
 
 
-# The fields that are parsed, of all kinds of objects together. A reader sees no field that is not listed here.
+# The fields to parse, for all object kinds together. Fields that are not listed here are invisible to the reader.
 _CONTAINER = _schema("name", "resources", "ports", "restartPolicy")
 _CONTAINER_STATUS = _schema("name", "resources", "allocatedResources")
 _VOLUME = _schema("name", "emptyDir", "hostPath", "ephemeral", "persistentVolumeClaim", *INLINE_CLOUD_DISKS)
@@ -90,10 +90,10 @@ _LIST = _schema("kind", items=[Raw])
 
 
 def load_objects(path: str | Path, content: str | bytes | None = None) -> tuple[ObjectsByKind, list[Pod]]:
-    """Return all objects but pods by their kind, and the pods that have not finished.
+    """Return the non-pod objects grouped by kind, and the unfinished pods.
 
     Args:
-        content: the content of the file, if it has been read already.
+        content: the file's content, if it has already been read.
 
     Raises:
         InputError: a file that is not valid JSON, or a field of the wrong type.
@@ -117,7 +117,7 @@ def load_objects(path: str | Path, content: str | bytes | None = None) -> tuple[
 
 
 def validate_single_cluster(objects: ObjectsByKind, pods: Sequence[Pod]) -> None:
-    """Raise InputError if a pod is there twice, or an object with different uids, as in merged lists of clusters."""
+    """Raise InputError on a duplicate pod or an object with two uids, as when several clusters' lists are merged."""
     id_counts = Counter(pod.id for pod in pods)
     if len(id_counts) < len(pods):
         duplicate, _ = id_counts.most_common(1)[0]
@@ -160,7 +160,7 @@ def _lists_in_folder(folder: Path) -> Iterator[Field]:
 
 
 def _items_of(document: Field) -> Iterator[tuple[str, Field]]:
-    """Generate the kind and the object of each item of a list, and of the lists in it."""
+    """Yield (kind, object) for each item of a list, including nested lists."""
     default_kind = document.text("kind").removesuffix("List")
     for item in parse_elements(document.require("items"), _OBJECT):
         kind = item.text("kind") or default_kind
@@ -202,7 +202,7 @@ def _erase_identity(item: Field, name: str, node: str) -> None:
     volumes = spec.get("volumes")
     if type(volumes) is list:
         for volume in volumes:
-            if type(volume) is dict and len(volume) == 1:  # those of tokens and settings have random names
+            if type(volume) is dict and len(volume) == 1:  # token and config volumes have random names
                 volume["name"] = None
             elif type(volume) is dict and "ephemeral" in volume:  # its claim is named after the pod
                 metadata["name"] = name

@@ -24,7 +24,7 @@ from allocenv.problems.vm.readers.kubernetes.objects import (
 )
 from allocenv.problems.vm.readers.kubernetes.selectors import to_integer
 from allocenv.problems.vm.readers.kubernetes.volumes import Volumes
-from allocenv.problems.vm.readers.pinning import JOB, LOCAL_VOLUME, MEMORY_VOLUME, lifted_reasons
+from allocenv.problems.vm.readers.pinning import JOB, LOCAL_VOLUME, MEMORY_VOLUME, ignored_pin_reasons
 
 # Reasons why pods may not move, worded to follow a count.
 NO_CONTROLLER = "have no controller, and would not be recreated"
@@ -44,7 +44,7 @@ MAX_DELETION_COST_LENGTH = 11  # a sign and the digits of an int32
 
 _DO_NOT_DISRUPT_VALUE = re.compile(r"true|([0-9.]+(h|m|s|ms|us|µs|ns))+")  # true, or a duration
 _CONTROL_PLANE_TAINTS = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
-_REPLACING_CONTROLLERS = {"ReplicaSet", "StatefulSet", "ReplicationController"}  # whatever their pods run
+_REPLACING_CONTROLLERS = {"ReplicaSet", "StatefulSet", "ReplicationController"}  # these always replace a pod
 
 
 @per_template
@@ -76,8 +76,8 @@ def pin_reason(pod: Pod, volumes: Volumes, budgets: Budgets, allow: frozenset[st
     if annotations.get(labels.SAFE_TO_EVICT) != "true":
         reasons.append(_local_data_reason(pod, annotations))
 
-    lifted = lifted_reasons(allow)
-    return next((reason for reason in reasons if reason and reason not in lifted), "")
+    ignored_reasons = ignored_pin_reasons(allow)
+    return next((reason for reason in reasons if reason and reason not in ignored_reasons), "")
 
 
 def eviction_cost(pod: Pod) -> float:
@@ -97,12 +97,12 @@ def eviction_cost(pod: Pod) -> float:
 
 
 def is_virtual_machine(pod: Pod) -> bool:
-    """Return whether the pod runs a virtual machine of KubeVirt."""
+    """Return whether the pod runs a KubeVirt virtual machine."""
     return controller_kinds(pod) == {"VirtualMachineInstance"}
 
 
 def has_gang_field(pod: Pod) -> bool:
-    """Return whether the pod uses the gang scheduling of Kubernetes itself."""
+    """Return whether the pod uses native Kubernetes gang scheduling."""
     return any(pod.spec.find(name) for name in labels.GANG_FIELDS)
 
 
@@ -115,7 +115,7 @@ def is_protected_node(node: Field) -> bool:
 
 
 def behind_unready_pods(pods: Iterable[Pod], is_ready: Callable[[Pod], bool]) -> set[str]:
-    """Return the ids of the pods of StatefulSets that come after one that is not ready.
+    """Return the ids of StatefulSet pods that come after an unready pod in their set.
 
     Such a pod is not replaced, unless its set has the policy `Parallel`, which pods do not show.
     """
@@ -125,11 +125,11 @@ def behind_unready_pods(pods: Iterable[Pod], is_ready: Callable[[Pod], bool]) ->
             set_name, _, ordinal = pod.id.rpartition("-")
             stateful_sets[set_name].append((to_integer(ordinal) or 0, pod))
 
-    blocked: set[str] = set()
+    blocked_ids: set[str] = set()
     for members in stateful_sets.values():
         first_unready = min((ordinal for ordinal, pod in members if not is_ready(pod)), default=inf)
-        blocked.update(pod.id for ordinal, pod in members if ordinal > first_unready)
-    return blocked
+        blocked_ids.update(pod.id for ordinal, pod in members if ordinal > first_unready)
+    return blocked_ids
 
 
 def _forbids_disruption(annotations: Mapping[str, str]) -> bool:
@@ -150,12 +150,12 @@ def _may_be_lost(pod: Pod) -> bool:
 
 def _local_data_reason(pod: Pod, annotations: Mapping[str, str]) -> str:
     """Return which kind of local data the pod would lose; empty if none."""
-    disposable = annotations.get(labels.SAFE_TO_EVICT_VOLUMES, "").split(",")
+    disposable_volumes = annotations.get(labels.SAFE_TO_EVICT_VOLUMES, "").split(",")
 
     reason = ""
     for volume in pod.spec.elements("volumes"):
         name = volume.text("name")
-        if name and name in disposable:
+        if name and name in disposable_volumes:
             continue
 
         if volume.find("emptyDir") and volume.text("emptyDir", "medium") == "Memory":

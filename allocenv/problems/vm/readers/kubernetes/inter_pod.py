@@ -1,4 +1,4 @@
-"""Translation of the rules between pods: host ports, pod affinity and anti-affinity, topology spread.
+"""Translation of inter-pod rules: host ports, pod affinity and anti-affinity, topology spread.
 
 Kubernetes evaluates a pod against the current placement of all others. A `Cluster` can only express nodes closed to a
 VM, and groups with a maximum number of members per host or rack. Rules beyond that are made stricter, never looser, so
@@ -43,26 +43,26 @@ AFFINITY_TARGET = "are needed by the pod affinity of others"
 
 
 class InterPodRules:
-    """The rules between pods, translated to the restrictions of a `Cluster`.
+    """Inter-pod rules, translated to restrictions that a `Cluster` can express.
 
     Attributes:
         restrictions: the result of the translation.
         rack_label: the node label that defines racks.
-        broken: the rules that running pods break now.
+        broken_rules: the rules that running pods break now.
         untranslated_spreads: the constraints that are left to repairs. The caller has to pin the pods that they count.
     """
 
-    def __init__(self, topology: Topology, pinned: Collection[str], background: Collection[str]) -> None:
+    def __init__(self, topology: Topology, pinned_ids: Collection[str], background_ids: Collection[str]) -> None:
         """Translate the rules.
 
         Args:
-            pinned: the ids of running pods that never move.
-            background: those of them that are not VMs of the cluster, so that groups cannot count them.
+            pinned_ids: the ids of running pods that never move.
+            background_ids: the pinned pods that are not modelled as VMs, and so cannot be group members.
         """
-        self.broken: list[PlacementRule] = []
+        self.broken_rules: list[PlacementRule] = []
         self.untranslated_spreads: list[PlacementRule] = []
         self._topology = topology
-        self._background = background
+        self._background_ids = background_ids
         self._node_of = {pod.id: pod.node for pod in topology.pod_by_id.values() if pod.node and not pod.terminating}
 
         self._anti_affinities = topology.pods_by_rule(anti_affinity_terms)
@@ -72,7 +72,7 @@ class InterPodRules:
         host_keys = self._host_keys()
         self.rack_label = self._most_used_key(excluding=host_keys)
         scopes = {self.rack_label: "rack"} | dict.fromkeys(host_keys, "host")
-        self.restrictions = Restrictions(topology, pinned, scopes)
+        self.restrictions = Restrictions(topology, pinned_ids, scopes)
         self._translate()
 
     def _translate(self) -> None:
@@ -117,18 +117,18 @@ class InterPodRules:
     # --- Rules that are broken now ---
 
     def _placement_rule(self, name: str, subjects: Iterable[Pod], matches: Iterable[Pod], key: str) -> PlacementRule:
-        """Return a rule, still without limits, between those of the pods that run on nodes with the topology key."""
+        """Return a rule without neighbour limits for the subjects that run on nodes with the topology key."""
         domain_of = self._topology.domain_map(key)
         vms = tuple(pod.id for pod in subjects if self._node_of.get(pod.id) in domain_of)
         counted = tuple(pod.id for pod in matches if pod.id in self._node_of)
-        daemons = {pod_id: self._node_of[pod_id] for pod_id in (*vms, *counted) if pod_id in self._background}
+        daemons = {pod_id: self._node_of[pod_id] for pod_id in (*vms, *counted) if pod_id in self._background_ids}
         return PlacementRule(name, vms, domain_of, counted, daemon_hosts=daemons)
 
     def _record_if_broken(self, rule: PlacementRule) -> bool:
         """Record the rule if it is broken, and return whether it is."""
         is_broken = bool(rule.violations(self._node_of))
         if is_broken:
-            self.broken.append(rule)
+            self.broken_rules.append(rule)
         return is_broken
 
     def _check_separation(self, name: str, subjects: Iterable[Pod], matches: Iterable[Pod], key: str) -> None:
@@ -217,7 +217,7 @@ class InterPodRules:
 
     def _check_spreads(self) -> set[SpreadConstraint]:
         """Return the constraints that are left to repairs: the broken ones, and others that count the same pods."""
-        repairable = {}
+        repairable_rules = {}
         uneven_pods: set[str] = set()
         for spread, subjects in self._spreads.items():
             matches = self._topology.select(spread.namespace, spread.selector)
@@ -227,12 +227,12 @@ class InterPodRules:
 
             # Pending matches fill the emptiest domains once they run, which needs no eviction.
             if counts_itself and all(pod.node for pod in matches):
-                repairable[spread] = replace(rule, vms=ids_of(pod for pod in subjects if not pod.terminating))
+                repairable_rules[spread] = replace(rule, vms=ids_of(pod for pod in subjects if not pod.terminating))
                 if is_broken:
                     uneven_pods.update(rule.neighbour_vms)
 
         untranslated = {
-            spread: rule for spread, rule in repairable.items() if uneven_pods.intersection(rule.neighbour_vms)
+            spread: rule for spread, rule in repairable_rules.items() if uneven_pods.intersection(rule.neighbour_vms)
         }
         self.untranslated_spreads += untranslated.values()
         self.restrictions.is_tightened |= bool(untranslated)
@@ -277,7 +277,9 @@ class InterPodRules:
         anchored_matches = [pod for pod in matches if restrictions.is_anchored(pod, spread.key)]
         limit = _domain_limit(spread, self._count_by_domain(spread, anchored_matches))
 
-        can_form_group = spread.key in restrictions.scopes and not any(pod.id in self._background for pod in matches)
+        can_form_group = spread.key in restrictions.scopes and not any(
+            pod.id in self._background_ids for pod in matches
+        )
         if not can_form_group or limit < max(counts.values(), default=0):
             self._anchor_spread_matches(spread, matches)
             limit = _domain_limit(spread, counts)

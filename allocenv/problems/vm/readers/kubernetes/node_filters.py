@@ -20,7 +20,7 @@ _VOLUME_ZONE_LABELS = (
 )
 _ZONE_SEPARATOR = "__"  # in the label of a volume that is in several zones
 
-_ARBITRARY_TAINT = Taint("allocenv", "", "NoSchedule")  # one that no pod tolerates by its name
+_ARBITRARY_TAINT = Taint("allocenv", "", "NoSchedule")  # a taint that no pod tolerates by name
 
 
 class _Toleration(NamedTuple):
@@ -50,13 +50,13 @@ class _NodeSelectorTerm(NamedTuple):
 def permitted_nodes(
     spec: Field, volumes: Sequence[Field], nodes: Sequence[Node], *, use_affinity: bool = True, use_taints: bool = True
 ) -> NodeSet:
-    """Return the nodes that the rules of a pod and of its volumes permit; None: all.
+    """Return the nodes that a pod's rules and volumes permit, or None for all nodes.
 
     Args:
-        spec: the `spec` of the pod.
-        volumes: its PersistentVolumes.
+        spec: the pod's `spec`.
+        volumes: the pod's PersistentVolumes.
         use_affinity: whether to apply its node selector and node affinity.
-        use_taints: whether to apply the taints of the nodes.
+        use_taints: whether to apply node taints.
     """
     required_labels = {}
     affinities = []
@@ -96,7 +96,7 @@ def _is_tolerated(taint: Taint, tolerations: Sequence[_Toleration]) -> bool:
 
 
 def _parse_terms(affinity: Field) -> list[_NodeSelectorTerm]:
-    """Return the terms of a required node affinity, of which one has to match."""
+    """Return the terms of a required node affinity. At least one has to match."""
     return [
         _NodeSelectorTerm(parse_requirements(term, "matchExpressions"), parse_requirements(term, "matchFields"))
         for term in affinity.require("nodeSelectorTerms").elements()

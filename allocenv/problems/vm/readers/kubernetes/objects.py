@@ -12,7 +12,7 @@ T = TypeVar("T")
 P = ParamSpec("P")
 
 ObjectsByKind = Mapping[str, Sequence[Field]]  # a kind that the file lacks has an empty list
-NodeSet = frozenset[str] | None  # names of nodes; None: all
+NodeSet = frozenset[str] | None  # node names; None means all nodes
 
 
 def name_of(item: Field) -> str:
@@ -28,7 +28,7 @@ def labels_of(item: Field) -> dict[str, str]:
 
 
 def annotations_of(item: Field) -> dict[str, str]:
-    """Return those annotations of a node or pod that are in `KNOWN_ANNOTATIONS`."""
+    """Return the node's or pod's annotations that are in `KNOWN_ANNOTATIONS`."""
     annotations = item.members("metadata", "annotations")
     return {key: value.text() for key, value in annotations.items() if key in KNOWN_ANNOTATIONS}
 
@@ -79,7 +79,7 @@ def taints_of(node: Field) -> list[Taint]:
 class Template:
     """The part of a pod that its replicas share: everything but its name, its node and whether it is terminating.
 
-    Large clusters have many pods but few templates, so whatever follows from a template is computed once.
+    Large clusters have many pods but few templates, so anything derived from a template is computed only once.
     """
 
     __slots__ = ("cache", "item", "labels", "namespace", "spec")
@@ -149,7 +149,7 @@ def controller_uid(pod: Pod) -> str:
 
 @per_template
 def workload_name(pod: Pod) -> str:
-    """Return the pod's controller as people know it, such as `ReplicaSet shop/web`; empty if it has none."""
+    """Return a readable name for the pod's controller, such as `ReplicaSet shop/web`; empty if it has none."""
     controllers = _controllers(pod)
     if not controllers:
         return ""
@@ -159,7 +159,7 @@ def workload_name(pod: Pod) -> str:
 
 @per_template
 def is_daemon(pod: Pod) -> bool:
-    """Return whether the pod is tied to its node: a static pod or one of a DaemonSet."""
+    """Return whether the pod is tied to its node: a static pod or a DaemonSet pod."""
     owner_kinds = {owner.name("kind") for owner in pod.item.elements("metadata", "ownerReferences")}
     return MIRROR_POD in annotations_of(pod.item) or bool(owner_kinds & {"DaemonSet", "Node"})
 

@@ -1,4 +1,4 @@
-"""Parsing of the rules between pods: affinity terms, topology spread constraints and host ports."""
+"""Parsing of inter-pod rules: affinity terms, topology spread constraints and host ports."""
 
 import json
 from collections.abc import Sequence
@@ -14,7 +14,7 @@ ANY_ADDRESS = "0.0.0.0"
 
 
 class AffinityTerm(NamedTuple):
-    """A term of a pod affinity or anti-affinity: matching pods of some namespaces, compared by one topology key."""
+    """A pod affinity or anti-affinity term: a pod selector, its namespaces and a topology key."""
 
     namespaces: frozenset[str]
     namespace_selector: Selector  # selects further namespaces by their labels; None: no others
@@ -43,7 +43,7 @@ class HostPort(NamedTuple):
 
 
 def parse_affinity_term(term: Field, namespace: str) -> AffinityTerm:
-    """Parse a term of a pod in this namespace. Unless it names other namespaces, it selects pods of the same."""
+    """Parse an affinity term. If it names no namespaces, it applies to the pod's own `namespace`."""
     namespace_selector = term.find("namespaceSelector")
     namespaces = frozenset(term.text_list("namespaces"))
     if not namespaces and namespace_selector is None:
@@ -81,7 +81,7 @@ def host_ports(template: Template) -> set[HostPort]:
 
 
 class SpreadParser:
-    """Parser of hard spread constraints. It filters the nodes only once for all templates with equal rules."""
+    """Parser for hard spread constraints. It filters the nodes only once for all templates with equal rules."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
         self._nodes = nodes

@@ -29,7 +29,7 @@ class _SoftRule(NamedTuple):
 
 
 def scheduling_preferences(topology: Topology) -> Iterator[PlacementRule]:
-    """Generate the soft rules that the pods state."""
+    """Generate the soft rules declared in pod specs."""
     preferred_nodes: dict[Selector, dict[str, str]] = {}
 
     for (kind, term, max_skew), subjects in topology.pods_by_rule(_soft_rules).items():
@@ -55,7 +55,7 @@ def replica_preferences(replicas: Mapping[str, Sequence[str]], nodes: Sequence[N
     """Generate the preferences that no node, and no zone, holds all pods of a workload.
 
     Args:
-        replicas: the ids of the pods of each workload.
+        replicas: the pod ids of each workload.
     """
     hosts = {node.name: node.name for node in nodes}
     zones = {node.name: node.labels.get(ZONE, "") for node in nodes}
@@ -68,7 +68,7 @@ def replica_preferences(replicas: Mapping[str, Sequence[str]], nodes: Sequence[N
 
 
 def _domains_of_all_nodes(topology: Topology, key: str) -> dict[str, str]:
-    """Return the domain of each node, where a node without the key is apart from all others."""
+    """Return the domain of each node, treating a node without the key as its own domain."""
     domain_of = topology.domain_map(key)
     if len(domain_of) == len(topology.nodes):
         return domain_of

@@ -33,7 +33,7 @@ def billionths(quantity: Field) -> int:
     """Return the quantity in billionths of its unit, rounded up.
 
     Raises:
-        InputError: it is no quantity, or a negative one.
+        InputError: the value is not a quantity, or is negative.
     """
     text = str(quantity.value) if type(quantity.value) in (int, float) else quantity.text()
     amount = _parse_quantity(text)

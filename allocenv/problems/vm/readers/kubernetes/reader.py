@@ -1,4 +1,4 @@
-"""Reader of `kubectl get nodes,pods,pvc,pv,pdb,csinodes,storageclasses,namespaces -A -o json`.
+"""Reader for `kubectl get nodes,pods,pvc,pv,pdb,csinodes,storageclasses,namespaces -A -o json`.
 
 A node is a machine with one cell (kubectl shows no NUMA nodes): allocatable cpu and memory. Extended resources (GPUs,
 huge pages, ephemeral storage, the number of pods and of attached volumes) are host-level. Pods of a DaemonSet, static
@@ -59,7 +59,7 @@ NODE_NOT_READY = "run on a node that is not ready"
 NODE_PROTECTED = "run on a node that is marked to stay, or of the control plane"
 RESIZE_PENDING = "wait for a resize that their node cannot grant"
 
-# The check of a plan looks for a note that begins like this.
+# `plan vm --check` looks for a note with this prefix.
 TERMINATING_NOTE = "Pods on nodes to drain are still terminating"
 
 
@@ -77,10 +77,10 @@ def read_kubernetes(
     holds the pending pods.
 
     Args:
-        content: the content of the file, if it has been read already.
-        allow: keys of `ALLOW_SWITCHES`, which let pods move that would otherwise stay.
-        prices: the prices of instance types, or a file with them.
-        drain: nodes that have to be emptied, whatever their annotations say.
+        content: the file's content, if it has already been read.
+        allow: keys of `ALLOW_SWITCHES`, which unpin some pods.
+        prices: instance type prices, or a CSV file with them.
+        drain: the nodes to empty, regardless of their annotations.
 
     Raises:
         InputError: no list of nodes and pods, objects of several clusters, a field of the wrong type, an invalid
@@ -97,7 +97,7 @@ def read_kubernetes(
 
 
 class _Converter:
-    """The objects of a snapshot and their rules, from which a `Cluster` is built."""
+    """Builds a `Cluster` from a snapshot's Kubernetes objects."""
 
     def __init__(
         self, objects: ObjectsByKind, pods: Sequence[Pod], allow: Collection[str], drain: Collection[str]
@@ -105,7 +105,7 @@ class _Converter:
         self.objects = objects
         self.nodes = [parse_node(item) for item in objects["Node"]]
         self.node_names = {node.name for node in self.nodes}
-        self.drained = resolve_machine_names(drain, self.node_names)
+        self.drained_nodes = resolve_machine_names(drain, self.node_names)
 
         # Nodes and pods are listed one after the other, so a pod may be on a node that the file lacks.
         self.pods = [pod for pod in pods if not pod.node or pod.node in self.node_names]
@@ -116,34 +116,34 @@ class _Converter:
         self.budgets = Budgets(objects["PodDisruptionBudget"])
         self.capacity = NodeCapacity(objects, self.pods, self.volumes)
 
-        background = {pod.id for pod in self.pods if pod.node and (pod.terminating or is_daemon(pod))}
-        self.running = [pod for pod in self.pods if pod.node and pod.id not in background]
-        self.pending = [pod for pod in self.pods if not pod.node]
+        background_ids = {pod.id for pod in self.pods if pod.node and (pod.terminating or is_daemon(pod))}
+        self.running_pods = [pod for pod in self.pods if pod.node and pod.id not in background_ids]
+        self.pending_pods = [pod for pod in self.pods if not pod.node]
         self.pin_reasons = self._find_pinned_pods(frozenset(allow))
 
         namespace_labels = {name_of(item): labels_of(item) for item in objects["Namespace"]}
         self.topology = Topology(self.nodes, self.pods, namespace_labels)
-        self.inter_pod = InterPodRules(self.topology, background | self.pin_reasons.keys(), background)
+        self.inter_pod = InterPodRules(self.topology, background_ids | self.pin_reasons.keys(), background_ids)
         self.restrictions = self.inter_pod.restrictions
         self.pin_reasons |= self.restrictions.pin_reasons
-        self.unevenly_spread = {pod_id for rule in self.inter_pod.untranslated_spreads for pod_id in rule.neighbour_vms}
+        self.unevenly_spread_ids = {
+            pod_id for rule in self.inter_pod.untranslated_spreads for pod_id in rule.neighbour_vms
+        }
 
         self._permitted_by_rules: dict[str, NodeSet] = {}
         self._permitted_by_template: dict[Template, NodeSet] = {}
         self._prototypes: dict[tuple[Template, bool], VM] = {}
 
     def to_cluster(self, source: str, prices: Prices | None) -> Cluster:
-        vms = [self._running_vm(pod) for pod in self.running]
-        waiting = [self._pending_vm(pod) for pod in self.pending]
+        vms = [self._running_vm(pod) for pod in self.running_pods]
+        waiting = [self._pending_vm(pod) for pod in self.pending_pods]
         pms = self.capacity.to_pms(self.nodes, vms, self.inter_pod.rack_label, prices or {})
         cluster = build_with_waiting(source, pms, vms, self.restrictions.groups, self.budgets.limits, waiting)
 
         notes = [*self._notes_on_missing_kinds(), *self._notes_on_pending(waiting), *self._other_notes()]
         n_unpriced = cluster.n_pms - int(np.count_nonzero(cluster.price))
         if prices is not None and n_unpriced:
-            notes.append(
-                f"{n_unpriced} of {cluster.n_pms} nodes are of no type in the list of prices: they count as free"
-            )
+            notes.append(f"{n_unpriced} of {cluster.n_pms} nodes are of no type in the price list: they count as free")
 
         replicas = self._replicas()
         return replace(
@@ -152,7 +152,7 @@ class _Converter:
             preferences=(*scheduling_preferences(self.topology), *replica_preferences(replicas, self.nodes)),
             replicas=tuple(replicas.values()),
             overloads=tuple(self.capacity.overloads(pms)),
-            hard_rules=(*self.inter_pod.broken, *self._broken_node_affinities()),
+            hard_rules=(*self.inter_pod.broken_rules, *self._broken_node_affinities()),
             spreads=tuple(self.inter_pod.untranslated_spreads),
             tightened=("simplified spread or affinity rules",) if self.restrictions.is_tightened else (),
             owner_of={pod.id: uid for pod in self.pods if (uid := controller_uid(pod))},
@@ -169,17 +169,17 @@ class _Converter:
         def reason_for(pod: Pod) -> str:
             if reason := eviction.pin_reason(pod, self.volumes, self.budgets, allow):
                 return reason
-            if pod.node in self.capacity.down:
+            if pod.node in self.capacity.down_nodes:
                 return NODE_NOT_READY
-            if pod.node in protected_nodes and pod.node not in self.drained:
+            if pod.node in protected_nodes and pod.node not in self.drained_nodes:
                 return NODE_PROTECTED
-            if not _is_pod_ready(pod) and pod.node not in self.drained:
+            if not _is_pod_ready(pod) and pod.node not in self.drained_nodes:
                 return POD_NOT_READY
             if pod.id in behind_unready:
                 return eviction.BEHIND_UNREADY
             return RESIZE_PENDING if self.capacity.would_grow(pod) else ""
 
-        return {pod.id: reason for pod in self.running if (reason := reason_for(pod))}
+        return {pod.id: reason for pod in self.running_pods if (reason := reason_for(pod))}
 
     def _running_vm(self, pod: Pod) -> VM:
         allowed = self.restrictions.filter_nodes(pod, self._permitted_nodes(pod))
@@ -188,27 +188,29 @@ class _Converter:
             pin_reason = NO_OTHER_NODE
 
         vm = self._to_vm(pod, self.capacity.filter_nodes(pod, allowed), pin_reason)
-        if vm.movable and pod.id in self.unevenly_spread:  # repairs release it, so it keeps its replacement's demand
+        if (
+            vm.movable and pod.id in self.unevenly_spread_ids
+        ):  # repairs release it, so it keeps its replacement's demand
             return replace(vm, movable=False, pin_reason=UNEVEN_SPREAD)
         return vm
 
     def _replicas(self) -> dict[str, tuple[str, ...]]:
         """Return the ids of the running pods of each workload that has several."""
         by_workload = defaultdict[str, list[str]](list)
-        for pod in self.running:
+        for pod in self.running_pods:
             by_workload[workload_name(pod)].append(pod.id)
         return {workload: tuple(pod_ids) for workload, pod_ids in by_workload.items() if workload and len(pod_ids) > 1}
 
     def _broken_node_affinities(self) -> Iterator[PlacementRule]:
-        """Generate a rule for each set of pods with equal node rules that run where these do not permit them."""
+        """Generate a rule for each set of pods that share node rules and run on nodes that violate them."""
         misplaced = defaultdict[str, list[Pod]](list)
-        for pod in self.running:
+        for pod in self.running_pods:
             permitted = self._permitted_nodes(pod)
             if permitted is not None and pod.node not in permitted:
                 misplaced[_node_rules_key(pod, self.volumes)].append(pod)
 
         for pods in misplaced.values():
-            # Taints do not count: they keep only new pods off.
+            # Taints do not count: they only keep new pods off.
             matching = permitted_nodes(pods[0].spec, (), self.nodes, use_taints=False)
             if matching is not None:
                 yield only_on("nodeSelector or node affinity", [pod.id for pod in pods], matching)
@@ -262,7 +264,7 @@ class _Converter:
         )
 
     def _prototype(self, pod: Pod, movable: bool) -> VM:
-        """Return a VM with what all replicas share. A movable pod has the demand of its replacement."""
+        """Return a VM with the fields that all replicas share. A movable pod has the demand of its replacement."""
         requests = self.capacity.demand_of(pod)
         demand = requests.replacement if movable else requests.current
         budgets = [] if eviction.is_virtual_machine(pod) else self.budgets.budgets_of(pod)
@@ -279,14 +281,14 @@ class _Converter:
     # --- Notes for the operator ---
 
     def _notes_on_missing_kinds(self) -> Iterator[str]:
-        samples = {pod.template: pod for pod in self.pods}.values()
-        claims = [claim for pod in samples for claim in self.volumes.claims_of(pod)]
+        sample_pods = {pod.template: pod for pod in self.pods}.values()
+        claims = [claim for pod in sample_pods for claim in self.volumes.claims_of(pod)]
         lacks_volumes = any(claim.volume is None for claim in claims)
 
         is_missing = {
             "pvc": lacks_volumes and not self.objects["PersistentVolumeClaim"],
             "pv": lacks_volumes and not self.objects["PersistentVolume"],
-            "pods of kube-system": not any(pod.namespace == "kube-system" for pod in samples),
+            "pods of kube-system": not any(pod.namespace == "kube-system" for pod in sample_pods),
             "pdb": not self.objects["PodDisruptionBudget"],
             "csinodes": claims and not self.objects["CSINode"],
         }
@@ -294,21 +296,26 @@ class _Converter:
             yield f"The file shows no {', '.join(missing)}. If the cluster has some: kubectl get {KINDS} -A -o json"
 
     def _notes_on_pending(self, waiting: Sequence[Waiting]) -> Iterator[str]:
-        placeable = {pod: entry.vm for pod, entry in zip(self.pending, waiting, strict=True) if not entry.reason}
+        placeable_vms = {
+            pod: entry.vm for pod, entry in zip(self.pending_pods, waiting, strict=True) if not entry.reason
+        }
 
-        upcoming = []
-        for pod, vm in placeable.items():
+        upcoming_placements = []
+        for pod, vm in placeable_vms.items():
             if node := self.capacity.node_with_upcoming_room(pod, vm.may_run_on):
-                upcoming.append(f"{pod.id} (on {node})")
-        if upcoming:
-            yield f"Pods that are being deleted may soon leave room for {short_list(upcoming)}: no move may be needed."
+                upcoming_placements.append(f"{pod.id} (on {node})")
+        if upcoming_placements:
+            names = short_list(upcoming_placements)
+            yield f"Pods that are being deleted may soon leave room for {names}: no move may be needed."
 
-        if len(placeable) > 1 and (unsteerable := [pod.id for pod in placeable if tolerates_all_taints(pod)]):
-            names = short_list(unsteerable)
+        if len(placeable_vms) > 1 and (
+            unsteerable_ids := [pod.id for pod in placeable_vms if tolerates_all_taints(pod)]
+        ):
+            names = short_list(unsteerable_ids)
             yield f"Pending pods that tolerate every taint may take room that is meant for others: {names}."
 
     def _other_notes(self) -> Iterator[str]:
-        if terminating := [pod.id for pod in self.pods if pod.terminating and pod.node in self.drained]:
+        if terminating := [pod.id for pod in self.pods if pod.terminating and pod.node in self.drained_nodes]:
             yield f"{TERMINATING_NOTE}: {short_list(terminating)}."
 
         if self.orphans:
@@ -319,9 +326,9 @@ class _Converter:
                 f"the file does not show their nodes ({unknown_nodes})."
             )
 
-        if self.capacity.without_allocatable:
-            names = short_list(sorted(self.capacity.without_allocatable))
-            yield f"Nodes without allocatable cpu and memory take and give no pods: {names}."
+        if self.capacity.nodes_without_allocatable:
+            names = short_list(sorted(self.capacity.nodes_without_allocatable))
+            yield f"Nodes without allocatable cpu and memory neither receive nor give up pods: {names}."
 
         if self.objects["NodeMetrics"] or self.objects["PodMetrics"]:
             yield "NodeMetrics and PodMetrics are not used: plans go by requests, as the scheduler does."
@@ -373,7 +380,7 @@ def _unschedulable_reason(pod: Pod) -> str:
 
 
 def _no_node_reason(pod: Pod, permitted: NodeSet) -> str:
-    """Return which of its own rules leave a pod no node; empty if they leave one."""
+    """Return why the pod's own rules permit no node; empty if they permit one."""
     if permitted is None or permitted:
         return ""
 

@@ -1,7 +1,7 @@
 """The restrictions that a `Cluster` can express, to which `inter_pod.py` translates the rules between pods.
 
-A pod can be pinned, confined to some nodes, or barred from some. Pods can form a group, of which a host or a rack holds
-a limited number. A pod is *anchored* in a topology domain if it can never leave it.
+A pod can be pinned, confined to some nodes, or barred from some. Pods can form a group with a limit on members per host
+or rack. A pod is *anchored* in a topology domain if it can never leave it.
 """
 
 from collections import defaultdict
@@ -12,7 +12,7 @@ from allocenv.problems.vm.cluster import Group
 from allocenv.problems.vm.readers.kubernetes.objects import NodeSet, Pod
 from allocenv.problems.vm.readers.kubernetes.topology import Topology
 
-MAX_PAIRS = 64  # of conflicting pods; more of them form one group, which is stricter
+MAX_PAIRS = 64  # with more conflicting pod pairs, all the pods form one group, which is stricter
 
 UNSUPPORTED_KEY = "are under anti-affinity over a label that the plan cannot follow"
 
@@ -22,14 +22,14 @@ class Restrictions:
 
     Attributes:
         scopes: the topology keys that groups can follow, each with "host" or "rack".
-        groups: pods of which a host or rack may hold a limited number.
+        groups: sets of pods with a limit on members per host or rack.
         pin_reasons: the running pods that were pinned, with the reason.
         pending_reasons: the pending pods that no node can accept, with the reason.
-        is_tightened: whether they may forbid a move that Kubernetes allows.
+        is_tightened: whether the restrictions may forbid a move that Kubernetes allows.
     """
 
-    def __init__(self, topology: Topology, pinned: Collection[str], scopes: Mapping[str, str]) -> None:
-        """Start without restrictions, except that the pods `pinned` never move."""
+    def __init__(self, topology: Topology, pinned_ids: Collection[str], scopes: Mapping[str, str]) -> None:
+        """Start without restrictions, except that the pods in `pinned_ids` never move."""
         self.scopes = scopes
         self.groups: list[Group] = []
         self.pin_reasons: dict[str, str] = {}
@@ -37,13 +37,13 @@ class Restrictions:
         self.is_tightened = False
 
         self._topology = topology
-        self._pinned = set(pinned)
+        self._pinned_ids = set(pinned_ids)
         self._anchored_keys = defaultdict[str, set[str]](set)  # pod -> keys whose domains it never leaves
         self._confined_to: dict[str, set[str]] = {}  # pod -> nodes; pods may share a set
         self._barred_from = defaultdict[str, set[str]](set)  # pod -> nodes
 
     def filter_nodes(self, pod: Pod, allowed: NodeSet) -> NodeSet:
-        """Return those of the `allowed` nodes that the restrictions leave to the pod."""
+        """Return the `allowed` nodes that the restrictions permit for the pod."""
         confined_to = self._confined_to.get(pod.id)
         barred_from = self._barred_from.get(pod.id)
         if confined_to is None and not barred_from:
@@ -55,11 +55,11 @@ class Restrictions:
         return nodes - barred_from if barred_from else nodes
 
     def can_move(self, pod: Pod) -> bool:
-        return pod.id not in self._pinned
+        return pod.id not in self._pinned_ids
 
     def is_anchored(self, pod: Pod, key: str) -> bool:
         """Return whether the pod runs, and never leaves its domain of the key."""
-        return bool(pod.node) and (pod.id in self._pinned or key in self._anchored_keys[pod.id])
+        return bool(pod.node) and (pod.id in self._pinned_ids or key in self._anchored_keys[pod.id])
 
     def confine(self, pod: Pod, nodes: set[str]) -> None:
         """Let the pod go to these nodes only."""
@@ -110,23 +110,23 @@ class Restrictions:
             self.freeze(self._topology.pod_by_id[pod_id], UNSUPPORTED_KEY, pending_reason)
 
     def _pin(self, pod: Pod, reason: str) -> None:
-        self._pinned.add(pod.id)
+        self._pinned_ids.add(pod.id)
         self.pin_reasons[pod.id] = reason
 
     def _bar_from_anchors(self, residents: Sequence[Pod], rivals: Sequence[Pod], key: str) -> None:
         """Bar each rival from the domains in which a resident other than itself is anchored."""
         topology = self._topology
-        present = defaultdict[str, set[str]](set)  # domain -> residents
-        anchored = defaultdict[str, list[str]](list)
+        residents_by_domain = defaultdict[str, set[str]](set)
+        anchors_by_domain = defaultdict[str, list[str]](list)
         for pod in residents:
             domain = topology.domain_of(pod, key)
             if domain is not None:
-                present[domain].add(pod.id)
+                residents_by_domain[domain].add(pod.id)
                 if self.is_anchored(pod, key):
-                    anchored[domain].append(pod.id)
+                    anchors_by_domain[domain].append(pod.id)
 
-        occupied_nodes = set[str]().union(*(topology.nodes_in(key, domain) for domain in anchored))
-        sole_anchors = {pod_ids[0] for pod_ids in anchored.values() if len(pod_ids) == 1}
+        occupied_nodes = set[str]().union(*(topology.nodes_in(key, domain) for domain in anchors_by_domain))
+        sole_anchors = {pod_ids[0] for pod_ids in anchors_by_domain.values() if len(pod_ids) == 1}
 
         for pod in filter(self.can_move, rivals):
             domain = topology.domain_of(pod, key)
@@ -136,7 +136,7 @@ class Restrictions:
                 self._barred_from[pod.id] |= occupied_nodes
 
             # Where the rule is broken already, the pod could not start again within its own domain.
-            if domain is not None and self.is_anchored(pod, key) and present[domain] - {pod.id}:
+            if domain is not None and self.is_anchored(pod, key) and residents_by_domain[domain] - {pod.id}:
                 self._barred_from[pod.id] |= topology.nodes_in(key, domain)
 
     def _add_groups(self, left: Sequence[str], right: Sequence[str], scope: str, rule_name: str) -> None:

@@ -56,7 +56,7 @@ def parse_requirements(parent: Field, key: str) -> list[Requirement]:
 
 
 def to_integer(text: str | None) -> int | None:
-    """Return the integer that the text spells, or None."""
+    """Parse an integer; return None if the text is not one."""
     if text is None or len(text) > MAX_INTEGER_LENGTH:
         return None
     return int(text) if text.isascii() and text.removeprefix("-").isdecimal() else None

@@ -1,6 +1,6 @@
 """Lookup of pods by their labels, and of nodes by their topology domain.
 
-A *topology key* is a label of nodes, such as the zone. The nodes with the same value form a *domain*.
+A *topology key* is a node label, such as the zone. The nodes with the same value form a *domain*.
 """
 
 from collections import defaultdict
@@ -13,7 +13,7 @@ from allocenv.problems.vm.readers.kubernetes.selectors import Selector, selects
 
 Rule = TypeVar("Rule")
 
-NODE_KEY = ""  # in place of a topology key: each node is a domain of its own
+NODE_KEY = ""  # a pseudo topology key under which each node is its own domain
 
 
 class Topology:
@@ -44,7 +44,7 @@ class Topology:
     # --- Pods ---
 
     def pods_by_rule(self, rules_of: Callable[[Template], Iterable[Rule]]) -> dict[Rule, list[Pod]]:
-        """Return each different rule that `rules_of` finds in any template, with the pods that have it."""
+        """Return each distinct rule that `rules_of` finds in any template, with the pods that have it."""
         subjects = defaultdict[Rule, list[Pod]](list)
         for template, replicas in self._by_template.items():
             for rule in dict.fromkeys(rules_of(template)):

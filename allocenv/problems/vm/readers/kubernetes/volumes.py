@@ -101,7 +101,7 @@ class Volumes:
         return ""
 
     def filter_nodes(self, pod: Pod, nodes: Sequence[Node], allowed: NodeSet) -> NodeSet:
-        """Return those of the `allowed` nodes where the missing volumes of a pending pod can be provisioned."""
+        """Return the `allowed` nodes where the missing volumes of a pending pod can be provisioned."""
         for storage_class in self._storage_classes_of(pod):
             topologies = [_parse_topology(entry) for entry in storage_class.elements("allowedTopologies")]
             if not topologies:

@@ -394,7 +394,7 @@ def test_nodes_and_pods_that_come_or_go_while_they_are_listed_do_not_matter() ->
     assert cluster.capacity[:, 0].tolist() == [8000, 16384, 10]
     assert cluster.pin_reasons["d/r"] == "run on a node that is not ready"
     assert any(note.startswith("1 of 3 pods are left out") and "(gone)" in note for note in cluster.notes)
-    assert "Nodes without allocatable cpu and memory take and give no pods: new." in cluster.notes
+    assert "Nodes without allocatable cpu and memory neither receive nor give up pods: new." in cluster.notes
     assert not read(new).active.any()
 
 
