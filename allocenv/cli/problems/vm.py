@@ -31,10 +31,18 @@ STYLES_HELP = "kubectl, koordinator, virtctl, openstack or proxmox"
 ALLOW_HELP = (
     "memory-volumes, local-volumes, jobs, offline (VMs that cannot migrate live) or replicas-together (on one node)"
 )
-CHECK_OPTIONS = {"input", "check", "repair", "allow", "format", "overcommit", "export"}  # those that apply with --check
+CHECK_OPTIONS = {
+    "input",
+    "check",
+    "repair",
+    "allow",
+    "format",
+    "overcommit",
+    "export",
+}  # the options valid with --check
 DEFAULT_OUT = Path("out/plan")
 
-MIN_SEARCH_SHARE = 0.3  # of the time limit, however long reading takes
+MIN_SEARCH_FRACTION = 0.3  # the search gets at least this fraction of the time limit, however long reading takes
 LARGE_SNAPSHOT_BYTES = 30_000_000
 
 
@@ -57,7 +65,7 @@ def plan_command(
     input: Annotated[
         Path,
         typer.Option(
-            help="Cluster snapshot: JSON of kubectl, openstack or pvesh, RVTools, CSV tables, ByteDance or OpenB."
+            help="Cluster snapshot: kubectl, openstack or pvesh JSON, RVTools, CSV tables, ByteDance or OpenB."
         ),
     ],
     max_moves: Annotated[int, typer.Option(min=1, help="Maximum number of migrations.")] = 50,
@@ -74,7 +82,7 @@ def plan_command(
         float | None,
         typer.Option(
             help="Reach this objective value with as few migrations as possible, instead of the lowest value. For "
-            "empty: the share (0.3) or number (4) of machines to empty."
+            "empty: the fraction (0.3) or number (4) of machines to empty."
         ),
     ] = None,
     room: Annotated[
@@ -84,8 +92,8 @@ def plan_command(
     drain: Annotated[
         list[str] | None,
         typer.Option(
-            help="Machine that has to be emptied, for maintenance. Repeatable. All its VMs leave; --max-moves then "
-            "limits the migrations of others, which make room."
+            help="Machine to empty for maintenance. Repeatable. All its VMs leave; --max-moves then "
+            "limits the other migrations, which make room."
         ),
     ] = None,
     avoid: Annotated[list[str] | None, typer.Option(help="Machine that receives no VMs. Repeatable.")] = None,
@@ -109,8 +117,8 @@ def plan_command(
         typer.Option(
             min=1,
             max=1000,
-            help="vCPUs per core that a virtualisation host may sell (default: 1; Proxmox, VMware: as "
-            "the fullest of its cluster, or as --drain needs).",
+            help="Maximum vCPUs per physical core (default: 1; for Proxmox and VMware, the ratio of the cluster's "
+            "fullest host, or what --drain needs).",
         ),
     ] = None,
     out: Annotated[
@@ -126,15 +134,16 @@ def plan_command(
     check: Annotated[
         Path | None,
         typer.Option(
-            help="Make no plan, but replay this one (plan.json or its folder) on the snapshot, and report which moves "
-            "are done and which still hold. The exit status is 1 if a move fails, 3 if a machine to empty keeps VMs."
+            help="Instead of planning, replay this plan (plan.json or its folder) on the snapshot and report which "
+            "moves are done and which still hold. The exit status is 1 if a move fails, 3 if a machine to empty keeps "
+            "VMs."
         ),
     ] = None,
     repair: Annotated[
         Path | None,
         typer.Option(
-            help="With --check: write the moves that still hold as a new plan, with moves for what else is on machines "
-            "to drain; with --export also its commands."
+            help="With --check: folder for a new plan with the moves that still hold, plus moves for any other VMs on "
+            "drained machines. With --export, its commands are written too."
         ),
     ] = None,
 ) -> None:
@@ -154,9 +163,9 @@ def plan_command(
     if repair is not None:
         raise ValueError("--repair: expected --check with the plan to repair.")
     objectives = {"--drain": drain, "--room": room, "--objective": objective, "--goal": goal}
-    given = [name for name, value in objectives.items() if value not in (None, [])]
-    if (drain or room) and len(given) > 1:
-        raise ValueError(f"{given[0]} is an objective of its own: leave out {' and '.join(given[1:])}.")
+    given_flags = [name for name, value in objectives.items() if value not in (None, [])]
+    if (drain or room) and len(given_flags) > 1:
+        raise ValueError(f"{given_flags[0]} is an objective of its own: leave out {' and '.join(given_flags[1:])}.")
 
     is_complete = run_plan(
         input,
@@ -225,7 +234,7 @@ def run_plan(
 
     # The limit is for the whole command.
     console = report_console()
-    search_seconds = max(time_limit - reading_seconds, MIN_SEARCH_SHARE * time_limit)
+    search_seconds = max(time_limit - reading_seconds, MIN_SEARCH_FRACTION * time_limit)
     planned = _plan_with_progress(console, snapshot, search_seconds, drain_pms, learned, options)
     planned = planned._replace(document=replace(planned.document, allow=tuple(allow)))
 
@@ -233,7 +242,7 @@ def run_plan(
     if planned.document.tightened:
         rules = "; ".join(planned.document.tightened)
         warnings.append(f"Planned more strictly than the cluster's own rules demand: {rules}.")
-    if reading_seconds > (1 - MIN_SEARCH_SHARE) * time_limit:
+    if reading_seconds > (1 - MIN_SEARCH_FRACTION) * time_limit:
         warnings.append(
             f"Reading took {reading_seconds:.1f} s, so the search had only {search_seconds:.1f} s: "
             "a longer --time may find more."
@@ -259,7 +268,7 @@ def _read_snapshot(
     overcommit: float | None,
     drain_pms: Sequence[str],
 ) -> Cluster:
-    """Read a snapshot; a large one on another core, while this one imports what planning and drawing need."""
+    """Read a snapshot. A large one is read in the background while the planning and drawing modules are imported."""
     from allocenv.problems.vm.readers.registry import read_cluster
 
     def read() -> Cluster:
@@ -319,7 +328,7 @@ def _print_report(
 ) -> None:
     from allocenv.problems.vm.plan import report
     from allocenv.problems.vm.plan.outputs import reported_cluster
-    from allocenv.problems.vm.plan.summary import missed_goal, summary_line
+    from allocenv.problems.vm.plan.summary import missed_goal_text, summary_line
 
     plan = planned.document
     cluster = reported_cluster(planned)
@@ -330,8 +339,8 @@ def _print_report(
         console.print(report.plan_table(plan))
 
     lines = report.remarks(plan)
-    if missed := missed_goal(planned):
-        lines.append(missed)
+    if goal_message := missed_goal_text(planned):
+        lines.append(goal_message)
     lines.append(summary_line(planned))
     lines.append(f"Written: {', '.join(str(path) for path in paths)}")
     report.print_lines(console, lines)

@@ -29,17 +29,19 @@ def make_plan(
     wave_cap: int = WAVE_CAP,
     host_cap: int = HOST_CAP,
     drain: Collection[str] = (),
-    repairs: Mapping[int, str] | None = None,
+    repair_reasons: Mapping[int, str] | None = None,
 ) -> Plan:
     """Replay the transfers, and return them as a plan with gains, reasons and waves.
 
     Args:
-        transfers: in the order of the plan. One that takes a pending VM off its placeholder machine is not a move but
-            an entry in `Plan.pending`. These must come last.
-        bound: a lower bound of the objective, if one is known.
-        found_by: the name of the solver.
-        drain: the machines that have to be emptied.
-        repairs: the reason of each VM that moves to repair a rule.
+        transfers: the transfers in plan order. A transfer that takes a pending VM off its placeholder machine becomes
+            an entry in `Plan.pending` rather than a move. Such transfers must come last.
+        bound: a lower bound on the objective, if one is known.
+        found_by: the solver's name.
+        wave_cap: the maximum number of concurrent moves.
+        host_cap: the maximum number of concurrent moves into and out of one host.
+        drain: the machines to empty.
+        repair_reasons: the reason for each repair move, by VM index.
 
     Raises:
         ValueError: a transfer that is not legal when its turn comes.
@@ -60,14 +62,14 @@ def make_plan(
     if any(is_placeholder(cluster, effect.source) for effect in effects[:n_moves]):
         raise ValueError("Expected pending VMs to be placed after all moves.")
 
-    reasons = explain_moves(cluster, rules, effects, drain, repairs or {})
+    reasons = explain_moves(cluster, rules, effects, drain, repair_reasons or {})
     waves = assign_waves(cluster, rules, transfers[:n_moves], wave_cap, host_cap)
     moves = tuple(_to_move(cluster, effects[i], i + 1, reasons[i], waves[i]) for i in range(n_moves))
-    placed = tuple(_to_pending(cluster, effect, has_moves=n_moves > 0) for effect in effects[n_moves:])
+    placed_vms = tuple(_to_pending(cluster, effect, has_moves=n_moves > 0) for effect in effects[n_moves:])
 
     # With pending VMs, the curve counts them rather than their weights. They start once all moves are made.
     if n_pending := int(placeholder_mask(cluster)[cluster.bin_of].sum()):
-        curve = [float(n_pending)] * n_moves + [float(n_pending - len(placed))]
+        curve = [float(n_pending)] * n_moves + [float(n_pending - len(placed_vms))]
 
     return Plan(
         source=cluster.source,
@@ -80,7 +82,7 @@ def make_plan(
         host_cap=host_cap,
         emptied=_emptied_machines(placement),
         pinned=dict(Counter(cluster.pin_reasons.values())),
-        pending=placed,
+        pending=placed_vms,
         known=_pods_by_controller(cluster, moves),
         price=tuple(prices[: n_moves + 1]) if len(cluster.price) else (),
         overcommit=cluster.overcommit,
@@ -130,7 +132,7 @@ def _emptied_machines(final: Placement) -> tuple[str, ...]:
 
 
 def _pods_by_controller(cluster: Cluster, moves: Sequence[Move]) -> dict[str, tuple[str, ...]]:
-    """Return all pods of each controller that has a moving pod. A later check takes any other pod for a replacement."""
+    """Return the pods of each controller with a moving pod. `--check` treats any unlisted pod as a replacement."""
     pods: dict[str, list[str]] = {cluster.owner_of[move.vm]: [] for move in moves if move.vm in cluster.owner_of}
     for pod, controller in cluster.owner_of.items():
         if controller in pods:

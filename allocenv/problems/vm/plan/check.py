@@ -1,4 +1,4 @@
-"""The replay of a plan on a newer snapshot: which moves are done, which still hold, and what is left to do."""
+"""Replaying a plan on a newer snapshot to find which moves are done, which still hold, and what is left to do."""
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -29,7 +29,7 @@ from allocenv.problems.vm.scenarios import close_machines, evacuate, prepare_for
 from allocenv.problems.vm.text import cells_text, singular
 from allocenv.utils.errors import InputError
 
-# Statuses of a move, besides those of `placement.py`.
+# Move statuses, in addition to those in `placement.py`.
 DONE = "done"
 VM_GONE = "VM gone"
 VM_ELSEWHERE = "VM elsewhere"
@@ -62,16 +62,17 @@ class MoveCheck(NamedTuple):
 def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[list[MoveCheck], Plan]:
     """Replay the plan on a newer snapshot.
 
-    A move counts as done if its VM is at the planned place, or if a new pod of the same controller is there instead (an
-    evicted pod comes back under a new name). A move is skipped if its VM is gone, is not at the planned source, or
-    takes a different number of cells than planned; if the destination is gone or inactive; or if the move is illegal
-    when its turn comes. It is no longer needed if its VM was deleted, or has left a machine that is to be emptied.
+    - A move is done if its VM is at the planned target, or if a new pod from the same controller is there instead (an
+      evicted pod comes back under a new name).
+    - It is no longer needed if its VM was deleted or has already left the machine being drained.
+    - It fails if its VM is missing, is not at the planned source or needs a different number of cells; if the target is
+      missing or inactive; or if the move is illegal when its turn comes.
 
     Args:
-        seconds: if positive, search so long for moves of whatever else is on the machines to drain.
+        seconds: the time limit for planning extra moves for VMs left on drained machines; 0 skips that search.
 
     Returns:
-        The result for each move, and a plan of the moves that are left and still help.
+        The result for each move, and a plan with the remaining moves that are still useful.
 
     Raises:
         InputError: the objective of the plan does not apply to this cluster.
@@ -82,11 +83,11 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
     still_pending = replay.place_pending_vms()
 
     legal_moves = {replay.cluster.vm_index[check.move.vm]: check.move for check in checks if check.legal}
-    repairs = {}
+    repair_reasons = {}
     if find_violations(replay.placement):
-        repairs = {vm: move.reason for vm, move in legal_moves.items() if move.reason.startswith(REPAIR_PREFIX)}
+        repair_reasons = {vm: move.reason for vm, move in legal_moves.items() if move.reason.startswith(REPAIR_PREFIX)}
 
-    transfers = replay.useful_transfers(legal_moves, repairs)
+    transfers = replay.useful_transfers(legal_moves, repair_reasons)
     if seconds and plan.drain:
         transfers += plan_snapshot(snapshot.after_moves(transfers), seconds=seconds, drain_pms=list(plan.drain)).moves
 
@@ -99,7 +100,7 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
         wave_cap=plan.wave_cap,
         host_cap=plan.host_cap,
         drain=plan.drain,
-        repairs=repairs,
+        repair_reasons=repair_reasons,
     )
     default_reason = "found no room elsewhere in time" if seconds else "is not moved by the plan"
     remainder = replace(
@@ -114,7 +115,7 @@ def check_plan(plan: Plan, snapshot: Cluster, seconds: float = 0.0) -> tuple[lis
 
 
 def vm_locations(snapshot: Cluster) -> dict[str, str]:
-    """Return the machine of each VM, by their ids; `NO_MACHINE` for a pending VM."""
+    """Map each VM id to its machine id, or to `NO_MACHINE` if the VM is pending."""
     return snapshot.machines_by_vm(snapshot.bin_of) | {entry.vm.id: NO_MACHINE for entry in snapshot.waiting}
 
 
@@ -185,19 +186,19 @@ class _Replay:
                 still_pending.append(replace(entry, pm=None, reason=obstacle.detail))
         return still_pending
 
-    def useful_transfers(self, legal_moves: Mapping[int, Move], repairs: Mapping[int, str]) -> list[Transfer]:
+    def useful_transfers(self, legal_moves: Mapping[int, Move], repair_reasons: Mapping[int, str]) -> list[Transfer]:
         """Return the transfers made, without those that no longer help.
 
         Args:
-            legal_moves: the moves that were made, by VM.
-            repairs: those that repair a rule, by VM.
+            legal_moves: the replayed moves, by VM index.
+            repair_reasons: the reason for each repair move, by VM index.
         """
-        # The objective sees neither repairs, nor that a large machine is emptied into a small one.
+        # The objective does not reward repairs or emptying a large machine into a small one, so keep those moves.
         emptied = set()
         if self.rules.empty_weight:
             present = [name for name in self.plan.emptied if name in self.pm_index]
             emptied = {name for name in present if self.placement.n_held[self.pm_index[name]] == 0}
-        keep = {*repairs, *(vm for vm, move in legal_moves.items() if move.from_pm in emptied)}
+        keep = {*repair_reasons, *(vm for vm, move in legal_moves.items() if move.from_pm in emptied)}
 
         # Leaving a machine to drain is useful in itself, and so is making room for those that leave.
         cluster = self.cluster
@@ -272,7 +273,7 @@ class _Replay:
 
 
 def _compile_objective(cluster: Cluster, text: str) -> Rules:
-    """Return the rules of an objective. Those of `pending` are empty if no VM is pending any more."""
+    """Compile an objective. `pending` compiles to an empty objective if no VM is pending any more."""
     objective = Objective.parse(text)
     if objective.pending and not any(name.startswith(PLACEHOLDER_RESOURCE) for name in cluster.host_resources):
         objective = Objective(())
@@ -280,9 +281,9 @@ def _compile_objective(cluster: Cluster, text: str) -> Rules:
 
 
 def _match_replacements(plan: Plan, snapshot: Cluster, locations: Mapping[str, str]) -> dict[str, str]:
-    """Return, for each pod of the plan that is gone, a pod that the same controller has created since.
+    """Match each planned pod that has disappeared to a new pod from the same controller.
 
-    Kubernetes does not record which pod replaces which, so those on planned targets are matched first.
+    Kubernetes does not record which pod replaces which, so pods on planned targets are matched first.
     """
     old_controllers = {pod: controller for controller, pods in plan.known.items() for pod in pods}
     new_pods = defaultdict[str, list[str]](list)  # by controller

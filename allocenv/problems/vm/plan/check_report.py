@@ -24,8 +24,8 @@ REPLANNING_SECONDS = 5.0  # for the moves of VMs that the plan leaves on machine
 
 def run_check(
     plan_file: Path,
-    input: Path,
-    repair: Path | None = None,
+    snapshot_path: Path,
+    repair_folder: Path | None = None,
     format: str | None = None,
     allow: tuple[str, ...] = (),
     overcommit: float | None = None,
@@ -34,26 +34,27 @@ def run_check(
     """Replay a plan on a snapshot, print a report, and return the exit status.
 
     Args:
-        input: the newer snapshot. `format`, `allow` and `overcommit` are as for `read_cluster`; those with which the
-            plan was made still apply.
-        repair: a folder for what is left of the plan, with further moves for VMs that stay on machines to drain.
-        export: a style of migration commands to write there too.
+        plan_file: `plan.json` or its folder.
+        snapshot_path: the newer snapshot. `format`, `allow` and `overcommit` are passed to `read_cluster`; the options
+            that the plan was made with still apply.
+        repair_folder: where to write the rest of the plan, with extra moves for VMs left on drained machines.
+        export: the style of migration commands to write to `repair_folder`, if any.
 
     Returns:
         1 if a move fails; 3 if a machine to empty keeps VMs, or the requested room is not there; otherwise 0.
     """
-    if export is not None and repair is None:
+    if export is not None and repair_folder is None:
         raise ValueError("--export with --check: expected --repair beside it.")
 
     plan = read_plan(plan_file)
     plan = replace(plan, allow=tuple(dict.fromkeys((*plan.allow, *allow))))
-    snapshot = _read_snapshot(plan, input, format, overcommit)
+    snapshot = _read_snapshot(plan, snapshot_path, format, overcommit)
     if export is not None:
         validate_style(export, snapshot.format)
     _validate_same_cluster(plan, snapshot)
 
     checks, remainder = check_plan(plan, snapshot)
-    checks = _mark_useless(checks, remainder)
+    checks = _mark_unneeded(checks, remainder)
     remaining = remainder.drain or _remaining_on_emptied(plan, remainder, snapshot)
     remark_lines = _remarks(remainder, checks, remaining)
     terminating_notes = [note for note in snapshot.notes if note.startswith(TERMINATING_NOTE)]
@@ -63,12 +64,12 @@ def run_check(
     print_lines(console, _move_lines(checks))
     print_lines(console, [_summary(plan, remainder, checks, snapshot), *remark_lines, *terminating_notes])
 
-    if repair is not None:
+    if repair_folder is not None:
         if any(remainder.drain.values()):
-            _, extended = check_plan(plan, snapshot, REPLANNING_SECONDS)
-            print_lines(console, _extension_lines(remainder, extended, remark_lines))
-            remainder = extended
-        paths = _write_remainder(remainder, repair, export)
+            _, extended_plan = check_plan(plan, snapshot, REPLANNING_SECONDS)
+            print_lines(console, _extension_lines(remainder, extended_plan, remark_lines))
+            remainder = extended_plan
+        paths = _write_remainder(remainder, repair_folder, export)
         print_lines(console, [f"Written: {', '.join(str(path) for path in paths)}"])
 
     if any(_has_failed(check) for check in checks):
@@ -78,7 +79,7 @@ def run_check(
 
 
 def _read_snapshot(plan: Plan, path: Path, format: str | None, overcommit: float | None) -> Cluster:
-    """Read a snapshot with the options with which the plan was made."""
+    """Read a snapshot with the options that the plan was made with."""
     snapshot = read_cluster(path, format, plan.allow, overcommit=overcommit or plan.overcommit, drain=plan.drain)
     if plan.room:
         snapshot = request_room(snapshot, plan.room)
@@ -99,17 +100,17 @@ def _validate_same_cluster(plan: Plan, snapshot: Cluster) -> None:
         )
 
 
-def _mark_useless(checks: Sequence[MoveCheck], remainder: Plan) -> list[MoveCheck]:
+def _mark_unneeded(checks: Sequence[MoveCheck], remainder: Plan) -> list[MoveCheck]:
     """Return the checks, with NOT_NEEDED for the legal moves that the remaining plan has dropped."""
-    useful = {(move.vm, move.to_pm, move.to_cells) for move in remainder.moves}
+    useful_moves = {(move.vm, move.to_pm, move.to_cells) for move in remainder.moves}
 
-    marked = []
+    marked_checks = []
     for check in checks:
         move = check.move
-        if check.legal and (move.vm, move.to_pm, move.to_cells) not in useful:
+        if check.legal and (move.vm, move.to_pm, move.to_cells) not in useful_moves:
             check = MoveCheck(move, NOT_NEEDED, f"{move.vm} can stay on {move.from_pm}")
-        marked.append(check)
-    return marked
+        marked_checks.append(check)
+    return marked_checks
 
 
 def _has_failed(check: MoveCheck) -> bool:
@@ -118,12 +119,12 @@ def _has_failed(check: MoveCheck) -> bool:
 
 def _move_lines(checks: Sequence[MoveCheck]) -> Iterator[str]:
     done = [check for check in checks if check.done]
-    needless = [check for check in checks if check.status == NOT_NEEDED]
+    unneeded = [check for check in checks if check.status == NOT_NEEDED]
     failed = [check for check in checks if _has_failed(check)]
-    for check in done + needless + failed:
+    for check in done + unneeded + failed:
         yield f"move {check.move.order}: {check.status}: {check.detail}"
 
-    # Of a plan that has not been started, the legal moves need no list.
+    # The outstanding moves are only worth listing once the plan has been started.
     if done:
         for move in (check.move for check in checks if check.legal):
             yield f"move {move.order}: still to be made: {move.vm} -> {move.to_pm}"
@@ -131,15 +132,15 @@ def _move_lines(checks: Sequence[MoveCheck]) -> Iterator[str]:
 
 def _summary(plan: Plan, remainder: Plan, checks: Sequence[MoveCheck], snapshot: Cluster) -> str:
     n_done = sum(check.done for check in checks)
-    n_needless = sum(check.status == NOT_NEEDED for check in checks)
+    n_unneeded = sum(check.status == NOT_NEEDED for check in checks)
     n_legal = sum(check.legal for check in checks)
-    n_open = len(checks) - n_done - n_needless
+    n_open = len(checks) - n_done - n_unneeded
 
     counts = []
     if n_done:
         counts.append(f"{n_done} done")
-    if n_needless:
-        counts.append(f"{n_needless} no longer needed")
+    if n_unneeded:
+        counts.append(f"{n_unneeded} no longer needed")
 
     if n_done and not (n_open or remainder.pending or plan.drain):
         return f"{', '.join(counts)}, no move is left."
@@ -150,8 +151,10 @@ def _summary(plan: Plan, remainder: Plan, checks: Sequence[MoveCheck], snapshot:
 def _outcome(plan: Plan, remainder: Plan, snapshot: Cluster) -> str:
     """Return what the remaining moves achieve."""
     if plan.objective == "pending":
-        share = f"{remainder.n_placed} of {len(remainder.pending)}"
-        return f"{share} have room" if plan.room else f"{share} pending {vm_noun(snapshot)}s can be scheduled"
+        placed_text = f"{remainder.n_placed} of {len(remainder.pending)}"
+        return (
+            f"{placed_text} have room" if plan.room else f"{placed_text} pending {vm_noun(snapshot)}s can be scheduled"
+        )
 
     if plan.drain:
         text = f"{len(remainder.drained)} of {len(remainder.drain)} machines to drain are empty"
@@ -177,23 +180,24 @@ def _remaining_on_emptied(plan: Plan, remainder: Plan, snapshot: Cluster) -> dic
 
 
 def _remarks(remainder: Plan, checks: Sequence[MoveCheck], remaining: Mapping[str, Mapping[str, str]]) -> list[str]:
-    """Return the remarks on the remaining plan, without those on VMs that the lines above have explained."""
-    explained = {check.move.vm for check in checks if check.status == NOT_NEEDED}
-    unexplained = {}
+    """Return the remarks on the remaining plan, skipping VMs that the move lines already cover."""
+    explained_vms = {check.move.vm for check in checks if check.status == NOT_NEEDED}
+    unexplained_vms = {}
     for machine, reasons in remaining.items():
-        unexplained[machine] = {vm: reason for vm, reason in reasons.items() if vm not in explained}
-    return remarks(replace(remainder, drain=unexplained, pending=remainder.pending if remainder.room else ()))
+        unexplained_vms[machine] = {vm: reason for vm, reason in reasons.items() if vm not in explained_vms}
+    return remarks(replace(remainder, drain=unexplained_vms, pending=remainder.pending if remainder.room else ()))
 
 
-def _extension_lines(remainder: Plan, extended: Plan, printed_remarks: Sequence[str]) -> Iterator[str]:
-    """Generate the lines on what a new search has added to the remaining plan of a drain."""
+def _extension_lines(remainder: Plan, extended_plan: Plan, printed_remarks: Sequence[str]) -> Iterator[str]:
+    """Generate lines describing the moves that replanning has added to a drain."""
     already_moved = {move.vm for move in remainder.moves}
-    for move in extended.moves:
+    for move in extended_plan.moves:
         if move.vm not in already_moved:
             yield f"move {move.order} of the repaired plan: {move.vm} -> {move.to_pm}"
 
-    yield from (line for line in remarks(extended) if line not in printed_remarks)
-    yield f"With the repaired plan {len(extended.drained)} of {len(extended.drain)} machines to drain are empty."
+    yield from (line for line in remarks(extended_plan) if line not in printed_remarks)
+    n_drained = len(extended_plan.drained)
+    yield f"With the repaired plan {n_drained} of {len(extended_plan.drain)} machines to drain are empty."
 
 
 def _write_remainder(remainder: Plan, folder: Path, export: str | None) -> list[Path]:

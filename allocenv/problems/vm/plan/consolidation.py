@@ -1,4 +1,4 @@
-"""Emptying machines that differ in value: by their prices, or by their sizes where prices are not known."""
+"""Emptying machines of different value, weighted by price, or by size if prices are unknown."""
 
 from dataclasses import replace
 
@@ -17,11 +17,11 @@ from allocenv.problems.vm.units import UNITS
 # Prices of a core, a GiB and an accelerator, roughly in the proportions of public clouds.
 RELATIVE_PRICES = {"cpu": 1.0, "memory": 0.125}
 ACCELERATOR_PRICE = 30.0
-ACCELERATOR_SUFFIXES = ("gpu", "gpus", "/tpu", "/neuron", "/gaudi")  # of the names of resources
+ACCELERATOR_SUFFIXES = ("gpu", "gpus", "/tpu", "/neuron", "/gaudi")  # resource name suffixes
 
-SAME_SIZE_RATIO = 1.2  # up to which machines count as equal: daemons and reserves make equal ones differ a little
-COUNTING_SHARE = 0.3  # of the time limit, to empty as many machines as possible before their sizes are weighed
-SIZE_SAVINGS_RATIO = 0.01  # `min_savings_ratio` where sizes stand in for prices: so low that moves only break ties
+SAME_SIZE_RATIO = 1.2  # sizes within this ratio count as equal, since daemons and reserves cause small differences
+COUNTING_TIME_FRACTION = 0.3  # time spent maximising the number of emptied machines, before weighting by size
+SIZE_SAVINGS_RATIO = 0.01  # `min_savings_ratio` when sizes replace prices; low enough that moves only break ties
 
 
 def empty_by_price(problem: VM, cluster: Cluster, seconds: float, seed: int, min_savings_ratio: float) -> SearchOutcome:
@@ -34,10 +34,10 @@ def empty_by_price(problem: VM, cluster: Cluster, seconds: float, seed: int, min
 def empty_by_size(
     search: PortfolioSearch, problem: VM, cluster: Cluster, sizes: Array, seconds: float, seed: int
 ) -> SearchOutcome:
-    """Empty as much capacity as possible. The solvers and agents that count machines take part with their best plan.
+    """Empty as much capacity as possible. The best plan for the unweighted machine count competes too.
 
     Args:
-        sizes: the result of `machine_sizes`.
+        sizes: the machine sizes from `machine_sizes`, [N].
     """
 
     def rank(transfers: list[Transfer]) -> tuple[float, float]:
@@ -45,9 +45,9 @@ def empty_by_size(
         return round(float(sizes[machines_in_use].sum()), 6), total_cost(cluster, transfers)
 
     start_time = perf_counter()
-    by_count = search.run(problem, cluster, problem.max_moves, COUNTING_SHARE * seconds, seed)
-    priced = replace(cluster, price=sizes)
-    by_size = empty_by_price(problem, priced, (1 - COUNTING_SHARE) * seconds, seed, SIZE_SAVINGS_RATIO)
+    by_count = search.run(problem, cluster, problem.max_moves, COUNTING_TIME_FRACTION * seconds, seed)
+    priced_cluster = replace(cluster, price=sizes)
+    by_size = empty_by_price(problem, priced_cluster, (1 - COUNTING_TIME_FRACTION) * seconds, seed, SIZE_SAVINGS_RATIO)
 
     best = by_count if rank(by_count.transfers) <= rank(by_size.transfers) else by_size
     solution = replace(by_size.result.solution, found_by=best.result.solution.found_by)
@@ -64,7 +64,7 @@ def machine_sizes(cluster: Cluster) -> Array | None:
         elif resource in RELATIVE_PRICES:
             sizes += RELATIVE_PRICES[resource] * capacity / UNITS[resource]
 
-    # Machines of about the same size all get that of the smallest among them.
+    # Machines of about the same size are all assigned the smallest of their sizes.
     class_size = 0.0
     for pm in np.argsort(sizes):
         if sizes[pm] > SAME_SIZE_RATIO * class_size:

@@ -13,16 +13,16 @@ from allocenv.problems.vm.cluster import Overcommit
 WAVE_CAP = 5
 HOST_CAP = 2
 
-# Beginnings of `Move.reason` that other modules look for.
-DRAIN_PREFIX = "has to leave "  # the machine to drain follows
-REPAIR_PREFIX = "repairs "  # the broken rule follows
+# Prefixes of `Move.reason` that other modules look for.
+DRAIN_PREFIX = "has to leave "  # followed by the drained machine
+REPAIR_PREFIX = "repairs "  # followed by the broken rule
 
 
 @dataclass(frozen=True)
 class Move:
     """One migration."""
 
-    order: int  # from 1
+    order: int  # 1-based position in the plan
     vm: str
     from_pm: str
     from_cells: tuple[int, ...]
@@ -31,7 +31,7 @@ class Move:
     takes: Mapping[str, int]  # the VM's demand over all its cells: millicores, MiB, milli-GPUs, others as counted
     gain: float  # decrease of the objective
     reason: str
-    wave: int  # from 1
+    wave: int  # 1-based
 
 
 @dataclass(frozen=True)
@@ -41,7 +41,7 @@ class Pending:
     vm: str
     pm: str | None  # None: it stays pending
     reason: str
-    takes: Mapping[str, int] = field(default_factory=dict)  # like that of a move; empty without a machine
+    takes: Mapping[str, int] = field(default_factory=dict)  # as in `Move.takes`; empty if the VM stays pending
 
 
 @dataclass(frozen=True)
@@ -49,15 +49,15 @@ class Violation:
     """A rule that is broken before the plan."""
 
     description: str
-    vms: tuple[str, ...]  # those that break it; none for an overloaded machine
-    repaired: bool  # it holds after the plan
+    vms: tuple[str, ...]  # the VMs that break the rule; empty for an overloaded machine
+    repaired: bool  # whether the rule holds after the plan
 
 
 @dataclass(frozen=True)
 class Plan:
     """Ordered moves, each legal when its turn comes, and their effect on the objective."""
 
-    source: str  # the file of the snapshot
+    source: str  # the snapshot's path
     objective: str
     curve: tuple[float, ...]  # the objective after 0, 1, ..., n moves
     moves: tuple[Move, ...]
@@ -65,20 +65,20 @@ class Plan:
     found_by: str = ""
     wave_cap: int = WAVE_CAP
     host_cap: int = HOST_CAP
-    emptied: tuple[str, ...] = ()  # machines
+    emptied: tuple[str, ...] = ()  # the machines that the plan empties
     pinned: Mapping[str, int] = field(default_factory=dict)  # reason -> number of VMs that may not move
     pending: tuple[Pending, ...] = ()
     drain: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # machine to drain -> VM that stays -> why
     breaks: Mapping[str, tuple[str, ...]] = field(default_factory=dict)  # preference given up -> VMs concerned
     known: Mapping[str, tuple[str, ...]] = field(default_factory=dict)  # controller of a moved pod -> all its pods
-    price: tuple[float, ...] = ()  # per hour, after 0, 1, ..., n moves
-    overcommit: Overcommit = None  # the ratio with which hosts were read, if any
-    allow: tuple[str, ...] = ()  # the switches with which the snapshot was read
-    format: str = ""  # of the snapshot
+    price: tuple[float, ...] = ()  # the hourly price after 0, 1, ..., n moves
+    overcommit: Overcommit = None  # the vCPU ratio used to read the snapshot, if any
+    allow: tuple[str, ...] = ()  # the `--allow` switches used to read the snapshot
+    format: str = ""  # the snapshot's format
     room: tuple[str, ...] = ()  # sizes of VMs to make room for
-    avoid: tuple[str, ...] = ()  # machines that were to receive no VMs
+    avoid: tuple[str, ...] = ()  # the machines excluded as targets
     violations: tuple[Violation, ...] = ()
-    tightened: tuple[str, ...] = ()  # rules of the search that are stricter than the cluster's own
+    tightened: tuple[str, ...] = ()  # planning constraints that are stricter than the cluster's own rules
 
     @property
     def before(self) -> float:

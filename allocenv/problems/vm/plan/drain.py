@@ -1,4 +1,4 @@
-"""Machines that have to be emptied for maintenance."""
+"""Draining machines for maintenance."""
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
@@ -19,25 +19,25 @@ from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.text import singular
 from allocenv.problems.vm.units import amount_text, in_mib
 
-N_ATTEMPTS = 4  # to empty the machines with fewer moves of other VMs, each with a part of the time
-BALANCING_MOVES_PER_VM = 4  # tried for each VM that leaves a machine, to even out the load
+N_ATTEMPTS = 4  # searches that share the time limit, each trying to move fewer other VMs
+BALANCING_MOVES_PER_VM = 4  # load-balancing move budget for each VM that leaves a drained machine
 
 
 class _DrainScore(NamedTuple):
     """The quality of a plan; lower is better."""
 
-    n_remaining: int  # VMs that stay on the machines
-    n_other_moves: int  # of VMs that only make room
+    n_remaining: int  # VMs left on the drained machines
+    n_other_moves: int  # moves that only make room
 
 
 def search_drain(
     search: PortfolioSearch, cluster: Cluster, evacuated: Cluster, max_moves: int, seconds: float, seed: int
 ) -> SearchOutcome:
-    """Search several times for moves by which all VMs leave, each time with fewer moves of others than before.
+    """Search for moves that empty the drained machines, retrying to reduce the number of other VMs moved.
 
     Args:
-        evacuated: the cluster as `scenarios.evacuate` returns it, in which the VMs that have to leave are pending.
-        max_moves: the limit for the other VMs.
+        evacuated: `cluster` after `scenarios.evacuate`, in which the VMs that have to leave are pending.
+        max_moves: the maximum number of moves for the other VMs.
     """
     has_to_leave = placeholder_mask(evacuated)[evacuated.bin_of]
     n_leaving = int(has_to_leave.sum())
@@ -64,9 +64,9 @@ def search_drain(
 
 
 def _balance_targets(cluster: Cluster, transfers: list[Transfer], has_to_leave: BoolArray) -> list[Transfer]:
-    """Return the transfers with other targets for the VMs that have to leave, so that they even out the load.
+    """Retarget the VMs that have to leave, to even out the load.
 
-    These VMs move last, so they only take up room, and any targets that hold all of them can be reached.
+    These VMs move last, so any set of targets with room for all of them is reachable.
     """
     leaving_vms = [vm for vm, _, _ in transfers if has_to_leave[vm]]
     can_balance = not set(BALANCED_RESOURCES).isdisjoint(cluster.cell_resources + cluster.host_resources)
@@ -85,11 +85,14 @@ def _balance_targets(cluster: Cluster, transfers: list[Transfer], has_to_leave: 
 def remaining_vms(
     cluster: Cluster, machines: Collection[str], transfers: Sequence[Transfer], is_open: BoolArray, default_reason: str
 ) -> dict[str, dict[str, str]]:
-    """Return the VMs that the transfers leave on the machines to drain: machine -> VM -> reason, to follow "it".
+    """Return the VMs that the transfers leave on the drained machines, as machine id -> VM id -> reason.
+
+    Reasons are worded to follow "it".
 
     Args:
-        is_open: the machines that take VMs at all, [N].
-        default_reason: the reason if no rule keeps a VM there.
+        machines: the ids of the drained machines.
+        is_open: whether each machine accepts VMs, [N].
+        default_reason: the reason to give if no rule keeps the VM in place.
     """
     remaining: dict[str, dict[str, str]] = {name: {} for name in machines}
     if not machines:
@@ -107,7 +110,7 @@ def remaining_vms(
 
 
 def _why_it_remains(final: Placement, vm: int, is_drained: BoolArray, is_open: BoolArray, default_reason: str) -> str:
-    """Return why a VM has to stay: if one rule or resource alone keeps it from all other machines, that one."""
+    """Return why a VM has to stay, naming the rule or resource if a single one excludes all other machines."""
     cluster = final.cluster
     if pin_reason := cluster.pin_reasons.get(cluster.vm_ids[vm]):
         return singular(pin_reason)
@@ -115,7 +118,7 @@ def _why_it_remains(final: Placement, vm: int, is_drained: BoolArray, is_open: B
     if not allowed.any():
         return "may run on no other machine"
 
-    excluded_by = {  # each rule, with the machines that it closes to the VM
+    excluded_by = {  # reason -> mask of the machines that it excludes
         "has room only on machines that take no VMs now": ~is_open,
         "may not run on the machines with room": ~allowed,
     }

@@ -8,11 +8,11 @@ from allocenv.core import LongArray
 from allocenv.problems.vm.objective import Rules, chunks_of, term_rows
 from allocenv.problems.vm.placement import Placement
 
-WHOLE_MACHINE = -1  # in place of a cell
+WHOLE_MACHINE = -1  # cell index that stands for the whole machine
 
 
 class ChunkChange(NamedTuple):
-    """A change in the number of chunks of one term of the objective that fit on a cell or machine."""
+    """A change in the number of free chunks on a cell or machine, for one objective term."""
 
     term: int
     pm: int
@@ -34,9 +34,9 @@ class MoveEffect:
     gain: float  # decrease of the objective
     chunk_changes: tuple[ChunkChange, ...]
     empties_source: bool
-    demand: LongArray  # on the target
-    released: LongArray  # on the source
-    target_free: LongArray  # before the move
+    demand: LongArray  # resources taken on the target
+    released: LongArray  # resources freed on the source
+    target_free: LongArray  # the target's free resources before the move
 
     @property
     def chunk_gains(self) -> list[ChunkChange]:
@@ -71,7 +71,7 @@ def apply_move(placement: Placement, vm: int, target: int, variant: int) -> Move
 
 def _chunk_changes(placement: Placement, free_before: dict[int, LongArray]) -> Iterator[ChunkChange]:
     for term in range(len(placement.rules.term_chunk)):
-        if placement.coefficients.chunk_gain[term] == 0:  # observed, but no part of the objective
+        if placement.coefficients.chunk_gain[term] == 0:  # observed, but not part of the objective
             continue
         for pm, before in free_before.items():
             if placement.cluster.active[pm]:

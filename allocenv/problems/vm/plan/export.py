@@ -6,7 +6,7 @@
 | `koordinator` | pods, with Koordinator | one `PodMigrationJob` per move: reserve on the target, then evict |
 | `virtctl` | KubeVirt virtual machines | `virtctl migrate` with the target as added node selector |
 | `openstack` | Nova servers | `openstack server migrate --live-migration --host` |
-| `proxmox` | guests of Proxmox VE | `pvesh create .../migrate` |
+| `proxmox` | Proxmox VE guests | `pvesh create .../migrate` |
 
 None of these systems can choose a NUMA node, so moves within a machine are exported as comments.
 """
@@ -30,7 +30,7 @@ MAX_COMMENT_LENGTH = 1500
 # KubeVirt names the pod of a virtual machine after it: virt-launcher-<name>-<five characters>.
 _LAUNCHER_POD = re.compile(r"virt-launcher-(?P<name>.+)-[a-z0-9]{5}")
 
-# How our readers name servers of OpenStack, NAME (UUID), and guests of Proxmox, qemu/ID (NAME).
+# The readers name OpenStack servers "NAME (UUID)" and Proxmox guests "qemu/ID (NAME)".
 _SERVER_ID = re.compile(r".*\((?P<uuid>[0-9a-f-]{32,36})\)")
 _GUEST_ID = re.compile(r"(?P<guest>(qemu|lxc)/\d+) \(.*\)")
 
@@ -39,7 +39,7 @@ def export_commands(plan: Plan, style: str) -> str:
     """Return the plan as text in the given style, wave by wave.
 
     Raises:
-        ValueError: the style is not one of `STYLES`, or is for another system than the plan.
+        ValueError: the style is not one of `STYLES`, or does not match the plan's system.
     """
     validate_style(style, plan.format)
     title = f"# {plan.objective}: {plan.before:.4f} -> {plan.after:.4f} with {len(plan.moves)} moves"
@@ -47,11 +47,11 @@ def export_commands(plan: Plan, style: str) -> str:
 
 
 def validate_style(style: str, format: str = "") -> None:
-    """Raise ValueError unless the style exists and suits snapshots of this format; empty: not known."""
+    """Raise ValueError unless the style exists and suits this snapshot format (empty if unknown)."""
     if style not in STYLES:
         raise ValueError(f"--export: expected one of {', '.join(STYLES)}, got {style!r}.")
 
-    # Tables of VMs can come from any system, and two styles need nothing but names.
+    # Generic formats can come from any system, and these two styles only need names.
     is_generic_format = format not in ("kubernetes", "openstack", "proxmox", "rvtools")
     if is_generic_format and style in ("openstack", "virtctl"):
         return
@@ -68,13 +68,14 @@ def commands_file_name(style: str) -> str:
 # --- Kubernetes ---
 
 
-def _kubectl(plan: Plan) -> Iterator[str]:
+def _kubectl_lines(plan: Plan) -> Iterator[str]:
     """Generate a bash script for plain Kubernetes. It needs kubectl and no additional software in the cluster.
 
     An eviction cannot name a target, and the default scheduler prefers the emptiest node, which works against the plan.
-    The script therefore taints all nodes, and lets only the replacement onto its target: tolerations are the only rule
-    for nodes that can be added to a pod that exists. Pending pods are let in likewise, so that none takes the room of
-    another. All scheduler rules and disruption budgets remain in force.
+    The script therefore taints all nodes and only admits the replacement to its target, since tolerations are the only
+    node constraint that can be added to an existing pod. Pending pods are admitted the same way, so that they cannot
+    take each other's room. All scheduler rules and disruption budgets remain in force.
+
     Source: kubernetes.io/docs/concepts/scheduling-eviction/api-eviction, .../taint-and-toleration, and
     .../workloads/pods ("Pod update and replacement").
     """
@@ -105,7 +106,7 @@ def _kubectl(plan: Plan) -> Iterator[str]:
 
 
 def _kubectl_step(function: str, pod_id: str, nodes: Sequence[str], demand: Mapping[str, int], reason: str) -> str:
-    """Return a line of the script: a function, the pod, the nodes and the requests that the last one needs room for."""
+    """Return one script line: a call of the shell function with the pod, the nodes and the pod's requests."""
     namespace, _, pod = pod_id.rpartition("/")
     requests = [
         f"{resource}={_quantity(resource, amount)}"
@@ -116,7 +117,7 @@ def _kubectl_step(function: str, pod_id: str, nodes: Sequence[str], demand: Mapp
     return f"{command}  # {one_line(reason, MAX_COMMENT_LENGTH)}"
 
 
-def _koordinator(plan: Plan) -> Iterator[str]:
+def _koordinator_lines(plan: Plan) -> Iterator[str]:
     yield "# NEEDS Koordinator in the cluster (koord-scheduler, koord-descheduler), and pods that it schedules."
     yield "# kubectl apply -f this file: wave 1 starts. When it is done, let the next one go:"
     yield "#   kubectl get podmigrationjobs -l allocenv/wave=2 -o name |"
@@ -159,7 +160,7 @@ def _migration_job(move: Move, name: str) -> dict[str, object]:
     }
 
 
-def _virtctl(plan: Plan) -> Iterator[str]:
+def _virtctl_lines(plan: Plan) -> Iterator[str]:
     def command(move: Move) -> str:
         namespace, _, pod = move.vm.rpartition("/")
         launcher = _LAUNCHER_POD.fullmatch(pod)
@@ -175,7 +176,7 @@ def _virtctl(plan: Plan) -> Iterator[str]:
 
 
 def _plan_id(plan: Plan) -> str:
-    """Return a short hash of the moves, which tells the objects of this plan from those of others."""
+    """Return a short hash of the moves, which distinguishes this plan's Kubernetes objects from other plans'."""
     return hashlib.sha256(repr(plan.moves).encode()).hexdigest()[:8]
 
 
@@ -190,7 +191,7 @@ def _quantity(resource: str, amount: int) -> str:
 
 # --- OpenStack and Proxmox ---
 
-# Migrations of one wave run side by side. The next one needs the room that it makes.
+# Migrations within a wave run in parallel. The next wave waits for them, since it needs the room that they free.
 _WAVE_FUNCTIONS = r"""pids=()
 start() { "$@" & pids+=("$!"); }
 finish() {
@@ -200,7 +201,7 @@ finish() {
   [ "$failed" = 0 ] || { echo "STOPPED: a migration failed. Make a new plan for what is left." >&2; exit 1; }
 }"""
 
-# The client's --wait takes a server that stayed for one that migrated, and waits for paused ones for ever.
+# The client's --wait reports success even if the server did not move, and hangs on paused servers, so we poll instead.
 _OPENSTACK_FUNCTIONS = r"""PATIENCE=${PATIENCE:-3600}  # seconds for one migration
 nova() { openstack --os-compute-api-version 2.56 server "$@"; }
 field() { nova show "$1" -f value -c "$2"; }
@@ -221,8 +222,8 @@ migrate() {  # server host
   [ -n "$how" ] || { nova resize confirm "$1" && await "$1" status SHUTOFF; }
 }"""
 
-# The status of pvesh says little: 0 after a migration that failed, and old versions stumble over the log of one that
-# another node made, which is no JSON. So the place of the guest tells.
+# pvesh's exit status is unreliable: it is 0 after a failed migration, and old versions fail on the non-JSON log of a
+# migration run by another node. The script therefore checks where the guest ends up.
 _PROXMOX_FUNCTIONS = r"""PATIENCE=${PATIENCE:-3600}  # seconds for a migration by HA
 status() { pvesh get "/nodes/$2/$1/status/current" --output-format json 2>/dev/null; }
 migrate() {  # guest from to
@@ -238,7 +239,7 @@ migrate() {  # guest from to
 }"""
 
 
-def _openstack(plan: Plan) -> Iterator[str]:
+def _openstack_lines(plan: Plan) -> Iterator[str]:
     def command(move: Move) -> str:
         server = _SERVER_ID.fullmatch(move.vm)
         return shlex.join(["start", "migrate", server["uuid"] if server else move.vm, move.to_pm])
@@ -251,7 +252,7 @@ def _openstack(plan: Plan) -> Iterator[str]:
     yield from _commands_by_wave(plan, command, end_of_wave="finish")
 
 
-def _proxmox(plan: Plan) -> Iterator[str]:
+def _proxmox_lines(plan: Plan) -> Iterator[str]:
     def command(move: Move) -> str:
         match = _GUEST_ID.fullmatch(move.vm)
         guest = match["guest"] if match else f"qemu/{move.vm}"
@@ -266,15 +267,15 @@ def _proxmox(plan: Plan) -> Iterator[str]:
 # --- All styles ---
 
 STYLES: dict[str, Callable[[Plan], Iterator[str]]] = {
-    "kubectl": _kubectl,
-    "koordinator": _koordinator,
-    "virtctl": _virtctl,
-    "openstack": _openstack,
-    "proxmox": _proxmox,
+    "kubectl": _kubectl_lines,
+    "koordinator": _koordinator_lines,
+    "virtctl": _virtctl_lines,
+    "openstack": _openstack_lines,
+    "proxmox": _proxmox_lines,
 }
 
 
-def _commands_by_wave(plan: Plan, command: Callable[[Move], str], end_of_wave: str = "") -> Iterator[str]:
+def _commands_by_wave(plan: Plan, command_fn: Callable[[Move], str], end_of_wave: str = "") -> Iterator[str]:
     """Generate the command of each move, wave by wave, and the line `end_of_wave` after each wave."""
     for wave, moves in groupby(_in_wave_order(plan), key=lambda move: move.wave):
         yield f"# wave {wave}"
@@ -282,7 +283,7 @@ def _commands_by_wave(plan: Plan, command: Callable[[Move], str], end_of_wave: s
             if move.from_pm == move.to_pm:
                 yield _comment_on_local_move(move)
             else:
-                yield f"{command(move)}  # {_comment(move)}"
+                yield f"{command_fn(move)}  # {_comment(move)}"
         if end_of_wave:
             yield end_of_wave
 

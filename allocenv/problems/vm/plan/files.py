@@ -1,4 +1,4 @@
-"""Writing and reading of `plan.json` and `plan.csv`.
+"""Reading and writing `plan.json` and `plan.csv`.
 
 The JSON document, version 1:
 
@@ -17,14 +17,14 @@ The JSON document, version 1:
 | `pinned` | number of VMs that may not move, by reason; the reason is worded to follow "3 VMs" |
 | `pending` | pending VMs: `vm`, the `pm` that takes it after the moves (null: none), `reason`, and `takes` as below |
 | `room` | sizes of VMs to make room for, such as `cpu:64+memory:256`; then only these are in `pending` with a machine |
-| `avoid` | machines that were to receive no VMs |
+| `avoid` | machines excluded as targets |
 | `drain` | machines that were to be emptied; for each, the VMs that stay there and why |
 | `breaks` | preferences (soft rules) that hold now and not after the plan, with the VMs concerned |
 | `violations` | rules that are broken now: `description`, `vms`, and whether the plan has them `repaired` |
-| `tightened` | rules of the search that are stricter than the cluster's own; with any, there is no `bound` |
-| `overcommit`, `allow` | the ratio (if inferred: by cluster) and the switches of `--allow` used in reading |
+| `tightened` | planning constraints that are stricter than the cluster's own rules; with any, there is no `bound` |
+| `overcommit`, `allow` | the vCPU ratio (per cluster if inferred) and `--allow` switches used to read the snapshot |
 | `known` | all pods of each controller whose pods move, by which `plan vm --check` recognises their replacements |
-| `checksum` | of the other fields, to detect damage; delete it if you edit the plan |
+| `checksum` | a checksum of the other fields, to detect damage; delete it if you edit the plan |
 
 A move has `order` (from 1), `wave` (from 1; moves of a wave may run at once), `vm`, `from` and `to` (each with `pm`
 and `cells`, the NUMA nodes or GPUs), `takes` (the VM's resources in millicores, MiB, milli-GPUs, others as counted),
@@ -58,8 +58,8 @@ CURVE_FILE = "curve.csv"
 PICTURE_FILE = "before_after.png"
 CSV_COLUMNS = ("order", "wave", "vm", "takes", "from_pm", "from_cells", "to_pm", "to_cells", "gain", "reason")
 
-# Limits of what is read.
-MAX_TEXT_LENGTH = 4000  # of a source or a reason
+# Limits for validating a plan file.
+MAX_TEXT_LENGTH = 4000  # for paths and reasons
 MAX_OBJECTIVE = 1e9
 MAX_AMOUNT = 10**12
 MAX_PRICE = 1e12
@@ -110,7 +110,7 @@ def read_plan(path: str | Path) -> Plan:
     """Read a plan from its JSON file or from the folder it was written to.
 
     Raises:
-        InputError: the file is damaged or no plan of this version, or a field is missing or of the wrong type.
+        InputError: the file is damaged or has another version, or a field is missing or of the wrong type.
     """
     path = Path(path)
     document = read_json(path / "plan.json" if isdir(path) else path)
@@ -144,7 +144,7 @@ def read_plan(path: str | Path) -> Plan:
         tightened=_parse_names(document, "tightened"),
     )
 
-    # The checksum comes last, since an error that names a field helps more.
+    # The checksum comes last, since an error that names a field is more helpful.
     read_verified(document.source)
     return plan
 

@@ -1,4 +1,4 @@
-"""The choice of an objective for a snapshot, and the validation of the user's objective and goal."""
+"""Choosing a default objective for a snapshot, and validating the user's objective and goal."""
 
 import numpy as np
 
@@ -23,9 +23,10 @@ PROBE_SECONDS = 5.0  # only large clusters reach this limit
 def default_objective(cluster: Cluster, max_moves: int) -> str:
     """Choose an objective for the cluster.
 
-    If VMs are pending and their system tries them again, it is `pending`. Machines with NUMA nodes of at least 16 cores
-    get free chunks of that size, unless a short search gains none but can empty a machine. Otherwise it is `empty`,
-    even if no machine can be emptied: smaller chunks do not justify a move.
+    - `pending` if the cluster's scheduler is still trying to place some VMs.
+    - `cpu:16` if machines have NUMA nodes with at least 16 cores, unless a short search frees no such chunk but can
+      empty a machine.
+    - `empty` otherwise, even if no machine can be emptied: smaller chunks do not justify a move.
     """
     if any(entry.retried for entry in cluster.waiting):
         return "pending"
@@ -54,8 +55,8 @@ def suggest_chunk(cluster: Cluster) -> str | None:
         return STANDARD_CHUNK
 
     demands = cluster.shape_demand[cluster.shape_of, column]
-    fitting = demands[(demands > 0) & (demands <= largest_cell)]
-    return f"cpu:{int(fitting.max()) / UNITS['cpu']:g}" if len(fitting) else None
+    fitting_demands = demands[(demands > 0) & (demands <= largest_cell)]
+    return f"cpu:{int(fitting_demands.max()) / UNITS['cpu']:g}" if len(fitting_demands) else None
 
 
 def validate_chunks(cluster: Cluster, objective: str, rules: Rules) -> None:
@@ -71,7 +72,7 @@ def validate_chunks(cluster: Cluster, objective: str, rules: Rules) -> None:
 
 
 def goal_value(cluster: Cluster, objective: str, goal: float) -> float:
-    """Return the objective value to reach. For `empty`, `goal` is the share (below 1) or number of machines to empty.
+    """Return the objective value to reach. For `empty`, `goal` is a fraction (below 1) or number of machines to empty.
 
     Raises:
         ValueError: a goal for `pending`, or no machine to empty.
@@ -81,12 +82,14 @@ def goal_value(cluster: Cluster, objective: str, goal: float) -> float:
     if objective != "empty" or not np.isfinite(goal):
         return goal
     if goal <= 0:
-        raise ValueError(f"--goal: expected a share of the machines to empty such as 0.3, or a number, got {goal:g}.")
+        raise ValueError(
+            f"--goal: expected a fraction of the machines to empty such as 0.3, or a number, got {goal:g}."
+        )
 
     n_held = np.bincount(cluster.bin_of, minlength=cluster.n_pms)[cluster.active]
     n_to_empty = np.ceil(goal * cluster.n_pms - MIN_GAIN) if goal < 1 else np.ceil(goal)
 
-    # The objective is minus the share of empty machines. A margin of half a machine is out of reach of rounding.
+    # The objective is the negated fraction of empty machines. A half-machine margin absorbs rounding errors.
     n_empty = (n_held == 0).sum() + n_to_empty - 0.5
     return float(-n_empty / max(len(n_held), 1))
 
@@ -97,14 +100,14 @@ def _can_improve(cluster: Cluster, objective: str, max_moves: int) -> bool:
         return False
 
     rules = rules_for(cluster, Objective.parse(objective))
-    any_gain = rules._replace(goal=objective_of(cluster, rules) - MIN_GAIN)
+    probe_rules = rules._replace(goal=objective_of(cluster, rules) - MIN_GAIN)
     if rules.empty_weight:
-        moves = drain(cluster, any_gain, max_moves, PROBE_SECONDS)
+        moves = drain(cluster, probe_rules, max_moves, PROBE_SECONDS)
     else:
-        moves = greedy(cluster, any_gain, max_moves=1).moves
+        moves = greedy(cluster, probe_rules, max_moves=1).moves
     if len(moves):
         return True
 
     tries = max(MIN_PROBE_TRIES, PROBE_TRIES_PER_VM * int(np.count_nonzero(cluster.can_move)))
     result = anneal(cluster, rules, min(max_moves, cluster.n_vms), PROBE_SECONDS, seed=0, max_trials=tries)
-    return result.objective < any_gain.goal
+    return result.objective < probe_rules.goal

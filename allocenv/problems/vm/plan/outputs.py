@@ -1,4 +1,4 @@
-"""All files of a new plan: the plan itself, its curve, its migration commands and its picture."""
+"""Writing a new plan's output files: the plan itself, its curve, its migration commands and its picture."""
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -18,13 +18,13 @@ from allocenv.utils.plotting import to_png
 
 
 def write_outputs(planned: SnapshotPlan, folder: Path, export: str | None = None) -> tuple[list[Path], list[str]]:
-    """Write the files of a plan into the folder.
+    """Write the plan's files to the folder.
 
     Args:
-        export: the style of the migration commands, if they are wanted.
+        export: the style of migration commands to write, if any.
 
     Returns:
-        The paths written, and a message for each further file that failed. Such a failure must not lose the plan.
+        The paths written, and a message for each auxiliary file that failed. Such failures never lose the plan.
     """
     paths = write_plan(planned.document, folder)
 
@@ -44,7 +44,7 @@ def write_outputs(planned: SnapshotPlan, folder: Path, export: str | None = None
 
 
 def reported_cluster(planned: SnapshotPlan) -> Cluster:
-    """Return the cluster that reports describe: the one that the plan sees, but without placeholder machines."""
+    """Return the cluster that reports describe: the planned cluster, without placeholder machines."""
     return planned.snapshot if planned.document.objective == "pending" else planned.cluster
 
 

@@ -9,14 +9,14 @@ from allocenv.core import Array, LongArray
 from allocenv.problems.vm.cluster import VM, Cluster
 from allocenv.problems.vm.fragmentation import count_moved, view_of_clusters
 from allocenv.problems.vm.objective import ChunkTerm, Objective, Rules
-from allocenv.problems.vm.plan.picture import is_bookkeeping
+from allocenv.problems.vm.plan.picture import is_bookkeeping_resource
 from allocenv.problems.vm.plan.transfers import Transfer, rules_for, touched_machines
 from allocenv.problems.vm.render import render_figure
 from allocenv.problems.vm.text import count_of
 from allocenv.problems.vm.units import UNITS
 from allocenv.utils.plotting import DPI
 
-MAX_MACHINES = 400  # in a picture of chunks
+MAX_MACHINES = 400  # the most machines drawn in a chunk picture
 BEFORE_COLOUR = "#b5b5b5"
 AFTER_COLOUR = "#a63603"
 
@@ -24,13 +24,13 @@ AFTER_COLOUR = "#a63603"
 def draw_overview(cluster: Cluster, rules: Rules, transfers: Sequence[Transfer]) -> Figure:
     """Draw a plan: the free chunks before and after it if its objective has chunks, else how full the machines are.
 
-    If VMs are pending, the chunk is the size of the one with the highest priority. Of a large cluster, chunks are drawn
-    on the machines of the first moves.
+    If VMs are pending, the chunk is the size of the one with the highest priority. For a large cluster, chunks are only
+    drawn for the machines involved in the first moves.
     """
     if cluster.waiting:
         most_urgent = max(cluster.waiting, key=lambda entry: (not entry.reason, entry.priority))
         rules = rules_for(cluster, Objective((_dominant_chunk(cluster, most_urgent.vm),)))
-        transfers = [(vm, pm, variant) for vm, pm, variant in transfers if vm < cluster.n_vms]  # of running VMs
+        transfers = [(vm, pm, variant) for vm, pm, variant in transfers if vm < cluster.n_vms]  # running VMs only
 
     if not rules.term_weight.any():
         return draw_utilisation(cluster, cluster.after_moves(transfers))
@@ -72,29 +72,29 @@ def draw_utilisation(before: Cluster, after: Cluster) -> Figure:
 
 def _percent_used(cluster: Cluster) -> Array:
     """Return the use of each machine's scarcest resource in descending order, and a zero that ends the last step."""
-    shares = (cluster.used / np.maximum(cluster.capacity, 1)).max(axis=0)
-    return 100 * np.append(np.sort(shares)[::-1], 0)
+    utilisation = (cluster.used / np.maximum(cluster.capacity, 1)).max(axis=0)
+    return 100 * np.append(np.sort(utilisation)[::-1], 0)
 
 
 def _machines_to_draw(cluster: Cluster, transfers: Sequence[Transfer]) -> LongArray:
-    """Return the machines that the transfers touch, filled up with the first others to `MAX_MACHINES`."""
+    """Return the machines that the transfers touch, padded with other machines up to `MAX_MACHINES`."""
     touched = touched_machines(cluster, transfers)
     others = [pm for pm in range(MAX_MACHINES) if pm not in touched]
     return np.sort([*touched, *others[: MAX_MACHINES - len(touched)]])
 
 
 def _dominant_chunk(cluster: Cluster, vm: VM) -> ChunkTerm:
-    """Return the chunk that a VM needs, of the resource of which it takes the largest share of a machine."""
+    """Return a chunk of the VM's dominant resource: the one where its demand is largest relative to capacity."""
     resources = cluster.cell_resources + cluster.host_resources
     chunk = ChunkTerm(resources[0], 1.0)
 
-    largest_share = 0.0
+    largest_fraction = 0.0
     for resource in resources:
         demand = vm.per_cell if resource in cluster.cell_resources else vm.per_host
         amount = demand.get(resource, 0)
         capacities = cluster.capacity[np.array(cluster.row_names) == resource]
-        share = amount / max(int(capacities.max()), 1)
-        if share > largest_share and not is_bookkeeping(resource):
-            largest_share = share
+        fraction = amount / max(int(capacities.max()), 1)
+        if fraction > largest_fraction and not is_bookkeeping_resource(resource):
+            largest_fraction = fraction
             chunk = ChunkTerm(resource, amount / UNITS.get(resource, 1))
     return chunk

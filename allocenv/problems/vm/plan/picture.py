@@ -23,7 +23,7 @@ MAX_CAPTIONS = 50
 MAX_RESOURCES = 3
 MAX_NAME_LENGTH = 30
 MAX_CAPTION_LENGTH = 75  # characters that fit into half of the width
-MIN_LABELLED_PERCENT = 4  # of a bar; the number of a move does not fit into less
+MIN_LABELLED_PERCENT = 4  # narrower blocks have no room for the move number
 
 # In inches.
 WIDTH = 12.0
@@ -42,7 +42,7 @@ _DNS_DOMAIN = re.compile(r"(\.[a-z][\w-]*){2,}$")
 def draw_small_plan(cluster: Cluster, transfers: Sequence[Transfer], plan: Plan, title: str) -> Figure | None:
     """Draw the plan, or return None if it concerns more than `MAX_MACHINES` machines.
 
-    Of a larger cluster, the machines that the moves touch are drawn.
+    For a larger cluster, only the machines involved in moves are drawn.
 
     Args:
         cluster: the snapshot as the plan sees it, with placeholders for pending VMs.
@@ -54,7 +54,7 @@ def draw_small_plan(cluster: Cluster, transfers: Sequence[Transfer], plan: Plan,
     if not 0 < len(machines) <= MAX_MACHINES:
         return None
 
-    first_move_of: dict[int, int] = {}  # by VM, from 1
+    first_move_of: dict[int, int] = {}  # VM index -> 1-based number of its first move
     for order, (vm, _, _) in enumerate(transfers, 1):
         first_move_of.setdefault(vm, order)
 
@@ -79,7 +79,7 @@ def draw_small_plan(cluster: Cluster, transfers: Sequence[Transfer], plan: Plan,
     return figure
 
 
-def is_bookkeeping(resource: str) -> bool:
+def is_bookkeeping_resource(resource: str) -> bool:
     """Return whether pictures leave a resource out: counts of pods, volumes and placeholders, and exact duplicates."""
     plain_name, _ = in_mib(resource, 0)
     return plain_name != resource or resource.startswith((PLACEHOLDER_RESOURCE, "pods", "volumes of "))
@@ -91,7 +91,7 @@ def _resources_to_draw(cluster: Cluster) -> list[str]:
     for resource, used, capacity in zip(cluster.row_names, cluster.used, cluster.capacity, strict=True):
         if resource in ("cpu", "memory"):
             importance[resource] = np.inf
-        elif not is_bookkeeping(resource) and (used.any() or "gpu" in resource):
+        elif not is_bookkeeping_resource(resource) and (used.any() or "gpu" in resource):
             importance[resource] = used.sum() / max(capacity.sum(), 1)
     return sorted(importance, key=lambda resource: -importance[resource])[:MAX_RESOURCES]
 
@@ -108,7 +108,7 @@ def _captions(plan: Plan) -> list[str]:
 
 
 def _shorten(name: str) -> str:
-    """Shorten a long name: a host loses its domain, others their middle."""
+    """Shorten a long name: drop a DNS domain, then elide the middle."""
     name = without_uuid(name)
     if len(name) > MAX_NAME_LENGTH:
         name = _DNS_DOMAIN.sub("", name)
@@ -163,7 +163,7 @@ def _draw_bar(axes: Axes, y: int, cluster: Cluster, pm: int, resource: str, movi
     """Draw one resource of a machine: grey for the VMs that stay, then a block for each that moves.
 
     Args:
-        moving_vms: the VMs of the machine that the plan moves, each with the number of its first move.
+        moving_vms: the number of the first move of each moved VM on this machine.
     """
     rows = np.array(cluster.row_names) == resource
     capacity = cluster.capacity[rows, pm].sum()

@@ -36,11 +36,11 @@ from allocenv.problems.vm.solvers.registry import solvers_for as default_solvers
 from allocenv.problems.vm.solvers.savings import SavingsPlan
 from allocenv.problems.vm.text import count_of, resolve_machine_names
 
-# Shares of the time limit, and the least time however short the limit is.
-MAX_PREPARATION_SHARE = 0.5  # the choice of an objective and the repairs shorten the search by at most this
-REPAIR_SHARE = 0.3
+# Fractions of the time limit, and minimum durations that apply however short the limit is.
+MAX_PREPARATION_FRACTION = 0.5  # the most that choosing an objective and making repairs may take from the search
+REPAIR_TIME_FRACTION = 0.3
 MIN_REPAIR_SECONDS = 1.0
-PREFERENCE_SHARE = 0.1  # for other targets that keep preferences
+PREFERENCE_TIME_FRACTION = 0.1  # for retargeting moves to keep preferences
 MIN_PREFERENCE_SECONDS = 0.3
 
 
@@ -51,9 +51,9 @@ class SnapshotPlan(NamedTuple):
     result: PlanResult  # the solver, the bound and the time
     problem: VM
     cluster: Cluster  # the snapshot as the plan sees it: see `prepare_for_objective`
-    moves: list[Transfer]  # those of the document by index, followed by the placements of pending VMs
-    snapshot: Cluster  # with the VMs to make room for
-    savings: SavingsPlan | None = None  # if machines have prices or differ in size
+    moves: list[Transfer]  # the document's moves as indices, followed by the placements of pending VMs
+    snapshot: Cluster  # the input snapshot, plus the VMs to make room for
+    savings: SavingsPlan | None = None  # set if machines have prices or differ in size
 
 
 def plan_snapshot(
@@ -76,20 +76,21 @@ def plan_snapshot(
     """Return the best plan for a snapshot found within `seconds`. Its first moves repair rules that are broken now.
 
     Args:
-        objective: the objective to minimise; None: choose one that this cluster can improve.
-        drain_pms: machines that have to be emptied, instead of an objective. `max_moves` then limits the moves of other
-            VMs, which make room.
-        room: sizes of VMs to make room for, such as `cpu:64+memory:256`, instead of an objective.
-        avoid: machines that receive no VMs.
+        objective: the objective to minimise. If None, one is chosen that this cluster can improve.
+        max_moves: the maximum number of migrations.
+        drain_pms: the machines to empty; replaces the objective. `max_moves` then only limits the moves of other VMs.
+        room: sizes of VMs to make room for, such as `cpu:64+memory:256`; replaces the objective.
+        avoid: the machines to exclude as targets.
         goal: the objective value to reach with as few moves as possible; for `empty`, see `goal_value`.
         wave_cap: the maximum number of concurrent moves.
-        host_cap: the maximum number of them in and out of one host.
-        min_savings_ratio: if machines have prices, the least savings per disruption, both as shares of the totals.
-        solvers_for: returns the solvers to run, given the problem.
-        listener: called with the problem and the objective at every improvement.
+        host_cap: the maximum number of concurrent moves into and out of one host.
+        min_savings_ratio: if machines have prices, the minimum ratio of savings to disruption, each measured as a
+            fraction of its cluster-wide total.
+        solvers_for: a function that returns the solvers to run for a problem.
+        listener: a function called with the problem and the objective value at every improvement.
 
     Raises:
-        ValueError: an objective that does not apply to this cluster, or a machine that it does not have.
+        ValueError: the objective does not apply to this cluster, or a named machine is not in it.
     """
     start_time = perf_counter()
     drain_pms = _resolve_machines(snapshot, drain_pms, "--drain")
@@ -114,12 +115,12 @@ def plan_snapshot(
     problem = planning_problem(cluster, "empty" if is_hopeless else objective, max_moves, goal)
     validate_chunks(cluster, problem.objective, problem.rules)
 
-    repair_seconds = max(REPAIR_SHARE * seconds, MIN_REPAIR_SECONDS)
+    repair_seconds = max(REPAIR_TIME_FRACTION * seconds, MIN_REPAIR_SECONDS)
     repairs = find_repairs(cluster, problem.rules, max_moves, repair_seconds, drain_pms)
-    seconds -= min(perf_counter() - start_time, MAX_PREPARATION_SHARE * seconds)
+    seconds -= min(perf_counter() - start_time, MAX_PREPARATION_FRACTION * seconds)
 
     if is_hopeless:
-        attempt = _Attempt(repairs, cluster, _nothing_to_do())
+        attempt = _Attempt(repairs, cluster, _empty_outcome())
     else:
         search = PortfolioSearch(solvers_for, listener)
         request = _Request(cluster, objective, max_moves, goal, drain_pms, min_savings_ratio, seed, search)
@@ -129,26 +130,21 @@ def plan_snapshot(
     tightened = attempt.start.tightened
     result = without_proofs(outcome.result) if tightened else outcome.result
     transfers = [repair.transfer for repair in attempt.repairs] + outcome.transfers
-    only_repairs = attempt.repairs and not outcome.transfers
+    has_only_repairs = attempt.repairs and not outcome.transfers
     document = make_plan(
         cluster,
         problem.rules,
         objective,
         transfers,
         bound=-np.inf if drain_pms else result.bound,
-        found_by="repair" if only_repairs else result.solution.found_by,
+        found_by="repair" if has_only_repairs else result.solution.found_by,
         wave_cap=wave_cap,
         host_cap=host_cap,
         drain=drain_pms,
-        repairs={repair.vm: repair.reason for repair in attempt.repairs},
+        repair_reasons={repair.vm: repair.reason for repair in attempt.repairs},
     )
     document = replace(document, room=tuple(room), avoid=tuple(avoid), tightened=tightened)
-
-    # Say what the plan does not achieve, and why.
-    unplaced = _unplaced_vms(snapshot, document, result.proven, max_moves)
-    no_room = "finds no room elsewhere" if outcome.result.proven else "found no room elsewhere in time"
-    remaining = remaining_vms(attempt.start, drain_pms, outcome.transfers, snapshot.active, no_room)
-    document = replace(document, pending=(*document.pending, *unplaced), drain=remaining)
+    document = _with_unmet_requests(document, snapshot, attempt, drain_pms, result.proven, max_moves)
     return SnapshotPlan(document, result, problem, cluster, transfers, snapshot, outcome.savings)
 
 
@@ -156,13 +152,13 @@ class _Attempt(NamedTuple):
     """Repairs, and the moves that solvers have found after them."""
 
     repairs: Sequence[Repair]
-    start: Cluster  # after the repairs, as the solvers saw it
+    start: Cluster  # the cluster after the repairs, as the solvers saw it
     outcome: SearchOutcome
 
 
 @dataclass(frozen=True)
 class _Request:
-    """What the user asks of a cluster. The fields are arguments of `plan_snapshot`."""
+    """A planning request. The fields are arguments of `plan_snapshot`."""
 
     cluster: Cluster
     objective: str
@@ -175,7 +171,7 @@ class _Request:
 
     @property
     def must_place_vms(self) -> bool:
-        """Whether certain VMs need a machine: pending ones, or those of machines to drain."""
+        """Whether specific VMs need a machine, because they are pending or on a drained machine."""
         return bool(self.drain_pms) or self.objective == "pending"
 
     def solve(self, repairs: Sequence[Repair], seconds: float) -> _Attempt:
@@ -192,32 +188,32 @@ class _Request:
 
     def _solve_after(self, repairs: Sequence[Repair], seconds: float) -> _Attempt:
         cluster = after_repairs(self.cluster, repairs)
-        if not self.must_place_vms:  # a pod that needs a node matters more; the plan then names the replicas
+        if not self.must_place_vms:  # placing VMs takes priority over keeping replicas apart
             cluster = keep_replicas_apart(cluster)
 
         max_moves = self.max_moves - len(repairs)
         if repairs and max_moves == 0:  # only VMs that have to be placed may still move, since they do not count
-            cluster = replace(cluster, movable=cluster.movable & self._must_be_left(cluster)[cluster.bin_of])
+            cluster = replace(cluster, movable=cluster.movable & self._evacuation_mask(cluster)[cluster.bin_of])
             max_moves = 1
 
         if self.drain_pms:
-            searched = evacuate(cluster, self.drain_pms)
-            if searched is cluster:  # no VM can leave
-                return _Attempt(repairs, cluster, _nothing_to_do())
-            outcome = search_drain(self.search, cluster, searched, max_moves, seconds, self.seed)
-            rules = VM.on(searched, objective="pending").rules
+            search_cluster = evacuate(cluster, self.drain_pms)
+            if search_cluster is cluster:  # no VM can leave
+                return _Attempt(repairs, cluster, _empty_outcome())
+            outcome = search_drain(self.search, cluster, search_cluster, max_moves, seconds, self.seed)
+            rules = VM.on(search_cluster, objective="pending").rules
         else:
-            searched = cluster
+            search_cluster = cluster
             problem = planning_problem(cluster, self.objective, max_moves, self.goal)
             outcome = self._optimise(problem, cluster, max_moves, seconds)
             rules = problem.rules
 
-        preference_seconds = max(PREFERENCE_SHARE * seconds, MIN_PREFERENCE_SECONDS)
-        transfers = retarget_for_preferences(searched, rules, outcome.transfers, preference_seconds)
+        preference_seconds = max(PREFERENCE_TIME_FRACTION * seconds, MIN_PREFERENCE_SECONDS)
+        transfers = retarget_for_preferences(search_cluster, rules, outcome.transfers, preference_seconds)
         return _Attempt(repairs, cluster, outcome._replace(transfers=transfers))
 
     def _optimise(self, problem: VM, cluster: Cluster, max_moves: int, seconds: float) -> SearchOutcome:
-        """Minimise the objective. Machines to be emptied are weighed by their prices or sizes, if these differ."""
+        """Minimise the objective. For `empty`, machines are weighted by price or size if these differ."""
         if self.objective == "empty" and self.goal is None:
             if len(cluster.price):
                 return empty_by_price(problem, cluster, seconds, self.seed, self.min_savings_ratio)
@@ -231,14 +227,14 @@ class _Request:
         bound = max(outcome.result.bound, lower_bound(cluster, problem.rules, max_moves))
         return outcome._replace(result=replace(outcome.result, bound=bound))
 
-    def _must_be_left(self, cluster: Cluster) -> BoolArray:
-        """Return which machines are placeholders of pending VMs or have to be drained: [N]."""
+    def _evacuation_mask(self, cluster: Cluster) -> BoolArray:
+        """Return a mask [N] of the machines that VMs must leave: placeholders and drained machines."""
         return placeholder_mask(cluster) | np.isin(cluster.pm_ids, self.drain_pms)
 
     def _count_unplaced(self, attempt: _Attempt) -> int:
         """Return how many VMs are still pending, or still on machines to drain."""
         final = attempt.start.after_moves(attempt.outcome.transfers)
-        return int(self._must_be_left(final)[final.bin_of].sum())
+        return int(self._evacuation_mask(final)[final.bin_of].sum())
 
 
 def _resolve_machines(snapshot: Cluster, names: Sequence[str], option: str) -> list[str]:
@@ -250,9 +246,20 @@ def _resolve_machines(snapshot: Cluster, names: Sequence[str], option: str) -> l
     return machines
 
 
-def _nothing_to_do() -> SearchOutcome:
+def _empty_outcome() -> SearchOutcome:
     solution = replace(solution_without_actions(), optimal=True)
     return SearchOutcome(PlanResult(solution, start=0.0), transfers=[])
+
+
+def _with_unmet_requests(
+    document: Plan, snapshot: Cluster, attempt: _Attempt, drain_pms: Sequence[str], proven: bool, max_moves: int
+) -> Plan:
+    """Add the VMs that stay pending or stay on drained machines to the plan, each with the reason."""
+    outcome = attempt.outcome
+    unplaced_vms = _unplaced_vms(snapshot, document, proven, max_moves)
+    no_room_reason = "finds no room elsewhere" if outcome.result.proven else "found no room elsewhere in time"
+    stranded_vms = remaining_vms(attempt.start, drain_pms, outcome.transfers, snapshot.active, no_room_reason)
+    return replace(document, pending=(*document.pending, *unplaced_vms), drain=stranded_vms)
 
 
 def _unplaced_vms(snapshot: Cluster, document: Plan, proven: bool, max_moves: int) -> list[Pending]:

@@ -12,7 +12,7 @@ from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.plan.transfers import EQUALITY_TOLERANCE, Transfer, replay_transfers
 
-BrokenPreferences = Mapping[str, tuple[str, ...]]  # name of a rule -> the VMs concerned
+BrokenPreferences = Mapping[str, tuple[str, ...]]  # rule name -> the VMs concerned
 
 
 def broken_preferences(final: Placement) -> BrokenPreferences:
@@ -37,7 +37,7 @@ def broken_preferences(final: Placement) -> BrokenPreferences:
 def retarget_for_preferences(
     cluster: Cluster, rules: Rules, transfers: list[Transfer], seconds: float
 ) -> list[Transfer]:
-    """Return the transfers with other targets where these keep preferences at no higher objective."""
+    """Retarget transfers where that keeps more preferences without worsening the objective."""
     if not cluster.preferences or not transfers:
         return transfers
 

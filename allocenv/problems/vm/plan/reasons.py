@@ -1,4 +1,4 @@
-"""One sentence for each move of a plan that tells the operator why it is made."""
+"""One-sentence explanations that tell the operator why each move is made."""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -22,11 +22,11 @@ def explain_moves(
     drain: Collection[str],
     repair_reasons: Mapping[int, str],
 ) -> list[str]:
-    """Return the reason of each move.
+    """Return the reason for each move.
 
     Args:
-        drain: the machines that all VMs have to leave.
-        repair_reasons: the reason of each VM that moves to repair a rule.
+        drain: the machines to empty.
+        repair_reasons: the reason for each repair move, by VM index.
     """
     explainer = _Explainer(cluster, rules, effects)
 
@@ -47,7 +47,7 @@ def explain_moves(
 
 
 class _Explainer:
-    """The moves of a plan, indexed by where they have an effect."""
+    """Explains a plan's moves, using an index of the machines and cells that each one affects."""
 
     def __init__(self, cluster: Cluster, rules: Rules, effects: Sequence[MoveEffect]) -> None:
         self.cluster = cluster
@@ -55,18 +55,18 @@ class _Explainer:
         self.effects = effects
 
         # Each of these holds positions in the plan.
-        self.completing_chunk = defaultdict[tuple[int, int], list[int]](list)  # by machine and cell
-        self.arriving = defaultdict[int, list[int]](list)  # by machine
-        self.emptying = defaultdict[int, list[int]](list)  # by machine
+        self.chunk_moves = defaultdict[tuple[int, int], list[int]](list)  # by machine and cell
+        self.arriving_moves = defaultdict[int, list[int]](list)  # by machine
+        self.emptying_moves = defaultdict[int, list[int]](list)  # by machine
         for position, effect in enumerate(effects):
             for change in effect.chunk_gains:
-                self.completing_chunk[change.pm, change.cell].append(position)
-            self.arriving[effect.target].append(position)
+                self.chunk_moves[change.pm, change.cell].append(position)
+            self.arriving_moves[effect.target].append(position)
             if effect.empties_source:
-                self.emptying[effect.source].append(position)
+                self.emptying_moves[effect.source].append(position)
 
     def explain(self, position: int) -> str:
-        """Return what a move gains itself, or else which later move it prepares, or else any side effect."""
+        """Describe the move's own gain if it has one, else the later move that it enables, else any side effect."""
         effect = self.effects[position]
         source = self.cluster.pm_ids[effect.source]
         if effect.empties_source and self.rules.empty_weight and self.cluster.active[effect.source]:
@@ -74,7 +74,7 @@ class _Explainer:
         if effect.chunk_gains and effect.gain > 0:
             return self._describe_chunk_gains(effect)
 
-        if reason := self._prepares_gain(position) or self._prepares_arrival(position):
+        if reason := self._explain_later_gain(position) or self._explain_later_arrival(position):
             return reason
 
         if effect.chunk_gains:
@@ -85,25 +85,25 @@ class _Explainer:
             return f"empties {source}"
         return "changes nothing that the objective counts"
 
-    def _prepares_gain(self, position: int) -> str:
+    def _explain_later_gain(self, position: int) -> str:
         """Name a later move that completes a chunk where this one frees room, or that empties its source."""
         effect = self.effects[position]
         cells = (*effect.source_cells, WHOLE_MACHINE)
-        completing = [other for cell in cells for other in self.completing_chunk[effect.source, cell]]
-        if later := _later_than(position, completing):
+        completing_moves = [other for cell in cells for other in self.chunk_moves[effect.source, cell]]
+        if later := _later_than(position, completing_moves):
             change = next(change for change in self.effects[later[0]].chunk_gains if change.pm == effect.source)
             return f"a step towards {self._describe_chunks(change)} (move {later[0] + 1})"
 
-        if self.rules.empty_weight and (later := _later_than(position, self.emptying[effect.source])):
+        if self.rules.empty_weight and (later := _later_than(position, self.emptying_moves[effect.source])):
             return f"helps to empty {self.cluster.pm_ids[effect.source]} (move {later[0] + 1})"
         return ""
 
-    def _prepares_arrival(self, position: int) -> str:
+    def _explain_later_arrival(self, position: int) -> str:
         """Name a VM that later comes to the machine that this move leaves, and depends on it."""
         cluster = self.cluster
         effect = self.effects[position]
         source = cluster.pm_ids[effect.source]
-        arrivals = {later: self.effects[later] for later in _later_than(position, self.arriving[effect.source])}
+        arrivals = {later: self.effects[later] for later in _later_than(position, self.arriving_moves[effect.source])}
 
         for later, arrival in arrivals.items():
             free_without_move = arrival.target_free - effect.released

@@ -1,8 +1,8 @@
-"""Moves that repair what a snapshot breaks already. They come first in every plan.
+"""Moves that repair rules which the snapshot already breaks. They come first in every plan.
 
 Solvers need a feasible start and rules that do not depend on the placement, so readers raise the capacity of overloaded
-machines and pin the pods of a broken spread. `with_real_limits` undoes both; repairs are made, and whole plans checked,
-on that cluster. `after_repairs` returns the cluster on which solvers go on.
+machines and pin the pods of a broken spread. `with_real_limits` undoes both, giving the cluster used for repairs and
+for checking plans. `after_repairs` then returns the cluster that the solvers start from.
 """
 
 from collections import ChainMap, defaultdict
@@ -27,13 +27,13 @@ from allocenv.problems.vm.readers.pinning import TOPOLOGY_SPREAD, UNEVEN_SPREAD
 from allocenv.problems.vm.scenarios import avoid_machines
 from allocenv.problems.vm.units import MEASURED_CPU
 
-MAX_TARGETS_COMPARED = 20  # for each move
+MAX_TARGETS_COMPARED = 20  # candidate targets per move
 
-_GainFunction = Callable[[int, int], float]  # of a VM and a machine; positive if that move helps
+_GainFunction = Callable[[int, int], float]  # (vm, pm) -> gain; positive if that move helps
 
 
 class Repair(NamedTuple):
-    """A move towards a placement that keeps a broken rule."""
+    """A move that helps to repair a broken rule."""
 
     transfer: Transfer
     reason: str
@@ -52,7 +52,7 @@ def with_real_limits(snapshot: Cluster) -> Cluster:
     for overload in snapshot.overloads:
         row = snapshot.row_of(overload.resource, overload.cell)
         capacity[row, snapshot.pm_ids.index(overload.pm)] = max(overload.limit, 0)
-    released = np.array([snapshot.pin_reasons.get(vm) == UNEVEN_SPREAD for vm in snapshot.vm_ids], np.bool_)
+    is_released = np.array([snapshot.pin_reasons.get(vm) == UNEVEN_SPREAD for vm in snapshot.vm_ids], np.bool_)
 
     with_placeholders = snapshot.with_placeholders
     if with_placeholders is not None:
@@ -62,7 +62,7 @@ def with_real_limits(snapshot: Cluster) -> Cluster:
     return replace(
         snapshot,
         capacity=capacity,
-        movable=snapshot.movable | released,
+        movable=snapshot.movable | is_released,
         pin_reasons={vm: reason for vm, reason in snapshot.pin_reasons.items() if reason != UNEVEN_SPREAD},
         with_placeholders=with_placeholders,
     )
@@ -89,7 +89,7 @@ def after_repairs(cluster: Cluster, repairs: Sequence[Repair]) -> Cluster:
 
 
 def _confine_to_domains(cluster: Cluster) -> Cluster:
-    """Confine spread pods to their domains, so that the counts stay as they are. Those of overfull domains stay."""
+    """Confine spread pods to their domains, so that the counts cannot change. Pods in overfull domains are pinned."""
     pm_of = cluster.machines_by_vm(cluster.bin_of)
     allowed_by_vm = {vm: cluster.allowed[cluster.class_of[vm]].copy() for vm in cluster.spreads_of}
     for rule in cluster.spreads:
@@ -102,7 +102,7 @@ def _confine_to_domains(cluster: Cluster) -> Cluster:
             else:
                 allowed_by_vm[vm] &= domains == domains[cluster.bin_of[vm]]
 
-    # Each different mask becomes a new class of VMs.
+    # Each distinct mask becomes a new class of VMs.
     masks = np.array(list(allowed_by_vm.values())).reshape(-1, cluster.n_pms)
     class_masks, classes = np.unique(masks, axis=0, return_inverse=True)
     class_of = cluster.class_of.copy()
@@ -128,7 +128,7 @@ def find_repairs(
     Each VM moves at most once. Where a VM has room nowhere, one other VM may make room for it.
 
     Args:
-        cluster: as `with_real_limits` returns it.
+        cluster: the result of `with_real_limits`.
         rules: the objective of the plan. If it empties machines, repairs prefer targets that are in use.
         drain: machines that will be emptied. Their VMs are tried first, since they have to move anyway.
     """
@@ -158,7 +158,7 @@ class _RepairSearch:
         self.is_drained = np.isin(cluster.pm_ids, list(drain))
 
         self.placement = Placement(cluster, rules)
-        self.pm_of = cluster.machines_by_vm(cluster.bin_of)  # the same placement by ids, as rules need it
+        self.pm_of = cluster.machines_by_vm(cluster.bin_of)  # VM id -> machine id, the form that rules need
         self.repairs: list[Repair] = []
 
         self.preferences_of = defaultdict[str, list[PlacementRule]](list)
@@ -167,10 +167,12 @@ class _RepairSearch:
                 self.preferences_of[vm_id].append(preference)
 
     def repair_rule(self, rule: PlacementRule, make_room: bool) -> None:
-        """Move members of the rule until it holds or no move brings it nearer to that."""
+        """Move members of the rule until it holds or no move reduces the violation."""
         while violations := rule.violations(self.pm_of):
             candidates = self._candidates_for_rule(rule, violations)
-            if not self._move_first_possible(candidates, partial(self._progress, [rule]), rule.name, make_room):
+            if not self._move_first_possible(
+                candidates, partial(self._violation_decrease, [rule]), rule.name, make_room
+            ):
                 return
 
     def relieve(self, overload: Overload, make_room: bool) -> None:
@@ -178,10 +180,10 @@ class _RepairSearch:
         n_earlier_repairs = len(self.repairs)
         while (excess := excess_load(self.placement, overload)) > 0:
             candidates = self._candidates_for_overload(overload, excess)
-            if not self._move_first_possible(candidates, _any_target, f"the overload of {overload.pm}", make_room):
+            if not self._move_first_possible(candidates, _constant_gain, f"the overload of {overload.pm}", make_room):
                 break
 
-        # Any memory that is freed helps. Cores are shared, so filling other hosts has to end the overload.
+        # Freeing any memory helps. CPU is time-shared, so moves are only worthwhile if they end the overload.
         if excess > 0 and overload.resource in ("cpu", MEASURED_CPU):
             while len(self.repairs) > n_earlier_repairs:
                 self._undo()
@@ -197,14 +199,14 @@ class _RepairSearch:
         vm_ids = {*violations, *neighbours}.difference(rule.daemon_hosts)
 
         def priority(vm: int) -> tuple[float, bool, bool, float, int]:
-            home = cluster.bin_of[vm]
+            source = cluster.bin_of[vm]
             severity = violations.get(cluster.vm_ids[vm], 0)
-            return -severity, not self.is_drained[home], not self.is_overloaded[home], cluster.cost[vm], vm
+            return -severity, not self.is_drained[source], not self.is_overloaded[source], cluster.cost[vm], vm
 
         return sorted((cluster.vm_index[vm_id] for vm_id in vm_ids), key=priority)
 
     def _candidates_for_overload(self, overload: Overload, excess: int) -> list[int]:
-        """Return the VMs of the machine: first those that are enough, the cheapest first, then the largest."""
+        """Return the machine's VMs: those that would end the overload, cheapest first, then the rest, largest first."""
         cluster = self.cluster
         row = cluster.row_of(overload.resource, overload.cell)
         vms = np.flatnonzero(self.placement.bin_of == cluster.pm_ids.index(overload.pm))
@@ -214,33 +216,33 @@ class _RepairSearch:
         order = np.lexsort((sizes, cluster.cost[vms], -relief))  # the last key decides first
         return [int(vms[i]) for i in order if sizes[i] > 0]
 
-    def _move_first_possible(self, vms: Sequence[int], gain: _GainFunction, rule_name: str, make_room: bool) -> bool:
-        """Move the first of the VMs that has a target with a positive gain. Return whether one has."""
+    def _move_first_possible(self, vms: Sequence[int], gain_fn: _GainFunction, rule_name: str, make_room: bool) -> bool:
+        """Move the first of the VMs that has a target with a positive gain. Return whether a VM moved."""
         reason = REPAIR_PREFIX + rule_name
-        for vm in self._movable(vms):
-            if transfer := self._best_transfer(vm, gain):
+        for vm in self._movable_vms(vms):
+            if transfer := self._best_transfer(vm, gain_fn):
                 self._apply(transfer, reason)
                 return True
 
         if not make_room or len(self.repairs) + 2 > self.max_moves:
             return False
-        return any(self._move_after_making_room(vm, gain, reason) for vm in self._movable(vms))
+        return any(self._move_after_making_room(vm, gain_fn, reason) for vm in self._movable_vms(vms))
 
-    def _move_after_making_room(self, vm: int, gain: _GainFunction, reason: str) -> bool:
+    def _move_after_making_room(self, vm: int, gain_fn: _GainFunction, reason: str) -> bool:
         """Move another VM aside so that this one can move. Return whether that succeeded."""
-        for blocker in self._movable(self._blockers(vm, gain)):
-            sidestep = self._best_transfer(blocker, _any_target)
-            if sidestep is None:
+        for blocker in self._movable_vms(self._blockers(vm, gain_fn)):
+            blocker_transfer = self._best_transfer(blocker, _constant_gain)
+            if blocker_transfer is None:
                 continue
 
-            self._apply(sidestep, f"{reason}: makes room for {self.cluster.vm_ids[vm]}")
-            if transfer := self._best_transfer(vm, gain):
+            self._apply(blocker_transfer, f"{reason}: makes room for {self.cluster.vm_ids[vm]}")
+            if transfer := self._best_transfer(vm, gain_fn):
                 self._apply(transfer, reason)
                 return True
             self._undo()
         return False
 
-    def _movable(self, vms: Sequence[int]) -> Iterator[int]:
+    def _movable_vms(self, vms: Sequence[int]) -> Iterator[int]:
         """Generate the VMs that may still move, while moves and time are left."""
         for vm in vms:
             if len(self.repairs) >= self.max_moves or perf_counter() > self.deadline:
@@ -248,9 +250,9 @@ class _RepairSearch:
             if self.cluster.can_move[vm] and self.placement.bin_of[vm] == self.cluster.bin_of[vm]:
                 yield vm
 
-    def _blockers(self, vm: int, gain: _GainFunction) -> list[int]:
+    def _blockers(self, vm: int, gain_fn: _GainFunction) -> list[int]:
         """Return the VMs on machines where this one would help, the cheapest first."""
-        helpful_targets = (pm for pm in self._targets(vm) if gain(vm, pm) > 0)
+        helpful_targets = (pm for pm in self._targets(vm) if gain_fn(vm, pm) > 0)
         machines = list(islice(helpful_targets, MAX_TARGETS_COMPARED))
         residents = np.flatnonzero(np.isin(self.placement.bin_of, machines)).tolist()
         return sorted(residents, key=lambda resident: self.cluster.cost[resident])
@@ -267,8 +269,8 @@ class _RepairSearch:
         order = np.lexsort((fullness, is_last_resort))
         return [int(pm) for pm in order[is_open[order]]]
 
-    def _best_transfer(self, vm: int, gain: _GainFunction) -> Transfer | None:
-        """Return the legal move of the VM that gains most, and then keeps most preferences. None: no move gains."""
+    def _best_transfer(self, vm: int, gain_fn: _GainFunction) -> Transfer | None:
+        """Return the VM's legal move with the highest gain, breaking ties by preferences; None if no move gains."""
         cluster = self.cluster
         shape = cluster.shape_of[vm]
         has_room = room_mask(cluster.demand[shape, : cluster.n_variants[shape]], self.placement.free)  # [variants, N]
@@ -280,19 +282,19 @@ class _RepairSearch:
             variant = int(has_room[:, pm].argmax())
             if not has_room[variant, pm]:
                 continue
-            target_gain = gain(vm, pm)
+            target_gain = gain_fn(vm, pm)
             if target_gain <= 0 or self.placement.obstacle(vm, pm, variant):
                 continue
 
-            if all(self._progress([rule], vm, pm) >= 0 for rule in spreads):
-                preference_loss = min(self._progress(preferences, vm, pm), 0)
+            if all(self._violation_decrease([rule], vm, pm) >= 0 for rule in spreads):
+                preference_loss = min(self._violation_decrease(preferences, vm, pm), 0)
                 scores[vm, pm, variant] = (target_gain, preference_loss)
             if len(scores) == MAX_TARGETS_COMPARED:
                 break
         return max(scores, key=lambda transfer: scores[transfer]) if scores else None
 
-    def _progress(self, rules: Sequence[PlacementRule], vm: int, pm: int) -> float:
-        """Return how much nearer the rules come to holding if the VM moves to the machine."""
+    def _violation_decrease(self, rules: Sequence[PlacementRule], vm: int, pm: int) -> float:
+        """Return the decrease in the rules' total violation if the VM moves to the machine."""
         pm_of_after = ChainMap({self.cluster.vm_ids[vm]: self.cluster.pm_ids[pm]}, self.pm_of)
         return sum(_total_violation(rule, self.pm_of) - _total_violation(rule, pm_of_after) for rule in rules)
 
@@ -309,8 +311,8 @@ class _RepairSearch:
         self.pm_of[self.cluster.vm_ids[vm]] = self.cluster.pm_ids[pm]
 
 
-def _any_target(vm: int, pm: int) -> float:
-    """The gain of a VM that only has to leave its machine."""
+def _constant_gain(vm: int, pm: int) -> float:
+    """Gain function for a VM that only has to leave its machine: every target is equally good."""
     return 1.0
 
 

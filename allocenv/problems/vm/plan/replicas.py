@@ -8,13 +8,13 @@ import numpy as np
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import HOST
 
-# Solvers count each group on each machine. Beyond so many counts, replicas are kept apart as a preference only.
-MAX_GROUP_COUNTS = 1_000_000
+# Solvers keep one counter per group and machine. Above this many counters, separating replicas is only a preference.
+MAX_GROUP_COUNTERS = 1_000_000
 
 
 def keep_replicas_apart(cluster: Cluster) -> Cluster:
-    """Return the cluster in which no machine may take all replicas of a workload that has them on several machines."""
-    if len(cluster.replicas) * cluster.n_pms > MAX_GROUP_COUNTS:
+    """Add groups that stop a workload whose replicas span several machines from ending up on just one."""
+    if len(cluster.replicas) * cluster.n_pms > MAX_GROUP_COUNTERS:
         return cluster
 
     replica_sets = []
@@ -43,8 +43,8 @@ def keep_replicas_apart(cluster: Cluster) -> Cluster:
 
 def _could_share_a_machine(cluster: Cluster, vms: Sequence[int]) -> bool:
     """Return whether the VMs are on several machines, and the cluster's own rules would let one machine hold them."""
-    homes = cluster.bin_of[vms]
-    if len(set(homes)) == 1:
+    current_pms = cluster.bin_of[vms]
+    if len(set(current_pms)) == 1:
         return False
 
     memberships = cluster.group_of[vms]
@@ -54,7 +54,7 @@ def _could_share_a_machine(cluster: Cluster, vms: Sequence[int]) -> bool:
         return False
 
     reachable = cluster.allowed[cluster.class_of[vms]] & cluster.can_move[vms][:, None]  # [len(vms), N]
-    reachable[np.arange(len(vms)), homes] = True
+    reachable[np.arange(len(vms)), current_pms] = True
     demand = cluster.demand[cluster.shape_of[vms], 0].sum(axis=0)
     large_enough = (cluster.capacity >= demand[:, None]).all(axis=0)
     return bool((reachable.all(axis=0) & large_enough).any())

@@ -1,4 +1,4 @@
-"""The table of a plan's moves in the terminal, and the lines above and below it."""
+"""Terminal output for a plan: the table of moves, and the lines above and below it."""
 
 import re
 from collections import Counter
@@ -19,24 +19,24 @@ from allocenv.problems.vm.text import cells_text, short_list, singular
 EXIT_MOVE_FAILS = 1
 EXIT_INCOMPLETE = 3
 
-MAX_ROWS = 40  # of a table or list
+MAX_ROWS = 40  # rows printed per table or list
 
 _SERVER_UUID = re.compile(r" \([0-9a-f-]{36}\)")
 
 
 def print_lines(console: Console, lines: Iterable[str]) -> None:
-    """Print lines as they are: names of VMs may look like markup."""
+    """Print lines verbatim, since VM names may look like Rich markup."""
     for line in lines:
         console.print(line, markup=False, highlight=False, soft_wrap=True)
 
 
 def without_uuid(text: str) -> str:
-    """Return the text without the ids that follow the names of OpenStack's servers, for which only files have room."""
+    """Strip the UUIDs from OpenStack server names, which are too long for the terminal."""
     return _SERVER_UUID.sub("", text)
 
 
 def violation_lines(plan: Plan) -> list[str]:
-    """Return the list of the rules that are broken now, first those that stay so."""
+    """Return lines listing the rules that are broken now, unrepaired ones first."""
     if not plan.violations:
         return []
 
@@ -63,7 +63,7 @@ def snapshot_lines(cluster: Cluster) -> list[str]:
 
 
 def closing_advice(plan: Plan, snapshot: Cluster, planned_cluster: Cluster) -> Iterator[str]:
-    """Generate the lines on machines that the operator should close to new VMs, or has closed already.
+    """Generate advice about machines that the operator should close to new VMs, or has closed already.
 
     Args:
         planned_cluster: the snapshot as the plan sees it, where closed machines are active if they may be emptied.
@@ -71,19 +71,19 @@ def closing_advice(plan: Plan, snapshot: Cluster, planned_cluster: Cluster) -> I
     is_open = dict(zip(snapshot.pm_ids, snapshot.active.tolist(), strict=True))
 
     # Room that the moves make may be taken by others. A target of a move has to stay open, though.
-    reserved: set[str] = set()
+    reserved_pms: set[str] = set()
     if plan.room and plan.moves:
-        reserved = {entry.pm for entry in plan.pending if entry.pm} - {move.to_pm for move in plan.moves}
-    if to_close := [machine for machine in (*plan.drain, *sorted(reserved)) if is_open[machine]]:
-        when = "until you create yours" if reserved else "before you start"
+        reserved_pms = {entry.pm for entry in plan.pending if entry.pm} - {move.to_pm for move in plan.moves}
+    if to_close := [machine for machine in (*plan.drain, *sorted(reserved_pms)) if is_open[machine]]:
+        when = "until you create yours" if reserved_pms else "before you start"
         yield f"Close {', '.join(to_close)} to new VMs {when}: see PLANNING.md."
 
     if plan.drain:
         return
     active_in_plan = zip(planned_cluster.pm_ids, planned_cluster.active, strict=True)
     closed = [machine for machine, active in active_in_plan if active and not is_open[machine]]
-    if not_empty := [machine for machine in closed if machine not in plan.emptied]:
-        yield f"Closed to new VMs, but not empty: {', '.join(not_empty[:5])}. --drain NAME empties a machine."
+    if occupied_pms := [machine for machine in closed if machine not in plan.emptied]:
+        yield f"Closed to new VMs, but not empty: {', '.join(occupied_pms[:5])}. --drain NAME empties a machine."
     for machine in closed:
         if machine in plan.emptied:
             n_moves = sum(move.from_pm == machine for move in plan.moves)
@@ -153,7 +153,7 @@ def _describe_pinned(reason: str, count: int) -> str:
 
 
 def _short_reason(move: Move) -> str:
-    """Return the reason of a move, without the obvious part that it leaves a machine to drain."""
+    """Return a move's reason without the obvious "has to leave ..." prefix."""
     return move.reason.removeprefix(DRAIN_PREFIX + move.from_pm).removeprefix("; ")
 
 

@@ -1,4 +1,4 @@
-"""The search for moves: first the portfolio of solvers for the best objective, then cheaper moves that reach it."""
+"""The search for moves: run the solver portfolio, then look for cheaper moves that reach the same objective."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
@@ -32,10 +32,10 @@ from allocenv.problems.vm.solvers.reachable import REACHABLE_TIME_FRACTION, sear
 from allocenv.problems.vm.solvers.savings import SavingsPlan
 from allocenv.problems.vm.solvers.shortening import shorten_plan
 
-SHORTENING_SHARE = 0.2  # of the time limit, to save moves once pending VMs have places
-MIN_EXACT_SHORTENING_SHARE = 0.1  # of the time limit, for the exact search for cheaper moves
-MAX_SHORTENING_PLACES = 5_000  # pairs of a kind of VM and a machine that this search can handle
-EXACT_VMS_PER_SECOND = 6_000  # that the exact solver takes in
+SHORTENING_FRACTION = 0.2  # fraction of the time limit spent removing moves once pending VMs are placed
+MIN_EXACT_SHORTENING_FRACTION = 0.1  # minimum fraction of the time limit for the exact search for cheaper moves
+MAX_SHORTENING_PLACES = 5_000  # the most (VM kind, machine) pairs that the exact search can handle
+EXACT_VMS_PER_SECOND = 6_000  # the rate at which the exact solver processes VMs in its first round
 
 SolverFactory = Callable[[VM], Mapping[str, SolverSpec]]  # returns the solvers for a problem, by name
 ProgressListener = Callable[[VM, float], None]  # called with the problem and the objective at every improvement
@@ -46,7 +46,7 @@ class SearchOutcome(NamedTuple):
 
     result: PlanResult  # the solver, the bound and the time
     transfers: list[Transfer]
-    savings: SavingsPlan | None = None  # if machines have prices or differ in size
+    savings: SavingsPlan | None = None  # set if machines have prices or differ in size
 
 
 @dataclass(frozen=True)
@@ -57,10 +57,10 @@ class PortfolioSearch:
     listener: ProgressListener | None = None
 
     def run(self, problem: VM, cluster: Cluster, max_moves: int, seconds: float, seed: int) -> SearchOutcome:
-        """Return the best transfers found in time, without useless ones, and with those of pending VMs last.
+        """Return the best transfers found in time, with useless ones dropped and pending VMs placed last.
 
         Args:
-            max_moves: the limit for running VMs. That of the problem also has a step for each pending VM.
+            max_moves: the move limit for running VMs. `problem.max_moves` also includes one step per pending VM.
         """
         start_time = perf_counter()
         shorten_exactly = "exact" in self.solvers_for(problem) and _can_shorten_exactly(cluster, problem)
@@ -81,7 +81,7 @@ class PortfolioSearch:
         if transfers and result.proven and not result.solution.optimal:
             is_cheapest = problem.objective == "empty" and _empties_at_least_cost(cluster, np.array(transfers))
             if shorten_exactly and not is_cheapest:
-                seconds_left = max(seconds - (perf_counter() - start_time), MIN_EXACT_SHORTENING_SHARE * seconds)
+                seconds_left = max(seconds - (perf_counter() - start_time), MIN_EXACT_SHORTENING_FRACTION * seconds)
                 transfers, is_cheapest = _cheapest_equivalent(cluster, problem.rules, transfers, seconds_left)
             result = replace(result, solution=replace(result.solution, optimal=is_cheapest))
 
@@ -94,7 +94,7 @@ class PortfolioSearch:
             if self.listener is not None:
                 self.listener(problem, objective)
 
-        shortening_seconds = SHORTENING_SHARE * seconds if problem.places_vms else 0.0
+        shortening_seconds = SHORTENING_FRACTION * seconds if problem.places_vms else 0.0
         solvers = self._choose_solvers(problem, cluster, seconds, shorten_exactly)
         result = run_portfolio(problem, cluster, solvers, seconds - shortening_seconds, seed, listener=report)
 
@@ -146,7 +146,7 @@ def _counting_bound(
 
 
 def _empties_at_least_cost(cluster: Cluster, moves: IntArray) -> bool:
-    """Return whether no moves of a lower cost can empty as many machines as these do: [n, 3].
+    """Return whether `moves` [n, 3] are provably the cheapest way to empty that many machines.
 
     All VMs of an emptied machine have to move, so the machines with the cheapest VMs give a lower bound.
     """
@@ -168,8 +168,10 @@ def _can_shorten_exactly(cluster: Cluster, problem: VM) -> bool:
     if problem.move_price and is_small(cluster, problem.rules):
         return False  # the portfolio's exact solver finds the cheapest moves at once
 
-    priced = problem.rules._replace(move_price=1.0)  # so that VMs of different cost count as different kinds
-    return problem.goal is None and not priced.load_weight and is_small(cluster, priced, MAX_SHORTENING_PLACES)
+    priced_rules = problem.rules._replace(move_price=1.0)  # so that VMs of different cost count as different kinds
+    return (
+        problem.goal is None and not priced_rules.load_weight and is_small(cluster, priced_rules, MAX_SHORTENING_PLACES)
+    )
 
 
 def _cheapest_equivalent(
@@ -180,11 +182,11 @@ def _cheapest_equivalent(
     if is_pending.any():
         start_time = perf_counter()
         n_migrations = sum(not is_pending[vm] for vm, _, _ in transfers)
-        exhaustive = search_reachable(cluster, rules, n_migrations, REACHABLE_TIME_FRACTION * seconds)
-        if exhaustive is not None and exhaustive.proven:
-            return to_transfers(exhaustive.moves), True
+        exhaustive_result = search_reachable(cluster, rules, n_migrations, REACHABLE_TIME_FRACTION * seconds)
+        if exhaustive_result is not None and exhaustive_result.proven:
+            return to_transfers(exhaustive_result.moves), True
 
-        transfers = place_waiting_last(cluster, shorten_plan(cluster, rules, transfers, SHORTENING_SHARE * seconds))
+        transfers = place_waiting_last(cluster, shorten_plan(cluster, rules, transfers, SHORTENING_FRACTION * seconds))
         seconds = max(seconds - (perf_counter() - start_time), 0.0)
 
     def rounded_cost(plan: list[Transfer]) -> float:

@@ -7,7 +7,7 @@ from allocenv.problems.vm.plan.planner import SnapshotPlan
 from allocenv.problems.vm.plan.transfers import MIN_GAIN
 from allocenv.problems.vm.text import count_of
 
-PROVEN_GAP = 1e-6  # share of the price; a smaller gap to the bound counts as a proof
+PROVEN_GAP = 1e-6  # a gap to the bound below this fraction of the price counts as proven optimal
 
 
 def summary_line(planned: SnapshotPlan) -> str:
@@ -26,8 +26,8 @@ def achievement(planned: SnapshotPlan) -> str:
     return f"{n_repaired} of {len(violations)} broken rules repaired; {_objective_outcome(planned)}"
 
 
-def missed_goal(planned: SnapshotPlan) -> str:
-    """Return how near the plan comes to a goal that it misses; empty if it misses none."""
+def missed_goal_text(planned: SnapshotPlan) -> str:
+    """Return a message about the missed goal; empty if there is no goal or it was reached."""
     plan = planned.document
     goal = planned.problem.goal
     if goal is None or plan.after <= goal + MIN_GAIN:
@@ -44,7 +44,7 @@ def missed_goal(planned: SnapshotPlan) -> str:
 def is_complete(planned: SnapshotPlan) -> bool:
     """Return whether the plan reaches its goal, drains all machines, and places all VMs that it was to place."""
     plan = planned.document
-    if missed_goal(planned) or len(plan.drained) < len(plan.drain):
+    if missed_goal_text(planned) or len(plan.drained) < len(plan.drain):
         return False
     if plan.room:
         return plan.n_placed >= len(plan.room)
@@ -61,7 +61,7 @@ def _objective_outcome(planned: SnapshotPlan) -> str:
         return f"{len(plan.drained)} of {len(plan.drain)} machines to drain emptied by {moves}"
     if planned.savings is not None and plan.price:
         savings = plan.price[0] - plan.price[-1]
-        return f"{_emptied(planned)} by {moves}: saves {savings:.2f} of {plan.price[0]:.2f} an hour"
+        return f"{_emptied_text(planned)} by {moves}: saves {savings:.2f} of {plan.price[0]:.2f} an hour"
 
     if plan.moves:
         return f"{_objective_change(planned)} by {moves}"
@@ -83,19 +83,21 @@ def _placement_outcome(planned: SnapshotPlan) -> str:
     return f"{outcome} without a move" if plan.n_placed else outcome
 
 
-def _emptied(planned: SnapshotPlan) -> str:
+def _emptied_text(planned: SnapshotPlan) -> str:
     return f"{len(planned.document.emptied)} of {planned.snapshot.n_pms} machines emptied"
 
 
 def _objective_change(planned: SnapshotPlan) -> str:
     plan = planned.document
     if plan.objective == "empty":
-        return _emptied(planned)
+        return _emptied_text(planned)
     if plan.objective == "balance":
-        return f"standard deviation of the machines' use {_deviation(plan.before)} -> {_deviation(plan.after)}"
+        return (
+            f"standard deviation of the machines' use {_deviation_text(plan.before)} -> {_deviation_text(plan.after)}"
+        )
 
     change = f"{plan.objective} {plan.before:.4f} -> {plan.after:.4f}"
-    return f"{_emptied(planned)}: {change}" if plan.emptied else change
+    return f"{_emptied_text(planned)}: {change}" if plan.emptied else change
 
 
 def _unchanged_state(planned: SnapshotPlan) -> str:
@@ -105,11 +107,11 @@ def _unchanged_state(planned: SnapshotPlan) -> str:
         n_empty = n_machines - len(np.unique(planned.cluster.bin_of))
         return f"{n_empty} of {n_machines} machines are empty already" if n_empty else "all machines stay in use"
     if plan.objective == "balance":
-        return f"the standard deviation of the machines' use stays {_deviation(plan.before)}"
+        return f"the standard deviation of the machines' use stays {_deviation_text(plan.before)}"
     return f"{plan.objective} stays {round(plan.before, 4) + 0.0:.4f}"  # adding 0.0 turns -0.0 into 0.0
 
 
-def _deviation(variance: float) -> str:
+def _deviation_text(variance: float) -> str:
     return f"{max(variance, 0.0) ** 0.5:.1%}"
 
 
@@ -120,7 +122,7 @@ def _guarantee(planned: SnapshotPlan) -> str:
 
     is_drained = plan.drain and len(plan.drained) == len(plan.drain)
     if is_drained and all(move.from_pm in plan.drain for move in plan.moves):
-        return "no fewer moves are possible"  # only those that have to leave move, each once
+        return "no fewer moves are possible"  # only VMs that have to leave are moved, once each
     if plan.tightened or plan.violations:  # repairs are greedy, so another plan may repair more
         return "no bound known"
 

@@ -1,4 +1,4 @@
-"""Moves as solvers return them, by index: their replay, their cost, and the removal of useless ones."""
+"""Transfers (moves given as indices, as solvers return them): replaying, costing and pruning."""
 
 from collections.abc import Collection, Iterable, Sequence
 from math import ceil
@@ -14,7 +14,7 @@ from allocenv.problems.vm.units import in_mib
 Transfer = tuple[int, int, int]  # the indices of a VM, its target machine, and its variant there
 
 MIN_GAIN = 1e-9  # smaller gains are rounding errors
-EQUALITY_TOLERANCE = 1e-12  # between the objectives of two plans
+EQUALITY_TOLERANCE = 1e-12  # objective values this close count as equal
 
 
 def to_transfers(moves: IntArray) -> list[Transfer]:
@@ -51,7 +51,7 @@ def total_demand(cluster: Cluster, vm: int) -> dict[str, int]:
 
 
 def rules_for(cluster: Cluster, objective: Objective) -> Rules:
-    """Return the objective in the units of the cluster, without a goal or a price of moves."""
+    """Compile the objective for this cluster, without a goal or a move price."""
     return compile_rules(objective, cluster.n_cells, cluster.cell_resources, cluster.host_resources)
 
 
@@ -75,10 +75,10 @@ def drop_useless(
     """
     remaining = list(transfers)
     while True:  # dropping one transfer may make others useless
-        fewer = _drop_useless_once(cluster, rules, remaining, keep)
-        if len(fewer) == len(remaining):
-            return fewer
-        remaining = fewer
+        pruned_transfers = _drop_useless_once(cluster, rules, remaining, keep)
+        if len(pruned_transfers) == len(remaining):
+            return pruned_transfers
+        remaining = pruned_transfers
 
 
 def _drop_useless_once(

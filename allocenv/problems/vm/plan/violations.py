@@ -28,7 +28,7 @@ def find_violations(final: Placement) -> tuple[Violation, ...]:
 
 
 def excess_load(placement: Placement, overload: Overload) -> int:
-    """Return how much the VMs of the machine take beyond its real limit, in stored units."""
+    """Return the machine's usage above its real limit, in stored units."""
     cluster = placement.cluster
     row = cluster.row_of(overload.resource, overload.cell)
     pm = cluster.pm_ids.index(overload.pm)

@@ -19,12 +19,12 @@ from allocenv.problems.vm.plan.transfers import Transfer
 def assign_waves(
     cluster: Cluster, rules: Rules, transfers: Sequence[Transfer], wave_cap: int = WAVE_CAP, host_cap: int = HOST_CAP
 ) -> list[int]:
-    """Return the wave of each transfer, from 1.
+    """Return the 1-based wave number of each transfer.
 
     Args:
-        transfers: they must be legal in sequence, which guarantees that no wave is empty.
-        wave_cap: the maximum number of transfers of a wave.
-        host_cap: the maximum number of them in and out of one host.
+        transfers: the moves in plan order. They must be legal in sequence, which guarantees that no wave is empty.
+        wave_cap: the maximum number of transfers per wave.
+        host_cap: the maximum number of transfers into and out of one host per wave.
 
     Raises:
         ValueError: a cap below 1.
@@ -68,28 +68,28 @@ class _Wave:
         self.n_evicted = Counter[str]()  # by disruption budget
 
         self.is_exclusive = False  # no transfer may join the first one
-        self.blocked: set[tuple[str, int]] = set()  # the hosts, VMs and rules of postponed transfers
+        self.blocked_keys: set[tuple[str, int]] = set()  # the hosts, VMs and rules of postponed transfers
 
     def try_add(self, transfer: Transfer) -> bool:
         """Add the transfer if possible. Otherwise block later ones that share a host, VM or rule with it."""
         vm, target, variant = transfer
         source = int(self.placement.bin_of[vm])
         groups = self.placement.groups(vm)
-        spreads = {("spread", id(rule)) for rule in self.cluster.spreads_of.get(vm, ())}
-        involved = {("vm", vm), ("pm", target), ("pm", source), *(("group", group) for group in groups), *spreads}
+        spread_keys = {("spread", id(rule)) for rule in self.cluster.spreads_of.get(vm, ())}
+        keys = {("vm", vm), ("pm", target), ("pm", source), *(("group", group) for group in groups), *spread_keys}
 
         budget = self.cluster.budget_of.get(self.cluster.vm_ids[vm], "")
         within_budget = not budget or self.n_evicted[budget] < self.cluster.budget_limits[budget]
-        is_blocked = self.is_exclusive or not involved.isdisjoint(self.blocked)
-        can_share = within_budget and not is_blocked and self._has_room(transfer, source)
+        is_blocked = self.is_exclusive or not keys.isdisjoint(self.blocked_keys)
+        can_join = within_budget and not is_blocked and self._has_room(transfer, source)
 
         # The first transfer is always legal alone, even if it changes NUMA nodes on a host without room for it twice.
-        if not can_share and self.moving_vms:
-            self.blocked |= involved
+        if not can_join and self.moving_vms:
+            self.blocked_keys |= keys
             return False
 
-        self.is_exclusive = not can_share
-        self.blocked |= spreads  # whether a spread allows a move depends on the moves before it
+        self.is_exclusive = not can_join
+        self.blocked_keys |= spread_keys  # whether a spread allows a move depends on the moves before it
         self.moving_vms.add(vm)
         self.n_evicted[budget] += 1
         self.n_at_host.update({source, target})

@@ -17,7 +17,7 @@ from allocenv.problems.vm.plan.files import read_plan
 from allocenv.problems.vm.plan.overview import draw_overview
 from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.plan.report import snapshot_lines
-from allocenv.problems.vm.plan.summary import missed_goal
+from allocenv.problems.vm.plan.summary import missed_goal_text
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS, SOLVERS
@@ -313,8 +313,8 @@ def test_a_goal_is_a_share_or_number_of_machines_to_empty(goal: float, emptied: 
         snapshot, "empty", seconds=60.0, goal=goal, solvers_for=lambda _: {"exact": SOLVERS["exact"]}
     )
     assert len(planned.document.emptied) == len(planned.moves) == emptied
-    assert told in missed_goal(planned)
-    assert bool(told) == bool(missed_goal(planned))
+    assert told in missed_goal_text(planned)
+    assert bool(told) == bool(missed_goal_text(planned))
 
 
 def test_the_limit_of_moves_is_named_where_it_leaves_a_pod_waiting() -> None:

@@ -50,7 +50,7 @@ def test_a_workbook_that_lacks_a_sheet_or_is_damaged_is_refused(tmp_path):
     with pytest.raises(InputError, match=r"sheet vInfo .* RVTools_tabvInfo\.csv"):
         read_cluster(file)
     file.write_bytes(file.read_bytes()[:500])
-    with pytest.raises(InputError, match=r"an \.xlsx workbook"):
+    with pytest.raises(InputError, match=r"an RVTools \.xlsx workbook"):
         read_cluster(file)
 
 

@@ -238,7 +238,7 @@ def test_servers_without_a_host_wait_for_room(tmp_path):
         write(folder, flavors=[*FLAVORS, big])
         cluster = read_cluster(folder)
         assert default_objective(cluster, 5) == usual
-        assert ("Nova does not try again: web-4" in " ".join(cluster.notes)) == (status == "ERROR")
+        assert ("ERROR without a host: web-4" in " ".join(cluster.notes)) == (status == "ERROR")
     (one,) = plan_snapshot(cluster, "pending", seconds=0.5).document.pending
     assert one.pm is None  # 2 free cores on each host, none can take a server of another
     hosts[1] = hypervisor("nova2", (4, 8704), vcpus=10)
@@ -322,7 +322,7 @@ def test_a_balanced_cluster_that_sells_more_than_it_has_can_still_empty_a_host(t
     write(tmp_path, resources=[*(node(f"pve{i}", maxmem=256 * GIB) for i in range(4)), *guests])
     cluster = read_cluster(tmp_path, drain=["pve0"])
     assert cluster.overcommit == {"the cluster": 2.5}
-    assert "or urgent moves need (see --overcommit): 2.5" in cluster.notes[0]
+    assert "and urgent moves (see --overcommit): 2.5" in cluster.notes[0]
     assert len(plan_snapshot(cluster, drain_pms=["pve0"], seconds=0.2).document.moves) == 6
 
 
