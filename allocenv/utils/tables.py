@@ -14,6 +14,7 @@ MAX_HEADER_LENGTH = 1 << 16
 _SEPARATOR_LINE = re.compile(r'"?sep=(.)')  # Excel's separator declaration
 _QUOTED = re.compile(r'"[^"]*"')
 _DECIMAL_COMMA = re.compile(r"([+-]?(?:\d+|\d{1,3}(?:\.\d{3})+)),(\d+)")
+_THOUSANDS_OR_DECIMALS = re.compile(r"[+-]?[1-9]\d{0,2}(?P<mark>[.,])\d{3}")
 
 
 def separator_of(text: str) -> str:
@@ -66,8 +67,12 @@ def read_records(source: str, text: str, as_written: bool = False) -> Iterator[t
     Columns without a name are left out.
 
     Raises:
-        InputError: two columns have the same name, or a line has more or fewer cells than the header.
+        InputError: two columns have the same name, or a line has more or fewer cells than the header, or a
+            number such as 1,200 could be read in two ways.
     """
+    if separator_of(text) != ",":
+        _validate_unambiguous_numbers(source, text)
+
     records = read_cells(source, text, as_written)
     header_line, header = next(records, (1, []))
     for name, count in Counter(header).items():
@@ -88,3 +93,24 @@ def with_decimal_point(cell: str) -> str:
 
     integer_part = match[1].replace(".", "")  # drop thousands separators
     return f"{integer_part}.{match[2]}"
+
+
+def _validate_unambiguous_numbers(source: str, text: str) -> None:
+    """Raise InputError if a number would be read as a decimal, but its mark may separate thousands.
+
+    A table uses decimal commas if one of its numbers can only be read that way, such as 7,5. Then 1.200 is suspect.
+    Otherwise 1,200 is suspect, except between semicolons, which spreadsheets use when the comma is the decimal mark.
+    """
+    cells = [(line, cell) for line, record in read_cells(source, text, as_written=True) for cell in record]
+    uses_decimal_commas = any(
+        _DECIMAL_COMMA.fullmatch(cell) and not _THOUSANDS_OR_DECIMALS.fullmatch(cell) for _, cell in cells
+    )
+    if not uses_decimal_commas and separator_of(text) == ";":
+        return
+
+    suspect_mark = "." if uses_decimal_commas else ","
+    for line, cell in cells:
+        match = _THOUSANDS_OR_DECIMALS.fullmatch(cell)
+        if match and match["mark"] == suspect_mark:
+            readings = f"{cell.replace(suspect_mark, '')} or {cell}0"
+            raise InputError(source, f"line {line}", cell, f"a number that has only one reading: write {readings}")

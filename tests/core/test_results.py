@@ -13,10 +13,16 @@ from allocenv.utils.errors import InputError
 
 ROW = Row("greedy", "i", 0.5, 0.4, -np.inf, 3, True, 0.25, 0.5, metrics={"placed": 2.0})
 RESULTS = Results(
-    "vm", "default", "fragment rate", [ROW, replace(ROW, method="exact", bound=0.2, limit=1.0, peak_mb=7.5)],
-    {"greedy": "rule", "exact": "exact"}, fingerprints={"i": "ab12"}, provenance={"command": "allocenv evaluate vm"},
-    columns=(Column("VMs placed", "placed", digits=0),), note="More is better.",
-)  # fmt: skip
+    "vm",
+    "default",
+    "fragment rate",
+    [ROW, replace(ROW, method="exact", bound=0.2, limit=1.0, peak_mb=7.5)],
+    {"greedy": "rule", "exact": "exact"},
+    fingerprints={"i": "ab12"},
+    provenance={"command": "allocenv evaluate vm"},
+    columns=(Column("VMs placed", "placed", digits=0),),
+    note="More is better.",
+)
 
 
 def test_what_is_written_is_read_back(tmp_path):

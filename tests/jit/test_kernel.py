@@ -39,8 +39,12 @@ def entry(rules, x):
 print(entry(Rules(weight=2, price=5), 7), *entry.stats.cache_hits.values())
 """
 AS_IT_WAS = {
-    "fields": "weight: int\n    price: int", "chunk": 3, "cell": 10, "comment": "# the rest", "operator": "+",
-}  # fmt: skip
+    "fields": "weight: int\n    price: int",
+    "chunk": 3,
+    "cell": 10,
+    "comment": "# the rest",
+    "operator": "+",
+}
 
 
 def run(folder: Path, **changes: object) -> list[str]:

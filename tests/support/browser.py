@@ -38,9 +38,13 @@ def browse(page: Path, script: str, dark: bool = False) -> Seen:
     changed = page.with_name(f"browsed-{page.name}")
     changed.write_text(page.read_text().replace("</body>", f"<script>{tell}{script}</script></body>"))
     command = [
-        *_headless(page.parent), "--enable-logging=stderr", "--virtual-time-budget=30000", "--dump-dom",
-        *(["--blink-settings=preferredColorScheme=0"] if dark else []), changed.as_uri(),
-    ]  # fmt: skip
+        *_headless(page.parent),
+        "--enable-logging=stderr",
+        "--virtual-time-budget=30000",
+        "--dump-dom",
+        *(["--blink-settings=preferredColorScheme=0"] if dark else []),
+        changed.as_uri(),
+    ]
     done = subprocess.run(command, capture_output=True, text=True, timeout=HUNG, check=True)
     title = done.stdout.partition("<title>TOLD")[2].partition("</title>")[0]
     errors = [line for line in done.stderr.splitlines() if "CONSOLE" in line]

@@ -44,14 +44,51 @@ from tests.support.fuzz_configs import mutated_config
 from tests.support.fuzz_documents import DATA, Files, mutated
 
 OBJECTIVES = [
-    "cpu:16", "cpu:16", "cpu:8", "cpu:0.5", "cpu:64x2", "cpu:4x2 + cpu:4", "memory:64", "empty", "gpu:1", "pods:10",
-    "0.7*cpu:16 + 0.3*memory:64", "0.5*cpu:2 + 0.5*gpu:0.5 + 0.25*empty", "0*cpu:16", "cpu:0.001", "cpu:2000000",
-]  # fmt: skip
+    "cpu:16",
+    "cpu:16",
+    "cpu:8",
+    "cpu:0.5",
+    "cpu:64x2",
+    "cpu:4x2 + cpu:4",
+    "memory:64",
+    "empty",
+    "gpu:1",
+    "pods:10",
+    "0.7*cpu:16 + 0.3*memory:64",
+    "0.5*cpu:2 + 0.5*gpu:0.5 + 0.25*empty",
+    "0*cpu:16",
+    "cpu:0.001",
+    "cpu:2000000",
+]
 NONSENSE = [
-    "", " ", "+", "cpu", "cpu:", "cpu:0", "cpu:-1", "cpu:1e3", "cpu:nan", "cpu:inf", "cpu:16x0", "cpu:16x3", "cpu:16 +",
-    "-1*cpu:16", "*cpu:16", "disk:3", "16", "cpu:0.0001", "cpu:3000000", f"cpu:{'9' * 400}", f"{'9' * 400}*cpu:16",
-    f"{'9' * 400}*empty", "cpu:16\ncpu:8", "a\x00b:1", "é:1", "x" * 400, "1" * 400,
-]  # fmt: skip
+    "",
+    " ",
+    "+",
+    "cpu",
+    "cpu:",
+    "cpu:0",
+    "cpu:-1",
+    "cpu:1e3",
+    "cpu:nan",
+    "cpu:inf",
+    "cpu:16x0",
+    "cpu:16x3",
+    "cpu:16 +",
+    "-1*cpu:16",
+    "*cpu:16",
+    "disk:3",
+    "16",
+    "cpu:0.0001",
+    "cpu:3000000",
+    f"cpu:{'9' * 400}",
+    f"{'9' * 400}*cpu:16",
+    f"{'9' * 400}*empty",
+    "cpu:16\ncpu:8",
+    "a\x00b:1",
+    "é:1",
+    "x" * 400,
+    "1" * 400,
+]
 PORTFOLIO_EVERY, BASELINES_EVERY, EXACT_EVERY, OBSERVE_EVERY = 50, 100, 500, 20  # documents
 SHOWN = 10  # failures
 

@@ -96,8 +96,10 @@ class DefaultScheduler:
 
     def victims(self, kind: int, at: int) -> list[int] | None:
         """Return the less important pods that would have to go; the important ones stay while there is room."""
-        lower = sorted((one for one in self.held[at] if self.sets[one].priority < self.sets[kind].priority),
-                       key=lambda one: -self.sets[one].priority)  # fmt: skip
+        lower = sorted(
+            (one for one in self.held[at] if self.sets[one].priority < self.sets[kind].priority),
+            key=lambda one: -self.sets[one].priority,
+        )
         free = [
             self.room[r] - self.used[at][r] - self.sets[kind].needs[r] + sum(self.sets[one].needs[r] for one in lower)
             for r in (0, 1)

@@ -25,8 +25,10 @@ def test_cells_can_be_had_as_they_are_written() -> None:
 
 def test_line_numbers_count_breaks_within_quotes_and_the_line_that_names_the_separator() -> None:
     assert list(read_cells("a.csv", 'sep=;\nid;place\na;"Basel\nSüd"\nb;x\n')) == [
-        (2, ["id", "place"]), (3, ["a", "Basel\nSüd"]), (5, ["b", "x"]),
-    ]  # fmt: skip
+        (2, ["id", "place"]),
+        (3, ["a", "Basel\nSüd"]),
+        (5, ["b", "x"]),
+    ]
 
 
 @pytest.mark.parametrize(
@@ -42,3 +44,14 @@ def test_errors_name_the_line(text: str, expected: str) -> None:
     with pytest.raises(InputError) as caught:
         list(read_records("a.csv", text))
     assert str(caught.value).startswith(expected)
+
+
+@pytest.mark.parametrize("text", ["id\tkm\na\t1,200\n", "id;km\na;1.200\nb;7,5\n"])
+def test_a_mark_that_may_separate_thousands_is_refused(text: str) -> None:
+    with pytest.raises(InputError, match=r"line 2: found '1.200', expected .* write 1200 or 1.2000"):
+        list(read_records("a.csv", text))
+
+
+@pytest.mark.parametrize("text", ["id\tkm\na\t1,200\nb\t7,5\n", "id;km\na;1,200\n", "id;km\na;1.200\nb;7.5\n"])
+def test_a_mark_that_the_table_explains_is_a_decimal_mark(text: str) -> None:
+    assert float(next(read_records("a.csv", text))[1]["km"]) == 1.2
