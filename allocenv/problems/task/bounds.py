@@ -1,7 +1,6 @@
 """Upper bounds on the net value of tasks and missions.
 
 Each task is assumed to earn its full value at its cover cost (`teams/cover.py`), as if the whole fleet were free.
-The bound is 83.7 on the published RBF instance.
 
 If needs shrink along with the value, a task may earn more after it has decayed by a factor f. Its net value,
 f * value - cover_cost(f * need), is concave in f, so the slope at f = 1 shows whether decay helps.
@@ -20,7 +19,11 @@ DECAY_GRID = np.linspace(0.0, 1.0, 201)  # the decay factors to search if decay 
 
 
 def upper_bound(rules: Rules, mission: Mission) -> float:
-    """Return an upper bound on the mission's net value; inf for the makespan objective and paper-mode Electric."""
+    """Return an upper bound on the mission's net value.
+
+    The bound is inf where the reward is not value minus cover cost: under the makespan objective, and for
+    `Task("electric", mode="paper")`, which uses the published step function in `paper/dynamics.py`.
+    """
     if rules.minimises_makespan or rules.step_function == PAPER_ELECTRIC:
         return np.inf
     return float(task_bounds(rules, mission).sum())
@@ -30,17 +33,20 @@ def task_bounds(rules: Rules, mission: Mission) -> Array:
     """Return an upper bound on the net value of each task, [Q]."""
     lp = empty_workspace(1, mission.n_entities, mission.n_abilities)
     needs_shrink = rules.decay_needs and rules.decay < 1.0
+    entities_move = rules.metric != NO_TRAVEL
 
     bounds = np.zeros(mission.n_tasks)
     for task, value in enumerate(mission.value.tolist()):
-        # A mobile entity may already be at the task, in which case only its fixed cost applies.
-        costs = initial_costs(mission, task) if rules.metric == NO_TRAVEL else mission.cost
+        # An entity that moves may happen to be at the task already, so only its fixed cost is certain.
+        # One that never moves always pays for the distance from its start position as well.
+        costs = mission.cost if entities_move else initial_costs(mission, task)
         bounds[task] = value - task_cover_cost(lp, mission, task, costs)
 
         if needs_shrink:
             decayed_net = value * SLIGHT_DECAY - task_cover_cost(lp, mission, task, costs, SLIGHT_DECAY)
-            is_impossible_now = not np.isfinite(bounds[task])
-            if decayed_net > bounds[task] or is_impossible_now:
+            decay_helps = decayed_net > bounds[task]
+            needs_exceed_fleet = not np.isfinite(bounds[task])  # the task may become feasible once its needs shrink
+            if decay_helps or needs_exceed_fleet:
                 bounds[task] = _bound_with_decay(lp, mission, task, costs)
 
     return np.maximum(bounds, 0.0)

@@ -14,6 +14,7 @@ from allocenv.utils.errors import one_line
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
+    from matplotlib.lines import Line2D
 
 Point: TypeAlias = tuple[float, float]
 Leg: TypeAlias = tuple[Point, Point]
@@ -142,25 +143,38 @@ def _draw_map(axes: "Axes", plan: Plan, starts: Mapping[str, Point], places: Map
     visited = [point for route in routes.values() for point in route]
     side = _set_limits(axes, visited, [places[unserved.task] for unserved in plan.unserved])
 
-    fills = {unserved.task: "white" for unserved in plan.unserved}
-    n_lanes = Counter[Leg]()
-    markers = []
-    for (name, route), colour in zip(routes.items(), ROUTE_COLOURS, strict=False):
-        legs = [(origin, destination) for origin, destination in pairwise(route) if origin != destination]
-        if legs:
-            _draw_legs(axes, legs, [(n_lanes[leg] + 0.5) * LANE_WIDTH * side for leg in legs], colour)
-        n_lanes.update(legs)
+    markers = _draw_routes(axes, list(routes.values()), side)
+    _draw_tasks(axes, _task_fills(plan, list(routes)), places)
 
-        markers += axes.plot(*route[0], marker="o", markersize=8, color=colour, markeredgecolor="black", zorder=4)
-        for visit in itineraries[name]:
-            if visit.service is not None:
-                fills[visit.destination] = _fill_colour(visit.service, colour)
-
-    _draw_tasks(axes, fills, places)
     labels = [one_line(name, 14).replace("$", r"\$") for name in routes]
     axes.legend(markers, labels, loc="lower center", bbox_to_anchor=(0.5, 1), ncols=3, fontsize=8, frameon=False)
     unserved_key = "; white: not served; cross: outside the map" if plan.unserved else ""
     axes.set_xlabel(f"circle: start; square: task{unserved_key}", fontsize=8)
+
+
+def _draw_routes(axes: "Axes", routes: Sequence[Sequence[Point]], map_side: float) -> list["Line2D"]:
+    """Draw each route in its own colour, side by side where routes share a leg. Return the start markers."""
+    n_lanes = Counter[Leg]()
+    markers = []
+    for route, colour in zip(routes, ROUTE_COLOURS, strict=False):
+        legs = [(origin, destination) for origin, destination in pairwise(route) if origin != destination]
+        if legs:
+            _draw_legs(axes, legs, [(n_lanes[leg] + 0.5) * LANE_WIDTH * map_side for leg in legs], colour)
+        n_lanes.update(legs)
+
+        markers += axes.plot(*route[0], marker="o", markersize=8, color=colour, markeredgecolor="black", zorder=4)
+    return markers
+
+
+def _task_fills(plan: Plan, names: Sequence[str]) -> dict[str, str]:
+    """Return the fill colours of the unserved tasks and of the tasks that these entities serve."""
+    itineraries = plan.itineraries()
+    fills = {unserved.task: "white" for unserved in plan.unserved}
+    for name, colour in zip(names, ROUTE_COLOURS, strict=False):
+        for visit in itineraries[name]:
+            if visit.service is not None:
+                fills[visit.destination] = _fill_colour(visit.service, colour)
+    return fills
 
 
 def _set_limits(axes: "Axes", visited: Sequence[Point], unserved: Sequence[Point]) -> float:

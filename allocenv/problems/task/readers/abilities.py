@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from allocenv.problems.task.mission import MAX_AMOUNT
 from allocenv.problems.task.readers.records import PARTS_PER_UNIT, Record
-from allocenv.problems.task.readers.unknown_fields import suggestion_suffix
+from allocenv.problems.task.readers.unknown_fields import looks_misspelt, suggestion_suffix
 from allocenv.problems.task.readers.values import PositionalAmounts
 
 DEFAULT_ABILITY = "any"  # used if the file names no abilities
@@ -20,19 +20,19 @@ def align_abilities(entities: Sequence[Record], tasks: Sequence[Record]) -> tupl
     """
     if not any("abilities" in entity.given_fields for entity in entities):
         _give_all_abilities(entities, tasks)
-    names = _ability_names(entities, tasks)
+    entity_abilities = _entity_ability_names(entities)
+    names = (*entity_abilities, *_task_only_ability_names(tasks, entity_abilities))
 
     for entity in entities:
-        _validate_no_bare_column(entity, "abilities", "ability", names)
-        _convert_to_list(entity, "abilities", names)
+        _validate_ability_prefix(entity, "abilities", "ability", names)
+        _align_amounts(entity, "abilities", names)
 
     for task in tasks:
-        _validate_no_bare_column(task, "needs", "need", names)
-        _convert_to_list(task, "needs", names)
-        _convert_to_list(task, "levels", names)
+        _validate_ability_prefix(task, "needs", "need", names)
+        _align_amounts(task, "needs", names)
+        _align_amounts(task, "levels", names)
         if "needs" not in task.given_fields:
-            default_need = 1.0 if len(names) == 1 else 0.0
-            task.values["needs"] = [level or default_need for level in task["levels"]]
+            task.values["needs"] = _default_needs(task["levels"])
         elif not any(task["needs"]):
             raise task.error("needs", task["needs"], "at least one above 0")
     return names
@@ -66,24 +66,41 @@ def _give_all_abilities(entities: Sequence[Record], tasks: Sequence[Record]) -> 
         entity.values["abilities"] = dict.fromkeys(needed or [DEFAULT_ABILITY], 1.0)
 
 
-def _ability_names(entities: Sequence[Record], tasks: Sequence[Record]) -> tuple[str, ...]:
-    """Return the names in the order of their first appearance."""
+def _entity_ability_names(entities: Sequence[Record]) -> list[str]:
+    """Return the names of the entities' abilities, in order of first appearance."""
     first = entities[0]
-    naming_entities = [first] if isinstance(first["abilities"], PositionalAmounts) else entities
-    names = list(dict.fromkeys(name for entity in naming_entities for name in entity["abilities"] or {}))
+    if isinstance(first["abilities"], PositionalAmounts):
+        return list(first["abilities"])  # the first list sets the length for all the others
+
+    names = list(dict.fromkeys(name for entity in entities for name in entity["abilities"] or {}))
     if not names:
         raise first.error("abilities", first["abilities"], "at least one ability")
+    return names
 
-    # An ability that no entity has is only an error if it looks misspelt. Otherwise the task is reported as unserved.
+
+def _task_only_ability_names(tasks: Sequence[Record], entity_abilities: Sequence[str]) -> list[str]:
+    """Return the abilities that tasks ask for but no entity has. The plan reports such tasks as unserved.
+
+    Likely typos and list positions are left out, so that `_align_amounts` rejects them.
+    """
+    names: list[str] = []
     for task in tasks:
         for name in [*(task["needs"] or {}), *(task["levels"] or {})]:
-            if name not in names and not name.isdecimal() and not suggestion_suffix(name, names):
+            known = [*entity_abilities, *names]
+            is_list_position = name.isdecimal()
+            if name not in known and not is_list_position and not looks_misspelt(name, known):
                 names.append(name)
-    return tuple(names)
+    return names
 
 
-def _validate_no_bare_column(record: Record, field_name: str, prefix: str, names: Sequence[str]) -> None:
-    """Raise InputError for an unknown field that is named like an ability, such as `electric` for `need_electric`."""
+def _default_needs(levels: Sequence[float]) -> list[float]:
+    """Return the needs of a task that states none: its minimum levels, or 1 if the mission has only one ability."""
+    default_need = 1.0 if len(levels) == 1 else 0.0
+    return [level or default_need for level in levels]
+
+
+def _validate_ability_prefix(record: Record, field_name: str, prefix: str, names: Sequence[str]) -> None:
+    """Raise InputError if an ability's column lacks its prefix, such as `electric` instead of `need_electric`."""
     if field_name in record.given_fields:
         return
 
@@ -93,8 +110,15 @@ def _validate_no_bare_column(record: Record, field_name: str, prefix: str, names
             raise record.error(name, value, f"the name {prefix}_{name}, or {field_name} like the other records")
 
 
-def _convert_to_list(record: Record, field_name: str, names: Sequence[str]) -> None:
+def _align_amounts(record: Record, field_name: str, names: Sequence[str]) -> None:
+    """Validate the record's abilities, needs or levels, and replace them with a list in the order of `names`."""
     amounts: dict[str, float] = record[field_name] or {}
+    _validate_names(record, field_name, amounts, names)
+    _validate_range(record, field_name, amounts)
+    record.values[field_name] = [amounts.get(name, 0.0) for name in names]
+
+
+def _validate_names(record: Record, field_name: str, amounts: dict[str, float], names: Sequence[str]) -> None:
     if isinstance(amounts, PositionalAmounts) and len(amounts) != len(names):
         raise record.error(field_name, f"{len(amounts)} abilities", f"{len(names)}, to match the first entity")
 
@@ -103,10 +127,11 @@ def _convert_to_list(record: Record, field_name: str, names: Sequence[str]) -> N
             expected = f"an ability that an entity has: {', '.join(names)}{suggestion_suffix(name, names)}"
             raise record.error(field_name, name, expected)
 
+
+def _validate_range(record: Record, field_name: str, amounts: dict[str, float]) -> None:
     for name, amount in amounts.items():
         parts = amount * PARTS_PER_UNIT
-        if amount > MAX_AMOUNT / PARTS_PER_UNIT or abs(parts - round(parts)) > ROUNDING_TOLERANCE:
+        has_too_many_decimals = abs(parts - round(parts)) > ROUNDING_TOLERANCE
+        if amount > MAX_AMOUNT / PARTS_PER_UNIT or has_too_many_decimals:
             expected = f"a number from 0 to {MAX_AMOUNT // PARTS_PER_UNIT} with at most three decimals"
             raise record.error(f"{field_name}, {name}", amount, expected)
-
-    record.values[field_name] = [amounts.get(name, 0.0) for name in names]

@@ -73,4 +73,4 @@ TASK_FIELDS = {
 }
 
 #: Alternative names for the position fields. Using them also marks the coordinates as geographic.
-ALIASES = {"lon": "x", "lat": "y"}
+LONLAT_ALIASES = {"lon": "x", "lat": "y"}

@@ -13,9 +13,9 @@ from typing import Any
 from unicodedata import normalize
 
 from allocenv.problems.task.readers.abilities import add_anyone_ability, align_abilities, validate_levels
-from allocenv.problems.task.readers.fields import ALIASES, ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, Field
+from allocenv.problems.task.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, MISSION_FIELDS, TASK_FIELDS, Field
 from allocenv.problems.task.readers.records import MissionFile, Record
-from allocenv.problems.task.readers.tables import MAX_RECORDS, output_separator, read_table
+from allocenv.problems.task.readers.tables import ENTITY_TABLE, MAX_RECORDS, TASK_TABLE, output_separator, read_table
 from allocenv.problems.task.readers.unknown_fields import find_field, is_custom_field, validate_carried
 from allocenv.problems.task.readers.values import is_clock_time, parse_time, parse_window
 from allocenv.utils.errors import InputError
@@ -33,7 +33,8 @@ def read_mission_file(
     Args:
         path: a JSON mission, or a table of entities.
         tasks: the table of tasks, if `path` is a table.
-        carry: unknown fields that are not constraints, in addition to those listed in the mission's own `carry`.
+        carry: the names of extra fields to accept and ignore when planning; those on tasks are copied to plan.csv.
+            A JSON mission can list more in its own `carry` setting.
 
     Raises:
         InputError: a field is invalid. The message names the file, the record, the field and the expected value.
@@ -48,8 +49,8 @@ def read_mission_file(
 
     parser = _MissionParser(name=Path(task_source).stem)
     parser.settings["carry"] = carry
-    entity_records = parser.parse_records(source, read_table(source, entity_text, ENTITY_FIELDS), ENTITY_FIELDS)
-    task_records = parser.parse_records(task_source, read_table(task_source, task_text, TASK_FIELDS), TASK_FIELDS)
+    entity_records = parser.parse_records(source, read_table(source, entity_text, ENTITY_TABLE), ENTITY_FIELDS)
+    task_records = parser.parse_records(task_source, read_table(task_source, task_text, TASK_TABLE), TASK_FIELDS)
 
     file = parser.finish(source, entity_records, task_records)
     file.separator = output_separator(task_text)
@@ -116,21 +117,19 @@ class _MissionParser:
     def parse_records(self, source: str, objects: Mapping[str, object], fields: Mapping[str, Field]) -> list[Record]:
         """Return the entities or the tasks. If none of them has an id, they are numbered from 0."""
         carried_names = set(self.settings["carry"]) - fields.keys()
-        records: dict[str, Record] = {}  # by id
+        records_by_id: dict[str, Record] = {}
 
-        for where, content in objects.items():
+        for index, (where, content) in enumerate(objects.items()):
             record = self._parse_record(source, where, content, fields, carried_names)
-            record.values["id"] = record["id"] or str(len(records))
+            carried_names.update(record.carried_fields)  # a field carried once is carried in later records too
+            if "id" not in record.given_fields:
+                record.values["id"] = str(index)
 
-            first = next(iter(records.values()), record)
-            if ("id" in record.given_fields) != ("id" in first.given_fields):
-                unnamed = record if "id" in first.given_fields else first
-                raise unnamed.error("id", None, "a name, like the other records")
-            if record["id"] in records:
-                raise record.error("id", record["id"], f"a unique id; {records[record['id']].where} has it too")
-            records[record["id"]] = record
+            _validate_all_or_no_ids(record, first=next(iter(records_by_id.values()), record))
+            _validate_unique_id(record, records_by_id)
+            records_by_id[record["id"]] = record
 
-        return list(records.values())
+        return list(records_by_id.values())
 
     def finish(self, source: str, entities: list[Record], tasks: list[Record]) -> MissionFile:
         """Validate the records against each other, and return the mission."""
@@ -149,34 +148,59 @@ class _MissionParser:
     def _parse_record(
         self, source: str, where: str, content: object, fields: Mapping[str, Field], carried_names: set[str]
     ) -> Record:
-        """Return one entity or task, and add its custom fields to `carried_names`."""
+        """Return one entity or task. Custom fields, and those in `carried_names`, are kept as text."""
         if not isinstance(content, dict):
             raise InputError(source, where, content, "an object")
 
         record = Record(source, where, {name: field.default for name, field in fields.items()})
         for key, value in content.items():
-            name: str = ALIASES.get(key) or key
-            if key in ALIASES:
-                self.settings.setdefault("coordinates", "lonlat")
-                if name in content:
-                    raise record.error(key, value, f"{key} or {name}, not both")
-
-            if name in carried_names or (name not in fields and is_custom_field(name, fields, content)):
-                carried_names.add(name)
+            name = self._resolve_lonlat(record, key, content)
+            is_carried = name in carried_names or (name not in fields and is_custom_field(name, fields, content))
+            if is_carried:
                 record.carried_fields[name] = "" if value in (None, [], {}) else str(value)
-                continue
-
-            field = find_field(source, where, name, fields)
-            if value is not None or field.default is not None:  # null is allowed only where the default is "none"
-                record.values[name] = self._parse_value(source, f"{where}, {name}", value, field)
-                record.given_fields.add(name)
+            else:
+                self._set_field(record, name, value, find_field(source, where, name, fields))
         return record
+
+    def _resolve_lonlat(self, record: Record, key: str, content: Mapping[str, object]) -> str:
+        """Return the field name for a key. `lon` and `lat` become `x` and `y`, and imply geographic coordinates."""
+        if key not in LONLAT_ALIASES:
+            return key
+
+        name = LONLAT_ALIASES[key]
+        if name in content:
+            raise record.error(key, content[key], f"{key} or {name}, not both")
+        self.settings.setdefault("coordinates", "lonlat")
+        return name
+
+    def _set_field(self, record: Record, name: str, value: object, field: Field) -> None:
+        # Null means "not given" only for a field without a default. For the others, the parser rejects it.
+        if value is None and field.default is None:
+            return
+
+        record.values[name] = self._parse_value(record.source, f"{record.where}, {name}", value, field)
+        record.given_fields.add(name)
 
     def _parse_value(self, source: str, where: str, value: object, field: Field) -> object:
         assert field.parse is not None
         if field.parse in (parse_time, parse_window) and is_clock_time(value):
             self.has_clock_times = True
         return field.parse(source, where, value)
+
+
+def _validate_all_or_no_ids(record: Record, first: Record) -> None:
+    """Raise InputError if only one of this record and the first record has an id."""
+    has_id = "id" in record.given_fields
+    first_has_id = "id" in first.given_fields
+    if has_id != first_has_id:
+        record_without_id = first if has_id else record
+        raise record_without_id.error("id", None, "a name, like the other records")
+
+
+def _validate_unique_id(record: Record, earlier_records: Mapping[str, Record]) -> None:
+    duplicate = earlier_records.get(record["id"])
+    if duplicate is not None:
+        raise record.error("id", record["id"], f"a unique id; {duplicate.where} has it too")
 
 
 def _validate_same_axes(records: Sequence[Record]) -> None:

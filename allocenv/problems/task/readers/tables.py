@@ -5,9 +5,10 @@ Lists are separated by semicolons (`0;240`). Amounts are in the columns `ability
 
 import re
 from collections.abc import Mapping
-from typing import Any
+from dataclasses import dataclass
+from typing import Any, NamedTuple
 
-from allocenv.problems.task.readers.fields import ALIASES, Field
+from allocenv.problems.task.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, TASK_FIELDS, Field
 from allocenv.problems.task.readers.values import parse_amount, parse_amounts, parse_names, parse_text
 from allocenv.utils.errors import InputError
 from allocenv.utils.tables import read_records, separator_of, with_decimal_point
@@ -19,17 +20,30 @@ _AMOUNT_COLUMN = re.compile(
 )
 
 
-def read_table(source: str, text: str, fields: Mapping[str, Field]) -> dict[str, dict[str, Any]]:
+class TableKind(NamedTuple):
+    """What distinguishes a table of entities from a table of tasks."""
+
+    fields: Mapping[str, Field]
+    amount_field: str  # the field that collects columns such as `ability_NAME` or `need_NAME`
+    empty_amount_is_zero: bool  # otherwise empty cells are skipped, so that the field's default can apply
+
+
+ENTITY_TABLE = TableKind(ENTITY_FIELDS, amount_field="abilities", empty_amount_is_zero=True)
+TASK_TABLE = TableKind(TASK_FIELDS, amount_field="needs", empty_amount_is_zero=False)
+
+
+def read_table(source: str, text: str, kind: TableKind) -> dict[str, dict[str, Any]]:
     """Return an object for each line of the table, keyed by its location, such as `line 2`.
 
     Raises:
         InputError: the table is malformed, empty or too long.
     """
-    has_decimal_comma = separator_of(text) != ","
+    parser = _LineParser(source, kind, has_decimal_comma=separator_of(text) != ",")
+
     objects = {}
     for line, cells in read_records(source, text, as_written=True):
         where = f"line {line}"
-        objects[where] = _line_to_object(source, where, cells, fields, has_decimal_comma)
+        objects[where] = parser.parse(where, cells)
         if len(objects) > MAX_RECORDS:
             raise InputError(source, where, f"more than {MAX_RECORDS} rows", f"at most {MAX_RECORDS}")
 
@@ -48,36 +62,64 @@ def output_separator(text: str) -> str:
     return ";" if re.search(r"\d,\d", text) else ","
 
 
-def _line_to_object(
-    source: str, where: str, cells: Mapping[str, str], fields: Mapping[str, Field], has_decimal_comma: bool
-) -> dict[str, Any]:
-    amount_field = "abilities" if "abilities" in fields else "needs"
-    content: dict[str, Any] = {}
+@dataclass(frozen=True)
+class _LineParser:
+    """Converts the lines of one table into objects."""
 
-    for column, cell in cells.items():
-        number = with_decimal_point(cell) if has_decimal_comma else cell
+    source: str
+    kind: TableKind
+    has_decimal_comma: bool
 
-        amount_column = _AMOUNT_COLUMN.fullmatch(column)
-        if amount_column:
-            if cell or amount_field == "abilities":  # an entity with empty cells has nothing; a task gets the default
-                name = "levels" if amount_column["level"] else amount_field
-                amounts = content.setdefault(name, {})
-                if not isinstance(amounts, dict):
-                    raise InputError(source, "line 1, column", column, f"either such columns or `{name}`, not both")
-                amounts[amount_column["ability"]] = parse_amount(source, f"{where}, {column}", number or 0)
-            continue
+    def parse(self, where: str, cells: Mapping[str, str]) -> dict[str, Any]:
+        """Return the object for one line, given its cells by column name."""
+        content: dict[str, Any] = {}
+        for column, cell in cells.items():
+            amount_column = _AMOUNT_COLUMN.fullmatch(column)
+            if amount_column:
+                self._add_amount(content, where, amount_column, cell)
+            else:
+                self._add_field(content, column, cell)
+        return content
 
-        field = fields.get(ALIASES.get(column.lower(), column.lower()))
-        name = column if field is None else column.lower()
+    def _add_amount(self, content: dict[str, Any], where: str, amount_column: re.Match[str], cell: str) -> None:
+        """Add the cell of a column such as `need_electric` to the abilities, needs or levels in `content`."""
+        if not cell and not self.kind.empty_amount_is_zero:
+            return
+
+        column = amount_column.string
+        ability = amount_column["ability"]
+        field_name = "levels" if amount_column["level"] else self.kind.amount_field
+        amounts = content.setdefault(field_name, {})
+        if not isinstance(amounts, dict):
+            raise self._header_error(column, f"either such columns or `{field_name}`, not both")
+
+        amounts[ability] = parse_amount(self.source, f"{where}, {column}", self._normalise_decimal(cell) or 0)
+
+    def _add_field(self, content: dict[str, Any], column: str, cell: str) -> None:
+        """Add the cell of any other column to `content`, unless it is empty."""
+        lowercase_name = column.lower()
+        field = self.kind.fields.get(LONLAT_ALIASES.get(lowercase_name, lowercase_name))
+        name = column if field is None else lowercase_name  # unknown columns keep their capitalisation
         if name in content:
-            raise InputError(source, "line 1, column", column, "each column once")
-        if not cell:
-            continue
+            raise self._header_error(column, "each column once")
 
+        if cell:
+            content[name] = self._cell_value(cell, field)
+
+    def _cell_value(self, cell: str, field: Field | None) -> str | list[str]:
+        """Return the cell in the form that the field's parser expects."""
         if field is None or field.parse is parse_text:
-            content[name] = cell
-        elif field.parse in (parse_names, parse_amounts):
-            content[name] = [part.strip() for part in cell.split(";") if part.strip()]
-        else:
-            content[name] = number
-    return content
+            return cell
+        if field.parse in (parse_names, parse_amounts):
+            return _split_list(cell)
+        return self._normalise_decimal(cell)
+
+    def _normalise_decimal(self, text: str) -> str:
+        return with_decimal_point(text) if self.has_decimal_comma else text
+
+    def _header_error(self, column: str, expected: str) -> InputError:
+        return InputError(self.source, "line 1, column", column, expected)
+
+
+def _split_list(cell: str) -> list[str]:
+    return [item.strip() for item in cell.split(";") if item.strip()]

@@ -9,7 +9,7 @@ import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 
-from allocenv.problems.task.readers.fields import ALIASES, ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, Field
+from allocenv.problems.task.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, MISSION_FIELDS, TASK_FIELDS, Field
 from allocenv.problems.task.readers.records import Record
 from allocenv.utils.errors import InputError
 from allocenv.utils.spelling import closest_name
@@ -52,6 +52,11 @@ _DESCRIPTIVE_WORD = (
 _DESCRIPTIVE_NAME = re.compile(f"((?:{_DESCRIPTIVE_WORD})s?)+(id|number|no|code)?")
 
 
+def looks_misspelt(name: str, known: Iterable[str]) -> bool:
+    """Return whether an unknown name is close enough to a known one to be a likely typo."""
+    return bool(closest_name(name, known, SUGGESTION_CUTOFF))
+
+
 def suggestion_suffix(name: str, known: Iterable[str]) -> str:
     """Return a message suffix "; did you mean 'x'" with the closest known name, or "" if none is close."""
     closest = closest_name(name, known, SUGGESTION_CUTOFF)
@@ -65,7 +70,7 @@ def find_field(source: str, where: str, name: str, fields: Mapping[str, Field]) 
 
     intended = _intended_field(name, fields)
     if intended:
-        description = fields[ALIASES.get(intended, intended)].description
+        description = fields[LONLAT_ALIASES.get(intended, intended)].description
         hint = f"; did you mean {intended!r} ({description})"
     else:
         hint = suggestion_suffix(name, fields)
@@ -102,10 +107,10 @@ def validate_carried(records: Iterable[Record], carry: Sequence[str]) -> None:
 def _intended_field(name: str, fields: Mapping[str, Field]) -> str:
     """Return the field or alias that the name resembles or is a synonym for; "" if there is none."""
     snake_case = re.sub(r"[\s-]+", "_", name)
-    closest = closest_name(snake_case, (*fields, *ALIASES, *SYNONYMS), SAME_FIELD_CUTOFF)
+    closest = closest_name(snake_case, (*fields, *LONLAT_ALIASES, *SYNONYMS), SAME_FIELD_CUTOFF)
     if closest not in fields:
         closest = SYNONYMS.get(closest, closest)
-    return closest if ALIASES.get(closest, closest) in fields else ""
+    return closest if LONLAT_ALIASES.get(closest, closest) in fields else ""
 
 
 def _is_descriptive(name: str) -> bool:

@@ -43,16 +43,17 @@ class GeneticPolicy:
 
         state: State = batch.state.model
         rows, rounds = self._tracker.pending_rounds()
-        lacking = lacking_needs(state, rows)
+        unmet_needs = lacking_needs(state, rows)
 
         planned_slots = np.full(rounds.is_free.shape, NO_SLOT)
         for i, row in enumerate(rows.tolist()):
+            # A pending round always has at least one free entity and one open task.
             entities = np.flatnonzero(rounds.is_free[i])
             slots = np.flatnonzero(rounds.is_open[i])
             cost = np.where(rounds.can_serve[i], rounds.cost[i], PROHIBITIVE_COST)[np.ix_(entities, slots)]
             ability = state.alloc.demand[row, entities, 0].astype(np.int64)
 
-            tasks = evolve_assignment(cost, ability, lacking[i, slots], rounds.value[i, slots], self.rng)
+            tasks = evolve_assignment(cost, ability, unmet_needs[i, slots], rounds.value[i, slots], self.rng)
             planned_slots[i, entities] = np.where(tasks == NO_TASK, NO_SLOT, slots[tasks])
 
         self._tracker.set_plans(rows, planned_slots)
@@ -140,22 +141,29 @@ def _evolve(data: _RoundData, genes: LongArray, fitness: Array, rng: KernelRng, 
         parents = genes[generation % 2]
         children = genes[(generation + 1) % 2]
 
+        # Evaluation: score every parent, and find the fittest.
         elite = 0
         for individual in range(population):
             fitness[individual] = _fitness(data, parents[individual])
             if fitness[individual] > fitness[elite]:
                 elite = individual
+
+        # Elitism: the fittest parent survives unchanged as the first child.
         for entity in range(n_entities):
             children[0, entity] = parents[elite, entity]
 
         for child in range(1, population):
+            # Selection: one tournament for each parent.
             first_parent = _tournament(fitness, next_bits(rng))
             second_parent = _tournament(fitness, next_bits(rng))
+
+            # Uniform crossover: one random bit per gene decides which parent it comes from.
             bits = as_index(0)
             for entity in range(n_entities):
                 bits = next_bits(rng) if entity % GENES_PER_DRAW == 0 else bits >> 1
                 children[child, entity] = parents[first_parent if bits & 1 else second_parent, entity]
 
+            # Mutation: reassign one or two random entities.
             n_mutations = 1 + (next_bits(rng) & 1)
             for _ in range(n_mutations):
                 new_task = next_bits(rng) % n_choices
@@ -171,19 +179,21 @@ def _fitness(data: _RoundData, assignment: LongArray) -> float:
         for k in range(n_abilities):
             data.team_ability[task, k] = 0.0
 
+    # Sum the costs and abilities of each team.
     for entity in range(len(assignment)):
         task = assignment[entity]
         data.team_cost[task] += data.cost[entity, task]
         for k in range(n_abilities):
             data.team_ability[task, k] += data.ability[entity, k]
 
+    # Score each team.
     fitness = 0.0
     for task in range(n_tasks):
         cost = data.team_cost[task]
         is_useful = data.value[task] > cost
         for k in range(n_abilities):
             is_useful = is_useful and data.team_ability[task, k] >= data.need[task, k]
-        fitness += data.value[task] - cost if is_useful else -FAILED_TEAM_PENALTY * cost
+        fitness += (data.value[task] - cost) if is_useful else -FAILED_TEAM_PENALTY * cost
     return fitness
 
 
@@ -191,8 +201,8 @@ def _fitness(data: _RoundData, assignment: LongArray) -> float:
 def _tournament(fitness: Array, bits: int) -> int:
     """Return the fittest of three individuals, chosen by the random bits."""
     winner: int = (bits & CONTESTANT_MASK) % fitness.size
-    second = (bits >> CONTESTANT_BITS & CONTESTANT_MASK) % fitness.size
-    third = (bits >> 2 * CONTESTANT_BITS) % fitness.size
+    second = ((bits >> CONTESTANT_BITS) & CONTESTANT_MASK) % fitness.size
+    third = (bits >> (2 * CONTESTANT_BITS)) % fitness.size
 
     if fitness[second] > fitness[winner]:
         winner = second
