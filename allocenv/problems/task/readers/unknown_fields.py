@@ -81,7 +81,8 @@ def is_custom_field(name: str, fields: Mapping[str, Field], record_keys: Iterabl
     """Return whether an unknown field is user-defined, rather than one of ours misspelt, misplaced or renamed."""
     intended = _intended_field(name, fields)
     if intended:
-        return intended in AMBIGUOUS_FIELDS and intended in record_keys
+        is_already_given = any(intended in (key, LONLAT_ALIASES.get(key)) for key in record_keys)
+        return intended in AMBIGUOUS_FIELDS and is_already_given
     return name.lower() not in {*MISSION_FIELDS, *ENTITY_FIELDS, *TASK_FIELDS}
 
 

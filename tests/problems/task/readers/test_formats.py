@@ -154,3 +154,8 @@ def test_a_table_with_both_a_list_of_needs_and_columns_of_needs_is_rejected(tmp_
 
     with pytest.raises(InputError, match=r"tasks\.csv: line 1, column: found 'need_plumbing'.* or `needs`, not both"):
         read_mission_file(*csv_files(tmp_path, people, jobs))
+
+
+def test_a_location_next_to_lon_and_lat_is_a_description(tmp_path):
+    file = read_mission_file(*csv_files(tmp_path, "id,lon,lat\nann,8,50\n", "lon,lat,location\n8,51,cellar\n"))
+    assert file.tasks[0].carried_fields == {"location": "cellar"}
