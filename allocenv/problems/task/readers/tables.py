@@ -9,12 +9,13 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from allocenv.problems.task.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, TASK_FIELDS, Field
-from allocenv.problems.task.readers.values import parse_amount, parse_amounts, parse_names, parse_text
+from allocenv.problems.task.readers.values import parse_amount, parse_amounts, parse_names, parse_text, parse_window
 from allocenv.utils.errors import InputError
-from allocenv.utils.tables import read_records, separator_of, with_decimal_point
+from allocenv.utils.tables import read_cells, read_records, separator_of, with_decimal_point
 
 MAX_RECORDS = 100_000
 
+_NUMBER = re.compile(r"[\d.,]+")
 _AMOUNT_COLUMN = re.compile(
     r"(?:needs?|abilit(?:y|ies)|skills?|(?P<level>levels?))[_ -]+(?P<ability>.+)", re.IGNORECASE
 )
@@ -38,7 +39,8 @@ def read_table(source: str, text: str, kind: TableKind) -> dict[str, dict[str, A
     Raises:
         InputError: the table is malformed, empty or too long.
     """
-    parser = _LineParser(source, kind, has_decimal_comma=separator_of(text) != ",")
+    header_line, _ = next(read_cells(source, text), (1, []))
+    parser = _LineParser(source, kind, header_line, has_decimal_comma=separator_of(text) != ",")
 
     objects = {}
     for line, cells in read_records(source, text, as_written=True):
@@ -68,6 +70,7 @@ class _LineParser:
 
     source: str
     kind: TableKind
+    header_line: int
     has_decimal_comma: bool
 
     def parse(self, where: str, cells: Mapping[str, str]) -> dict[str, Any]:
@@ -92,6 +95,8 @@ class _LineParser:
         amounts = content.setdefault(field_name, {})
         if not isinstance(amounts, dict):
             raise self._header_error(column, f"either such columns or `{field_name}`, not both")
+        if ability in amounts:
+            raise self._header_error(column, f"only one column for {ability!r} in `{field_name}`")
 
         amounts[ability] = parse_amount(self.source, f"{where}, {column}", self._normalise_decimal(cell) or 0)
 
@@ -110,15 +115,19 @@ class _LineParser:
         """Return the cell in the form that the field's parser expects."""
         if field is None or field.parse is parse_text:
             return cell
-        if field.parse in (parse_names, parse_amounts):
+        if field.parse is parse_names:
             return _split_list(cell)
+        if field.parse is parse_amounts:
+            return [self._normalise_decimal(item) for item in _split_list(cell)]
+        if field.parse is parse_window:
+            return _NUMBER.sub(lambda number: self._normalise_decimal(number[0]), cell)
         return self._normalise_decimal(cell)
 
     def _normalise_decimal(self, text: str) -> str:
         return with_decimal_point(text) if self.has_decimal_comma else text
 
     def _header_error(self, column: str, expected: str) -> InputError:
-        return InputError(self.source, "line 1, column", column, expected)
+        return InputError(self.source, f"line {self.header_line}, column", column, expected)
 
 
 def _split_list(cell: str) -> list[str]:

@@ -159,3 +159,18 @@ def test_a_table_with_both_a_list_of_needs_and_columns_of_needs_is_rejected(tmp_
 def test_a_location_next_to_lon_and_lat_is_a_description(tmp_path):
     file = read_mission_file(*csv_files(tmp_path, "id,lon,lat\nann,8,50\n", "lon,lat,location\n8,51,cellar\n"))
     assert file.tasks[0].carried_fields == {"location": "cellar"}
+
+
+@pytest.mark.parametrize(("preamble", "line"), [("", 1), ("sep=,\n", 2), ("\n\n", 3)])
+def test_two_columns_for_one_need_are_rejected_at_the_header_line(tmp_path, preamble, line):
+    with pytest.raises(InputError, match=f"line {line}, column: found 'skill_1', expected only one column"):
+        read_mission_file(*csv_files(tmp_path, jobs=f"{preamble}need_1,skill_1\n1,2\n"))
+
+
+def test_decimal_commas_are_converted_in_lists_of_numbers_but_not_of_names(tmp_path):
+    people = 'id;abilities;available\n1,5;"1,5;2,5";"0,5;7,5"\n'
+    file = read_mission_file(*csv_files(tmp_path, people, 'needs;entity\n"0,5;1";1,5\n'))
+    assert file.entities[0]["abilities"] == [1.5, 2.5]
+    assert file.entities[0]["available"] == (0.5, 7.5)
+    assert file.tasks[0]["needs"] == [0.5, 1.0]
+    assert file.tasks[0]["entity"] == ["1,5"]
