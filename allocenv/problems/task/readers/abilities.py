@@ -21,16 +21,21 @@ def align_abilities(entities: Sequence[Record], tasks: Sequence[Record]) -> tupl
     if not any("abilities" in entity.given_fields for entity in entities):
         _give_all_abilities(entities, tasks)
     entity_abilities = _entity_ability_names(entities)
-    names = (*entity_abilities, *_task_only_ability_names(tasks, entity_abilities))
+    abilities_have_names = not isinstance(entities[0]["abilities"], PositionalAmounts)
+    task_only_abilities = _task_only_ability_names(tasks, entity_abilities) if abilities_have_names else []
+    names = (*entity_abilities, *task_only_abilities)
 
     for entity in entities:
         _validate_ability_prefix(entity, "abilities", "ability", names)
+        _validate_names(entity, "abilities", entity_abilities, task_only_abilities)
         _align_amounts(entity, "abilities", names)
 
     for task in tasks:
         _validate_ability_prefix(task, "needs", "need", names)
-        _align_amounts(task, "needs", names)
-        _align_amounts(task, "levels", names)
+        for field_name in ("needs", "levels"):
+            _validate_names(task, field_name, entity_abilities, task_only_abilities)
+            _align_amounts(task, field_name, names)
+
         if "needs" not in task.given_fields:
             task.values["needs"] = _default_needs(task["levels"])
         elif not any(task["needs"]):
@@ -56,7 +61,11 @@ def add_anyone_ability(entities: Sequence[Record], tasks: Sequence[Record], name
     for task in tasks:
         task["needs"].append(0.0 if any(task["needs"]) else 1.0)
         task["levels"].append(0.0)
-    return (*names, ANYONE)
+
+    unique_name = ANYONE
+    while unique_name in names:  # the file has its own ability of this name
+        unique_name += "_"
+    return (*names, unique_name)
 
 
 def _give_all_abilities(entities: Sequence[Record], tasks: Sequence[Record]) -> None:
@@ -81,14 +90,14 @@ def _entity_ability_names(entities: Sequence[Record]) -> list[str]:
 def _task_only_ability_names(tasks: Sequence[Record], entity_abilities: Sequence[str]) -> list[str]:
     """Return the abilities that tasks ask for but no entity has. The plan reports such tasks as unserved.
 
-    Likely typos and list positions are left out, so that `_align_amounts` rejects them.
+    Likely typos and list positions are left out, so that `_validate_names` rejects them.
     """
     names: list[str] = []
     for task in tasks:
         for name in [*(task["needs"] or {}), *(task["levels"] or {})]:
-            known = [*entity_abilities, *names]
+            is_new = name not in entity_abilities and name not in names
             is_list_position = name.isdecimal()
-            if name not in known and not is_list_position and not looks_misspelt(name, known):
+            if is_new and not is_list_position and not looks_misspelt(name, entity_abilities):
                 names.append(name)
     return names
 
@@ -111,21 +120,25 @@ def _validate_ability_prefix(record: Record, field_name: str, prefix: str, names
 
 
 def _align_amounts(record: Record, field_name: str, names: Sequence[str]) -> None:
-    """Validate the record's abilities, needs or levels, and replace them with a list in the order of `names`."""
+    """Replace the record's abilities, needs or levels with a list in the order of `names`."""
     amounts: dict[str, float] = record[field_name] or {}
-    _validate_names(record, field_name, amounts, names)
     _validate_range(record, field_name, amounts)
     record.values[field_name] = [amounts.get(name, 0.0) for name in names]
 
 
-def _validate_names(record: Record, field_name: str, amounts: dict[str, float], names: Sequence[str]) -> None:
-    if isinstance(amounts, PositionalAmounts) and len(amounts) != len(names):
-        raise record.error(field_name, f"{len(amounts)} abilities", f"{len(names)}, to match the first entity")
+def _validate_names(
+    record: Record, field_name: str, entity_abilities: Sequence[str], task_only_abilities: Sequence[str]
+) -> None:
+    """Raise InputError if the field is a list of the wrong length, or names an unknown ability."""
+    amounts: dict[str, float] = record[field_name] or {}
+    n_abilities = len(entity_abilities)
+    if isinstance(amounts, PositionalAmounts) and len(amounts) != n_abilities:
+        raise record.error(field_name, f"{len(amounts)} abilities", f"{n_abilities}, to match the first entity")
 
     for name in amounts:
-        if name not in names:
-            expected = f"an ability that an entity has: {', '.join(names)}{suggestion_suffix(name, names)}"
-            raise record.error(field_name, name, expected)
+        if name not in entity_abilities and name not in task_only_abilities:
+            hint = suggestion_suffix(name, entity_abilities)
+            raise record.error(field_name, name, f"an ability that an entity has: {', '.join(entity_abilities)}{hint}")
 
 
 def _validate_range(record: Record, field_name: str, amounts: dict[str, float]) -> None:

@@ -174,3 +174,25 @@ def test_decimal_commas_are_converted_in_lists_of_numbers_but_not_of_names(tmp_p
     assert file.entities[0]["available"] == (0.5, 7.5)
     assert file.tasks[0]["needs"] == [0.5, 1.0]
     assert file.tasks[0]["entity"] == ["1,5"]
+
+
+def test_a_users_ability_named_anyone_stays_distinct(tmp_path):
+    file = read_mission_file(*csv_files(tmp_path, "abilities\nanyone\ngas\n", "id\nvisit\n"))
+    assert file.abilities == ("anyone", "gas", "anyone_")
+
+
+@pytest.mark.parametrize(
+    ("people", "message"),
+    [
+        ("abilities\nelectric\n", "found 'electrik', expected an ability that an entity has: electric; did you"),
+        ("abilities\n1;2\n", r"found 'gas', expected an ability that an entity has: 1, 2\.$"),
+    ],
+)
+def test_an_unknown_need_lists_only_the_abilities_of_entities(tmp_path, people, message):
+    with pytest.raises(InputError, match=message):
+        read_mission_file(*csv_files(tmp_path, people, "needs\ngas\nelectrik\n"))
+
+
+def test_similar_needs_that_nobody_has_are_not_typos_of_each_other(tmp_path):
+    file = read_mission_file(*csv_files(tmp_path, "abilities\nelectric\n", "needs\ngas_a\ngas_b\n"))
+    assert file.abilities == ("electric", "gas_a", "gas_b")
