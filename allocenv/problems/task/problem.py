@@ -376,7 +376,11 @@ class Task(Problem[Episode, Mission]):
     def validate_teams_leave_together(self) -> None:
         """Raise ValueError if entities leave one by one. Policies that plan whole teams call this."""
         if self.rules.leave_individually:
-            raise ValueError(f"Expected a problem whose teams leave together, got the preset {self.preset!r}.")
+            raise ValueError(f"Expected a problem whose teams leave together, got {self._describe_commit()}.")
+
+    def _describe_commit(self) -> str:
+        """Name the parameter that decides whether teams leave together, for error messages."""
+        return f"the preset {self.preset!r}" if self.commit is None else f"commit {self.commit!r}"
 
     def _validate_values(self) -> None:
         if not 1 <= self.step_limit <= MAX_STEP_LIMIT:
@@ -398,7 +402,7 @@ class Task(Problem[Episode, Mission]):
         rules = self.rules  # validates the preset and the mode
         self._size_ranges()  # validates the sizes
         if self.observation == "raw" and rules.leave_individually:
-            raise ValueError("Observation 'raw' requires that teams leave together, got commit 'single'.")
+            raise ValueError(f"Observation 'raw' requires that teams leave together, got {self._describe_commit()}.")
 
     def _resolve_action(self) -> None:
         """Fill in the default `action`, and reject incompatible parameters."""

@@ -124,7 +124,7 @@ def _plan_benchmark(console: Console, path: Path, options: PlanOptions) -> PlanR
 
 def _validate_options(path: Path, options: PlanOptions) -> None:
     if not 0 < options.seconds < MAX_SECONDS:
-        raise ValueError(f"--seconds: expected a positive number, got {options.seconds}.")
+        raise ValueError(f"--seconds: expected a positive number below {MAX_SECONDS:,.0f}, got {options.seconds}.")
     if path.suffix.lower() in TABLE_SUFFIXES and options.tasks is None:
         raise ValueError(f"--tasks: expected a table of tasks to go with the entities in {path}.")
     if path.suffix.lower() == ".json" and options.tasks is not None:

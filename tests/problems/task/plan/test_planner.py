@@ -427,3 +427,8 @@ def test_help_and_manual_describe_every_field():
         for name, spec in fields.items():
             assert f"| `{name}` | {spec.description} |" in manual
             assert f"{name}: {spec.description}" in told
+
+
+def test_too_large_a_time_limit_is_rejected_with_the_maximum(tmp_path):
+    with pytest.raises(ValueError, match="--seconds: expected a positive number below 1,000,000"):
+        run_plan(tmp_path / "mission.json", tmp_path, PlanOptions(seconds=1e7))

@@ -196,3 +196,13 @@ def test_an_unknown_need_lists_only_the_abilities_of_entities(tmp_path, people, 
 def test_similar_needs_that_nobody_has_are_not_typos_of_each_other(tmp_path):
     file = read_mission_file(*csv_files(tmp_path, "abilities\nelectric\n", "needs\ngas_a\ngas_b\n"))
     assert file.abilities == ("electric", "gas_a", "gas_b")
+
+
+@pytest.mark.parametrize(
+    ("params", "cause"), [({"commit": "single"}, "commit 'single'"), ({"preset": "dcmrta"}, "the preset 'dcmrta'")]
+)
+def test_the_parameter_that_makes_entities_leave_alone_is_named(params, cause):
+    with pytest.raises(ValueError, match=f"leave together, got {cause}"):
+        Task(**params).validate_teams_leave_together()
+    with pytest.raises(ValueError, match=f"leave together, got {cause}"):
+        Task(**params, observation="raw")
