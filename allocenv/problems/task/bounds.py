@@ -21,8 +21,8 @@ DECAY_GRID = np.linspace(0.0, 1.0, 201)  # the decay factors to search if decay 
 def upper_bound(rules: Rules, mission: Mission) -> float:
     """Return an upper bound on the mission's net value.
 
-    The bound is inf where the reward is not value minus cover cost: under the makespan objective, and for
-    `Task("electric", mode="paper")`, which uses the published step function in `paper/dynamics.py`.
+    The bound is inf where cover costs do not apply: under the makespan objective, and for
+    `Task("electric", mode="paper")`, whose transport costs follow other rules (see `paper/dynamics.py`).
     """
     if rules.minimises_makespan or rules.step_function == PAPER_ELECTRIC:
         return np.inf
