@@ -97,6 +97,7 @@ def step(
         start_time = state.now[row]
         reward = 0.0
 
+        # Wait, or send the proposed team.
         if is_legal and not state.is_over[row]:
             if slot == wait:
                 slot = as_index(NO_SLOT)
@@ -105,10 +106,12 @@ def step(
                 net = _send_team(rules, state, scratch, row, slot)
                 reward = net - proposals.task_bound[row, state.slot_task[row, slot]]
 
+            # Skip ahead to the next decision.
             while not propose(rules, state, lp, scratch, proposals, weights, row, slot) and not state.is_over[row]:
                 slot = as_index(NO_SLOT)
                 advance(rules, state, row)
 
+            # At the end of the episode, subtract the bounds of the unserved tasks.
             if state.is_over[row]:
                 for task in range(state.n_tasks[row]):
                     if state.done_at[row, task] == NEVER:

@@ -86,12 +86,14 @@ def _advance(constants: Constants, rules: Rules, state: State, paper: PaperState
 
 @kernel
 def _copy_to_model(constants: Constants, rules: Rules, state: State, paper: PaperState, row: int) -> None:
+    # Entities: availability and position.
     for entity in range(state.n_entities[row]):
         state.n_owned_tasks[row, entity] = not paper.is_idle[row, entity]
         if not constants.is_electric:
             state.xy[row, entity, 0] = paper.position[row, entity, 0]
             state.xy[row, entity, 1] = paper.position[row, entity, 1]
 
+    # Slots: newly opened tasks, and the decayed values.
     for slot in range(state.phase.shape[1]):
         if paper.task[row, slot] == NO_TASK:
             continue
@@ -106,6 +108,7 @@ def _copy_to_model(constants: Constants, rules: Rules, state: State, paper: Pape
             state.slot_xy[row, slot, 1] = paper.demand[row, slot, Y]
             state.slot_rate[row, slot] = constants.rate[slot]
 
+        # Update the decayed needs, which the current team may now cover.
         if state.phase[row, slot] == OPEN:
             for k in range(state.n_abilities[row]):
                 need = paper.demand[row, slot, MONEY + 1 + k]

@@ -87,6 +87,7 @@ def published_step(constants: Constants, paper: PaperState, row: int) -> None:
     paper.reward[row] = 0.0
     paper.value[row] = 0.0
 
+    # Move the entities. Those that have arrived work.
     any_working = False
     for entity in range(len(constants.agents)):
         if paper.target[row, entity] != NO_SLOT and (constants.is_electric or _move(constants, paper, row, entity)):
@@ -95,6 +96,7 @@ def published_step(constants: Constants, paper: PaperState, row: int) -> None:
             any_working = True
             _work(constants, paper, row, entity)
 
+    # Pay for the completed tasks, then decay and age every slot.
     n_open = 0
     for slot in range(n_slots):
         has_task = paper.task[row, slot] != NO_TASK

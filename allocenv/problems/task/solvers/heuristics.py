@@ -173,6 +173,7 @@ def _plan_round(
     rules: Rules, state: State, lp: Workspace, scratch: Scratch, params: RuleParams, seeds: NDArray[np.uint64], row: int
 ) -> None:
     """Write the slot that each free entity joins now."""
+    # Clear the plan, and price travel relative to the mean entity cost.
     mean_cost = 0.0
     for entity in range(state.n_entities[row]):
         scratch.planned_slot[row, entity] = NO_SLOT
@@ -180,10 +181,12 @@ def _plan_round(
         mean_cost += state.cost[row, entity] / state.n_entities[row]
     travel_price = params.travel_weight[row] * mean_cost
 
+    # Build and score a team for every slot.
     scores = scratch.score[row]
     for slot in range(state.n_slots[row]):
         scores[slot] = _build_and_score(rules, state, lp, scratch, params, seeds, row, slot, travel_price)
 
+    # Accept the best team until none is left.
     while True:
         best_slot = 0
         for slot in range(state.n_slots[row]):

@@ -65,6 +65,7 @@ def _start_search(lp: Workspace, row: int, n_entities: int, n_abilities: int, ma
     for k in range(n_abilities):
         lp.surplus[row, k] = -1.0
 
+    # Round down. The core is the entities whose flip costs less than the gap, cheapest first.
     core_size = 0
     for j in range(n_entities):
         lp.at_upper[row, j] = lp.at_upper[row, j] and not lp.in_basis[row, j]
@@ -81,6 +82,7 @@ def _start_search(lp: Workspace, row: int, n_entities: int, n_abilities: int, ma
             lp.core[row, position] = j
             core_size += 1
 
+    # Prefix sums over the core: how far flips can raise or lower each ability's total.
     for position in range(core_size):
         j = lp.core[row, position]
         for k in range(n_abilities):

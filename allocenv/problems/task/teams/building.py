@@ -77,6 +77,7 @@ def build_nearby_team(
     for entity in range(state.n_entities[row]):
         scratch.travel[row, entity] = travel_time(rules, state, row, entity, slot)
 
+    # Build the cheapest team within the radius, then shrink the radius.
     best_total = np.inf
     radius = rules.horizon - now - work + EPSILON
     while radius >= 0.0:
@@ -98,6 +99,7 @@ def build_nearby_team(
             break
         radius = min(slot_time - radius_step - work, radius - MIN_RADIUS_STEP)
 
+    # Restore the best team.
     has_team = best_total < np.inf
     for entity in range(state.n_entities[row]):
         scratch.team[row, slot, entity] = has_team and scratch.best_team[row, entity]

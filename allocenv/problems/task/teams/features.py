@@ -178,6 +178,7 @@ def _write_supply_features(state: State, scratch: Scratch, row: int, slot: int, 
     for k in range(state.n_abilities[row]):
         scratch.free_ability[row, k] = 0
 
+    # Sum the savings of the entities that are free now, at the next completion, and within one time unit.
     saving_free = 0.0
     saving_next = 0.0
     saving_soon = 0.0
@@ -200,6 +201,7 @@ def _write_supply_features(state: State, scratch: Scratch, row: int, slot: int, 
     features[SAVING_SOON] = min(saving_soon / cover_cost, 1.0)
     features[SAVING_FREE] = min(saving_free / cover_cost, 1.0)
 
+    # Scarcity is the largest ratio of a need to the free entities' supply.
     scarcity = 0.0
     for k in range(state.n_abilities[row]):
         if scratch.free_ability[row, k] > 0:

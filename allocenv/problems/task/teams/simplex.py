@@ -122,6 +122,7 @@ def _ratio_test(lp: Workspace, row: int, n_entities: int, n_abilities: int, leav
         if lp.in_basis[row, j]:
             continue
 
+        # Compute this variable's entry in the pivot row.
         alpha = 0.0
         if j < n_entities:
             for k in range(n_abilities):
@@ -152,6 +153,7 @@ def _pivot(
     """Put the variable `entering` at position `leaving` of the basis. The variable that was there ends at `bound`."""
     leaving_variable = lp.basis[row, leaving]
 
+    # Express the entering column in the current basis.
     for k in range(n_abilities):
         entry = 0.0
         if entering < n_entities:
@@ -162,6 +164,7 @@ def _pivot(
         lp.pivot_column[row, k] = entry
     pivot = lp.pivot_column[row, leaving]
 
+    # Update the reduced costs.
     dual_step = lp.reduced_cost[row, entering] / lp.pivot_row[row, entering]
     for j in range(n_entities + n_abilities):
         if not lp.in_basis[row, j]:
@@ -169,12 +172,14 @@ def _pivot(
     lp.reduced_cost[row, entering] = 0.0
     lp.reduced_cost[row, leaving_variable] = -dual_step
 
+    # Update the values of the basic variables.
     primal_step = (lp.basic_value[row, leaving] - bound) / pivot
     entering_value = 1.0 if entering < n_entities and lp.at_upper[row, entering] else 0.0
     for k in range(n_abilities):
         lp.basic_value[row, k] -= primal_step * lp.pivot_column[row, k]
     lp.basic_value[row, leaving] = entering_value + primal_step
 
+    # Update the basis inverse by Gauss-Jordan elimination.
     for i in range(n_abilities):
         lp.inverse[row, leaving, i] /= pivot
     for k in range(n_abilities):
@@ -182,6 +187,7 @@ def _pivot(
             for i in range(n_abilities):
                 lp.inverse[row, k, i] -= lp.pivot_column[row, k] * lp.inverse[row, leaving, i]
 
+    # Swap the two variables.
     lp.basis[row, leaving] = entering
     lp.in_basis[row, entering] = True
     lp.in_basis[row, leaving_variable] = False

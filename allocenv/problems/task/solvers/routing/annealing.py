@@ -233,12 +233,14 @@ def _iterate(
     """
     n_entities = solution.free_at.size
     for _ in range(n_iterations):
+        # Ruin: put the unserved tasks and some served ones in the pool.
         restore(data, solution, current)
         pool_size = _pool_unserved(data, solution, insert_only)
         if not insert_only and solution.n_served[0] > 0:
             pool_size = ruin(data, solution, pool_size)
             update_times(data, solution)
 
+        # Recreate: insert the pool in a randomly chosen order, with a random delay weight.
         order = random_index(solution.rng, N_ORDERS)
         if not insert_only:
             _sort_pool(data, solution, pool_size, order)
@@ -253,6 +255,7 @@ def _iterate(
         if not is_feasible(solution) or not _accepts(data, solution, current, temperature):
             continue
 
+        # The candidate was accepted, and becomes the current schedule.
         sort_by_start(solution)
         copy_schedule(solution, current)
         for i in range(N_OBJECTIVES):

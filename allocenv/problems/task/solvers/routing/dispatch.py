@@ -79,6 +79,8 @@ def serve_earliest(layout: Layout, fleet: Fleet, waiting_weight: float) -> int:
     relative to the task's start time.
     """
     n_entities = fleet.free_at.size
+
+    # Choose the task.
     best_task = as_index(NO_TASK)
     best_key = np.inf
     for task in range(fleet.task_end.size):
@@ -97,6 +99,7 @@ def serve_earliest(layout: Layout, fleet: Fleet, waiting_weight: float) -> int:
             best_task = task
             best_key = key
 
+    # Rebuild its team, and keep the members busy until it ends.
     if best_task != NO_TASK:
         end = earliest_team(layout, fleet, best_task) + layout.duration[best_task]
         fleet.task_end[best_task] = end
@@ -111,11 +114,14 @@ def serve_earliest(layout: Layout, fleet: Fleet, waiting_weight: float) -> int:
 def earliest_team(layout: Layout, fleet: Fleet, task: int) -> float:
     """Write the team that can start the task first to `fleet.is_member`. Return its start, or inf if none can."""
     n_entities = fleet.free_at.size
+
+    # The task is released once its predecessors have ended.
     release: float = layout.earliest_start[task]
     for predecessor in layout.predecessors[task]:
         if predecessor != NO_TASK:
             release = max(release, fleet.task_end[predecessor])
 
+    # Compute the arrival times; inf for an entity that would be too late.
     for entity in range(n_entities):
         fleet.is_member[entity] = False
         fleet.arrival[entity] = fleet.free_at[entity] + layout.travel[fleet.place[entity], task]
@@ -127,6 +133,7 @@ def earliest_team(layout: Layout, fleet: Fleet, task: int) -> float:
     for k in range(fleet.lacking.size):
         fleet.lacking[k] = layout.need[task, k]
 
+    # Add useful entities in order of arrival until the need is covered.
     start = release
     while _is_incomplete(fleet):
         newcomer = _first_useful_entity(layout, fleet)

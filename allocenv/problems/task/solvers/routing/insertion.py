@@ -160,11 +160,13 @@ def _best_for_team(
         if not has_new_option:
             continue
 
+        # At the first allowed position, evaluate every candidate.
         if position == first_position:
             for i in range(n_candidates):
                 entity = solution.candidates[i]
                 _evaluate_visit(data, solution, task, entity, solution.insert_at[entity], params.travel_weight)
 
+        # Keep the cheapest team, except that a position is occasionally skipped at random.
         cost = select_team(data, solution, task, release, n_candidates, params.delay_weight, best_cost)
         if cost < best_cost and uniform(solution.rng) >= params.blink_rate:
             best_cost = cost

@@ -71,6 +71,7 @@ def _cover_earliest(
         The start, or inf if the need cannot be covered; the latest start of this team; and the number of candidates
         that were considered.
     """
+    # Start with an empty team.
     n_lacking = 0
     for k in range(solution.lacking.size):
         solution.lacking[k] = data.need[task, k]
@@ -109,6 +110,7 @@ def _cover_earliest(
 def _drop_redundant(data: ProblemData, solution: Solution, task: int, n_candidates: int) -> None:
     """Drop redundant members, most expensive first."""
     while True:
+        # Find the most expensive member that the team can do without.
         redundant = as_index(NO_ITEM)
         max_cost = -np.inf
         for i in range(n_candidates):
