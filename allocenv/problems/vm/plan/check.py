@@ -1,7 +1,7 @@
 """Replaying a plan on a newer snapshot to find which moves are done, which still hold, and what is left to do."""
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -194,11 +194,11 @@ class _Replay:
             repair_reasons: the reason for each repair move, by VM index.
         """
         # The objective does not reward repairs or emptying a large machine into a small one, so keep those moves.
-        emptied = set()
+        emptied_machines = set()
         if self.rules.empty_weight:
             present = [name for name in self.plan.emptied if name in self.pm_index]
-            emptied = {name for name in present if self.placement.n_held[self.pm_index[name]] == 0}
-        keep = {*repair_reasons, *(vm for vm, move in legal_moves.items() if move.from_pm in emptied)}
+            emptied_machines = {name for name in present if self.placement.n_held[self.pm_index[name]] == 0}
+        keep = {*repair_reasons, *(vm for vm, move in legal_moves.items() if move.from_pm in emptied_machines)}
 
         # Leaving a machine to drain is useful in itself, and so is making room for those that leave.
         cluster = self.cluster
@@ -210,17 +210,17 @@ class _Replay:
 
     def _explain_missing_vm(self, move: Move, moves_from_here: Sequence[Move]) -> Obstacle:
         """Return DONE if a replacement is on the target of this or a later move of the VM, otherwise VM_GONE."""
-        missing = f"{move.vm} is not in {self.cluster.source}"
+        missing_text = f"{move.vm} is not in {self.cluster.source}"
         replacement = self.replacements.get(move.vm)
         if replacement is None:
-            return Obstacle(VM_GONE, missing)
+            return Obstacle(VM_GONE, missing_text)
 
         location = self.locations[replacement]
         if any(later.vm == move.vm and later.to_pm == location for later in moves_from_here):
             return Obstacle(DONE, f"{replacement} is on {location} instead of {move.vm}")
 
         whereabouts = "is pending" if location == NO_MACHINE else f"is on {location}, not on {move.to_pm}"
-        return Obstacle(VM_GONE, f"{missing}, and its replacement {replacement} {whereabouts}")
+        return Obstacle(VM_GONE, f"{missing_text}, and its replacement {replacement} {whereabouts}")
 
     def _try_move(self, move: Move) -> Obstacle | None:
         """Make a move whose VM and target exist, or return why that is not possible."""
@@ -239,8 +239,8 @@ class _Replay:
             return Obstacle(ALREADY_THERE, f"{move.vm} is on {move.to_pm} already")
         if (machine, cells) != (move.from_pm, move.from_cells):
             actual = self._format_place(machine, cells)
-            planned = self._format_place(move.from_pm, move.from_cells)
-            return Obstacle(VM_ELSEWHERE, f"{move.vm} is on {actual}, the plan found it on {planned}")
+            planned_place = self._format_place(move.from_pm, move.from_cells)
+            return Obstacle(VM_ELSEWHERE, f"{move.vm} is on {actual}, the plan found it on {planned_place}")
 
         obstacle = self._try_transfer((vm, target, variants.index(move.to_cells)))
         if obstacle is None:
@@ -265,7 +265,8 @@ class _Replay:
         location = self.locations.get(current_id)
         if location is None:
             # A pod may have an unknown replacement. That matters unless the pod only had to leave.
-            return bool(self.plan.drain) or not self.snapshot.owner_of
+            has_controllers = bool(self.snapshot.owner_of)
+            return bool(self.plan.drain) or not has_controllers
         return bool(self.plan.drain) and location not in (NO_MACHINE, move.from_pm, *self.plan.drain)
 
     def _format_place(self, machine: str, cells: tuple[int, ...]) -> str:
@@ -275,7 +276,8 @@ class _Replay:
 def _compile_objective(cluster: Cluster, text: str) -> Rules:
     """Compile an objective. `pending` compiles to an empty objective if no VM is pending any more."""
     objective = Objective.parse(text)
-    if objective.pending and not any(name.startswith(PLACEHOLDER_RESOURCE) for name in cluster.host_resources):
+    has_placeholders = any(name.startswith(PLACEHOLDER_RESOURCE) for name in cluster.host_resources)
+    if objective.pending and not has_placeholders:
         objective = Objective(())
     return rules_for(cluster, objective)
 
@@ -286,18 +288,26 @@ def _match_replacements(plan: Plan, snapshot: Cluster, locations: Mapping[str, s
     Kubernetes does not record which pod replaces which, so pods on planned targets are matched first.
     """
     old_controllers = {pod: controller for controller, pods in plan.known.items() for pod in pods}
-    new_pods = defaultdict[str, list[str]](list)  # by controller
-    for pod, controller in snapshot.owner_of.items():
-        if controller in plan.known and pod not in old_controllers and pod in locations:
-            new_pods[controller].append(pod)
+    new_pods = _new_pods_by_controller(plan, snapshot, locations, old_controllers)
 
     final_targets = {move.vm: move.to_pm for move in plan.moves if move.vm not in locations}
     replacements: dict[str, str] = {}
     for require_target in (True, False):
         for old_pod, target in final_targets.items():
-            unmatched = new_pods[old_controllers.get(old_pod, "")]
-            candidates = [pod for pod in unmatched if locations[pod] == target or not require_target]
+            unmatched_pods = new_pods[old_controllers.get(old_pod, "")]
+            candidates = [pod for pod in unmatched_pods if locations[pod] == target or not require_target]
             if candidates and old_pod not in replacements:
                 replacements[old_pod] = candidates[0]
-                unmatched.remove(candidates[0])
+                unmatched_pods.remove(candidates[0])
     return replacements
+
+
+def _new_pods_by_controller(
+    plan: Plan, snapshot: Cluster, locations: Mapping[str, str], old_pods: Collection[str]
+) -> defaultdict[str, list[str]]:
+    """Return the pods that the plan's controllers have created since the plan was made."""
+    new_pods = defaultdict[str, list[str]](list)
+    for pod, controller in snapshot.owner_of.items():
+        if controller in plan.known and pod not in old_pods and pod in locations:
+            new_pods[controller].append(pod)
+    return new_pods

@@ -20,6 +20,7 @@ from allocenv.utils.errors import InputError
 from allocenv.utils.io import write_atomically
 
 REPLANNING_SECONDS = 5.0  # for the moves of VMs that the plan leaves on machines to drain
+MAX_EXAMPLE_NAMES = 3  # machines named in an error message
 
 
 def run_check(
@@ -55,8 +56,8 @@ def run_check(
 
     checks, remainder = check_plan(plan, snapshot)
     checks = _mark_unneeded(checks, remainder)
-    remaining = remainder.drain or _remaining_on_emptied(plan, remainder, snapshot)
-    remark_lines = _remarks(remainder, checks, remaining)
+    stranded_vms = remainder.drain or _remaining_on_emptied(plan, remainder, snapshot)
+    remark_lines = _remarks(remainder, checks, stranded_vms)
     terminating_notes = [note for note in snapshot.notes if note.startswith(TERMINATING_NOTE)]
 
     console = report_console()
@@ -65,7 +66,8 @@ def run_check(
     print_lines(console, [_summary(plan, remainder, checks, snapshot), *remark_lines, *terminating_notes])
 
     if repair_folder is not None:
-        if any(remainder.drain.values()):
+        has_stranded_vms = any(remainder.drain.values())
+        if has_stranded_vms:
             _, extended_plan = check_plan(plan, snapshot, REPLANNING_SECONDS)
             print_lines(console, _extension_lines(remainder, extended_plan, remark_lines))
             remainder = extended_plan
@@ -75,7 +77,9 @@ def run_check(
     if any(_has_failed(check) for check in checks):
         return EXIT_MOVE_FAILS
     lacks_room = bool(plan.room) and remainder.n_placed < len(remainder.pending)
-    return EXIT_INCOMPLETE if any(remaining.values()) or lacks_room or terminating_notes else 0
+    has_occupied_machines = any(stranded_vms.values())
+    has_terminating_pods = bool(terminating_notes)
+    return EXIT_INCOMPLETE if has_occupied_machines or lacks_room or has_terminating_pods else 0
 
 
 def _read_snapshot(plan: Plan, path: Path, format: str | None, overcommit: float | None) -> Cluster:
@@ -94,7 +98,7 @@ def _validate_same_cluster(plan: Plan, snapshot: Cluster) -> None:
         machines.update((move.from_pm, move.to_pm))
 
     if machines and machines.isdisjoint(snapshot.pm_ids):
-        examples = ", ".join(sorted(machines)[:3])
+        examples = ", ".join(sorted(machines)[:MAX_EXAMPLE_NAMES])
         raise InputError(
             snapshot.source, "machines", f"none of the plan's ({examples}, ...)", "a snapshot of its cluster"
         )
@@ -118,14 +122,14 @@ def _has_failed(check: MoveCheck) -> bool:
 
 
 def _move_lines(checks: Sequence[MoveCheck]) -> Iterator[str]:
-    done = [check for check in checks if check.done]
-    unneeded = [check for check in checks if check.status == NOT_NEEDED]
-    failed = [check for check in checks if _has_failed(check)]
-    for check in done + unneeded + failed:
+    done_checks = [check for check in checks if check.done]
+    unneeded_checks = [check for check in checks if check.status == NOT_NEEDED]
+    failed_checks = [check for check in checks if _has_failed(check)]
+    for check in done_checks + unneeded_checks + failed_checks:
         yield f"move {check.move.order}: {check.status}: {check.detail}"
 
     # The outstanding moves are only worth listing once the plan has been started.
-    if done:
+    if done_checks:
         for move in (check.move for check in checks if check.legal):
             yield f"move {move.order}: still to be made: {move.vm} -> {move.to_pm}"
 
@@ -166,24 +170,25 @@ def _outcome(plan: Plan, remainder: Plan, snapshot: Cluster) -> str:
 
 def _remaining_on_emptied(plan: Plan, remainder: Plan, snapshot: Cluster) -> dict[str, dict[str, str]]:
     """Return the VMs that end up on machines which the plan was to empty: machine -> VM -> reason."""
-    if not Objective.parse(plan.objective).empty:  # other objectives empty machines only by chance
+    aims_to_empty_machines = bool(Objective.parse(plan.objective).empty)
+    if not aims_to_empty_machines:  # other objectives empty machines only by chance
         return {}
 
     planned_vms = {move.vm for move in plan.moves}
     final_locations = vm_locations(snapshot) | {move.vm: move.to_pm for move in remainder.moves}
 
-    remaining: dict[str, dict[str, str]] = {machine: {} for machine in plan.emptied}
+    stranded_vms: dict[str, dict[str, str]] = {machine: {} for machine in plan.emptied}
     for vm, machine in final_locations.items():
-        if machine in remaining:
-            remaining[machine][vm] = "cannot move as planned" if vm in planned_vms else "is not moved by the plan"
-    return remaining
+        if machine in stranded_vms:
+            stranded_vms[machine][vm] = "cannot move as planned" if vm in planned_vms else "is not moved by the plan"
+    return stranded_vms
 
 
-def _remarks(remainder: Plan, checks: Sequence[MoveCheck], remaining: Mapping[str, Mapping[str, str]]) -> list[str]:
+def _remarks(remainder: Plan, checks: Sequence[MoveCheck], stranded_vms: Mapping[str, Mapping[str, str]]) -> list[str]:
     """Return the remarks on the remaining plan, skipping VMs that the move lines already cover."""
     explained_vms = {check.move.vm for check in checks if check.status == NOT_NEEDED}
     unexplained_vms = {}
-    for machine, reasons in remaining.items():
+    for machine, reasons in stranded_vms.items():
         unexplained_vms[machine] = {vm: reason for vm, reason in reasons.items() if vm not in explained_vms}
     return remarks(replace(remainder, drain=unexplained_vms, pending=remainder.pending if remainder.room else ()))
 

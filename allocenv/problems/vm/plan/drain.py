@@ -75,10 +75,10 @@ def _balance_targets(cluster: Cluster, transfers: list[Transfer], has_to_leave: 
 
     after = replace(cluster.after_moves(transfers), movable=np.isin(np.arange(cluster.n_vms), leaving_vms))
     rules = planning_problem(after, "balance", max_moves=1).rules._replace(move_price=0.0)
-    balanced = greedy(after, rules, BALANCING_MOVES_PER_VM * len(leaving_vms))
+    balanced_layout = greedy(after, rules, BALANCING_MOVES_PER_VM * len(leaving_vms))
 
     candidate = transfers[: -len(leaving_vms)]
-    candidate += [(vm, int(balanced.bin_of[vm]), int(balanced.variant_of[vm])) for vm in leaving_vms]
+    candidate += [(vm, int(balanced_layout.bin_of[vm]), int(balanced_layout.variant_of[vm])) for vm in leaving_vms]
     return transfers if replay_transfers(cluster, rules, candidate) is None else candidate
 
 
@@ -94,9 +94,9 @@ def remaining_vms(
         is_open: whether each machine accepts VMs, [N].
         default_reason: the reason to give if no rule keeps the VM in place.
     """
-    remaining: dict[str, dict[str, str]] = {name: {} for name in machines}
+    stay_reasons: dict[str, dict[str, str]] = {name: {} for name in machines}
     if not machines:
-        return remaining
+        return stay_reasons
 
     final = Placement(cluster, rules_for(cluster, Objective(())))
     for transfer in transfers:
@@ -105,8 +105,8 @@ def remaining_vms(
     is_drained = np.isin(cluster.pm_ids, list(machines))
     for vm in np.flatnonzero(is_drained[final.bin_of]).tolist():
         machine = cluster.pm_ids[final.bin_of[vm]]
-        remaining[machine][cluster.vm_ids[vm]] = _why_it_remains(final, vm, is_drained, is_open, default_reason)
-    return remaining
+        stay_reasons[machine][cluster.vm_ids[vm]] = _why_it_remains(final, vm, is_drained, is_open, default_reason)
+    return stay_reasons
 
 
 def _why_it_remains(final: Placement, vm: int, is_drained: BoolArray, is_open: BoolArray, default_reason: str) -> str:

@@ -78,9 +78,9 @@ def _percent_used(cluster: Cluster) -> Array:
 
 def _machines_to_draw(cluster: Cluster, transfers: Sequence[Transfer]) -> LongArray:
     """Return the machines that the transfers touch, padded with other machines up to `MAX_MACHINES`."""
-    touched = touched_machines(cluster, transfers)
-    others = [pm for pm in range(MAX_MACHINES) if pm not in touched]
-    return np.sort([*touched, *others[: MAX_MACHINES - len(touched)]])
+    affected_machines = touched_machines(cluster, transfers)
+    others = [pm for pm in range(MAX_MACHINES) if pm not in affected_machines]
+    return np.sort([*affected_machines, *others[: MAX_MACHINES - len(affected_machines)]])
 
 
 def _dominant_chunk(cluster: Cluster, vm: VM) -> ChunkTerm:

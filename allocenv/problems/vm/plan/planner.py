@@ -127,8 +127,8 @@ def plan_snapshot(
         attempt = request.solve(repairs, seconds)
 
     outcome = attempt.outcome
-    tightened = attempt.start.tightened
-    result = without_proofs(outcome.result) if tightened else outcome.result
+    tightened_rules = attempt.start.tightened
+    result = without_proofs(outcome.result) if tightened_rules else outcome.result
     transfers = [repair.transfer for repair in attempt.repairs] + outcome.transfers
     has_only_repairs = attempt.repairs and not outcome.transfers
     document = make_plan(
@@ -143,7 +143,7 @@ def plan_snapshot(
         drain=drain_pms,
         repair_reasons={repair.vm: repair.reason for repair in attempt.repairs},
     )
-    document = replace(document, room=tuple(room), avoid=tuple(avoid), tightened=tightened)
+    document = replace(document, room=tuple(room), avoid=tuple(avoid), tightened=tightened_rules)
     document = _with_unmet_requests(document, snapshot, attempt, drain_pms, result.proven, max_moves)
     return SnapshotPlan(document, result, problem, cluster, transfers, snapshot, outcome.savings)
 
@@ -278,6 +278,8 @@ def _unplaced_vms(snapshot: Cluster, document: Plan, proven: bool, max_moves: in
         reason += f" ({len(snapshot.pin_reasons)} of {snapshot.n_vms} running {vm_noun(snapshot)}s may not move)"
 
     # The VMs to make room for come first, and then only they are planned for.
-    requested = snapshot.waiting[: len(document.room)] if document.room else snapshot.waiting
-    placed = {entry.vm for entry in document.pending}
-    return [Pending(entry.vm.id, None, entry.reason or reason) for entry in requested if entry.vm.id not in placed]
+    requested_vms = snapshot.waiting[: len(document.room)] if document.room else snapshot.waiting
+    placed_ids = {entry.vm for entry in document.pending}
+    return [
+        Pending(entry.vm.id, None, entry.reason or reason) for entry in requested_vms if entry.vm.id not in placed_ids
+    ]

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Mapping
+from itertools import chain
 
 import numpy as np
 
@@ -18,20 +19,20 @@ BrokenPreferences = Mapping[str, tuple[str, ...]]  # rule name -> the VMs concer
 def broken_preferences(final: Placement) -> BrokenPreferences:
     """Return the preferences that hold in the initial placement of a cluster, but not in this one."""
     cluster = final.cluster
-    moved = np.flatnonzero(final.bin_of != cluster.bin_of).tolist()
-    if not cluster.preferences or not moved:
+    moved_vms = np.flatnonzero(final.bin_of != cluster.bin_of).tolist()
+    if not cluster.preferences or not moved_vms:
         return {}
 
-    targets = {cluster.vm_ids[vm]: cluster.pm_ids[final.bin_of[vm]] for vm in moved}
+    targets = {cluster.vm_ids[vm]: cluster.pm_ids[final.bin_of[vm]] for vm in moved_vms}
     before = cluster.machines_by_vm(cluster.bin_of)
     after = before | targets
 
-    broken = defaultdict[str, list[str]](list)
+    broken_rules = defaultdict[str, list[str]](list)
     for rule in cluster.preferences:
-        is_untouched = targets.keys().isdisjoint(rule.vms) and targets.keys().isdisjoint(rule.neighbour_vms)
-        if not is_untouched:
-            broken[rule.name] += sorted(rule.satisfied_vms(before) - rule.satisfied_vms(after))
-    return {name: tuple(vms) for name, vms in broken.items() if vms}
+        involves_moved_vm = not targets.keys().isdisjoint(chain(rule.vms, rule.neighbour_vms))
+        if involves_moved_vm:
+            broken_rules[rule.name] += sorted(rule.satisfied_vms(before) - rule.satisfied_vms(after))
+    return {name: tuple(vms) for name, vms in broken_rules.items() if vms}
 
 
 def retarget_for_preferences(
@@ -45,26 +46,26 @@ def retarget_for_preferences(
     final = replay_transfers(cluster, rules, transfers)
     if final is None:
         return transfers
-    broken = broken_preferences(final)
+    broken_rules = broken_preferences(final)
 
     for position, (vm, _, variant) in enumerate(transfers):
         for target in _possible_targets(final, vm, variant):
-            if not broken or perf_counter() > deadline:
+            if not broken_rules or perf_counter() > deadline:
                 return transfers
-            if not _is_involved(cluster, vm, broken):
+            if not _is_involved(cluster, vm, broken_rules):
                 break
 
             candidate = transfers.copy()
             candidate[position] = (vm, target, variant)
             candidate_final = replay_transfers(cluster, rules, candidate)
-            if candidate_final is None or candidate_final.objective() > final.objective() + EQUALITY_TOLERANCE:
+            if candidate_final is None or _has_worse_objective(candidate_final, final):
                 continue
 
-            candidate_broken = broken_preferences(candidate_final)
-            if _count_vms(candidate_broken) < _count_vms(broken):
+            candidate_broken_rules = broken_preferences(candidate_final)
+            if _count_vms(candidate_broken_rules) < _count_vms(broken_rules):
                 transfers = candidate
                 final = candidate_final
-                broken = candidate_broken
+                broken_rules = candidate_broken_rules
     return transfers
 
 
@@ -72,15 +73,24 @@ def _possible_targets(final: Placement, vm: int, variant: int) -> list[int]:
     cluster = final.cluster
     has_room = room_mask(final.demand(vm, variant), final.free)
     is_possible = cluster.active & cluster.allowed[cluster.class_of[vm]] & has_room
-    if final.rules.empty_weight:  # an emptied machine may cost more than another, which the objective does not see
+
+    # An emptied machine may cost more than another, which the objective does not see.
+    rewards_empty_machines = bool(final.rules.empty_weight)
+    if rewards_empty_machines:
         is_possible &= final.n_held > 0
     return [int(pm) for pm in np.flatnonzero(is_possible)]
 
 
-def _is_involved(cluster: Cluster, vm: int, broken: BrokenPreferences) -> bool:
+def _has_worse_objective(candidate: Placement, incumbent: Placement) -> bool:
+    return candidate.objective() > incumbent.objective() + EQUALITY_TOLERANCE
+
+
+def _is_involved(cluster: Cluster, vm: int, broken_rules: BrokenPreferences) -> bool:
     vm_id = cluster.vm_ids[vm]
-    return any(vm_id in rule.vms or vm_id in rule.neighbour_vms for rule in cluster.preferences if rule.name in broken)
+    return any(
+        vm_id in rule.vms or vm_id in rule.neighbour_vms for rule in cluster.preferences if rule.name in broken_rules
+    )
 
 
-def _count_vms(broken: BrokenPreferences) -> int:
-    return sum(len(vms) for vms in broken.values())
+def _count_vms(broken_rules: BrokenPreferences) -> int:
+    return sum(len(vms) for vms in broken_rules.values())

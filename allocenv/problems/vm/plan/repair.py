@@ -71,10 +71,10 @@ def with_real_limits(snapshot: Cluster) -> Cluster:
 def after_repairs(cluster: Cluster, repairs: Sequence[Repair]) -> Cluster:
     """Return the cluster after the repairs, such that no move of a solver can undo them."""
     if repairs:
-        moved = np.isin(np.arange(cluster.n_vms), [repair.vm for repair in repairs])
+        is_moved = np.isin(np.arange(cluster.n_vms), [repair.vm for repair in repairs])
         cluster = replace(
             cluster.after_moves([repair.transfer for repair in repairs]),
-            movable=cluster.movable & ~moved,
+            movable=cluster.movable & ~is_moved,
             tightened=(*cluster.tightened, "repairs first"),
         )
 
@@ -108,13 +108,13 @@ def _confine_to_domains(cluster: Cluster) -> Cluster:
     class_of = cluster.class_of.copy()
     class_of[list(allowed_by_vm)] = len(cluster.allowed) + classes.ravel()
 
-    pinned = [vm for vm, allowed in allowed_by_vm.items() if not np.delete(allowed, cluster.bin_of[vm]).any()]
-    pin_reasons = {cluster.vm_ids[vm]: TOPOLOGY_SPREAD for vm in pinned}
+    pinned_vms = [vm for vm, allowed in allowed_by_vm.items() if not np.delete(allowed, cluster.bin_of[vm]).any()]
+    pin_reasons = {cluster.vm_ids[vm]: TOPOLOGY_SPREAD for vm in pinned_vms}
     return replace(
         cluster,
         allowed=np.vstack([cluster.allowed, class_masks]).astype(np.bool_),
         class_of=class_of,
-        movable=cluster.movable & ~np.isin(np.arange(cluster.n_vms), pinned),
+        movable=cluster.movable & ~np.isin(np.arange(cluster.n_vms), pinned_vms),
         pin_reasons={**pin_reasons, **cluster.pin_reasons},
         spreads=(),
     )
@@ -286,7 +286,8 @@ class _RepairSearch:
             if target_gain <= 0 or self.placement.obstacle(vm, pm, variant):
                 continue
 
-            if all(self._violation_decrease([rule], vm, pm) >= 0 for rule in spreads):
+            worsens_spread = any(self._violation_decrease([rule], vm, pm) < 0 for rule in spreads)
+            if not worsens_spread:
                 preference_loss = min(self._violation_decrease(preferences, vm, pm), 0)
                 scores[vm, pm, variant] = (target_gain, preference_loss)
             if len(scores) == MAX_TARGETS_COMPARED:

@@ -20,6 +20,7 @@ EXIT_MOVE_FAILS = 1
 EXIT_INCOMPLETE = 3
 
 MAX_ROWS = 40  # rows printed per table or list
+MAX_MACHINE_NAMES = 5  # machines named in one line of advice
 
 _SERVER_UUID = re.compile(r" \([0-9a-f-]{36}\)")
 
@@ -70,31 +71,23 @@ def closing_advice(plan: Plan, snapshot: Cluster, planned_cluster: Cluster) -> I
     """
     is_open = dict(zip(snapshot.pm_ids, snapshot.active.tolist(), strict=True))
 
-    # Room that the moves make may be taken by others. A target of a move has to stay open, though.
-    reserved_pms: set[str] = set()
-    if plan.room and plan.moves:
-        reserved_pms = {entry.pm for entry in plan.pending if entry.pm} - {move.to_pm for move in plan.moves}
-    if to_close := [machine for machine in (*plan.drain, *sorted(reserved_pms)) if is_open[machine]]:
-        when = "until you create yours" if reserved_pms else "before you start"
-        yield f"Close {', '.join(to_close)} to new VMs {when}: see PLANNING.md."
+    reserved_machines = _reserved_machines(plan)
+    machines_to_close = [machine for machine in (*plan.drain, *sorted(reserved_machines)) if is_open[machine]]
+    if machines_to_close:
+        when = "until you create yours" if reserved_machines else "before you start"
+        yield f"Close {', '.join(machines_to_close)} to new VMs {when}: see PLANNING.md."
 
-    if plan.drain:
-        return
-    active_in_plan = zip(planned_cluster.pm_ids, planned_cluster.active, strict=True)
-    closed = [machine for machine, active in active_in_plan if active and not is_open[machine]]
-    if occupied_pms := [machine for machine in closed if machine not in plan.emptied]:
-        yield f"Closed to new VMs, but not empty: {', '.join(occupied_pms[:5])}. --drain NAME empties a machine."
-    for machine in closed:
-        if machine in plan.emptied:
-            n_moves = sum(move.from_pm == machine for move in plan.moves)
-            yield f"{machine} takes no new VMs already, but counts as emptied: {n_moves} of the moves are for that."
+    if not plan.drain:
+        active_in_plan = zip(planned_cluster.pm_ids, planned_cluster.active, strict=True)
+        closed_machines = [machine for machine, active in active_in_plan if active and not is_open[machine]]
+        yield from _closed_machine_lines(plan, closed_machines)
 
 
 def plan_table(plan: Plan, max_rows: int = MAX_ROWS) -> Table:
     """Return a table of the first moves, for a terminal of 100 columns."""
     has_reasons = any(_short_reason(move) for move in plan.moves)
     # Cells are omitted if every machine has only one, as Kubernetes nodes do.
-    has_cells = any(cells not in ((), (0,)) for move in plan.moves for cells in (move.from_cells, move.to_cells))
+    has_cells = any(_goes_beyond_first_cell(move) for move in plan.moves)
     domain = _common_domain(plan.moves)
 
     table = Table(box=SIMPLE_HEAD, pad_edge=False)
@@ -106,16 +99,8 @@ def plan_table(plan: Plan, max_rows: int = MAX_ROWS) -> Table:
         table.add_column("why", overflow="fold")
 
     for move in plan.moves[:max_rows]:
-        texts = [move.from_pm, move.to_pm]
-        if has_cells:
-            texts = [_with_cells(move.from_pm, move.from_cells), _with_cells(move.to_pm, move.to_cells)]
-        if has_reasons:
-            texts.append(_short_reason(move))
-        if domain:
-            texts = [re.sub(rf"\.{re.escape(domain)}\b", "", text) for text in texts]
-
-        cells = [Text(text) for text in (without_uuid(move.vm), *texts)]  # names are not markup
-        table.add_row(str(move.order), str(move.wave), *cells)
+        texts = _move_texts(move, has_cells=has_cells, has_reasons=has_reasons, domain=domain)
+        table.add_row(str(move.order), str(move.wave), *(Text(text) for text in texts))  # names are not markup
 
     if len(plan.moves) > max_rows:
         table.caption = f"and {len(plan.moves) - max_rows} more: see plan.csv"
@@ -136,6 +121,45 @@ def remarks(plan: Plan) -> list[str]:
         names = short_list([without_uuid(vm) for vm in vms], max_names=3)
         lines.append(f"Breaks a preference that holds now, {rule}: {names}")
     return lines
+
+
+def _reserved_machines(plan: Plan) -> set[str]:
+    """Return the machines on which the moves make the requested room, which other VMs could take.
+
+    Targets of moves are left out, since they have to stay open.
+    """
+    if not plan.room or not plan.moves:
+        return set()
+    return {entry.pm for entry in plan.pending if entry.pm} - {move.to_pm for move in plan.moves}
+
+
+def _closed_machine_lines(plan: Plan, closed_machines: Sequence[str]) -> Iterator[str]:
+    """Generate lines about the machines that are already closed to new VMs."""
+    occupied_machines = [machine for machine in closed_machines if machine not in plan.emptied]
+    if occupied_machines:
+        names = ", ".join(occupied_machines[:MAX_MACHINE_NAMES])
+        yield f"Closed to new VMs, but not empty: {names}. --drain NAME empties a machine."
+
+    for machine in closed_machines:
+        if machine in plan.emptied:
+            n_moves = sum(move.from_pm == machine for move in plan.moves)
+            yield f"{machine} takes no new VMs already, but counts as emptied: {n_moves} of the moves are for that."
+
+
+def _goes_beyond_first_cell(move: Move) -> bool:
+    return any(cells not in ((), (0,)) for cells in (move.from_cells, move.to_cells))
+
+
+def _move_texts(move: Move, *, has_cells: bool, has_reasons: bool, domain: str) -> list[str]:
+    """Return the table's texts for a move (VM, source, target and reason), without the shared DNS `domain`."""
+    texts = [move.from_pm, move.to_pm]
+    if has_cells:
+        texts = [_with_cells(move.from_pm, move.from_cells), _with_cells(move.to_pm, move.to_cells)]
+    if has_reasons:
+        texts.append(_short_reason(move))
+    if domain:
+        texts = [re.sub(rf"\.{re.escape(domain)}\b", "", text) for text in texts]
+    return [without_uuid(move.vm), *texts]
 
 
 def _truncated(lines: list[str]) -> list[str]:

@@ -73,12 +73,12 @@ def drop_useless(
     Args:
         keep: VMs whose transfers are never dropped.
     """
-    remaining = list(transfers)
+    kept_transfers = list(transfers)
     while True:  # dropping one transfer may make others useless
-        pruned_transfers = _drop_useless_once(cluster, rules, remaining, keep)
-        if len(pruned_transfers) == len(remaining):
+        pruned_transfers = _drop_useless_once(cluster, rules, kept_transfers, keep)
+        if len(pruned_transfers) == len(kept_transfers):
             return pruned_transfers
-        remaining = pruned_transfers
+        kept_transfers = pruned_transfers
 
 
 def _drop_useless_once(
@@ -91,7 +91,7 @@ def _drop_useless_once(
         origins.append((int(final.bin_of[vm]), int(final.variant_of[vm])))
         final.move(vm, pm, variant)
 
-    remaining = list(transfers)
+    kept_transfers = list(transfers)
     objective = final.objective()
     for i in reversed(range(len(transfers))):
         vm, pm, variant = transfers[i]
@@ -104,15 +104,15 @@ def _drop_useless_once(
         if is_last:
             final.move(vm, source, source_variant)
 
-        candidate = remaining[:i] + remaining[i + 1 :]
+        candidate = kept_transfers[:i] + kept_transfers[i + 1 :]
         candidate_objective = final.objective()
         is_as_good = candidate_objective <= objective + EQUALITY_TOLERANCE
         if is_as_good and _is_still_legal(cluster, rules, candidate, i, vm, source):
-            remaining = candidate
+            kept_transfers = candidate
             objective = candidate_objective
         elif is_last:
             final.move(vm, pm, variant)
-    return remaining
+    return kept_transfers
 
 
 def _is_still_legal(

@@ -34,23 +34,29 @@ def assign_waves(
 
     placement = Placement(cluster, rules)
     wave_of: dict[int, int] = {}
-    remaining = list(range(len(transfers)))
+    unassigned_indices = list(range(len(transfers)))
     wave_number = 0
-    while remaining:
+    while unassigned_indices:
         wave_number += 1
-        wave = _Wave(placement, host_cap)
-        members = []
-        for i in remaining:
-            if wave.try_add(transfers[i]):
-                members.append(i)
-            if len(members) == wave_cap:
-                break
-
-        for i in members:
+        for i in _next_wave(placement, transfers, unassigned_indices, wave_cap, host_cap):
             placement.move(*transfers[i])
             wave_of[i] = wave_number
-        remaining = [i for i in remaining if i not in wave_of]
+        unassigned_indices = [i for i in unassigned_indices if i not in wave_of]
     return [wave_of[i] for i in range(len(transfers))]
+
+
+def _next_wave(
+    placement: Placement, transfers: Sequence[Transfer], candidates: Sequence[int], wave_cap: int, host_cap: int
+) -> list[int]:
+    """Return the `candidates` (indices into `transfers`) that form the next wave, taken greedily in order."""
+    wave = _Wave(placement, host_cap)
+    members = []
+    for i in candidates:
+        if wave.try_add(transfers[i]):
+            members.append(i)
+        if len(members) == wave_cap:
+            break
+    return members
 
 
 class _Wave:

@@ -23,6 +23,7 @@ MEMORY_RESERVE = 0.05  # fraction of host memory reserved for the operating syst
 CPU_TARGET = 0.8  # fraction of host CPU that plans may fill; a drain lifts this limit in its cluster
 CPU_ALARM = 0.9  # CPU usage above which a host is overloaded (vCenter's default alarm level)
 DRAIN_MARGIN = 1.05  # safety factor on the vCPU ratio that a drain needs, since VMs do not pack perfectly
+RATIO_STEP = 0.5  # the vCPU ratio that a drain needs is rounded up to a multiple of this
 LOAD_STEP = 10  # loads are rounded up to this many millicores, so that solvers see fewer kinds of VMs
 
 
@@ -74,27 +75,23 @@ def build_from_hosts(
     Raises:
         ClusterError: see `build_cluster`.
     """
-    drained = set(resolve_machine_names(drain, [host.name for host in hosts]))
-    clusters = defaultdict[str, list[Host]](list)
-    for host in hosts:
-        clusters[host.cluster].append(host)
-    guests = defaultdict[str, list[VM]](list)
-    for vm in vms:
-        guests[vm.pm].append(vm)
+    drained_hosts = set(resolve_machine_names(drain, [host.name for host in hosts]))
+    clusters = _group_by_cluster(hosts)
+    guests = _group_by_host(vms)
 
     notes = []
     if not isinstance(overcommit, (int, float)):
-        overcommit, note = _infer_ratios(clusters, guests, groups, overcommit or {}, drained)
+        overcommit, note = _infer_ratios(clusters, guests, groups, overcommit or {}, drained_hosts)
         notes.append(note)
     pms = [_to_pm(host, guests[host.name], overcommit) for host in hosts]
     pms, overloads = raise_overloaded_capacity(pms, vms)
 
     # Where it is measured, CPU load becomes an additional resource.
-    cpu_loads = _cpu_loads(hosts, guests, loads, drained)
+    cpu_loads = _cpu_loads(hosts, guests, loads, drained_hosts)
     if cpu_loads:
         pms, vms = _with_cpu_loads(pms, vms, cpu_loads)
         overloads += [load.overload for load in cpu_loads.values() if load.overload]
-        target = 1 if drained else CPU_TARGET
+        target = 1 if drained_hosts else CPU_TARGET
         notes.append(f"No host is filled beyond {target:.0%} of its CPU, as the file measures it.")
 
     host_millicores = {host.name: host.millicores for host in hosts}
@@ -110,6 +107,21 @@ def build_from_hosts(
         notes=tuple(notes),
         tightened=("headroom on hosts",),
     )
+
+
+def _group_by_cluster(hosts: Sequence[Host]) -> _HostsByCluster:
+    clusters = defaultdict[str, list[Host]](list)
+    for host in hosts:
+        clusters[host.cluster].append(host)
+    return clusters
+
+
+def _group_by_host(vms: Sequence[VM]) -> _GuestsByHost:
+    """Return the VMs on each host. Looking up an empty host gives an empty list."""
+    guests = defaultdict[str, list[VM]](list)
+    for vm in vms:
+        guests[vm.pm].append(vm)
+    return guests
 
 
 def _failover_rule(cluster: str, hosts: Sequence[Host], guests: _GuestsByHost) -> PlacementRule:
@@ -147,15 +159,15 @@ def _infer_ratios(
     guests: _GuestsByHost,
     groups: Sequence[Group],
     known_ratios: Mapping[str, float],
-    drained: Collection[str],
+    drained_hosts: Collection[str],
 ) -> tuple[dict[str, float], str]:
     """Return each cluster's vCPUs per core, and a note for the operator."""
     ratios = {}
-    has_urgent_moves = bool(drained)
+    has_urgent_moves = bool(drained_hosts)
     for name, hosts in clusters.items():
-        allocated = {host.name: _allocated_millicores(guests[host.name]) for host in hosts}
+        allocations = {host.name: _allocated_millicores(guests[host.name]) for host in hosts}
         repair_sizes = {host.name: _largest_repair_size(host, guests[host.name], groups) for host in hosts}
-        ratios[name] = known_ratios.get(name) or _infer_ratio(hosts, allocated, repair_sizes, drained)
+        ratios[name] = known_ratios.get(name) or _infer_ratio(hosts, allocations, repair_sizes, drained_hosts)
         has_urgent_moves |= any(repair_sizes.values())
 
     basis = "the fullest host and urgent moves" if has_urgent_moves else "the fullest host"
@@ -169,37 +181,42 @@ def _largest_repair_size(host: Host, guests: Sequence[VM], groups: Sequence[Grou
         return max((millicores_of(vm) for vm in guests), default=0)
 
     guest_ids = {vm.id for vm in guests}
-    misplaced = {vm.id for vm in guests if vm.may_run_on and host.name not in vm.may_run_on}
+    misplaced_ids = {vm.id for vm in guests if vm.may_run_on and host.name not in vm.may_run_on}
     for group in groups:
         if len(guest_ids.intersection(group.members)) > group.limit:
-            misplaced.update(group.members)
-    return max((millicores_of(vm) for vm in guests if vm.id in misplaced), default=0)
+            misplaced_ids.update(group.members)
+    return max((millicores_of(vm) for vm in guests if vm.id in misplaced_ids), default=0)
 
 
 def _infer_ratio(
-    hosts: Sequence[Host], allocated: Mapping[str, int], repair_sizes: Mapping[str, int], drained: Collection[str]
+    hosts: Sequence[Host],
+    allocations: Mapping[str, int],
+    repair_sizes: Mapping[str, int],
+    drained_hosts: Collection[str],
 ) -> float:
     """Return the vCPUs per core of a cluster's fullest host, or more if a drain or repair needs room.
 
     Args:
-        allocated: the millicores allocated to VMs, by host name.
+        allocations: the millicores allocated to VMs, by host name.
         repair_sizes: the result of `_largest_repair_size`, by host name.
     """
     # A small host, such as a witness, says nothing about what the others can bear.
     mean_size = sum(host.millicores for host in hosts) / len(hosts)
     typical_hosts = [host for host in hosts if host.millicores >= mean_size / 2 > 0]
-    ratio = max([1.0, *(allocated[host.name] / host.millicores for host in typical_hosts)])
+    ratio = max([1.0, *(allocations[host.name] / host.millicores for host in typical_hosts)])
 
     # In a balanced cluster every host is the fullest, so none could take a VM.
     largest_repair = max(repair_sizes.values())
     targets = [host for host in typical_hosts if host.active and not repair_sizes[host.name]]
-    ratios_after_repair = [(allocated[host.name] + largest_repair) / host.millicores for host in targets]
+    ratios_after_repair = [(allocations[host.name] + largest_repair) / host.millicores for host in targets]
     ratio = max(ratio, min(ratios_after_repair, default=1.0))
 
-    remaining_millicores = sum(host.millicores for host in typical_hosts if host.active and host.name not in drained)
-    if remaining_millicores and any(host.name in drained for host in hosts):
-        needed_ratio = DRAIN_MARGIN * sum(allocated.values()) / remaining_millicores
-        ratio = max(ratio, ceil(2 * needed_ratio) / 2)  # rounded up to a multiple of 0.5
+    remaining_millicores = sum(
+        host.millicores for host in typical_hosts if host.active and host.name not in drained_hosts
+    )
+    if remaining_millicores and any(host.name in drained_hosts for host in hosts):
+        needed_ratio = DRAIN_MARGIN * sum(allocations.values()) / remaining_millicores
+        ratio = max(ratio, RATIO_STEP * ceil(needed_ratio / RATIO_STEP))
     return ratio
 
 
@@ -207,14 +224,14 @@ def _infer_ratio(
 
 
 def _cpu_loads(
-    hosts: Sequence[Host], guests: _GuestsByHost, loads: Mapping[str, float], drained: Collection[str]
+    hosts: Sequence[Host], guests: _GuestsByHost, loads: Mapping[str, float], drained_hosts: Collection[str]
 ) -> dict[str, _CpuLoad]:
     """Return the load of each host in the clusters that have any measurement."""
     measured_clusters = set()
     for host in hosts:
         if host.cpu_usage is not None or any(vm.id in loads for vm in guests[host.name]):
             measured_clusters.add(host.cluster)
-    draining_clusters = {host.cluster for host in hosts if host.name in drained}
+    draining_clusters = {host.cluster for host in hosts if host.name in drained_hosts}
 
     cpu_loads = {}
     for host in hosts:
@@ -257,7 +274,7 @@ def _cpu_load(host: Host, guests: Sequence[VM], loads: Mapping[str, float], targ
 def _with_cpu_loads(
     pms: Sequence[PM], vms: Sequence[VM], cpu_loads: Mapping[str, _CpuLoad]
 ) -> tuple[list[PM], list[VM]]:
-    """Return the machines and VMs, with the resource `MEASURED_CPU` where the load is known."""
+    """Return the hosts and VMs, with the resource `MEASURED_CPU` where the load is known."""
     loaded_pms = []
     for pm in pms:
         if pm.id in cpu_loads:

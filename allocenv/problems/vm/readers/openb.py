@@ -57,14 +57,12 @@ def read_openb(path: str | Path) -> Cluster:
     Raises:
         InputError: a list that is missing or ambiguous, a missing column, or an invalid cell.
     """
-    node_list, pod_list = _find_lists(Path(path))
+    node_list = _find_node_list(Path(path))
+    pod_list = _find_pod_list(Path(path))
     nodes = _read_nodes(node_list)
     pods = _read_pods(pod_list)
 
-    permitted_nodes: dict[frozenset[str], frozenset[str] | None] = {frozenset(): None}
-    for models in {pod.gpu_models for pod in pods if pod.gpu_models}:
-        permitted_nodes[models] = frozenset(node.name for node in nodes if node.gpu_model in models)
-
+    permitted_nodes = _nodes_by_gpu_models(nodes, pods)
     scheduler = _BestFitScheduler(nodes)
     vms = []
     for pod in pods:
@@ -94,24 +92,34 @@ def is_openb(path: Path, header: set[str]) -> bool:
     return header >= set(POD_COLUMNS)
 
 
-def _find_lists(path: Path) -> tuple[Path, Path]:
-    """Return the paths of the node list and the pod list."""
+def _nodes_by_gpu_models(nodes: Sequence[_Node], pods: Sequence[_Pod]) -> dict[frozenset[str], frozenset[str] | None]:
+    """Return the permitted nodes for each set of GPU models that pods request; None means any node."""
+    permitted_nodes: dict[frozenset[str], frozenset[str] | None] = {frozenset(): None}
+    for models in {pod.gpu_models for pod in pods if pod.gpu_models}:
+        permitted_nodes[models] = frozenset(node.name for node in nodes if node.gpu_model in models)
+    return permitted_nodes
+
+
+def _find_node_list(path: Path) -> Path:
     folder = path if isdir(path) else path.parent
     node_lists = [file for file in _csv_files(folder) if _has_columns(file, NODE_COLUMNS)]
-
-    pod_lists = [path]
-    if isdir(path):
-        pod_lists = [file for file in _csv_files(folder) if _has_columns(file, POD_COLUMNS)]
-    if len(pod_lists) > 1:
-        pod_lists = [file for file in pod_lists if "default" in file.name]
-
     if len(node_lists) != 1:
         expected = f"one CSV file with the columns {', '.join(NODE_COLUMNS)}"
         raise InputError(str(folder), "node list", [file.name for file in node_lists], expected)
+    return node_lists[0]
+
+
+def _find_pod_list(path: Path) -> Path:
+    if not isdir(path):
+        return path
+
+    pod_lists = [file for file in _csv_files(path) if _has_columns(file, POD_COLUMNS)]
+    if len(pod_lists) > 1:
+        pod_lists = [file for file in pod_lists if "default" in file.name]
     if len(pod_lists) != 1:
         expected = "one pod list, or one with `default` in its name"
-        raise InputError(str(folder), "pod list", [file.name for file in pod_lists], expected)
-    return node_lists[0], pod_lists[0]
+        raise InputError(str(path), "pod list", [file.name for file in pod_lists], expected)
+    return pod_lists[0]
 
 
 def _csv_files(folder: Path) -> list[Path]:
@@ -217,8 +225,8 @@ class _BestFitScheduler:
     def place(self, pod: _Pod, node_index: int) -> tuple[int, ...]:
         """Place the pod on the fullest GPUs of the node that have room, and return them in ascending order."""
         free_gpu = self.free_gpu[node_index]
-        fitting = np.flatnonzero(free_gpu >= pod.gpu_milli)
-        gpus = fitting[np.argsort(free_gpu[fitting], kind="stable")][: pod.n_gpus]
+        gpus_with_room = np.flatnonzero(free_gpu >= pod.gpu_milli)
+        gpus = gpus_with_room[np.argsort(free_gpu[gpus_with_room], kind="stable")][: pod.n_gpus]
 
         self.free[node_index] -= (pod.cpu, pod.memory)
         free_gpu[gpus] -= pod.gpu_milli

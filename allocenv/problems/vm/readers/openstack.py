@@ -153,15 +153,15 @@ class _ServerInventory:
     def placeholder_vms(self, host_name: str) -> list[VM]:
         """Return pinned VMs for the usage that servers of known size do not explain; none if it is only memory."""
         host = self._hosts[host_name]
-        allocated = self.allocated[host_name]
+        allocation = self.allocated[host_name]
         unsized_ids = self.unsized_vm_ids[host_name]
-        vcpus = max(host.vcpus_used - allocated["cpu"], 0)
+        vcpus = max(host.vcpus_used - allocation["cpu"], 0)
         if not vcpus and not unsized_ids:
             return []
 
         # Individual sizes are unknown, so the first VM gets the whole demand and the others 1 MiB each.
         reason = UNKNOWN_FLAVOR if unsized_ids else UNLISTED_SERVERS
-        demand = {"cpu": UNITS["cpu"] * vcpus, "memory": max(host.memory_used - allocated["memory"], 1)}
+        demand = {"cpu": UNITS["cpu"] * vcpus, "memory": max(host.memory_used - allocation["memory"], 1)}
         vms = []
         for vm_id in unsized_ids or [f"others on {host_name}"]:
             vms.append(VM(vm_id, host_name, (0,), demand, movable=False, pin_reason=reason))
@@ -222,11 +222,11 @@ class _ServerInventory:
         """
         key = (zone, properties, include_unreserved)
         if key not in self._target_cache:
-            accepted = [properties, frozenset()] if include_unreserved else [properties]
+            accepted_properties = [properties, frozenset()] if include_unreserved else [properties]
             self._target_cache[key] = frozenset(
                 name
                 for name, host in self._hosts.items()
-                if zone in ("", host.zone) and host.aggregate_properties in accepted
+                if zone in ("", host.zone) and host.aggregate_properties in accepted_properties
             )
         return self._target_cache[key]
 
@@ -267,7 +267,7 @@ def _boots_from_image(server: Field) -> bool:
 def _build_pms(
     folder: Path,
     hosts: Mapping[str, Hypervisor],
-    allocated: Mapping[str, Counter[str]],
+    allocations: Mapping[str, Counter[str]],
     placeholder_vms: Mapping[str, Sequence[VM]],
     overcommit: float | None,
 ) -> list[PM]:
@@ -275,7 +275,7 @@ def _build_pms(
     pms = []
     for name, host in hosts.items():
         # Unless a placeholder accounts for it, extra memory usage is Nova's own reserve and only reduces the capacity.
-        reserved_memory = 0 if placeholder_vms[name] else max(host.memory_used - allocated[name]["memory"], 0)
+        reserved_memory = 0 if placeholder_vms[name] else max(host.memory_used - allocations[name]["memory"], 0)
         millicores = int(UNITS["cpu"] * host.vcpus * _overcommit_ratio(folder, host, overcommit))
         cell = {"cpu": millicores, "memory": max(host.memory - reserved_memory, 0)}
         pms.append(PM(id=name, cells=(cell,), active=host.is_up and host.is_enabled, rack=host.zone))
@@ -311,11 +311,15 @@ def _group_rules(
             running_members = [vm_id for vm_id in members if vm_id in running_ids]
             affinities.append(on_one_machine(f"affinity ({group.id})", running_members, hosts))
         elif group.policy.startswith("soft-") and len(members) > 1:
-            rule = PlacementRule(f"{group.policy} of group {group.id}", members, domains, members)
-            preferences.append(
-                replace(rule, min_neighbours=1) if group.policy == "soft-affinity" else replace(rule, max_neighbours=0)
-            )
+            preferences.append(_soft_group_rule(group, members, domains))
     return groups, affinities, preferences
+
+
+def _soft_group_rule(group: ServerGroup, members: tuple[str, ...], domains: dict[str, str]) -> PlacementRule:
+    rule = PlacementRule(f"{group.policy} of group {group.id}", members, domains, members)
+    if group.policy == "soft-affinity":
+        return replace(rule, min_neighbours=1)
+    return replace(rule, max_neighbours=0)
 
 
 def _assumptions(hosts: Mapping[str, Hypervisor], overcommit: float | None) -> list[str]:

@@ -9,6 +9,7 @@ from allocenv.problems.vm.placement_rules import Overload
 from allocenv.problems.vm.units import amount_text
 
 MAX_RATIO = 1000  # vCPUs per core
+MIB_PER_TIB = 2**20
 
 
 def millicores_of(vm: VM) -> int:
@@ -18,7 +19,7 @@ def millicores_of(vm: VM) -> int:
 
 def migration_cost(memory_mib: float) -> float:
     """Return the cost of migrating a VM. Up to 1 TiB, fewer migrations matter more than less copied memory."""
-    return 1 + memory_mib / 2**20
+    return 1 + memory_mib / MIB_PER_TIB
 
 
 def exclude_small_hosts(vms: Sequence[VM], host_millicores: Mapping[str, int]) -> list[VM]:
@@ -37,15 +38,12 @@ def exclude_small_hosts(vms: Sequence[VM], host_millicores: Mapping[str, int]) -
 
 
 def raise_overloaded_capacity(pms: Sequence[PM], vms: Sequence[VM]) -> tuple[list[PM], list[Overload]]:
-    """Raise each overloaded machine's capacity to its allocation, since solvers need a feasible start.
+    """Raise each overloaded host's capacity to its allocation, since solvers need a feasible start.
 
     Returns:
-        All machines, and the real limits of the overloaded ones.
+        All hosts, and the real limits of the overloaded ones.
     """
-    allocated = defaultdict[tuple[str, int], Counter[str]](Counter)
-    for vm in vms:
-        for cell in vm.cells:
-            allocated[vm.pm, cell].update(vm.per_cell)
+    allocations = _allocations_by_cell(vms)
 
     feasible_pms = []
     overloads = []
@@ -53,12 +51,21 @@ def raise_overloaded_capacity(pms: Sequence[PM], vms: Sequence[VM]) -> tuple[lis
         raised_cells = tuple(dict(capacity) for capacity in pm.cells)
         for cell, capacity in enumerate(pm.cells):
             for resource, limit in capacity.items():
-                amount = allocated[pm.id, cell][resource]
+                amount = allocations[pm.id, cell][resource]
                 if amount > limit:
                     raised_cells[cell][resource] = amount
                     overloads.append(_overload(pm, cell, resource, amount))
         feasible_pms.append(replace(pm, cells=raised_cells))
     return feasible_pms, overloads
+
+
+def _allocations_by_cell(vms: Sequence[VM]) -> defaultdict[tuple[str, int], Counter[str]]:
+    """Return the total demand on each resource, by host and cell."""
+    allocations = defaultdict[tuple[str, int], Counter[str]](Counter)
+    for vm in vms:
+        for cell in vm.cells:
+            allocations[vm.pm, cell].update(vm.per_cell)
+    return allocations
 
 
 def _overload(pm: PM, cell: int, resource: str, amount: int) -> Overload:

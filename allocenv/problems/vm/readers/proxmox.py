@@ -289,11 +289,7 @@ def _read_ha_rules(folder: Path, available_nodes: Set[str]) -> _HaRules:
         if entry.as_text("disable") == "1":
             continue
 
-        if entry.find("group") is None:
-            guests = [name.strip() for name in entry.require("resources").text(max_length=INT_MAX).split(",")]
-        else:
-            guests = group_members.get(entry.as_text("group"), [])
-
+        guests = _guests_of_rule(entry, group_members)
         if entry.as_text("type") in ("node-affinity", "group"):
             nodes = _preferred_nodes(entry, available_nodes)
             if nodes is not None:
@@ -303,6 +299,14 @@ def _read_ha_rules(folder: Path, available_nodes: Set[str]) -> _HaRules:
         else:
             rules.affinities[entry.as_text("rule")] = guests
     return rules
+
+
+def _guests_of_rule(entry: Field, group_members: dict[str, list[str]]) -> list[str]:
+    """Return the HA names of the guests under a rule or group. Only rules list their guests themselves."""
+    is_group = entry.find("group") is not None
+    if is_group:
+        return group_members.get(entry.as_text("group"), [])
+    return [name.strip() for name in entry.require("resources").text(max_length=INT_MAX).split(",")]
 
 
 def _read_group_members(file: Path) -> dict[str, list[str]]:

@@ -100,14 +100,14 @@ def _validate_options(
     if unknown := set(allow) - ALLOW_SWITCHES.keys():
         raise ValueError(f"--allow: expected {', '.join(ALLOW_SWITCHES)}, got {min(unknown)!r}.")
 
-    accepted = READERS[format].options
-    if prices is not None and "prices" not in accepted:
+    accepted_options = READERS[format].options
+    if prices is not None and "prices" not in accepted_options:
         raise ValueError("--prices: expected a Kubernetes snapshot; the CSV tables have a column price in pms.csv.")
 
     # Per-cluster ratios come from an earlier plan, and only two readers infer them.
     if isinstance(overcommit, dict) and format not in ("proxmox", "rvtools"):
         raise InputError(str(path), "format", format, "proxmox or rvtools, for which the plan was made")
-    if overcommit is not None and "overcommit" not in accepted:
+    if overcommit is not None and "overcommit" not in accepted_options:
         formats = [name for name, reader in READERS.items() if "overcommit" in reader.options]
         raise ValueError(f"--overcommit: expected it for {', '.join(formats)} only, got it for {format}.")
 

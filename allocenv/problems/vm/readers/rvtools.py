@@ -240,9 +240,9 @@ def _parse_loads(vm_rows: Mapping[str, Row], cpu_rows: Sequence[Row], max_mhz: i
 
     loads = {}
     for name, vm_row in vm_rows.items():
-        matching = [row for row in measurements[vm_row["VM"]] if row["Host"] in ("", vm_row["Host"])]
-        if max_mhz and len(matching) == 1 and matching[0]["Overall"]:
-            loads[name] = UNITS["cpu"] * parse_integer(matching[0], "Overall") / max_mhz
+        matching_rows = [row for row in measurements[vm_row["VM"]] if row["Host"] in ("", vm_row["Host"])]
+        if max_mhz and len(matching_rows) == 1 and matching_rows[0]["Overall"]:
+            loads[name] = UNITS["cpu"] * parse_integer(matching_rows[0], "Overall") / max_mhz
     return loads
 
 

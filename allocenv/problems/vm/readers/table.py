@@ -43,7 +43,7 @@ from typing import NamedTuple
 
 from allocenv.problems.vm.cluster import MAX_VARIANTS, PM, VM, Cluster, Group, Waiting
 from allocenv.problems.vm.pending import build_with_waiting
-from allocenv.problems.vm.placement_rules import only_on
+from allocenv.problems.vm.placement_rules import PlacementRule, only_on
 from allocenv.problems.vm.readers.fields import Row
 from allocenv.problems.vm.readers.overcommit import MAX_RATIO, raise_overloaded_capacity
 from allocenv.problems.vm.readers.parsing import read_rows
@@ -104,28 +104,20 @@ def read_table(path: str | Path, overcommit: float | None = None) -> Cluster:
     pms = {row["id"]: _parse_pm(row, extended_resources, overcommit or 1.0) for row in pm_rows}
     vm_rows = _read_vm_rows(_table_path(folder, "vms"), extended_resources)
 
-    down_pms = {row["id"] for row in pm_rows if row["status"].upper() == "DOWN"}
-    vms = []
-    for vm in _parse_running_vms([row for row in vm_rows if row["pm"]], extended_resources, pms):
-        if vm.pm in down_pms:
-            vm = replace(vm, movable=False, pin_reason="run on a machine that is down")
-        vms.append(vm)
+    vms = _parse_running_vms([row for row in vm_rows if row["pm"]], extended_resources, pms)
+    vms = _pin_on_down_machines(vms, pm_rows)
 
     host_millicores = {row["id"]: _parse_size(row, round_up=False).cpu for row in pm_rows}
-    pending = [_parse_pending_vm(row, extended_resources, pms, host_millicores) for row in vm_rows if not row["pm"]]
+    pending_rows = [row for row in vm_rows if not row["pm"]]
+    pending_vms = [_parse_pending_vm(row, extended_resources, pms, host_millicores) for row in pending_rows]
 
     feasible_pms, overloads = raise_overloaded_capacity(list(pms.values()), vms)
-    cluster = build_with_waiting(str(folder), feasible_pms, vms, _parse_groups(vm_rows), {}, pending)
-
-    broken_rules = []
-    for vm in vms:
-        if vm.may_run_on and vm.pm not in vm.may_run_on:
-            broken_rules.append(only_on("may_run_on", [vm.id], vm.may_run_on))
+    cluster = build_with_waiting(str(folder), feasible_pms, vms, _parse_groups(vm_rows), {}, pending_vms)
 
     return replace(
         cluster,
         overloads=tuple(overloads),
-        hard_rules=tuple(broken_rules),
+        hard_rules=tuple(_broken_rules(vms)),
         largest_vm=host_millicores,
         overcommit=overcommit,
     )
@@ -139,8 +131,8 @@ def is_table(path: Path, header: set[str]) -> bool:
 
 
 def _table_path(folder: Path, name: str) -> Path:
-    compressed = folder / f"{name}.csv.gz"
-    return compressed if exists(compressed) else folder / f"{name}.csv"
+    gzip_path = folder / f"{name}.csv.gz"
+    return gzip_path if exists(gzip_path) else folder / f"{name}.csv"
 
 
 def _read_pm_rows(path: Path) -> tuple[list[Row], list[str]]:
@@ -211,7 +203,7 @@ def _parse_vm(row: Row, extended_resources: Sequence[str], cells: tuple[int, ...
         raise row.require("cpu").error("more than 0 of cpu or memory_gib")
 
     node_demand = size.per_node(len(cells))
-    permitted = _parse_names(row, "may_run_on")
+    permitted_pms = _parse_names(row, "may_run_on")
     return VM(
         id=row.name("id"),
         pm=row["pm"],
@@ -220,7 +212,7 @@ def _parse_vm(row: Row, extended_resources: Sequence[str], cells: tuple[int, ...
         per_host=_parse_extended(row, extended_resources, round_up=True),
         movable=movable,
         cost=row.require("cost").real(0, MAX_COST) if row["cost"] else 1.0,
-        may_run_on=frozenset(permitted) if permitted else None,
+        may_run_on=frozenset(permitted_pms) if permitted_pms else None,
         type=row["type"],
     )
 
@@ -245,13 +237,32 @@ def _parse_running_vms(rows: Sequence[Row], extended_resources: Sequence[str], p
             cells[i] = _parse_numa_nodes(row, pm)
         else:
             cells[i] = _choose_numa_nodes(row, pm, free[pm.id], sizes[i])
-
-        node_demand = sizes[i].per_node(len(cells[i]))
-        for cell in cells[i]:
-            free[pm.id][cell]["cpu"] -= node_demand.cpu
-            free[pm.id][cell]["memory"] -= node_demand.memory
+        _allocate(free[pm.id], cells[i], sizes[i])
 
     return [_parse_vm(row, extended_resources, cells[i], sizes[i]) for i, row in enumerate(rows)]
+
+
+def _allocate(free: Sequence[dict[str, int]], cells: Sequence[int], size: _Size) -> None:
+    """Subtract a VM from its machine's free resources, in equal parts from each of its NUMA nodes."""
+    node_demand = size.per_node(len(cells))
+    for cell in cells:
+        free[cell]["cpu"] -= node_demand.cpu
+        free[cell]["memory"] -= node_demand.memory
+
+
+def _pin_on_down_machines(vms: Sequence[VM], pm_rows: Sequence[Row]) -> list[VM]:
+    down_pms = {row["id"] for row in pm_rows if row["status"].upper() == "DOWN"}
+    reason = "run on a machine that is down"
+    return [replace(vm, movable=False, pin_reason=reason) if vm.pm in down_pms else vm for vm in vms]
+
+
+def _broken_rules(vms: Sequence[VM]) -> list[PlacementRule]:
+    """Return a rule for each VM that runs on a machine outside its `may_run_on`."""
+    rules = []
+    for vm in vms:
+        if vm.may_run_on and vm.pm not in vm.may_run_on:
+            rules.append(only_on("may_run_on", [vm.id], vm.may_run_on))
+    return rules
 
 
 def _parse_numa_nodes(row: Row, pm: PM) -> tuple[int, ...]:
@@ -263,25 +274,36 @@ def _parse_numa_nodes(row: Row, pm: PM) -> tuple[int, ...]:
 
 
 def _choose_numa_nodes(row: Row, pm: PM, free: Sequence[Mapping[str, int]], size: _Size) -> tuple[int, ...]:
-    """Choose as few nodes as have room for equal parts, preferring those with the least free CPU."""
-    n_cells = len(pm.cells)
+    """Choose the NUMA nodes of a VM whose row names none."""
+    cells = _best_fit_nodes(free, size) or _emptiest_nodes(pm, free, size)
+    if cells is None:
+        raise row.require("cpu").error(f"at most what its host {pm.id} has")
+    return cells
+
+
+def _best_fit_nodes(free: Sequence[Mapping[str, int]], size: _Size) -> tuple[int, ...] | None:
+    """Return as few nodes as have room for equal parts, preferring the least free CPU; None if the machine is full."""
+    n_cells = len(free)
     for n_nodes in range(1, n_cells + 1):
         if comb(n_cells, n_nodes) > MAX_VARIANTS:
             break
         node_demand = size.per_node(n_nodes)
-        fitting = [cell for cell in range(n_cells) if node_demand.fits_in(free[cell])]
-        if len(fitting) >= n_nodes:
-            choices = combinations(fitting, n_nodes)
+        cells_with_room = [cell for cell in range(n_cells) if node_demand.fits_in(free[cell])]
+        if len(cells_with_room) >= n_nodes:
+            choices = combinations(cells_with_room, n_nodes)
             return min(choices, key=lambda cells: sum(free[cell]["cpu"] for cell in cells))
+    return None
 
-    # The machine is full. Choose as few nodes as could hold the VM alone, preferring those with the most free CPU.
+
+def _emptiest_nodes(pm: PM, free: Sequence[Mapping[str, int]], size: _Size) -> tuple[int, ...] | None:
+    """Return as few nodes as could hold the VM alone, preferring the most free CPU; None if the VM is too large."""
+    n_cells = len(pm.cells)
     emptiest_first = sorted(range(n_cells), key=lambda cell: -free[cell]["cpu"])
     for n_nodes in range(1, n_cells + 1):
         node_demand = size.per_node(n_nodes)
         if all(node_demand.fits_in(capacity) for capacity in pm.cells):
             return tuple(sorted(emptiest_first[:n_nodes]))
-
-    raise row.require("cpu").error(f"at most what its host {pm.id} has")
+    return None
 
 
 def _parse_pending_vm(

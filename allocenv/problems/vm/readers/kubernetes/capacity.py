@@ -92,7 +92,9 @@ class NodeCapacity:
 
         if (allowed, scarce_resources) not in self._filter_cache:
             candidates = frozenset(self._allocatable) if allowed is None else allowed
-            overfull = {node for node, exceeded in self._exceeded.items() if exceeded & scarce_resources}
+            overfull = {
+                node for node, exceeded_resources in self._exceeded.items() if exceeded_resources & scarce_resources
+            }
             self._filter_cache[allowed, scarce_resources] = candidates - overfull
         return self._filter_cache[allowed, scarce_resources]
 
@@ -101,8 +103,10 @@ class NodeCapacity:
         key = (pod.template, allowed)
         if key not in self._upcoming_room_cache:
             candidates = [node for node in self._terminating_usage if allowed is None or node in allowed]
-            fitting = (node for node in candidates if node not in self.closed_nodes and self._will_fit(pod, node))
-            self._upcoming_room_cache[key] = next(fitting, "")
+            nodes_with_room = (
+                node for node in candidates if node not in self.closed_nodes and self._will_fit(pod, node)
+            )
+            self._upcoming_room_cache[key] = next(nodes_with_room, "")
         return self._upcoming_room_cache[key]
 
     def oversize_reason(self, pod: Pod, allowed: NodeSet) -> str:
@@ -151,8 +155,8 @@ class NodeCapacity:
 
             capacity = {**pm.cells[0], **pm.per_host}
             # If a resource is tracked in two units, the exact one sorts last and replaces the one in MiB.
-            exceeded = {_plain_name(resource): resource for resource in sorted(self._exceeded[pm.id])}
-            for resource in exceeded.values():
+            exceeded_resources = {_plain_name(resource): resource for resource in sorted(self._exceeded[pm.id])}
+            for resource in exceeded_resources.values():
                 requested = self._lasting_usage(pm.id, resource)
                 allocatable = self._allocatable[pm.id].get(resource, 0)
                 if requested > allocatable:
@@ -201,22 +205,25 @@ class NodeCapacity:
 
     def _lasting_usage(self, node: str, resource: str) -> int:
         """Return the requests of a node's running pods, excluding terminating pods."""
-        terminating = self._terminating_usage[node][resource] if node in self._terminating_usage else 0
-        return self._used[node][resource] - terminating - self._nominated_usage[node][resource]
+        terminating_amount = self._terminating_usage[node][resource] if node in self._terminating_usage else 0
+        return self._used[node][resource] - terminating_amount - self._nominated_usage[node][resource]
 
     def _is_briefly_overfull(self, node: str) -> bool:
         """Return whether only terminating or nominated pods exceed its cpu or memory. That needs time, not a repair."""
-        exceeded = [resource for resource in self._exceeded[node] if _plain_name(resource) in CELL_RESOURCES]
-        if not exceeded:
+        exceeded_resources = [resource for resource in self._exceeded[node] if _plain_name(resource) in CELL_RESOURCES]
+        if not exceeded_resources:
             return False
         return all(
-            self._lasting_usage(node, resource) <= self._allocatable[node].get(resource, 0) for resource in exceeded
+            self._lasting_usage(node, resource) <= self._allocatable[node].get(resource, 0)
+            for resource in exceeded_resources
         )
 
     def _will_fit(self, pod: Pod, node: str) -> bool:
-        released = self._terminating_usage[node]
+        released_usage = self._terminating_usage[node]
         demand = self.demand_of(pod).replacement
-        return all(amount <= self._free(node, resource) + released[resource] for resource, amount in demand.items())
+        return all(
+            amount <= self._free(node, resource) + released_usage[resource] for resource, amount in demand.items()
+        )
 
 
 def _demand_key(pod: Pod) -> tuple[Template, bool]:

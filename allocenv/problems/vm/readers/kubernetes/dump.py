@@ -147,16 +147,20 @@ def _lists_in_folder(folder: Path) -> Iterator[Field]:
         if not kind and _SKIPPED_NAMES.intersection(names):
             continue
 
-        content = read_json(file).value
-        if isinstance(content, list) and kind:
-            content = {"items": content}
-        if not isinstance(content, dict):
-            continue
-        if "items" not in content and "kind" in content and "metadata" in content:  # a single object
-            content = {"items": [content]}
-
+        content = _as_object_list(read_json(file).value, kind)
         if content.get("items"):
             yield Field(str(file), ("document",), {"kind": kind, **content})
+
+
+def _as_object_list(content: object, kind: str) -> dict[str, object]:
+    """Wrap a single object, or a bare list of a known kind, as a Kubernetes list. Other non-objects give `{}`."""
+    if isinstance(content, list) and kind:
+        return {"items": content}
+    if not isinstance(content, dict):
+        return {}
+
+    is_single_object = "items" not in content and "kind" in content and "metadata" in content
+    return {"items": [content]} if is_single_object else content
 
 
 def _items_of(document: Field) -> Iterator[tuple[str, Field]]:
@@ -199,17 +203,29 @@ def _erase_identity(item: Field, name: str, node: str) -> None:
     spec["nodeName"] = None
     status["phase"] = None
 
-    volumes = spec.get("volumes")
-    if type(volumes) is list:
-        for volume in volumes:
-            if type(volume) is dict and len(volume) == 1:  # token and config volumes have random names
-                volume["name"] = None
-            elif type(volume) is dict and "ephemeral" in volume:  # its claim is named after the pod
-                metadata["name"] = name
+    for volume in _raw_volumes(spec.get("volumes")):
+        if _has_only_name(volume):  # token and config volumes have random names
+            volume["name"] = None
+        elif "ephemeral" in volume:  # its claim is named after the pod
+            metadata["name"] = name
 
     # The node affinity of a DaemonSet's pod names its own node.
     affinity = spec.get("affinity")
-    if node and type(affinity) is dict and "topologySpreadConstraints" not in spec:
-        owners = item.elements("metadata", "ownerReferences")
-        if any(owner.text("kind") == "DaemonSet" for owner in owners):
-            affinity["nodeAffinity"] = None
+    if node and type(affinity) is dict and "topologySpreadConstraints" not in spec and _is_owned_by_daemon_set(item):
+        affinity["nodeAffinity"] = None
+
+
+def _raw_volumes(volumes: object) -> list[dict[str, object]]:
+    """Return the well-formed entries of `spec.volumes`. Malformed ones are reported when the template is parsed."""
+    if type(volumes) is not list:
+        return []
+    return [volume for volume in volumes if type(volume) is dict]
+
+
+def _has_only_name(volume: dict[str, object]) -> bool:
+    """Return whether the volume is of a type that the schema skips, so that only its name was parsed."""
+    return len(volume) == 1
+
+
+def _is_owned_by_daemon_set(item: Field) -> bool:
+    return any(owner.text("kind") == "DaemonSet" for owner in item.elements("metadata", "ownerReferences"))

@@ -56,7 +56,7 @@ def pin_reason(pod: Pod, volumes: Volumes, budgets: Budgets, allow: frozenset[st
         return NO_CONTROLLER
     if annotations.get(labels.SAFE_TO_EVICT) == "false" or _forbids_disruption(annotations):
         return PROTECTED
-    if pod.labels.keys() & labels.GANG_LABELS or annotations.keys() & labels.GANG_ANNOTATIONS or has_gang_field(pod):
+    if _is_gang_member(pod, annotations):
         return GANG
     if is_virtual_machine(pod):  # live migration keeps its data, and its budget only blocks evictions
         return volumes.pin_reason(pod, migrates_live=True)
@@ -70,6 +70,7 @@ def pin_reason(pod: Pod, volumes: Volumes, budgets: Budgets, allow: frozenset[st
     if tolerates_all_taints(pod):
         return TOLERATES_ALL
 
+    # `allow` can lift some of the remaining reasons.
     reasons = [volumes.pin_reason(pod), budgets.pin_reason(pod)]
     if any(kind.endswith("Job") for kind in controllers):
         reasons.append(JOB)
@@ -130,6 +131,12 @@ def behind_unready_pods(pods: Iterable[Pod], is_ready: Callable[[Pod], bool]) ->
         first_unready = min((ordinal for ordinal, pod in members if not is_ready(pod)), default=inf)
         blocked_ids.update(pod.id for ordinal, pod in members if ordinal > first_unready)
     return blocked_ids
+
+
+def _is_gang_member(pod: Pod, annotations: Mapping[str, str]) -> bool:
+    has_gang_label = bool(pod.labels.keys() & labels.GANG_LABELS)
+    has_gang_annotation = bool(annotations.keys() & labels.GANG_ANNOTATIONS)
+    return has_gang_label or has_gang_annotation or has_gang_field(pod)
 
 
 def _forbids_disruption(annotations: Mapping[str, str]) -> bool:

@@ -81,9 +81,9 @@ class InterPodRules:
         for terms, subjects in self._affinities.items():
             self._anchor_affinity_matches(terms, subjects, affinity_matches[terms])
 
-        untranslated = self._check_spreads()
+        untranslated_spreads = self._check_spreads()
         for spread, subjects in self._spreads.items():
-            if spread not in untranslated:
+            if spread not in untranslated_spreads:
                 self._translate_spread(spread, subjects)
 
         for term, subjects in self._anti_affinities.items():
@@ -120,9 +120,10 @@ class InterPodRules:
         """Return a rule without neighbour limits for the subjects that run on nodes with the topology key."""
         domain_of = self._topology.domain_map(key)
         vms = tuple(pod.id for pod in subjects if self._node_of.get(pod.id) in domain_of)
-        counted = tuple(pod.id for pod in matches if pod.id in self._node_of)
-        daemons = {pod_id: self._node_of[pod_id] for pod_id in (*vms, *counted) if pod_id in self._background_ids}
-        return PlacementRule(name, vms, domain_of, counted, daemon_hosts=daemons)
+        neighbours = tuple(pod.id for pod in matches if pod.id in self._node_of)
+        daemon_ids = [pod_id for pod_id in (*vms, *neighbours) if pod_id in self._background_ids]
+        daemon_hosts = {pod_id: self._node_of[pod_id] for pod_id in daemon_ids}
+        return PlacementRule(name, vms, domain_of, neighbours, daemon_hosts=daemon_hosts)
 
     def _record_if_broken(self, rule: PlacementRule) -> bool:
         """Record the rule if it is broken, and return whether it is."""
@@ -147,8 +148,8 @@ class InterPodRules:
 
         for term in terms:
             subject_domains = {domain_of(pod, term.key) for pod in subjects if pod.node}
-            needed = [pod for pod in matches if has_pending_subject or domain_of(pod, term.key) in subject_domains]
-            self.restrictions.anchor(needed, term.key, AFFINITY_TARGET)
+            needed_pods = [pod for pod in matches if has_pending_subject or domain_of(pod, term.key) in subject_domains]
+            self.restrictions.anchor(needed_pods, term.key, AFFINITY_TARGET)
 
             if not selects_only_itself:  # otherwise the first pod of its kind may start anywhere
                 rule = self._placement_rule(f"pod affinity over {term.key}", subjects, matches, term.key)
@@ -190,9 +191,9 @@ class InterPodRules:
         self._check_separation(name, subjects, certain_matches, term.key)
         self.restrictions.is_tightened |= len(certain_matches) < len(possible_matches)
 
-        involved = [*subjects, *possible_matches]
-        if term.key not in self.restrictions.scopes and len(set(involved)) > 1:
-            self.restrictions.anchor(involved, term.key, UNSUPPORTED_KEY)
+        involved_pods = [*subjects, *possible_matches]
+        if term.key not in self.restrictions.scopes and len(set(involved_pods)) > 1:
+            self.restrictions.anchor(involved_pods, term.key, UNSUPPORTED_KEY)
         self.restrictions.separate(subjects, possible_matches, term.key, name)
 
     def _translate_host_ports(self) -> None:
@@ -231,12 +232,12 @@ class InterPodRules:
                 if is_broken:
                     uneven_pods.update(rule.neighbour_vms)
 
-        untranslated = {
+        untranslated_spreads = {
             spread: rule for spread, rule in repairable_rules.items() if uneven_pods.intersection(rule.neighbour_vms)
         }
-        self.untranslated_spreads += untranslated.values()
-        self.restrictions.is_tightened |= bool(untranslated)
-        return set(untranslated)
+        self.untranslated_spreads += untranslated_spreads.values()
+        self.restrictions.is_tightened |= bool(untranslated_spreads)
+        return set(untranslated_spreads)
 
     def _spread_rule(
         self, spread: SpreadConstraint, subjects: Sequence[Pod], matches: Sequence[Pod], counts_itself: bool
@@ -264,36 +265,47 @@ class InterPodRules:
         The emptiest domain never holds fewer pods than those that are anchored in it.
         """
         restrictions = self.restrictions
-        name = f"spread over {spread.key}"
         matches = [pod for pod in self._topology.select(spread.namespace, spread.selector) if not pod.terminating]
         if not matches:
             return
-
-        for pod in subjects:
-            if pod.namespace != spread.namespace or not selects(spread.selector, pod.labels):
-                restrictions.freeze(pod, TOPOLOGY_SPREAD, f"its {name} counts other pods than itself")
+        self._freeze_unselected_subjects(spread, subjects)
 
         counts = self._count_by_domain(spread, matches)
         anchored_matches = [pod for pod in matches if restrictions.is_anchored(pod, spread.key)]
         limit = _domain_limit(spread, self._count_by_domain(spread, anchored_matches))
 
-        can_form_group = spread.key in restrictions.scopes and not any(
-            pod.id in self._background_ids for pod in matches
-        )
+        has_background_match = any(pod.id in self._background_ids for pod in matches)
+        can_form_group = spread.key in restrictions.scopes and not has_background_match
         if not can_form_group or limit < max(counts.values(), default=0):
             self._anchor_spread_matches(spread, matches)
             limit = _domain_limit(spread, counts)
 
         if not can_form_group:
-            for pod in matches:
-                domain = self._topology.domain_of(pod, spread.key) or ""
-                if not pod.node or counts.get(domain, 0) > limit:
-                    restrictions.freeze(pod, TOPOLOGY_SPREAD, f"its {name} cannot be planned together with other rules")
+            self._freeze_unsafe_matches(spread, matches, counts, limit)
         elif len(matches) > limit:
             # The real limit rises with the emptiest domain, and binds only the pods that have the constraint.
             highest_real_limit = spread.max_skew + (len(matches) - 1) // max(len(counts), 1)
             restrictions.is_tightened |= highest_real_limit > limit or len(matches) > len(subjects)
-            restrictions.groups.append(Group(ids_of(matches), restrictions.scopes[spread.key], limit, id=name))
+            scope = restrictions.scopes[spread.key]
+            restrictions.groups.append(Group(ids_of(matches), scope, limit, id=f"spread over {spread.key}"))
+
+    def _freeze_unselected_subjects(self, spread: SpreadConstraint, subjects: Sequence[Pod]) -> None:
+        """Freeze the subjects that their own constraint does not select."""
+        pending_reason = f"its spread over {spread.key} counts other pods than itself"
+        for pod in subjects:
+            if pod.namespace != spread.namespace or not selects(spread.selector, pod.labels):
+                self.restrictions.freeze(pod, TOPOLOGY_SPREAD, pending_reason)
+
+    def _freeze_unsafe_matches(
+        self, spread: SpreadConstraint, matches: Sequence[Pod], counts: Mapping[str, int], limit: int
+    ) -> None:
+        """Freeze the matches that are pending, or that run in a domain with more than `limit` pods."""
+        pending_reason = f"its spread over {spread.key} cannot be planned together with other rules"
+        for pod in matches:
+            domain = self._topology.domain_of(pod, spread.key) or ""
+            is_pending = not pod.node
+            if is_pending or counts.get(domain, 0) > limit:
+                self.restrictions.freeze(pod, TOPOLOGY_SPREAD, pending_reason)
 
     def _count_by_domain(self, spread: SpreadConstraint, pods: Iterable[Pod]) -> dict[str, int]:
         """Return the number of these pods in each domain of the constraint, including the empty domains."""
@@ -306,12 +318,12 @@ class InterPodRules:
 
     def _anchor_spread_matches(self, spread: SpreadConstraint, matches: Sequence[Pod]) -> None:
         """Keep the counts of all domains as they are: pods stay in their domain, and stay counted or uncounted."""
-        running = [pod for pod in matches if pod.node]
-        self.restrictions.anchor(running, spread.key, TOPOLOGY_SPREAD)
+        running_pods = [pod for pod in matches if pod.node]
+        self.restrictions.anchor(running_pods, spread.key, TOPOLOGY_SPREAD)
 
         counted_nodes = set(spread.counted_nodes)
         uncounted_nodes = self._topology.node_labels.keys() - counted_nodes
-        for pod in filter(self.restrictions.can_move, running):
+        for pod in filter(self.restrictions.can_move, running_pods):
             self.restrictions.confine(pod, counted_nodes if pod.node in counted_nodes else uncounted_nodes)
 
     def _separate_if_steered(self, spread: SpreadConstraint, subjects: Sequence[Pod]) -> None:

@@ -3,7 +3,7 @@
 Source: kubernetes.io/docs/concepts/scheduling-eviction (assign-pod-node, taint-and-toleration).
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from allocenv.problems.vm.readers.fields import Field
@@ -58,28 +58,18 @@ def permitted_nodes(
         use_affinity: whether to apply its node selector and node affinity.
         use_taints: whether to apply node taints.
     """
-    required_labels = {}
-    affinities = []
-    if use_affinity:
-        required_labels = spec.text_map("nodeSelector")
-        affinities.append(spec.find("affinity", "nodeAffinity", REQUIRED))
-    affinities += [volume.require("spec").find("nodeAffinity", "required") for volume in volumes]
-
-    alternatives = [_parse_terms(affinity) for affinity in affinities if affinity is not None]
+    required_labels = spec.text_map("nodeSelector") if use_affinity else {}
+    affinities = _required_affinities(spec, volumes, use_affinity)
     volume_zones = _volume_zones(volumes)
     tolerations = _parse_tolerations(spec)
 
     def is_permitted(node: Node) -> bool:
-        if any(node.labels.get(key) != value for key, value in required_labels.items()):
-            return False
-        for terms in alternatives:
-            if not any(term.matches(node) for term in terms):
-                return False
-        if use_taints and not all(_is_tolerated(taint, tolerations) for taint in node.taints):
-            return False
-
-        has_zone = any(key in node.labels for key in _VOLUME_ZONE_LABELS)
-        return not has_zone or selects(volume_zones, node.labels)
+        return (
+            _has_labels(node, required_labels)
+            and _matches_affinities(node, affinities)
+            and (not use_taints or all(_is_tolerated(taint, tolerations) for taint in node.taints))
+            and _is_in_volume_zones(node, volume_zones)
+        )
 
     names = frozenset(node.name for node in nodes if is_permitted(node))
     return None if len(names) == len(nodes) else names
@@ -91,8 +81,30 @@ def tolerates_all_taints(pod: Pod) -> bool:
     return _is_tolerated(_ARBITRARY_TAINT, _parse_tolerations(pod.spec))
 
 
+def _has_labels(node: Node, required_labels: Mapping[str, str]) -> bool:
+    return all(node.labels.get(key) == value for key, value in required_labels.items())
+
+
+def _matches_affinities(node: Node, affinities: Sequence[Sequence[_NodeSelectorTerm]]) -> bool:
+    """Return whether the node matches at least one term of every affinity."""
+    return all(any(term.matches(node) for term in terms) for terms in affinities)
+
+
+def _is_in_volume_zones(node: Node, volume_zones: list[Requirement]) -> bool:
+    """Return whether the node is in the volumes' zones. A node without zone labels always is."""
+    has_zone = any(key in node.labels for key in _VOLUME_ZONE_LABELS)
+    return not has_zone or selects(volume_zones, node.labels)
+
+
 def _is_tolerated(taint: Taint, tolerations: Sequence[_Toleration]) -> bool:
     return any(toleration.tolerates(taint) for toleration in tolerations)
+
+
+def _required_affinities(spec: Field, volumes: Sequence[Field], include_pod: bool) -> list[list[_NodeSelectorTerm]]:
+    """Return the terms of each required node affinity: the pod's own (if `include_pod`) and its volumes'."""
+    affinities = [spec.find("affinity", "nodeAffinity", REQUIRED)] if include_pod else []
+    affinities += [volume.require("spec").find("nodeAffinity", "required") for volume in volumes]
+    return [_parse_terms(affinity) for affinity in affinities if affinity is not None]
 
 
 def _parse_terms(affinity: Field) -> list[_NodeSelectorTerm]:

@@ -93,19 +93,21 @@ class SpreadParser:
         if not entries:
             return []
 
-        node_rules = [template.spec.value.get(name) for name in ("nodeSelector", "affinity", "tolerations")]
-        label_keys = [key for entry in entries for key in entry.text_list("matchLabelKeys")]
-        labels = {key: template.labels.get(key) for key in label_keys}
-        cache_key = json.dumps(
-            [template.namespace, [entry.value for entry in entries], node_rules, labels], sort_keys=True
-        )
-
+        cache_key = _spread_cache_key(template, entries)
         if cache_key not in self._cache:
             # A node counts only if it has the topology keys of all constraints.
             keys = [entry.name("topologyKey") for entry in entries]
             nodes = [node for node in self._nodes if all(key in node.labels for key in keys)]
             self._cache[cache_key] = [_parse_spread(entry, template, nodes) for entry in entries]
         return self._cache[cache_key]
+
+
+def _spread_cache_key(template: Template, entries: Sequence[Field]) -> str:
+    """Serialise everything in the template that its spread constraints depend on."""
+    node_rules = [template.spec.value.get(name) for name in ("nodeSelector", "affinity", "tolerations")]
+    label_keys = [key for entry in entries for key in entry.text_list("matchLabelKeys")]
+    labels = {key: template.labels.get(key) for key in label_keys}
+    return json.dumps([template.namespace, [entry.value for entry in entries], node_rules, labels], sort_keys=True)
 
 
 def _required_terms(template: Template, kind: str) -> list[AffinityTerm]:

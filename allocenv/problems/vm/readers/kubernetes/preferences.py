@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from allocenv.problems.vm.placement_rules import PlacementRule, not_all_together
 from allocenv.problems.vm.readers.kubernetes.labels import PREFERRED, ZONE
-from allocenv.problems.vm.readers.kubernetes.objects import Node, Template
+from allocenv.problems.vm.readers.kubernetes.objects import Node, Pod, Template
 from allocenv.problems.vm.readers.kubernetes.pod_rules import AffinityTerm, parse_affinity_term
 from allocenv.problems.vm.readers.kubernetes.selectors import Selector, parse_selector, selects
 from allocenv.problems.vm.readers.kubernetes.topology import Topology, ids_of
@@ -32,23 +32,16 @@ def scheduling_preferences(topology: Topology) -> Iterator[PlacementRule]:
     """Generate the soft rules declared in pod specs."""
     preferred_nodes: dict[Selector, dict[str, str]] = {}
 
-    for (kind, term, max_skew), subjects in topology.pods_by_rule(_soft_rules).items():
-        if kind is _Kind.NODE_AFFINITY:
-            if term.selector not in preferred_nodes:  # they form a single domain
-                matching = [node.name for node in topology.nodes if selects(term.selector, node.labels)]
-                preferred_nodes[term.selector] = dict.fromkeys(matching, "")
-            yield PlacementRule(kind.value, ids_of(subjects), preferred_nodes[term.selector])
+    for rule, subjects in topology.pods_by_rule(_soft_rules).items():
+        if rule.kind is not _Kind.NODE_AFFINITY:
+            yield _inter_pod_preference(rule, subjects, topology)
             continue
 
-        name = f"{kind.value} over {term.key}"
-        domain_of = topology.domain_map(term.key)
-        rule = PlacementRule(name, ids_of(subjects), domain_of, ids_of(topology.matching(term)))
-        if kind is _Kind.AFFINITY:
-            yield replace(rule, min_neighbours=1)
-        elif kind is _Kind.SPREAD:
-            yield replace(rule, max_neighbours=max_skew - 1, n_spread_domains=len(set(domain_of.values())))
-        else:
-            yield replace(rule, domain_of=_domains_of_all_nodes(topology, term.key), max_neighbours=0)
+        selector = rule.term.selector
+        if selector not in preferred_nodes:  # they form a single domain
+            node_names = [node.name for node in topology.nodes if selects(selector, node.labels)]
+            preferred_nodes[selector] = dict.fromkeys(node_names, "")
+        yield PlacementRule(rule.kind.value, ids_of(subjects), preferred_nodes[selector])
 
 
 def replica_preferences(replicas: Mapping[str, Sequence[str]], nodes: Sequence[Node]) -> Iterator[PlacementRule]:
@@ -65,6 +58,19 @@ def replica_preferences(replicas: Mapping[str, Sequence[str]], nodes: Sequence[N
         yield not_all_together(f"{workload} on more than one node", pod_ids, hosts)
         if has_zones:
             yield not_all_together(f"{workload} in more than one zone", pod_ids, zones)
+
+
+def _inter_pod_preference(soft_rule: _SoftRule, subjects: Sequence[Pod], topology: Topology) -> PlacementRule:
+    """Translate a soft pod affinity, anti-affinity or spread."""
+    kind, term, max_skew = soft_rule
+    domain_of = topology.domain_map(term.key)
+    rule = PlacementRule(f"{kind.value} over {term.key}", ids_of(subjects), domain_of, ids_of(topology.matching(term)))
+
+    if kind is _Kind.AFFINITY:
+        return replace(rule, min_neighbours=1)
+    if kind is _Kind.SPREAD:
+        return replace(rule, max_neighbours=max_skew - 1, n_spread_domains=len(set(domain_of.values())))
+    return replace(rule, domain_of=_domains_of_all_nodes(topology, term.key), max_neighbours=0)
 
 
 def _domains_of_all_nodes(topology: Topology, key: str) -> dict[str, str]:

@@ -136,11 +136,11 @@ class _Converter:
 
     def to_cluster(self, source: str, prices: Prices | None) -> Cluster:
         vms = [self._running_vm(pod) for pod in self.running_pods]
-        waiting = [self._pending_vm(pod) for pod in self.pending_pods]
+        pending_vms = [self._pending_vm(pod) for pod in self.pending_pods]
         pms = self.capacity.to_pms(self.nodes, vms, self.inter_pod.rack_label, prices or {})
-        cluster = build_with_waiting(source, pms, vms, self.restrictions.groups, self.budgets.limits, waiting)
+        cluster = build_with_waiting(source, pms, vms, self.restrictions.groups, self.budgets.limits, pending_vms)
 
-        notes = [*self._notes_on_missing_kinds(), *self._notes_on_pending(waiting), *self._other_notes()]
+        notes = [*self._notes_on_missing_kinds(), *self._notes_on_pending(pending_vms), *self._other_notes()]
         n_unpriced = cluster.n_pms - int(np.count_nonzero(cluster.price))
         if prices is not None and n_unpriced:
             notes.append(f"{n_unpriced} of {cluster.n_pms} nodes are of no type in the price list: they count as free")
@@ -182,15 +182,14 @@ class _Converter:
         return {pod.id: reason for pod in self.running_pods if (reason := reason_for(pod))}
 
     def _running_vm(self, pod: Pod) -> VM:
-        allowed = self.restrictions.filter_nodes(pod, self._permitted_nodes(pod))
+        allowed_nodes = self.restrictions.filter_nodes(pod, self._permitted_nodes(pod))
         pin_reason = self.pin_reasons.get(pod.id, "")
-        if not pin_reason and allowed is not None and allowed <= {pod.node}:
+        if not pin_reason and allowed_nodes is not None and allowed_nodes <= {pod.node}:
             pin_reason = NO_OTHER_NODE
 
-        vm = self._to_vm(pod, self.capacity.filter_nodes(pod, allowed), pin_reason)
-        if (
-            vm.movable and pod.id in self.unevenly_spread_ids
-        ):  # repairs release it, so it keeps its replacement's demand
+        vm = self._to_vm(pod, self.capacity.filter_nodes(pod, allowed_nodes), pin_reason)
+        if vm.movable and pod.id in self.unevenly_spread_ids:
+            # Repairs release it, so it keeps its replacement's demand.
             return replace(vm, movable=False, pin_reason=UNEVEN_SPREAD)
         return vm
 
@@ -203,35 +202,35 @@ class _Converter:
 
     def _broken_node_affinities(self) -> Iterator[PlacementRule]:
         """Generate a rule for each set of pods that share node rules and run on nodes that violate them."""
-        misplaced = defaultdict[str, list[Pod]](list)
+        misplaced_pods = defaultdict[str, list[Pod]](list)
         for pod in self.running_pods:
-            permitted = self._permitted_nodes(pod)
-            if permitted is not None and pod.node not in permitted:
-                misplaced[_node_rules_key(pod, self.volumes)].append(pod)
+            eligible_nodes = self._permitted_nodes(pod)
+            if eligible_nodes is not None and pod.node not in eligible_nodes:
+                misplaced_pods[_node_rules_key(pod, self.volumes)].append(pod)
 
-        for pods in misplaced.values():
+        for pods in misplaced_pods.values():
             # Taints do not count: they only keep new pods off.
-            matching = permitted_nodes(pods[0].spec, (), self.nodes, use_taints=False)
-            if matching is not None:
-                yield only_on("nodeSelector or node affinity", [pod.id for pod in pods], matching)
+            matching_nodes = permitted_nodes(pods[0].spec, (), self.nodes, use_taints=False)
+            if matching_nodes is not None:
+                yield only_on("nodeSelector or node affinity", [pod.id for pod in pods], matching_nodes)
 
     # --- Pending pods ---
 
     def _pending_vm(self, pod: Pod) -> Waiting:
-        permitted = self._permitted_nodes(pod)
-        allowed = self.restrictions.filter_nodes(pod, permitted)
-        allowed = self.capacity.filter_nodes(pod, allowed)
-        allowed = self.volumes.filter_nodes(pod, self.nodes, allowed)
+        eligible_nodes = self._permitted_nodes(pod)
+        allowed_nodes = self.restrictions.filter_nodes(pod, eligible_nodes)
+        allowed_nodes = self.capacity.filter_nodes(pod, allowed_nodes)
+        allowed_nodes = self.volumes.filter_nodes(pod, self.nodes, allowed_nodes)
 
         # Each of these is a reason why moving other pods cannot help.
         reason = (
             _unschedulable_reason(pod)
             or self.volumes.pending_reason(pod)
-            or _no_node_reason(pod, permitted)
+            or _no_node_reason(pod, eligible_nodes)
             or self.restrictions.pending_reasons.get(pod.id)
-            or self.capacity.oversize_reason(pod, permitted)
+            or self.capacity.oversize_reason(pod, eligible_nodes)
         )
-        return Waiting(self._to_vm(pod, allowed, pin_reason=""), priority_of(pod), reason)
+        return Waiting(self._to_vm(pod, allowed_nodes, pin_reason=""), priority_of(pod), reason)
 
     # --- Both ---
 
@@ -295,9 +294,9 @@ class _Converter:
         if missing := [kind for kind in is_missing if is_missing[kind]]:
             yield f"The file shows no {', '.join(missing)}. If the cluster has some: kubectl get {KINDS} -A -o json"
 
-    def _notes_on_pending(self, waiting: Sequence[Waiting]) -> Iterator[str]:
+    def _notes_on_pending(self, pending_vms: Sequence[Waiting]) -> Iterator[str]:
         placeable_vms = {
-            pod: entry.vm for pod, entry in zip(self.pending_pods, waiting, strict=True) if not entry.reason
+            pod: entry.vm for pod, entry in zip(self.pending_pods, pending_vms, strict=True) if not entry.reason
         }
 
         upcoming_placements = []
@@ -379,9 +378,10 @@ def _unschedulable_reason(pod: Pod) -> str:
     return ""
 
 
-def _no_node_reason(pod: Pod, permitted: NodeSet) -> str:
+def _no_node_reason(pod: Pod, eligible_nodes: NodeSet) -> str:
     """Return why the pod's own rules permit no node; empty if they permit one."""
-    if permitted is None or permitted:
+    has_eligible_node = eligible_nodes is None or len(eligible_nodes) > 0
+    if has_eligible_node:
         return ""
 
     node_selector = ", ".join(f"{key}={value}" for key, value in pod.spec.text_map("nodeSelector").items())

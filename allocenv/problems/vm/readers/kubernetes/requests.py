@@ -25,13 +25,13 @@ def requests_of(pod: Pod) -> Requests:
 
 @per_template
 def _requests_of(pod: Pod, is_running: bool) -> Requests:
-    allocated = _allocated_resources(pod) if is_running else {}
+    allocations = _allocated_resources(pod) if is_running else {}
     replacement = _total_requests(pod, {})
-    current = _total_requests(pod, allocated) if allocated else replacement
+    current = _total_requests(pod, allocations) if allocations else replacement
     return Requests(current, replacement)
 
 
-def _total_requests(pod: Pod, allocated: Mapping[str, Counter[str]]) -> Counter[str]:
+def _total_requests(pod: Pod, allocations: Mapping[str, Counter[str]]) -> Counter[str]:
     """Return the requests of the whole pod.
 
     Init containers run one after the other, beside the sidecars started before them. Then all containers and
@@ -39,16 +39,16 @@ def _total_requests(pod: Pod, allocated: Mapping[str, Counter[str]]) -> Counter[
     Source: Kubernetes documentation, "Sidecar containers", resources.
 
     Args:
-        allocated: what the node has allocated to each container; empty for a pod that has yet to start.
+        allocations: what the node has allocated to each container; empty for a pod that has yet to start.
     """
-    resize_refused = bool(allocated) and _is_resize_infeasible(pod)
+    resize_refused = bool(allocations) and _is_resize_infeasible(pod)
 
     def requests_while_running(container: Field) -> Counter[str]:
-        requested = parse_resources(container, "resources", "requests")
-        granted = allocated.get(container.text("name"))
-        if granted is None:
-            return requested
-        return granted if resize_refused else requested | granted
+        spec_requests = parse_resources(container, "resources", "requests")
+        granted_requests = allocations.get(container.text("name"))
+        if granted_requests is None:
+            return spec_requests
+        return granted_requests if resize_refused else spec_requests | granted_requests
 
     sidecars = Counter[str]()
     startup_peak = Counter[str]()
@@ -74,12 +74,12 @@ def _allocated_resources(pod: Pod) -> dict[str, Counter[str]]:
     """Return the resources that the node has allocated to each container, by its name."""
     statuses = pod.item.elements("status", "containerStatuses") + pod.item.elements("status", "initContainerStatuses")
 
-    allocated = {}
+    allocations = {}
     for status in statuses:
         if status.find("resources"):
             in_effect = parse_resources(status, "resources", "requests")
-            allocated[status.name("name")] = in_effect | parse_resources(status, "allocatedResources")
-    return allocated
+            allocations[status.name("name")] = in_effect | parse_resources(status, "allocatedResources")
+    return allocations
 
 
 def _is_resize_infeasible(pod: Pod) -> bool:

@@ -116,14 +116,8 @@ class Restrictions:
     def _bar_from_anchors(self, residents: Sequence[Pod], rivals: Sequence[Pod], key: str) -> None:
         """Bar each rival from the domains in which a resident other than itself is anchored."""
         topology = self._topology
-        residents_by_domain = defaultdict[str, set[str]](set)
-        anchors_by_domain = defaultdict[str, list[str]](list)
-        for pod in residents:
-            domain = topology.domain_of(pod, key)
-            if domain is not None:
-                residents_by_domain[domain].add(pod.id)
-                if self.is_anchored(pod, key):
-                    anchors_by_domain[domain].append(pod.id)
+        residents_by_domain = self._ids_by_domain(residents, key)
+        anchors_by_domain = self._ids_by_domain([pod for pod in residents if self.is_anchored(pod, key)], key)
 
         occupied_nodes = set[str]().union(*(topology.nodes_in(key, domain) for domain in anchors_by_domain))
         sole_anchors = {pod_ids[0] for pod_ids in anchors_by_domain.values() if len(pod_ids) == 1}
@@ -136,8 +130,18 @@ class Restrictions:
                 self._barred_from[pod.id] |= occupied_nodes
 
             # Where the rule is broken already, the pod could not start again within its own domain.
-            if domain is not None and self.is_anchored(pod, key) and residents_by_domain[domain] - {pod.id}:
+            shares_domain = domain is not None and any(pod_id != pod.id for pod_id in residents_by_domain[domain])
+            if shares_domain and self.is_anchored(pod, key):
                 self._barred_from[pod.id] |= topology.nodes_in(key, domain)
+
+    def _ids_by_domain(self, pods: Iterable[Pod], key: str) -> defaultdict[str, list[str]]:
+        """Group the pods' ids by their domain of the key, leaving out pods that are in no domain."""
+        ids_by_domain = defaultdict[str, list[str]](list)
+        for pod in pods:
+            domain = self._topology.domain_of(pod, key)
+            if domain is not None:
+                ids_by_domain[domain].append(pod.id)
+        return ids_by_domain
 
     def _add_groups(self, left: Sequence[str], right: Sequence[str], scope: str, rule_name: str) -> None:
         """Keep two sets of movable pods apart: in pairs if there are few, otherwise in one group of all."""

@@ -60,8 +60,8 @@ class Topology:
         candidates = self._by_namespace.get(namespace, [])
         for requirement in selector:
             if requirement.operator == "In" and len(requirement.values) == 1:
-                labelled = self._by_label.get((namespace, requirement.key, requirement.values[0]), [])
-                candidates = min(candidates, labelled, key=len)
+                labelled_pods = self._by_label.get((namespace, requirement.key, requirement.values[0]), [])
+                candidates = min(candidates, labelled_pods, key=len)
         return [pod for pod in candidates if selects(selector, pod.labels)]
 
     def matching(self, term: AffinityTerm, include_unknown: bool = False) -> list[Pod]:

@@ -67,15 +67,10 @@ class Volumes:
     def pin_reason(self, pod: Pod, migrates_live: bool = False) -> str:
         """Return why its volumes prevent the pod from moving; empty if they do not."""
         claims = self.claims_of(pod)
-        if any(claim.volume is None for claim in claims):
+        if any(claim.volume is None for claim in claims) or _has_inline_cloud_disk(pod):
             return UNKNOWN_VOLUME
-        for volume in pod.spec.elements("volumes"):
-            if any(volume.find(kind) for kind in INLINE_CLOUD_DISKS):
-                return UNKNOWN_VOLUME
-
-        for volume in self.volumes_of(pod):
-            if volume.find("spec", "local") or volume.find("spec", "hostPath"):
-                return NODE_DISK
+        if any(_is_node_disk(volume) for volume in self.volumes_of(pod)):
+            return NODE_DISK
 
         for claim in claims:
             is_single_node = claim.access_modes and claim.access_modes <= _SINGLE_NODE_MODES
@@ -89,7 +84,8 @@ class Volumes:
             if claim.spec is None:
                 return f"its claim {claim.name} is not in the file (add pvc,pv to the kubectl get)"
 
-            if claim.spec.text("volumeName"):
+            is_bound = bool(claim.spec.text("volumeName"))
+            if is_bound:
                 if claim.volume is None:
                     return f"the volume of its claim {claim.name} is not in the file (add pv to the kubectl get)"
                 if "ReadWriteOncePod" in claim.access_modes and claim.is_shared:
@@ -100,15 +96,17 @@ class Volumes:
                 return f"it waits for a volume for its claim {claim.name}, not for room"
         return ""
 
-    def filter_nodes(self, pod: Pod, nodes: Sequence[Node], allowed: NodeSet) -> NodeSet:
-        """Return the `allowed` nodes where the missing volumes of a pending pod can be provisioned."""
+    def filter_nodes(self, pod: Pod, nodes: Sequence[Node], allowed_nodes: NodeSet) -> NodeSet:
+        """Return the `allowed_nodes` where the missing volumes of a pending pod can be provisioned."""
         for storage_class in self._storage_classes_of(pod):
             topologies = [_parse_topology(entry) for entry in storage_class.elements("allowedTopologies")]
             if not topologies:
                 continue
-            matching = frozenset(node.name for node in nodes if any(selects(term, node.labels) for term in topologies))
-            allowed = matching if allowed is None else allowed & matching
-        return allowed
+            matching_nodes = frozenset(
+                node.name for node in nodes if any(selects(term, node.labels) for term in topologies)
+            )
+            allowed_nodes = matching_nodes if allowed_nodes is None else allowed_nodes & matching_nodes
+        return allowed_nodes
 
     def _storage_classes_of(self, pod: Pod) -> list[Field]:
         return [claim.storage_class for claim in self.claims_of(pod) if claim.storage_class is not None]
@@ -129,6 +127,14 @@ class Volumes:
             storage_class=None if volume_name else self._storage_classes.get(spec.text("storageClassName")),
             access_modes=access_modes,
         )
+
+
+def _has_inline_cloud_disk(pod: Pod) -> bool:
+    return any(volume.find(kind) for volume in pod.spec.elements("volumes") for kind in INLINE_CLOUD_DISKS)
+
+
+def _is_node_disk(volume: Field) -> bool:
+    return bool(volume.find("spec", "local") or volume.find("spec", "hostPath"))
 
 
 def _parse_topology(topology: Field) -> list[Requirement]:
