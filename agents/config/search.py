@@ -107,11 +107,7 @@ def read_search(
         search_range = read_table(entry, SearchRange, source, field)
 
         for value in search_range.extreme_values:
-            if table_name == "params":
-                read_problem_params({key: value}, table_class, source, "search.params")
-            else:
-                trial_table = {**get_table(tables, table_name, source), key: value}
-                read_table(trial_table, table_class, source, f"search.{table_name}")
+            _validate_trial_value(tables, table_name, table_class, key, value, source)
 
         needs_integers = get_type_hints(table_class)[key] is int
         if needs_integers and isinstance(search_range.step, float):
@@ -119,3 +115,14 @@ def read_search(
 
         ranges[dotted_key] = search_range
     return ranges
+
+
+def _validate_trial_value(
+    tables: Mapping[str, Any], table_name: str, table_class: type[Any], key: str, value: object, source: str
+) -> None:
+    """Raise ConfigError if the table would be invalid with `key` set to `value`."""
+    if table_name == "params":
+        read_problem_params({key: value}, table_class, source, "search.params")
+    else:
+        trial_table = {**get_table(tables, table_name, source), key: value}
+        read_table(trial_table, table_class, source, f"search.{table_name}")

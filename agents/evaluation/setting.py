@@ -61,12 +61,7 @@ def choose_setting(
         problem = as_problem(problem, params)
         all_params = _non_default_params(problem)
 
-    if isinstance(instances, str | os.PathLike):
-        labelled_instances = list(islice(instances_of(problem, set_name), limit))
-    else:
-        labelled_instances = [
-            (f"{GIVEN_SET}-{index}", instance) for index, instance in enumerate(islice(instances, limit))
-        ]
+    labelled_instances = _load_instances(problem, instances, set_name, limit)
     _validate_labels([label for label, _ in labelled_instances])
 
     has_fixed_sizes = any(agent.has_fixed_sizes(problem) for agent in agents)
@@ -87,6 +82,15 @@ def choose_setting(
         instances=labelled_instances,
         notes=_notes(problem, all_params, agent_groups),
     )
+
+
+def _load_instances(
+    problem: Problem, instances: str | os.PathLike[str] | Sequence[Instance], set_name: str, limit: int | None
+) -> list[tuple[str, Instance]]:
+    """Return the first `limit` (label, instance) pairs of the named set, or of the instances passed as objects."""
+    if isinstance(instances, str | os.PathLike):
+        return list(islice(instances_of(problem, set_name), limit))
+    return [(f"{GIVEN_SET}-{index}", instance) for index, instance in enumerate(islice(instances, limit))]
 
 
 def _is_user_file(name: str, problem_class: type[Problem]) -> bool:

@@ -92,11 +92,11 @@ def _two_stage_solvers(name: str, problem: Problem) -> dict[str, SolverSpec]:
     """
     network = load_two_stage_network(name)
     greedy = PolicySolver(lambda problem, rng: TwoStagePolicy(network), "two_stage_greedy")
-    pruned = TwoStageSolver(network, 1, "two_stage_pruned")
+    pruned_solver = TwoStageSolver(network, 1, "two_stage_pruned")
 
     solvers = {
         "two_stage_greedy": SolverSpec(greedy, role="none", learned=True),
-        "two_stage_pruned": SolverSpec(pruned, role="quick", learned=True),
+        "two_stage_pruned": SolverSpec(pruned_solver, role="quick", learned=True),
         "two_stage": SolverSpec(TwoStageSolver(network), role="anytime", learned=True),
     }
 

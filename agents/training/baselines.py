@@ -188,27 +188,36 @@ def _solve_instance(
 def _choose_baselines(
     results: Sequence[_InstanceResult], solvers_by_kind: Mapping[str, Mapping[str, Solver]]
 ) -> Baselines:
-    """Return the best solver of each kind, and the mean bound if it is below all of them.
-
-    A solver qualifies if it has a valid plan for every instance and improves on its warm start at least once.
-    """
+    """Return the best solver of each kind, and the mean bound if it is below all of them."""
     objectives = {}
     for solvers in solvers_by_kind.values():
-        candidates = {}
-        for name in solvers:
-            mean_objective = float(np.mean([result["objectives"][name] for result in results]))
-            never_improved = all(name in result["unimproved"] for result in results)
-            if np.isfinite(mean_objective) and not never_improved:
-                candidates[name] = mean_objective
-
+        candidates = _qualifying_objectives(results, solvers)
         if candidates:
             best_name = min(candidates, key=lambda name: candidates[name])
             objectives[best_name] = candidates[best_name]
 
-    bounds = [result["bound"] for result in results if result["bound"] is not None]
-    if len(bounds) == len(results):
-        mean_bound = float(np.mean(bounds))
-        if all(mean_bound < objective - BOUND_TOLERANCE for objective in objectives.values()):
-            objectives[BOUND] = mean_bound
+    mean_bound = _mean_bound(results)
+    if mean_bound is not None and all(mean_bound < objective - BOUND_TOLERANCE for objective in objectives.values()):
+        objectives[BOUND] = mean_bound
 
     return {name: {OBJECTIVE: objective} for name, objective in objectives.items()}
+
+
+def _qualifying_objectives(results: Sequence[_InstanceResult], solvers: Mapping[str, Solver]) -> dict[str, float]:
+    """Return the mean objective of each solver that qualifies as a baseline.
+
+    A solver qualifies if it has a valid plan for every instance and improves on its warm start at least once.
+    """
+    objectives = {}
+    for name in solvers:
+        mean_objective = float(np.mean([result["objectives"][name] for result in results]))
+        never_improved = all(name in result["unimproved"] for result in results)
+        if np.isfinite(mean_objective) and not never_improved:
+            objectives[name] = mean_objective
+    return objectives
+
+
+def _mean_bound(results: Sequence[_InstanceResult]) -> float | None:
+    """Return the mean lower bound, or None if an instance has no bound."""
+    bounds = [result["bound"] for result in results if result["bound"] is not None]
+    return float(np.mean(bounds)) if len(bounds) == len(results) else None

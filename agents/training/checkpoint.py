@@ -185,13 +185,13 @@ class Checkpoints:
         write_checkpoint(checkpoint, header._replace(best=best), state)
 
         older = [other for other in self.newest_first() if _step_of(other) < header.step]
-        needed = {checkpoint, *older[: self.keep - 1]}
+        checkpoints_to_keep = {checkpoint, *older[: self.keep - 1]}
         if not best:
-            needed.update(_candidates_for_best(older))
+            checkpoints_to_keep.update(_candidates_for_best(older))
 
         # This also removes what a killed writer left behind, and damaged checkpoints beyond a resumed step.
         for entry in self.folder.iterdir():
-            if entry.is_dir() and entry not in needed:
+            if entry.is_dir() and entry not in checkpoints_to_keep:
                 shutil.rmtree(entry)
         return checkpoint
 

@@ -197,19 +197,19 @@ class Trainer:
             if self.saved_step != self.step:
                 self._save(phase.name if phase else "", is_best=False)
 
-            finished = phase is None
-            if finished:
+            is_finished = phase is None
+            if is_finished:
                 self._wait_for_baselines(stop_requested)
                 if had_steps_left:
                     self._finish()
 
-        if not finished:
+        if not is_finished:
             self.progress.print(f"Stopped at step {self.step:,}. To resume: allocenv train {self.folder / CONFIG_FILE}")
 
         return RunResult(
             folder=self.folder,
             step=self.step,
-            finished=finished,
+            finished=is_finished,
             seconds=time.perf_counter() - start_time,
             last=run_dir.find_checkpoint(self.folder, "last"),
             best=self.checkpoints.find("best"),
@@ -368,9 +368,9 @@ class Trainer:
     # Messages
 
     def _print_start(self) -> None:
-        resumed = f", resumed at step {self.step:,}" if self.step else ""
+        resume_note = f", resumed at step {self.step:,}" if self.step else ""
         logdir = self.baselines_folder.parent  # it holds the curves of both the run and the baselines
-        self.progress.print(f"Training in {self.folder}{resumed}. Curves: tensorboard --logdir {logdir}")
+        self.progress.print(f"Training in {self.folder}{resume_note}. Curves: tensorboard --logdir {logdir}")
 
     def _print_evaluation(self, metrics: Metrics, is_best: bool) -> None:
         message = f"step {self.step:,}: {self.problem.minimises} {metrics[OBJECTIVE]:.5g}"

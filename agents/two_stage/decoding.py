@@ -93,8 +93,8 @@ class TwoStagePolicy:
 
         top_options = np.argpartition(-logits[1:], min(top_k, logits.shape[1]) - 1)[:, :top_k]
         top_logits = np.take_along_axis(logits[1:], top_options, 1) / self.temperature
-        sampled = (top_logits + self.rng.gumbel(size=top_logits.shape)).argmax(1)  # Gumbel-max trick
-        choices[1:] = np.take_along_axis(top_options, sampled[:, None], 1)[:, 0]
+        sampled_ranks = (top_logits + self.rng.gumbel(size=top_logits.shape)).argmax(1)  # Gumbel-max trick
+        choices[1:] = np.take_along_axis(top_options, sampled_ranks[:, None], 1)[:, 0]
         return choices
 
 
@@ -125,18 +125,18 @@ class TwoStageActor(Agent):
         n_placements = obs["placements"].shape[1]
         if "stage" in obs:
             is_placing = obs["stage"][:, 0] == PLACEMENT
-            chosen = obs["chosen"][:, 0].clip(0, n_slots - 1).astype(np.int32)
+            chosen_slots = obs["chosen"][:, 0].clip(0, n_slots - 1).astype(np.int32)
         else:
             is_placing = np.ones(n_rows, bool)
-            chosen = np.zeros(n_rows, np.int32)
+            chosen_slots = np.zeros(n_rows, np.int32)
         mask = obs["action_mask"][:, :n_placements].astype(bool) & is_placing[:, None]
 
         if self.problem.has_stop_slot:
             stop = self._stop_action(n_slots, n_placements)
             _mask_unlikely_stop(slot_logits, stop[0])
-            _allow_only_stop(mask, chosen, stop)
+            _allow_only_stop(mask, chosen_slots, stop)
 
-        placement_logits = self._scorer.placement_logits(chosen, np.ascontiguousarray(obs["placements"]), mask)
+        placement_logits = self._scorer.placement_logits(chosen_slots, np.ascontiguousarray(obs["placements"]), mask)
         slots = self._pick(slot_logits, deterministic)
         placements = self._pick(placement_logits, deterministic)
         return np.where(is_placing, placements, slots), None

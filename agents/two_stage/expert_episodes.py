@@ -137,7 +137,7 @@ class ExpertEpisodes:
         actions = actions.astype(np.int32).reshape(-1, 2)
 
         if self.n_steps == 0:
-            refused = replay(problem, self.instances[row], actions).refused
-            if refused:
-                raise ValueError(f"{name}: expected a legal plan, but {refused}.")
+            refusal_reason = replay(problem, self.instances[row], actions).refused
+            if refusal_reason:
+                raise ValueError(f"{name}: expected a legal plan, but {refusal_reason}.")
         return _Plan(actions, rewards)

@@ -43,9 +43,11 @@ def score_slots(
     n_slots = logits.shape[1]
 
     for row in range(len(logits)):
+        # Encode only the bins and slots that have changed.
         _mark_stale(encoding.stale_slots[row], encoding.stale_bins[row], last_obs, obs, row)
         _encode_trees(weights, encoding, obs, row)
 
+        # Compute the global view, and its contribution to every slot's hidden layer.
         view = encoding.global_view[row]
         _summarise_bins(
             encoding.view_scratch, encoding.bins[row], encoding.is_real_bin[row], obs.context[row], len(view)
@@ -106,6 +108,7 @@ def _mark_stale(slots: BoolArray, bins: BoolArray, last_obs: Observation, obs: O
     old_bin = last_obs.slot_bin[row]
     new_bin = obs.slot_bin[row]
 
+    # A slot that has changed or moved makes its old and new bins stale.
     for slot in range(len(slots)):
         if slots[slot] or old_bin[slot] != new_bin[slot]:
             slots[slot] = True
@@ -114,6 +117,7 @@ def _mark_stale(slots: BoolArray, bins: BoolArray, last_obs: Observation, obs: O
             if new_bin[slot] >= 0:
                 bins[new_bin[slot]] = True
 
+    # A stale bin makes all its slots stale.
     for slot in range(len(slots)):
         if new_bin[slot] >= 0:
             slots[slot] = bins[new_bin[slot]]
@@ -182,6 +186,8 @@ def _update_bins(weights: FusedWeights, encoding: Encoding, row: int) -> None:
     for bin_index in range(encoding.bins.shape[1]):
         if encoding.stale_bins[row, bin_index]:
             scratch = encoding.bin_scratch[bin_index]
+
+            # Normalise the weighted sum of the slots. An empty bin has only its own embedding as input.
             total_attention = scratch[2 * width]
             n_inputs = width
             if total_attention > 0:
@@ -189,6 +195,7 @@ def _update_bins(weights: FusedWeights, encoding: Encoding, row: int) -> None:
                 for j in range(width, n_inputs):
                     scratch[j] /= total_attention
 
+            # Compute the hidden layer, and then the output from the embedding and the hidden layer.
             linear(hidden, scratch[:n_inputs], weights.update_bin)
             relu(hidden)
             for j in range(width):

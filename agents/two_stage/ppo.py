@@ -37,9 +37,9 @@ class StageTwoInputs:
 
     def observe(self, slots: Tensor) -> tuple[Tensor, Tensor]:
         """Return features [B, L, P] and mask [B, L] of the placements for the chosen slots [B]."""
-        chosen = slots.cpu().numpy().astype(np.int32)
-        self.mask = allowed_placements(self.batch, chosen)
-        self.features = self.batch.placement_features(chosen)
+        chosen_slots = slots.cpu().numpy().astype(np.int32)
+        self.mask = allowed_placements(self.batch, chosen_slots)
+        self.features = self.batch.placement_features(chosen_slots)
         return torch.from_numpy(self.features).to(slots.device), torch.from_numpy(self.mask).to(slots.device)
 
     def spaces(self) -> dict[str, spaces.Space[Any]]:
@@ -160,19 +160,19 @@ def share_credit(rewards: Array, sources: Array, starts: Array) -> None:
     """
     n_steps, n_rows = rewards.shape
     for row in range(n_rows):
-        unrewarded: dict[int, list[int]] = {}  # source -> its steps since its last reward
+        unrewarded_steps: dict[int, list[int]] = {}  # source -> its steps since its last reward
         for step in range(n_steps):
             if starts[step, row]:
-                unrewarded = {}
+                unrewarded_steps = {}
 
             source = int(sources[step, row])
             reward = rewards[step, row]
             if source < 0 or reward < 0:
                 continue
 
-            unrewarded.setdefault(source, []).append(step)
+            unrewarded_steps.setdefault(source, []).append(step)
             if reward > 0:
-                macro_move = unrewarded.pop(source)
+                macro_move = unrewarded_steps.pop(source)
                 rewards[macro_move, row] = reward / len(macro_move)
 
 

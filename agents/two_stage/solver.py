@@ -107,18 +107,18 @@ def best_trajectory(
 
     cost_history = [np.where(problem.may_stop, batch.costs(), np.inf)]
     action_history = []
-    ended = np.zeros(n_rows, np.bool_)
+    has_ended = np.zeros(n_rows, np.bool_)
 
-    while not ended.all() and not stop():
+    while not has_ended.all() and not stop():
         actions = policy(batch)
-        actions[ended] = problem.noop_action
+        actions[has_ended] = problem.noop_action
         outcome = batch.step(actions)
 
-        is_valid_plan = ~(ended | outcome.illegal) & (outcome.terminated | problem.may_stop)
+        is_valid_plan = ~(has_ended | outcome.illegal) & (outcome.terminated | problem.may_stop)
         cost_history.append(np.where(is_valid_plan, batch.costs(), np.inf))
         action_history.append(actions)
 
-        ended |= outcome.terminated | outcome.truncated | outcome.illegal
+        has_ended |= outcome.terminated | outcome.truncated | outcome.illegal
         acted_on[np.arange(n_rows), actions[:, 0]] = True
         acted_on[:, problem.noop_action[0]] = False
 

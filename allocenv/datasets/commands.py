@@ -70,27 +70,35 @@ def get_datasets(names: Sequence[str], mirror: str | None = None) -> bool:
 
     failed_names = []
     for name, dataset in datasets.items():
-        if is_downloaded(dataset, folder):
-            console.print(f"{name}: already downloaded.")
-            continue
-
-        try:
-            _download_with_progress(name, dataset, folder, mirror, console)
-        except HostError:
-            raise  # the other data sets would fail too
-        except (DownloadError, ImportError, OSError) as error:
-            hint = f". Install it first: pip install {error.name}" if isinstance(error, ImportError) else ""
-            console.print(f"{name}: {error}{hint}", soft_wrap=True)
+        is_present = _get_dataset(name, dataset, folder, mirror, console)
+        if not is_present:
             failed_names.append(name)
-        else:
-            console.print(f"{name}: {dataset.description}.")
-            console.print(f"  Licence: {dataset.licence}. Cite: {dataset.cite}.", soft_wrap=True)
 
     if failed_names:
         console.print(
             f"Not downloaded: {', '.join(failed_names)}. To retry: allocenv data get {' '.join(failed_names)}"
         )
     return not failed_names
+
+
+def _get_dataset(name: str, dataset: Dataset, folder: Path, mirror: str | None, console: Console) -> bool:
+    """Download one data set if necessary, and print the outcome. Return whether it is now present."""
+    if is_downloaded(dataset, folder):
+        console.print(f"{name}: already downloaded.")
+        return True
+
+    try:
+        _download_with_progress(name, dataset, folder, mirror, console)
+    except HostError:
+        raise  # the other data sets would fail too
+    except (DownloadError, ImportError, OSError) as error:
+        hint = f". Install it first: pip install {error.name}" if isinstance(error, ImportError) else ""
+        console.print(f"{name}: {error}{hint}", soft_wrap=True)
+        return False
+
+    console.print(f"{name}: {dataset.description}.")
+    console.print(f"  Licence: {dataset.licence}. Cite: {dataset.cite}.", soft_wrap=True)
+    return True
 
 
 def _is_covered_by(name: str, dataset: Dataset) -> bool:

@@ -85,7 +85,8 @@ def _retry_delay(url: str, error: Exception, is_last_attempt: bool) -> float:
             raise DownloadError(f"{url}: {reason}") from None
 
         wait_seconds = _retry_after(error)
-        if wait_seconds > MAX_WAIT_SECONDS or (error.code == HTTPStatus.TOO_MANY_REQUESTS and is_last_attempt):
+        is_rate_limited = error.code == HTTPStatus.TOO_MANY_REQUESTS
+        if wait_seconds > MAX_WAIT_SECONDS or (is_rate_limited and is_last_attempt):
             minutes = max(1, round(wait_seconds / 60))
             raise HostError(
                 f"{host} is rate-limiting requests. Run the same command again in {minutes} min; "

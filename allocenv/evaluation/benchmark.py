@@ -149,21 +149,21 @@ def evaluate_method(
             failure = f"no plan: {message}".removesuffix(".")
             solution = Solution(np.zeros((0, 2), np.int32), np.inf)
 
-    replayed = replay(problem, instance, solution.actions)
-    reason_refused = failure or replayed.refused
+    replay_result = replay(problem, instance, solution.actions)
+    reason_refused = failure or replay_result.refused
     is_only_bound = len(solution.actions) == 0 and solution.objective == solution.bound
 
     return Row(
         method=name,
         instance=label,
-        start=float(replayed.costs[0]),
-        objective=solution.bound if is_only_bound else float(replayed.costs[-1]),
+        start=float(replay_result.costs[0]),
+        objective=solution.bound if is_only_bound else float(replay_result.costs[-1]),
         bound=solution.bound,
         decisions=len(solution.actions),
         legal=not reason_refused,
         wall=usage.wall,
         cpu=usage.cpu,
         peak_mb=usage.peak_mb,
-        metrics=replayed.metrics,
+        metrics=replay_result.metrics,
         refused=reason_refused,
     )

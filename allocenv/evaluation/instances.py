@@ -46,19 +46,19 @@ def with_room_for(problem: Problem, instances: Sequence[Instance]) -> Problem:
 
     Keeping the problem preserves its spaces, which a fixed-size network needs.
     """
-    resized = problem.for_instances(instances)
-    current = problem.sizes
-    needed = resized.sizes
+    resized_problem = problem.for_instances(instances)
+    current_sizes = problem.sizes
+    needed_sizes = resized_problem.sizes
 
-    has_room = needed.slots <= current.slots and needed.bins <= current.bins
-    has_same_features = needed._replace(slots=current.slots, bins=current.bins) == current
-    if needed == current or not has_room or not has_same_features:
-        return resized
+    has_room = needed_sizes.slots <= current_sizes.slots and needed_sizes.bins <= current_sizes.bins
+    has_same_features = needed_sizes._replace(slots=current_sizes.slots, bins=current_sizes.bins) == current_sizes
+    if needed_sizes == current_sizes or not has_room or not has_same_features:
+        return resized_problem
 
     try:
         Batch(problem, len(instances)).load(instances)
     except ValueError:  # an array that `sizes` does not describe is too small
-        return resized
+        return resized_problem
     return problem
 
 

@@ -73,15 +73,16 @@ def run_tasks(pool: Pool, tasks: Sequence[Task]) -> Iterator[dict[Task, TaskResu
         n_workers = pool.n_workers
         seconds_per_task = total_seconds / n_finished if n_finished else TARGET_CHUNK_SECONDS
 
+        # Keep every worker supplied with chunks.
         while waiting_tasks and len(running_chunks) < SUBMITTED_CHUNKS_PER_WORKER * n_workers:
-            chunk = [
-                waiting_tasks.popleft() for _ in range(_chunk_size(len(waiting_tasks), n_workers, seconds_per_task))
-            ]
+            chunk_size = _chunk_size(len(waiting_tasks), n_workers, seconds_per_task)
+            chunk = [waiting_tasks.popleft() for _ in range(chunk_size)]
             future = pool.submit(chunk)
             running_chunks[future] = chunk
             if future.done():  # the chunk ran in this process; let the caller store it before the next one runs
                 break
 
+        # Wait for at least one chunk to finish.
         results: dict[Task, TaskResult] = {}
         for future in wait(running_chunks, return_when=FIRST_COMPLETED).done:
             chunk = running_chunks.pop(future)

@@ -153,8 +153,8 @@ def _texts(rows: Sequence[Sequence[Cell]]) -> list[list[str]]:
 
 
 def _latex_row(texts: Sequence[str]) -> str:
-    escaped = [re.sub(r"([%&_#$])", r"\\\1", text) for text in texts]
-    return " & ".join(escaped) + r" \\"
+    escaped_texts = [re.sub(r"([%&_#$])", r"\\\1", text) for text in texts]
+    return " & ".join(escaped_texts) + r" \\"
 
 
 def _count_instances(results: Results) -> str:
@@ -173,12 +173,12 @@ def _describe_measurement(results: Results) -> str:
     sample = _count_instances(results)
     if n_seeds > 1:
         sample += f" with {n_seeds} seeds"
-    resampled = "instances" if len(results.labels) > 1 else "seeds"
+    resampling_unit = "instances" if len(results.labels) > 1 else "seeds"
 
     times = "times are measured"
     if any(math.isfinite(row.limit) for row in results.rows):
         times = "time limits count work done, so results repeat exactly; the times shown are measured"
-    return f"{sample}, 95 % BCa bootstrap intervals over {resampled}; {times}"
+    return f"{sample}, 95 % BCa bootstrap intervals over {resampling_unit}; {times}"
 
 
 def _runs_note(results: Results) -> str:

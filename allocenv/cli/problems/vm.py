@@ -162,10 +162,7 @@ def plan_command(
 
     if repair is not None:
         raise ValueError("--repair: expected --check with the plan to repair.")
-    objectives = {"--drain": drain, "--room": room, "--objective": objective, "--goal": goal}
-    given_flags = [name for name, value in objectives.items() if value not in (None, [])]
-    if (drain or room) and len(given_flags) > 1:
-        raise ValueError(f"{given_flags[0]} is an objective of its own: leave out {' and '.join(given_flags[1:])}.")
+    _reject_conflicting_objectives(drain, room, objective, goal)
 
     is_complete = run_plan(
         input,
@@ -235,12 +232,12 @@ def run_plan(
     # The limit is for the whole command.
     console = report_console()
     search_seconds = max(time_limit - reading_seconds, MIN_SEARCH_FRACTION * time_limit)
-    planned = _plan_with_progress(console, snapshot, search_seconds, drain_pms, learned, options)
-    planned = planned._replace(document=replace(planned.document, allow=tuple(allow)))
+    snapshot_plan = _plan_with_progress(console, snapshot, search_seconds, drain_pms, learned, options)
+    snapshot_plan = snapshot_plan._replace(document=replace(snapshot_plan.document, allow=tuple(allow)))
 
-    paths, warnings = write_outputs(planned, out, export)
-    if planned.document.tightened:
-        rules = "; ".join(planned.document.tightened)
+    paths, warnings = write_outputs(snapshot_plan, out, export)
+    if snapshot_plan.document.tightened:
+        rules = "; ".join(snapshot_plan.document.tightened)
         warnings.append(f"Planned more strictly than the cluster's own rules demand: {rules}.")
     if reading_seconds > (1 - MIN_SEARCH_FRACTION) * time_limit:
         warnings.append(
@@ -248,8 +245,18 @@ def run_plan(
             "a longer --time may find more."
         )
 
-    _print_report(console, planned, warnings, paths, table)
-    return is_complete(planned)
+    _print_report(console, snapshot_plan, warnings, paths, table)
+    return is_complete(snapshot_plan)
+
+
+def _reject_conflicting_objectives(
+    drain: list[str] | None, room: list[str] | None, objective: str | None, goal: float | None
+) -> None:
+    """Raise ValueError if --drain or --room is combined with another option that sets the objective."""
+    objectives = {"--drain": drain, "--room": room, "--objective": objective, "--goal": goal}
+    given_flags = [name for name, value in objectives.items() if value not in (None, [])]
+    if (drain or room) and len(given_flags) > 1:
+        raise ValueError(f"{given_flags[0]} is an objective of its own: leave out {' and '.join(given_flags[1:])}.")
 
 
 def _reject_planning_options(context: typer.Context) -> None:
@@ -324,24 +331,24 @@ def _with_pretrained_solvers(problem: "VM") -> Mapping[str, SolverSpec]:
 
 
 def _print_report(
-    console: "Console", planned: "SnapshotPlan", warnings: Sequence[str], paths: Sequence[Path], show_table: bool
+    console: "Console", snapshot_plan: "SnapshotPlan", warnings: Sequence[str], paths: Sequence[Path], show_table: bool
 ) -> None:
     from allocenv.problems.vm.plan import report
     from allocenv.problems.vm.plan.outputs import reported_cluster
     from allocenv.problems.vm.plan.summary import missed_goal_text, summary_line
 
-    plan = planned.document
-    cluster = reported_cluster(planned)
+    plan = snapshot_plan.document
+    cluster = reported_cluster(snapshot_plan)
     report.print_lines(console, [*report.violation_lines(plan), *report.snapshot_lines(cluster), *warnings])
-    report.print_lines(console, report.closing_advice(plan, planned.snapshot, cluster))
+    report.print_lines(console, report.closing_advice(plan, snapshot_plan.snapshot, cluster))
 
     if show_table and plan.moves:
         console.print(report.plan_table(plan))
 
     lines = report.remarks(plan)
-    if goal_message := missed_goal_text(planned):
+    if goal_message := missed_goal_text(snapshot_plan):
         lines.append(goal_message)
-    lines.append(summary_line(planned))
+    lines.append(summary_line(snapshot_plan))
     lines.append(f"Written: {', '.join(str(path) for path in paths)}")
     report.print_lines(console, lines)
 

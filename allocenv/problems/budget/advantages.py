@@ -30,15 +30,15 @@ def group_advantages(
         rewards: the reward of each rollout, [T]. NaN marks an unscored rollout, which is excluded from its group's
             mean.
         prompt_ids: the prompt of each rollout, [T].
-        scale: `group` or `batch` divides by the corresponding standard deviation; `none` does not scale (Dr. GRPO,
-            arXiv 2503.20783).
+        scale: the `scale_rewards` setting of TRL's `GRPOConfig`. `group` or `batch` divides by the corresponding
+            standard deviation; `none` does not scale (Dr. GRPO, arXiv 2503.20783).
         epsilon: a small constant added to the standard deviation to avoid division by zero.
 
     Raises:
         ValueError: `scale` is unknown.
     """
     if scale not in SCALINGS:
-        raise ValueError(f"Expected scale_rewards to be one of {', '.join(SCALINGS)}, got {scale!r}.")
+        raise ValueError(f"Expected scale (TRL's scale_rewards) to be one of {', '.join(SCALINGS)}, got {scale!r}.")
 
     distinct_ids, groups = group_by_prompt(prompt_ids)
     is_scored = ~np.isnan(rewards)

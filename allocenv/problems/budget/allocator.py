@@ -98,15 +98,7 @@ class Allocator:
         forget: float | None = None,
         n_prompts: int = 0,
     ) -> None:
-        for name, count in (("n_low", n_low), ("n_up", n_up), ("n_prompts", n_prompts)):
-            if type(count) is not int or count < 0:
-                raise ValueError(f"Expected {name}: a whole number of at least 0, got {count!r}.")
-        if n_low > n_up or n_up == 0:
-            raise ValueError(f"Expected n_low <= n_up and n_up >= 1, got {n_low} and {n_up}.")
-        if forget is not None and not 0 < forget <= 1:
-            raise ValueError(f"Expected 0 < forget <= 1, got {forget}.")
-        if forget is not None and estimator == "rasch":
-            raise ValueError("Expected forget only with the `beta` estimator: `rasch` does not discount.")
+        _validate_settings(n_low, n_up, n_prompts, estimator, forget)
 
         self.n_low = n_low
         self.n_up = n_up
@@ -482,6 +474,20 @@ class Allocator:
             self._expected_stats = expected_stats(self.value, belief, counts)
             self._unsummarised_allocation = None
         return self._expected_stats
+
+
+def _validate_settings(
+    n_low: int, n_up: int, n_prompts: int, estimator: str | EstimatorFactory, forget: float | None
+) -> None:
+    for name, count in (("n_low", n_low), ("n_up", n_up), ("n_prompts", n_prompts)):
+        if type(count) is not int or count < 0:
+            raise ValueError(f"Expected {name}: a whole number of at least 0, got {count!r}.")
+    if n_low > n_up or n_up == 0:
+        raise ValueError(f"Expected n_low <= n_up and n_up >= 1, got {n_low} and {n_up}.")
+    if forget is not None and not 0 < forget <= 1:
+        raise ValueError(f"Expected 0 < forget <= 1, got {forget}.")
+    if forget is not None and estimator == "rasch":
+        raise ValueError("Expected forget only with the `beta` estimator: `rasch` does not discount.")
 
 
 def _resolve_value(value: str | Value) -> Value:

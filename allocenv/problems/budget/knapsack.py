@@ -263,6 +263,7 @@ def _fill_from_heap(
     heap_prompts: IntArray,
 ) -> int:
     """The kernel of `_fill_greedily`. It takes plain arrays because calls with a NamedTuple are slower."""
+    # Build a heap of each prompt's next gain per rollout. A pair's gain is spread over its two rollouts.
     size = 0
     for prompt in range(counts.size):
         if counts[prompt] < up[prompt]:
@@ -274,6 +275,7 @@ def _fill_from_heap(
     heapify(heap_gains, heap_prompts, counts, size)
 
     while n_left > 0 and size > 0:
+        # Give the best prompt its next item: a pair, or a single rollout.
         best = heap_prompts[0]
         if is_paired[best] and counts[best] == 0:
             if n_left == 1:
@@ -286,6 +288,7 @@ def _fill_from_heap(
             counts[best] += 1
             n_left -= 1
 
+        # Update its entry in the heap.
         if counts[best] < up[best]:
             heap_gains[0] = next_gain(curves, best)
         else:  # the prompt leaves the heap

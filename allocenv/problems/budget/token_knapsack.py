@@ -105,6 +105,7 @@ def _fill_by_gain_per_token(
 
     `up`, `is_paired` and `is_worthless` are fields of the `Knapsack`. The heap's arrays, [M], are scratch space.
     """
+    # Build a heap of each prompt's next gain per token.
     size = 0
     for prompt in range(counts.size):
         if counts[prompt] < up[prompt] and not is_worthless[prompt]:
@@ -123,6 +124,7 @@ def _fill_by_gain_per_token(
         item_cost = 2.0 * costs[best] if is_pair else costs[best]
         item_fits = item_cost <= tokens_left
 
+        # Take the item if it fits. The first one that does not fit gives the fractional knapsack bound.
         if item_fits:
             tokens_left -= item_cost
             added_value += heap_gains[0] * item_cost
@@ -133,6 +135,7 @@ def _fill_by_gain_per_token(
             bound = added_value + heap_gains[0] * tokens_left
             all_items_fit = False
 
+        # Update the prompt's entry in the heap.
         if item_fits and counts[best] < up[best]:
             heap_gains[0] = next_gain(curves, best) / costs[best]
         else:  # the prompt leaves the heap

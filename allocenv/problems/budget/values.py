@@ -232,6 +232,7 @@ def _start_curves(shape: int, a: float, b: float, belief: Belief, counts: LongAr
                 out.success_term[prompt, k] = weight * beta / (alpha + beta) if shape == GRADIENT else 0.0
                 out.failure_term[prompt, k] = weight * alpha / (alpha + beta)
 
+        # These curves start at zero rollouts, so advance them to the current count.
         if shape != VARIANCE:
             for n_rollouts in range(count):
                 advance_curve(out, prompt, n_rollouts)

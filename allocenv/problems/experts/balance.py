@@ -49,17 +49,17 @@ def align_slots(current: IntArray, placement: IntArray, n_gpus: int) -> IntArray
 
     The GPU loads are unchanged, but fewer weights have to be copied.
     """
-    aligned = placement.copy()
+    aligned_placement = placement.copy()
     for slots in np.arange(len(current)).reshape(n_gpus, -1):
-        unplaced = placement[slots].tolist()
+        unplaced_experts = placement[slots].tolist()
         free_slots = []
 
         for slot, expert in zip(slots.tolist(), current[slots].tolist(), strict=True):
-            if expert in unplaced:
-                unplaced.remove(expert)
-                aligned[slot] = expert
+            if expert in unplaced_experts:
+                unplaced_experts.remove(expert)
+                aligned_placement[slot] = expert
             else:
                 free_slots.append(slot)
 
-        aligned[free_slots] = unplaced
-    return aligned
+        aligned_placement[free_slots] = unplaced_experts
+    return aligned_placement

@@ -14,12 +14,12 @@ def plot_gpu_loads(state: State, row: int, n_gpus: int, title: str) -> "Figure":
     from matplotlib.figure import Figure
 
     before = gpu_loads_for(state.loads[row], state.current[row], n_gpus)
-    planned = gpu_loads(state, row, n_gpus)
+    planned_loads = gpu_loads(state, row, n_gpus)
 
     figure = Figure(figsize=(7, 3), layout="constrained")
     axes = figure.subplots()
     axes.bar(range(n_gpus), before, color="0.8", label="before")
-    axes.bar(range(n_gpus), planned, width=0.4, label="as planned")
+    axes.bar(range(n_gpus), planned_loads, width=0.4, label="as planned")
     axes.set(title=title, xlabel="GPU", ylabel="load / mean")
     axes.legend(loc="lower right")
     return figure

@@ -198,6 +198,7 @@ def _eviction_run(
     extra_page_us = eviction_us(rules, 0, 2) - moves_us
 
     while end - begin < MAX_RUN_PAGES:
+        # The value of each neighbour; infinite if it is not adjacent on the device or may not be evicted.
         left_value = np.inf
         has_left = begin > 0 and address[begin - 1] == address[begin] - 1
         if has_left and _may_evict(requests, state, counts, row, begin - 1):
@@ -208,6 +209,7 @@ def _eviction_run(
         if has_right and _may_evict(requests, state, counts, row, end):
             right_value = _value_if_kept(counts, row, end, saved_per_use_us)
 
+        # Add the cheaper neighbour, unless it costs at least the run's mean per page.
         neighbour_value = min(left_value, right_value)
         if (extra_page_us + neighbour_value) * (end - begin) >= moves_us + lost_savings_us:
             break

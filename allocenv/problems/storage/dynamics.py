@@ -123,6 +123,7 @@ def act(
             if with_admission and params.reward == HINDSIGHT and not is_warmup:
                 out.rewards[row] = hindsight_reward(requests, rules, params, state, reuse, row, device)
 
+            # The request slot serves the next request; any other slot migrates a candidate page.
             if slot == REQUEST_SLOT:
                 _serve_requests(
                     requests,
@@ -149,6 +150,7 @@ def act(
             out.illegal[row] = True
             state.n_illegal[row] += 1
 
+        # The episode ends when it runs out of steps or of requests.
         progress.steps_left[row] -= 1
         if state.next_request[row] >= progress.end[row]:
             progress.steps_left[row] = 0
@@ -178,6 +180,7 @@ def _serve_requests(
     latency_before = state.latency[row]
     is_warmup = n_warmup != NO_WARMUP
 
+    # Decide how many requests to serve, and where their pages go.
     n_requests = 1
     target = device
     if is_warmup:
@@ -194,6 +197,7 @@ def _serve_requests(
     if with_admission and not is_warmup and target == 0:
         n_extra_evictions = prepare_evictions(requests, rules, state, reuse, row)
 
+    # Serve them.
     request = first_request
     while request < end_request:
         progress.remaining_slow_only_us[row] -= params.slow_only_us[request]
@@ -212,10 +216,12 @@ def _serve_requests(
     if with_admission and request < requests.first_page.size:
         record_accesses(requests, rules, state, reuse, row)
 
+    # Add their latency to the segment of the window in which they began.
     window_begin = progress.begin[row]
     segment = (first_request - window_begin) * N_SEGMENTS // (window_end - window_begin)
     progress.segment_latency[row, segment] += state.latency[row] - latency_before
 
+    # Refresh the migration candidates every `stride` requests.
     if with_migration:
         progress.candidate_age[row] += end_request - first_request
         if progress.candidate_age[row] >= params.stride or is_warmup:

@@ -218,8 +218,8 @@ def _is_disk(source: str, jobs: list[Measurement]) -> bool:
     if all(job.is_random for job in jobs):
         min_read_us = min(job.mean_us for job in jobs if not job.is_write)
         if min_read_us > MIN_POSITIONING_US:
-            measured = f"only random I/O, reads from {min_read_us:,.0f} us"
-            raise TooFewJobs(source, "jobs", measured, f"sequential reads {reason}")
+            jobs_summary = f"only random I/O, reads from {min_read_us:,.0f} us"
+            raise TooFewJobs(source, "jobs", jobs_summary, f"sequential reads {reason}")
         return False
 
     times = _fit_service_times(source, jobs, is_disk=True)

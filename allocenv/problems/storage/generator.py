@@ -157,6 +157,7 @@ def _choose_extents(
             if next_extent < n_extents and (not is_touched[next_extent] or n_untouched < n_left):
                 extent = next_extent
 
+        # Otherwise, take an untouched extent, a recently used one, or a popular one.
         if extent == NO_EXTENT:
             if request == 0 or u_new * n_left < n_untouched:
                 while is_touched[extents.first_touch_order[next_untouched]]:
@@ -170,6 +171,7 @@ def _choose_extents(
                 shift = int(targets.drift * n_extents * request / n_requests)
                 extent = touched_extents[(_zipf_rank(u_rank, n_touched, targets.zipf_power) + shift) % n_touched]
 
+        # Record the choice.
         if not is_touched[extent]:
             is_touched[extent] = True
             touched_extents[n_touched] = extent

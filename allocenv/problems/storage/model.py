@@ -121,12 +121,14 @@ def serve_cached(requests: Requests, rules: Rules, state: State, row: int, targe
     op = WRITE if requests.is_write[request] else READ
     _begin_request(requests, rules, state, row, request)
 
+    # Admit the request only if the cache can take its pages.
     is_admitted = (
         target == CACHE
         and next_target(rules.capacity, rules.max_write_rate, state.clock, state.pages_written, row, CACHE, n_pages)
         == CACHE
     )
 
+    # Serve the request itself.
     _record_access(state, row, first_page, n_pages, request)
     if op == READ:
         finish = access_in_place(requests, rules, state, row, first_page, n_pages, READ)
@@ -137,6 +139,7 @@ def serve_cached(requests: Requests, rules: Rules, state: State, row: int, targe
         if rules.write_through or not is_admitted:
             finish = max(finish, queue_request_io(requests, rules, state, row, BACKING, WRITE, first_page, n_pages))
 
+    # Bring the missing pages of an admitted request into the cache.
     move_us = 0.0
     n_missing = _count_missing(state.alloc.bin_of, row, first_page, n_pages, CACHE) if is_admitted else 0
     if n_missing > 0:
@@ -154,6 +157,7 @@ def serve_cached(requests: Requests, rules: Rules, state: State, row: int, targe
             max_backlog_us = rules.capacity[CACHE] * random_write_us(rules.timing, BACKING)
             finish = max(finish, state.free_at[row, BACKING] - max_backlog_us)
 
+    # A write updates or invalidates the cached copies.
     if op == WRITE:
         for page in range(first_page, first_page + n_pages):
             if is_admitted:
@@ -193,6 +197,7 @@ def serve_by_page(
     op = WRITE if requests.is_write[request] else READ
     _begin_request(requests, rules, state, row, request)
 
+    # Resolve each target to a device that may be written.
     for i in range(n_pages):
         source = bin_of[row, first_page + i]
         if targets[i] == STAY:
@@ -201,22 +206,24 @@ def serve_by_page(
         if needs_write and not may_write(max_write_rate, clock, pages_written, row, targets[i], n_pages):
             targets[i] = next_target(capacity, max_write_rate, clock, pages_written, row, targets[i] + 1, n_pages)
 
+    # Update the LRU order, putting the victims first in line for eviction.
     _record_access(state, row, first_page, n_pages, request)
     for i in range(n_victims - 1, -1, -1):
         touch_last(state.alloc, row, victims[i])
 
+    # Serve the request itself.
     if op == WRITE:
         finish = write_to_targets(requests, rules, state, row, targets, first_page, n_pages)
     else:
         finish = access_in_place(requests, rules, state, row, first_page, n_pages, op)
 
-    # The slowest device comes first, because pages that move down free room on the faster devices.
+    # Move the pages. The slowest device comes first, because pages that move down free room on the faster devices.
     move_us = 0.0
     eviction_us = 0.0
     for device in range(capacity.size - 1, -1, -1):
         n_missing = 0
         for i in range(n_pages):
-            n_missing += targets[i] == device and bin_of[row, first_page + i] != device
+            n_missing += (targets[i] == device) and (bin_of[row, first_page + i] != device)
 
         if n_missing > 0:
             eviction_us += make_room(requests, rules, state, row, device, n_missing, finish)

@@ -112,10 +112,10 @@ def refresh_observation(requests: Requests, rules: Rules, params: EpisodeParams,
 
 def check_observation(requests: Requests, rules: Rules, params: EpisodeParams, episode: Episode, row: int) -> None:
     """Raise ValueError if the row's stored observation differs from a fresh one."""
-    stored = [array[row].copy() for array in episode.obs]
+    stored_arrays = [array[row].copy() for array in episode.obs]
     refresh_observation(requests, rules, params, episode, row)
 
-    for name, before, after in zip(ObservationBuffers._fields, stored, episode.obs, strict=True):
+    for name, before, after in zip(ObservationBuffers._fields, stored_arrays, episode.obs, strict=True):
         if not np.array_equal(before, after[row]):
             raise ValueError(f"Row {row}: the stored observation `{name}` differs from a fresh one.")
 

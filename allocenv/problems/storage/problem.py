@@ -242,8 +242,8 @@ class Storage(Problem[Episode, Window]):
         return instance_set(name, lambda: self.windows.traces, self.episode, self.warm)
 
     def snapshot(self, instance: Window, state: Episode, row: int) -> Window:
-        saved = {name: array[row].copy() for name, array in named_arrays(state)}
-        return replace(instance, saved=saved)
+        saved_arrays = {name: array[row].copy() for name, array in named_arrays(state)}
+        return replace(instance, saved=saved_arrays)
 
     def resample_future(self, instance: Window, rng: np.random.Generator) -> Window:
         return shuffle_second_half(instance, rng)
@@ -299,11 +299,11 @@ class Storage(Problem[Episode, Window]):
     def observe(self, state: Episode, out: Observation, lo: int, hi: int) -> None:
         # The step has already written the observation into the first fields of `state.obs`.
         all_rows = hi - lo == len(out.slots) == len(state.obs.slots)
-        for array, stored in zip(out, state.obs, strict=False):
+        for array, stored_array in zip(out, state.obs, strict=False):
             if all_rows:
-                array[...] = stored  # twice as fast as slices
+                array[...] = stored_array  # twice as fast as slices
             else:
-                array[lo:hi] = stored[lo:hi]
+                array[lo:hi] = stored_array[lo:hi]
 
     def placement_mask(self, state: Episode, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
         _copy_chosen_slots(state.obs.legal, slots, out, lo, hi)

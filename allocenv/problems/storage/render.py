@@ -56,11 +56,11 @@ def _headline(system: System, trace_name: str, episode: Episode, row: int) -> st
     end = episode.progress.end[row]
     n_served = int(state.n_served[row])
     mean_us = state.latency[row] / max(n_served, 1)
-    normalised = state.latency[row] / (state.fast_only_latency[row] or 1.0)
+    normalised_latency = state.latency[row] / (state.fast_only_latency[row] or 1.0)
 
     return (
         f"{trace_name}, requests {begin} to {end}, {system.label}\n"
-        f"{n_served} of {end - begin} requests, {mean_us:.1f} us each = {normalised:.2f} x Fast-Only; "
+        f"{n_served} of {end - begin} requests, {mean_us:.1f} us each = {normalised_latency:.2f} x Fast-Only; "
         f"{state.n_promoted[row]} pages up, {state.n_demoted[row]} down, {state.n_migrated[row]} in the background"
     )
 

@@ -115,6 +115,7 @@ def record_accesses(requests: Requests, rules: Rules, state: State, counts: Reus
             else:
                 late_uses[row, old_class] += credit
 
+        # Count this access. Halving the counts of a full class gives recent accesses more weight.
         access_class[row, page] = new_class
         accesses[row, new_class] += 1.0
         if accesses[row, new_class] > MAX_ACCESSES:

@@ -228,31 +228,34 @@ def _build_classes(source: str, vms: Sequence[VM], pm_index: Mapping[str, int]) 
     class_of = [class_index.setdefault(vm.may_run_on, len(class_index)) for vm in vms]
 
     allowed = np.ones((len(class_index), len(pm_index)), np.bool_)
-    for permitted, vm_class in class_index.items():
-        if permitted is None:
+    for permitted_ids, vm_class in class_index.items():
+        if permitted_ids is None:
             continue
-        unknown = permitted - pm_index.keys()
-        if unknown:
-            raise ClusterError(source, "permitted hosts", min(unknown), "the id of a PM of the cluster")
+        unknown_ids = permitted_ids - pm_index.keys()
+        if unknown_ids:
+            raise ClusterError(source, "permitted hosts", min(unknown_ids), "the id of a PM of the cluster")
         allowed[vm_class] = False
-        allowed[vm_class, [pm_index[pm_id] for pm_id in permitted]] = True
+        allowed[vm_class, [pm_index[pm_id] for pm_id in permitted_ids]] = True
 
     return np.array(class_of, np.int32), allowed
+
+
+def _validate_group(source: str, label: str, group: Group, vm_index: Mapping[str, int]) -> None:
+    if group.scope not in ("host", "rack"):
+        raise ClusterError(source, f"{label}: scope", group.scope, "'host' or 'rack'")
+    if not 1 <= group.limit <= INT_MAX:
+        raise ClusterError(source, f"{label}: limit", group.limit, f"from 1 to {INT_MAX}")
+    for vm_id in group.members:
+        if vm_id not in vm_index:
+            raise ClusterError(source, f"{label}: member", vm_id, "the id of a VM")
 
 
 def _build_memberships(source: str, groups: Sequence[Group], vm_index: Mapping[str, int]) -> IntArray:
     """Return `Cluster.group_of`."""
     memberships: list[list[int]] = [[] for _ in vm_index]
     for i, group in enumerate(groups):
-        label = f"group {group.id or i}"
-        if group.scope not in ("host", "rack"):
-            raise ClusterError(source, f"{label}: scope", group.scope, "'host' or 'rack'")
-        if not 1 <= group.limit <= INT_MAX:
-            raise ClusterError(source, f"{label}: limit", group.limit, f"from 1 to {INT_MAX}")
-
+        _validate_group(source, f"group {group.id or i}", group, vm_index)
         for vm_id in dict.fromkeys(group.members):
-            if vm_id not in vm_index:
-                raise ClusterError(source, f"{label}: member", vm_id, "the id of a VM")
             memberships[vm_index[vm_id]].append(i)
 
     groups_per_vm = max(map(len, memberships), default=0)

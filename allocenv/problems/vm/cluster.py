@@ -72,7 +72,7 @@ class Group:
 
 @dataclass(frozen=True)
 class Waiting:
-    """A pending VM or pod, which is not running on any machine yet."""
+    """A VM that is not running on any machine yet, such as a pending Kubernetes pod."""
 
     vm: VM  # its `pm` is ""
     priority: int = 0

@@ -292,12 +292,14 @@ def _place_arrivals(
             continue
         n_failures = 0
 
+        # Pick one of the equally good places at random.
         choice = int(tie_breakers[i] * n_candidates)
         pm = candidates[choice, 0]
         variant = candidates[choice, 1]
         places[i, 0] = pm
         places[i, 1] = variant
 
+        # Take the VM's demand out of the free capacity.
         for resource in range(free.shape[1]):
             free[pm, resource] -= demand[shape, variant, resource]
         for cell in range(machines.cpu_rows.size):
@@ -319,12 +321,14 @@ def _list_best_fits(machines: _Machines, demand: IntArray, shape: int, n_variant
             if not has_room_in(machines.free, demand, pm, shape, UNPLACED, variant):
                 continue
 
+            # Count the free cores of the cells that this variant uses.
             free_cores = 0
             for cell in range(machines.cpu_rows.size):
                 resource = machines.cpu_rows[cell]
                 if demand[shape, variant, resource] > 0:
                     free_cores += machines.free[pm, resource]
 
+            # A tighter fit restarts the list, and an equally tight one joins it.
             if n_candidates == 0 or free_cores < min_free_cores:
                 n_candidates = 0
                 min_free_cores = free_cores

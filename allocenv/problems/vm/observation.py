@@ -411,6 +411,7 @@ def placement_features(
             continue
         _refresh_cache(rules, scale, state, cache, row)
 
+        # The gain of leaving the source is the same for every target.
         shape = alloc.shape_of[row, vm]
         source = alloc.bin_of[row, vm]
         source_variant = alloc.variant_of[row, vm]
@@ -422,6 +423,7 @@ def placement_features(
                 if not is_legal(state, row, vm, pm, variant):
                     continue
 
+                # The gain of the whole move
                 leaving = source_variant if pm == source else NO_VARIANT
                 value_after = machine_value(rules, state, row, pm, shape, leaving, variant)
                 if pm == source:
@@ -501,6 +503,7 @@ def _distance_to_chunk(scale: Scale, state: State, row: int, pm: int, cell: int,
     chunk = scale.chunk
     resource = scale.resource + cell * scale.stride
 
+    # The free capacity beyond the last whole chunk
     remainder = max(_free(alloc, row, resource, pm), 0) % chunk
     if departed_vm != NO_ITEM:
         remainder += _demand(alloc, row, departed_vm, resource) % chunk
@@ -524,6 +527,7 @@ def _distance_to_chunk(scale: Scale, state: State, row: int, pm: int, cell: int,
                     next_vm = vm
             vm = alloc.next_held[row, vm]
 
+        # Let that VM leave, and check whether the chunk is complete.
         if next_vm == NO_ITEM:
             break
         remainder += next_size

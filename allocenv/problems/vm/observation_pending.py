@@ -400,6 +400,7 @@ def _count_targets(state: State, cache: PendingCache, row: int, vm: int) -> None
                 continue
             cache.n_targets[row, vm] += 1
 
+            # The fit is the mean scaled capacity that would be left free.
             total_free = 0.0
             n_resources = 0
             for resource in range(cache.scale.shape[1]):

@@ -49,7 +49,11 @@ def build_with_waiting(
 
 
 def add_placeholders(
-    pms: Sequence[PM], vms: Sequence[VM], waiting: Sequence[Waiting], weight_of: Mapping[int, int], max_waiting: int
+    pms: Sequence[PM],
+    vms: Sequence[VM],
+    waiting: Sequence[Waiting],
+    priority_weights: Mapping[int, int],
+    max_waiting: int,
 ) -> tuple[list[PM], list[VM]]:
     """Return the machines followed by a placeholder for each waiting VM, and the VMs followed by the waiting ones.
 
@@ -57,12 +61,12 @@ def add_placeholders(
         pms: the real machines.
         vms: the running VMs.
         waiting: the VMs to place.
-        weight_of: the weight of each priority in the objective.
-        max_waiting: an upper bound on `len(waiting)`. Clusters with equal `max_waiting` and `weight_of` have the
+        priority_weights: the weight of each priority in the objective.
+        max_waiting: an upper bound on `len(waiting)`. Clusters with equal `max_waiting` and `priority_weights` have the
             same resources.
     """
     chunk = max_waiting + 1
-    resource_of = {priority: placeholder_resource(weight, chunk) for priority, weight in weight_of.items()}
+    resource_of = {priority: placeholder_resource(weight, chunk) for priority, weight in priority_weights.items()}
     less_than_a_chunk = dict.fromkeys(resource_of.values(), chunk - 1)
     real_pm_ids = frozenset(pm.id for pm in pms)
 
@@ -135,9 +139,9 @@ def _priority_weights(waiting: Sequence[Waiting]) -> dict[int, int]:
     """Return the weight of each priority: more than the combined weight of all lower-priority VMs."""
     counts = Counter(entry.priority for entry in waiting)
 
-    weight_of = {}
+    priority_weights = {}
     total_below = 0
     for priority in sorted(counts):
-        weight_of[priority] = min(total_below + 1, MAX_PRIORITY_WEIGHT)
-        total_below += counts[priority] * weight_of[priority]
-    return weight_of
+        priority_weights[priority] = min(total_below + 1, MAX_PRIORITY_WEIGHT)
+        total_below += counts[priority] * priority_weights[priority]
+    return priority_weights

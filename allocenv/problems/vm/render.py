@@ -77,9 +77,9 @@ def render_figure(view: FragmentationView) -> "Figure":
     top_margins = {"left": 0.01, "right": 0.99, "bottom": 0.0, "top": 0.89, "wspace": 0.05}
     before_axes, after_axes = top.subplots(1, 2, gridspec_kw=top_margins)
     order = np.argsort(-view.remainders(view.before).sum(axis=0), kind="stable")
-    changed = (view.before != view.after).any(axis=0)
-    _draw_machines(before_axes, view, view.before, order, np.zeros_like(changed), "before")
-    _draw_machines(after_axes, view, view.after, order, changed, "after (outlined: machines that changed)")
+    has_changed = (view.before != view.after).any(axis=0)
+    _draw_machines(before_axes, view, view.before, order, np.zeros_like(has_changed), "before")
+    _draw_machines(after_axes, view, view.after, order, has_changed, "after (outlined: machines that changed)")
 
     bottom_margins = {"left": 0.065, "right": 0.99, "bottom": 0.24, "top": 0.86, "wspace": 0.02}
     histogram_axes, legend_axes = bottom.subplots(1, 2, width_ratios=(2.2, 1), gridspec_kw=bottom_margins)

@@ -21,9 +21,9 @@ def prepare_for_objective(snapshot: Cluster, objective: str) -> Cluster:
 
     For `pending`, it has placeholders for the waiting VMs. For `empty`, VMs may leave inactive machines.
     """
-    parsed = Objective.parse(objective)
+    parsed_objective = Objective.parse(objective)
 
-    if parsed.pending and snapshot.with_placeholders is not None:
+    if parsed_objective.pending and snapshot.with_placeholders is not None:
         return replace(
             snapshot.with_placeholders,
             preferences=snapshot.preferences,
@@ -36,7 +36,7 @@ def prepare_for_objective(snapshot: Cluster, objective: str) -> Cluster:
             spreads=snapshot.spreads,
             tightened=snapshot.tightened,
         )
-    if parsed.empty and not parsed.terms:
+    if parsed_objective.empty and not parsed_objective.terms:
         return close_machines(snapshot)
     return snapshot
 
@@ -112,13 +112,13 @@ def request_room(snapshot: Cluster, sizes: Sequence[str]) -> Cluster:
 def _parse_size(cluster: Cluster, size: str) -> tuple[ChunkTerm, ...]:
     """Parse a VM's size, which is written like an objective without weights and with each resource at most once."""
     try:
-        parsed = Objective.parse(size)
+        parsed_objective = Objective.parse(size)
     except ValueError:
-        parsed = Objective(())
+        parsed_objective = Objective(())
 
-    terms = parsed.terms
+    terms = parsed_objective.terms
     resources = {term.resource for term in terms}
-    is_plain_sum = parsed == Objective(terms) and all(term.weight == 1 for term in terms)
+    is_plain_sum = parsed_objective == Objective(terms) and all(term.weight == 1 for term in terms)
     if not terms or not is_plain_sum or len(resources) < len(terms):
         raise ValueError(f"--room: expected the size of a VM such as cpu:64+memory:256, got {one_line(size)!r}.")
 
@@ -132,26 +132,26 @@ def _parse_size(cluster: Cluster, size: str) -> tuple[ChunkTerm, ...]:
 def _vm_of_size(cluster: Cluster, size: str) -> VM:
     """Return a VM of the size. It may run on the machines that could hold it if they were empty."""
     terms = _parse_size(cluster, size)
-    requested = {term.resource: term.chunk * UNITS.get(term.resource, 1) for term in terms}
+    requested_amounts = {term.resource: term.chunk * UNITS.get(term.resource, 1) for term in terms}
 
     demand = {}
     for resource in cluster.cell_resources + cluster.host_resources:
         ordinary_name, step = in_mib(resource, 1)
         default = 1 if resource == "pods" else 0
-        demand[resource] = requested.get(ordinary_name, default) / step
+        demand[resource] = requested_amounts.get(ordinary_name, default) / step
     per_host = {resource: ceil(demand[resource]) for resource in cluster.host_resources}
 
     # With overcommit a core may serve several VMs, but no single VM may exceed the host's physical cores.
     max_cpu = np.array([cluster.largest_vm.get(pm_id, INT_MAX) for pm_id in cluster.pm_ids])
     host_capacity = cluster.capacity[cluster.n_cell_rows :]
-    is_candidate = cluster.active & (max_cpu >= requested.get("cpu", 1))
+    is_candidate = cluster.active & (max_cpu >= requested_amounts.get("cpu", 1))
     is_candidate &= (host_capacity >= np.array(list(per_host.values()))[:, None]).all(axis=0)
 
     min_cells = max(term.nodes for term in terms)
     n_cells, per_cell, fits = _split_over_cells(cluster, demand, min_cells, is_candidate)
 
     noun = "pod" if "pods" in cluster.host_resources else "VM"
-    amounts = ", ".join(amount_text(resource, amount) for resource, amount in requested.items())
+    amounts = ", ".join(amount_text(resource, amount) for resource, amount in requested_amounts.items())
     return VM(
         id=f"a {noun} of {amounts}",
         pm="",
@@ -200,7 +200,7 @@ def _append_vms(cluster: Cluster, vms: Sequence[VM]) -> Cluster:
         demands.append(per_cell + per_host)
 
     anywhere = np.ones(cluster.n_pms, np.bool_)  # a new class 0, which `_move_to_placeholders` needs to be unused
-    permitted = [np.isin(cluster.pm_ids, list(vm.may_run_on or ())) for vm in vms]
+    permitted_masks = [np.isin(cluster.pm_ids, list(vm.may_run_on or ())) for vm in vms]
 
     return replace(
         cluster,
@@ -213,7 +213,7 @@ def _append_vms(cluster: Cluster, vms: Sequence[VM]) -> Cluster:
         variant_of=np.append(cluster.variant_of, np.zeros(n_new, np.int32)),
         movable=np.append(cluster.movable, np.ones(n_new, np.bool_)),
         cost=np.append(cluster.cost, np.zeros(n_new, np.float32)),
-        allowed=np.vstack([anywhere, cluster.allowed, *permitted]),
+        allowed=np.vstack([anywhere, cluster.allowed, *permitted_masks]),
         class_of=np.append(cluster.class_of + 1, new_classes).astype(np.int32),
         group_of=np.vstack([cluster.group_of, no_groups]),
         waiting=(),

@@ -10,12 +10,12 @@ def resolve_machine_names(names: Iterable[str], machines: Collection[str]) -> li
 
     A name that matches no machine, or several, is returned unchanged.
     """
-    resolved = []
+    resolved_names = []
     for name in names:
         matches = [machine for machine in machines if machine.startswith(f"{name}.") or name.startswith(f"{machine}.")]
         is_alias = len(matches) == 1 and name not in machines
-        resolved.append(matches[0] if is_alias else name)
-    return list(dict.fromkeys(resolved))
+        resolved_names.append(matches[0] if is_alias else name)
+    return list(dict.fromkeys(resolved_names))
 
 
 def cells_text(cells: Sequence[int]) -> str:
@@ -37,7 +37,7 @@ def count_of(count: int, noun: str) -> str:
 
 def short_list(names: Sequence[str], max_names: int = 5) -> str:
     """Return the first names and the number of the others: `a, b, c and 4 more`."""
-    listed = ", ".join(names[:max_names])
+    name_list = ", ".join(names[:max_names])
     if len(names) <= max_names:
-        return listed
-    return f"{listed} and {len(names) - max_names} more"
+        return name_list
+    return f"{name_list} and {len(names) - max_names} more"

@@ -65,9 +65,9 @@ def place_incrementally(
     if imbalance(loads, placement, n_gpus) > before + TOLERANCE:
         placement = _search_nodes(loads, current, deployment, max_copies, target_imbalance, repair=False)
 
-    repaired = len(duplicate_slots(placement, n_gpus)) < len(duplicate_slots(current, n_gpus))
+    has_fewer_duplicates = len(duplicate_slots(placement, n_gpus)) < len(duplicate_slots(current, n_gpus))
     gain = before - imbalance(loads, placement, n_gpus)
-    if repaired or gain > min(MIN_GAIN, target_imbalance - 1):
+    if has_fewer_duplicates or gain > min(MIN_GAIN, target_imbalance - 1):
         return placement
     return current
 
@@ -85,14 +85,14 @@ def from_scratch_if_better(
     Also returns None if the gain is too small. Experts that stay on their GPU keep their slot in `current`.
     """
     n_gpus = deployment.gpus
-    achieved = imbalance(loads, placement, n_gpus)
-    if achieved <= max(target_imbalance, 1 + tolerance):
+    achieved_imbalance = imbalance(loads, placement, n_gpus)
+    if achieved_imbalance <= max(target_imbalance, 1 + tolerance):
         return None
-    if achieved <= imbalance(loads, eplb(loads, *deployment), n_gpus) + tolerance:
+    if achieved_imbalance <= imbalance(loads, eplb(loads, *deployment), n_gpus) + tolerance:
         return None
 
     from_scratch = place_from_scratch(loads, deployment, target_imbalance)
-    if imbalance(loads, from_scratch, n_gpus) < achieved - MIN_GAIN:
+    if imbalance(loads, from_scratch, n_gpus) < achieved_imbalance - MIN_GAIN:
         return align_slots(current, from_scratch, n_gpus)
     return None
 

@@ -150,6 +150,7 @@ def _best_move(state: SearchState, max_copies: int) -> tuple[int, int]:
     n_gpus = len(state.gpu_loads)
     slots_per_gpu = n_slots // n_gpus
 
+    # Sum the penalty, and find the hottest GPU.
     penalty = 0.0
     hottest = 0
     for gpu in range(n_gpus):
@@ -157,6 +158,7 @@ def _best_move(state: SearchState, max_copies: int) -> tuple[int, int]:
         if state.gpu_loads[gpu] > state.gpu_loads[hottest]:
             hottest = gpu
 
+    # Count the slots that already differ from the current placement; each costs one copy.
     n_changed = 0
     for slot in range(n_slots):
         n_changed += state.placement[slot] != state.current[slot]
@@ -171,6 +173,7 @@ def _best_move(state: SearchState, max_copies: int) -> tuple[int, int]:
             if state.replicas_per_gpu[expert, state.gpu_of[target]] > 0:
                 continue
 
+            # An expert's only replica must move to the source slot. Skip moves that need too many copies.
             displaced = state.placement[target]
             is_exchange = state.n_replicas[displaced] == 1
             n_changed_after = n_changed + (expert != state.current[target]) - (displaced != state.current[target])
@@ -184,6 +187,7 @@ def _best_move(state: SearchState, max_copies: int) -> tuple[int, int]:
             else:
                 new_penalty = _penalty_after_replacement(state, source, target, penalty)
 
+            # Keep the best move; near ties go to the earlier one.
             if new_penalty < best_penalty * (1.0 - TIE_TOLERANCE):
                 best_penalty = new_penalty
                 best_source = source

@@ -132,7 +132,7 @@ def advise(trace: Trace, system: System, stack: Stack) -> Advice:
     best = _choose_setting(stack, candidates, mean_latencies)
 
     with_and_without_cache = zip(latencies_by_half[best or stack.default], latencies_by_half[None], strict=True)
-    halves = tuple((cached.usual, uncached.usual) for cached, uncached in with_and_without_cache)
+    halves = tuple((with_cache.usual, without_cache.usual) for with_cache, without_cache in with_and_without_cache)
     return Advice(
         stack=stack,
         setting=best,

@@ -249,7 +249,9 @@ def _headline(advice: Advice) -> str:
 
 def _halves_disagree(advice: Advice) -> bool:
     """Return whether the cache helps in one half of the trace but not in the other."""
-    first_helps, second_helps = (cached / off < 1 - TIE_TOLERANCE for cached, off in advice.halves)
+    first_helps, second_helps = (
+        with_cache / without_cache < 1 - TIE_TOLERANCE for with_cache, without_cache in advice.halves
+    )
     return first_helps != second_helps
 
 

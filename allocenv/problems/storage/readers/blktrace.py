@@ -79,6 +79,12 @@ def read_blktrace(path: str, limit: int | None, errors: ErrorLog) -> FileContent
     return FileContent(requests, UNITS, n_non_requests)
 
 
+def _next_possible_event(data: bytes, start: int, magic: bytes) -> int:
+    """Return the position of the next magic number after `start`, or of the last bytes, which may begin one."""
+    next_magic = data.find(magic, start + 1)
+    return next_magic if next_magic >= 0 else len(data) - MAGIC_BYTES + 1
+
+
 def _read_events(path: str, errors: ErrorLog) -> Iterator[Event]:
     """Yield the events in file order. Corrupt data is skipped up to the next magic number and counts as one error."""
     magic = read_head(path, MAGIC_BYTES)
@@ -100,14 +106,11 @@ def _read_events(path: str, errors: ErrorLog) -> Iterator[Event]:
                     actual_magic = data[start : start + MAGIC_BYTES]
                     errors.report(InputError(path, f"record {n_events + 1}, magic", actual_magic, f"{MAGIC:#x}"))
                 in_corrupt_data = True
-
-                # The last bytes of the block may be the beginning of a magic number.
-                next_magic = data.find(magic, start + 1)
-                start = next_magic if next_magic >= 0 else len(data) - MAGIC_BYTES + 1
+                start = _next_possible_event(data, start, magic)
                 continue
 
             end = start + layout.size + event.payload_bytes
-            if end > len(data):
+            if end > len(data):  # the payload continues in the next block
                 break
 
             yield event

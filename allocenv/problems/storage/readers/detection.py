@@ -16,6 +16,8 @@ from allocenv.utils.errors import InputError
 IOLOG_HEADERS = {"fio version 2 iolog": "fio_iolog2", "fio version 3 iolog": "fio_iolog3"}
 OPERATION_COLUMN = 3  # in both MSR and SPC
 MIN_BLKPARSE_WORDS = 6
+MAX_DECREASE_FRACTION = 0.25  # how often a time column may step backwards, as requests can be logged out of order
+MAX_QUOTED_BYTES = 40  # how much of an unrecognised file the error message shows
 
 
 def detect_format(path: str) -> str:
@@ -38,8 +40,7 @@ def detect_format(path: str) -> str:
         "an MSR Cambridge, blkparse, blktrace, fio, libCacheSim or SPC trace; otherwise name its layout "
         f"(--format {'|'.join(LAYOUT_NAMES)}), or describe it with --columns (see --help)"
     )
-    is_text = b"\0" not in head
-    if is_text:
+    if _is_text(head):
         if text_format := detect_layout(path) or _detect_text_format(head.decode("utf-8-sig", "replace")):
             return text_format
 
@@ -53,7 +54,11 @@ def detect_format(path: str) -> str:
             )
 
     first_line = head.partition(b"\n")[0]
-    raise InputError(path, "content", first_line[:40], expected)
+    raise InputError(path, "content", first_line[:MAX_QUOTED_BYTES], expected)
+
+
+def _is_text(head: bytes) -> bool:
+    return b"\0" not in head
 
 
 def _detect_binary_format(name: str, head: bytes) -> str | None:
@@ -63,7 +68,7 @@ def _detect_binary_format(name: str, head: bytes) -> str | None:
         return "u32le"
 
     has_vscsi_suffix = ".vscsi" in name
-    if not has_vscsi_suffix and b"\0" not in head:
+    if not has_vscsi_suffix and _is_text(head):
         return None
 
     if detect_byte_order(head):
@@ -92,7 +97,8 @@ def _detect_text_format(text: str) -> str | None:
         return _detect_from_requests(lines)
 
     names = _comma_separated_fields(first_line)
-    if len(names) > 1 and names != [name.lower() for name in MSR.names]:
+    is_msr_header = names == [name.lower() for name in MSR.names]
+    if len(names) > 1 and not is_msr_header:
         return None  # the header describes the columns better than their content does
     return _detect_from_requests(lines[1:])
 
@@ -101,20 +107,34 @@ def _detect_from_requests(lines: list[str]) -> str | None:
     """Return the format that the first recognisable line suggests. Earlier lines may be damaged."""
     for line in lines:
         fields = _comma_separated_fields(line)
-        operation_columns = [index for index, field in enumerate(fields) if field in OPERATION_WORDS]
-
-        if operation_columns and operation_columns[0] == OPERATION_COLUMN:
-            has_host_name = not fields[1].isdigit()
-            if has_host_name and len(fields) in (len(MSR.roles) - 1, len(MSR.roles)):
-                return "msr" if _holds_sizes_in_bytes(lines, MSR.roles.index("size")) else None
-            if len(fields) >= len(SPC.roles):
-                return "spc" if _is_plausible_spc(lines) else None
-
-        words = line.split()
-        starts_with_device = words[0].count(",") == 1 and words[0].replace(",", "").isdigit()  # such as `8,0`
-        if starts_with_device and len(words) >= MIN_BLKPARSE_WORDS:
+        if _looks_like_msr(fields):
+            return "msr" if _holds_sizes_in_bytes(lines, MSR.roles.index("size")) else None
+        if _looks_like_spc(fields):
+            return "spc" if _is_plausible_spc(lines) else None
+        if _looks_like_blkparse(line.split()):
             return "blkparse"
     return None
+
+
+def _looks_like_msr(fields: list[str]) -> bool:
+    if _operation_column(fields) != OPERATION_COLUMN:
+        return False
+    has_host_name = not fields[1].isdigit()
+    return has_host_name and len(fields) in (len(MSR.roles) - 1, len(MSR.roles))  # the last column is optional
+
+
+def _looks_like_spc(fields: list[str]) -> bool:
+    return _operation_column(fields) == OPERATION_COLUMN and len(fields) >= len(SPC.roles)
+
+
+def _looks_like_blkparse(words: list[str]) -> bool:
+    starts_with_device = words[0].count(",") == 1 and words[0].replace(",", "").isdigit()  # such as `8,0`
+    return starts_with_device and len(words) >= MIN_BLKPARSE_WORDS
+
+
+def _operation_column(fields: list[str]) -> int | None:
+    """Return the index of the first field that names an operation, such as `read`."""
+    return next((index for index, field in enumerate(fields) if field in OPERATION_WORDS), None)
 
 
 def _comma_separated_fields(line: str) -> list[str]:
@@ -137,6 +157,6 @@ def _is_plausible_spc(lines: list[str]) -> bool:
 
     n_decreases = sum(later < earlier for earlier, later in pairwise(times))
     is_constant = len(times) > 2 and len(set(times)) == 1
-    looks_like_clock = n_decreases <= len(times) / 4 and not is_constant
+    looks_like_clock = n_decreases <= MAX_DECREASE_FRACTION * len(times) and not is_constant
     offsets_in_bytes = len(set(offsets)) > 2 and all(offset % SECTOR_BYTES == 0 for offset in offsets)
     return looks_like_clock and not offsets_in_bytes and _holds_sizes_in_bytes(lines, SPC.roles.index("size"))

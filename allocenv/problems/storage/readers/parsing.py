@@ -156,6 +156,7 @@ def _parse_line(
         operations,
     ) = line_format
 
+    # Skip empty lines and comments.
     begin, end, _ = _next_field(text, position, separator)
     if text[begin] == NEWLINE:
         return EMPTY_LINE, 0, begin, end
@@ -167,6 +168,7 @@ def _parse_line(
     has_more_fields = True
 
     for column in range(len(column_types)):
+        # Find the column's field. The line may end early if the remaining columns are optional.
         begin, end, position = _next_field(text, position, separator)
         if not has_more_fields or (separator == SPACE and begin == end):
             status = MISSING_FIELD if column < n_required else OK
@@ -183,6 +185,7 @@ def _parse_line(
                 n_extra_words -= 1
             continue
 
+        # Parse the field according to its type, and store the value.
         if column_type == NUMBER:
             value, status = parse_number(text, begin, end, decimal_shifts[column])
         elif column_type == OPERATION:
@@ -291,6 +294,7 @@ def parse_number(text: Array, begin: int, end: int, scale: int) -> tuple[int, in
     has_digits = False
     after_point = False
 
+    # Read the digits, the decimal point and the exponent.
     for position in range(begin + is_negative, end):
         character = text[position]
         if _is_digit(character):
@@ -304,7 +308,7 @@ def parse_number(text: Array, begin: int, end: int, scale: int) -> tuple[int, in
             shift -= after_point
         elif not after_point and character in (POINT, COMMA):
             after_point = True
-        elif has_digits and character | LOWER_CASE_BIT == LETTER_E:
+        elif has_digits and (character | LOWER_CASE_BIT) == LETTER_E:
             exponent, status = _parse_exponent(text, position + 1, end)
             if status != OK:
                 return value, status
@@ -316,6 +320,7 @@ def parse_number(text: Array, begin: int, end: int, scale: int) -> tuple[int, in
     if not has_digits:
         return value, NOT_A_NUMBER
 
+    # Apply the remaining power of 10. At most one of these loops runs.
     for _ in range(-shift):
         value //= 10
     for _ in range(shift):
@@ -346,6 +351,7 @@ def parse_date(text: Array, begin: int, end: int, date_type: int, parts: LongArr
     """Parse a date and time. Return the nanoseconds since 1970, and the status. `parts` is scratch space."""
     last_part, position = _split_date(text, begin, end, parts)
 
+    # Convert a 12-hour time to 24 hours.
     while position < end and text[position] == SPACE:
         position += 1
     if position < end:
@@ -360,6 +366,7 @@ def parse_date(text: Array, begin: int, end: int, date_type: int, parts: LongArr
     else:
         month, day, year = parts[:3]
 
+    # Reject implausible values. Nanoseconds since 1970 overflow 64 bits in the year 2262.
     is_date = 1970 <= year < 2200 and 1 <= month <= 12 and 1 <= day <= 31
     is_time = last_part >= MINUTE and parts[HOUR] < 24 and parts[MINUTE] < 60
     if not (is_date and is_time):
@@ -392,6 +399,7 @@ def _split_date(text: Array, position: int, end: int, parts: LongArray) -> tuple
             n_digits = 0
         position += 1
 
+    # Pad the fraction of a second with zeros.
     if part == NANOSECOND:
         for _ in range(NANOSECOND_DIGITS - n_digits):
             parts[NANOSECOND] *= 10

@@ -35,17 +35,21 @@ def read_sample(path: str, numeric_columns: Sequence[int] = (), header_lines: in
     """
     lines = read_first_lines(path)
     for start, line in enumerate(lines[header_lines:], header_lines):
-        fields = split_fields(line)
-        if numeric_columns:
-            fields = [field for index, field in enumerate(fields) if index in numeric_columns]
-
-        has_number = any(not math.isnan(parse_float(field)) for field in fields)
-        if has_number and not line.startswith("#"):
+        if _looks_like_request(line, numeric_columns):
             sample_lines = lines[start : start + SAMPLE_LINES]
             rows = [split_fields(text) for text in sample_lines if text.strip() and not text.startswith("#")]
             return LineSample(_find_separator(line), start, rows)
 
     return LineSample(_find_separator(lines[0]), header_lines=0, rows=[])
+
+
+def _looks_like_request(line: str, numeric_columns: Sequence[int]) -> bool:
+    fields = split_fields(line)
+    if numeric_columns:
+        fields = [field for index, field in enumerate(fields) if index in numeric_columns]
+
+    has_number = any(not math.isnan(parse_float(field)) for field in fields)
+    return has_number and not line.startswith("#")
 
 
 def columns_for_file(path: str, description: str, header_lines: int = 0, require_all_columns: bool = False) -> Columns:

@@ -203,11 +203,14 @@ def _choose_targets(
     n_victims = 0
     for k in range(n_pages):
         page = first_page + k
+
+        # Skip pages that are already resident, or will not be used often enough.
         if heap.position[page] != NOT_IN_HEAP:
             continue
         if heap.key[page] >= never_used_key or oracle.later_uses[first_access + k] < oracle.min_uses:
             continue
 
+        # If the device is full, evict the page with the furthest next use.
         if heap.size[0] == rules.capacity[0]:
             victim = heap.pages[0]
             if heap.key[page] // total_pages >= heap.key[victim] // total_pages:

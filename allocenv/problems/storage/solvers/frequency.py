@@ -81,8 +81,10 @@ class FrequencyPolicy:
         trace = problem.prepared_traces[batch.state.progress.trace_index[0]]
         is_running = problem.steps_left(batch.state, 0) > 0
 
-        admitted = is_running and _admits(trace.requests, trace.rules, batch.state.model, self.settings, self._counts)
-        return np.array([(0, 0) if admitted else problem.noop_action], np.int32)
+        is_admitted = is_running and _admits(
+            trace.requests, trace.rules, batch.state.model, self.settings, self._counts
+        )
+        return np.array([(0, 0) if is_admitted else problem.noop_action], np.int32)
 
 
 @inlined

@@ -60,8 +60,8 @@ class AdmissionRule(NamedTuple):
         if self.cutoff < NO_CUTOFF:
             conditions.append(f"sequential runs up to {self.cutoff * page_bytes // 1024} KiB")
 
-        admitted = " and only ".join(conditions) or "all requests"
-        return f"LRU that admits {admitted}"
+        admitted_requests = " and only ".join(conditions) or "all requests"
+        return f"LRU that admits {admitted_requests}"
 
 
 ADMIT_ALL = AdmissionRule()

@@ -65,8 +65,10 @@ class HPS:
         self._counts = counts
 
         on_fastest = simulation.state.alloc.bin_of[0] == 0
-        promoted, demoted = choose_swaps(counts - self.threshold, on_fastest, int(simulation.rules.capacity[0]))
-        _swap(trace.requests, simulation.rules, simulation.state, 0, promoted, demoted)
+        promoted_pages, demoted_pages = choose_swaps(
+            counts - self.threshold, on_fastest, int(simulation.rules.capacity[0])
+        )
+        _swap(trace.requests, simulation.rules, simulation.state, 0, promoted_pages, demoted_pages)
 
 
 def choose_swaps(scores: Array, on_fastest: BoolArray, capacity: int) -> tuple[IntArray, IntArray]:
@@ -80,11 +82,11 @@ def choose_swaps(scores: Array, on_fastest: BoolArray, capacity: int) -> tuple[I
     residents = residents[np.argsort(scores[residents], kind="stable")]
 
     free_slots = np.full(capacity - len(residents), NO_ITEM)
-    demoted = np.concatenate([free_slots, residents])[: len(candidates)]
-    promoted = candidates[: len(demoted)]
+    demoted_pages = np.concatenate([free_slots, residents])[: len(candidates)]
+    promoted_pages = candidates[: len(demoted_pages)]
 
-    improves = (demoted == NO_ITEM) | (scores[promoted] > scores[demoted])
-    return promoted[improves].astype(np.int32), demoted[improves].astype(np.int32)
+    improves = (demoted_pages == NO_ITEM) | (scores[promoted_pages] > scores[demoted_pages])
+    return promoted_pages[improves].astype(np.int32), demoted_pages[improves].astype(np.int32)
 
 
 @kernel

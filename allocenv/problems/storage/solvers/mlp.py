@@ -173,10 +173,12 @@ def backward(network: Network, lo: int, hi: int) -> None:
         begin = lo if layer == last_layer else 0
         end = hi if layer == last_layer else n_out
 
+        # The gradient of the biases
         biases_begin = weights_begin + n_in * n_out
         for k in range(begin, end):
             gradient[biases_begin + k] += deltas[outputs_begin + k]
 
+        # For each input: the gradient of its weights, and its delta for the layer below
         output_deltas = deltas[outputs_begin + begin : outputs_begin + end]
         for j in range(n_in):
             row_begin = weights_begin + j * n_out

@@ -91,6 +91,7 @@ def _replay(requests: Requests, rules: Rules, state: State, row: int, queues: Qu
             rules.capacity, rules.max_write_rate, state.clock, state.pages_written, row, 1, n_pages
         )
 
+        # Update the queues, and collect the evicted pages that lie outside this request.
         n_victims = 0
         for page in range(first_page, end_page):
             victim = access(queues, page)
@@ -98,6 +99,7 @@ def _replay(requests: Requests, rules: Rules, state: State, row: int, queues: Qu
                 queues.victims[n_victims] = victim
                 n_victims += 1
 
+        # Send each page of the request to the device that its queue implies.
         for k in range(n_pages):
             page = first_page + k
             if queue_of[page] == SMALL or queue_of[page] == MAIN:

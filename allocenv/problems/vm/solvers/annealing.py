@@ -101,10 +101,10 @@ def anneal(
 
     # Spend the rest of the budget greedily, and put the moves into a legal order.
     best_moves = state.best_moves[: state.n_displaced[BEST]]
-    final = copy_layout(home)
-    greedy_moves(final, max_moves - len(best_moves), rules.goal, best_moves)
-    moves, reached = order_on_layout(home, final.vms[:, BIN], final.vms[:, VARIANT], max_moves)
-    return result_of(reached, moves)
+    target_layout = copy_layout(home)
+    greedy_moves(target_layout, max_moves - len(best_moves), rules.goal, best_moves)
+    moves, reached_layout = order_on_layout(home, target_layout.vms[:, BIN], target_layout.vms[:, VARIANT], max_moves)
+    return result_of(reached_layout, moves)
 
 
 def _greedy_placement(home: Layout, max_moves: int, goal: float) -> tuple[LongArray, LongArray]:
@@ -126,8 +126,7 @@ def _run_cycles(
     """Anneal in cycles that each restart from the best plan, until a limit is hit or the goal is met."""
     start_time = perf_counter()
     expected_trials = (deadline - start_time) * TRIALS_PER_SECOND if max_trials is None else max_trials
-    trials_per_cycle = MIN_TRIALS_PER_VM * max(len(state.candidates), 1)
-    n_cycles = max(1, min(MAX_CYCLES, int(expected_trials / trials_per_cycle)))
+    n_cycles = _count_cycles(expected_trials, n_vms=len(state.candidates))
 
     cycle = 0
     guide_stage = -1
@@ -148,25 +147,43 @@ def _run_cycles(
         phase = progress * n_cycles - cycle  # from 0 to 1 within the cycle
 
         heat_factor, is_guided = CYCLE_KINDS[cycle % len(CYCLE_KINDS)]
-        start_temperature = START_TEMPERATURE * heat_factor
-        temperature = start_temperature * (END_TEMPERATURE / start_temperature) ** phase
+        temperature = _temperature(heat_factor, phase)
 
         if int(phase * GUIDE_UPDATES) != guide_stage:
             guide_stage = int(phase * GUIDE_UPDATES)
             curvature = START_CURVATURE + (END_CURVATURE - START_CURVATURE) * phase
             state.guide[...] = _guide_tables(layout, curvature if is_guided else 0.0)
 
-        batch_size = MAX_BATCH
-        if max_trials is not None:
-            batch_size = min(MAX_BATCH, max(MIN_BATCH, max_trials // TARGET_N_BATCHES), max_trials - n_trials)
+        batch_size = _batch_size(n_trials, max_trials)
         mean_displaced = run_trials(layout, places, state, batch_size, temperature, move_penalty, max_moves, restart)
         n_trials += batch_size
 
-        move_penalty += (
-            PENALTY_ADAPTATION_RATE * (progress - previous_progress) * n_cycles * (mean_displaced / max_moves - 1)
-        )
+        # Raise the penalty while the search is over its move budget, and lower it while it is under.
+        budget_excess = mean_displaced / max_moves - 1
+        move_penalty += PENALTY_ADAPTATION_RATE * (progress - previous_progress) * n_cycles * budget_excess
         move_penalty = max(MIN_MOVE_PENALTY * temperature, min(move_penalty, MAX_MOVE_PENALTY))
         previous_progress = progress
+
+
+def _count_cycles(expected_trials: float, n_vms: int) -> int:
+    """Return how many cycles fit into the expected number of trials, from 1 to MAX_CYCLES."""
+    trials_per_cycle = MIN_TRIALS_PER_VM * max(n_vms, 1)
+    return max(1, min(MAX_CYCLES, int(expected_trials / trials_per_cycle)))
+
+
+def _temperature(heat_factor: float, phase: float) -> float:
+    """Return the temperature, which falls geometrically as the cycle's phase goes from 0 to 1."""
+    start_temperature = START_TEMPERATURE * heat_factor
+    temperature: float = start_temperature * (END_TEMPERATURE / start_temperature) ** phase
+    return temperature
+
+
+def _batch_size(n_trials: int, max_trials: int | None) -> int:
+    """Return the size of the next batch, after `n_trials` trials."""
+    if max_trials is None:
+        return MAX_BATCH
+    preferred_size = max(MIN_BATCH, max_trials // TARGET_N_BATCHES)
+    return min(MAX_BATCH, preferred_size, max_trials - n_trials)
 
 
 def _guide_tables(layout: Layout, curvature: float) -> Array:

@@ -120,7 +120,7 @@ def run_trials(
         total_displaced += n_displaced
 
         # Every other trial moves a displaced VM. Two trials in eight send a VM home if it is displaced.
-        if n_displaced == 0 or trial & 1:
+        if n_displaced == 0 or (trial & 1):
             vm = state.candidates[choose(bits, VM_OFFSET, INDEX_BITS, state.candidates.size)]
         else:
             vm = state.displaced[choose(bits, VM_OFFSET, INDEX_BITS, n_displaced)]
@@ -129,6 +129,7 @@ def run_trials(
         source_variant = layout.vms[vm, VARIANT]
         displaced = is_displaced(layout.vms, vm)
 
+        # Choose the target: the VM's home, or a random place that may have room.
         goes_home = displaced and (trial & 7) < 2
         if goes_home:
             pm = layout.vms[vm, HOME_BIN]
@@ -150,6 +151,7 @@ def run_trials(
         if pm == source and variant == source_variant:
             continue
 
+        # Compute the gain of the move.
         leaving = source_variant if pm == source else NO_VARIANT
         gain = _guide_gain(layout, state, shape, source, source_variant, pm, variant)
         if not tabular:
@@ -157,12 +159,14 @@ def run_trials(
                 continue
             gain += _computed_move_gain(layout, shape, source, source_variant, pm, variant)
 
+        # Reject it if it fails the Metropolis test even at its lowest possible price, or if there is no room.
         accept_threshold = temperature * state.thresholds[bits >> THRESHOLD_OFFSET]
         if (move_penalty + layout.price[vm]) * min_increase - gain > accept_threshold:
             continue
         if not has_room_in(layout.free, layout.demand, pm, shape, leaving, variant):
             continue
 
+        # Prefer moving an identical VM that is already displaced, which uses no more of the budget.
         if not displaced and state.n_displaced_on[source] > 0:
             twin = _find_twin(layout.vms, state, vm, BIN, VARIANT, source, source_variant)
             if twin != NO_ITEM:
@@ -170,6 +174,7 @@ def run_trials(
         if constrained and not is_permitted(layout, vm, pm):
             continue
 
+        # Test the move at its exact price, make it, and record a new best plan.
         if _move_if_accepted(layout, state, vm, pm, variant, gain, move_penalty, accept_threshold):
             update_places(places, layout.free, source)
             update_places(places, layout.free, pm)

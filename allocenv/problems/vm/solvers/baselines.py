@@ -35,10 +35,10 @@ class ScoredPlacement(Placement):
         cluster = self.cluster
         vms = np.flatnonzero(cluster.can_move & (self.bin_of != UNPLACED))
         pms = self.bin_of[vms]
-        released = cluster.demand[cluster.shape_of[vms], self.variant_of[vms]].T
+        released_demand = cluster.demand[cluster.shape_of[vms], self.variant_of[vms]].T
 
         gains = np.full(cluster.n_vms, -np.inf)
-        gains[vms] = self._gains_at(self.free[:, pms] + released, self.n_held[pms] - 1)
+        gains[vms] = self._gains_at(self.free[:, pms] + released_demand, self.n_held[pms] - 1)
         gains[vms] -= self._current_gains()[pms] + self.coefficients.move_price * cluster.cost[vms]
         return gains
 
@@ -172,19 +172,11 @@ def _repack(placement: ScoredPlacement, has_moved: BoolArray, n_vms: int, rng: n
     cluster = placement.cluster
     gain_before = placement.total_gain()
 
-    fragment_gains = np.where(has_moved, -np.inf, placement.fragment_gains())
-    order = np.lexsort((rng.random(cluster.n_vms), -fragment_gains))
-    vms = [vm for vm in order[:n_vms].tolist() if np.isfinite(fragment_gains[vm])]
+    vms = _select_vms_to_repack(placement, has_moved, n_vms, rng)
     sources = {vm: placement.place_of(vm) for vm in vms}
     for vm in vms:
         placement.remove(vm)
-
-    shape_size = cluster.shape_demand.sum(axis=1) * np.maximum(cluster.shape_nodes, 1)
-    for vm in sorted(vms, key=lambda vm: -int(shape_size[cluster.shape_of[vm]])):
-        pm, variant, gain = placement.best_place(vm)
-        if not np.isfinite(gain):
-            break
-        placement.place(vm, pm, variant)
+    _place_largest_first(placement, vms)
 
     moved_vms = [vm for vm in vms if placement.place_of(vm) != sources[vm]]
     price = placement.coefficients.move_price * float(cluster.cost[moved_vms].sum())
@@ -192,12 +184,33 @@ def _repack(placement: ScoredPlacement, has_moved: BoolArray, n_vms: int, rng: n
     if all_placed and placement.total_gain() - price > gain_before + EPSILON:
         return moved_vms
 
+    # Undo the round.
     for vm in moved_vms:
         if placement.bin_of[vm] != UNPLACED:
             placement.remove(vm)
     for vm in moved_vms:
         placement.place(vm, *sources[vm])
     return []
+
+
+def _select_vms_to_repack(
+    placement: ScoredPlacement, has_moved: BoolArray, n_vms: int, rng: np.random.Generator
+) -> list[int]:
+    """Return up to `n_vms` unmoved VMs with the largest fragment gains, breaking ties at random."""
+    fragment_gains = np.where(has_moved, -np.inf, placement.fragment_gains())
+    order = np.lexsort((rng.random(placement.cluster.n_vms), -fragment_gains))
+    return [vm for vm in order[:n_vms].tolist() if np.isfinite(fragment_gains[vm])]
+
+
+def _place_largest_first(placement: ScoredPlacement, vms: list[int]) -> None:
+    """Put each VM in its best place, in descending order of size. Stop at the first VM that fits nowhere."""
+    cluster = placement.cluster
+    shape_size = cluster.shape_demand.sum(axis=1) * np.maximum(cluster.shape_nodes, 1)
+    for vm in sorted(vms, key=lambda vm: -int(shape_size[cluster.shape_of[vm]])):
+        pm, variant, gain = placement.best_place(vm)
+        if not np.isfinite(gain):
+            break
+        placement.place(vm, pm, variant)
 
 
 def pop(

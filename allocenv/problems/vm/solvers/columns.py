@@ -238,8 +238,8 @@ class ColumnGeneration:
             takes_part = (self.lattice.part_of == part)[:, None]  # [Q, 1, V]
             changes[:, :, part] = (difference * takes_part).sum(axis=2).T
 
-        changed = np.flatnonzero(changes.any(axis=(1, 2)))
-        self.add_columns(self.lattice.type_of[changed], changes[changed])
+        changed_pms = np.flatnonzero(changes.any(axis=(1, 2)))
+        self.add_columns(self.lattice.type_of[changed_pms], changes[changed_pms])
 
     def _respects_host_groups(self, pm_types: LongArray, changes: LongArray) -> BoolArray:
         """Return whether each change respects the host-scoped anti-affinity groups, [n]."""
@@ -355,10 +355,10 @@ class ColumnGeneration:
     def _counts_after(self, columns: Columns, n_uses: LongArray) -> LongArray:
         """Return the counts [Q, N, V] after applying each column to `n_uses` machines of its type."""
         counts = self.kinds.counts.copy()
-        unassigned = [np.flatnonzero(self.lattice.type_of == pm_type).tolist() for pm_type in range(self.n_types)]
+        unassigned_pms = [np.flatnonzero(self.lattice.type_of == pm_type).tolist() for pm_type in range(self.n_types)]
 
         for column in np.repeat(np.arange(len(n_uses)), n_uses):
-            pm = unassigned[columns.pm_type[column]].pop()
+            pm = unassigned_pms[columns.pm_type[column]].pop()
             for kind, part in np.argwhere(columns.change[column]):
                 variant = np.flatnonzero(self.lattice.part_of[kind] == part)[0]
                 counts[kind, pm, variant] += columns.change[column, kind, part]

@@ -143,6 +143,7 @@ def _find_chain(layout: Layout, scratch: Scratch, vm: int, max_moves: int) -> in
     best_score = np.inf
     best_length = 0
 
+    # Try the fewest victims first, and stop once more victims cannot give a shorter chain.
     for n_victims in range(MAX_VICTIMS + 1):
         min_length = n_victims + 1
         if min_length > max_moves or 0 < best_length <= min_length:
@@ -151,10 +152,13 @@ def _find_chain(layout: Layout, scratch: Scratch, vm: int, max_moves: int) -> in
         for pm in range(layout.pms.shape[0]):
             if not layout.pms[pm, ACTIVE] or not is_permitted(layout, vm, pm):
                 continue
+
+            # Start from the first combination of the machine's VMs.
             n_candidates = _list_candidates(layout, scratch, pm)
             for i in range(n_victims):
                 scratch.choice[i] = i
 
+            # Try each combination whose departure would make room.
             has_choice = n_victims <= n_candidates
             while has_choice:
                 for i in range(n_victims):
@@ -232,6 +236,7 @@ def _try_chain(layout: Layout, scratch: Scratch, vm: int, pm: int, n_victims: in
     length = 0
     total_slack = 0.0
 
+    # Move the victims away.
     for i in range(n_victims):
         victim = scratch.victims[i]
         slack = _move_to_tightest(layout, scratch, victim, pm, False, length)
@@ -246,11 +251,13 @@ def _try_chain(layout: Layout, scratch: Scratch, vm: int, pm: int, n_victims: in
             break
         length += 1
 
+    # Move the VM into the room that they leave.
     if total_slack < np.inf:
         total_slack += _move_to_tightest(layout, scratch, vm, pm, True, length)
         if total_slack < np.inf:
             length += 1
 
+    # Restore the layout.
     for i in range(length - 1, -1, -1):
         undo_move(layout, scratch.chain, i)
     return length + SLACK_WEIGHT * total_slack, length
@@ -271,6 +278,7 @@ def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, wa
         if target == pm or not layout.pms[target, ACTIVE]:
             continue
 
+        # Try each unmoved VM of this machine whose departure would make room for the victim.
         other = layout.pms[target, FIRST]
         while other != NO_ITEM:
             scratch.second_victim[0] = other
@@ -283,6 +291,7 @@ def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, wa
                     if slack == np.inf:
                         continue
 
+                    # Remember the tightest pair of moves, and undo the trial.
                     is_tighter = slack < min_slack
                     if is_tighter and (not is_swap or _has_room_without(layout, waiting_vm, pm, scratch.victims, 0)):
                         min_slack = slack
@@ -292,6 +301,7 @@ def _eject_for_victim(layout: Layout, scratch: Scratch, victim: int, pm: int, wa
                     undo_move(layout, scratch.chain, position)
             other = layout.vms[other, NEXT]
 
+    # Make the best pair of moves again, this time keeping it.
     if best_vm == NO_ITEM:
         return np.inf
     return _move_pair(layout, scratch, victim, best_vm, pm, best_is_swap, position)
@@ -334,6 +344,7 @@ def _move_to_tightest(layout: Layout, scratch: Scratch, vm: int, pm: int, onto_p
             if not is_legal(layout, vm, target, variant):
                 continue
 
+            # The slack is the weighted capacity that would be left free.
             slack = 0.0
             for resource in range(scratch.weight.size):
                 free_after = layout.free[target, resource] - layout.demand[shape, variant, resource]

@@ -247,6 +247,7 @@ class _ExactSearch:
         shortest = known_plan if known_plan.objective <= goal else None
         min_moves = 0
 
+        # Column generation gives a lower bound, and possibly a plan that meets it.
         generation = _column_generation(
             self.cluster, self.rules, self.coefficients._replace(move_price=0.0), self.kinds
         )
@@ -260,8 +261,10 @@ class _ExactSearch:
             if counts is not None and self.evaluate(counts).objective <= goal:
                 shortest = self._shorter_plan(shortest, counts)
 
+        # The full model works on any remaining gap.
         bound = float(min_moves)
-        if (shortest is None or shortest.n_moves > bound) and perf_counter() < self.deadline:
+        has_gap = shortest is None or shortest.n_moves > bound
+        if has_gap and perf_counter() < self.deadline:
             result = self._solve_model(self.deadline, shortest or known_plan, goal=goal_gain, bound=min_moves)
             if result is not None:
                 bound = max(bound, result.bound)

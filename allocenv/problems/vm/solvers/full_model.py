@@ -344,9 +344,9 @@ class Model:
             n_fixed = np.bincount(domain_of[cluster.bin_of[is_fixed_member]], minlength=n_domains)
 
             for domain in range(n_domains):
-                places = []
-                for pm in np.flatnonzero(domain_of == domain):
-                    places += [place for place in self.places[pm] if self.kinds.in_group[place.kind, group]]
+                domain_pms = np.flatnonzero(domain_of == domain)
+                domain_places = [place for pm in domain_pms for place in self.places[pm]]
+                places = [place for place in domain_places if self.kinds.in_group[place.kind, group]]
                 if places:
                     self._limit_members(places, limit, int(n_initial[domain]), int(n_fixed[domain]))
 
@@ -371,11 +371,8 @@ class Model:
         constant = 0
 
         for pm in np.flatnonzero(self.cluster.active).tolist():
-            is_on_machine = self.cluster.bin_of == pm
             if not self.places[pm]:  # nothing can change here
-                chunk_gain = float(self.coefficients.chunk_gain @ chunks_of(self.rules, self.free[:, [pm]])[:, 0])
-                emptied_gain = 0.0 if is_on_machine.any() else self.emptied_gains[pm]
-                constant += self._in_steps(chunk_gain + emptied_gain)
+                constant += self._constant_gain(pm)
                 continue
 
             for term, gain in enumerate(self.coefficients.chunk_gain.tolist()):
@@ -383,11 +380,21 @@ class Model:
                     terms.append(self._add_chunk_count(pm, term))
                     weights.append(self._in_steps(gain))
 
-            if self.emptied_gains[pm] and not (is_on_machine & (self.kinds.kind_of == FIXED)).any():
+            if self.emptied_gains[pm] and not self._holds_fixed_vm(pm):
                 terms.append(self._add_emptied_flag(pm))
                 weights.append(self._in_steps(self.emptied_gains[pm]))
 
         return self._weighted_sum(terms, weights) + constant
+
+    def _constant_gain(self, pm: int) -> int:
+        """Return the gain, in steps, of a machine that no VM can enter or leave."""
+        chunk_gain = float(self.coefficients.chunk_gain @ chunks_of(self.rules, self.free[:, [pm]])[:, 0])
+        holds_vms = (self.cluster.bin_of == pm).any()
+        emptied_gain = 0.0 if holds_vms else self.emptied_gains[pm]
+        return self._in_steps(chunk_gain + emptied_gain)
+
+    def _holds_fixed_vm(self, pm: int) -> bool:
+        return bool((self.kinds.kind_of[self.cluster.bin_of == pm] == FIXED).any())
 
     def _add_chunk_count(self, pm: int, term: int) -> "LinearExprT":
         """Return an expression that is at most the machine's chunks of a term. Maximising raises it to that number."""

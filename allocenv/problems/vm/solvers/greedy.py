@@ -162,6 +162,7 @@ def _best_move(layout: Layout, gains: Gains, profiles: Profiles) -> tuple[float,
     best = (0.0, NO_ITEM, NO_PM, NO_VARIANT)
 
     for vm in range(layout.vms.shape[0]):
+        # Skip VMs that cannot beat the best move so far.
         profile = profiles.profile_of[vm]
         upper_bound = max(gains.leave[vm] + gains.max_enter[profile], gains.switch[vm]) + layout.price[vm]
         if upper_bound <= best[0] or not layout.movable[vm]:
@@ -234,6 +235,7 @@ def _refresh_machine(layout: Layout, gains: Gains, pm: int) -> None:
     if not layout.pms[pm, ACTIVE]:
         return
 
+    # The best gain of each shape entering the machine
     for shape in range(gains.enter.shape[0]):
         gains.enter[shape, pm] = -np.inf
         for variant in range(layout.n_variants[shape]):
@@ -243,6 +245,7 @@ def _refresh_machine(layout: Layout, gains: Gains, pm: int) -> None:
                     gains.enter[shape, pm] = gain
                     gains.enter_variant[shape, pm] = variant
 
+    # The gains of each of its VMs leaving, or switching to other cells
     vm = layout.pms[pm, FIRST]
     while vm != NO_ITEM:
         shape = layout.vms[vm, SHAPE]

@@ -156,12 +156,12 @@ def _build_vms_and_pms(cluster: Cluster) -> tuple[LongArray, LongArray]:
 
 def _refine_labels(labels: Array, columns: Iterable[Array]) -> LongArray:
     """Return new labels 0, 1, ... for the VMs, [M], which are equal where `labels` and all the columns are."""
-    refined = _dense_labels(labels)
+    refined_labels = _dense_labels(labels)
     for column in columns:
         if len(column) and (column != column[0]).any():
             codes = _dense_labels(column)
-            refined = _dense_labels(refined * (codes.max() + 1) + codes)
-    return refined
+            refined_labels = _dense_labels(refined_labels * (codes.max() + 1) + codes)
+    return refined_labels
 
 
 def _dense_labels(values: Array) -> LongArray:

@@ -80,32 +80,32 @@ def order_on_layout(
     max_moves: int | None = None,
 ) -> tuple[IntArray, Layout]:
     """Return the moves of `order_moves`, and a copy of the layout on which they have been made."""
-    required = required_moves(layout, target_bin, target_variant)
-    n_required = len(required)
+    unordered_moves = required_moves(layout, target_bin, target_variant)
+    n_required = len(unordered_moves)
     budget = n_required if max_moves is None else max_moves
-    queue = MoveQueue(required, np.ones(n_required, np.bool_), np.empty_like(required), make_rng(0))
+    queue = MoveQueue(unordered_moves, np.ones(n_required, np.bool_), np.empty_like(unordered_moves), make_rng(0))
 
     if n_required <= budget:
         for attempt in range(N_ATTEMPTS):
-            reached = copy_layout(layout)
-            moves = np.empty(required.shape, np.int32)
+            final_layout = copy_layout(layout)
+            moves = np.empty(unordered_moves.shape, np.int32)
             noise = 0.0 if attempt == 0 else NOISE
-            if _order_directly(reached, queue, noise, moves) == n_required:
-                return moves, reached
+            if _order_directly(final_layout, queue, noise, moves) == n_required:
+                return moves, final_layout
             queue.is_open[:] = True
 
-    reached = copy_layout(layout)
+    final_layout = copy_layout(layout)
     moves = np.empty((budget, N_MOVE_COLUMNS), np.int32)
-    n_moves = _order_with_detours(reached, queue, moves)
-    return moves[:n_moves], reached
+    n_moves = _order_with_detours(final_layout, queue, moves)
+    return moves[:n_moves], final_layout
 
 
 def required_moves(layout: Layout, target_bin: IntArray | LongArray, target_variant: IntArray | LongArray) -> LongArray:
     """Return unordered moves [n, 3] that lead to the target, up to the exchange of interchangeable VMs."""
     vms = layout.vms
-    displaced = np.flatnonzero((target_bin != vms[:, BIN]) | (target_variant != vms[:, VARIANT])).tolist()
-    place_of = {vm: (int(vms[vm, BIN]), int(vms[vm, VARIANT])) for vm in displaced}
-    target_of = {vm: (int(target_bin[vm]), int(target_variant[vm])) for vm in displaced}
+    displaced_vms = np.flatnonzero((target_bin != vms[:, BIN]) | (target_variant != vms[:, VARIANT])).tolist()
+    place_of = {vm: (int(vms[vm, BIN]), int(vms[vm, VARIANT])) for vm in displaced_vms}
+    target_of = {vm: (int(target_bin[vm]), int(target_variant[vm])) for vm in displaced_vms}
 
     arrivals: dict[tuple[int, tuple[int, int]], list[int]] = defaultdict(list)  # (kind, place) -> VMs
     for vm, target in target_of.items():

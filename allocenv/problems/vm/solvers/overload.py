@@ -371,6 +371,7 @@ def _make_detour(layout: Layout, start: Layout, subproblem: Subproblem, n_queued
             if pm == start.vms[vm, BIN] or not is_legal(start, vm, pm, variant):
                 continue
 
+            # Keep the detour if another queued VM can now reach its target.
             relocate_and_log(start, subproblem.log, position, vm, pm, variant)
             for j in range(n_queued):
                 other = subproblem.queue[j]

@@ -70,6 +70,8 @@ def _fill_table(lattice: Lattice, knapsacks: _Knapsacks, pm_type: int, part: int
     """Solve the knapsack of one part by dynamic programming over the kinds."""
     table = knapsacks.tables[part]
     max_offset = table.shape[1] - 1
+
+    # With no kinds, only the middle offset, which means no change, is possible.
     for offset in range(max_offset + 1):
         table[0, offset] = IMPOSSIBLE
     table[0, max_offset // 2] = 0.0
@@ -165,6 +167,7 @@ def _trace_back(
         best_count = 0
         best_value = table[kind, offset]
 
+        # Find the step that produced this entry: VMs leaving (a negative count), VMs arriving, or neither.
         if size > 0:
             for n_leaving in range(1, min(lattice.n_held[pm_type, kind, part], offset // size) + 1):
                 value = table[kind, offset - n_leaving * size] + n_leaving * (kind_price - knapsacks.move_price[kind])
@@ -179,5 +182,6 @@ def _trace_back(
                     best_count = n_arriving
                     best_value = value
 
+        # Record it, and continue from the entry that it started from.
         change[kind, part] = best_count
         offset += best_count * size

@@ -186,6 +186,8 @@ def _expand_states(layout: Layout, tree: SearchTree, end: int) -> None:
         for vm_index in range(tree.movable_vms.size):
             vm = tree.movable_vms[vm_index]
             source = layout.vms[vm, BIN]
+
+            # A state's key is a sum over its machines, so a move changes only two terms.
             source_hash = tree.pm_hash[source]
             key_without_vm = state_key - _mix(source_hash) + _mix(source_hash - tree.kind_hash[vm])
 
@@ -272,12 +274,14 @@ def _admit_waiting(layout: Layout, tree: SearchTree, state: int) -> None:
             level -= 1
             continue
 
+        # Apply the choice.
         tree.choice[level] = pm_index
         undecided_value -= tree.value[level]
         if pm_index < no_placement:
             relocate(layout, vm, tree.pms[pm_index], ONLY_VARIANT)
             placed_value += tree.value[level]
 
+        # Record a new best set.
         if placed_value > tree.best_value[0] + EPSILON:
             tree.best_value[0] = placed_value
             tree.counters[BEST_STATE] = state
@@ -285,6 +289,7 @@ def _admit_waiting(layout: Layout, tree: SearchTree, state: int) -> None:
                 is_placed = i <= level and tree.choice[i] < no_placement
                 tree.best_pms[i] = tree.pms[tree.choice[i]] if is_placed else NO_PM
 
+        # Go on to the next VM only if the undecided VMs could still beat the best set.
         if level + 1 < tree.waiting.size and placed_value + undecided_value > tree.best_value[0] + EPSILON:
             level += 1
 

@@ -46,7 +46,8 @@ def make_room(
             if search.may_fit(vm):  # placing the previous ones may have changed this
                 search.try_to_place(vm, n_trials, deadline, stop)
 
-        if not candidates and len(packing.moves) <= 1:
+        may_save_moves = len(packing.moves) > 1
+        if not candidates and not may_save_moves:
             break
         if not packing.is_large:  # look for a cheaper way to place the same VMs
             packing.pack([], packing.machines, n_trials, deadline, stop)

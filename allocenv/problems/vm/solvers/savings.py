@@ -139,8 +139,8 @@ def _emptied_machines(cluster: Cluster, moves: IntArray) -> IntArray:
 
 def _net_savings(cluster: Cluster, moves: IntArray, prices: Array) -> float:
     """Return the price of the machines that the moves empty, minus that of newly used machines."""
-    opened = np.setdiff1d(cluster.after_moves(moves.tolist()).bin_of, cluster.bin_of)
-    return float(prices[_emptied_machines(cluster, moves)].sum() - prices[opened].sum())
+    opened_pms = np.setdiff1d(cluster.after_moves(moves.tolist()).bin_of, cluster.bin_of)
+    return float(prices[_emptied_machines(cluster, moves)].sum() - prices[opened_pms].sum())
 
 
 class _Draft(NamedTuple):
@@ -281,10 +281,10 @@ class _SavingsSearch:
             pm = int(candidates[np.lexsort((-ratios, ~is_preferred, ~is_eligible))[0]])
             is_untried[pm] = False
 
-            extended = self._empty_one(draft, pm, deadline)
-            if extended is not None and self.value(extended) > value + EPSILON:
-                draft = extended
-                value = self.value(extended)
+            extended_draft = self._empty_one(draft, pm, deadline)
+            if extended_draft is not None and self.value(extended_draft) > value + EPSILON:
+                draft = extended_draft
+                value = self.value(extended_draft)
         return draft
 
     def _emptying_costs(self, draft: _Draft) -> Array:
@@ -347,8 +347,8 @@ class _SavingsSearch:
     def _reopen_some(self, draft: _Draft, deadline: float) -> _Draft:
         """Return the draft with a few of its emptied machines open again, and VMs back on them."""
         draft = draft.copy()
-        shuffled = self.rng.permutation(draft.emptied)
-        for pm in shuffled[: self.rng.integers(1, MAX_REOPENED + 1)].tolist():
+        shuffled_pms = self.rng.permutation(draft.emptied)
+        for pm in shuffled_pms[: self.rng.integers(1, MAX_REOPENED + 1)].tolist():
             draft.is_closed[pm] = False
             draft.emptied.remove(pm)
 

@@ -83,12 +83,12 @@ class _PlanShortener:
 
     def destroy(self, layout: Layout) -> None:
         """Send a few placed VMs back to their placeholders, and then every running VM home that has room there."""
-        placed = self.rng.permutation(self.waiting[self._is_placed(layout)])
+        placed_vms = self.rng.permutation(self.waiting[self._is_placed(layout)])
         n_unplaced = self.rng.integers(1, MAX_UNPLACED + 1)
-        for vm in placed[:n_unplaced].tolist():
+        for vm in placed_vms[:n_unplaced].tolist():
             apply_move(layout, vm, layout.vms[vm, HOME_BIN], layout.vms[vm, HOME_VARIANT])
 
-        for vm in self.rng.permutation(self._migrated(layout)).tolist():
+        for vm in self.rng.permutation(self._migrated_vms(layout)).tolist():
             home = layout.vms[vm, HOME_BIN], layout.vms[vm, HOME_VARIANT]
             if is_legal(layout, vm, *home):
                 apply_move(layout, vm, *home)
@@ -98,10 +98,10 @@ class _PlanShortener:
         noise = self.rng.lognormal(0.0, WEIGHT_NOISE, len(self.scratch.weight))
         scratch = self.scratch._replace(weight=self.scratch.weight * noise)
 
-        unplaced = self.rng.permutation(np.flatnonzero(~self._is_placed(layout)))
-        order = unplaced[np.argsort(-self.value[unplaced], kind="stable")]
+        unplaced_indices = self.rng.permutation(np.flatnonzero(~self._is_placed(layout)))
+        order = unplaced_indices[np.argsort(-self.value[unplaced_indices], kind="stable")]
         for vm in self.waiting[order].tolist():
-            migrations_left = max_migrations - len(self._migrated(layout))
+            migrations_left = max_migrations - len(self._migrated_vms(layout))
             place_by_ejection(layout, scratch, vm, migrations_left + 1)  # placing the VM is not a migration
 
     def layout_after(self, moves: Sequence[Move]) -> Layout:
@@ -115,25 +115,25 @@ class _PlanShortener:
         return [(vm, pm, variant) for vm, pm, variant in moves.tolist()]
 
     def score_placement(self, layout: Layout) -> _Score:
-        return self._score(layout, self._migrated(layout))
+        return self._score(layout, self._migrated_vms(layout))
 
     def score_plan(self, moves: Sequence[Move]) -> _Score:
-        migrated = np.array([vm for vm, _, _ in moves if not self.is_waiting[vm]], np.int64)
-        return self._score(self.layout_after(moves), migrated)
+        migrated_vms = np.array([vm for vm, _, _ in moves if not self.is_waiting[vm]], np.int64)
+        return self._score(self.layout_after(moves), migrated_vms)
 
-    def _score(self, layout: Layout, migrated: LongArray) -> _Score:
+    def _score(self, layout: Layout, migrated_vms: LongArray) -> _Score:
         value = float(self.value[self._is_placed(layout)].sum())
-        cost = float(self.cluster.cost[migrated].sum())
-        return _Score(-round(value, 9), round(cost, 6), len(migrated))  # rounding errors must not break ties
+        cost = float(self.cluster.cost[migrated_vms].sum())
+        return _Score(-round(value, 9), round(cost, 6), len(migrated_vms))  # rounding errors must not break ties
 
     def _is_placed(self, layout: Layout) -> BoolArray:
         """Return whether each of `waiting` has left its placeholder."""
         mask: BoolArray = layout.vms[self.waiting, BIN] != layout.vms[self.waiting, HOME_BIN]
         return mask
 
-    def _migrated(self, layout: Layout) -> LongArray:
+    def _migrated_vms(self, layout: Layout) -> LongArray:
         """Return the running VMs that are displaced."""
         vms = layout.vms[self.running]
         is_displaced = (vms[:, BIN] != vms[:, HOME_BIN]) | (vms[:, VARIANT] != vms[:, HOME_VARIANT])
-        migrated: LongArray = self.running[is_displaced]
-        return migrated
+        migrated_vms: LongArray = self.running[is_displaced]
+        return migrated_vms

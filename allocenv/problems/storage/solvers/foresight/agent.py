@@ -207,6 +207,7 @@ def _replay(
     for i in range(latencies.size):
         _observe_request(requests, rules, state.next_request[0], shadows, predictor, history, agent)
 
+        # Train the predictor periodically.
         period = WARMUP_TRAIN_PERIOD if predictor.network.n_steps[0] < WARMUP_STEPS else TRAIN_PERIOD
         if board.n_served[0] % period == 0:
             collect_samples(predictor, history)
@@ -220,10 +221,12 @@ def _replay(
             latency = serve(requests, rules, shadows, rule, target, n_spare[0])
             add_latency(board.scores[:, rule], board.window, latency)
 
+        # The real system follows the leading rule.
         target = _choose_target(requests, rules, state, 0, board.leader[0], predictor, history, agent, draw)
         latencies[i] = serve(requests, rules, state, 0, target, n_spare[0])
         add_latency(board.real_latency, board.window, latencies[i])
 
+        # Choose the leader again at the end of each period.
         board.n_served[0] += 1
         if board.n_served[0] % board.period == 0:
             if is_ready(predictor):

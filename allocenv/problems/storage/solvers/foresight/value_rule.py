@@ -83,6 +83,7 @@ def admits_by_value(
     n_pages = requests.n_pages[request]
     op = WRITE if requests.is_write[request] else READ
 
+    # Sum the value of the request's pages, and count those on slower devices.
     total_value_us = 0.0
     n_missing = 0
     for page in range(first_page, first_page + n_pages):
@@ -102,6 +103,7 @@ def admits_by_value(
         gain_us = total_value_us * speedup_us / full_saving_us
         saving_fraction = saving_us(rules, device, op, n_pages, False) / full_saving_us
 
+    # The cost of writing the missing pages to the device
     move_weight = 0.0 if rules.accounting == FREE else caution
     cost_us = access_us(rules, device, WRITE, n_missing, False)
     if op == WRITE:  # the write to the slowest device is no longer needed
@@ -269,6 +271,7 @@ def _run_around(
     cost_us = value_us + first_page_us
 
     while end - begin < MAX_RUN_PAGES:
+        # The value of each neighbour; infinite if it is not adjacent on the device or may not be evicted.
         left_value = inf
         has_left = begin > 0 and address[begin - 1] == address[begin] - 1
         if has_left and _may_evict(state, row, begin - 1, device, decision):
@@ -279,6 +282,7 @@ def _run_around(
         if has_right and _may_evict(state, row, end, device, decision):
             right_value = max(page_value(predictor, history, end, view), 0.0)
 
+        # Add the cheaper neighbour, unless it costs at least the run's mean per page.
         neighbour_value = min(left_value, right_value)
         if (extra_page_us + neighbour_value) * (end - begin) >= cost_us:
             break
