@@ -438,7 +438,7 @@ def placement_features(
                 _describe_target(scale, alloc, cache.distance, row, vm, pm, variant, features)
 
 
-@kernel
+@inlined
 def _describe_target(
     scale: Scale,
     alloc: ResourceState,
