@@ -11,7 +11,7 @@ from typing import Annotated, NamedTuple
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
-from allocenv.jit import inlined, kernel
+from allocenv.jit import inlined
 from allocenv.problems.storage.devices import READ, WRITE
 from allocenv.problems.storage.state import NEVER, State
 from allocenv.problems.storage.system import Rules
@@ -70,7 +70,7 @@ def eviction_age(rules: Rules, state: State, row: int) -> float:
     return age_when_full
 
 
-@kernel
+@inlined
 def record_accesses(requests: Requests, rules: Rules, state: State, counts: ReuseCounts, row: int) -> None:
     """Count the accesses of the next request as uses that followed earlier ones. A second call does nothing."""
     request = state.next_request[row]
