@@ -2,5 +2,5 @@
 
 # In a checkout, this folder can also be imported as `agents`. That would load every module a second time, and its
 # classes would differ from those in `allocenv.agents`.
-if __name__ != "allocenv.agents":
+if __name__ != "allocenv.agents":  # noqa: RUF067
     raise ImportError(f"Import this package as `allocenv.agents`, not as `{__name__}`.")
