@@ -64,3 +64,19 @@ class Observation(NamedTuple):
         self.context.fill(0.0)
         self.slot_mask.fill(False)
         self.slot_bin.fill(NO_BIN)
+
+
+class FeatureTable:
+    """The columns of one array of an observation. They are numbered in the order in which they are added."""
+
+    def __init__(self) -> None:
+        self.descriptions: tuple[str, ...] = ()
+
+    def __len__(self) -> int:
+        return len(self.descriptions)
+
+    def add(self, *descriptions: str) -> int:
+        """Add a column for each description, and return the index of the first. The reference page lists them."""
+        column = len(self.descriptions)
+        self.descriptions += descriptions
+        return column

@@ -108,7 +108,7 @@ def plan_command(
         preset=preset,
         slots=slots,
         return_home=return_home,
-        now=replan_request,
+        current=replan_request,
         objective=objective,
         carry=tuple(name.strip() for name in carry.split(",") if name.strip()),
     )

@@ -3,26 +3,40 @@
 import numpy as np
 
 from allocenv.core import Array, FeatureNames, FloatArray, Observation
+from allocenv.core.observation import FeatureTable
 from allocenv.problems.experts.balance import gpu_of_slots, smooth_max
 from allocenv.problems.experts.model import State, gpu_loads, gpu_loads_after, legal_targets, slot_loads
 
-SLOT_FEATURES = (
-    "is stop",
-    "load of the replica / mean of all slots / 4, at most 4",
-    "load of its GPU / mean - 1, x 4, at most 4",
-    "is on the hottest GPU",
-    "1 / replicas of its expert",
-)
-BIN_FEATURES = ("load / mean - 1, x 4, at most 4", "is the hottest", "is the coldest")
-CONTEXT_FEATURES = ("hottest GPU / mean - 1, x 4, at most 4", "share of `max_copies` that is left")
-PLACEMENT_FEATURES = (
-    "decrease in the hottest GPU's load / its excess over the mean, at least -1",
-    "the same for the 16-norm mean of all GPUs",
-    "replaces a replica instead of exchanging two",
-)
-FEATURE_NAMES = FeatureNames(SLOT_FEATURES, BIN_FEATURES, CONTEXT_FEATURES, PLACEMENT_FEATURES)
+SLOT_FEATURES = FeatureTable()
+IS_STOP_SLOT = SLOT_FEATURES.add("this is the stop slot")
+REPLICA_LOAD = SLOT_FEATURES.add("the replica's load relative to the mean slot, / 4 (up to 4)")
+HOST_EXCESS = SLOT_FEATURES.add("its GPU's excess over the mean load, as a fraction x 4 (up to 4)")
+HOST_IS_HOTTEST = SLOT_FEATURES.add("it is on the hottest GPU")
+REPLICA_FRACTION = SLOT_FEATURES.add("1 / the number of replicas of its expert")
 
-LOAD_SCALE = 4.0
+BIN_FEATURES = FeatureTable()
+GPU_EXCESS = BIN_FEATURES.add("its excess over the mean load, as a fraction x 4 (up to 4)")
+GPU_IS_HOTTEST = BIN_FEATURES.add("it is the hottest GPU")
+GPU_IS_COLDEST = BIN_FEATURES.add("it is the coldest GPU")
+
+CONTEXT_FEATURES = FeatureTable()
+MAX_EXCESS = CONTEXT_FEATURES.add("the hottest GPU's excess over the mean load, as a fraction x 4 (up to 4)")
+COPIES_LEFT = CONTEXT_FEATURES.add("the unused fraction of `max_copies`")
+
+PLACEMENT_FEATURES = FeatureTable()
+MAX_LOAD_GAIN = PLACEMENT_FEATURES.add("the fraction of the hottest GPU's excess that is removed (at least -1)")
+SMOOTH_LOAD_GAIN = PLACEMENT_FEATURES.add("the same for a smooth maximum, the 16-norm mean of all GPUs")
+REPLACES_REPLICA = PLACEMENT_FEATURES.add("it replaces a replica instead of exchanging two")
+
+FEATURE_NAMES = FeatureNames(
+    slots=SLOT_FEATURES.descriptions,
+    bins=BIN_FEATURES.descriptions,
+    context=CONTEXT_FEATURES.descriptions,
+    placements=PLACEMENT_FEATURES.descriptions,
+)
+
+EXCESS_SCALE = 4.0  # GPUs differ little from the mean, so their excess is magnified
+REPLICA_LOAD_SCALE = 4.0  # replicas differ a lot, so their load is reduced
 MAX_FEATURE = 4.0
 MIN_EXCESS = 1e-6  # avoids division by zero in a perfectly balanced layer
 MAX_CHANGES_PER_ACTION = 2
@@ -36,24 +50,25 @@ def observe_row(state: State, row: int, n_gpus: int, max_copies: int, out: Obser
     gpu_of = gpu_of_slots(n_slots, n_gpus)
 
     loads = gpu_loads(state, row, n_gpus)
-    excess = np.minimum(LOAD_SCALE * (loads - 1.0), MAX_FEATURE)
+    scaled_excess = np.minimum(EXCESS_SCALE * (loads - 1.0), MAX_FEATURE)
     hottest = loads.argmax()
     coldest = loads.argmin()
 
     slot_features = out.slots[row, :n_slots]
-    slot_features[:, 1] = np.minimum(slot_loads(state, row) * n_slots / n_gpus / LOAD_SCALE, MAX_FEATURE)
-    slot_features[:, 2] = excess[gpu_of]
-    slot_features[:, 3] = gpu_of == hottest
-    slot_features[:, 4] = 1.0 / state.n_replicas[row, placement]
-    out.slots[row, stop_slot, 0] = 1.0
+    relative_loads = slot_loads(state, row) * n_slots / n_gpus  # the mean is 1
+    slot_features[:, REPLICA_LOAD] = np.minimum(relative_loads / REPLICA_LOAD_SCALE, MAX_FEATURE)
+    slot_features[:, HOST_EXCESS] = scaled_excess[gpu_of]
+    slot_features[:, HOST_IS_HOTTEST] = gpu_of == hottest
+    slot_features[:, REPLICA_FRACTION] = 1.0 / state.n_replicas[row, placement]
+    out.slots[row, stop_slot, IS_STOP_SLOT] = 1.0
     out.slot_bin[row, :n_slots] = gpu_of
 
-    out.bins[row, :, 0] = excess
-    out.bins[row, hottest, 1] = 1.0
-    out.bins[row, coldest, 2] = 1.0
+    out.bins[row, :, GPU_EXCESS] = scaled_excess
+    out.bins[row, hottest, GPU_IS_HOTTEST] = 1.0
+    out.bins[row, coldest, GPU_IS_COLDEST] = 1.0
 
-    out.context[row, 0] = excess.max()
-    out.context[row, 1] = 1.0 - state.n_changed[row] / max_copies
+    out.context[row, MAX_EXCESS] = scaled_excess.max()
+    out.context[row, COPIES_LEFT] = 1.0 - state.n_changed[row] / max_copies
 
     # A slot can only run out of legal targets when the copy budget is nearly used up.
     out.slot_mask[row] = not state.stopped[row]
@@ -66,9 +81,9 @@ def write_placement_features(state: State, row: int, source: int, n_gpus: int, o
     before = gpu_loads(state, row, n_gpus)
     after = gpu_loads_after(state, row, source, n_gpus)
 
-    out[:, 0] = _relative_decrease(float(before.max()), after.max(axis=1))
-    out[:, 1] = _relative_decrease(float(smooth_max(before)), smooth_max(after))
-    out[:, 2] = state.n_replicas[row, state.placement[row]] > 1
+    out[:, MAX_LOAD_GAIN] = _relative_decrease(float(before.max()), after.max(axis=1))
+    out[:, SMOOTH_LOAD_GAIN] = _relative_decrease(float(smooth_max(before)), smooth_max(after))
+    out[:, REPLACES_REPLICA] = state.n_replicas[row, state.placement[row]] > 1
 
 
 def _relative_decrease(before: float, after: Array) -> Array:

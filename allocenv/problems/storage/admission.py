@@ -123,7 +123,7 @@ def estimate_admission(requests: Requests, rules: Rules, state: State, counts: R
     n_missing = 0
     for page in range(first_page, first_page + n_pages):
         access_class = counts.access_class[row, page]
-        total_uses += counts.uses[row, access_class] / counts.accesses[row, access_class]
+        total_uses += counts.reuse_credit[row, access_class] / counts.n_accesses[row, access_class]
         n_missing += state.alloc.bin_of[row, page] != 0
     saved_us = access_us(rules, slowest, op, n_missing, False) - access_us(rules, 0, op, n_pages, False)
 
@@ -171,7 +171,7 @@ def prepare_evictions(requests: Requests, rules: Rules, state: State, counts: Re
 
             for page in range(end - 1, begin - 1, -1):
                 touch_last(state.alloc, row, page)
-                counts.evicted_for[row, page] = request
+                counts.evicted_by_request[row, page] = request
             n_free += end - begin
 
         victim = next_victim
@@ -231,7 +231,7 @@ def _may_evict(requests: Requests, state: State, counts: ReuseCounts, row: int, 
     first_page = requests.first_page[request]
     return bool(
         state.alloc.bin_of[row, page] == 0
-        and counts.evicted_for[row, page] != request
+        and counts.evicted_by_request[row, page] != request
         and not first_page <= page < first_page + requests.n_pages[request]
     )
 
@@ -240,8 +240,8 @@ def _may_evict(requests: Requests, state: State, counts: ReuseCounts, row: int, 
 def _value_if_kept(counts: ReuseCounts, row: int, page: int, saved_per_use_us: float) -> float:
     """Return the time that a page at the eviction age would save if it stayed."""
     access_class = counts.access_class[row, page]
-    n_not_reused = counts.accesses[row, access_class] - counts.reused_accesses[row, access_class]
-    value_us: float = saved_per_use_us * counts.late_uses[row, access_class] / (n_not_reused + PRIOR_ACCESSES)
+    n_not_reused = counts.n_accesses[row, access_class] - counts.n_reused[row, access_class]
+    value_us: float = saved_per_use_us * counts.late_reuse_credit[row, access_class] / (n_not_reused + PRIOR_ACCESSES)
     return value_us
 
 

@@ -34,28 +34,28 @@ class ReuseCounts(NamedTuple):
 
     last_recorded: Annotated[LongArray, "B"]  # the last request that was counted
     access_class: Annotated[IntArray, "B M"]  # the class of the page's last access
-    evicted_for: Annotated[IntArray, "B M"]  # the last request for which the page was chosen to make room
-    accesses: Annotated[Array, "B C"]
-    reused_accesses: Annotated[Array, "B C"]  # the accesses that were followed by another before the eviction age
-    uses: Annotated[Array, "B C"]  # all uses that followed before the eviction age
-    late_uses: Annotated[Array, "B C"]  # the uses that followed later, but within twice that age
+    evicted_by_request: Annotated[IntArray, "B M"]  # the last request for which the page was chosen to make room
+    n_accesses: Annotated[Array, "B C"]
+    n_reused: Annotated[Array, "B C"]  # the accesses that were followed by another before the eviction age
+    reuse_credit: Annotated[Array, "B C"]  # estimated later uses before the eviction age, summed
+    late_reuse_credit: Annotated[Array, "B C"]  # the same for uses within twice that age
 
 
 def allocate_reuse_counts(n_rows: int, n_pages: int) -> ReuseCounts:
     """Return the counts of `n_rows` systems. Each row needs `reset_reuse_counts` before its first use."""
     counts = allocate_arrays(ReuseCounts, B=n_rows, M=n_pages, C=N_CLASSES)
-    counts.evicted_for[:] = NEVER
+    counts.evicted_by_request[:] = NEVER
     return counts
 
 
 def reset_reuse_counts(counts: ReuseCounts, row: int) -> None:
     """Reset a row to the prior."""
     counts.last_recorded[row] = NEVER
-    counts.evicted_for[row] = NEVER
-    counts.accesses[row] = PRIOR_ACCESSES
-    counts.reused_accesses[row] = 0
-    counts.uses[row] = PRIOR_ACCESSES * PRIOR_USES_PER_ACCESS
-    counts.late_uses[row] = 0
+    counts.evicted_by_request[row] = NEVER
+    counts.n_accesses[row] = PRIOR_ACCESSES
+    counts.n_reused[row] = 0
+    counts.reuse_credit[row] = PRIOR_ACCESSES * PRIOR_USES_PER_ACCESS
+    counts.late_reuse_credit[row] = 0
 
 
 @inlined
@@ -72,7 +72,7 @@ def eviction_age(rules: Rules, state: State, row: int) -> float:
 
 @inlined
 def record_accesses(requests: Requests, rules: Rules, state: State, counts: ReuseCounts, row: int) -> None:
-    """Count the accesses of the next request as uses that followed earlier ones. A second call does nothing."""
+    """Update the reuse statistics for the next request. A second call for the same request does nothing."""
     request = state.next_request[row]
     if counts.last_recorded[row] == request:
         return
@@ -86,10 +86,10 @@ def record_accesses(requests: Requests, rules: Rules, state: State, counts: Reus
     page_accesses = state.accesses
     last_access = state.last_access
     access_class = counts.access_class
-    accesses = counts.accesses
-    reused_accesses = counts.reused_accesses
-    uses = counts.uses
-    late_uses = counts.late_uses
+    n_accesses = counts.n_accesses
+    n_reused = counts.n_reused
+    reuse_credit = counts.reuse_credit
+    late_reuse_credit = counts.late_reuse_credit
 
     new_class = 0
     for page in range(first_page, first_page + n_pages):
@@ -108,18 +108,18 @@ def record_accesses(requests: Requests, rules: Rules, state: State, counts: Reus
         # The previous access is credited with this use, and with those that are expected to follow it.
         if previous_access != NEVER and age <= 2 * max_age:
             old_class = access_class[row, page]
-            credit = 1.0 + uses[row, new_class] / accesses[row, new_class]
+            credit = 1.0 + reuse_credit[row, new_class] / n_accesses[row, new_class]
             if age <= max_age:
-                reused_accesses[row, old_class] += 1.0
-                uses[row, old_class] += credit
+                n_reused[row, old_class] += 1.0
+                reuse_credit[row, old_class] += credit
             else:
-                late_uses[row, old_class] += credit
+                late_reuse_credit[row, old_class] += credit
 
         # Count this access. Halving the counts of a full class gives recent accesses more weight.
         access_class[row, page] = new_class
-        accesses[row, new_class] += 1.0
-        if accesses[row, new_class] > MAX_ACCESSES:
-            for counter in (accesses, reused_accesses, uses, late_uses):
+        n_accesses[row, new_class] += 1.0
+        if n_accesses[row, new_class] > MAX_ACCESSES:
+            for counter in (n_accesses, n_reused, reuse_credit, late_reuse_credit):
                 counter[row, new_class] *= 0.5
 
 

@@ -20,12 +20,13 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import FeatureNames, FloatArray, IntArray, Observation
+from allocenv.core.observation import FeatureTable
 from allocenv.core.resource_state import NO_ITEM, ResourceState
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.model import ANY_SHAPE, NO_VARIANT, Dimensions, State, has_legal_move, is_legal, machine_value
 from allocenv.problems.vm.objective import ON_HOST, Rules
-from allocenv.problems.vm.observer import FeatureTable, Observer
+from allocenv.problems.vm.observer import Observer
 
 MAX_DISTANCE = 8  # stands for this distance or more, including "never"
 MAX_GAIN = 2.0  # in chunks; larger gains and losses are clipped

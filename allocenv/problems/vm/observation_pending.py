@@ -18,12 +18,13 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, FeatureNames, FloatArray, IntArray, Observation
+from allocenv.core.observation import FeatureTable
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import permits
 from allocenv.problems.vm.model import State, is_legal
-from allocenv.problems.vm.observer import FeatureTable, Observer
+from allocenv.problems.vm.observer import Observer
 from allocenv.problems.vm.pending import placeholder_mask
 
 MAX_TARGETS = 8  # a VM's legal placements are counted up to this

@@ -11,22 +11,6 @@ from allocenv.problems.vm.objective import Rules
 CacheT = TypeVar("CacheT")
 
 
-class FeatureTable:
-    """The columns of one array of an observation. They are numbered in the order in which they are added."""
-
-    def __init__(self) -> None:
-        self.descriptions: tuple[str, ...] = ()
-
-    def __len__(self) -> int:
-        return len(self.descriptions)
-
-    def add(self, *descriptions: str) -> int:
-        """Add a column for each description, and return the index of the first. The reference page lists them."""
-        column = len(self.descriptions)
-        self.descriptions += descriptions
-        return column
-
-
 class Observer(ABC, Generic[CacheT]):
     """Computes what an agent sees of a `State`.
 

@@ -127,20 +127,20 @@ def _admits(requests: Requests, rules: Rules, state: State, settings: Settings, 
 
 
 @inlined
-def _may_evict(requests: Requests, state: State, evicted_for: LongArray, page: int, min_age: float) -> bool:
+def _may_evict(requests: Requests, state: State, evicted_by_request: LongArray, page: int, min_age: float) -> bool:
     """Return whether a page is on the fastest device, old enough, not chosen yet, and not in the next request."""
     request = state.next_request[0]
     first_page = requests.first_page[request]
     return bool(
         state.alloc.bin_of[0, page] == 0
         and request - state.last_access[0, page] >= min_age
-        and evicted_for[page] != request
+        and evicted_by_request[page] != request
         and not first_page <= page < first_page + requests.n_pages[request]
     )
 
 
 @kernel
-def _run_around(requests: Requests, state: State, evicted_for: LongArray, victim: int) -> tuple[int, int]:
+def _run_around(requests: Requests, state: State, evicted_by_request: LongArray, victim: int) -> tuple[int, int]:
     """Return the range of adjacent pages that are evicted with the victim."""
     address = requests.address
     min_age = MIN_NEIGHBOUR_AGE_FRACTION * (state.next_request[0] - state.last_access[0, victim])
@@ -148,12 +148,12 @@ def _run_around(requests: Requests, state: State, evicted_for: LongArray, victim
     end = victim + 1
 
     while end - begin < MAX_RUN_PAGES and end < address.size and address[end] == address[end - 1] + 1:
-        if not _may_evict(requests, state, evicted_for, end, min_age):
+        if not _may_evict(requests, state, evicted_by_request, end, min_age):
             break
         end += 1
 
     while end - begin < MAX_RUN_PAGES and begin > 0 and address[begin - 1] == address[begin] - 1:
-        if not _may_evict(requests, state, evicted_for, begin - 1, min_age):
+        if not _may_evict(requests, state, evicted_by_request, begin - 1, min_age):
             break
         begin -= 1
 
@@ -161,11 +161,11 @@ def _run_around(requests: Requests, state: State, evicted_for: LongArray, victim
 
 
 @kernel
-def _choose_victims(requests: Requests, rules: Rules, state: State, evicted_for: LongArray) -> int:
+def _choose_victims(requests: Requests, rules: Rules, state: State, evicted_by_request: LongArray) -> int:
     """Move the next request's victims to the end of the LRU list. Return the number of surplus slots freed.
 
     Args:
-        evicted_for: the last request for which each page was chosen as a victim, [M].
+        evicted_by_request: the last request for which each page was chosen as a victim, [M].
     """
     request = state.next_request[0]
     n_free = rules.capacity[0] - state.alloc.used[0, 0, 0]
@@ -176,13 +176,13 @@ def _choose_victims(requests: Requests, rules: Rules, state: State, evicted_for:
     victim = state.alloc.last_held[0, 0]
     while n_free < 0 and victim != NO_ITEM:
         next_victim = state.alloc.prev_held[0, victim]
-        if _may_evict(requests, state, evicted_for, victim, 0.0):
-            begin, end = _run_around(requests, state, evicted_for, victim)
+        if _may_evict(requests, state, evicted_by_request, victim, 0.0):
+            begin, end = _run_around(requests, state, evicted_by_request, victim)
             while begin <= next_victim < end:
                 next_victim = state.alloc.prev_held[0, next_victim]
             for page in range(end - 1, begin - 1, -1):
                 touch_last(state.alloc, 0, page)
-                evicted_for[page] = request
+                evicted_by_request[page] = request
             n_free += end - begin
         victim = next_victim
 
@@ -196,7 +196,7 @@ def _replay(
     state: State,
     settings: Settings,
     counts: Counts,
-    evicted_for: LongArray,
+    evicted_by_request: LongArray,
     latencies: Array,
 ) -> None:
     """Serve the next requests, and write their latencies."""
@@ -205,5 +205,5 @@ def _replay(
         spare = 0
         if _admits(requests, rules, state, settings, counts):
             target = 0
-            spare = _choose_victims(requests, rules, state, evicted_for)
+            spare = _choose_victims(requests, rules, state, evicted_by_request)
         latencies[i] = serve_on_tiers(requests, rules, state, 0, target, spare)

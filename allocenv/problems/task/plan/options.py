@@ -18,6 +18,6 @@ class PlanOptions(NamedTuple):
     preset: str | None = None  # plan by the rules of this benchmark
     slots: int | None = None  # with a preset, the number of tasks that are open at once
     return_home: bool | None = None
-    now: ReplanRequest | None = None  # replan the rest of a day
+    current: ReplanRequest | None = None  # replan the rest of a day
     objective: str | None = None
-    carry: tuple[str, ...] = ()  # unknown fields that are not constraints
+    carry: tuple[str, ...] = ()  # extra fields to copy to the output; they do not constrain the plan

@@ -58,7 +58,7 @@ def run_plan(path: Path, out: Path, options: PlanOptions) -> Plan:
     write_atomically(figure_path, to_png(plan_figure(plan, positions.starts, positions.places)))
 
     for violation in plan.violations:
-        console.print(f"Violated by work already started: {violation}.", soft_wrap=True)
+        console.print(f"Work in progress violates: {violation}.", soft_wrap=True)
     if options.table and plan.services:
         console.print(plan_table(plan))
     for line in (*summary_lines(plan), *notes):
@@ -82,11 +82,13 @@ def plan_mission(console: Console, path: Path, options: PlanOptions) -> PlanRepo
 
         # The time limit includes reading, but not compiling.
         seconds = max(options.seconds - (perf_counter() - start_time), MIN_SEARCH_FRACTION * options.seconds)
-        if options.now is None:
-            plan = schedule_to_plan(mission, plan_routing(mission.problem, seconds, options.seed), str(path))
-            plan = replace(plan, bound=max_served_value(mission.problem) if plan.unserved else plan.value)
+        if options.current is None:
+            schedule = plan_routing(mission.problem, seconds, options.seed)
+            plan = schedule_to_plan(mission, schedule, str(path))
+            upper_bound = max_served_value(mission.problem) if plan.unserved else plan.value
+            plan = replace(plan, bound=upper_bound)
         else:
-            plan, changes = replan(mission, options.now, str(path), seconds, options.seed)
+            plan, changes = replan(mission, options.current, str(path), seconds, options.seed)
             notes += (changes,)
 
     carried_fields = {task["id"]: task.carried_fields for task in file.tasks}
@@ -103,7 +105,7 @@ def _plan_benchmark(console: Console, path: Path, options: PlanOptions) -> PlanR
 
     if options.speed is not None:
         raise ValueError("--speed: cannot be combined with --preset, which sets the speed.")
-    unsupported = {"--return-home": options.return_home, "--current": options.now, "--objective": options.objective}
+    unsupported = {"--return-home": options.return_home, "--current": options.current, "--objective": options.objective}
     for option, value in unsupported.items():
         if value:
             raise ValueError(f"{option}: not supported with --preset {options.preset}.")
@@ -118,7 +120,7 @@ def _plan_benchmark(console: Console, path: Path, options: PlanOptions) -> PlanR
 
         plan = plan_in_environment(file, options, show_improvement)
 
-    note = f"Planned by the rules of the benchmark {options.preset}; leave out --preset for those of the file."
+    note = f"Planned by the rules of the benchmark {options.preset}; omit --preset to use the file's rules."
     return _report(plan, (note,), file)
 
 

@@ -3,6 +3,11 @@
 The movable VMs' demands for the objective's resource are multiples of a step. So the free amount of a cell is a *level*
 that counts these steps, and a machine is a point on a lattice of one or two levels. Resources that all VMs take in the
 same proportion follow from the level. The others are relaxed: plans are checked against them, but bounds ignore them.
+
+Terms:
+
+- A *cell* is a NUMA node. A *part* is what a VM occupies on a machine: cell 0, cell 1 or both.
+- A *kind* is a class of interchangeable VMs (see `kinds.py`). A *type* is a class of interchangeable machines.
 """
 
 from typing import NamedTuple
@@ -70,46 +75,68 @@ def lattice_of(cluster: Cluster, rules: Rules, coefficients: Coefficients, kinds
     level[:, :n_cells] = (free[axis.rows[:, 0]] // axis.step[0]).T
 
     part_of = _parts_of(cluster, kinds, n_cells)
-    n_held = np.zeros((len(active), n_kinds, N_PARTS), np.int64)
-    for kind, variant in np.argwhere(part_of != NO_PART):
-        n_held[:, kind, part_of[kind, variant]] += kinds.counts[kind, active, variant]
+    n_held = _count_held_vms(kinds, part_of, active)
     can_take_part = (part_of[:, :, None] == np.arange(N_PARTS)).any(axis=1)  # [Q, N_PARTS]
     may_enter = kinds.may_enter[:, active].T[:, :, None] & can_take_part
 
     has_fixed_vm = np.bincount(cluster.bin_of[kinds.kind_of == FIXED], minlength=cluster.n_pms)[active] > 0
     levels_taken = np.einsum("nqp,q->np", n_held, axis.size)  # per machine and part, movable VMs only
-    level_if_empty = level + levels_taken[:, :BOTH_CELLS] + levels_taken[:, BOTH_CELLS:]
+    level_if_empty = level + levels_taken[:, [CELL0, CELL1]] + levels_taken[:, [BOTH_CELLS]]
     level_if_empty[has_fixed_vm] = max_level + 1  # out of reach
     gain_tables, table_of = _gain_tables(rules, coefficients, axis, free, level, level_if_empty, max_level)
 
-    # Machines share a type if they also have the same free amounts of relaxed resources and the same group members.
-    relaxed_rows = np.setdiff1d(np.flatnonzero(cluster.demand[kinds.shape].any(axis=(0, 1))), axis.rows)
-    n_members = np.zeros((cluster.n_pms, len(cluster.group_scope)), np.int64)
-    vms, columns = np.nonzero(cluster.group_of >= 0)
-    np.add.at(n_members, (cluster.bin_of[vms], cluster.group_of[vms, columns]), 1)
-
-    traits = [level, n_held, may_enter, table_of, free[relaxed_rows].T, has_fixed_vm, n_members[active]]
-    keys = np.column_stack([trait.reshape(len(active), -1) for trait in traits])
-    _, examples, labels = np.unique(keys, axis=0, return_index=True, return_inverse=True)
-    type_of = np.full(cluster.n_pms, -1, np.int64)
-    type_of[active] = labels.ravel()
+    traits = [level, n_held, may_enter, table_of, *_relaxed_traits(cluster, kinds, axis, free, has_fixed_vm)]
+    representatives, type_of = _group_identical_machines(cluster, traits)
 
     return Lattice(
         size=axis.size,
         part_of=part_of,
         type_of=type_of,
-        level=level[examples],
-        n_held=n_held[examples],
-        may_enter=may_enter[examples],
+        level=level[representatives],
+        n_held=n_held[representatives],
+        may_enter=may_enter[representatives],
         gain_tables=gain_tables,
-        table_of=table_of[examples],
+        table_of=table_of[representatives],
     )
+
+
+def _count_held_vms(kinds: Kinds, part_of: LongArray, machines: LongArray) -> LongArray:
+    """Return how many VMs of each kind are on each part of these machines, [n, Q, N_PARTS]."""
+    n_held = np.zeros((len(machines), len(part_of), N_PARTS), np.int64)
+    for kind, variant in np.argwhere(part_of != NO_PART):
+        n_held[:, kind, part_of[kind, variant]] += kinds.counts[kind, machines, variant]
+    return n_held
+
+
+def _relaxed_traits(
+    cluster: Cluster, kinds: Kinds, axis: _Axis, free: LongArray, has_fixed_vm: BoolArray
+) -> list[Array]:
+    """Return what else tells the active machines apart: free relaxed resources, fixed VMs and group members."""
+    demanded_rows = np.flatnonzero(cluster.demand[kinds.shape].any(axis=(0, 1)))
+    relaxed_rows = np.setdiff1d(demanded_rows, axis.rows)
+
+    n_members = np.zeros((cluster.n_pms, len(cluster.group_scope)), np.int64)
+    vms, columns = np.nonzero(cluster.group_of >= 0)
+    np.add.at(n_members, (cluster.bin_of[vms], cluster.group_of[vms, columns]), 1)
+    return [free[relaxed_rows].T, has_fixed_vm, n_members[cluster.active]]
+
+
+def _group_identical_machines(cluster: Cluster, traits: list[Array]) -> tuple[LongArray, LongArray]:
+    """Group the active machines by their traits, each [n, ...]. Return one machine of each type, and `type_of`."""
+    n_active = np.count_nonzero(cluster.active)
+    keys = np.column_stack([trait.reshape(n_active, -1) for trait in traits])
+    _, representatives, labels = np.unique(keys, axis=0, return_index=True, return_inverse=True)
+
+    type_of = np.full(cluster.n_pms, -1, np.int64)
+    type_of[cluster.active] = labels.ravel()
+    return representatives, type_of
 
 
 def _axis_of(cluster: Cluster, rules: Rules, kinds: Kinds) -> _Axis | None:
     """Return an axis on which the objective follows from the levels alone, if there is one."""
     on_host = rules.term_nodes == ON_HOST
-    if len(kinds.shape) == 0 or on_host.any() != on_host.all():
+    mixes_host_and_cell_terms = on_host.any() != on_host.all()
+    if len(kinds.shape) == 0 or mixes_host_and_cell_terms:
         return None
 
     stride = len(cluster.cell_resources)
@@ -171,9 +198,12 @@ def _gain_tables(
     cell_of_row = np.repeat(np.arange(n_cells), n_resources)
     step_of_row = np.tile(axis.step, n_cells)[:, None]
 
-    # A table depends on what is free at level 0 and, if emptying gains, on the levels at which the machine is empty.
+    # A table depends on the free amounts at level 0. If emptying a machine is rewarded, it also depends on the levels
+    # at which the machine is empty.
     free_at_zero = free[rows] - step_of_row * level.T[cell_of_row]
-    keys = np.column_stack([free_at_zero.T, level_if_empty * (coefficients.emptied_gain > 0)])
+    if not coefficients.emptied_gain > 0:
+        level_if_empty = np.zeros_like(level_if_empty)
+    keys = np.column_stack([free_at_zero.T, level_if_empty])
     distinct_keys, table_of = np.unique(keys, axis=0, return_inverse=True)
 
     n_levels = max_level + 1

@@ -124,10 +124,10 @@ def test_rules_broken_by_work_that_has_begun_are_listed(tmp_path):
     mission["entities"][0]["available"] = [0, 80]
     (tmp_path / "plan.json").write_text(plan_json(planned(mission, tmp_path)))
     now = ReplanRequest(tmp_path / "plan.json", 20.0)
-    assert planned(mission, tmp_path, now=now).violations == ()
+    assert planned(mission, tmp_path, current=now).violations == ()
 
     mission["tasks"][0]["work"] = 90
-    assert planned(mission, tmp_path, now=now).violations == (
+    assert planned(mission, tmp_path, current=now).violations == (
         "job ends at 90.00, but must end by 60.00",
         "van is busy until 90.00, but only available until 80.00",
     )

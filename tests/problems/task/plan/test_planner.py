@@ -237,7 +237,7 @@ def test_the_rest_of_a_day_is_planned_anew_with_few_changes(tmp_path):
     (tmp_path / "plan.json").write_text(json.dumps(before))
     sick = next(name for one in before["tasks"] if one["starts"] > 100 for name in teams(before)[one["task"]])
     mission["tasks"].append({"id": "urgent", "needs": [0, 1], "x": 1, "y": 1, "work": 30, "latest_start": 200})
-    after, notes = planned(mission, tmp_path, 1.0, now=ReplanRequest(tmp_path / "plan.json", 100.0, [sick]))
+    after, notes = planned(mission, tmp_path, 1.0, current=ReplanRequest(tmp_path / "plan.json", 100.0, [sick]))
     assert "urgent" in teams(after)
     assert "previously planned tasks" in notes[-1]
     now = {one["task"]: one for one in after["tasks"]}
@@ -248,7 +248,7 @@ def test_the_rest_of_a_day_is_planned_anew_with_few_changes(tmp_path):
         elif one["task"] in now:
             assert min(member["leaves"] for member in now[one["task"]]["team"]) >= 100
             assert sick not in teams(after)[one["task"]]
-    unchanged, _ = planned(town(return_home=True), tmp_path, 0.5, now=ReplanRequest(tmp_path / "plan.json", 100.0))
+    unchanged, _ = planned(town(return_home=True), tmp_path, 0.5, current=ReplanRequest(tmp_path / "plan.json", 100.0))
     assert teams(unchanged) == teams(before)
     assert [one["starts"] for one in unchanged["tasks"]] == pytest.approx([one["starts"] for one in before["tasks"]])
 
@@ -256,7 +256,7 @@ def test_the_rest_of_a_day_is_planned_anew_with_few_changes(tmp_path):
 def again(mission, folder, time, absent=()):
     """The plan in the folder, planned anew at this time and put in its place; and notes."""
     (folder / "mission.json").write_text(json.dumps(mission))
-    options = PlanOptions(seconds=0.3, now=ReplanRequest(folder / "plan.json", time, absent))
+    options = PlanOptions(seconds=0.3, current=ReplanRequest(folder / "plan.json", time, absent))
     document, notes, _ = plan_mission(Console(quiet=True), folder / "mission.json", options)
     (folder / "plan.json").write_text(plan_json(document))
     plan = json.loads(plan_json(document))
