@@ -35,7 +35,6 @@ SAMPLE_OPTIONS = {
     "voting-instances": "--limit 1 --against self_consistency,index",
     "voting": "--seeds 1 --methods index",
     "voting-scores": "--seeds 1 --methods best_of_majority",
-    "experts-instances": "--limit 1 --against greedy,eplb",
     "budget": "--seeds 1 --rules uniform,knapsack_rl",
 }
 TABLES_OF_REAL_DATA = (

@@ -72,17 +72,10 @@ def _voting_commands() -> CommandsByGroup:
     return {"evaluate": {"voting": evaluate_episodes, "voting-curves": curves_command}}
 
 
-def _experts_commands() -> CommandsByGroup:
-    from allocenv.cli.problems.experts import generate_command, plan_command
-
-    return {"plan": {"experts": plan_command}, "generate": {"experts": generate_command}}
-
-
 PROBLEM_COMMANDS: Mapping[str, Callable[[], CommandsByGroup]] = {
     "vm": _vm_commands,
     "storage": _storage_commands,
     "task": _task_commands,
     "budget": _budget_commands,
     "voting": _voting_commands,
-    "experts": _experts_commands,
 }

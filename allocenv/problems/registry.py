@@ -77,11 +77,6 @@ REGISTRY = {
         config="voting/evolution",
         two_step=False,
     ),
-    "experts": BuiltInProblem(
-        class_path="allocenv.problems.experts.problem:Experts",
-        spec_path="allocenv.problems.experts.spec:SPEC",
-        env_name="ExpertPlacement-v0",
-    ),
 }
 
 _REPLACED_PROBLEMS = {"best_of_n": "voting"}

@@ -23,7 +23,6 @@ SMALL = {
     "missions": {"n_entities": 6, "n_tasks": 8},
     "budget": {"updates": 1},
     "voting": {"questions": 4, "budget": 2},
-    "experts": {"experts": 6, "spare": 2, "gpus": 2, "max_copies": 2},
 }
 NEURAL = [
     (name, problem)

@@ -1,1 +1,0 @@
-"""Placing the experts of mixture-of-experts layers on GPUs."""

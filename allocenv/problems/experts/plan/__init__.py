@@ -1,1 +1,0 @@
-"""`allocenv plan experts`. Start reading at `planner.py`."""

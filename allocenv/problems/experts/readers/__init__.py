@@ -1,1 +1,0 @@
-"""CSV and JSON readers for expert loads and placements."""

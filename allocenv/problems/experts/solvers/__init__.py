@@ -1,1 +1,0 @@
-"""Solvers for expert placement. `registry.py` lists them."""
