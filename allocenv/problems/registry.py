@@ -47,7 +47,7 @@ REGISTRY = {
     "storage": BuiltInProblem(
         class_path="allocenv.problems.storage.problem:Storage",
         spec_path="allocenv.problems.storage.spec:SPEC",
-        env_name="HybridStorage-v0",
+        env_name="HybridStorage-v1",
         config="storage/ppo",
         two_step=False,
         forms={"StorageMigration-v0": {"mode": "migration"}, "StorageJoint-v0": {"mode": "joint"}},

@@ -34,7 +34,7 @@ def test_observe(benchmark, batch):
     benchmark(batch.observe)
 
 
-@pytest.mark.parametrize("name", ["lru_p05", "s3fifo", "foresight"])
+@pytest.mark.parametrize("name", ["lru_p05", "s3fifo"])
 def test_simulation(benchmark, name):
     """A made-up trace under a policy, its learning included."""
     trace, system = find_trace("prxy_1").part(0, 20_000), System.from_names("H&M")

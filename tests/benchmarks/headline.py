@@ -36,7 +36,7 @@ HEADLINES = (
     Headline(
         "VM rescheduling", "vm-instances", 4, best_of_many=("pop", "two_stage", "two_stage_guided", "two_stage_pruned")
     ),
-    Headline("Hybrid storage", "storage-instances", 3, noop_method="slow_only", best_of_many=("foresight",)),
+    Headline("Hybrid storage", "storage-instances", 3, noop_method="slow_only"),
     Headline("Task allocation", "task-instances-teams", 2),
     Headline("Reasoning budget", "budget-instances", 4, noop_method="even"),
 )

@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 
 READ, WRITE = 0, 1
 STAY = -1
-HOUR, DAY = 3_600e6, 86_400e6
 
 
 @dataclass
@@ -17,7 +16,6 @@ class SlowDevice:
 
     device: object
     capacity: int
-    daily: float  # pages that may be written a day; inf: no limit
     pages: list = field(default_factory=list)
     free_at: float = 0.0
     head: int = 0
@@ -41,16 +39,12 @@ class SlowDevice:
 class SlowStorage:
     """One system over one trace: requests (time ns, first page, pages, write) and the addresses of the pages."""
 
-    def __init__(self, devices, shares, requests, address, accounting, open_loop, budget_mb_s, endurance):
+    def __init__(self, devices, shares, requests, address, accounting, open_loop):
         sizes = [max(1, int(share * len(address))) for share in shares] + [len(address)]
-        self.devices = [
-            SlowDevice(d, size, d.dwpd * d.gigabytes * 1e9 / 4096 * endurance if endurance else float("inf"))
-            for d, size in zip(devices, sizes, strict=True)
-        ]
+        self.devices = [SlowDevice(device, size) for device, size in zip(devices, sizes, strict=True)]
         self.devices[-1].pages = list(range(len(address)))[::-1]
         self.requests, self.address = requests, address
         self.accounting, self.open_loop = accounting, open_loop
-        self.budget = budget_mb_s / 4096 if budget_mb_s else float("inf")
         self.span = max(address[-1] - address[0], 1)
         self.clock = self.done = 0.0
         self.at = 0
@@ -61,13 +55,8 @@ class SlowStorage:
         """The device that holds the page."""
         return next(d for d, device in enumerate(self.devices) if page in device.pages)
 
-    def may_write(self, d, n):
-        """Endurance: a share of the daily writes so far, one hour in advance; the slowest takes everything."""
-        device = self.devices[d]
-        return d == len(self.devices) - 1 or device.written + n <= device.daily / DAY * (self.clock + HOUR)
-
     def may_target(self, d, n):
-        return n <= self.devices[d].capacity and self.may_write(d, n)
+        return n <= self.devices[d].capacity
 
     def serve(self, target, spare=0):
         """Serve the next request; its latency. Where pages move, `spare` more places are free afterwards."""
@@ -78,8 +67,6 @@ class SlowStorage:
         last = len(self.devices) - 1
         if target != STAY:
             target = next(d for d in range(target, last + 1) if self.may_target(d, n))
-        elif write and not all(self.may_write(self.where(page), n) for page in pages):
-            target = last
         for page in pages:
             self.accesses[page] = self.accesses.get(page, 0) + 1
             self.last_access[page] = self.at
@@ -164,9 +151,7 @@ class SlowStorage:
         for _ in range(n):
             victim = self.devices[d].pages[-1]
             dest = next(
-                k
-                for k in range(d + 1, len(self.devices))
-                if self.may_write(k, 1) and len(self.devices[k].pages) < self.devices[k].capacity
+                k for k in range(d + 1, len(self.devices)) if len(self.devices[k].pages) < self.devices[k].capacity
             )
             near = groups and groups[-1][0] == dest and self.address[victim] == self.address[groups[-1][1][-1]] + 1
             if near:
@@ -187,10 +172,6 @@ class SlowStorage:
     def now(self):
         """When the last request was done; where requests come by the clock, when it came."""
         return self.clock if self.open_loop else self.done
-
-    def may_migrate(self, page, target):
-        within = self.budget == float("inf") or self.migrated + len(self.devices) <= self.budget * self.now()
-        return self.where(page) != target and within and self.may_write(target, 1)
 
     def migrate(self, page, target):
         """Move a page in the background; its time."""

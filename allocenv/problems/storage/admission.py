@@ -14,7 +14,7 @@ from allocenv.core.resource_state import NO_ITEM, touch_last
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.costs import access_us, eviction_us, saving_us, wear_us
 from allocenv.problems.storage.devices import READ, WRITE
-from allocenv.problems.storage.endurance import next_target
+from allocenv.problems.storage.moves import first_large_enough
 from allocenv.problems.storage.reuse import PRIOR_ACCESSES, ReuseCounts, eviction_age, expected_uses
 from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import FREE, Rules
@@ -44,7 +44,7 @@ def can_admit(requests: Requests, rules: Rules, state: State, row: int, device: 
     request = state.next_request[row]
     first_page = requests.first_page[request]
     n_pages = requests.n_pages[request]
-    target = next_target(rules.capacity, rules.max_write_rate, state.clock, state.pages_written, row, device, n_pages)
+    target = first_large_enough(rules.capacity, device, n_pages)
 
     n_on_slower = 0
     n_on_faster = 0

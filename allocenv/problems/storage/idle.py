@@ -21,9 +21,8 @@ from allocenv.problems.storage.admission import can_admit
 from allocenv.problems.storage.costs import access_us, wear_us
 from allocenv.problems.storage.device_io import copy_run
 from allocenv.problems.storage.devices import WRITE
-from allocenv.problems.storage.endurance import may_write, writable_room
 from allocenv.problems.storage.guard import Guard, allows_admission, allows_idle_moves, serve_guarded
-from allocenv.problems.storage.model import STAY, has_bandwidth
+from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.moves import make_room, relocate
 from allocenv.problems.storage.state import NEVER, State
 from allocenv.problems.storage.system import Rules
@@ -105,10 +104,8 @@ def may_place(requests: Requests, rules: Rules, state: State, guard: Guard, row:
         return False
 
     n_missing = count_elsewhere(state.alloc.bin_of, row, first_page, n_pages, device)
-    return (
-        n_missing <= rules.capacity[device] - state.alloc.used[row, 0, device]
-        and may_write(rules.max_write_rate, state.clock, state.pages_written, row, device, n_pages)
-        and allows_admission(requests, rules, state, guard, row, device)
+    return n_missing <= rules.capacity[device] - state.alloc.used[row, 0, device] and allows_admission(
+        requests, rules, state, guard, row, device
     )
 
 
@@ -177,7 +174,7 @@ def _demote(
     prev_held = state.alloc.prev_held
 
     n_free = rules.capacity[device] - state.alloc.used[row, 0, device]
-    while n_free < n_reserved and start < arrival and has_bandwidth(rules, state, row, MAX_DEMOTION_PAGES):
+    while n_free < n_reserved and start < arrival:
         page = state.alloc.last_held[row, device]
         run_length = 1
         while run_length < MAX_DEMOTION_PAGES and prev_held[row, page] == page + 1:
@@ -234,9 +231,7 @@ def _read_ahead(requests: Requests, rules: Rules, state: State, row: int, n_page
             run_length += 1
 
         if source != 0:
-            used = state.alloc.used
-            room = writable_room(rules.capacity, rules.max_write_rate, used, state.pages_written, state.clock, row, 0)
-            if run_length > room or not has_bandwidth(rules, state, row, run_length):
+            if run_length > rules.capacity[0] - state.alloc.used[row, 0, 0]:
                 break
 
             copy_run(requests, rules, state, row, source, 0, page, run_length, idle_from(state, row))

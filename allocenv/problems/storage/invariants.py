@@ -1,35 +1,18 @@
 """The invariants of a storage episode, which tests check after every step."""
 
-import math
-
 import numpy as np
 
 from allocenv.core import resource_state
 from allocenv.problems.storage.devices import idle_latency_us
 from allocenv.problems.storage.episode import Episode
-from allocenv.problems.storage.state import current_time
-from allocenv.problems.storage.system import WEAR_CREDIT_US, Rules
+from allocenv.problems.storage.system import Rules
 from allocenv.problems.storage.trace import Requests
-
-TOLERANCE = 1e-9  # for the endurance and bandwidth limits
 
 
 def check_episode(requests: Requests, rules: Rules, state: Episode, row: int) -> None:
-    """Raise ValueError if the row's pages, limits or totals are inconsistent."""
+    """Raise ValueError if the row's pages or totals are inconsistent."""
     resource_state.check(state.model.alloc, row)
-    _check_limits(rules, state, row)
     _check_totals(requests, rules, state, row)
-
-
-def _check_limits(rules: Rules, state: Episode, row: int) -> None:
-    model = state.model
-    max_written = rules.max_write_rate * (model.clock[row] + WEAR_CREDIT_US)
-    within_endurance = model.pages_written[row, :-1] <= max_written[:-1] + TOLERANCE
-    _require(within_endurance.all(), row, "no device is written beyond its endurance")
-
-    if math.isfinite(rules.max_migration_rate):
-        max_migrated = rules.max_migration_rate * current_time(rules, model, row)
-        _require(model.n_migrated[row] <= max_migrated + TOLERANCE, row, "migration stays within its bandwidth")
 
 
 def _check_totals(requests: Requests, rules: Rules, state: Episode, row: int) -> None:

@@ -28,18 +28,18 @@ from allocenv.problems.storage.device_io import (
     write_to_targets,
 )
 from allocenv.problems.storage.devices import READ, WRITE
-from allocenv.problems.storage.endurance import may_write, may_write_in_place, next_target
 from allocenv.problems.storage.moves import (
     BACKING,
     CACHE,
     drop_from_cache,
+    first_large_enough,
     make_room,
     make_room_in_cache,
     move_by_page,
     move_to_target,
     relocate,
 )
-from allocenv.problems.storage.state import State, current_time
+from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import BACKGROUND, CHARGED, Rules
 from allocenv.problems.storage.trace import Requests
 
@@ -68,8 +68,8 @@ def serve_on_tiers(
         rules: the system's rules for this trace.
         state: the simulation state, modified in place.
         row: the index of the simulation within `state`.
-        target: the device for the request's pages, or STAY. If it lacks the capacity or the endurance, the next slower
-            device that has both is used instead.
+        target: the device for the request's pages, or STAY. If the request is larger than the device, the next
+            slower one that is large enough is used instead.
         n_extra_evictions: the number of additional page slots to free on the target if pages move there.
     """
     bin_of = state.alloc.bin_of
@@ -79,13 +79,8 @@ def serve_on_tiers(
     op = WRITE if requests.is_write[request] else READ
     _begin_request(requests, rules, state, row, request)
 
-    max_write_rate = rules.max_write_rate
-    clock = state.clock
-    pages_written = state.pages_written
     if target != STAY:
-        target = next_target(rules.capacity, max_write_rate, clock, pages_written, row, target, n_pages)
-    elif op == WRITE and not may_write_in_place(max_write_rate, clock, pages_written, bin_of, row, first_page, n_pages):
-        target = rules.capacity.size - 1
+        target = first_large_enough(rules.capacity, target, n_pages)
 
     _record_access(state, row, first_page, n_pages, request)
     writes_to_target = op == WRITE and target != STAY
@@ -122,11 +117,7 @@ def serve_cached(requests: Requests, rules: Rules, state: State, row: int, targe
     _begin_request(requests, rules, state, row, request)
 
     # Admit the request only if the cache can take its pages.
-    is_admitted = (
-        target == CACHE
-        and next_target(rules.capacity, rules.max_write_rate, state.clock, state.pages_written, row, CACHE, n_pages)
-        == CACHE
-    )
+    is_admitted = target == CACHE and n_pages <= rules.capacity[CACHE]
 
     # Serve the request itself.
     _record_access(state, row, first_page, n_pages, request)
@@ -210,15 +201,11 @@ def serve_by_page(
         state: the simulation state, modified in place.
         row: the index of the simulation within `state`.
         targets: a device or STAY for each page of the request. No device may get more pages than its capacity. The
-            array is modified in place: STAY becomes the page's current device, and a device that has reached its
-            endurance limit becomes the next slower one that can take the request.
+            array is modified in place: STAY becomes the page's current device.
         victims: the pages to evict first if room is needed, in this order. None may belong to the request.
         n_victims: the number of entries of `victims` that are in use.
     """
     capacity = rules.capacity
-    max_write_rate = rules.max_write_rate
-    clock = state.clock
-    pages_written = state.pages_written
     bin_of = state.alloc.bin_of
 
     request = state.next_request[row]
@@ -227,14 +214,9 @@ def serve_by_page(
     op = WRITE if requests.is_write[request] else READ
     _begin_request(requests, rules, state, row, request)
 
-    # Resolve each target to a device that may be written.
     for i in range(n_pages):
-        source = bin_of[row, first_page + i]
         if targets[i] == STAY:
-            targets[i] = source
-        needs_write = op == WRITE or targets[i] != source
-        if needs_write and not may_write(max_write_rate, clock, pages_written, row, targets[i], n_pages):
-            targets[i] = next_target(capacity, max_write_rate, clock, pages_written, row, targets[i] + 1, n_pages)
+            targets[i] = bin_of[row, first_page + i]
 
     # Update the LRU order, putting the victims first in line for eviction.
     _record_access(state, row, first_page, n_pages, request)
@@ -268,31 +250,11 @@ def serve_by_page(
 # Migrating pages between requests
 
 
-@inlined
-def has_bandwidth(rules: Rules, state: State, row: int, n_pages: int) -> bool:
-    """Return whether the migration bandwidth allows moving this many pages, and the evictions that they may cause."""
-    max_migrated = state.n_migrated[row] + n_pages * rules.capacity.size
-
-    # Without a limit, the product is NaN at time 0, so the comparison must stay this way round.
-    exceeds_bandwidth = max_migrated > rules.max_migration_rate * current_time(rules, state, row)
-    return not exceeds_bandwidth
-
-
-@inlined
-def may_migrate(rules: Rules, state: State, row: int, page: int, target: int) -> bool:
-    """Return whether the page is elsewhere, and the migration bandwidth and the target's endurance allow moving it."""
-    return (
-        has_bandwidth(rules, state, row, 1)
-        and state.alloc.bin_of[row, page] != target
-        and may_write(rules.max_write_rate, state.clock, state.pages_written, row, target, 1)
-    )
-
-
 @kernel
 def migrate(requests: Requests, rules: Rules, state: State, row: int, page: int, target: int, start: float) -> None:
     """Move one page in the background, from the time `start` on. A closed loop pauses for it if moves are charged.
 
-    The caller must have checked `may_migrate`. If the target is full, its least recently used page moves down.
+    The page must be on another device. If the target is full, its least recently used page moves down.
     """
     state.last_evictions[row] = 0
     move_us = make_room(requests, rules, state, row, target, 1, start)

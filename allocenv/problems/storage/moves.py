@@ -4,12 +4,11 @@ Neighbouring pages share one I/O. The I/Os begin no earlier than the time `start
 return their total service time in microseconds.
 """
 
-from allocenv.core import Array, IntArray
+from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.resource_state import move_run, run_front
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.storage.device_io import copy_run, queue_move_io
 from allocenv.problems.storage.devices import READ, WRITE
-from allocenv.problems.storage.endurance import writable_room
 from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import Rules
 from allocenv.problems.storage.trace import Requests
@@ -17,6 +16,14 @@ from allocenv.problems.storage.trace import Requests
 # The two devices of a cache
 CACHE = 0
 BACKING = 1
+
+
+@inlined
+def first_large_enough(capacity: LongArray, device: int, n_pages: int) -> int:
+    """Return the first device, from `device` down, that can hold `n_pages` pages. The slowest holds any number."""
+    while device < capacity.size - 1 and n_pages > capacity[device]:
+        device += 1
+    return device
 
 
 @inlined
@@ -139,10 +146,7 @@ def make_room(
     for all pages that come down, all of its own pages leave, and the excess bypasses it.
     """
     capacity = rules.capacity
-    max_write_rate = rules.max_write_rate
     used = state.alloc.used
-    pages_written = state.pages_written
-    clock = state.clock
     last_eviction_us = state.last_eviction_us
 
     eviction_us = 0.0
@@ -159,7 +163,7 @@ def make_room(
             room = 0
             while room < 1:
                 dest += 1
-                room = writable_room(capacity, max_write_rate, used, pages_written, clock, row, dest)
+                room = capacity[dest] - used[row, 0, dest]
 
             n_evicted = min(n_to_evict, room)
             source_us += _evict_lru(requests, rules, state, row, source, dest, n_evicted, start)

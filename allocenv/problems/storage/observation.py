@@ -12,7 +12,7 @@ from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.devices import READ, WRITE
 from allocenv.problems.storage.episode import EpisodeParams, Progress
 from allocenv.problems.storage.state import NEVER, State, current_time
-from allocenv.problems.storage.system import WEAR_CREDIT_US, Rules
+from allocenv.problems.storage.system import Rules
 from allocenv.problems.storage.trace import Requests
 
 DEVICE_FEATURES = FeatureTable()
@@ -24,7 +24,6 @@ READ_TIME = DEVICE_FEATURES.add("time t to read a page, as t / (1 + t), in the s
 WRITE_TIME = DEVICE_FEATURES.add("time t to write a page, as t / (1 + t), in the same unit")
 BUSY_FRACTION = DEVICE_FEATURES.add("busy fraction of the time so far")
 LRU_AGE = DEVICE_FEATURES.add("requests since its least recently used page was accessed, in 64 logarithmic levels")
-WEAR = DEVICE_FEATURES.add("used fraction of the writes that its endurance allows (0 without a limit)")
 
 AGE_LEVELS = 64
 LEVELS_PER_OCTAVE = 4.0
@@ -46,7 +45,6 @@ def write_device_features(
     if rules.open_loop and request < requests.time.size:
         arrival = requests.time[request] * rules.us_per_tick
     elapsed = state.finish_time[row] - progress.start_time[row]
-    wear_period = state.clock[row] + WEAR_CREDIT_US
 
     for device in range(out.shape[0]):
         free_fraction = (rules.capacity[device] - alloc.used[row, 0, device]) / rules.capacity[device]
@@ -60,7 +58,6 @@ def write_device_features(
         features[WRITE_TIME] = squash(first_page_us[WRITE, device], unit_us)
         features[BUSY_FRACTION] = min(state.busy_us[row, device] / elapsed, 1.0) if elapsed > 0.0 else 0.0
         features[LRU_AGE] = 1.0 if lru_access == NEVER else _encode_age(request - lru_access)
-        features[WEAR] = min(state.pages_written[row, device] / (rules.max_write_rate[device] * wear_period), 1.0)
 
 
 @inlined

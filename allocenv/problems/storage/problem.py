@@ -108,8 +108,6 @@ class Storage(Problem[Episode, Window]):
             is `closed` in mode `admission`. The other modes need `open`.
         wear_price: the cost of writing to the fastest device, in microseconds per KiB. The default is 0 in mode
             `admission`, and 2 otherwise.
-        budget_mb_s: the bandwidth of migration, in 10**6 bytes per second; None for no limit.
-        endurance: the fraction of the rated drive writes per day that may be used; None for no limit.
         guard: whether replays stop an agent from being more than 2 % slower than the slowest device alone; see
             `guard.py`. Training windows are never guarded, so that an agent sees what its mistakes cost.
         reserve: the fraction of each device but the last that demotion in idle time keeps free.
@@ -150,8 +148,6 @@ class Storage(Problem[Episode, Window]):
     accounting: str | None = None
     loop: str | None = None
     wear_price: float | None = None
-    budget_mb_s: float | None = None
-    endurance: float | None = None
     guard: bool = True
     reserve: float = TUNED_SETTINGS.reserve
     stride: int = 50
@@ -206,13 +202,7 @@ class Storage(Problem[Episode, Window]):
             shares = parse_capacities(str(shares), "shares")
 
         return System.from_names(
-            self.devices,
-            shares,
-            accounting=self.accounting,
-            loop=self.loop,
-            budget_mb_s=self.budget_mb_s,
-            endurance=self.endurance,
-            wear_price=self.wear_price,
+            self.devices, shares, accounting=self.accounting, loop=self.loop, wear_price=self.wear_price
         )
 
     @cached_property
@@ -489,8 +479,7 @@ class Storage(Problem[Episode, Window]):
             array[row] = 0
 
         if n_warmup > 0:
-            unlimited_writes = np.full_like(rules.max_write_rate, np.inf)
-            free_rules = rules._replace(accounting=FREE, open_loop=False, max_write_rate=unlimited_writes)
+            free_rules = rules._replace(accounting=FREE, open_loop=False)
             state.guard.period_end[row] = UNGUARDED
             admission.warm_up(trace.requests, free_rules, state.model, state.guard, state.reuse, row, n_warmup)
 

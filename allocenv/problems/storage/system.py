@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from allocenv.core import Array, LongArray
+from allocenv.core import LongArray
 from allocenv.problems.storage.devices import Device, Timing, find_devices, validate_device_count
 from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 
@@ -22,7 +22,6 @@ ACCOUNTING_DESCRIPTIONS = {
 
 KINDS = ("tier", "cache")
 DAY_US = 86_400e6
-WEAR_CREDIT_US = 3_600e6  # a device may use one hour's write allowance in advance
 
 # The fraction of the trace's pages that fits on the second slowest device. Each faster device holds half as much. For
 # two and three devices, these are the capacities in Sibyl (ISCA 2022).
@@ -49,8 +48,6 @@ class Rules(NamedTuple):
     open_loop: bool  # requests arrive at their timestamps; otherwise each arrives when the previous one has finished
     us_per_tick: float  # the simulated time of one nanosecond of the trace
     span: float  # the address range of the trace, in pages
-    max_migration_rate: float  # pages per microsecond
-    max_write_rate: Array  # [D]  pages per microsecond: the endurance limit
     is_cache: bool  # the faster device holds copies of the slower one's pages
     write_through: bool  # admitted writes go to both devices
     wear_us: float  # the price of writing one page to the fastest device
@@ -67,8 +64,6 @@ class System:
         accounting: how page moves are charged; see `ACCOUNTING_DESCRIPTIONS`.
         loop: `closed` for one request at a time, or `open` for requests that arrive at their timestamps.
         speed: the replay speed in an open loop; 2 is twice as fast as recorded.
-        budget_mb_s: the bandwidth of background migration, in 10**6 bytes per second; None for no limit.
-        endurance: the fraction of the rated drive writes per day that may be used; None for no limit.
         kind: in a `tier` system, a page lives on one device and is copied down when it is evicted. In a `cache`
             (bcache, Open CAS), the slower of two devices holds every page and the faster one holds copies, so evicting
             a clean page is free. Policies that place whole requests run on both kinds; migration and replacement
@@ -83,8 +78,6 @@ class System:
     accounting: str = "charged"
     loop: str = "closed"
     speed: float = 1.0
-    budget_mb_s: float | None = None
-    endurance: float | None = None
     kind: str = "tier"
     write_through: bool = False
     wear_price: float = 0.0
@@ -106,10 +99,8 @@ class System:
         if self.kind == "cache" and n_devices != 2:
             raise ValueError(f"Expected 2 devices, the cache and what it caches, got {n_devices}.")
 
-        for name in ("speed", "budget_mb_s", "endurance"):
-            value = getattr(self, name)
-            if value is not None and not 0 < value < math.inf:
-                raise ValueError(f"Expected {name} > 0, got {value}.")
+        if not 0 < self.speed < math.inf:
+            raise ValueError(f"Expected speed > 0, got {self.speed}.")
         if not 0 <= self.wear_price < math.inf:
             raise ValueError(f"Expected wear_price >= 0, got {self.wear_price}.")
 
@@ -146,10 +137,6 @@ class System:
             phrases.append(f"{device.name} {capacity_text}")
 
         phrases += [self.devices[-1].name, f"moves {self.accounting}", f"{self.loop} loop"]
-        if self.budget_mb_s is not None:
-            phrases.append(f"migration up to {self.budget_mb_s:g} MB/s")
-        if self.endurance is not None:
-            phrases.append(f"{self.endurance:.0%} of the warranted writes")
         if self.wear_price > 0:
             phrases.append(f"{self.wear_price:g} µs per KiB written to {self.devices[0].name}")
         return ", ".join(phrases)
@@ -177,7 +164,6 @@ class System:
                 "loop, as in `allocenv train storage/ppo`."
             )
 
-        bytes_per_us = math.inf if self.budget_mb_s is None else self.budget_mb_s  # 1 MB/s is 1 byte per microsecond
         return Rules(
             timing=self._timing(trace),
             capacity=self._capacity(trace),
@@ -185,8 +171,6 @@ class System:
             open_loop=self.loop == "open",
             us_per_tick=1e-3 / self.speed,
             span=trace.span_bytes / trace.page_bytes,
-            max_migration_rate=bytes_per_us / trace.page_bytes,
-            max_write_rate=self._max_write_rate(trace.page_bytes),
             is_cache=self.kind == "cache",
             write_through=self.write_through,
             wear_us=self.wear_price * trace.page_bytes / 1024,
@@ -213,13 +197,6 @@ class System:
             n_pages = share * n_touched if _is_fraction(share) else share / trace.page_bytes
             capacity[device] = min(max(1, int(n_pages)), n_touched)
         return capacity
-
-    def _max_write_rate(self, page_bytes: int) -> Array:
-        if self.endurance is None:
-            return np.full(len(self.devices), np.inf)
-
-        pages_per_day = np.array([device.dwpd * device.gigabytes * 1e9 / page_bytes for device in self.devices])
-        return pages_per_day / DAY_US * self.endurance
 
 
 def parse_capacities(text: str | None, option: str = "--fast") -> tuple[float, ...] | None:

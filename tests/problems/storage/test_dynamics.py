@@ -4,26 +4,25 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from hypothesis import example, given, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from allocenv.core import resource_state
 from allocenv.jit import kernel
 from allocenv.problems.storage.devices import DEVICES, Device
-from allocenv.problems.storage.model import STAY, may_migrate, migrate, serve
+from allocenv.problems.storage.model import STAY, migrate, serve
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.heuristics import FixedTarget
 from allocenv.problems.storage.state import current_time, empty_state, reset_state
-from allocenv.problems.storage.system import WEAR_CREDIT_US, System
+from allocenv.problems.storage.system import System
 from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.reference.storage_reference import SlowStorage
 
-# Endurance that a few pages use up: 0.48 x 4.1 MB a day are 480 pages, 20 of them in the first hour.
-FRAIL = Device("frail", 20, 30, 3, 4, gigabytes=0.0041, dwpd=0.48)
+SMALL_SSD = Device("small", 20, 30, 3, 4, gigabytes=0.0041)
 KINDS = (
     DEVICES["H"],
     DEVICES["M"],
-    FRAIL,
+    SMALL_SSD,
     DEVICES["L_SSD"],
     replace(DEVICES["L"], gigabytes=0.004),
 )  # disk: about 1,000 pages
@@ -37,7 +36,7 @@ def serve_one(x, rules, s, b, target):
 @kernel
 def migrate_one(x, rules, s, b, page, target):
     """Migrate where that is legal; whether it is."""
-    allowed = may_migrate(rules, s, b, page, target)
+    allowed = s.alloc.bin_of[b, page] != target
     if allowed:
         migrate(x, rules, s, b, page, target, current_time(rules, s, b))
     return allowed
@@ -52,8 +51,6 @@ def systems(draw):
         shares,
         accounting=draw(st.sampled_from(("charged", "background", "free"))),
         loop=draw(st.sampled_from(("open", "closed"))),
-        budget_mb_s=draw(st.sampled_from((None, 0.5, 50.0))),
-        endurance=draw(st.sampled_from((None, 0.5, 1.0))),
     )
 
 
@@ -79,8 +76,6 @@ def twin_of(system, trace):
         r.address.tolist(),
         system.accounting,
         system.loop == "open",
-        system.budget_mb_s,
-        system.endurance,
     )
 
 
@@ -93,23 +88,10 @@ def assert_agree(twin, rules, s):
     assert (s.n_promoted[0], s.n_demoted[0], s.n_migrated[0]) == (twin.promoted, twin.demoted, twin.migrated)
     assert s.finish_time[0] == pytest.approx(twin.done)
     resource_state.check(s.alloc, 0)
-    limit = rules.max_write_rate * (s.clock[0] + WEAR_CREDIT_US)
-    assert (s.pages_written[0, :-1] <= limit[:-1] + 1e-9).all()
-    assert np.isinf(rules.max_migration_rate) or s.n_migrated[0] <= rules.max_migration_rate * twin.now()
-
-
-# Victims that are neighbours, more of them than the frail device below may still take.
-H = DEVICES["H"]
-WORN = System((H, H, FRAIL, H), (0.05, 0.3, 0.3), accounting="background", loop="open", endurance=0.5)
-FIRST = np.array([10, 235, 14, 116, 1, 129, 5, 237, 128, 4, 126, 0, 121, 3, 237])
-PAGES = np.array([3, 3, 1, 5, 6, 1, 6, 5, 2, 3, 4, 3, 4, 1, 5])
-WRITES = np.array([1, 1, 0, 1, 0, 0, 1, 1, 1, 1, 1, 0, 0, 0, 1], bool)
-WEARING = Trace.from_bytes("wearing", np.zeros(15, np.int64), FIRST * PAGE_BYTES, PAGES * PAGE_BYTES, WRITES)
 
 
 @settings(max_examples=150)
 @given(systems(), traces(), st.integers(0, 2**32))
-@example(WORN, WEARING, 68176)
 def test_the_kernels_do_what_the_slow_twin_does(system, trace, seed):
     rules, twin, rng = system.rules(trace), twin_of(system, trace), np.random.default_rng(seed)
     s = empty_state(1, trace.n_pages, len(system.devices))
@@ -123,7 +105,7 @@ def test_the_kernels_do_what_the_slow_twin_does(system, trace, seed):
         assert s.last_evictions[0] == twin.evictions
         if rng.random() < 0.3:
             page, target = int(rng.integers(trace.n_pages)), int(rng.integers(len(system.devices)))
-            allowed = twin.may_migrate(page, target)
+            allowed = twin.where(page) != target
             assert migrate_one(x, rules, s, 0, page, target) == allowed
             if allowed:
                 moving = twin.migrate(page, target)

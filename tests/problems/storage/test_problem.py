@@ -151,10 +151,9 @@ def test_the_joint_agent_reads_ahead_only_after_a_sequential_read():
 
 @pytest.mark.parametrize("devices", ["H,L", "H,M,L_SSD,L"])
 @pytest.mark.parametrize("mode", MODES)
-def test_limits_hold_and_features_stay_within_one(mode, devices):
+def test_invariants_hold_and_features_stay_within_one(mode, devices):
     trace = random_trace(800, np.random.default_rng(0))
-    limits = {"budget_mb_s": 0.05, "endurance": 1e-7}
-    batch = Batch(Storage(mode=mode, source=trace, devices=devices, episode=200, stride=3, **limits), 2)
+    batch = Batch(Storage(mode=mode, source=trace, devices=devices, episode=200, stride=3), 2)
     batch.reset()
 
     policy = random_legal(np.random.default_rng(0))

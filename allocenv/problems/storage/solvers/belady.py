@@ -12,8 +12,8 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.endurance import may_write, next_target
 from allocenv.problems.storage.model import STAY, serve_by_page
+from allocenv.problems.storage.moves import first_large_enough
 from allocenv.problems.storage.simulation import Simulation, measure
 from allocenv.problems.storage.solvers.page_heap import NOT_IN_HEAP, PageHeap, empty_heap, increase_key, push, remove
 from allocenv.problems.storage.state import State
@@ -161,7 +161,6 @@ def _replay(
         _update_keys(future, oracle.heap, first_page, n_pages, first_access)
         n_victims = _choose_targets(rules, state, row, future, oracle, first_page, n_pages, first_access)
         latencies[i] = serve_by_page(requests, rules, state, row, oracle.targets, oracle.victims, n_victims)
-        _synchronise_heap(state, row, oracle, first_page, n_pages, n_victims)
 
 
 @inlined
@@ -193,12 +192,10 @@ def _choose_targets(
     targets = oracle.targets
     for k in range(n_pages):
         targets[k] = STAY
-    if not may_write(rules.max_write_rate, state.clock, state.pages_written, row, 0, n_pages):
-        return 0
 
     total_pages = len(heap.key)
     never_used_key = np.int64(len(future.first_access) - 1) * total_pages
-    slower_device = next_target(rules.capacity, rules.max_write_rate, state.clock, state.pages_written, row, 1, n_pages)
+    slower_device = first_large_enough(rules.capacity, 1, n_pages)
 
     n_victims = 0
     for k in range(n_pages):
@@ -229,22 +226,3 @@ def _choose_targets(
         push(heap, page)
 
     return n_victims
-
-
-@kernel
-def _synchronise_heap(
-    state: State, row: int, oracle: BeladyState, first_page: int, n_pages: int, n_victims: int
-) -> None:
-    """Make the heap match the fastest device after a request, since an endurance limit may have blocked a move."""
-    heap = oracle.heap
-    for k in range(n_victims):
-        if state.alloc.bin_of[row, oracle.victims[k]] == 0:
-            push(heap, oracle.victims[k])
-
-    for page in range(first_page, first_page + n_pages):
-        on_fastest = state.alloc.bin_of[row, page] == 0
-        in_heap = heap.position[page] != NOT_IN_HEAP
-        if on_fastest and not in_heap:
-            push(heap, page)
-        elif in_heap and not on_fastest:
-            remove(heap, page)

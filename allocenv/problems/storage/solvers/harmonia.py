@@ -25,7 +25,7 @@ from allocenv.jit import inlined, kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits, uniform
 from allocenv.problems.storage.devices import READ
 from allocenv.problems.storage.idle import idle_from, next_arrival
-from allocenv.problems.storage.model import STAY, may_migrate, migrate, serve
+from allocenv.problems.storage.model import STAY, migrate, serve
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.solvers.binned_features import harmonia_bin_counts, observe_for_harmonia, size_bin
 from allocenv.problems.storage.solvers.q_learning import (
@@ -279,7 +279,7 @@ def _move_queued_pages(requests: Requests, rules: Rules, state: State, row: int,
 
         i = agent.n_moved[0]
         page = agent.candidates[i]
-        if may_migrate(rules, state, row, page, agent.action[i]):
+        if state.alloc.bin_of[row, page] != agent.action[i]:
             access_interval = _interval(request, state.last_access[row, page])
             move_interval = _interval(request, state.last_move[row, page])
             agent.penalty[i] = MOVE_PENALTY / (access_interval + move_interval)

@@ -14,7 +14,6 @@ from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.solvers.admission_rule import AdmissionReplayer, admission_policy
 from allocenv.problems.storage.solvers.belady import tuned_belady
 from allocenv.problems.storage.solvers.cde import tuned_cde
-from allocenv.problems.storage.solvers.foresight.agent import Foresight
 from allocenv.problems.storage.solvers.frequency import FrequencyReplayer
 from allocenv.problems.storage.solvers.harmonia import Harmonia
 from allocenv.problems.storage.solvers.heuristics import (
@@ -80,12 +79,6 @@ POLICIES = {
         description="Sibyl (ISCA 2022): C51 chooses each request's device, learning online",
         learned=True,
     ),
-    "foresight": MethodSpec(
-        make=Foresight.trained_on_first_half,
-        description="learns page values on the first half and online, and picks a rule by shadow simulation",
-        learned=True,
-        trained_before=True,
-    ),
     "harmonia": MethodSpec(
         make=Harmonia,
         description="Harmonia (2025): one Q-network places and one migrates, learning online",
@@ -120,11 +113,6 @@ def expert(problem: Storage, window: Window, max_steps: int, rng: np.random.Gene
 
 def _as_solver(name: str) -> PolicySolver:
     def make_policy(problem: Storage, rng: np.random.Generator) -> Policy:
-        return ReplayPolicy(
-            POLICIES[name].make,
-            int(rng.integers(2**31)),
-            reads_ahead=name == IDLE_MIGRATION,
-            draws_page_numbers=name == "foresight",
-        )
+        return ReplayPolicy(POLICIES[name].make, int(rng.integers(2**31)), reads_ahead=name == IDLE_MIGRATION)
 
     return PolicySolver(make_policy, name)

@@ -28,14 +28,11 @@ class ReplayPolicy(SimulatedPolicy):
         make: builds the replayer.
         seed: the seed for the replayer and for the devices' service times.
         reads_ahead: whether the replayer needs a trace with room to read ahead.
-        draws_page_numbers: whether it samples pages by their numbers. Another future changes the numbers and thereby
-            its random draws, so the leakage check cannot compare its past, and it needs a test of its own.
     """
 
     make: ReplayerFactory
     seed: int = 0
     reads_ahead: bool = False
-    draws_page_numbers: bool = False
 
     def simulate(self, problem: Storage, window: Window) -> Measurement:
         """Serve the window and measure its second half. Raises ValueError if it is a training window."""
@@ -60,5 +57,5 @@ class ReplayPolicy(SimulatedPolicy):
                 trace, simulation.rules, simulation.state, 0, n_written, count_latencies(latencies)
             ),
             curves=latency_curve(segment_latency, len(latencies)),
-            past=simulation.latency[: 0 if self.draws_page_numbers else window.future_from],
+            past=simulation.latency[: window.future_from],
         )

@@ -17,8 +17,8 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.endurance import next_target
 from allocenv.problems.storage.model import STAY, serve_by_page
+from allocenv.problems.storage.moves import first_large_enough
 from allocenv.problems.storage.simulation import Simulation
 from allocenv.problems.storage.state import State
 from allocenv.problems.storage.system import Rules
@@ -87,9 +87,7 @@ def _replay(requests: Requests, rules: Rules, state: State, row: int, queues: Qu
         first_page = requests.first_page[request]
         n_pages = requests.n_pages[request]
         end_page = first_page + n_pages
-        slower_device = next_target(
-            rules.capacity, rules.max_write_rate, state.clock, state.pages_written, row, 1, n_pages
-        )
+        slower_device = first_large_enough(rules.capacity, 1, n_pages)
 
         # Update the queues, and collect the evicted pages that lie outside this request.
         n_victims = 0

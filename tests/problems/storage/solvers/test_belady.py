@@ -107,17 +107,12 @@ def test_no_oracle_is_better_than_the_best_of_all_choices(requests, capacity, ch
 @given(
     requests=st.lists(st.tuples(st.integers(0, 9), st.integers(1, 5), st.booleans()), min_size=1, max_size=30),
     shares=st.sampled_from([(0.3,), (0.5,), (1.0,), (0.2, 0.4)]),
-    endurance=st.sampled_from([None, 1e-9]),
 )
-def test_the_state_stays_sound_whatever_the_requests(requests, shares, endurance):
+def test_the_state_stays_sound_whatever_the_requests(requests, shares):
     devices = (FAST, *[SLOW] * len(shares))
-    limited = tuple(Device(d.name, d.read_us, d.write_us, 1, 1, gigabytes=1e-4, dwpd=1) for d in devices)
     trace = trace_of(requests)
-    run = replayed(trace, System(limited, shares, endurance=endurance), belady(trace))
+    run = replayed(trace, System(devices, shares), belady(trace))
     assert (run.latency > 0).all()
-    if endurance is not None:
-        allowed = run.rules.max_write_rate[:-1] * (run.state.finish_time[0] + 3_600e6)
-        assert (run.state.pages_written[0, :-1] <= allowed).all()
 
 
 def test_the_best_of_the_grid_is_no_worse_than_belady():

@@ -117,7 +117,7 @@ def test_it_learns_to_write_to_a_fast_device_that_holds_all(seed):
 def test_the_seed_decides_everything_and_chunks_nothing():
     rng = np.random.default_rng(0)
     trace = trace_of(rng.integers(0, 300, 5000), rng.random(5000) < 0.5)
-    for system in (System.from_names("H&M"), System.from_names("H&M&L_SSD&L", budget_mb_s=1.0)):
+    for system in (System.from_names("H&M"), System.from_names("H&M&L_SSD&L")):
         whole, parts = Simulation(trace, system), Simulation(trace, system)
         whole.run(Harmonia(trace, system, 1))
         agent = Harmonia(trace, system, 1)
@@ -125,7 +125,6 @@ def test_the_seed_decides_everything_and_chunks_nothing():
         parts.run(agent)
         assert np.array_equal(whole.latency, parts.latency)
         check(whole.state.alloc, 0)
-        assert whole.state.n_migrated[0] <= whole.rules.max_migration_rate * whole.state.finish_time[0]
 
 
 @pytest.mark.parametrize(("gap_us", "migrates"), [(1, False), (10_000, True)])
