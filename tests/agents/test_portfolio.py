@@ -66,8 +66,8 @@ def test_an_evaluation_says_when_an_agent_was_trained_for_another_objective(obje
 
 
 def test_an_agent_that_does_not_fit_is_reported_and_left_out(caplog):
-    assert portfolio_with(allocenv.load("vm_pending"), VM()).keys() == default_portfolio(VM()).keys()
-    assert "Planning without the agent. vm_pending" in caplog.text
+    assert portfolio_with(allocenv.load("task_two_stage"), VM()).keys() == default_portfolio(VM()).keys()
+    assert "Planning without the agent. task_two_stage" in caplog.text
 
 
 def test_plan_vm_starts_from_the_given_agent(tmp_path, monkeypatch):

@@ -83,12 +83,7 @@ def plan_command(
     table: Annotated[bool, typer.Option(help="Print the assignment.")] = True,
     preset: Annotated[
         str | None,
-        typer.Option(
-            help="Use the rules of a published benchmark: rbf, material, electric, almighty, dcmrta or heteromrta."
-        ),
-    ] = None,
-    slots: Annotated[
-        int | None, typer.Option(min=1, help="With --preset: number of tasks open at once (default: the file's, or 5).")
+        typer.Option(help="Use the rules of a published benchmark: dcmrta or heteromrta."),
     ] = None,
     agent: Annotated[
         str | None,
@@ -115,7 +110,6 @@ def plan_command(
         seed=seed,
         table=table,
         preset=preset,
-        slots=slots,
         return_home=return_home,
         current=replan_request,
         objective=objective,

@@ -44,7 +44,6 @@ PRESET_RULES: dict[str, Rules] = {
     "electric": Rules(horizon=100.0, refill_interval=5.0, period=1.0, decay=0.9, grace=10.0, decay_needs=True),
     "almighty": Rules(horizon=1.0),
 }
-ROUTING_PRESETS = ("dcmrta", "heteromrta")  # presets of `plan task` and of the problem `missions`, but not of `Task`
 MODES = ("fixed", "paper")
 PAPER_STEP_FUNCTIONS = {"rbf": PAPER_GRID, "material": PAPER_GRID, "electric": PAPER_ELECTRIC, "almighty": EVENT_DRIVEN}
 
@@ -55,8 +54,6 @@ def preset_rules(preset: str, mode: str) -> Rules:
     Raises:
         ValueError: the preset or the mode is unknown.
     """
-    if preset in ROUTING_PRESETS:
-        raise ValueError(f"The preset {preset} has moved to the problem `missions`: see `allocenv list missions`.")
     if preset not in PRESET_RULES:
         raise ValueError(f"Expected a preset among {', '.join(PRESET_RULES)}, got {preset!r}.")
     if mode not in MODES:

@@ -118,7 +118,7 @@ def test_a_run_resumes_exactly_and_serves_each_of_its_problems(config, tmp_path,
     np.testing.assert_array_equal(*(rollout(task, [mission], policy)[0].actions for policy in policies))
 
 
-@pytest.mark.parametrize("configs", ["[]", '["vm/two_stage", "vm/pending"]', '["vm/two_stage", "storage/ppo"]'])
+@pytest.mark.parametrize("configs", ["[]", '["vm/two_stage", "vm/varied"]', '["vm/two_stage", "storage/ppo"]'])
 def test_configs_that_cannot_share_a_trunk_are_refused(configs):
     with pytest.raises(ConfigError, match="one per problem"):
         RunConfig.load("vm/generalist", [f"agent_params.configs={configs}", "agent_params.set=[]"]).agent_params.load(0)

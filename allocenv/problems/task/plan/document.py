@@ -4,7 +4,6 @@ plan.json, version 1, has these fields. Times are numbers, in minutes since midn
 
 - `allocenv_task_plan`: the version.
 - `source`, `found_by`: the mission file, and the solver.
-- `preset`: the benchmark whose rules apply; null if the mission file's own rules do.
 - `value`, `cost`, `net`: totals over the served tasks.
 - `makespan`: when the last task ends or, if entities must return, when the last one is back; null if not applicable.
 - `travel`: the total travel time of all entities; null if unknown.
@@ -103,7 +102,6 @@ class Plan:
     """A plan for all tasks of a mission, served or not. The module's docstring describes the fields of plan.json."""
 
     source: str
-    preset: str | None
     makespan: float | None
     bound: float | None  # inf and -inf also mean unknown
     found_by: str
@@ -173,7 +171,6 @@ def plan_json(plan: Plan) -> str:
     content = {
         "allocenv_task_plan": VERSION,
         "source": plan.source,
-        "preset": plan.preset,
         "value": plan.value,
         "cost": plan.cost,
         "net": plan.net,

@@ -25,7 +25,6 @@ class PlanOptions(NamedTuple):
     seed: int = 0
     table: bool = True  # print the plan as a table
     preset: str | None = None  # plan by the rules of this benchmark
-    slots: int | None = None  # with a preset, the number of tasks that are open at once
     return_home: bool | None = None
     current: ReplanRequest | None = None  # replan the rest of a day
     objective: str | None = None

@@ -20,7 +20,6 @@ from allocenv.problems.task.readers.mission import read_mission_file
 from allocenv.problems.task.readers.records import MissionFile
 from allocenv.problems.task.readers.tables import TABLE_SUFFIXES
 from allocenv.problems.task.readers.values import parse_objective
-from allocenv.problems.task.rules import PRESET_RULES, ROUTING_PRESETS
 from allocenv.problems.task.solvers.routing.bound import max_served_value
 from allocenv.problems.task.solvers.routing.model import BENCHMARK_SPEED, Schedule
 from allocenv.problems.task.solvers.routing.planner import plan_routing
@@ -28,7 +27,7 @@ from allocenv.utils.console import report_console
 from allocenv.utils.io import validate_folder, write_atomically
 from allocenv.utils.plotting import prepare_drawing, to_png
 
-PRESETS = (*PRESET_RULES, *ROUTING_PRESETS)
+PRESETS = ("dcmrta", "heteromrta")
 MAX_SECONDS = 1e6
 MIN_SEARCH_FRACTION = 0.5  # the search gets at least this much of the time limit, however long reading took
 AGENT_FRACTION = 0.25  # of the search's time, for sampling episodes of an agent
@@ -52,10 +51,7 @@ def run_plan(path: Path, out: Path, options: PlanOptions) -> Plan:
     _validate_options(path, options)
 
     console = report_console(highlight=False)
-    if options.preset is None or options.preset in ROUTING_PRESETS:
-        plan, notes, positions = plan_mission(console, path, options)
-    else:
-        plan, notes, positions = _plan_benchmark(console, path, options)
+    plan, notes, positions = plan_mission(console, path, options)
 
     figure_path = out / "plan.png"
     written = [*write_plan(plan, out), figure_path]
@@ -136,37 +132,6 @@ def _describe_schedule(mission: RoutingMission, schedule: Schedule) -> str:
     return f"which served {served} by {end}, with a travel time of {travel:.2f}"
 
 
-def _plan_benchmark(console: Console, path: Path, options: PlanOptions) -> PlanReport:
-    """Plan by the rules of a published benchmark, in its environment."""
-    # Deferred, because the environment and its solvers are slow to import.
-    from allocenv.problems.task.plan.benchmark import plan_in_environment
-
-    if options.speed is not None:
-        raise ValueError("--speed: cannot be combined with --preset, which sets the speed.")
-    unsupported = {
-        "--return-home": options.return_home,
-        "--current": options.current,
-        "--objective": options.objective,
-        "--agent": options.agent,
-    }
-    for option, value in unsupported.items():
-        if value:
-            raise ValueError(f"{option}: not supported with --preset {options.preset}.")
-
-    file = read_mission_file(path, options.tasks, options.carry)
-    with _spinner(console) as progress:
-        spinner = progress.add_task(f"{len(file.entities)} entities, {len(file.tasks)} tasks: planning")
-
-        def show_improvement(seconds: float, solver: str, objective: float) -> None:
-            net = 0.0 - objective  # unlike -objective, this does not give -0.00
-            progress.update(spinner, description=f"net {net:.2f} by {solver}")
-
-        plan = plan_in_environment(file, options, show_improvement)
-
-    note = f"Planned by the rules of the benchmark {options.preset}; omit --preset to use the file's rules."
-    return _report(plan, (note,), file)
-
-
 def _validate_options(path: Path, options: PlanOptions) -> None:
     if not 0 < options.seconds < MAX_SECONDS:
         raise ValueError(f"--seconds: expected a positive number below {MAX_SECONDS:,.0f}, got {options.seconds}.")
@@ -182,9 +147,6 @@ def _validate_options(path: Path, options: PlanOptions) -> None:
 
 def _apply_options(file: MissionFile, options: PlanOptions) -> None:
     """Override the file's settings with the options."""
-    if options.slots is not None:
-        raise ValueError("--slots: only valid with --preset rbf, material, electric or almighty.")
-
     if options.preset is not None:
         defaults = {"speed": BENCHMARK_SPEED, "return_home": True, "objective": "makespan"}
         file.settings = defaults | file.settings

@@ -48,7 +48,6 @@ def schedule_to_plan(mission: RoutingMission, schedule: Schedule, source: str) -
 
     return Plan(
         source=source,
-        preset=None,
         makespan=schedule.makespan,
         bound=None,
         found_by="search",

@@ -1,7 +1,5 @@
 """What `allocenv plan task` prints: a table of the visits, and a summary."""
 
-import math
-
 from rich import box
 from rich.table import Table
 from rich.text import Text
@@ -53,7 +51,7 @@ def plan_table(plan: Plan) -> Table:
 def summary_lines(plan: Plan) -> list[str]:
     """Return a line with the totals, and one line for each of the first unserved tasks."""
     phrases = [f"{len(plan.services)} of {plan.n_tasks} tasks served"]
-    phrases += _mission_totals(plan) if plan.preset is None else _benchmark_totals(plan)
+    phrases += _mission_totals(plan)
 
     lines = [f"{'; '.join(phrases)}."]
     lines += [f"  not served: {unserved.task}: {unserved.reason}" for unserved in plan.unserved[:MAX_UNSERVED]]
@@ -94,11 +92,4 @@ def _mission_totals(plan: Plan) -> list[str]:
     phrases.append(f"travel time {plan.travel:.0f} min" if plan.uses_clock_times else f"travel time {plan.travel:.2f}")
     if plan.cost:
         phrases.append(f"cost {plan.cost:g}")
-    return phrases
-
-
-def _benchmark_totals(plan: Plan) -> list[str]:
-    phrases = [f"net {plan.net:.2f} (value {plan.value:.2f}, cost {plan.cost:.2f})"]
-    if plan.bound is not None and math.isfinite(plan.bound):
-        phrases.append(f"no plan exceeds {plan.bound:.2f}")
     return phrases

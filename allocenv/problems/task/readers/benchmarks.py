@@ -15,17 +15,7 @@ SUPPORTED_FIELDS = {"id", "abilities", "needs", "x", "y", "cost", "rate", "value
 def read_mission(path: str) -> Mission:
     """Return the mission in a JSON file. Raises InputError if it is invalid, or if it needs the problem `missions`."""
     file = read_mission_file(path)
-    _validate_supported(file, remedy="use the problem `missions` for this file")
-    return to_mission(file)
-
-
-def to_mission(file: MissionFile, slots: int | None = None) -> Mission:
-    """Convert a mission file for the environment. `slots` overrides the file's setting.
-
-    Raises:
-        InputError: the file has fields that the environment does not support, or an owner does not exist.
-    """
-    _validate_supported(file, remedy="omit --preset to use this one")
+    _validate_supported(file)
     entities = file.entities
     tasks = file.tasks
 
@@ -39,7 +29,7 @@ def to_mission(file: MissionFile, slots: int | None = None) -> Mission:
         ability=file.amounts(entities, "abilities"),
         value=[task["value"] for task in tasks],
         need=file.amounts(tasks, "needs"),
-        slots=file.settings.get("slots", DEFAULT_SLOTS) if slots is None else slots,
+        slots=file.settings.get("slots", DEFAULT_SLOTS),
         xy=[entity.position for entity in entities],
         rate=[entity["rate"] for entity in entities],
         task_xy=[task.position for task in tasks],
@@ -53,8 +43,8 @@ def to_mission(file: MissionFile, slots: int | None = None) -> Mission:
     )
 
 
-def _validate_supported(file: MissionFile, remedy: str) -> None:
-    expected = f"only fields that the benchmark rules support; {remedy}"
+def _validate_supported(file: MissionFile) -> None:
+    expected = "only fields that the benchmark rules support; use the problem `missions` for this file"
     for name, value in file.settings.items():
         if name not in SUPPORTED_SETTINGS:
             raise InputError(file.source, name, value, expected)

@@ -2,8 +2,7 @@
 
 To add a heuristic, write a policy in a new module and add one line to its table; the README has an example.
 
-Solvers that know future tasks have names starting with `oracle_`. The planner is given all of a mission's tasks, so it
-may use them. It runs the `quick` solvers in table order, so list the best one first in case time runs out.
+Solvers that know future tasks have names starting with `oracle_`.
 """
 
 from collections.abc import Callable
@@ -19,7 +18,6 @@ from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.genetic import GeneticPolicy
 from allocenv.problems.task.solvers.heuristics import RULES, TeamPolicy, tuned_patience_rule
 from allocenv.problems.task.solvers.linear.policy import BestProposal, LinearPolicy
-from allocenv.problems.task.solvers.search import search
 from allocenv.problems.task.solvers.tuned_patience import TunedPatience
 from allocenv.problems.task.teams.weights import patience_weights, pretrained_weights
 
@@ -63,7 +61,6 @@ ENTITY_SOLVERS: list[Entry] = [
     *(_rule(name) for name in RULES),
     _policy("tuned_patience", lambda problem, rng: TeamPolicy(tuned_patience_rule(problem.preset), rng), role="none"),
     _policy("round_genetic", lambda problem, rng: GeneticPolicy(rng), role="none"),
-    ("oracle_search", SolverSpec(search, "anytime")),
     ("oracle_bound", SolverSpec(_solve_bound, "none")),
 ]
 

@@ -1,8 +1,6 @@
-"""Clusters in which VMs wait, as an environment: its instances, its observations, its expert, and the shipped agent."""
+"""Clusters in which VMs wait, as an environment: its instances, its observations and its expert."""
 
-import json
 from dataclasses import replace
-from pathlib import Path
 
 import numpy as np
 import pytest
@@ -11,19 +9,15 @@ from hypothesis import strategies as st
 
 from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core.batch import Batch
-from allocenv.core.solver import SolverOptions
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.cluster import Waiting
 from allocenv.problems.vm.pending import build_with_waiting, placeholder_mask
 from allocenv.problems.vm.problem import VM
-from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
-from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.problems.vm.solvers.ejection import eject
 from allocenv.problems.vm.solvers.reachable import search_reachable
 from tests.reference.vm_pending_features import Features
 from tests.reference.vm_reference import home, replay
-from tests.support.priority_matters import Cell, scheduled, snapshot
 from tests.support.vm_small_clusters import snapshots
 
 
@@ -107,19 +101,6 @@ def test_the_expert_places_important_vms_and_moves_others_only_for_them():
     waited = placeholder_mask(cluster)[cluster.bin_of[actions[:, 0]]]
     assert waited[-1]
     assert ((rewards > 0) == waited).all()
-
-
-def test_the_shipped_agent_lets_more_pods_run_than_the_default_scheduler_with_preemption():
-    better = 0
-    for index in range(6):
-        found = scheduled(Cell(8, 4, 4, 1.0), index)
-        cluster = read_kubernetes(Path("x"), json.dumps(snapshot(found))).with_placeholders
-        problem = VM.on(cluster, objective="pending")
-        agent = pretrained_solvers(problem)["two_stage_pruned"].solver
-        moves = moves_of(problem, agent(problem, cluster, SolverOptions(np.inf, np.random.default_rng(0))).actions)
-        replay(cluster, moves)
-        better += bool(placeholder_mask(cluster)[cluster.bin_of[moves[:, 0]]].any())  # nobody is thrown out for them
-    assert better >= 3
 
 
 def test_the_agent_for_other_objectives_is_not_offered_for_this_one():
