@@ -18,12 +18,6 @@ AGENTS = {
     "harmonia": "allocenv.agents.online:OnlineAgent",
 }
 
-#: Agents that used to be built in, and their replacements.
-FORMER_AGENTS = {
-    "a2c": "stable_baselines3:A2C",
-    "dqn": "stable_baselines3:DQN",
-    "qr_dqn": "sb3_contrib:QRDQN",
-}
 
 _SB3_AGENT_FACTORY = "allocenv.agents.sb3.algorithms:agent_for"
 

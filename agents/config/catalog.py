@@ -10,13 +10,6 @@ from allocenv.utils.errors import InputError
 # `configs` is a sibling of `agents`, both in the repository and in the installed package.
 CONFIG_FOLDER = Path(__file__).resolve().parents[2] / "configs"
 
-#: Configs that used to be built in, and what to use instead.
-FORMER_CONFIGS = {
-    "storage/admission": "storage/ppo; `admission` is now a rule without trained weights",
-    "best_of_n": "voting",
-    "best_of_n/maskable_ppo": "voting/evolution",
-}
-
 
 def config_names() -> list[str]:
     """Return the names of all built-in configs."""
@@ -53,8 +46,6 @@ def _suggestion(path: Path) -> str:
     """Return a hint listing the built-in configs that the user may have meant."""
     names = config_names()
     name = path.with_suffix("").as_posix().removeprefix("configs/")
-    if name in FORMER_CONFIGS:
-        return f"replaced by {FORMER_CONFIGS[name]}"
     if name in names:
         return f"nearest: {name}"
 

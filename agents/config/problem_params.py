@@ -48,10 +48,6 @@ def read_problem_params(
     Raises:
         ConfigError: a key is unknown, or a value has the wrong type.
     """
-    for key, replacement in problem_class.removed_params.items():
-        if key in params:
-            raise ConfigError(source, f"{table_name}.{key}", params[key], f"none: {replacement}")
-
     validate_keys(params, problem_class, source, table_name)
     type_hints = get_type_hints(problem_class)
     return {key: _read_param(value, type_hints[key], source, f"{table_name}.{key}") for key, value in params.items()}

@@ -26,13 +26,12 @@ from allocenv.agents.config.catalog import find_config
 from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.overrides import apply_override, parse_assignments, to_plain
 from allocenv.agents.config.problem_params import build_problem, read_problem_params
-from allocenv.agents.config.renamed import reject_renamed_keys, upgrade_keys
 from allocenv.agents.config.search import SearchRange, read_search
 from allocenv.agents.config.tables import get_table, read_table, read_value, validate_keys
 from allocenv.agents.config.toml import format_toml, read_toml
 from allocenv.agents.config.train import TrainConfig
-from allocenv.agents.registry import AGENTS, FORMER_AGENTS, agent_class
-from allocenv.agents.runs import CONFIG_FILE, is_run, without_seed
+from allocenv.agents.registry import AGENTS, agent_class
+from allocenv.agents.runs import without_seed
 from allocenv.core import Problem
 from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.utils.imports import is_import_path
@@ -122,7 +121,6 @@ class RunConfig:
         Raises:
             ConfigError: an entry is invalid. The message begins with `source`.
         """
-        reject_renamed_keys(tables, source)
         validate_keys(tables, cls, source)
 
         problem = _read_problem_name(tables.get("problem"), source)
@@ -223,10 +221,7 @@ def _read_tables(config: str | os.PathLike[str] | Mapping[str, Any]) -> tuple[di
         name = REGISTRY[name].config
 
     path = find_config(name)
-    tables = read_toml(path)
-    if path.name == CONFIG_FILE and is_run(path.parent):  # an earlier version may have written it
-        tables = upgrade_keys(tables)
-    return tables, str(path), path.stem
+    return read_toml(path), str(path), path.stem
 
 
 def _read_problem_name(value: object, source: str) -> str:
@@ -244,10 +239,6 @@ def _read_problem_name(value: object, source: str) -> str:
 
 def _read_agent_name(value: object, source: str) -> str:
     name = str(value)
-    if name in FORMER_AGENTS:
-        expected = f"{FORMER_AGENTS[name]}, its name now; or maskable_ppo, which is the better first choice"
-        raise ConfigError(source, "agent", value, expected)
-
     if name not in AGENTS and not is_import_path(name):
         choices = ", ".join(sorted(AGENTS))
         expected = f"one of {choices}, or an SB3 algorithm as module:Class{did_you_mean(name, AGENTS)}"

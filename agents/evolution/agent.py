@@ -101,11 +101,6 @@ class EvolutionAgent(Trainable):
         return {"weights": self.weights(), "cma": self.strategy.state_dict()}
 
     def load_state_dict(self, saved: dict[str, Any]) -> None:
-        if "cma" not in saved:
-            raise ValueError(
-                f"{self.config.name}: this run of `evolution` is from before version 0.3 and cannot be resumed. "
-                "Start a run with another name from its weights, with --init RUN."
-            )
         self.strategy.load_state_dict(saved["cma"])
 
     def weights(self) -> Weights:

@@ -72,8 +72,7 @@ def read_evaluations(folder: Path) -> list[Metrics]:
 
 def read_baselines(folder: Path) -> dict[str, float]:
     """Return each baseline's objective on the validation instances of a run; empty if they are not known."""
-    results = _read_if_intact(folder / RESULTS_FILE)
-    baselines = results.get("baselines") or results.get("opponents", {})  # the key before version 0.3
+    baselines = _read_if_intact(folder / RESULTS_FILE).get("baselines", {})
     return {name: metrics[OBJECTIVE] for name, metrics in baselines.items()}
 
 
@@ -128,7 +127,7 @@ def validate_same_run(folder: Path, config: RunConfig) -> None:
         expected = f"{stored_settings.get(key)!r} as in the run to be resumed ({_RESTART_ADVICE})"
         raise ConfigError(str(config_file), key, settings.get(key), expected)
 
-    stored_checksums = _read_if_intact(folder / MANIFEST_FILE).get("data")  # earlier versions did not record them
+    stored_checksums = _read_if_intact(folder / MANIFEST_FILE).get("data")  # None if the manifest is damaged
     if stored_checksums is not None:
         changed_file = _first_difference(_data_checksums(config), stored_checksums)
         if changed_file is not None:

@@ -7,7 +7,7 @@ import typer.core
 
 from allocenv.cli.commands import Command, commands_of
 from allocenv.cli.evaluate import EPISODES_SUFFIX
-from allocenv.problems.registry import PROBLEMS, REGISTRY, reject_replaced_problem
+from allocenv.problems.registry import PROBLEMS, REGISTRY
 
 
 class ProblemGroup(typer.core.TyperGroup):
@@ -17,7 +17,6 @@ class ProblemGroup(typer.core.TyperGroup):
     """
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        reject_replaced_problem(cmd_name)
         if cmd_name not in self.commands:
             problem_name = cmd_name.removesuffix(EPISODES_SUFFIX)
             if problem_name in PROBLEMS:

@@ -71,8 +71,6 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     interface_params: ClassVar[tuple[str, ...]] = ()
     #: The softmax temperature at which a two-stage agent samples episodes to keep the best one.
     sampling_temperature: ClassVar[float] = 1.0
-    #: Former parameters, each with a phrase that names its replacement. A config that sets one gets it as an error.
-    removed_params: ClassVar[Mapping[str, str]] = {}
 
     # Required members
 

@@ -32,9 +32,6 @@ _NULL_VALUES = {
     "limit": math.inf,
 }
 
-_LEGACY_FORMAT = "allocenv-results-1"
-_LEGACY_KEYS = {"contender": "method", "figures": "metrics", "figure": "metric"}
-
 
 def write_results(results: Results, folder: Path) -> list[Path]:
     """Write results.json, rows.csv and, if pyarrow is installed, rows.parquet into a folder. Return their paths."""
@@ -61,7 +58,7 @@ def read_results(path: Path) -> Results:
     document = read_json_object(file)
 
     file_format = document.get("format")
-    if file_format not in (FORMAT, _LEGACY_FORMAT):
+    if file_format != FORMAT:
         raise InputError(source, "format", file_format, f"{FORMAT!r}, as `allocenv evaluate --out` writes it")
 
     values = {key: value for key, value in document.items() if key not in ("format", CHECKSUM)}
@@ -70,10 +67,9 @@ def read_results(path: Path) -> Results:
         if key not in known_keys:
             raise InputError(source, key, value, f"a key among {', '.join(known_keys)}")
 
-    for key in ("rows", "columns"):
-        if key in values:
-            records = convert(values[key], list[dict[str, Any]], source, key)
-            values[key] = [_restore(record) for record in records]
+    if "rows" in values:
+        records = convert(values["rows"], list[dict[str, Any]], source, "rows")
+        values["rows"] = [_restore(record) for record in records]
 
     results = convert(values, Results, source)
     _validate_complete(results.rows, source)
@@ -120,10 +116,8 @@ def _with_nulls(record: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _restore(record: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a stored row or column with legacy keys renamed, and None converted back to NaN or infinity."""
-    return {
-        _LEGACY_KEYS.get(key, key): _NULL_VALUES.get(key) if value is None else value for key, value in record.items()
-    }
+    """Return a stored row with None converted back to NaN or infinity."""
+    return {key: _NULL_VALUES.get(key) if value is None else value for key, value in record.items()}
 
 
 def _validate_complete(rows: Sequence[Row], source: str) -> None:

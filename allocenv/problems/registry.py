@@ -79,11 +79,6 @@ REGISTRY = {
     ),
 }
 
-_REPLACED_PROBLEMS = {"best_of_n": "voting"}
-
-# Members of `Problem` before version 0.3. We reject them, because they would otherwise be silently ignored.
-_RENAMED_MEMBERS = {"draw": "sample_instance", "empty": "allocate_state", "fill": "reset_row"}
-_MOVED_TO_SPEC = ("solvers", "expert")
 
 _BUILT_IN_NAMES = {entry.class_path: name for name, entry in REGISTRY.items()}
 _user_specs: dict[type[Problem], ProblemSpec] = {}
@@ -116,7 +111,6 @@ class _ProblemClasses(Mapping[str, type[Problem]]):
         Raises:
             ValueError: the name is unknown, or the class cannot be imported or is not a problem.
         """
-        reject_replaced_problem(name)
         if name not in self:
             hint = did_you_mean(name, REGISTRY)
             raise ValueError(f"Expected a problem, one of {', '.join(REGISTRY)} or module:Class; got {name!r}{hint}.")
@@ -124,12 +118,6 @@ class _ProblemClasses(Mapping[str, type[Problem]]):
 
 
 PROBLEMS = _ProblemClasses()
-
-
-def reject_replaced_problem(name: str) -> None:
-    """Raise ValueError, with the name of its successor, if this is a former built-in problem."""
-    if name in _REPLACED_PROBLEMS:
-        raise ValueError(f"The problem `{name}` has been replaced by `{_REPLACED_PROBLEMS[name]}`.")
 
 
 def make_problem(name: str, **params: Any) -> Problem:
@@ -143,18 +131,8 @@ def register(spec: ProblemSpec[Any]) -> None:
 
 
 def spec_of(problem: Problem | type[Problem]) -> ProblemSpec:
-    """Return a problem's spec, falling back to its closest base class's spec and then to an empty one.
-
-    Raises:
-        ValueError: the class defines a member that belongs in its spec.
-    """
+    """Return a problem's spec, falling back to its closest base class's spec and then to an empty one."""
     problem_class = problem if isinstance(problem, type) else type(problem)
-    for member in _MOVED_TO_SPEC:
-        if hasattr(problem_class, member):
-            name = problem_class.__name__
-            remedy = f"allocenv.register(allocenv.ProblemSpec({name}, {member}=...))"
-            raise ValueError(f"{name}.{member}: this is no longer part of a problem. Call {remedy}.")
-
     for base in problem_class.__mro__:
         if base in _user_specs:
             return _user_specs[base]
@@ -236,11 +214,6 @@ def _import_user_problem(class_path: str) -> type[Problem]:
             f"{class_path}: expected a dataclass; write @dataclass(frozen=True) above class {imported.__name__}."
         )
 
-    for old_name, new_name in _RENAMED_MEMBERS.items():
-        if new_name not in vars(imported) and old_name in vars(imported):
-            raise ValueError(f"{class_path}: the method `{old_name}` is now called `{new_name}`; rename it.")
-    if imported.resample_future is None:
-        raise ValueError(f"{class_path}: write `fully_observable = True` instead of `resample_future = None`.")
     if isabstract(imported):
         missing = ", ".join(sorted(imported.__abstractmethods__))
         raise ValueError(f"{class_path}: expected a complete problem, but it does not define {missing}.")

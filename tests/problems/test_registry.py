@@ -1,4 +1,4 @@
-"""Specs of a user's problems, and classes that were written for version 0.2."""
+"""Specs of a user's problems."""
 
 from dataclasses import dataclass
 
@@ -27,24 +27,6 @@ def test_a_subclass_of_a_built_in_problem_keeps_its_solvers():
     class MyVM(VM): ...
 
     assert set(solvers_of(MyVM())) > set(solvers_of(VM()))
-
-
-@pytest.mark.parametrize(
-    ("member", "hint"),
-    [
-        ("draw = None", "`draw` is now called `sample_instance`"),
-        ("solvers = {}", r"ProblemSpec\(Old, solvers="),
-        ("resample_future = None", "fully_observable = True"),
-    ],
-)
-def test_a_former_member_is_refused_with_its_replacement(member, hint, tmp_path, monkeypatch):
-    module = f"old_{member.split()[0]}"
-    source = f"from tests.support.toy_problem import Toy\nclass Old(Toy):\n    {member}\n"
-    (tmp_path / f"{module}.py").write_text(source)
-    monkeypatch.syspath_prepend(tmp_path)
-
-    with pytest.raises(ValueError, match=hint):
-        solvers_of(allocenv.make_problem(f"{module}:Old"))
 
 
 def test_pretrained_agents_for_other_features_are_named():

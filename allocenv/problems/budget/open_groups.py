@@ -1,12 +1,11 @@
 """Buffers for partly reported groups, so that rollouts reported one at a time still count as one group."""
 
 from collections.abc import Mapping
-from math import ceil
 
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.problems.budget.rewards import MAX_RECENT_SCALES, N_POWER_SUMS, equivalent_correct
+from allocenv.problems.budget.rewards import N_POWER_SUMS, equivalent_correct
 
 
 class OpenGroups:
@@ -71,9 +70,6 @@ class OpenGroups:
     def load_state_dict(self, state: Mapping[str, Array]) -> None:
         """Restore a state. Raises ValueError if it is for a different number of prompts."""
         scales = state["scale"]
-        if scales.shape == (3,):
-            scales = _scales_from_version_0_2(scales)
-
         self.outstanding = self._copy_as(state["due"], self.outstanding)
         self.power_sums = self._copy_as(state["sums"], self.power_sums)
         self.solved = self._copy_as(state["solved"], self.solved)
@@ -84,10 +80,3 @@ class OpenGroups:
         if saved.shape != template.shape:
             raise ValueError(f"Expected open groups of {len(self.outstanding)} prompts, got shape {saved.shape}.")
         return np.array(saved, template.dtype)
-
-
-def _scales_from_version_0_2(saved: Array) -> Array:
-    """Rebuild the recent scales, [n, 2], from a version 0.2 state, which stores only their count and sums."""
-    n_groups = float(saved[0])
-    mean_scale = saved[1:] / max(n_groups, 1)
-    return np.tile(mean_scale, (min(ceil(n_groups), MAX_RECENT_SCALES), 1))

@@ -5,7 +5,7 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
@@ -137,9 +137,6 @@ class Storage(Problem[Episode, Window]):
     has_snapshot = True
     sampling_params = ("source",)
     interface_params = ("mode",)
-    removed_params: ClassVar[Mapping[str, str]] = {
-        "candidates": "the modes `migration` and `joint` now move runs of pages in idle time; see `reserve`"
-    }
 
     mode: str = "admission"
     source: str | Trace | WindowSource = "prxy_1"
@@ -163,8 +160,7 @@ class Storage(Problem[Episode, Window]):
 
     def __post_init__(self) -> None:
         if self.mode not in MODES:
-            hint = " Its replacement is `admission`." if self.mode == "placement" else ""
-            raise ValueError(f"Expected mode among {', '.join(MODES)}, got {self.mode!r}.{hint}")
+            raise ValueError(f"Expected mode among {', '.join(MODES)}, got {self.mode!r}.")
         if self.reward not in REWARDS:
             raise ValueError(f"Expected reward among {', '.join(REWARDS)}, got {self.reward!r}.")
 

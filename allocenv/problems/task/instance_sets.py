@@ -50,7 +50,5 @@ def instance_set(name: str, preset: str, mode: str) -> Iterator[tuple[str, Missi
             yield f"{name}-{index}", source.sample_instance(np.random.default_rng([seed, index]))
     elif name == "published":
         yield f"{preset}-published", published_mission(preset, keep_quirks=mode == "paper")
-    elif name == "benchmark":
-        raise ValueError("The set `benchmark` has moved: use `evaluate missions --instances dcmrta` or `heteromrta`.")
     else:
         raise ValueError(f"Expected an instance set of {preset}, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")

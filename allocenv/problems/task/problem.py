@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
@@ -114,7 +113,6 @@ class Task(Problem[Episode, Mission]):
     minimises = "minus the net value earned"
     has_snapshot = True
     sampling_params = ("source", "n_entities", "n_slots", "n_tasks", "n_abilities", "arrivals")
-    removed_params = MappingProxyType({"commit": "entities that leave one by one are now the problem `missions`"})
 
     preset: str = "rbf"
     mode: str = "fixed"

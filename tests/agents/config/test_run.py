@@ -3,7 +3,6 @@
 import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, format_assignments, parse_assignments
-from allocenv.agents.config.renamed import RENAMED_KEYS, upgrade_keys
 from allocenv.utils.errors import InputError
 
 TEXT = """
@@ -144,36 +143,6 @@ def test_whatever_is_in_a_lesson_reads_back_equal(tmp_path):
 def test_a_file_that_is_not_there_is_one_line(tmp_path):
     with pytest.raises(InputError, match=r"missing.toml: file: found 'No such file"):
         RunConfig.load(tmp_path / "missing.toml")
-
-
-@pytest.mark.parametrize(("old_key", "new_key"), RENAMED_KEYS.items())
-def test_an_old_key_names_the_new_one(file, old_key, new_key):
-    message = rf"{old_key}: found .*, expected `{new_key}`, the new name of this key"
-    with pytest.raises(ConfigError, match=message):
-        RunConfig.load(file, [f"{old_key}=1"])
-
-    file.write_text(f'problem = "vm"\nagent = "ppo"\n{old_key} = 1')
-    with pytest.raises(ConfigError, match=message):
-        RunConfig.load(file)
-
-    file.write_text(f'{TEXT}[search]\n"{old_key}" = {{ choices = [1, 2] }}')
-    with pytest.raises(ConfigError, match=f"search.{message}"):
-        RunConfig.load(file)
-
-
-def test_the_config_of_an_older_run_is_read_with_its_old_keys(tmp_path):
-    path = tmp_path / "config.toml"
-    path.write_text('problem = "vm"\nagent = "two_stage"\n[agent_params]\nimitation_wander = 0.25\nlessons = [{}]')
-    (tmp_path / "run.json").write_text("{}")
-
-    params = RunConfig.load(path).agent_params
-    assert params.imitation_rollin_prob == 0.25
-    assert params.imitation_variants == ({},)
-
-
-def test_renames_apply_inside_a_renamed_table():
-    stored = {"agent_params": {"course": {"haste": 0.5, "start_at": "shipped"}}}
-    assert upgrade_keys(stored) == {"agent_params": {"fitness": {"travel_weight": 0.5, "start_at": "pretrained"}}}
 
 
 def test_assignments_read_back_equal():

@@ -3,7 +3,6 @@
 import numpy as np
 import pytest
 
-import allocenv
 from allocenv.core.batch import Batch
 from allocenv.problems.voting import observation
 from allocenv.problems.voting.generator import generate_recording
@@ -95,10 +94,3 @@ def test_budgets_cover_their_range():
 def test_an_invalid_parameter_is_named(params):
     with pytest.raises(ValueError, match=next(iter(params))):
         Voting(**params)
-
-
-def test_the_old_name_leads_to_the_new_one(fails):
-    assert "replaced by `voting`" in fails("evaluate", "best_of_n")
-    assert "replaced by voting" in fails("train", "best_of_n")
-    with pytest.raises(ValueError, match="`best_of_n` has been replaced by `voting`"):
-        allocenv.make("best_of_n")

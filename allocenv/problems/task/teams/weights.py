@@ -35,7 +35,6 @@ SLOT_TIME_PRICE_X_QUEUE = _columns.add("the same x unopened tasks per slot")
 N_WEIGHTS = len(_columns.descriptions)
 
 TENSOR_SIZES = {"score": N_FEATURES, "prices": SLOT_TIME_PRICE - TRAVEL_PRICE, "slot_time": N_WEIGHTS - SLOT_TIME_PRICE}
-LEGACY_TENSOR_SIZES = {"score": 26, "slot_time": 0}  # sizes in older files; weights added since then default to 0
 
 PRETRAINED_FOLDER = Path(str(files("allocenv.agents"))) / "pretrained"  # a path only: problems must not import agents
 
@@ -69,12 +68,6 @@ def from_tensors(tensors: Mapping[str, Array], source: str = "weights") -> Array
     Raises:
         InputError: a tensor is missing, has the wrong size or is not finite. The message names `source`.
     """
-    tensors = dict(tensors)
-    for name, legacy_size in LEGACY_TENSOR_SIZES.items():
-        tensor = np.asarray(tensors.get(name, ()))
-        if tensor.shape == (legacy_size,):
-            tensors[name] = np.pad(tensor, (0, TENSOR_SIZES[name] - legacy_size))
-
     if tensors.keys() != TENSOR_SIZES.keys():
         raise InputError(source, "tensors", sorted(tensors), ", ".join(sorted(TENSOR_SIZES)))
     for name, size in TENSOR_SIZES.items():

@@ -5,7 +5,6 @@ import json
 import numpy as np
 import pytest
 
-from allocenv.agents.config import build_problem
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.plan.example import example_mission
 from allocenv.problems.task.problem import Task
@@ -192,12 +191,6 @@ def test_an_unknown_need_lists_only_the_abilities_of_entities(tmp_path, people, 
 def test_similar_needs_that_nobody_has_are_not_typos_of_each_other(tmp_path):
     file = read_mission_file(*csv_files(tmp_path, "abilities\nelectric\n", "needs\ngas_a\ngas_b\n"))
     assert file.abilities == ("electric", "gas_a", "gas_b")
-
-
-@pytest.mark.parametrize("params", [{"commit": "single"}, {"preset": "dcmrta"}, {"preset": "heteromrta"}])
-def test_the_removed_routing_parameters_name_their_replacement(params):
-    with pytest.raises(ValueError, match="the problem `missions`"):
-        build_problem("task", params, "config")
 
 
 def test_a_file_with_time_windows_is_referred_to_the_problem_missions(tmp_path):
