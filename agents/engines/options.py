@@ -3,10 +3,10 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from importlib.util import find_spec
 
 from allocenv.evaluation.pool import Job, Pool, Work, local_pool
 from allocenv.utils.errors import ArgumentError
+from allocenv.utils.imports import require
 
 ENGINES = ("local", "ray")
 
@@ -15,8 +15,8 @@ def validate_engine(engine: str, address: str | None = None) -> None:
     """Raise ValueError if the engine is unknown or not installed, or if an address is given without Ray."""
     if engine not in ENGINES:
         raise ArgumentError(f"`engine`: expected {' or '.join(ENGINES)}, got {engine!r}.")
-    if engine == "ray" and find_spec("ray") is None:
-        raise ArgumentError("`engine='ray'`: Ray is not installed. In a clone of allocenv: pip install '.[ray]'")
+    if engine == "ray":
+        require("ray", extra="ray", purpose="The engine `ray`")
     if address is not None and engine != "ray":
         raise ArgumentError("`address`: requires `engine='ray'`.")
 

@@ -7,6 +7,7 @@ import typer
 
 from allocenv.cli.options import Address, Engine, Overrides
 from allocenv.cli.train import EXIT_INTERRUPTED
+from allocenv.utils.imports import require
 
 
 def tune_command(
@@ -24,6 +25,8 @@ def tune_command(
     to search in parallel. On a cluster, Ray Tune runs one trial per free CPU, with Optuna's suggestions and ASHA; all
     nodes must then share the folder --out. Run the same command again to resume a search that was stopped or killed.
     """
+    require("optuna", extra="tune", purpose="`allocenv tune`")
+
     # Deferred, so that `--help` stays fast.
     from allocenv.agents.config import RunConfig
     from allocenv.agents.engines.options import EngineOptions

@@ -5,13 +5,13 @@ import os
 import re
 from contextlib import closing
 from functools import partial
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Annotated
 from urllib.parse import urlsplit
 
 import typer
 
+from allocenv.utils.imports import require
 from allocenv.utils.io import validate_folder
 
 #: Request fields that would break the budget or the vote.
@@ -52,8 +52,7 @@ def vote_command(
     The API key is read from OPENAI_API_KEY, and never written. Repeat the command to resume a run, or with a larger
     --tokens to extend it. The exit status is 1 if the requests for some questions have failed.
     """
-    if find_spec("openai") is None:
-        raise ValueError("`allocenv vote` needs the package openai. Install it with: pip install '.[openai]'")
+    require("openai", extra="openai", purpose="`allocenv vote`")
 
     from allocenv.problems.voting.live.command import run_vote
     from allocenv.problems.voting.live.question_file import read_questions

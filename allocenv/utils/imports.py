@@ -3,6 +3,7 @@
 import importlib
 import re
 import sys
+from importlib.util import find_spec
 from pkgutil import resolve_name
 from typing import Any
 
@@ -12,6 +13,18 @@ _IMPORT_PATH = re.compile(r"[\w.]+:[\w.]+")
 def is_import_path(text: str) -> bool:
     """Return whether the text has the form `module:name`."""
     return _IMPORT_PATH.fullmatch(text) is not None
+
+
+def require(module: str, extra: str, purpose: str) -> None:
+    """Raise ValueError, with the command that installs it, if an optional package is missing.
+
+    Args:
+        module: the package's import name, such as `optuna`.
+        extra: the extra of allocenv that installs it, such as `tune`.
+        purpose: what needs it, as the subject of a sentence.
+    """
+    if find_spec(module) is None:
+        raise ValueError(f"{purpose} needs the package {module}. In a clone of allocenv: pip install '.[{extra}]'")
 
 
 def import_object(path: str) -> Any:

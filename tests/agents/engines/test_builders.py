@@ -18,7 +18,7 @@ def test_an_unknown_engine(file, fails):
 
 
 def test_without_ray_one_line_says_what_to_install(file, fails, monkeypatch):
-    monkeypatch.setattr("allocenv.agents.engines.options.find_spec", lambda name: None)
+    monkeypatch.setattr("allocenv.utils.imports.find_spec", lambda name: None)
     for command in ("train", "tune"):
         assert "pip install '.[ray]'" in fails(command, file(), "--engine", "ray")
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import TypeAlias
 
 from allocenv.utils.errors import InputError
+from allocenv.utils.imports import require
 from allocenv.utils.io import decode_text, read_content
 from allocenv.utils.tables import read_records
 
@@ -34,11 +35,9 @@ def read_lines(source: str) -> Lines:
 
 
 def _parquet_rows(source: str, data: bytes) -> Lines:
-    try:
-        from pyarrow import ArrowException, BufferReader
-        from pyarrow.parquet import read_table
-    except ImportError:
-        raise InputError(source, "format", "Parquet", "CSV or JSON (for Parquet, pip install pyarrow)") from None
+    require("pyarrow", extra="parquet", purpose=f"{source}: a Parquet file")
+    from pyarrow import ArrowException, BufferReader
+    from pyarrow.parquet import read_table
 
     try:
         rows = read_table(BufferReader(data)).to_pylist()

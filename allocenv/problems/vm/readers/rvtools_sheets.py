@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from allocenv.problems.vm.cluster import INT_MAX
 from allocenv.problems.vm.readers.fields import Field, Row
 from allocenv.utils.errors import InputError
+from allocenv.utils.imports import require
 from allocenv.utils.io import read_content, read_text
 from allocenv.utils.tables import read_cells
 
@@ -97,7 +98,8 @@ def _read_csv_files(folder: Path, suffixes: tuple[str, ...]) -> dict[str, _Recor
 
 def _read_workbook(path: Path, suffixes: tuple[str, ...]) -> dict[str, _Records]:
     """Return the records of the sheets whose names have these suffixes, keyed by a label for error messages."""
-    from openpyxl import load_workbook  # slow to import, and CSV files do not need it
+    require("openpyxl", extra="excel", purpose=f"{path}: an Excel workbook")
+    from openpyxl import load_workbook
 
     content = read_content(path)
     tables = {}
