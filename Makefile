@@ -55,17 +55,17 @@ constraints:  ## pin what pyproject.toml asks for, on every supported Python; ne
 		--custom-compile-command 'make constraints' --output-file constraints.txt pyproject.toml
 
 bench: setup  ## speeds of environments and searches, by pytest-benchmark, on an idle machine
-	$(BIN)/python -m pytest -q -o python_files='bench_*.py' tests/benchmarks
+	$(BIN)/python -m pytest -q -o python_files='bench_*.py' benchmarks
 
 readme: setup  ## write every table of the problems' pages by the command below it (20 minutes, idle machine, $$ALLOCENV_DATA)
-	$(BIN)/python -m tests.benchmarks.tables --rerun
+	$(BIN)/python -m benchmarks.tables --rerun
 
 notebooks: setup  ## execute the notebooks and store their outputs (five minutes, $$ALLOCENV_DATA)
-	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python notebooks/execute.py notebooks/*.ipynb
+	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python docs/execute_notebooks.py notebooks/*.ipynb
 
 docs: setup  ## build the documentation site from READMEs, notebooks and docstrings into out/docs
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(CONSTRAINTS) -e '.[docs]'
-	$(BIN)/python -m sphinx -W --keep-going -q -c .ci/docs . out/docs
+	$(BIN)/python -m sphinx -W --keep-going -q -c docs . out/docs
 	cp out/docs/README.html out/docs/index.html
 
 clean:  ## remove the environment and what was built

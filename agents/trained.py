@@ -17,10 +17,10 @@ from allocenv.agents.shapes import describe_problem_shapes, describe_shapes, fea
 from allocenv.agents.training.checkpoint import read_checkpoint
 from allocenv.agents.training.random_state import preserve_rng_state
 from allocenv.agents.training.run_dir import find_checkpoint
+from allocenv.agents.training_data import trained_on
 from allocenv.agents.weights import match_weights, read_exported
 from allocenv.core import Array, Instance, Problem
 from allocenv.core.rollout import Policy
-from allocenv.evaluation.leakage import trained_on
 from allocenv.problems.registry import PROBLEMS, are_related, built_in
 from allocenv.utils.errors import InputError
 from allocenv.utils.hashing import fingerprint

@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from allocenv.core.spec import ProblemSpec
     from allocenv.evaluation.results import Results
     from allocenv.heuristics import HEURISTICS
-    from allocenv.problems.budget.allocator import Allocator
-    from allocenv.problems.voting.live.sampling import Question, Sample
-    from allocenv.problems.voting.live.vote import VoteResult, vote
+    from allocenv.problems.budget.allocator.allocator import Allocator
+    from allocenv.tools.voting.sampling import Question, Sample
+    from allocenv.tools.voting.vote import VoteResult, vote
     from allocenv.utils.paths import MissingData
     from allocenv.wrappers.sb3 import make_sb3
     from allocenv.wrappers.single import make, make_two_step

@@ -15,13 +15,13 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.builders import agent_builder
 from allocenv.agents.engines.options import EngineOptions
-from allocenv.agents.evaluation.job import EvaluationJob
-from allocenv.agents.evaluation.runner import run_evaluation
-from allocenv.agents.evaluation.setting import choose_setting
 from allocenv.agents.portfolio import default_portfolio
 from allocenv.core import Instance, Problem
 from allocenv.core.solver import SolverSpec
+from allocenv.evaluation.job import EvaluationJob
 from allocenv.evaluation.results import Results
+from allocenv.evaluation.run import run_evaluation
+from allocenv.evaluation.setting import choose_setting
 from allocenv.planner import Listener, PlanResult, run_portfolio
 from allocenv.utils.errors import ArgumentError
 from allocenv.utils.hashing import checksum
@@ -191,7 +191,7 @@ def evaluate(
 
     agent_groups = {}
     if agents is not None:
-        from allocenv.agents.evaluation.grouping import load_agent_groups
+        from allocenv.evaluation.grouping import load_agent_groups
 
         agent_groups = load_agent_groups(agents)
 

@@ -21,11 +21,12 @@ from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.cli.app import app
 from allocenv.core.result_files import read_results, write_results
 from allocenv.core.results import Results, Row
-from allocenv.evaluation.cache import ResultCache, run_resumable
-from allocenv.evaluation.pool import local_pool
-from allocenv.problems.task.plan.current import read_current_plan
-from allocenv.problems.vm.plan.files import read_plan, write_plan
+from allocenv.tools.missions.current import read_current_plan
+from allocenv.tools.vm.files import read_plan, write_plan
 from allocenv.utils.checksums import read_verified, with_checksum
+from allocenv.utils.pool import local_pool
+from allocenv.utils.task_cache import ResultCache, run_resumable
+from tests.support.paths import DATA
 
 Written = tuple[list[Path], Callable[[], object]]  # the files, and a function that returns what they lead to
 
@@ -126,7 +127,7 @@ def results(folder: Path) -> Written:
 
 
 def vm_plan(folder: Path) -> Written:
-    write_plan(read_plan(Path(__file__).parent / "data" / "vm" / "plan.json"), folder)
+    write_plan(read_plan(DATA / "vm" / "plan.json"), folder)
     return [folder / "plan.json"], lambda: read_plan(folder)
 
 

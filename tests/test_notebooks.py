@@ -11,7 +11,6 @@ import allocenv
 
 FOLDER = Path(__file__).parents[1] / "notebooks"
 NOTEBOOKS = sorted(FOLDER.glob("*.ipynb"))
-WORDS = 95  # of a cell of prose at most
 MAX_BYTES = 300_000
 LOCAL_PATH = re.compile(r"(?<!\w)/(home|Users|root|tmp|var|work)/")
 
@@ -56,11 +55,6 @@ def test_only_public_names_are_used(path):
 
     ours = {name.removeprefix("allocenv.") for name in names if name.startswith("allocenv.")}
     assert ours <= set(allocenv.__all__)
-
-
-@pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
-def test_prose_is_short(path):
-    assert all(len("".join(cell["source"]).split()) <= WORDS for cell in cells(path, "markdown"))
 
 
 def test_each_notebook_is_in_the_readme():

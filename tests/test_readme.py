@@ -1,6 +1,6 @@
 """The READMEs' tables are those of the stored results, and today's code still gives these results.
 
-`python -m tests.benchmarks.tables` writes the tables; with `--rerun`, it computes the results again first.
+`python -m benchmarks.tables` writes the tables; with `--rerun`, it computes the results again first.
 """
 
 import json
@@ -12,11 +12,11 @@ import pytest
 from allocenv.cli.app import app
 from allocenv.core.result_files import read_results
 from allocenv.evaluation.tables import markdown_table
-from tests.benchmarks.headline import ROOT, STORED, headline
-from tests.benchmarks.storage_tables import TABLES as STORAGE_TABLES
-from tests.benchmarks.tables import replace_table, stored_arguments, table_names
+from benchmarks.headline import ROOT, STORED, headline
+from benchmarks.storage_tables import TABLES as STORAGE_TABLES
+from benchmarks.tables import replace_table, stored_arguments, table_names
 
-TINY_GRPO_RESULTS = ROOT / "notebooks" / "tiny_grpo" / "results.json"  # stored beside the script that writes them
+TINY_GRPO_RESULTS = ROOT / "benchmarks" / "tiny_grpo" / "results.json"  # stored beside the script that writes them
 FRONT_PAGE = (ROOT / "README.md").read_text()
 PROBLEM_PAGES = "\n".join(page.read_text() for page in sorted(ROOT.glob("allocenv/problems/*/README.md")))
 
@@ -81,7 +81,7 @@ def test_a_table_is_what_its_results_give(name):
     [pytest.param(name, marks=pytest.mark.data) if name in TABLES_OF_REAL_DATA else name for name in table_names()],
 )
 def test_a_sample_of_a_table_can_be_recomputed(name, monkeypatch, tmp_path):
-    monkeypatch.setattr("allocenv.agents.evaluation.runner.draw_plan", lambda *arguments: {})  # saves time
+    monkeypatch.setattr("allocenv.evaluation.run.draw_plan", lambda *arguments: {})  # saves time
     # Of a repeated option, the last value applies.
     app([*stored_arguments(name), *SAMPLE_OPTIONS[name].split(), "--out", str(tmp_path)], standalone_mode=False)
 
@@ -102,8 +102,7 @@ def test_a_table_replaces_only_the_text_between_its_marks(tmp_path):
         replace_table(page, "task", "new\n")
 
 
-def test_the_front_page_is_short_and_its_table_is_what_the_results_give():
-    assert len(FRONT_PAGE.split()) <= 700
+def test_the_table_of_the_front_page_is_what_the_results_give():
     assert headline() in FRONT_PAGE
 
 

@@ -28,7 +28,7 @@ jobs:
       - run: .venv/bin/allocenv data get
       - run: make test ARGS="--fail-on-skip --ignore $VERL_TESTS"
         env:
-          VERL_TESTS: tests/problems/budget/trainers/test_verl.py
+          VERL_TESTS: tests/tools/budget/trainers/test_verl.py
       - run: .ci/fallback vm
 
   # verl pins many packages, so it has an environment of its own.
@@ -43,4 +43,4 @@ jobs:
         with:
           python-version: "3.12"
       - run: pip install -e '.[dev]' verl
-      - run: pytest --fail-on-skip tests/problems/budget/trainers/test_verl.py
+      - run: pytest --fail-on-skip tests/tools/budget/trainers/test_verl.py

@@ -15,8 +15,8 @@ from hashlib import blake2b
 from types import ModuleType
 from typing import TYPE_CHECKING, NamedTuple
 
-from allocenv.evaluation.pool import ChunkResult, Job, Pool, Task, Work, run_chunk
 from allocenv.utils.errors import ArgumentError, one_line
+from allocenv.utils.pool import ChunkResult, Job, Pool, Task, Work, run_chunk
 from allocenv.utils.provenance import code_fingerprint
 
 if TYPE_CHECKING:

@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from allocenv.evaluation.pool import Job, Pool, Work, local_pool
 from allocenv.utils.errors import ArgumentError
 from allocenv.utils.imports import require
+from allocenv.utils.pool import Job, Pool, Work, local_pool
 
 ENGINES = ("local", "ray")
 

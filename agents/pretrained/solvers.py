@@ -9,9 +9,9 @@ from allocenv.agents.model_cards import ModelCard, Requirements, model_cards, re
 from allocenv.agents.two_stage import FrozenNetwork, GuidedSolver, TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.inference import TRUNK
 from allocenv.core import Instance, Problem
+from allocenv.core.interface import with_interface
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
-from allocenv.evaluation.instances import with_interface
 from allocenv.problems.registry import built_in, solvers_of
 
 

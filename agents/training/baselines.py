@@ -18,12 +18,12 @@ from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import BOUND_TOLERANCE, ORACLE, Solution, Solver, SolverOptions, SolverSpec
-from allocenv.evaluation.cache import ResultCache, run_resumable
-from allocenv.evaluation.pool import local_pool
 from allocenv.problems.registry import solvers_of
 from allocenv.utils.hashing import fingerprint
+from allocenv.utils.pool import local_pool
 from allocenv.utils.process import Background
 from allocenv.utils.provenance import code_fingerprint
+from allocenv.utils.task_cache import ResultCache, run_resumable
 
 #: The time limit per instance of each kind of solver, in the order in which they run.
 SECONDS_BY_KIND = {"rule": np.inf, "learned": np.inf, "search": 0.1, "exact": 1.0}

@@ -1,1 +1,1 @@
-"""The parts of a hyperparameter search. `agents/tune.py` puts them together."""
+"""The parts of a hyperparameter search. `agents/tuning/run.py` puts them together."""

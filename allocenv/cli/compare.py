@@ -23,6 +23,6 @@ def compare_command(
     ] = None,
 ) -> None:
     """Compare results in the terminal and in a self-contained HTML report."""
-    from allocenv.agents.comparison import compare_folders
+    from allocenv.evaluation.compare import compare_folders
 
     compare_folders(runs, reference, html, markdown, latex)

@@ -72,7 +72,7 @@ def evaluate_episodes(
 
 def _parse_agents(arguments: Sequence[str]) -> dict[str, Sequence[object]]:
     """Group the --agent values (`AGENT` or `NAME=AGENT`) by the name of their table row."""
-    from allocenv.agents.evaluation.grouping import load_agent_groups
+    from allocenv.evaluation.grouping import load_agent_groups
 
     named_sources: dict[str, list[str]] = {}
     unnamed_sources = []

@@ -21,8 +21,8 @@ def plan_instance(
 ) -> None:
     """Plan one instance of an instance set, and write the actions, the objective and its bound."""
     from allocenv.agents.config import parse_assignments
-    from allocenv.agents.planning import run_plan
     from allocenv.core.clock import parse_seconds
+    from allocenv.tools.any_problem import run_plan
 
     run_plan(
         context.info_name or "",

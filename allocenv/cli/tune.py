@@ -30,7 +30,7 @@ def tune_command(
     # Deferred, so that `--help` stays fast.
     from allocenv.agents.config import RunConfig
     from allocenv.agents.engines.options import EngineOptions
-    from allocenv.agents.tune import run_tuning
+    from allocenv.agents.tuning.run import run_tuning
 
     run_config = RunConfig.load(config, overrides or [])
     engine_options = EngineOptions(engine, address)

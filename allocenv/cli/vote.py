@@ -54,10 +54,10 @@ def vote_command(
     """
     require("openai", extra="openai", purpose="`allocenv vote`")
 
-    from allocenv.problems.voting.live.command import run_vote
-    from allocenv.problems.voting.live.question_file import read_questions
-    from allocenv.problems.voting.live.server import ChatSettings, ServerSampler
-    from allocenv.problems.voting.live.vote import vote
+    from allocenv.tools.voting.command import run_vote
+    from allocenv.tools.voting.question_file import read_questions
+    from allocenv.tools.voting.server import ChatSettings, ServerSampler
+    from allocenv.tools.voting.vote import vote
 
     validate_folder(out)
     _validate_url(url)

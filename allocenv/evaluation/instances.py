@@ -69,13 +69,6 @@ def with_room_for(problem: Problem, instances: Sequence[Instance]) -> Problem:
     return problem
 
 
-def with_interface(problem: Any, interface: Mapping[str, object]) -> Problem:
-    """Return the problem with these values of its `interface_params`. Raises ValueError if it rejects them."""
-    is_same = all(getattr(problem, name) == value for name, value in interface.items())
-    result: Problem = problem if is_same else replace(problem, **interface)
-    return result
-
-
 def validate_params_used(problem: Problem, params: Mapping[str, Any], set_name: str) -> None:
     """Raise ValueError if one of the parameters that the user gave has no effect on this instance set."""
     for name, value in params.items():

@@ -4,7 +4,7 @@ A method whose name does not start with `oracle_` must not know the future: if t
 it must act the same until it can observe the change. And a trained policy must not be evaluated on its training data.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 import numpy as np
 
@@ -12,9 +12,8 @@ from allocenv.core import Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
 from allocenv.core.solver import ORACLE, Solution
-from allocenv.evaluation.benchmark import Solve
 from allocenv.evaluation.instances import with_room_for
-from allocenv.utils.hashing import fingerprint
+from allocenv.evaluation.runner import Solve
 
 # The warnings, as tables show them.
 READS_THE_FUTURE = "READS THE FUTURE"
@@ -22,7 +21,6 @@ NOT_REPRODUCIBLE = "NOT REPRODUCIBLE"  # so leakage cannot be checked
 TRAINED_ON_THESE = "TRAINED ON THESE INSTANCES"
 
 N_CHECKED_INSTANCES = 2
-N_TRAINING_INSTANCES = 256  # training instances to resample and compare with the evaluation instances
 
 
 def leakage_warnings(
@@ -79,25 +77,6 @@ def reads_the_future(problem: Problem, instances: Sequence[Instance], solve: Sol
         if _are_indistinguishable(problem, instance, variant, shared_actions):
             return True
     return False
-
-
-def trained_on(problem: Problem, training_problem: Problem, instances: Iterable[Instance], seed: int) -> bool:
-    """Return whether a training run with this seed starts episodes on any of the instances, or on part of their data.
-
-    Args:
-        problem: the problem used for evaluation.
-        training_problem: the problem used for training.
-        instances: the evaluation instances.
-        seed: the training seed.
-    """
-    training_instances = [
-        training_problem.sample_instance(np.random.default_rng([seed, row])) for row in range(N_TRAINING_INSTANCES)
-    ]
-    if problem.instances_share_data:
-        return any(problem.overlap(instance, other) for instance in instances for other in training_instances)
-
-    training_fingerprints = {fingerprint(instance) for instance in training_instances}
-    return any(fingerprint(instance) in training_fingerprints for instance in instances)
 
 
 def _solve(problem: Problem, instance: Instance, solve: Solve, seed: Sequence[int]) -> Solution:

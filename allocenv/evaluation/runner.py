@@ -1,160 +1,177 @@
-"""Running tasks whose results are rows of a table, and in particular a problem's own `Comparison`."""
+"""A benchmark of methods on the same instances: the objective, the time and the legality of each plan.
+
+Solvers run under the counted clock (`core/clock.py`): a limit of one second is one second of work on the reference
+machine. So an evaluation gives the same results every time, on any machine and in any number of processes. The times
+that it reports are measured.
+"""
 
 import itertools
-import math
-from collections.abc import Callable, Sequence
-from dataclasses import replace
-from functools import partial
-from pathlib import Path
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, TypeAlias
 
-from allocenv.core.comparison import Comparison
-from allocenv.core.results import Results, Row
-from allocenv.evaluation.cache import SHARDS_FOLDER, ResultCache, run_resumable
-from allocenv.evaluation.pool import Pool, Task, local_pool
-from allocenv.evaluation.saving import PictureFile, save_results
-from allocenv.evaluation.tables import print_table
-from allocenv.utils.console import progress_bar, report_console
-from allocenv.utils.hashing import fingerprint
-from allocenv.utils.io import validate_folder
-from allocenv.utils.plotting import to_png
+import numpy as np
+
+from allocenv.core import Instance, Problem
+from allocenv.core.clock import counted
+from allocenv.core.replay import replay
+from allocenv.core.results import Row
+from allocenv.core.rollout import Policy, PolicySolver
+from allocenv.core.solver import Solution, Solver, SolverOptions
+from allocenv.evaluation.comparisons import RowListener, collect_rows
+from allocenv.utils.errors import one_line
+from allocenv.utils.pool import Pool, Task, local_pool
 from allocenv.utils.profiling import Usage
-from allocenv.utils.provenance import code_fingerprint, provenance
+from allocenv.utils.task_cache import ResultCache
 
-ShowProgress: TypeAlias = Callable[[str, float], None]  # called with a description and the fraction completed
-RowListener: TypeAlias = Callable[[Row], None]
+#: A solver bound to a time limit.
+Solve: TypeAlias = Callable[[Problem, Instance, np.random.Generator], Solution]
 
-
-def no_progress(description: str, fraction: float) -> None:
-    """Show nothing."""
+MAX_ERROR_LENGTH = 600  # the longest exception message stored in a row, in characters
 
 
-def progress_listener(show_progress: ShowProgress, n_rows: int) -> RowListener:
-    """Return a listener that shows each row as it arrives, along with the progress towards `n_rows` rows."""
-    counter = itertools.count(1)
+def with_time_limit(solver: Solver, seconds: float) -> Solve:
+    """Bind a solver to a time limit."""
 
-    def show_row(row: Row) -> None:
-        show_progress(f"{row.instance}: {row.method} {row.objective:.4f} in {row.wall:.2f} s", next(counter) / n_rows)
+    def solve(problem: Problem, instance: Instance, rng: np.random.Generator) -> Solution:
+        return solver(problem, instance, SolverOptions(seconds, rng))
 
-    return show_row
+    return solve
 
 
-def collect_rows(
-    pool: Pool, tasks: Sequence[Task], listener: RowListener | None = None, cache: ResultCache | None = None
-) -> list[Row]:
-    """Run tasks that each return a list of `Row.to_dict()`, and return all rows in the order of the tasks.
+def from_policy(make_policy: Callable[[np.random.Generator], Policy]) -> Solve:
+    """Return a solver that runs a policy to the end of the episode."""
+    return with_time_limit(PolicySolver(lambda problem, rng: make_policy(rng)), np.inf)
+
+
+@dataclass(frozen=True)
+class Method:
+    """A solver or a policy in a benchmark."""
+
+    solve: Solve
+    kind: str = "rule"  # or "agent", "search", "exact", "planner", "oracle" or "published"
+    limit: float = np.inf  # the time limit that `solve` is bound to, in seconds
+    other_runs: Sequence[Solve] = ()  # the same agent, trained with other seeds
+    problem: Problem | None = None  # the problem with the method's own `interface_params`, if they differ
+
+    @property
+    def runs(self) -> list[Solve]:
+        """The solver of each training run."""
+        return [self.solve, *self.other_runs]
+
+
+@dataclass(frozen=True)
+class Benchmark:
+    """Methods on the same instances. It is the `Work` of a pool.
+
+    A task runs all methods of a round on one instance with one seed, and is named `round/instance/seed`. Each method
+    gets a generator seeded `[seed, instance]`, so results depend neither on the order of tasks nor on their worker.
+    The measured times assume that the machine runs nothing but the workers.
 
     Args:
-        pool: the pool that runs the tasks.
-        tasks: the task names.
-        listener: a function called with each row as it arrives.
-        cache: a store of finished tasks, which are not run again.
+        problem: the problem, sized to fit the instances.
+        instances: (label, instance) pairs.
+        rounds: each round's methods by name. A method may appear in several rounds with different time limits.
     """
-    rows_by_task: dict[Task, list[Row]] = {}
-    for results in run_resumable(pool, tasks, cache):
-        for task, records in results.items():
-            rows_by_task[task] = [Row(**record) for record in records]
-            if listener is not None:
-                for row in rows_by_task[task]:
-                    listener(row)
 
-    return [row for task in tasks for row in rows_by_task[task]]
+    problem: Problem
+    instances: Sequence[tuple[str, Instance]]
+    rounds: Sequence[Mapping[str, Method]]
+
+    def __call__(self, task: Task) -> list[dict[str, Any]]:
+        """Run a task, and return its rows as dictionaries."""
+        round_index, instance_index, seed = map(int, task.split("/"))
+        label, instance = self.instances[instance_index]
+
+        records = []
+        for name, method in self.rounds[round_index].items():
+            for run, solve in enumerate(method.runs):
+                rng = np.random.default_rng([seed, instance_index])
+                row = evaluate_method(method.problem or self.problem, label, instance, name, solve, rng)
+                records.append(replace(row, seed=seed, limit=method.limit, run=run).to_dict())
+        return records
+
+    def run(
+        self,
+        pool: Pool,
+        seed: int = 0,
+        seeds: int = 1,
+        listener: RowListener | None = None,
+        cache: ResultCache | None = None,
+    ) -> list[Row]:
+        """Run all tasks, and return their rows in a fixed order.
+
+        Args:
+            pool: a pool whose `Work` is this benchmark.
+            seed: the first seed.
+            seeds: the number of consecutive seeds per method.
+            listener: a function called with each row as it arrives.
+            cache: a store of finished tasks, which are not run again.
+        """
+        grid = itertools.product(range(len(self.rounds)), range(len(self.instances)), range(seed, seed + seeds))
+        tasks = [f"{round_index}/{instance_index}/{task_seed}" for round_index, instance_index, task_seed in grid]
+        return collect_rows(pool, tasks, listener, cache)
 
 
-def compare(
-    comparison: Comparison,
+def run_benchmark(
+    problem: Problem,
+    instances: Iterable[tuple[str, Instance]],
+    methods: Mapping[str, Solve | Method],
     seed: int = 0,
+    listener: RowListener | None = None,
     seeds: int = 1,
     processes: int = 1,
-    show_progress: ShowProgress = no_progress,
-    cache: ResultCache | None = None,
-) -> Results:
-    """Run every method of a comparison, and return the results.
+) -> list[Row]:
+    """Run a benchmark of one round on this machine. `Benchmark` and its `run` describe the arguments.
 
-    Args:
-        comparison: the methods and their data.
-        seed: the first seed.
-        seeds: the number of consecutive seeds per method.
-        processes: the number of parallel runs. It affects only the measured times.
-        show_progress: a function called during and after each run.
-        cache: a store of finished runs, which are not repeated.
+    Raises:
+        ValueError: several processes on a system that cannot fork.
     """
-    methods = list(comparison.results.kinds)
-    for method in methods:
-        show_progress(f"{method}: compiling", 0.0)
-        comparison.prepare(method)
+    only_round = {name: method if isinstance(method, Method) else Method(method) for name, method in methods.items()}
+    benchmark = Benchmark(problem, list(instances), [only_round])
 
-    tasks = [f"{run_seed}/{method}" for method in methods for run_seed in range(seed, seed + seeds)]
-
-    def run_task(task: Task) -> list[dict[str, Any]]:
-        seed_text, _, method = task.partition("/")
-        run_seed = int(seed_text)
-
-        def report_progress(run_fraction: float) -> None:
-            if processes == 1:  # forks cannot share the display
-                show_progress(f"{method}, seed {run_seed}", (tasks.index(task) + run_fraction) / len(tasks))
-
-        report_progress(0.0)
-        row = _run_method(comparison, method, run_seed, report_progress)
-        if run_seed != seed:
-            row = replace(row, curves={})  # charts show only the first seed
-        return [row.to_dict()]
-
-    with local_pool(run_task, processes) as pool:
-        rows = collect_rows(pool, tasks, progress_listener(show_progress, len(tasks)), cache)
-
-    return replace(
-        comparison.results,
-        rows=comparison.complete(rows),
-        warnings=comparison.warn(rows),
-        provenance={**provenance(), "seed": seed, **comparison.results.provenance},
-    )
+    with local_pool(benchmark, processes) as pool:
+        return benchmark.run(pool, seed, seeds, listener)
 
 
-def run_comparison(comparison: Comparison, seed: int, seeds: int, processes: int, out: Path | None) -> Results:
-    """Run `compare` for the command line: show progress, write the results into `out`, and print their table."""
-    console = report_console()
-    cache = None
-    if out is not None:
-        validate_folder(out)
-        key = fingerprint((comparison.results, seed, seeds, code_fingerprint()))
-        cache = ResultCache(out / SHARDS_FOLDER, key, partial(console.print, soft_wrap=True))
+def evaluate_method(
+    problem: Problem, label: str, instance: Instance, name: str, solve: Solve, rng: np.random.Generator
+) -> Row:
+    """Run one method on one instance, and replay its plan in the environment. Only the method's own time is measured.
 
-    with progress_bar(console) as show_progress:
-        results = compare(comparison, seed, seeds, processes, show_progress, cache)
+    If the method raises an exception, its row is illegal and holds the message, so that the evaluation can go on.
+    """
+    failure = ""
+    with counted(), Usage() as usage:
+        try:
+            solution = solve(problem, instance, rng)
+        except Exception as error:
+            message = one_line(f"{type(error).__name__}: {error}", MAX_ERROR_LENGTH)
+            failure = f"no plan: {message}".removesuffix(".")
+            solution = Solution(np.zeros((0, 2), np.int32), np.inf)
 
-    files = [] if out is None else save_results(results, partial(_draw_pictures, comparison), out)
-    print_table(results, console=console)
-    if files:
-        console.print(f"Written: {', '.join(map(str, files))}", soft_wrap=True)
+    replay_result = replay(problem, instance, solution.actions)
+    reason_refused = failure or replay_result.refused
+    is_only_bound = len(solution.actions) == 0 and solution.objective == solution.bound
 
-    if cache is not None:
-        cache.remove()
-    return results
-
-
-def _run_method(comparison: Comparison, method: str, seed: int, report_progress: Callable[[float], None]) -> Row:
-    with Usage() as usage:
-        run = comparison.run(method, seed, report_progress)
-
-    (data_label,) = comparison.results.fingerprints  # all methods run on the same data, which counts as one instance
-    return Row(
-        method=method,
-        instance=data_label,
-        start=math.nan,
-        objective=run.objective,
-        bound=-math.inf,
-        decisions=run.decisions,
-        legal=True,
+    row = Row(
+        method=name,
+        instance=label,
+        start=float(replay_result.costs[0]),
+        objective=solution.bound if is_only_bound else float(replay_result.costs[-1]),
+        bound=solution.bound,
+        decisions=len(solution.actions),
+        legal=not reason_refused,
         wall=usage.wall,
         cpu=usage.cpu,
-        seed=seed,
         peak_mb=usage.peak_mb,
-        metrics=run.metrics,
-        curves=run.curves,
+        metrics=replay_result.metrics,
+        refused=reason_refused,
+        curves=replay_result.curves,
     )
+    if solution.measurement is None:
+        return row
 
-
-def _draw_pictures(comparison: Comparison, results: Results) -> list[PictureFile]:
-    pictures = comparison.draw(results)
-    return [PictureFile(name, caption, to_png(figure)) for name, (caption, figure) in pictures.items()]
+    row = replace(row, legal=True, refused="")  # the empty plan that was replayed need not be a whole episode
+    measurement = solution.measurement
+    return replace(row, objective=solution.objective, metrics=measurement.metrics, curves=measurement.curves)

@@ -59,10 +59,10 @@ REGISTRY = {
         config="task/two_stage",
     ),
     "missions": BuiltInProblem(
-        class_path="allocenv.problems.task.missions.problem:Missions",
-        spec_path="allocenv.problems.task.missions.spec:SPEC",
+        class_path="allocenv.problems.missions.problem:Missions",
+        spec_path="allocenv.problems.missions.spec:SPEC",
         env_name="MissionScheduling-v0",
-        config="task/missions",
+        config="missions/two_stage",
     ),
     "budget": BuiltInProblem(
         class_path="allocenv.problems.budget.problem:Budget",

@@ -2,7 +2,6 @@
 
 import pickle
 from dataclasses import replace
-from pathlib import Path
 
 import numpy as np
 import pytest
@@ -15,6 +14,7 @@ import allocenv
 from allocenv.agents.config import RunConfig
 from allocenv.agents.export import export_run
 from allocenv.agents.model_cards import model_cards
+from tests.support.paths import DATA
 
 SMALL = {
     "vm": {"n_pms": 4, "max_moves": 3},
@@ -173,7 +173,7 @@ def test_fine_tuning_starts_from_the_weights_and_resumes_without_them(tiny, tmp_
 
 
 def test_a_file_is_evaluated_once_and_leakage_is_flagged(tiny, tmp_path):
-    snapshot = Path(__file__).parents[1] / "data" / "vm" / "bytedance.json"
+    snapshot = DATA / "vm" / "bytedance.json"
     config = tiny(total_steps=16, n_eval_episodes=1).to_dict() | {"params": {"source": snapshot, "max_moves": 2}}
     results = allocenv.evaluate(
         "vm", {"own": allocenv.train(config, out=tmp_path)}, against="greedy", instances=snapshot

@@ -1,12 +1,11 @@
 """Agents on sequential allocation: their configs train, and `evaluate budget --agent` evaluates the result."""
 
-from pathlib import Path
-
 from allocenv.agents.config import RunConfig
 from allocenv.agents.training.loop import train
 from allocenv.core.result_files import read_results
+from tests.support.paths import ROOT
 
-CONFIGS = Path(__file__).parents[2] / "configs" / "budget"
+CONFIGS = ROOT / "configs" / "budget"
 SMALL = (
     "params.prompts=16",
     "params.batch=4",

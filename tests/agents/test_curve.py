@@ -5,8 +5,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from allocenv.agents.evaluation.curves import learning_curves, read_training
 from allocenv.agents.training.loop import train
+from allocenv.evaluation.curves import learning_curves, read_training
 from allocenv.utils.errors import InputError
 
 FIGURES = {"objective": 0.25}

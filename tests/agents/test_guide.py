@@ -1,4 +1,4 @@
-"""The files that agents/README.md tells its reader to write."""
+"""The files that docs/agents.md tells its reader to write."""
 
 import re
 from dataclasses import fields
@@ -13,8 +13,9 @@ from allocenv.agents.config import TrainConfig
 from allocenv.agents.two_stage import TwoStagePolicy
 from allocenv.agents.two_stage.base_network import Widths
 from allocenv.core.rollout import rollout
+from tests.support.paths import DOCS
 
-GUIDE = (Path(__file__).parents[2] / "agents" / "README.md").read_text()
+GUIDE = (DOCS / "agents.md").read_text()
 SHORT = {"train.total_steps": 64, "train.n_envs": 4, "train.n_eval_episodes": 1, "train.figures": False}
 
 

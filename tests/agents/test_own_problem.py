@@ -2,7 +2,6 @@
 
 import json
 import re
-from pathlib import Path
 
 import numpy as np
 import pytest
@@ -15,8 +14,9 @@ from allocenv.core.batch import Batch
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import SolverSpec
 from allocenv.utils.hashing import fingerprint
+from tests.support.paths import DOCS
 
-README = (Path(allocenv.__file__).parent / "problems" / "README.md").read_text()
+README = (DOCS / "problems.md").read_text()
 NAME = "packing:Packing"
 
 

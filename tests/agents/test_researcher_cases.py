@@ -10,8 +10,9 @@ import torch
 
 import allocenv
 from allocenv.core.result_files import read_results
+from tests.support.paths import DATA
 
-CASES = Path(__file__).parents[1] / "data" / "cases" / "rl"
+CASES = DATA / "cases" / "rl"
 SMALL = ("evaluate", "vm", "--set", "n_pms=10", "--set", "max_moves=4", "--instances", "test", "--against", "greedy")
 BUDGET = ("evaluate", "budget", "--against", "even", "--limit", 2)
 

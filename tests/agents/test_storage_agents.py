@@ -5,7 +5,7 @@ import pytest
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
 import allocenv
-from allocenv.problems.storage.readers import find_trace
+from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.readers.write import write_trace
 
 PPO_SETTINGS = {"train.total_steps": 64, "train.n_envs": 2, "agent_params.n_steps": 32, "agent_params.batch_size": 32}

@@ -1,7 +1,6 @@
 """SB3's agents on task allocation from the shipped configs: trained, gone on with, judged among its baselines."""
 
 import json
-from pathlib import Path
 
 import pytest
 
@@ -9,8 +8,9 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training.loop import train
 from allocenv.core.result_files import read_results
+from tests.support.paths import ROOT
 
-CONFIGS = Path(__file__).parents[2] / "configs" / "task"
+CONFIGS = ROOT / "configs" / "task"
 SMALL = ("params.n_entities=6", "params.n_slots=2", "params.n_tasks=3", "train.n_envs=2", "agent_params.n_steps=8")
 SMALLER = (*SMALL, "agent_params.batch_size=16", "agent_params.width=8", "train.checkpoint_every=16", "name=run")
 

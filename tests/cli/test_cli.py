@@ -13,11 +13,12 @@ import typer
 
 from allocenv.cli.app import app
 from allocenv.core.result_files import read_results
-from allocenv.problems.vm.plan.check import check_plan
-from allocenv.problems.vm.plan.files import read_plan
 from allocenv.problems.vm.readers.registry import read_cluster
+from allocenv.tools.vm.check import check_plan
+from allocenv.tools.vm.files import read_plan
+from tests.support.paths import DATA
 
-DATA = Path(__file__).parents[1] / "data" / "vm"
+SAMPLES = DATA / "vm"
 SAMPLES = {"bytedance": "bytedance.json", "kubernetes": "kubernetes.json", "openb": "openb", "table": "table"}
 QUICK = ("--time", "100ms")
 
@@ -25,7 +26,7 @@ QUICK = ("--time", "100ms")
 @pytest.mark.parametrize("name", SAMPLES)
 @pytest.mark.parametrize("named", [False, True])
 def test_a_plan_is_made_of_every_format(cli, tmp_path, name, named):
-    source = DATA / SAMPLES[name]
+    source = SAMPLES / SAMPLES[name]
     chosen = ("--format", name) if named else ()
     status, out, err = cli("plan", "vm", "--input", source, "--out", "here", *QUICK, *chosen)
     assert (status, err) == (3 if name == "kubernetes" else 0, "")  # its pending pod finds no room
@@ -50,30 +51,32 @@ def test_a_plan_is_made_of_every_format(cli, tmp_path, name, named):
 
 
 def test_a_plan_says_what_it_does_and_why(cli):
-    _, out, _ = cli("plan", "vm", "--input", DATA / "bytedance.json", *QUICK)
+    _, out, _ = cli("plan", "vm", "--input", SAMPLES / "bytedance.json", *QUICK)
     # Free on the active machines: 30, 34 and 43.5 cores, 5 chunks; then 34, 34 and 39.5, 6: 1 - 96 / 107.5.
     assert "0.2558 -> 0.1070 by 1 move;" in out
     assert "completes a free 16-core chunk" in out
 
 
 def test_a_plan_is_exported_for_the_system_that_its_snapshot_is_of(cli, fails):
-    cli("plan", "vm", "--input", DATA / "kubernetes.json", "--export", "kubectl", *QUICK)
+    cli("plan", "vm", "--input", SAMPLES / "kubernetes.json", "--export", "kubectl", *QUICK)
     assert "kubectl" in Path("out/plan/commands.kubectl.txt").read_text()
-    told = fails("plan", "vm", "--input", DATA / "kubernetes.json", "--export", "openstack")
+    told = fails("plan", "vm", "--input", SAMPLES / "kubernetes.json", "--export", "openstack")
     assert "--export openstack: expected a snapshot of format openstack, got one of format kubernetes" in told
-    told = fails("plan", "vm", "--input", DATA / "table", "--export", "kubectl")
+    told = fails("plan", "vm", "--input", SAMPLES / "table", "--export", "kubectl")
     assert "--export kubectl: expected a snapshot of format kubernetes, got one of format table" in told
-    cli("plan", "vm", "--input", DATA / "table", "--export", "openstack", *QUICK)  # which knows servers by their names
+    cli(
+        "plan", "vm", "--input", SAMPLES / "table", "--export", "openstack", *QUICK
+    )  # which knows servers by their names
     assert "start migrate" in Path("out/plan/commands.openstack.txt").read_text()
 
 
 def test_the_table_can_be_left_out(cli):
-    _, out, _ = cli("plan", "vm", "--input", DATA / "bytedance.json", "--no-table", *QUICK)
+    _, out, _ = cli("plan", "vm", "--input", SAMPLES / "bytedance.json", "--no-table", *QUICK)
     assert "chunk" not in out
 
 
 def test_a_goal_is_reached_with_as_few_moves(cli):
-    _, out, _ = cli("plan", "vm", "--input", DATA / "bytedance.json", "--goal", "0.9", *QUICK)
+    _, out, _ = cli("plan", "vm", "--input", SAMPLES / "bytedance.json", "--goal", "0.9", *QUICK)
     assert "Nothing to be gained: cpu:16 stays 0.2558" in out
 
 
@@ -82,20 +85,20 @@ def test_a_goal_is_reached_with_as_few_moves(cli):
     [
         (("--input", "missing.json"), "missing.json: file: found 'No such file"),
         (("--input", "."), "content: found 'a folder without such files'"),
-        (("--input", DATA / "plan.json"), "content: found 'other JSON'"),
-        (("--input", DATA / "bytedance.json", "--format", "yaml"), "format: found 'yaml'"),
-        (("--input", DATA / "bytedance.json", "--format", "kubernetes"), "document.items"),
-        (("--input", DATA / "bytedance.json", "--objective", "cpu"), "Expected an objective such as"),
-        (("--input", DATA / "bytedance.json", "--objective", "gpu:1"), "one of cpu, memory, got 'gpu'"),
-        (("--input", DATA / "bytedance.json", "--objective", "cpu:0"), "chunk"),
-        (("--input", DATA / "bytedance.json", "--objective", "9" * 500), "Expected an objective such as"),
-        (("--input", DATA / "bytedance.json", "--time", "0s"), "--time: expected a time such as 5s"),
-        (("--input", DATA / "bytedance.json", "--time", "soon"), "--time: expected a time such as 5s"),
-        (("--input", DATA / "bytedance.json", "--time", "nan"), "--time: expected a time such as 5s"),
-        (("--input", DATA / "bytedance.json", "--goal", "nan"), "Expected a finite goal"),
-        (("--input", DATA / "bytedance.json", "--max-moves", 10**12), "max_moves from 1 to"),
-        (("--input", DATA / "bytedance.json", "--export", "ssh"), "--export: expected one of kubectl"),
-        (("--input", DATA / "bytedance.json", "--out", __file__), "--out: expected a folder"),
+        (("--input", SAMPLES / "plan.json"), "content: found 'other JSON'"),
+        (("--input", SAMPLES / "bytedance.json", "--format", "yaml"), "format: found 'yaml'"),
+        (("--input", SAMPLES / "bytedance.json", "--format", "kubernetes"), "document.items"),
+        (("--input", SAMPLES / "bytedance.json", "--objective", "cpu"), "Expected an objective such as"),
+        (("--input", SAMPLES / "bytedance.json", "--objective", "gpu:1"), "one of cpu, memory, got 'gpu'"),
+        (("--input", SAMPLES / "bytedance.json", "--objective", "cpu:0"), "chunk"),
+        (("--input", SAMPLES / "bytedance.json", "--objective", "9" * 500), "Expected an objective such as"),
+        (("--input", SAMPLES / "bytedance.json", "--time", "0s"), "--time: expected a time such as 5s"),
+        (("--input", SAMPLES / "bytedance.json", "--time", "soon"), "--time: expected a time such as 5s"),
+        (("--input", SAMPLES / "bytedance.json", "--time", "nan"), "--time: expected a time such as 5s"),
+        (("--input", SAMPLES / "bytedance.json", "--goal", "nan"), "Expected a finite goal"),
+        (("--input", SAMPLES / "bytedance.json", "--max-moves", 10**12), "max_moves from 1 to"),
+        (("--input", SAMPLES / "bytedance.json", "--export", "ssh"), "--export: expected one of kubectl"),
+        (("--input", SAMPLES / "bytedance.json", "--out", __file__), "--out: expected a folder"),
     ],
 )
 def test_a_plan_that_cannot_be_made_is_one_line_and_no_file(fails, arguments, message):
@@ -103,7 +106,7 @@ def test_a_plan_that_cannot_be_made_is_one_line_and_no_file(fails, arguments, me
 
 
 def test_a_broken_snapshot_is_one_line_that_names_the_place(fails, tmp_path):
-    document = json.loads((DATA / "bytedance.json").read_text())
+    document = json.loads((SAMPLES / "bytedance.json").read_text())
     document["cluster_list"][0]["vm_instance"][1]["numa"][0]["cpu"] = -3
     broken = tmp_path / "broken.json"
     broken.write_text(json.dumps(document))
@@ -132,7 +135,7 @@ def test_wrong_usage_is_told_apart_from_wrong_data(cli, tmp_path, arguments):
 
 
 def test_a_plan_still_holds_on_the_snapshot_it_was_made_on(cli):
-    status, out, _ = cli("plan", "vm", "--check", *made_plan(cli), "--input", DATA / "bytedance.json")
+    status, out, _ = cli("plan", "vm", "--check", *made_plan(cli), "--input", SAMPLES / "bytedance.json")
     assert status == 0
     assert out == "1 of 1 moves still hold; with those cpu:16 0.2558 -> 0.1070.\n"
 
@@ -140,7 +143,7 @@ def test_a_plan_still_holds_on_the_snapshot_it_was_made_on(cli):
 def test_on_a_changed_snapshot_a_plan_is_checked_and_repaired(cli, tmp_path):
     (plan_file,) = made_plan(cli)
     moved = read_plan(plan_file).moves[0].vm
-    document = json.loads((DATA / "bytedance.json").read_text())
+    document = json.loads((SAMPLES / "bytedance.json").read_text())
     for cluster in document["cluster_list"]:
         cluster["vm_instance"] = [vm for vm in cluster["vm_instance"] if vm["instance_id"] != moved]
         cluster["other_requirement"]["deployment_set"] = []
@@ -157,7 +160,7 @@ def test_on_a_changed_snapshot_a_plan_is_checked_and_repaired(cli, tmp_path):
 def test_a_plan_that_cannot_be_read_is_one_line(fails, tmp_path, content):
     if content is not None:
         (tmp_path / "plan.json").write_text(content)
-    message = fails("plan", "vm", "--check", tmp_path / "plan.json", "--input", DATA / "bytedance.json")
+    message = fails("plan", "vm", "--check", tmp_path / "plan.json", "--input", SAMPLES / "bytedance.json")
     assert "plan.json: " in message
 
 
@@ -169,12 +172,12 @@ def test_a_plan_that_cannot_be_read_is_one_line(fails, tmp_path, content):
     ],
 )
 def test_options_of_planning_and_of_checking_are_not_mixed(fails, arguments, message):
-    assert message in fails("plan", "vm", "--input", DATA / "bytedance.json", *arguments)
+    assert message in fails("plan", "vm", "--input", SAMPLES / "bytedance.json", *arguments)
 
 
 def made_plan(cli):
     """The arguments that name a fresh plan."""
-    status, _, _ = cli("plan", "vm", "--input", DATA / "bytedance.json", "--out", "made", *QUICK)
+    status, _, _ = cli("plan", "vm", "--input", SAMPLES / "bytedance.json", "--out", "made", *QUICK)
     assert status == 0
     return (Path("made/plan.json"),)
 

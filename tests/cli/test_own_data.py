@@ -2,11 +2,11 @@
 
 import json
 import shutil
-from pathlib import Path
 
 import pytest
 
 from allocenv.core.result_files import read_results
+from tests.support.paths import DATA
 
 BRIEF_TRAINING = ("--set", "train.total_steps=128", "--set", "train.n_envs=8", "--set", "train.n_eval_episodes=1")
 
@@ -28,7 +28,7 @@ def test_a_folder_of_snapshots_that_do_not_fit_together_is_refused(cli, fails, t
     command = ("evaluate", "vm", "--instances", "days", "--against", "greedy")
     assert "a single snapshot" in fails(*command, "--set", "objective=pending")
 
-    shutil.copy(Path(__file__).parents[1] / "data" / "vm" / "kubernetes.json", tmp_path / "days")
+    shutil.copy(DATA / "vm" / "kubernetes.json", tmp_path / "days")
     error = fails(*command)
     assert "kubernetes.json: resources" in error
     assert "as in 0.json" in error

@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 
 from allocenv.core.result_files import read_results
-from allocenv.problems.storage.devices import Device
 from allocenv.problems.storage.readers import read_trace
 from allocenv.problems.storage.readers.write import write_trace
-from allocenv.problems.storage.trace import PAGE_BYTES, Trace
+from allocenv.problems.storage.simulator.devices import Device
+from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from tests.support.fio_output import fio_json
 from tests.support.storage_traces import trace_of
 

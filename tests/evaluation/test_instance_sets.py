@@ -7,15 +7,15 @@ A failure means that results under the same name can no longer be compared: rais
 import dataclasses
 import json
 from collections.abc import Mapping
-from pathlib import Path
 
 import numpy as np
 import pytest
 
 from allocenv.core.instance_sets import bare_name, full_name
 from allocenv.problems.registry import PROBLEMS, spec_of
+from tests.support.paths import DATA
 
-STORED = Path(__file__).parents[1] / "data" / "instance_sets.json"
+STORED = DATA / "instance_sets.json"
 JUDGED = ("default", "validation", "training")  # not every problem has all
 NEEDS_DATA = {("vm", "validation")}
 

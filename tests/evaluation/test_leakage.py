@@ -5,15 +5,10 @@ from dataclasses import dataclass
 import numpy as np
 import pytest
 
+from allocenv.agents.training_data import trained_on
 from allocenv.core.solver import Solution
-from allocenv.evaluation.benchmark import evaluate_method, from_policy, with_time_limit
-from allocenv.evaluation.leakage import (
-    NOT_REPRODUCIBLE,
-    READS_THE_FUTURE,
-    leakage_warnings,
-    reads_the_future,
-    trained_on,
-)
+from allocenv.evaluation.leakage import NOT_REPRODUCIBLE, READS_THE_FUTURE, leakage_warnings, reads_the_future
+from allocenv.evaluation.runner import evaluate_method, from_policy, with_time_limit
 from allocenv.heuristics import first_fit, random_legal
 from allocenv.problems.registry import PROBLEMS, solvers_of
 from allocenv.utils.hashing import fingerprint

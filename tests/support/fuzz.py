@@ -28,16 +28,16 @@ from allocenv.agents.config import RunConfig
 from allocenv.core.batch import Batch
 from allocenv.core.solver import Solution, SolverOptions
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.plan.assembly import make_plan
-from allocenv.problems.vm.plan.check import check_plan
-from allocenv.problems.vm.plan.document import Plan
-from allocenv.problems.vm.plan.export import STYLES, export_commands
-from allocenv.problems.vm.plan.files import plan_json, read_plan
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.readers.registry import FORMATS, read_cluster
 from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.problems.vm.solvers.registry import SOLVERS
 from allocenv.problems.vm.units import UNITS
+from allocenv.tools.vm.assembly import make_plan
+from allocenv.tools.vm.check import check_plan
+from allocenv.tools.vm.document import Plan
+from allocenv.tools.vm.export import STYLES, export_commands
+from allocenv.tools.vm.files import plan_json, read_plan
 from allocenv.utils.errors import InputError
 from tests.support.fuzz_clusters import odd_cluster
 from tests.support.fuzz_configs import mutated_config

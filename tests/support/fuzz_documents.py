@@ -8,9 +8,11 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from tests.support.paths import DATA
+
 Files = dict[str, bytes]
 
-DATA = Path(__file__).parents[1] / "data" / "vm"
+SAMPLES = DATA / "vm"
 _SAMPLES = {
     "bytedance": ["bytedance.json"],
     "kubernetes": ["kubernetes.json"],
@@ -114,7 +116,7 @@ def mutated(rng: random.Random) -> tuple[str, Files]:
 
 @cache
 def _read(path: str) -> bytes:
-    return (DATA / path).read_bytes()
+    return (SAMPLES / path).read_bytes()
 
 
 def mutated_json(data: bytes, rng: random.Random) -> bytes:

@@ -17,12 +17,12 @@ import numpy as np
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.pending import is_placeholder, place_waiting_last
 from allocenv.problems.vm.placement import Placement
-from allocenv.problems.vm.plan.assembly import make_plan
-from allocenv.problems.vm.plan.document import Plan
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
-from allocenv.problems.vm.scenarios import close_machines, evacuate, prepare_for_objective
 from allocenv.problems.vm.solvers.annealing import anneal
+from allocenv.tools.vm.assembly import make_plan
+from allocenv.tools.vm.document import Plan
+from allocenv.tools.vm.scenarios import close_machines, evacuate, prepare_for_objective
 from tests.reference.kubernetes_scheduler import ReferenceScheduler
 from tests.support.fuzz_documents import mutated_json
 from tests.support.kubernetes_clusters import random_cluster

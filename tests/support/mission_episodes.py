@@ -9,12 +9,12 @@ import numpy as np
 
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
-from allocenv.problems.task.missions.instance import MissionInstance
-from allocenv.problems.task.missions.problem import Missions
-from allocenv.problems.task.missions.solvers.linear import LinearPolicy
-from allocenv.problems.task.missions.solvers.weights import pretrained_weights
-from allocenv.problems.task.plan.mission import to_routing_mission
-from allocenv.problems.task.readers.mission import parse_mission
+from allocenv.problems.missions.instance import MissionInstance
+from allocenv.problems.missions.problem import Missions
+from allocenv.problems.missions.readers.mission import parse_mission
+from allocenv.problems.missions.readers.to_routing import to_routing_mission
+from allocenv.problems.missions.solvers.linear import LinearPolicy
+from allocenv.problems.missions.solvers.weights import pretrained_weights
 from tests.support.missions import Judge, drawn_mission
 
 MISSING_ROUTE_PROBABILITY = 0.1

@@ -292,9 +292,9 @@ def most_value(mission):
 
 def examine(seed, number, folder, seconds=SECONDS):
     """Plan a mission as the command does; returns its faults, tasks left out that fit, seconds, how many are served."""
-    from allocenv.problems.task.plan.document import plan_json
-    from allocenv.problems.task.plan.options import PlanOptions
-    from allocenv.problems.task.plan.planner import plan_mission
+    from allocenv.tools.missions.document import plan_json
+    from allocenv.tools.missions.options import PlanOptions
+    from allocenv.tools.missions.planner import plan_mission
 
     mission = drawn_mission(np.random.default_rng([seed, number]))
     path = Path(folder) / "mission.json"

@@ -9,7 +9,7 @@ from allocenv.problems.storage.readers.blktrace import MAGIC, QUEUE_EVENT, WRITE
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
 from allocenv.problems.storage.readers.records import VSCSI_DTYPES
 from allocenv.problems.storage.readers.write import UINT32_LIMIT, WRITERS, Writer, format_lines
-from allocenv.problems.storage.trace import Trace
+from allocenv.problems.storage.simulator.trace import Trace
 
 ENDS = ("", ".gz", ".xz")
 BLKTRACE = np.dtype(

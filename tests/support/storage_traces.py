@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from allocenv.problems.storage.trace import PAGE_BYTES, Trace
+from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from tests.reference.storage_reference import SlowStorage
 
 

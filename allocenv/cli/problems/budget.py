@@ -54,8 +54,8 @@ def plan_command(
     ] = Path("out/budget-plan"),
 ) -> None:
     """Allocate the next rollouts to prompts based on their history, and report the gain over equal groups."""
-    from allocenv.problems.budget.plan.command import run_plan
-    from allocenv.problems.budget.plan.planner import PlanOptions
+    from allocenv.tools.budget.plan.command import run_plan
+    from allocenv.tools.budget.plan.planner import PlanOptions
 
     validate_folder(out)
     plan_options = PlanOptions(total=total, rule=rule, value=value, low=low, up=up, costs=costs, forget=forget)
@@ -126,7 +126,7 @@ def evaluate_command(
         )
         return
 
-    from allocenv.evaluation.runner import run_comparison
+    from allocenv.evaluation.comparisons import run_comparison
     from allocenv.problems.budget.evaluation.comparison import compare_rules
     from allocenv.problems.budget.evaluation.replay import ReplaySettings
     from allocenv.problems.budget.readers.real_run import REAL_RUN_FILE

@@ -66,8 +66,8 @@ def plan_command(
 
     Settings are chosen on each half of the trace and compared with "off" and the default on the other half.
     """
-    from allocenv.problems.storage.plan.command import run_plan
-    from allocenv.problems.storage.readers import TraceOptions
+    from allocenv.problems.storage.instances.sources import TraceOptions
+    from allocenv.tools.storage.plan.command import run_plan
 
     source = TraceOptions(trace, format, limit, skip_bad, sort, columns)
     run_plan(source, devices, fast, loop, stack, out)
@@ -103,10 +103,10 @@ def export_command(
 
     Each is compiled, and the trace is replayed through it. The first half chooses, and the second half is reported.
     """
-    from allocenv.problems.storage.export.exporter import run_export
+    from allocenv.problems.storage.instances.sources import TraceOptions
     from allocenv.problems.storage.problem import Storage
-    from allocenv.problems.storage.readers import TraceOptions
-    from allocenv.problems.storage.system import parse_capacities
+    from allocenv.problems.storage.simulator.system import parse_capacities
+    from allocenv.tools.storage.export.exporter import run_export
 
     mode = "migration" if idle_time else "admission"
     problem = Storage(mode=mode, devices=devices, shares=parse_capacities(fast), wear_price=wear_price)
@@ -131,9 +131,9 @@ def generate_command(
     """Write a synthetic block trace with the published statistics of a workload."""
     import numpy as np
 
-    from allocenv.problems.storage.generator import generate
+    from allocenv.problems.storage.instances.generator import generate
+    from allocenv.problems.storage.instances.workloads import PRESETS, SECONDS_PER_HOUR
     from allocenv.problems.storage.readers.write import validate_format, write_trace
-    from allocenv.problems.storage.workloads import PRESETS, SECONDS_PER_HOUR
 
     validate_format(format, "--format")
     if like not in PRESETS:
@@ -170,7 +170,7 @@ def fit_device_command(
 
     The measurements must include reads and writes at iodepth 1 with at least two block sizes.
     """
-    from allocenv.problems.storage.fit_report import run_fit
+    from allocenv.tools.storage.fit.report import run_fit
 
     run_fit(files, out, name, gigabytes, dwpd, rpm, force)
 
@@ -188,7 +188,7 @@ def convert_command(
     sort: Sort = False,
 ) -> None:
     """Convert a block trace to another format, and list the information that is lost."""
-    from allocenv.problems.storage.readers import TraceOptions
+    from allocenv.problems.storage.instances.sources import TraceOptions
     from allocenv.problems.storage.readers.write import validate_format, write_trace
 
     validate_format(to, "--to")
@@ -211,8 +211,8 @@ def statistics_command(
     sort: Sort = False,
 ) -> None:
     """Print a block trace's statistics: requests, writes, sizes, reuse and sequential fraction."""
-    from allocenv.problems.storage.readers import TraceOptions
-    from allocenv.problems.storage.trace_statistics import print_statistics
+    from allocenv.problems.storage.instances.sources import TraceOptions
+    from allocenv.tools.storage.trace_statistics import print_statistics
 
     result = TraceOptions(trace, format, limit, skip_bad, sort, columns).read()
     print_statistics(result.trace, result.format)

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from allocenv.cli.options import AGENT_SOURCES
-from allocenv.problems.task.readers.fields import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, Field
-from allocenv.problems.task.readers.values import parse_time
+from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, Field
+from allocenv.problems.missions.readers.values import parse_time
 
 if TYPE_CHECKING:
-    from allocenv.problems.task.plan.options import PlanningAgent
+    from allocenv.tools.missions.options import PlanningAgent
 
 Seed = Annotated[int, typer.Option(min=0, help="Random seed.")]
 
@@ -92,9 +92,9 @@ def plan_command(
 ) -> None:
     """Assign and schedule the tasks of a mission."""
     from allocenv.core.clock import parse_seconds
-    from allocenv.problems.task.plan.current import ReplanRequest
-    from allocenv.problems.task.plan.options import PlanOptions
-    from allocenv.problems.task.plan.planner import run_plan
+    from allocenv.tools.missions.current import ReplanRequest
+    from allocenv.tools.missions.options import PlanOptions
+    from allocenv.tools.missions.planner import run_plan
 
     replan_request = None
     if current is not None and now is not None:
@@ -124,9 +124,9 @@ plan_command.__doc__ = PLAN_HELP
 
 def _load_agent(source: str, seed: int) -> "PlanningAgent":
     import allocenv
-    from allocenv.agents.planning import best_episode
-    from allocenv.problems.task.missions.planning import schedule_with
-    from allocenv.problems.task.plan.options import PlanningAgent
+    from allocenv.tools.any_problem import best_episode
+    from allocenv.tools.missions.agent_schedule import schedule_with
+    from allocenv.tools.missions.options import PlanningAgent
 
     agent = allocenv.load(source)
     solve = partial(best_episode, agent, seed=seed)
@@ -140,6 +140,6 @@ def generate_command(
     seed: Seed = 0,
 ) -> None:
     """Write an example mission to edit: technicians with shifts, appointments, skill levels and precedences."""
-    from allocenv.problems.task.plan.example import run_generate
+    from allocenv.problems.missions.instances.example import run_generate
 
     run_generate(out, entities, tasks, seed)

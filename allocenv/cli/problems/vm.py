@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
     from allocenv.agents.acting import Agent
-    from allocenv.problems.vm.plan.planner import SnapshotPlan
-    from allocenv.problems.vm.plan.search import SolverFactory
     from allocenv.problems.vm.problem import VM
+    from allocenv.tools.vm.planner import SnapshotPlan
+    from allocenv.tools.vm.search import SolverFactory
 
 FORMATS_HELP = "bytedance, kubernetes, openb, openstack, proxmox, rvtools or table"
 STYLES_HELP = "kubectl, koordinator, virtctl, openstack or proxmox"
@@ -162,7 +162,7 @@ def plan_command(
     """
     if check is not None:
         _reject_planning_options(context)
-        from allocenv.problems.vm.plan.check_report import run_check
+        from allocenv.tools.vm.check_report import run_check
 
         if status := run_check(check, input, repair, format, tuple(allow or ()), overcommit, export):
             raise typer.Exit(status)
@@ -195,7 +195,7 @@ def plan_command(
         min_savings_ratio=worth,
     )
     if not is_complete:
-        from allocenv.problems.vm.plan.report import EXIT_INCOMPLETE
+        from allocenv.tools.vm.report import EXIT_INCOMPLETE
 
         raise typer.Exit(EXIT_INCOMPLETE)
 
@@ -220,7 +220,7 @@ def run_plan(
     Returns:
         Whether the plan does all that was asked.
     """
-    from allocenv.problems.vm.plan.export import validate_style
+    from allocenv.tools.vm.export import validate_style
     from allocenv.utils.console import report_console
 
     if export is not None:
@@ -236,8 +236,8 @@ def run_plan(
         validate_style(export, snapshot.format)
     reading_seconds = perf_counter() - start_time
 
-    from allocenv.problems.vm.plan.outputs import write_outputs
-    from allocenv.problems.vm.plan.summary import agent_line, is_complete
+    from allocenv.tools.vm.outputs import write_outputs
+    from allocenv.tools.vm.summary import agent_line, is_complete
 
     # The limit is for the whole command.
     console = report_console()
@@ -300,7 +300,7 @@ def _read_snapshot(
     with Background(read) as reading:
         import matplotlib.backends.backend_agg  # noqa: F401
 
-        from allocenv.problems.vm.plan import outputs  # noqa: F401
+        from allocenv.tools.vm import outputs  # noqa: F401
 
         return reading.result()
 
@@ -316,7 +316,7 @@ def _plan_with_progress(
     """Plan while a spinner shows the best objective so far."""
     from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
-    from allocenv.problems.vm.plan.planner import plan_snapshot
+    from allocenv.tools.vm.planner import plan_snapshot
     from allocenv.utils.plotting import prepare_drawing
 
     columns = (SpinnerColumn(), TextColumn("{task.description}", markup=False), TimeElapsedColumn())
@@ -351,9 +351,9 @@ def _solver_factory(agent: "Agent | None") -> "SolverFactory":
 def _print_report(
     console: "Console", snapshot_plan: "SnapshotPlan", warnings: Sequence[str], paths: Sequence[Path], show_table: bool
 ) -> None:
-    from allocenv.problems.vm.plan import report
-    from allocenv.problems.vm.plan.outputs import reported_cluster
-    from allocenv.problems.vm.plan.summary import missed_goal_text, summary_line
+    from allocenv.tools.vm import report
+    from allocenv.tools.vm.outputs import reported_cluster
+    from allocenv.tools.vm.summary import missed_goal_text, summary_line
 
     plan = snapshot_plan.document
     cluster = reported_cluster(snapshot_plan)
@@ -378,7 +378,7 @@ def generate_command(
     seed: Annotated[int, typer.Option(min=0, help="Random seed.")] = 0,
 ) -> None:
     """Generate a synthetic cluster snapshot, calibrated to ByteDance's clusters."""
-    from allocenv.problems.vm.instances import CALIBRATIONS, calibrated_cluster
+    from allocenv.problems.vm.instances.calibrated import CALIBRATIONS, calibrated_cluster
     from allocenv.problems.vm.readers.bytedance import write_bytedance
 
     if kind not in CALIBRATIONS:

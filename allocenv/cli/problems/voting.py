@@ -36,7 +36,7 @@ def curves_command(
     All questions of one model and data set form one batch. For episodes of the environment, and for any other kind of
     agent, use `allocenv evaluate voting`.
     """
-    from allocenv.evaluation.runner import run_comparison
+    from allocenv.evaluation.comparisons import run_comparison
     from allocenv.problems.voting.evaluation.comparison import compare_methods
     from allocenv.problems.voting.readers.recordings import default_source
     from allocenv.problems.voting.selection import Selection

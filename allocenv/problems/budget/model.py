@@ -21,7 +21,7 @@ from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.core.resource_state import UNPLACED, ResourceState, clear, empty_resource_state, fits, place, remove
 from allocenv.jit import inlined, kernel, merged
 from allocenv.problems.budget.beliefs import Beliefs, allocate_beliefs, reset_beliefs, update_beliefs
-from allocenv.problems.budget.instance_sets import Instance
+from allocenv.problems.budget.instances.sets import Instance
 from allocenv.problems.budget.simulator import (
     LearnerState,
     SimulatorParams,

@@ -20,8 +20,9 @@ from allocenv.core import (
     Sizes,
     resource_state,
 )
-from allocenv.problems.budget import instance_sets, model, observation, render
-from allocenv.problems.budget.instance_sets import Instance
+from allocenv.problems.budget import model, observation, render
+from allocenv.problems.budget.instances import sets as instance_sets
+from allocenv.problems.budget.instances.sets import Instance
 from allocenv.problems.budget.model import Rules, State
 from allocenv.problems.budget.simulator import FITTED_PARAMS, MAX_SEED, seed_row
 

@@ -1,7 +1,7 @@
 """The solvers, expert and instance sets of the rollout budget environment, and the tables of `allocenv list budget`."""
 
 from allocenv.core.spec import ProblemSpec
-from allocenv.problems.budget.instance_sets import INSTANCE_SETS, VERSION
+from allocenv.problems.budget.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.solvers.registry import expert, solvers_for
 from allocenv.problems.budget.solvers.rules.registry import RULES

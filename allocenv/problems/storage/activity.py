@@ -7,10 +7,16 @@ from allocenv.core import Array, FloatArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.observation import FeatureTable
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.idle import IDLE_US, SEQUENTIAL_WINDOW, idle_from, is_sequential_read, next_arrival
-from allocenv.problems.storage.state import NEVER, State
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests
+from allocenv.problems.storage.simulator.idle import (
+    IDLE_US,
+    SEQUENTIAL_WINDOW,
+    idle_from,
+    is_sequential_read,
+    next_arrival,
+)
+from allocenv.problems.storage.simulator.state import NEVER, State
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
 
 SHORT_WINDOW = 50  # requests
 LONG_WINDOW = 500

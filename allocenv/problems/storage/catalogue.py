@@ -1,7 +1,7 @@
 """The tables that `allocenv list storage` prints: policies, traces, devices and further environments."""
 
-from allocenv.problems.storage.devices import DEVICES, Device
-from allocenv.problems.storage.readers import known_traces
+from allocenv.problems.storage.instances.sources import known_traces
+from allocenv.problems.storage.simulator.devices import DEVICES, Device
 from allocenv.problems.storage.solvers.registry import POLICIES
 
 

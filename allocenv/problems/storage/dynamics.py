@@ -5,13 +5,13 @@ import numpy as np
 from allocenv.core import BoolArray, IntArray, Outcome
 from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.episode import REQUEST_SLOT, Episode, EpisodeParams, Progress
-from allocenv.problems.storage.guard import UNGUARDED, Guard
-from allocenv.problems.storage.instance_sets import Window
-from allocenv.problems.storage.metrics import N_SEGMENTS, latency_level
+from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.reward import illegal_reward
-from allocenv.problems.storage.state import State, reset_clocks, reset_totals
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests
+from allocenv.problems.storage.simulator.guard import UNGUARDED, Guard
+from allocenv.problems.storage.simulator.metrics import N_SEGMENTS, latency_level
+from allocenv.problems.storage.simulator.state import State, reset_clocks, reset_totals
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
 
 
 def open_window(

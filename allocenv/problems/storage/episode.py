@@ -9,12 +9,12 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, LongArray
 from allocenv.problems.storage.activity import Activity
-from allocenv.problems.storage.devices import idle_latency_us
-from allocenv.problems.storage.guard import Guard
-from allocenv.problems.storage.reuse import ReuseCounts
-from allocenv.problems.storage.state import State
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests
+from allocenv.problems.storage.simulator.devices import idle_latency_us
+from allocenv.problems.storage.simulator.guard import Guard
+from allocenv.problems.storage.simulator.reuse import ReuseCounts
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
 
 REQUEST_SLOT = 0  # the only slot
 

@@ -3,10 +3,10 @@
 import numpy as np
 
 from allocenv.core import resource_state
-from allocenv.problems.storage.devices import idle_latency_us
 from allocenv.problems.storage.episode import Episode
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests
+from allocenv.problems.storage.simulator.devices import idle_latency_us
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
 
 
 def check_episode(requests: Requests, rules: Rules, state: Episode, row: int) -> None:

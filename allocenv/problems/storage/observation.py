@@ -9,11 +9,11 @@ from allocenv.core import FloatArray
 from allocenv.core.observation import FeatureTable
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.devices import READ, WRITE
 from allocenv.problems.storage.episode import EpisodeParams, Progress
-from allocenv.problems.storage.state import NEVER, State, current_time
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests
+from allocenv.problems.storage.simulator.devices import READ, WRITE
+from allocenv.problems.storage.simulator.state import NEVER, State, current_time
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
 
 DEVICE_FEATURES = FeatureTable()
 FREE_FRACTION = DEVICE_FEATURES.add("free fraction, in 8 levels")

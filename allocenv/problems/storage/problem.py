@@ -15,8 +15,6 @@ from allocenv.core.instance_sets import bare_name
 from allocenv.core.types import Array
 from allocenv.jit import direct
 from allocenv.problems.storage.activity import allocate_activity
-from allocenv.problems.storage.admission import next_uses
-from allocenv.problems.storage.devices import find_devices, idle_latency_us
 from allocenv.problems.storage.dynamics import open_window
 from allocenv.problems.storage.episode import (
     REQUEST_SLOT,
@@ -26,9 +24,7 @@ from allocenv.problems.storage.episode import (
     Progress,
     slow_only_latency_us,
 )
-from allocenv.problems.storage.guard import UNGUARDED, allocate_guard
-from allocenv.problems.storage.idle import TUNED_SETTINGS, with_room_to_read_ahead
-from allocenv.problems.storage.instance_sets import (
+from allocenv.problems.storage.instances.sets import (
     INSTANCE_SETS,
     SEEDS,
     VERSION,
@@ -42,17 +38,21 @@ from allocenv.problems.storage.instance_sets import (
     windows_overlap,
     with_other_future,
 )
+from allocenv.problems.storage.instances.sources import TraceOptions
 from allocenv.problems.storage.invariants import check_episode
-from allocenv.problems.storage.metrics import N_LEVELS, N_SEGMENTS, latency_curve, measured_metrics
 from allocenv.problems.storage.modes import admission, joint, migration
 from allocenv.problems.storage.modes.mode import StepKernel
-from allocenv.problems.storage.readers import TraceOptions
 from allocenv.problems.storage.render import render_figure, render_text
-from allocenv.problems.storage.reuse import allocate_reuse_counts, reset_reuse_counts
 from allocenv.problems.storage.reward import LATENCY, RELATIVE, REWARDS
-from allocenv.problems.storage.state import empty_state, reset_state
-from allocenv.problems.storage.system import FREE, Rules, System, parse_capacities
-from allocenv.problems.storage.trace import Trace
+from allocenv.problems.storage.simulator.admission import next_uses
+from allocenv.problems.storage.simulator.devices import find_devices, idle_latency_us
+from allocenv.problems.storage.simulator.guard import UNGUARDED, allocate_guard
+from allocenv.problems.storage.simulator.idle import TUNED_SETTINGS, with_room_to_read_ahead
+from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, latency_curve, measured_metrics
+from allocenv.problems.storage.simulator.reuse import allocate_reuse_counts, reset_reuse_counts
+from allocenv.problems.storage.simulator.state import empty_state, reset_state
+from allocenv.problems.storage.simulator.system import FREE, Rules, System, parse_capacities
+from allocenv.problems.storage.simulator.trace import Trace
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

@@ -6,8 +6,8 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.problems.storage.episode import Episode
-from allocenv.problems.storage.metrics import N_SEGMENTS
-from allocenv.problems.storage.system import System
+from allocenv.problems.storage.simulator.metrics import N_SEGMENTS
+from allocenv.problems.storage.simulator.system import System
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

@@ -9,11 +9,11 @@ from allocenv.core.charts import add_legend, panels, plot_lines
 from allocenv.core.comparison import Picture, leaders
 from allocenv.core.results import Column, Results, Row
 from allocenv.core.spec import Report
-from allocenv.problems.storage.instance_sets import Window
-from allocenv.problems.storage.metrics import LATENCY_CURVE
+from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.simulation import MIN_RELIABLE_REQUESTS
-from allocenv.problems.storage.system import ACCOUNTING_DESCRIPTIONS
+from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE
+from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
+from allocenv.problems.storage.simulator.system import ACCOUNTING_DESCRIPTIONS
 
 MAX_LOAD = 1.05  # slightly above 1, to allow for work that is still queued at the end
 ALWAYS_PLOTTED = ("slow_only",)

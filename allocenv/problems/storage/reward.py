@@ -11,14 +11,14 @@ Evaluations do not depend on the reward: they report `Storage.cost`.
 import math
 
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.admission import MAX_HINDSIGHT_USES
-from allocenv.problems.storage.costs import access_us, saving_us, wear_us
-from allocenv.problems.storage.devices import READ, WRITE
 from allocenv.problems.storage.episode import EpisodeParams, Progress
-from allocenv.problems.storage.idle import count_elsewhere, write_latency_us
-from allocenv.problems.storage.state import State
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests
+from allocenv.problems.storage.simulator.admission import MAX_HINDSIGHT_USES
+from allocenv.problems.storage.simulator.costs import access_us, saving_us, wear_us
+from allocenv.problems.storage.simulator.devices import READ, WRITE
+from allocenv.problems.storage.simulator.idle import count_elsewhere, write_latency_us
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
 
 REWARDS = ("latency", "hindsight", "relative")
 LATENCY, HINDSIGHT, RELATIVE = range(3)

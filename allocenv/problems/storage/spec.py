@@ -2,7 +2,7 @@
 
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.storage.catalogue import CATALOGUE
-from allocenv.problems.storage.instance_sets import INSTANCE_SETS, VERSION
+from allocenv.problems.storage.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.report import REPORT
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS

@@ -20,7 +20,7 @@ from allocenv.core import IntArray, Outcome
 from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.core.resource_state import NO_ITEM, UNPLACED, place, remove
 from allocenv.jit import inlined, kernel, merged
-from allocenv.problems.task.indices import as_index
+from allocenv.jit.indices import as_index
 from allocenv.problems.task.mission import NO_OWNER
 from allocenv.problems.task.rules import CHEBYSHEV, MANHATTAN, NO_TRAVEL, Rules
 from allocenv.problems.task.state import CLOSED, EMPTY, EPSILON, NO_TASK, OPEN, STALE, State

@@ -12,7 +12,8 @@ from allocenv.core.arrays import named_arrays
 from allocenv.core.resource_state import UNPLACED
 from allocenv.problems.task import invariants, model, proposals, render
 from allocenv.problems.task.bounds import task_bounds
-from allocenv.problems.task.instance_sets import instance_set
+from allocenv.problems.task.instances.sets import instance_set
+from allocenv.problems.task.instances.sources import FixedSource, Ranges, Source, make_source, preset_ranges
 from allocenv.problems.task.mission import Mission, shuffle_future_tasks
 from allocenv.problems.task.observation import entities as entity_observation
 from allocenv.problems.task.observation import placements
@@ -23,7 +24,6 @@ from allocenv.problems.task.paper.dynamics import PaperState, empty_paper_state
 from allocenv.problems.task.paper.published import Constants, published_constants
 from allocenv.problems.task.proposals import Proposals, empty_proposals
 from allocenv.problems.task.rules import EVENT_DRIVEN, Rules, preset_rules
-from allocenv.problems.task.sources import FixedSource, Ranges, Source, make_source, preset_ranges
 from allocenv.problems.task.state import (
     NO_SLOT,
     NO_TASK,

@@ -13,7 +13,7 @@ from allocenv.core import Array, BoolArray, FloatArray, IntArray, Outcome
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.jit import kernel, merged
-from allocenv.problems.task.indices import as_index
+from allocenv.jit.indices import as_index
 from allocenv.problems.task.model import advance, commit, value_at
 from allocenv.problems.task.rules import Rules
 from allocenv.problems.task.state import NEVER, NO_SLOT, OPEN, Shape, State

@@ -1,7 +1,7 @@
 """The solvers, expert and instance sets of task allocation."""
 
 from allocenv.core.spec import ProblemSpec
-from allocenv.problems.task.instance_sets import INSTANCE_SETS, VERSION
+from allocenv.problems.task.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.expert import expert
 from allocenv.problems.task.solvers.linear.training import TeamFitness

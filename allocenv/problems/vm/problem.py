@@ -21,14 +21,14 @@ from allocenv.core import (
 )
 from allocenv.problems.vm import model, render
 from allocenv.problems.vm.cluster import MAX_COST, Cluster
-from allocenv.problems.vm.instance_sets import instance_set
+from allocenv.problems.vm.instances.sets import instance_set
+from allocenv.problems.vm.instances.sources import FixedSource, Source, find_source
 from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules
 from allocenv.problems.vm.observation import ChunkObserver, FeatureCache
 from allocenv.problems.vm.observation_pending import PendingCache, PendingObserver
 from allocenv.problems.vm.observer import Observer
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.placement import Placement
-from allocenv.problems.vm.sources import FixedSource, Source, find_source
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

@@ -1,7 +1,7 @@
 """The problem spec for VM rescheduling: its solvers, expert and instance sets."""
 
 from allocenv.core.spec import ProblemSpec
-from allocenv.problems.vm.instance_sets import INSTANCE_SETS, VERSION
+from allocenv.problems.vm.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.registry import expert, solvers_for
 

@@ -14,8 +14,8 @@ from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observa
 from allocenv.core.instance_sets import bare_name
 from allocenv.core.resource_state import check
 from allocenv.problems.voting import model, observation
-from allocenv.problems.voting.generator import generate_recording
-from allocenv.problems.voting.instance_sets import (
+from allocenv.problems.voting.instances.generator import generate_recording
+from allocenv.problems.voting.instances.sets import (
     BATCHES_PER_RECORDING,
     INSTANCES_PER_SET,
     SEEDS,

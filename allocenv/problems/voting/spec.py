@@ -2,7 +2,7 @@
 
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.voting.evaluation.curves import METHODS
-from allocenv.problems.voting.instance_sets import INSTANCE_SETS, VERSION
+from allocenv.problems.voting.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.voting.problem import Voting
 from allocenv.problems.voting.solvers.network import NetworkFitness
 from allocenv.problems.voting.solvers.registry import expert, solvers_for

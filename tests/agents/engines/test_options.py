@@ -4,7 +4,7 @@ import importlib.util
 
 import pytest
 
-from allocenv.agents.engines.options import EngineOptions
+from allocenv.utils.imports import EngineOptions
 
 ADDRESS = ("--engine", "ray", "--address", "127.0.0.1:1")
 COMMANDS = [("evaluate", "vm"), ("evaluate", "storage")]
@@ -20,7 +20,7 @@ def without_ray(monkeypatch):
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_without_ray_a_line_says_what_to_install(fails, without_ray, command):
-    assert "--engine ray: Ray is not installed. In a clone of allocenv: pip install '.[ray]'" in fails(
+    assert "`ray` needs the package ray. In a clone of allocenv: pip install '.[ray]'" in fails(
         *command, "--engine", "ray"
     )
 

@@ -9,9 +9,9 @@ import optuna
 import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig, SearchRange
-from allocenv.agents.tune import validate_same_search
 from allocenv.agents.tuning.local import tune_locally
 from allocenv.agents.tuning.report import read_trials, write_trials
+from allocenv.agents.tuning.run import validate_same_search
 from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, best_trial
 
 SEARCH = {"train.learning_rate": SearchRange(1e-4, 1e-2, log=True), "agent_params.n_epochs": SearchRange(1, 3)}

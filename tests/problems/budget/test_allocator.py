@@ -8,10 +8,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import allocenv
-from allocenv.problems.budget.allocator import Allocator
+from allocenv.problems.budget.allocator.allocator import Allocator
+from allocenv.problems.budget.allocator.knapsack import allocate
+from allocenv.problems.budget.allocator.prompt_ids import PromptIndex
 from allocenv.problems.budget.estimators import DiscountedBeta, LastRewards
-from allocenv.problems.budget.knapsack import allocate
-from allocenv.problems.budget.prompt_ids import PromptIndex
 from allocenv.problems.budget.values import VALUES, Value
 from allocenv.utils.errors import InputError
 

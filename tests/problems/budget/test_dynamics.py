@@ -6,7 +6,7 @@ import pytest
 from allocenv import Allocator
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import rollout
-from allocenv.problems.budget.instance_sets import Instance
+from allocenv.problems.budget.instances.sets import Instance
 from allocenv.problems.budget.model import HARD_PROMPTS, HARD_THRESHOLD, LARGEST_GROUP, RATE_GAIN, ROLLOUTS
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.simulator import FITTED_PARAMS, Traits, sample_learner

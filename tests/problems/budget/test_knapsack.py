@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.problems.budget.knapsack import allocate, take_largest
+from allocenv.problems.budget.allocator.knapsack import allocate, take_largest
 from allocenv.problems.budget.values import (
     GRADIENT,
     VALUES,

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from allocenv import Allocator
-from allocenv.problems.budget.rewards import equivalent_correct, power_sums_of_rewards
+from allocenv.problems.budget.allocator.rewards import equivalent_correct, power_sums_of_rewards
 
 NAN = float("nan")
 

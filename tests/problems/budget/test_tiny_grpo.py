@@ -2,12 +2,13 @@
 
 import json
 import sys
-from pathlib import Path
 
 import numpy as np
 import pytest
 
-FOLDER = Path(__file__).parents[3] / "notebooks" / "tiny_grpo"
+from tests.support.paths import ROOT
+
+FOLDER = ROOT / "benchmarks" / "tiny_grpo"
 torch = pytest.importorskip("torch")
 
 

@@ -5,8 +5,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.problems.budget.knapsack import allocate
-from allocenv.problems.budget.token_knapsack import allocate_tokens
+from allocenv.problems.budget.allocator.knapsack import allocate
+from allocenv.problems.budget.allocator.token_knapsack import allocate_tokens
 from allocenv.problems.budget.values import VALUES, beta_belief, known_rates, value_table
 from tests.reference import budget_reference as reference
 

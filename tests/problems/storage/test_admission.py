@@ -7,14 +7,14 @@ from hypothesis import strategies as st
 
 from allocenv.core import resource_state
 from allocenv.core.batch import Batch
-from allocenv.problems.storage.admission import next_uses
-from allocenv.problems.storage.instance_sets import Window
-from allocenv.problems.storage.model import STAY
+from allocenv.problems.storage.instances.sets import Window
+from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.readers import find_trace
-from allocenv.problems.storage.simulation import measure_second_half
+from allocenv.problems.storage.simulator.admission import next_uses
+from allocenv.problems.storage.simulator.model import STAY
+from allocenv.problems.storage.simulator.simulation import measure_second_half
+from allocenv.problems.storage.simulator.system import System
 from allocenv.problems.storage.solvers.registry import POLICIES
-from allocenv.problems.storage.system import System
 from tests.reference.storage_admission_reference import SlowReuse
 from tests.support.storage_traces import slow_twin, trace_of
 

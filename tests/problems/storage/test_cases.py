@@ -1,18 +1,18 @@
 """Traces and fio outputs from the field, and variations of them: each is read rightly or refused."""
 
 import json
-from pathlib import Path
 
 import pytest
 
-from allocenv.problems.storage.fit_report import run_fit
-from allocenv.problems.storage.fitting import TooFewJobs, fit_device
 from allocenv.problems.storage.readers import read_requests
-from allocenv.problems.storage.readers.fio import read_fio
 from allocenv.problems.storage.readers.layouts import LAYOUT_NAMES
+from allocenv.tools.storage.fit.fio import read_fio
+from allocenv.tools.storage.fit.fitting import TooFewJobs, fit_device
+from allocenv.tools.storage.fit.report import run_fit
 from allocenv.utils.errors import InputError
+from tests.support.paths import DATA
 
-CASES = Path(__file__).parents[2] / "data" / "cases" / "storage"
+CASES = DATA / "cases" / "storage"
 
 
 @pytest.mark.parametrize(

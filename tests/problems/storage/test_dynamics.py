@@ -9,13 +9,13 @@ from hypothesis import strategies as st
 
 from allocenv.core import resource_state
 from allocenv.jit import kernel
-from allocenv.problems.storage.devices import DEVICES, Device
-from allocenv.problems.storage.model import STAY, migrate, serve
-from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.simulator.devices import DEVICES, Device
+from allocenv.problems.storage.simulator.model import STAY, migrate, serve
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.state import current_time, empty_state, reset_state
+from allocenv.problems.storage.simulator.system import System
+from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.problems.storage.solvers.heuristics import FixedTarget
-from allocenv.problems.storage.state import current_time, empty_state, reset_state
-from allocenv.problems.storage.system import System
-from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.reference.storage_reference import SlowStorage
 
 SMALL_SSD = Device("small", 20, 30, 3, 4, gigabytes=0.0041)

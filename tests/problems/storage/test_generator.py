@@ -4,10 +4,10 @@ import numpy as np
 import pytest
 
 from allocenv.cli.problems.storage import generate_command
-from allocenv.problems.storage.generator import generate
+from allocenv.problems.storage.instances.generator import generate
+from allocenv.problems.storage.instances.workloads import PRESETS, Workload
 from allocenv.problems.storage.readers import read_trace
-from allocenv.problems.storage.trace_statistics import statistics
-from allocenv.problems.storage.workloads import PRESETS, Workload
+from allocenv.tools.storage.trace_statistics import statistics
 
 
 @pytest.mark.parametrize("name", PRESETS)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import rollout
 from allocenv.heuristics import random_legal
-from allocenv.problems.storage.instance_sets import replay_of
+from allocenv.problems.storage.instances.sets import replay_of
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.solvers.registry import POLICIES
 from allocenv.problems.storage.solvers.replay import ReplayPolicy

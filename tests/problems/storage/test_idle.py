@@ -9,19 +9,24 @@ from hypothesis import strategies as st
 
 from allocenv.core import resource_state
 from allocenv.core.batch import Batch
-from allocenv.evaluation.benchmark import from_policy
 from allocenv.evaluation.leakage import READS_THE_FUTURE, leakage_warnings
-from allocenv.problems.storage.guard import allocate_guard
-from allocenv.problems.storage.idle import TUNED_SETTINGS, IdleSettings, serve_and_migrate, with_room_to_read_ahead
-from allocenv.problems.storage.instance_sets import Window, replay_of
+from allocenv.evaluation.runner import from_policy
+from allocenv.problems.storage.instances.sets import Window, replay_of
+from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.modes.joint import N_VARIANTS
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.readers import find_trace
-from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.simulator.guard import allocate_guard
+from allocenv.problems.storage.simulator.idle import (
+    TUNED_SETTINGS,
+    IdleSettings,
+    serve_and_migrate,
+    with_room_to_read_ahead,
+)
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.system import System
 from allocenv.problems.storage.solvers.idle_migration import IdleMigration
 from allocenv.problems.storage.solvers.registry import POLICIES
 from allocenv.problems.storage.solvers.replay import ReplayPolicy
-from allocenv.problems.storage.system import System
 from tests.reference import storage_idle_reference
 from tests.support.storage_traces import random_trace, slow_twin, trace_of
 

@@ -6,7 +6,7 @@ import pytest
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import rollout
 from allocenv.heuristics import random_legal
-from allocenv.problems.storage.instance_sets import FixedWindows, Window, replay_of
+from allocenv.problems.storage.instances.sets import FixedWindows, Window, replay_of
 from allocenv.problems.storage.modes import joint, migration
 from allocenv.problems.storage.problem import MODES, Storage
 from allocenv.problems.storage.solvers.registry import EXPERTS, POLICIES

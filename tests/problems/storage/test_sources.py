@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from allocenv.problems.storage.devices import DEVICES, Device, read_device, write_device
-from allocenv.problems.storage.readers import REAL_TRACES, find_trace, known_traces
+from allocenv.problems.storage.instances.sources import REAL_TRACES, find_trace, known_traces
 from allocenv.problems.storage.readers.write import write_trace
+from allocenv.problems.storage.simulator.devices import DEVICES, Device, read_device, write_device
 from allocenv.utils.errors import InputError
 from tests.support.storage_files import example
 

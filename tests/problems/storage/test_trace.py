@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from allocenv.problems.storage.trace import Trace
+from allocenv.problems.storage.simulator.trace import Trace
 
 requests = st.lists(
     st.tuples(st.integers(0, 60_000), st.integers(1, 20_000), st.booleans(), st.integers(0, 2)), min_size=1, max_size=30

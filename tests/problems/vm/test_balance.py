@@ -7,11 +7,11 @@ from allocenv.core.clock import counted
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
 from allocenv.problems.vm.objective import objective_of
-from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.solvers.annealing import anneal
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.exact import solve_exact
 from allocenv.problems.vm.solvers.greedy import greedy
+from allocenv.tools.vm.planner import plan_snapshot
 from tests.reference import vm_reference as brute
 from tests.support.vm_crowded_clusters import crowded_cluster, rules_of
 

@@ -7,7 +7,7 @@ import allocenv
 from allocenv.core.batch import Batch
 from allocenv.heuristics import random_legal
 from allocenv.problems.vm.cluster import broken_groups
-from allocenv.problems.vm.families import ODD, PODS, Family, VariedSource, family_cluster, random_family
+from allocenv.problems.vm.instances.families import ODD, PODS, Family, VariedSource, family_cluster, random_family
 from allocenv.problems.vm.observation import VM_FILLS_REMAINDER, VM_FITS_REMAINDER, scale_of
 from allocenv.problems.vm.problem import VM
 from allocenv.utils.hashing import fingerprint

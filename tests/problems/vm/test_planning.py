@@ -12,10 +12,10 @@ from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM
 from allocenv.problems.vm.cluster import VM as Record
-from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.solvers.actions import moves_of, target_of
 from allocenv.problems.vm.solvers.registry import SOLVERS, as_solver
+from allocenv.tools.vm.planner import plan_snapshot
 from tests.support.small_clusters import random_cluster
 from tests.support.vm_crowded_clusters import crowded_cluster
 

@@ -5,7 +5,7 @@ import pytest
 
 from allocenv.core.batch import Batch
 from allocenv.problems.voting import observation
-from allocenv.problems.voting.generator import generate_recording
+from allocenv.problems.voting.instances.generator import generate_recording
 from allocenv.problems.voting.problem import Voting
 from tests.support.voting import make_instance
 

@@ -7,7 +7,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.core.charts import add_legend, panels, plot_lines
-from allocenv.problems.budget.allocator_stats import HARD_THRESHOLD
+from allocenv.problems.budget.allocator.stats import HARD_THRESHOLD
 from allocenv.problems.budget.evaluation.replay import ReplayStep
 from allocenv.problems.budget.values import effective_probability, known_rates
 

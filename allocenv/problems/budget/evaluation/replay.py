@@ -18,7 +18,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
-from allocenv.problems.budget.allocator_stats import HARD_THRESHOLD
+from allocenv.problems.budget.allocator.stats import HARD_THRESHOLD
 from allocenv.problems.budget.solvers.rules.base import StepResult, run_step
 from allocenv.problems.budget.solvers.rules.registry import make_rule
 from allocenv.problems.budget.values import VALUES, effective_probability, expected_value, known_rates

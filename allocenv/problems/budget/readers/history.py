@@ -31,7 +31,8 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array, LongArray
-from allocenv.problems.budget.prompt_ids import group_by_prompt
+from allocenv.problems.budget.allocator.prompt_ids import group_by_prompt
+from allocenv.problems.budget.allocator.rewards import equivalent_correct
 from allocenv.problems.budget.readers.columns import (
     PROMPT_TEXT_COLUMNS,
     Header,
@@ -42,7 +43,6 @@ from allocenv.problems.budget.readers.columns import (
 from allocenv.problems.budget.readers.formats import SUFFIXES, read_lines
 from allocenv.problems.budget.readers.questions import Question, merged_group_notes, name_questions
 from allocenv.problems.budget.readers.record import Record
-from allocenv.problems.budget.rewards import equivalent_correct
 from allocenv.utils.errors import InputError
 
 

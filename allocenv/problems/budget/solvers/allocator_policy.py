@@ -4,7 +4,7 @@ import numpy as np
 
 from allocenv.core import IntArray, LongArray
 from allocenv.core.batch import Batch
-from allocenv.problems.budget.allocator import Allocator
+from allocenv.problems.budget.allocator.allocator import Allocator
 from allocenv.problems.budget.estimators.discounted_beta import Counts, DiscountedBeta
 from allocenv.problems.budget.model import State
 from allocenv.problems.budget.problem import Budget

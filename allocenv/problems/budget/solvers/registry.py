@@ -5,7 +5,7 @@ import numpy as np
 from allocenv.core import FloatArray, IntArray
 from allocenv.core.rollout import Policy, PolicySolver, rollout
 from allocenv.core.solver import SolverSpec
-from allocenv.problems.budget.instance_sets import Instance
+from allocenv.problems.budget.instances.sets import Instance
 from allocenv.problems.budget.problem import Budget
 from allocenv.problems.budget.solvers.allocator_policy import allocator_policy
 from allocenv.problems.budget.solvers.index_policies import even, oracle_signal, signal_index

@@ -7,19 +7,8 @@ pages. Requests that leave no choice are served without a step.
 from allocenv.core import FeatureNames, FloatArray, IntArray, Outcome
 from allocenv.core.observation import NO_BIN, FeatureTable
 from allocenv.jit import inlined, kernel, merged
-from allocenv.problems.storage.admission import (
-    Estimate,
-    can_admit,
-    continues_previous,
-    estimate_admission,
-    gain_in_hindsight,
-    prepare_evictions,
-    relative_gain,
-)
 from allocenv.problems.storage.dynamics import begin_step, end_step, record_request
 from allocenv.problems.storage.episode import REQUEST_SLOT, Episode, EpisodeParams, Progress
-from allocenv.problems.storage.guard import Guard, allows_admission, serve_guarded
-from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.modes.mode import Mode
 from allocenv.problems.storage.observation import (
     DEVICE_FEATURES,
@@ -28,11 +17,22 @@ from allocenv.problems.storage.observation import (
     squash,
     write_device_features,
 )
-from allocenv.problems.storage.reuse import ReuseCounts, eviction_age, record_accesses
 from allocenv.problems.storage.reward import HINDSIGHT, latency_reward, total_cost
-from allocenv.problems.storage.state import State
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests
+from allocenv.problems.storage.simulator.admission import (
+    Estimate,
+    can_admit,
+    continues_previous,
+    estimate_admission,
+    gain_in_hindsight,
+    prepare_evictions,
+    relative_gain,
+)
+from allocenv.problems.storage.simulator.guard import Guard, allows_admission, serve_guarded
+from allocenv.problems.storage.simulator.model import STAY
+from allocenv.problems.storage.simulator.reuse import ReuseCounts, eviction_age, record_accesses
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
 
 # The next request, as a candidate for the fastest device
 SLOT_FEATURES = FeatureTable()

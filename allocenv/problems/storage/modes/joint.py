@@ -21,12 +21,28 @@ from allocenv.problems.storage.activity import (
     was_read_ahead,
     write_activity,
 )
-from allocenv.problems.storage.costs import access_us, saving_us, wear_us
-from allocenv.problems.storage.devices import READ, WRITE
 from allocenv.problems.storage.dynamics import begin_step, end_step, record_request
 from allocenv.problems.storage.episode import REQUEST_SLOT, Episode, EpisodeParams
-from allocenv.problems.storage.guard import serve_guarded
-from allocenv.problems.storage.idle import (
+from allocenv.problems.storage.modes.mode import Mode
+from allocenv.problems.storage.observation import (
+    DEVICE_FEATURES,
+    encode_log,
+    encode_recency,
+    squash,
+    write_device_features,
+)
+from allocenv.problems.storage.reward import (
+    HINDSIGHT,
+    latency_reward,
+    placement_gain_us,
+    read_ahead_gain_us,
+    space_value_us,
+    total_cost,
+)
+from allocenv.problems.storage.simulator.costs import access_us, saving_us, wear_us
+from allocenv.problems.storage.simulator.devices import READ, WRITE
+from allocenv.problems.storage.simulator.guard import serve_guarded
+from allocenv.problems.storage.simulator.idle import (
     IDLE_US,
     count_elsewhere,
     is_sequential_read,
@@ -36,27 +52,11 @@ from allocenv.problems.storage.idle import (
     use_idle_time,
     write_latency_us,
 )
-from allocenv.problems.storage.model import STAY
-from allocenv.problems.storage.modes.mode import Mode
-from allocenv.problems.storage.observation import (
-    DEVICE_FEATURES,
-    encode_log,
-    encode_recency,
-    squash,
-    write_device_features,
-)
-from allocenv.problems.storage.reuse import expected_uses, record_accesses
-from allocenv.problems.storage.reward import (
-    HINDSIGHT,
-    latency_reward,
-    placement_gain_us,
-    read_ahead_gain_us,
-    space_value_us,
-    total_cost,
-)
-from allocenv.problems.storage.state import State
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests
+from allocenv.problems.storage.simulator.model import STAY
+from allocenv.problems.storage.simulator.reuse import expected_uses, record_accesses
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
 
 # The variants, and the margin by which each reads ahead; see `idle.read_ahead_pages`
 DEMOTE_FIRST, SHORT_READ_AHEAD, LONG_READ_AHEAD, WAIT = range(4)

@@ -13,18 +13,18 @@ from allocenv.core import Array, FeatureNames, IntArray, Outcome
 from allocenv.core.observation import NO_BIN, FeatureTable
 from allocenv.jit import inlined, kernel
 from allocenv.problems.storage.activity import ACTIVITY_FEATURES, record_activity, write_activity
-from allocenv.problems.storage.costs import saving_us
-from allocenv.problems.storage.devices import READ
 from allocenv.problems.storage.dynamics import begin_step, end_step, record_request
 from allocenv.problems.storage.episode import REQUEST_SLOT, Episode, EpisodeParams
-from allocenv.problems.storage.guard import serve_guarded
-from allocenv.problems.storage.idle import TUNED_SETTINGS, IdleSettings, serve_and_migrate
-from allocenv.problems.storage.model import STAY
 from allocenv.problems.storage.modes.mode import Mode
 from allocenv.problems.storage.observation import DEVICE_FEATURES, encode_log, squash, write_device_features
 from allocenv.problems.storage.reward import RELATIVE, latency_reward, relative_reward, total_cost
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests
+from allocenv.problems.storage.simulator.costs import saving_us
+from allocenv.problems.storage.simulator.devices import READ
+from allocenv.problems.storage.simulator.guard import serve_guarded
+from allocenv.problems.storage.simulator.idle import TUNED_SETTINGS, IdleSettings, serve_and_migrate
+from allocenv.problems.storage.simulator.model import STAY
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
 
 # The three levels of each setting. The middle ones are those of the rule `idle_migration`.
 READ_AHEAD_LEVELS = (0, TUNED_SETTINGS.read_ahead, 32)

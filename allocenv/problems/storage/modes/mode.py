@@ -5,8 +5,8 @@ from typing import NamedTuple, TypeAlias
 
 from allocenv.core import FeatureNames, IntArray, Outcome
 from allocenv.problems.storage.episode import Episode, EpisodeParams
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
 
 #: (requests, rules, params, episode, actions, outcome, lo, hi): carries out an action in each row, and observes
 StepKernel: TypeAlias = Callable[[Requests, Rules, EpisodeParams, Episode, IntArray, Outcome, int, int], None]

@@ -15,7 +15,6 @@ from collections.abc import Mapping, Sequence
 from itertools import product
 from typing import NamedTuple
 
-from allocenv.problems.storage.devices import READ, WRITE
 from allocenv.problems.storage.readers.parsing import (
     DATE_DMY,
     DATE_MDY,
@@ -25,6 +24,7 @@ from allocenv.problems.storage.readers.parsing import (
     pack_code,
 )
 from allocenv.problems.storage.readers.raw import Units
+from allocenv.problems.storage.simulator.devices import READ, WRITE
 
 SKIPPED = "-"  # the role of a column that is not read
 

@@ -7,7 +7,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.storage.readers.files import uncompressed_name
-from allocenv.problems.storage.trace import PAGE_BYTES
+from allocenv.problems.storage.simulator.trace import PAGE_BYTES
 from allocenv.utils.errors import InputError
 
 SECTOR_BYTES = 512

@@ -18,7 +18,7 @@ from allocenv.problems.storage.readers.raw import (
     Units,
     guess_block_bytes,
 )
-from allocenv.problems.storage.trace import PAGE_BYTES
+from allocenv.problems.storage.simulator.trace import PAGE_BYTES
 from allocenv.utils.errors import InputError
 
 ORACLE_DTYPE = np.dtype([("clock_time", "<u4"), ("obj_id", "<u8"), ("obj_size", "<u4"), ("next_access_vtime", "<i8")])

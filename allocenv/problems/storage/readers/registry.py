@@ -22,7 +22,7 @@ from allocenv.problems.storage.readers.records import BlockIds, Vscsi, read_orac
 from allocenv.problems.storage.readers.sampling import columns_for_file
 from allocenv.problems.storage.readers.text import MSR, SPC, read_columns, read_table
 from allocenv.problems.storage.readers.validation import build_trace, validate_requests, validate_sector_alignment
-from allocenv.problems.storage.trace import Trace
+from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.errors import InputError
 
 #: (path, the maximum number of requests or None, where to report invalid lines or records) -> the file's content

@@ -8,7 +8,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES, ErrorLog, RawRequests, Units
-from allocenv.problems.storage.trace import MAX_INT64, PAGE_BYTES, Trace
+from allocenv.problems.storage.simulator.trace import MAX_INT64, PAGE_BYTES, Trace
 from allocenv.utils.errors import InputError
 
 MAX_REQUEST_BYTES = 1 << 30  # no block layer accepts more in one request, so a larger size is corrupt

@@ -13,7 +13,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
 from allocenv.problems.storage.readers.records import NO_NEXT_ACCESS, ORACLE_DTYPE
-from allocenv.problems.storage.trace import Trace
+from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.io import compress, write_atomically
 
 MSR_START_TIME = 128_166_372_000_000_000  # the start of the MSR traces, 22 February 2007, as a Windows file time

@@ -8,21 +8,21 @@ import numpy as np
 from allocenv.core import Array, IntArray
 from allocenv.core.batch import Batch
 from allocenv.jit import kernel
-from allocenv.problems.storage.admission import estimate_admission, relative_gain
 from allocenv.problems.storage.episode import REQUEST_SLOT
-from allocenv.problems.storage.guard import Guard, allocate_guard, follow_simulation
 from allocenv.problems.storage.modes.admission import GAIN, is_legal, serve_on
-from allocenv.problems.storage.reuse import (
+from allocenv.problems.storage.simulator.admission import estimate_admission, relative_gain
+from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
+from allocenv.problems.storage.simulator.reuse import (
     ReuseCounts,
     allocate_reuse_counts,
     eviction_age,
     record_accesses,
     reset_reuse_counts,
 )
-from allocenv.problems.storage.simulation import Simulation
-from allocenv.problems.storage.state import State
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests, Trace
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 MIN_RELATIVE_GAIN = 0.2  # (gain - cost) / (gain + cost), so the gain must be 1.5 times the cost
 

@@ -12,13 +12,13 @@ import numpy as np
 
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.model import STAY, serve_by_page
-from allocenv.problems.storage.moves import first_large_enough
-from allocenv.problems.storage.simulation import Simulation, measure
+from allocenv.problems.storage.simulator.model import STAY, serve_by_page
+from allocenv.problems.storage.simulator.moves import first_large_enough
+from allocenv.problems.storage.simulator.simulation import Simulation, measure
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules, System
+from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.solvers.page_heap import NOT_IN_HEAP, PageHeap, empty_heap, increase_key, push, remove
-from allocenv.problems.storage.state import State
-from allocenv.problems.storage.system import Rules, System
-from allocenv.problems.storage.trace import Requests, Trace
 
 # The tuning grid.
 MAX_DISTANCES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0)  # in multiples of the fastest device's capacity

@@ -4,9 +4,9 @@ import numpy as np
 
 from allocenv.core import Array, LongArray
 from allocenv.jit import inlined
-from allocenv.problems.storage.state import NEVER, State
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests
+from allocenv.problems.storage.simulator.state import NEVER, State
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
 
 N_SIZE_BINS = 8
 N_COUNT_BINS = 64  # for counts and intervals

@@ -11,12 +11,12 @@ import numpy as np
 
 from allocenv.core import Array, IntArray
 from allocenv.jit import kernel
-from allocenv.problems.storage.admission import continues_previous
-from allocenv.problems.storage.model import STAY, serve
-from allocenv.problems.storage.simulation import Simulation, measure
-from allocenv.problems.storage.state import State
-from allocenv.problems.storage.system import Rules, System
-from allocenv.problems.storage.trace import Requests, Trace
+from allocenv.problems.storage.simulator.admission import continues_previous
+from allocenv.problems.storage.simulator.model import STAY, serve
+from allocenv.problems.storage.simulator.simulation import Simulation, measure
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules, System
+from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 # The tuning grid.
 RANDOM_KIB = (4, 16, 64)

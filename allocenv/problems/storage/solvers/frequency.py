@@ -12,12 +12,12 @@ import numpy as np
 from allocenv.core import Array, LongArray
 from allocenv.core.resource_state import NO_ITEM, touch_last
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.admission import MAX_RUN_PAGES, can_admit
-from allocenv.problems.storage.model import STAY, serve_on_tiers
-from allocenv.problems.storage.simulation import Simulation
-from allocenv.problems.storage.state import NEVER, State
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests, Trace
+from allocenv.problems.storage.simulator.admission import MAX_RUN_PAGES, can_admit
+from allocenv.problems.storage.simulator.model import STAY, serve_on_tiers
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.state import NEVER, State
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 # A neighbour is evicted along with the victim if its age is at least this fraction of the victim's.
 MIN_NEIGHBOUR_AGE_FRACTION = 0.25
@@ -31,7 +31,7 @@ class Settings(NamedTuple):
     threshold: float  # the minimum frequency while the fastest device still has room
 
 
-# Tuned on the `validation` traces: `python -m tests.benchmarks.tune_rules storage`.
+# Tuned on the `validation` traces: `python -m benchmarks.tune_rules storage`.
 TUNED_SETTINGS = Settings(half_life=8.0, margin=3.0, threshold=2.5)
 
 

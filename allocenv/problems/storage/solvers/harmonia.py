@@ -23,10 +23,13 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits, uniform
-from allocenv.problems.storage.devices import READ
-from allocenv.problems.storage.idle import idle_from, next_arrival
-from allocenv.problems.storage.model import STAY, migrate, serve
-from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.simulator.devices import READ
+from allocenv.problems.storage.simulator.idle import idle_from, next_arrival
+from allocenv.problems.storage.simulator.model import STAY, migrate, serve
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.state import NEVER, State, current_time
+from allocenv.problems.storage.simulator.system import Rules, System
+from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.solvers.binned_features import harmonia_bin_counts, observe_for_harmonia, size_bin
 from allocenv.problems.storage.solvers.q_learning import (
     Hyperparameters,
@@ -45,9 +48,6 @@ from allocenv.problems.storage.solvers.replay_buffer import (
     empty_buffer,
     set_next_obs,
 )
-from allocenv.problems.storage.state import NEVER, State, current_time
-from allocenv.problems.storage.system import Rules, System
-from allocenv.problems.storage.trace import Requests, Trace
 
 PLACEMENT_PARAMS = Hyperparameters(hidden_sizes=(10,), gamma=0.9, learning_rate=1e-3)
 MIGRATION_PARAMS = Hyperparameters(hidden_sizes=(10,), gamma=0.1, learning_rate=1e-2, batch_size=256)

@@ -12,11 +12,11 @@ from typing import NamedTuple
 from allocenv.core import Array
 from allocenv.jit import kernel, merged
 from allocenv.jit.random import KernelRng, uniform
-from allocenv.problems.storage.model import STAY, serve
-from allocenv.problems.storage.simulation import Simulation, measure
-from allocenv.problems.storage.state import State
-from allocenv.problems.storage.system import Rules, System
-from allocenv.problems.storage.trace import Requests, Trace
+from allocenv.problems.storage.simulator.model import STAY, serve
+from allocenv.problems.storage.simulator.simulation import Simulation, measure
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules, System
+from allocenv.problems.storage.simulator.trace import Requests, Trace
 
 NO_CUTOFF = 1 << 30
 

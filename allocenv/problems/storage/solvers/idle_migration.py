@@ -6,13 +6,13 @@ from allocenv.core import Array, IntArray
 from allocenv.core.batch import Batch
 from allocenv.jit import kernel
 from allocenv.problems.storage.episode import REQUEST_SLOT
-from allocenv.problems.storage.guard import Guard, allocate_guard, follow_simulation
-from allocenv.problems.storage.idle import TUNED_SETTINGS, IdleSettings, serve_and_migrate
 from allocenv.problems.storage.modes import joint, migration
-from allocenv.problems.storage.simulation import Simulation
-from allocenv.problems.storage.state import State
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests
+from allocenv.problems.storage.simulator.guard import Guard, allocate_guard, follow_simulation
+from allocenv.problems.storage.simulator.idle import TUNED_SETTINGS, IdleSettings, serve_and_migrate
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
 
 
 class IdleMigration:

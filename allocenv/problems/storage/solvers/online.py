@@ -10,13 +10,13 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.core.spec import OnlineEpisode
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.simulation import measure
+from allocenv.problems.storage.simulator.simulation import measure
+from allocenv.problems.storage.simulator.system import System
+from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.problems.storage.solvers.harmonia import MIGRATION_PARAMS, PLACEMENT_PARAMS, Harmonia
 from allocenv.problems.storage.solvers.q_learning import update_acting_weights
 from allocenv.problems.storage.solvers.replay import ReplayPolicy
 from allocenv.problems.storage.solvers.sibyl import PUBLISHED_PARAMS, Sibyl
-from allocenv.problems.storage.system import System
-from allocenv.problems.storage.trace import Trace
 
 OPTIMIZER_FIELDS = ("first_moment", "second_moment", "n_steps")  # of `mlp.Network`
 

@@ -8,9 +8,9 @@ from allocenv.core import FloatArray, IntArray
 from allocenv.core.comparison import MethodSpec
 from allocenv.core.rollout import Policy, PolicySolver, rollout
 from allocenv.core.solver import SolverSpec
-from allocenv.problems.storage.instance_sets import Window
-from allocenv.problems.storage.model import STAY
+from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.problem import Storage
+from allocenv.problems.storage.simulator.model import STAY
 from allocenv.problems.storage.solvers.admission_rule import AdmissionReplayer, admission_policy
 from allocenv.problems.storage.solvers.belady import tuned_belady
 from allocenv.problems.storage.solvers.cde import tuned_cde

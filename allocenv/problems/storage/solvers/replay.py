@@ -8,13 +8,19 @@ import numpy as np
 
 from allocenv.core.rollout import SimulatedPolicy
 from allocenv.core.solver import Measurement
-from allocenv.problems.storage.idle import with_room_to_read_ahead
-from allocenv.problems.storage.instance_sets import Window
-from allocenv.problems.storage.metrics import N_SEGMENTS, count_latencies, latency_curve, measured_metrics, segments_of
+from allocenv.problems.storage.instances.sets import Window
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.simulation import Replayer, Simulation
-from allocenv.problems.storage.system import System
-from allocenv.problems.storage.trace import Trace
+from allocenv.problems.storage.simulator.idle import with_room_to_read_ahead
+from allocenv.problems.storage.simulator.metrics import (
+    N_SEGMENTS,
+    count_latencies,
+    latency_curve,
+    measured_metrics,
+    segments_of,
+)
+from allocenv.problems.storage.simulator.simulation import Replayer, Simulation
+from allocenv.problems.storage.simulator.system import System
+from allocenv.problems.storage.simulator.trace import Trace
 
 #: (trace, system, seed) -> a policy for one replay. It may train on the first half of the trace.
 ReplayerFactory: TypeAlias = Callable[[Trace, System, int], Replayer]

@@ -17,12 +17,12 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel
-from allocenv.problems.storage.model import STAY, serve_by_page
-from allocenv.problems.storage.moves import first_large_enough
-from allocenv.problems.storage.simulation import Simulation
-from allocenv.problems.storage.state import State
-from allocenv.problems.storage.system import Rules
-from allocenv.problems.storage.trace import Requests
+from allocenv.problems.storage.simulator.model import STAY, serve_by_page
+from allocenv.problems.storage.simulator.moves import first_large_enough
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
 
 N_QUEUES = 4
 NO_QUEUE, SMALL, MAIN, GHOSTS = range(N_QUEUES)  # ghosts are remembered, but not on the fastest device

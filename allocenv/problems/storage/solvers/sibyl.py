@@ -18,9 +18,12 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.jit import inlined, kernel
 from allocenv.jit.random import KernelRng, make_rng, next_bits, uniform
-from allocenv.problems.storage.devices import READ
-from allocenv.problems.storage.model import serve
-from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.simulator.devices import READ
+from allocenv.problems.storage.simulator.model import serve
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules, System
+from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.problems.storage.solvers.binned_features import observe_for_sibyl, sibyl_bin_counts
 from allocenv.problems.storage.solvers.c51 import N_ATOMS, Distributions, c51_step, greedy_c51_action
 from allocenv.problems.storage.solvers.q_learning import (
@@ -32,9 +35,6 @@ from allocenv.problems.storage.solvers.q_learning import (
     update_acting_weights,
 )
 from allocenv.problems.storage.solvers.replay_buffer import ReplayBuffer, add_transition, empty_buffer, set_next_obs
-from allocenv.problems.storage.state import State
-from allocenv.problems.storage.system import Rules, System
-from allocenv.problems.storage.trace import Requests, Trace
 
 PUBLISHED_PARAMS = Hyperparameters(hidden_sizes=(20, 30), gamma=0.9, learning_rate=1e-4)
 EVICTION_PENALTY = 0.001  # subtracted from the reward for each microsecond of eviction (section 5)

@@ -17,8 +17,8 @@ import numpy as np
 from allocenv.core import FeatureNames, FloatArray, Observation
 from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import inlined, kernel, merged
+from allocenv.jit.indices import as_index
 from allocenv.problems.task.columns import TIME_UNIT, Columns, log_ratio, to_signed_unit, to_unit, unit_ratio
-from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.model import next_event, service_cost, travel_time
 from allocenv.problems.task.observation.measures import LARGE_TEAM_SIZE, contribution, cost_per_value, unmet_fraction
 from allocenv.problems.task.observation.placements import PLACEMENT_FEATURES

@@ -5,8 +5,8 @@ import numpy as np
 from allocenv.core import BoolArray, FloatArray, IntArray
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel, merged
+from allocenv.jit.indices import as_index
 from allocenv.problems.task.columns import TIME_UNIT, Columns, log_ratio, to_signed_unit, to_unit, unit_ratio
-from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.model import is_legal, next_event, service_cost, travel_time, value_at
 from allocenv.problems.task.observation.measures import LARGE_TEAM_SIZE, contribution, cost_per_value, unmet_fraction
 from allocenv.problems.task.rules import Rules

@@ -13,8 +13,8 @@ import numpy as np
 from allocenv.core import FeatureNames, FloatArray, Observation
 from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel, merged
+from allocenv.jit.indices import as_index
 from allocenv.problems.task.columns import TIME_UNIT, Columns, clip
-from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.model import distance, service_cost, travel_time
 from allocenv.problems.task.proposals import Proposals
 from allocenv.problems.task.rules import Rules

@@ -7,7 +7,7 @@ After each wait, the model's slots, needs, values and positions are copied from 
 from allocenv.core import IntArray, Outcome
 from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel
-from allocenv.problems.task.indices import as_index
+from allocenv.jit.indices import as_index
 from allocenv.problems.task.model import (
     apply_action,
     close,

@@ -14,8 +14,8 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.batch import Batch
 from allocenv.jit import kernel, merged
+from allocenv.jit.indices import as_index
 from allocenv.jit.random import KernelRng, make_rng, next_bits
-from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.rounds import RoundTracker, lacking_needs
 from allocenv.problems.task.state import NO_SLOT, NO_TASK, State

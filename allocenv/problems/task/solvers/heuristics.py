@@ -17,7 +17,7 @@ from allocenv.core import Array, IntArray
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import rollout
 from allocenv.jit import inlined, kernel, merged
-from allocenv.problems.task.indices import as_index
+from allocenv.jit.indices import as_index
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.model import contributes, is_free, service_cost, travel_time, value_at
 from allocenv.problems.task.problem import Task

@@ -6,7 +6,7 @@ The functions read `is_free` and `price` from the scratch arrays, and write the 
 import numpy as np
 
 from allocenv.jit import inlined, kernel
-from allocenv.problems.task.indices import as_index
+from allocenv.jit.indices import as_index
 from allocenv.problems.task.model import travel_time
 from allocenv.problems.task.rules import Rules
 from allocenv.problems.task.state import EPSILON, State

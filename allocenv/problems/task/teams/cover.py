@@ -8,7 +8,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel
-from allocenv.problems.task.indices import as_index
+from allocenv.jit.indices import as_index
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.model import service_cost
 from allocenv.problems.task.state import CLOSED, STALE, State

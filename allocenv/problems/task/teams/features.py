@@ -9,8 +9,8 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.core.resource_state import UNPLACED
 from allocenv.jit import kernel, merged
+from allocenv.jit.indices import as_index
 from allocenv.problems.task.columns import TIME_UNIT, Columns, clip
-from allocenv.problems.task.indices import as_index
 from allocenv.problems.task.model import service_cost, travel_time, value_at
 from allocenv.problems.task.rules import Rules
 from allocenv.problems.task.state import CLOSED, EPSILON, OPEN, State

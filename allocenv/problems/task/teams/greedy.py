@@ -9,7 +9,7 @@ heuristics for integer programming with nonnegative data", 1982.
 
 from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import merged
-from allocenv.problems.task.indices import as_index
+from allocenv.jit.indices import as_index
 from allocenv.problems.task.state import State
 from allocenv.problems.task.teams.scratch import Scratch
 

@@ -16,7 +16,7 @@ import numpy as np
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import kernel
-from allocenv.problems.task.indices import as_index
+from allocenv.jit.indices import as_index
 
 TOLERANCE = 1e-9
 TIE_TOLERANCE = 1e-12  # of the ratio test

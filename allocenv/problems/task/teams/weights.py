@@ -5,7 +5,6 @@ price is a linear function of the round features (`scoring.py`).
 """
 
 from collections.abc import Mapping
-from importlib.resources import files
 from pathlib import Path
 
 import numpy as np
@@ -35,8 +34,6 @@ SLOT_TIME_PRICE_X_QUEUE = _columns.add("the same x unopened tasks per slot")
 N_WEIGHTS = len(_columns.descriptions)
 
 TENSOR_SIZES = {"score": N_FEATURES, "prices": SLOT_TIME_PRICE - TRAVEL_PRICE, "slot_time": N_WEIGHTS - SLOT_TIME_PRICE}
-
-PRETRAINED_FOLDER = Path(str(files("allocenv.agents"))) / "pretrained"  # a path only: problems must not import agents
 
 
 def patience_weights(tolerance: float = 0.3, travel_weight: float = 0.0, slot_time: float = 0.0) -> Array:
@@ -92,8 +89,8 @@ def read_weights(path: Path) -> Array:
 
 
 def pretrained_path(preset: str) -> Path:
-    """Return the file of a preset's pretrained weights."""
-    return PRETRAINED_FOLDER / f"task_{preset}_teams.safetensors"
+    """Return the file with the weights that `allocenv train task/teams_PRESET` has found."""
+    return Path(__file__).with_name(f"{preset}.safetensors")
 
 
 def pretrained_weights(preset: str) -> Array:

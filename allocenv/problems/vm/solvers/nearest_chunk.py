@@ -39,7 +39,7 @@ SECONDS_PER_SLOT = 1e-7
 class NearestChunk:
     """A policy that scores the VMs, then the targets of the best VM.
 
-    The defaults are the best over all validation sets: `python -m tests.benchmarks.tune_rules vm`.
+    The defaults are the best over all validation sets: `python -m benchmarks.tune_rules vm`.
 
     Args:
         size_weight: preference for small VMs, which fit into more gaps.

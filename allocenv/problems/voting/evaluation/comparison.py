@@ -20,7 +20,7 @@ from allocenv.problems.voting.evaluation.curves import (
     play_method,
     shuffled_replay,
 )
-from allocenv.problems.voting.generator import generate_recording
+from allocenv.problems.voting.instances.generator import generate_recording
 from allocenv.problems.voting.readers.recordings import SYNTHETIC, load_recordings
 from allocenv.problems.voting.samples import Recording
 from allocenv.problems.voting.selection import METHODS_WITH_SCORES, Selection

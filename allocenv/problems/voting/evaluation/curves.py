@@ -90,7 +90,7 @@ METHODS = {
     "ttspm_weighted": Method([rules.ttspm], "weighted", "the same, with a weighted vote"),
     "index": Method([rules.index], "weighted", "prefers close votes, few samples and short samples"),
     "index_majority": Method([rules.index], "majority", "the same, with a majority vote"),
-    "network": Method([pretrained_rule], "weighted", "the pretrained agent voting_evolution", learned=True),
+    "network": Method([pretrained_rule], "weighted", "the network of `allocenv train voting/evolution`", learned=True),
 }
 
 

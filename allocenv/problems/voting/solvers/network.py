@@ -6,7 +6,7 @@ starts from an output of zero and uses only the environment's returns.
 
 from collections.abc import Mapping
 from functools import cache, partial
-from importlib.resources import files
+from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
@@ -49,7 +49,7 @@ class Network(NamedTuple):
 @cache
 def pretrained_network() -> Network:
     """Return the network from `allocenv train voting/evolution`."""
-    path = files("allocenv.agents") / "pretrained" / "voting_evolution.safetensors"
+    path = Path(__file__).with_name("network.safetensors")
     return Network(**load(path.read_bytes()))
 
 

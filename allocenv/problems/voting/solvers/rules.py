@@ -20,7 +20,7 @@ Rule: TypeAlias = Callable[[Tally], Array]
 FIRST = np.inf  # the priority of a question without samples
 STOP = -np.inf
 
-# The weights of `index`. `python -m tests.benchmarks.voting_folds` tunes them again on other questions and models.
+# The weights of `index`. `python -m benchmarks.voting_folds` tunes them again on other questions and models.
 SAMPLES_WEIGHT = 0.45
 LENGTH_WEIGHT = 0.17
 INDEX_OFFSET = -3.0  # turns the index into the log of a gain, for stopping at a price; fitted on synthetic samples

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from allocenv.evaluation.runner import compare
+from allocenv.evaluation.comparisons import compare
 from allocenv.problems.budget.evaluation.comparison import compare_rules
 from allocenv.problems.budget.evaluation.replay import ReplaySettings, replay
 from allocenv.problems.budget.readers.real_run import read_real_run, tuning_half

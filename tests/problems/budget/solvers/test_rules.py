@@ -5,7 +5,7 @@ import re
 import numpy as np
 import pytest
 
-from allocenv.problems.budget.knapsack import take_largest
+from allocenv.problems.budget.allocator.knapsack import take_largest
 from allocenv.problems.budget.solvers.rules.apportion import largest_remainder, spread_evenly
 from allocenv.problems.budget.solvers.rules.base import run_step
 from allocenv.problems.budget.solvers.rules.knapsack_rl import published_gains

@@ -4,7 +4,8 @@ import re
 
 import pytest
 
-from allocenv.problems.storage.readers import TraceOptions, read_requests
+from allocenv.problems.storage.instances.sources import TraceOptions
+from allocenv.problems.storage.readers import read_requests
 from allocenv.utils.errors import InputError
 
 # Each is: a read of 8 KiB at byte 4096, then, 1 s later, a write of 4 KiB at byte 12288. The options that read it.

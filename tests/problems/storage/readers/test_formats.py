@@ -5,8 +5,9 @@ import struct
 import numpy as np
 import pytest
 
-from allocenv.problems.storage.readers import detect_format, find_trace, read_requests, read_trace
-from allocenv.problems.storage.trace_statistics import statistics
+from allocenv.problems.storage.instances.sources import find_trace
+from allocenv.problems.storage.readers import detect_format, read_requests, read_trace
+from allocenv.tools.storage.trace_statistics import statistics
 
 # Every sample is: a read of 8 KiB at byte 4096, then, 1 s later, a write of 4 KiB at byte 12288.
 SAMPLES = {

@@ -6,11 +6,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from allocenv.core.resource_state import check
-from allocenv.problems.storage.devices import Device
-from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.simulator.devices import Device
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.system import System
+from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.problems.storage.solvers.belady import Belady, count_later_uses, future_of, tuned_belady
-from allocenv.problems.storage.system import System
-from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.reference.storage_best_placement import least_latency
 
 FAST, SLOW = Device("fast", 10, 20, 1, 2), Device("slow", 100, 300, 5, 7)

@@ -3,7 +3,10 @@
 import numpy as np
 import pytest
 
-from allocenv.problems.storage.model import serve
+from allocenv.problems.storage.simulator.model import serve
+from allocenv.problems.storage.simulator.state import NEVER, empty_state, reset_state
+from allocenv.problems.storage.simulator.system import System
+from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.problems.storage.solvers.binned_features import (
     count_bin,
     harmonia_bin_counts,
@@ -13,9 +16,6 @@ from allocenv.problems.storage.solvers.binned_features import (
     sibyl_bin_counts,
     size_bin,
 )
-from allocenv.problems.storage.state import NEVER, empty_state, reset_state
-from allocenv.problems.storage.system import System
-from allocenv.problems.storage.trace import Trace
 
 
 @pytest.mark.parametrize(("pages", "found"), [(1, 0), (2, 1), (3, 1), (4, 2), (127, 6), (128, 7), (10_000, 7)])

@@ -3,11 +3,11 @@
 import numpy as np
 
 from allocenv.core.resource_state import check
-from allocenv.problems.storage.devices import Device
-from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.simulator.devices import Device
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.system import System
+from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.problems.storage.solvers.cde import CDE
-from allocenv.problems.storage.system import System
-from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 
 FAST, SLOW = Device("fast", 10, 20, 1, 2), Device("slow", 100, 300, 5, 7)
 

@@ -5,13 +5,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from allocenv.core import resource_state
-from allocenv.problems.storage.model import STAY
-from allocenv.problems.storage.readers import find_trace
-from allocenv.problems.storage.simulation import Simulation, measure_second_half
+from allocenv.problems.storage.instances.sources import find_trace
+from allocenv.problems.storage.simulator.model import STAY
+from allocenv.problems.storage.simulator.simulation import Simulation, measure_second_half
+from allocenv.problems.storage.simulator.system import System
+from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.problems.storage.solvers.frequency import FrequencyReplayer, Settings
 from allocenv.problems.storage.solvers.registry import POLICIES
-from allocenv.problems.storage.system import System
-from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.reference.storage_frequency_reference import admits, choose_victims
 from tests.support.storage_traces import slow_twin
 

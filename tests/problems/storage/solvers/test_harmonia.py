@@ -7,13 +7,13 @@ import pytest
 
 from allocenv.core.resource_state import check
 from allocenv.jit.random import make_rng
-from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.system import System
+from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.problems.storage.solvers.binned_features import harmonia_bin_counts
 from allocenv.problems.storage.solvers.harmonia import MIGRATION_PARAMS, PLACEMENT_PARAMS, Harmonia
 from allocenv.problems.storage.solvers.q_learning import dqn_step, new_q_network, update_acting_weights
 from allocenv.problems.storage.solvers.replay_buffer import empty_buffer
-from allocenv.problems.storage.system import System
-from allocenv.problems.storage.trace import Trace
 from tests.support import storage_traces
 
 EAGER = replace(PLACEMENT_PARAMS, learning_rate=1e-2, epsilon=0.05)  # than published: the toys are short

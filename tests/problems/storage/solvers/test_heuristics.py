@@ -3,7 +3,9 @@
 import numpy as np
 import pytest
 
-from allocenv.problems.storage.simulation import measure
+from allocenv.problems.storage.simulator.simulation import measure
+from allocenv.problems.storage.simulator.system import System
+from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.problems.storage.solvers.heuristics import (
     HITS,
     PROBABILITIES,
@@ -11,8 +13,6 @@ from allocenv.problems.storage.solvers.heuristics import (
     SelectiveLru,
     tune_admission_rule,
 )
-from allocenv.problems.storage.system import System
-from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 
 SYSTEM = System.from_names("H&M")
 

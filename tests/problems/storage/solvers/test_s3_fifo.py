@@ -6,12 +6,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from allocenv.core.resource_state import check
-from allocenv.problems.storage.devices import Device
-from allocenv.problems.storage.readers import find_trace
-from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.instances.sources import find_trace
+from allocenv.problems.storage.simulator.devices import Device
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.system import System
+from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.problems.storage.solvers.s3_fifo import MAIN, SMALL, S3Fifo, access, empty_queues
-from allocenv.problems.storage.system import System
-from allocenv.problems.storage.trace import PAGE_BYTES, Trace
 from tests.reference.cache_reference import S3Fifo as SlowS3Fifo
 
 FAST, SLOW = Device("fast", 10, 20, 1, 2), Device("slow", 100, 300, 5, 7)

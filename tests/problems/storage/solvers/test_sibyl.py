@@ -5,12 +5,12 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from allocenv.problems.storage.model import serve
-from allocenv.problems.storage.simulation import Simulation
+from allocenv.problems.storage.simulator.model import serve
+from allocenv.problems.storage.simulator.simulation import Simulation
+from allocenv.problems.storage.simulator.state import empty_state, reset_state
+from allocenv.problems.storage.simulator.system import System
+from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.problems.storage.solvers.sibyl import PUBLISHED_PARAMS, Sibyl
-from allocenv.problems.storage.state import empty_state, reset_state
-from allocenv.problems.storage.system import System
-from allocenv.problems.storage.trace import Trace
 from tests.reference.sibyl_reference import SlowSibyl, reward
 
 EAGER = replace(PUBLISHED_PARAMS, learning_rate=3e-3, epsilon=0.05)  # than published: the toys are short

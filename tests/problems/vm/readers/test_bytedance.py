@@ -13,8 +13,9 @@ from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.paths import data_file
+from tests.support.paths import DATA
 
-SAMPLE = Path(__file__).parents[3] / "data" / "vm" / "bytedance.json"
+SAMPLE = DATA / "vm" / "bytedance.json"
 
 
 def same(left: Cluster, right: Cluster) -> None:

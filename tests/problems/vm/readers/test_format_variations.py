@@ -1,7 +1,6 @@
 """Harmless variations of a format give the same cluster, and fields that restrict moves are used or refused."""
 
 import json
-from pathlib import Path
 
 import pytest
 
@@ -9,6 +8,7 @@ from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from tests.support.kubernetes_clusters import budget, node, pod
+from tests.support.paths import DATA
 from tests.support.troubled_clusters import (
     Guest,
     Machine,
@@ -21,7 +21,7 @@ from tests.support.troubled_clusters import (
     write_sheets,
 )
 
-CASES = Path(__file__).parents[3] / "data" / "cases" / "vm"
+CASES = DATA / "cases" / "vm"
 MACHINES = [Machine("a"), Machine("b")]
 GUESTS = [Guest("x-1", "a"), Guest("y-1", "b", load=2)]
 

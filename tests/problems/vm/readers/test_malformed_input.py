@@ -12,8 +12,9 @@ from allocenv.problems.vm.readers.detection import detect_format
 from allocenv.problems.vm.readers.registry import FORMATS, read_cluster
 from allocenv.utils.errors import InputError
 from tests.support.fuzz import read_document, run
+from tests.support.paths import DATA
 
-DATA = Path(__file__).parents[3] / "data" / "vm"
+SAMPLES = DATA / "vm"
 
 
 def test_each_sample_is_told_by_its_content(tmp_path: Path) -> None:
@@ -23,8 +24,8 @@ def test_each_sample_is_told_by_its_content(tmp_path: Path) -> None:
         "openb": "openb",
         "table": "table",
     }
-    assert {name: detect_format(DATA / name)[0] for name in samples} == samples
-    (tmp_path / "oddly named.txt").write_bytes((DATA / "bytedance.json").read_bytes())
+    assert {name: detect_format(SAMPLES / name)[0] for name in samples} == samples
+    (tmp_path / "oddly named.txt").write_bytes((SAMPLES / "bytedance.json").read_bytes())
     assert detect_format(tmp_path / "oddly named.txt")[0] == "bytedance"
 
 
@@ -52,7 +53,7 @@ def test_an_unknown_format_name_lists_the_formats() -> None:
     with pytest.raises(
         InputError, match="found 'yaml', expected one of bytedance, kubernetes, openb, openstack, proxmox, rvtools"
     ):
-        read_cluster(DATA / "bytedance.json", "yaml")
+        read_cluster(SAMPLES / "bytedance.json", "yaml")
 
 
 @pytest.mark.parametrize("name", FORMATS)

@@ -9,8 +9,9 @@ import pytest
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from allocenv.utils.paths import data_file
+from tests.support.paths import DATA
 
-SAMPLE = Path(__file__).parents[3] / "data" / "vm" / "openb"
+SAMPLE = DATA / "vm" / "openb"
 
 
 def places(cluster) -> dict[str, tuple[str, tuple[int, ...]]]:

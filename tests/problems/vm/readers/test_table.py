@@ -5,12 +5,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.problems.vm.scenarios import close_machines
+from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.scenarios import close_machines
 from allocenv.utils.errors import InputError
+from tests.support.paths import DATA
 
-SAMPLE = Path(__file__).parents[3] / "data" / "vm" / "table"
+SAMPLE = DATA / "vm" / "table"
 
 
 def same(left, right) -> None:

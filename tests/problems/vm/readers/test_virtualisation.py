@@ -2,21 +2,21 @@
 
 import json
 import subprocess
-from pathlib import Path
 
 import pytest
 from openpyxl import Workbook
 
-from allocenv.problems.vm.plan.check import check_plan
-from allocenv.problems.vm.plan.document import Move, Plan
-from allocenv.problems.vm.plan.export import export_commands, validate_style
-from allocenv.problems.vm.plan.goals import default_objective
-from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.readers import openstack_lists
 from allocenv.problems.vm.readers.parsing import read_json
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.readers.rvtools_sheets import Columns, parse_percentage, read_sheets
+from allocenv.tools.vm.check import check_plan
+from allocenv.tools.vm.document import Move, Plan
+from allocenv.tools.vm.export import export_commands, validate_style
+from allocenv.tools.vm.goals import default_objective
+from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.utils.errors import InputError
+from tests.support.paths import DOCS
 
 GIB = 2**30
 
@@ -282,7 +282,7 @@ def test_moves_that_may_copy_a_disk_say_so(tmp_path):
 
 
 def test_a_list_that_is_missing_is_named_with_its_command(tmp_path):
-    page = (Path(openstack_lists.__file__).parents[1] / "PLANNING.md").read_text()
+    page = (DOCS / "plan_vm.md").read_text()
     assert all(f"{command} > {name}\n" in page for name, command in openstack_lists.COMMANDS.items())
     openstack(tmp_path, [hypervisor("nova1")], [])
     (tmp_path / "groups.json").unlink()

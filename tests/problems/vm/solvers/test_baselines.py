@@ -5,7 +5,7 @@ import pytest
 
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, Cluster
-from allocenv.problems.vm.instances import calibrated_cluster
+from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.objective import objective_of
 from allocenv.problems.vm.solvers.baselines import ScoredPlacement, filter_score, pop, vector_packing
 from tests.reference import vm_reference as brute

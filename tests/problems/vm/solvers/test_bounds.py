@@ -5,7 +5,7 @@ import pytest
 
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM
-from allocenv.problems.vm.instances import calibrated_cluster
+from allocenv.problems.vm.instances.calibrated import calibrated_cluster
 from allocenv.problems.vm.objective import objective_of
 from allocenv.problems.vm.solvers.bounds import lower_bound
 from allocenv.problems.vm.solvers.exact import solve_exact

@@ -6,7 +6,8 @@ import pytest
 from allocenv.core.clock import counted, perf_counter
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group
-from allocenv.problems.vm.instances import calibrated_cluster, churned_cluster
+from allocenv.problems.vm.instances.calibrated import calibrated_cluster, churned_cluster
+from allocenv.problems.vm.instances.sources import real_snapshot
 from allocenv.problems.vm.model import allocate_state, dimensions_of, reset_row
 from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules, objective_of
 from allocenv.problems.vm.solvers.exact import solve_exact
@@ -14,7 +15,6 @@ from allocenv.problems.vm.solvers.full_model import BUILD_SECONDS_PER_PLACE, com
 from allocenv.problems.vm.solvers.kinds import kinds_of, moves_between, placement_of
 from allocenv.problems.vm.solvers.lattice import lattice_of
 from allocenv.problems.vm.solvers.ordering import order_moves
-from allocenv.problems.vm.sources import real_snapshot
 
 
 def cluster_of(pms: int, vms: list[tuple[int, int, int]], cores: int = 16, groups=(), **fields) -> Cluster:

@@ -14,19 +14,19 @@ from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Waiting
 from allocenv.problems.vm.pending import build_with_waiting, is_placeholder
 from allocenv.problems.vm.placement import Placement
-from allocenv.problems.vm.plan.check import check_plan
-from allocenv.problems.vm.plan.export import export_commands
-from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.problem import VM as VMProblem
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.problems.vm.scenarios import request_room
 from allocenv.problems.vm.solvers import packing
 from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS
 from allocenv.problems.vm.solvers.room import make_room
 from allocenv.problems.vm.solvers.savings import maximise_savings
 from allocenv.problems.vm.solvers.shortening import shorten_plan
+from allocenv.tools.vm.check import check_plan
+from allocenv.tools.vm.export import export_commands
+from allocenv.tools.vm.planner import plan_snapshot
+from allocenv.tools.vm.scenarios import request_room
 from tests.support.kubernetes_clusters import cluster as listed
 from tests.support.kubernetes_clusters import node, pod, random_cluster
 from tests.support.priority_matters import Cell, Scheduled, drawn, scheduled, snapshot

@@ -8,12 +8,12 @@ import numpy as np
 import pytest
 
 from allocenv.problems.vm.placement import Placement
-from allocenv.problems.vm.plan.planner import plan_snapshot
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.readers.kubernetes.prices import read_prices
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.table import read_table
 from allocenv.problems.vm.solvers.savings import disruption_of, maximise_savings
+from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.utils.errors import InputError
 from tests.support.karpenter import balanced, priced_cluster
 from tests.support.kubernetes_clusters import cluster, node, pod

@@ -3,8 +3,8 @@
 import numpy as np
 
 from allocenv.core import Array, LongArray
+from allocenv.problems.budget.allocator.knapsack import take_largest
 from allocenv.problems.budget.estimators import DiscountedBeta
-from allocenv.problems.budget.knapsack import take_largest
 from allocenv.problems.budget.solvers.rules.apportion import equal_groups
 from allocenv.problems.budget.solvers.rules.base import MAX_ROLLOUTS, MIN_ROLLOUTS, Rule
 

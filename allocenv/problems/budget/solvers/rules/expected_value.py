@@ -7,8 +7,8 @@ value (arXiv 2509.25849), the rules used by `Allocator` and the oracles they are
 import numpy as np
 
 from allocenv.core import LongArray
+from allocenv.problems.budget.allocator.knapsack import allocate
 from allocenv.problems.budget.estimators import Estimator
-from allocenv.problems.budget.knapsack import allocate
 from allocenv.problems.budget.solvers.rules.base import MAX_ROLLOUTS, MIN_ROLLOUTS, Rule, TrueRatesFn
 from allocenv.problems.budget.values import Value, known_rates
 

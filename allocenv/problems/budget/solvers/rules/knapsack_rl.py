@@ -8,8 +8,8 @@ concave, so greedy finds the same optimum as the published dynamic program.
 import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
+from allocenv.problems.budget.allocator.knapsack import take_largest
 from allocenv.problems.budget.estimators import LastRewards
-from allocenv.problems.budget.knapsack import take_largest
 from allocenv.problems.budget.solvers.rules.apportion import equal_groups, spread_evenly
 from allocenv.problems.budget.solvers.rules.base import MAX_ROLLOUTS, MIN_ROLLOUTS, Rule
 from allocenv.problems.budget.values import VALUES, known_rates, value_table

@@ -8,7 +8,7 @@ import numpy as np
 from allocenv.core import Array, IntArray
 from allocenv.core.batch import Batch
 from allocenv.jit import kernel
-from allocenv.problems.task.indices import as_index
+from allocenv.jit.indices import as_index
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.model import advance, commit
 from allocenv.problems.task.problem import Task

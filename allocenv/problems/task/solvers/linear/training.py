@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.problems.task.generators import limit_needs
+from allocenv.problems.task.instances.generators import limit_needs
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.linear.policy import LinearPolicy, net_values

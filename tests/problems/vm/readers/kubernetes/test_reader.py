@@ -17,8 +17,9 @@ from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.utils.errors import InputError
 from tests.support.kubernetes_clusters import random_cluster
+from tests.support.paths import DATA
 
-SAMPLE = Path(__file__).parents[4] / "data" / "vm" / "kubernetes.json"
+SAMPLE = DATA / "vm" / "kubernetes.json"
 
 
 def node(name: str, labels: dict[str, str] | None = None, **spec: Any) -> dict[str, Any]:

@@ -1,0 +1,70 @@
+"""Hyperparameter search: run the trials on an engine, then print and save the results."""
+
+import json
+from dataclasses import asdict
+from pathlib import Path
+
+from allocenv.agents.config import ConfigError, RunConfig
+from allocenv.agents.engines.options import EngineOptions
+from allocenv.agents.training.validation import Validation
+from allocenv.agents.tuning.local import tune_locally
+from allocenv.agents.tuning.report import BEST_CONFIG, TRIALS_TABLE, print_trials, write_trials
+from allocenv.agents.tuning.trials import Trial, best_trial
+from allocenv.utils.io import read_text, write_atomically
+
+SEARCH_FILE = "search.json"
+
+
+def run_tuning(
+    config: RunConfig, source: str, folder: Path, n_trials: int, engine: EngineOptions, progress: bool
+) -> Trial | None:
+    """Run a search, or resume it, and return the best completed trial, if there is one.
+
+    Args:
+        config: a config with a [search] table.
+        source: the config's file name, shown in error messages.
+        folder: the output folder for the trials' runs and the results.
+        n_trials: the total number of trials, including those that the folder already holds.
+        engine: where the trials run.
+        progress: whether to show the progress of the trials.
+
+    Raises:
+        ConfigError: the config has no [search], or the folder holds another search.
+    """
+    if not config.search:
+        raise ConfigError(source, "search", None, 'a table [search], such as "train.learning_rate" = { low, high }')
+    problem = config.make_problem()
+
+    folder.mkdir(parents=True, exist_ok=True)
+    validate_same_search(folder, config, engine.engine)
+
+    if engine.engine == "ray":
+        from allocenv.agents.tuning.on_ray import tune_on_cluster  # imports Ray
+
+        trials = tune_on_cluster(config, folder, n_trials, engine.address, progress)
+    else:
+        validation = Validation(problem, config.train.n_eval_episodes)
+        trials = tune_locally(config, folder, n_trials, validation, progress)
+
+    write_trials(folder, config, trials)
+    print_trials(config, trials)
+
+    best = best_trial(trials)
+    if best is None:
+        print(f"No trial completed. Written: {folder / TRIALS_TABLE}")
+    else:
+        print(f"Best: {best.name}. Written: {folder / BEST_CONFIG}, {folder / TRIALS_TABLE}")
+    return best
+
+
+def validate_same_search(folder: Path, config: RunConfig, engine: str) -> None:
+    """Record the search and its engine in the folder. Raises ConfigError if the folder holds another search."""
+    ranges = {key: asdict(search_range) for key, search_range in config.search.items()}
+    description = json.dumps({"engine": engine, "config": config.to_dict(), "search": ranges}, indent=1, default=str)
+
+    file = folder / SEARCH_FILE
+    if not file.is_file():
+        write_atomically(file, description)
+    elif read_text(file) != description:
+        expected = "the search that was started there, on the same engine (or choose another --out)"
+        raise ConfigError(str(file), "config", config.name, expected)

@@ -1,0 +1,165 @@
+"""`allocenv compare`: the results of evaluations, training runs and hyperparameter searches, shown together."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import numpy as np
+from rich.table import Table
+
+from allocenv.agents.runs import CONFIG_FILE
+from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
+from allocenv.core import Array
+from allocenv.core.result_files import FILE as RESULTS_FILE
+from allocenv.core.result_files import read_results
+from allocenv.evaluation.charts import LearningCurve
+from allocenv.evaluation.curves import TrainingRun, learning_curves, read_training
+from allocenv.evaluation.html import SavedEvaluation, TuningTrials, render_report
+from allocenv.evaluation.merging import merge_comparable
+from allocenv.evaluation.statistics import margin_of_error
+from allocenv.evaluation.summary import validate_reference
+from allocenv.evaluation.tables import latex_table, markdown_table, print_table
+from allocenv.utils.console import report_console, summary_table
+from allocenv.utils.io import write_atomically
+
+
+@dataclass
+class _FolderContents:
+    """The results read from the folders, and error messages for those that could not be read."""
+
+    evaluations: list[SavedEvaluation] = field(default_factory=list)
+    runs: list[TrainingRun] = field(default_factory=list)
+    searches: list[TuningTrials] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
+
+
+def compare_folders(
+    folders: Sequence[Path], reference: str | None, html: Path, markdown: Path | None, latex: Path | None
+) -> None:
+    """Print the tables, and write the HTML report and the optional files.
+
+    Evaluations on the same instances share a table. A folder that cannot be read is reported and skipped.
+
+    Args:
+        folders: output folders of `evaluate`, `train` or `tune`, or their parent folders.
+        reference: the baseline for paired differences, in the evaluations that include this method.
+        html: the output path of the report.
+        markdown: an optional output path for the evaluation tables as Markdown.
+        latex: an optional output path for the evaluation tables as LaTeX.
+
+    Raises:
+        ValueError: no folder can be read, or the reference is not among the methods.
+    """
+    contents = _read_folders(folders)
+    if not (contents.evaluations or contents.runs or contents.searches):
+        raise ValueError(contents.errors[0])
+
+    evaluations = merge_comparable(contents.evaluations)
+    curves = learning_curves(contents.runs)
+    methods = {method for evaluation in evaluations for method in evaluation.results.methods}
+    validate_reference(reference, sorted(methods))
+
+    files = {html: render_report(evaluations, curves, reference, contents.searches)}
+    if markdown is not None:
+        files[markdown] = _markdown_document(evaluations, reference)
+    if latex is not None:
+        files[latex] = _latex_document(evaluations, reference)
+    for path, text in files.items():
+        write_atomically(path, text)
+
+    console = report_console()
+    for evaluation in evaluations:
+        print_table(evaluation.results, evaluation.applicable_reference(reference), console)
+    if curves:
+        console.print(_training_table(curves))
+    for error in contents.errors:
+        console.print(f"Skipped: {error}", soft_wrap=True)
+    console.print(f"Written: {', '.join(map(str, files))}", soft_wrap=True)
+
+
+def _read_folders(folders: Sequence[Path]) -> _FolderContents:
+    contents = _FolderContents()
+    for folder in _find_result_folders(folders):
+        try:
+            _read_folder(folder, contents)
+        except (ValueError, OSError) as error:
+            contents.errors.append(str(error))
+    return contents
+
+
+def _find_result_folders(folders: Sequence[Path]) -> list[Path]:
+    """Return the distinct result folders. A parent folder such as `runs` is expanded to the results it contains."""
+    result_folders = []
+    for folder in folders:
+        candidates = {file.parent for name in (CONFIG_FILE, TRIALS_TABLE, RESULTS_FILE) for file in folder.rglob(name)}
+
+        # A search folder contains one run per trial; these are not shown separately.
+        outermost = [candidate for candidate in sorted(candidates) if candidates.isdisjoint(candidate.parents)]
+        result_folders += outermost or [folder]
+    return list(dict.fromkeys(result_folders))
+
+
+def _read_folder(path: Path, contents: _FolderContents) -> None:
+    """Add a run, a search or an evaluation to the contents. The path may also be an evaluation's results file."""
+    if not path.exists():
+        raise ValueError(f"Expected a folder with {RESULTS_FILE} or a run folder, got {path}, which does not exist.")
+
+    if (path / CONFIG_FILE).is_file():
+        contents.runs.append(read_training(path))
+    elif (path / TRIALS_TABLE).is_file():
+        headers, rows = read_trials(path)
+        contents.searches.append(TuningTrials(path.name, headers, rows, (path / TRIALS_PLOT).read_bytes()))
+    else:
+        folder = path if path.is_dir() else path.parent
+        contents.evaluations.append(SavedEvaluation(read_results(path), folder))
+
+
+def _markdown_document(evaluations: Sequence[SavedEvaluation], reference: str | None) -> str:
+    sections = []
+    for evaluation in evaluations:
+        table = markdown_table(evaluation.results, evaluation.applicable_reference(reference))
+        sections.append(f"## {evaluation.title}\n\n{table}")
+    return "\n".join(sections)
+
+
+def _latex_document(evaluations: Sequence[SavedEvaluation], reference: str | None) -> str:
+    tables = [latex_table(evaluation.results, evaluation.applicable_reference(reference)) for evaluation in evaluations]
+    return "\n".join(tables)
+
+
+def _training_table(curves: Sequence[LearningCurve]) -> Table:
+    """Return a table of each config's best and last validation objective, beside its best baseline."""
+    rows = []
+    for curve in curves:
+        best_by_seed = np.fmin.reduce(curve.values)  # ignores NaN
+        last_by_seed = curve.values[-1]
+        rows.append(
+            (
+                curve.name,
+                _format_mean(best_by_seed, show_margin=len(best_by_seed) > 1),
+                _format_mean(last_by_seed, show_margin=False),
+                _format_best_baseline(curve),
+                f"{curve.minutes[-1]:.1f}",
+            )
+        )
+
+    headers = ("run", "best", "last", "best baseline", "minutes")
+    return summary_table("Training runs: validation objective, lower is better", headers, rows)
+
+
+def _format_mean(objectives: Array, show_margin: bool) -> str:
+    if np.isnan(objectives).any():
+        return "no valid plan"
+
+    text = f"{objectives.mean():.4f}"
+    if show_margin:
+        text += f" ± {margin_of_error(objectives):.4f}"
+    return text
+
+
+def _format_best_baseline(curve: LearningCurve) -> str:
+    if not curve.baselines:
+        return "none"
+
+    name = min(curve.baselines, key=lambda name: curve.baselines[name])
+    return f"{name} {curve.baselines[name]:.4f}"

@@ -1,0 +1,139 @@
+"""Running an evaluation: leakage checks, the benchmark, and the output files."""
+
+import functools
+from collections.abc import Collection
+from pathlib import Path
+
+import numpy as np
+
+from allocenv.agents.engines.options import EngineOptions
+from allocenv.core.clock import counted
+from allocenv.core.results import Results as BaseResults
+from allocenv.core.spec import Report
+from allocenv.evaluation.comparisons import progress_listener
+from allocenv.evaluation.drawing import draw_plan
+from allocenv.evaluation.job import SAMPLED_SUFFIX, EvaluationJob
+from allocenv.evaluation.leakage import TRAINED_ON_THESE, leakage_warnings
+from allocenv.evaluation.results import Results
+from allocenv.evaluation.runner import Benchmark
+from allocenv.evaluation.saving import PictureFile, save_results
+from allocenv.evaluation.summary import validate_reference
+from allocenv.problems.registry import spec_of
+from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.errors import ArgumentError, one_line
+from allocenv.utils.hashing import fingerprint
+from allocenv.utils.plotting import to_png
+from allocenv.utils.provenance import provenance
+from allocenv.utils.task_cache import SHARDS_FOLDER, ResultCache
+
+
+def run_evaluation(
+    job: EvaluationJob, engine: EngineOptions, reference: str | None, out: Path | None, animate: bool
+) -> Results:
+    """Run a job and return its results. With `out`, save them there, and resume any interrupted evaluation."""
+    report = spec_of(job.setting.problem).report
+    if report is not None and animate:
+        raise ArgumentError(f"`animate`: not available for {job.setting.problem_name}, which has charts instead.")
+
+    console = report_console(force_jupyter=False)
+    cache = None
+    if out is not None and (cache_key := job.cache_key) is not None:
+        cache = ResultCache(out / SHARDS_FOLDER, cache_key, functools.partial(console.print, soft_wrap=True))
+
+    with progress_bar(console) as show_progress:
+        # A local pool needs the benchmark before it starts. A cluster starts first, and prepares in parallel.
+        get_benchmark = functools.cache(functools.partial(job.prepare, show_progress))
+        with engine.pool(job, get_benchmark) as pool:
+            benchmark = get_benchmark()
+            methods = benchmark.rounds[-1]
+            validate_reference(reference, list(methods))
+
+            show_progress("checking for leakage", 0.0)
+            warnings = _check_leakage(job, benchmark)
+
+            listener = progress_listener(show_progress, job.seeds * _rows_per_seed(benchmark))
+            rows = benchmark.run(pool, job.seed, job.seeds, listener, cache)
+
+    setting = job.setting
+    notes = [*setting.notes, *job.objective_notes(methods), *_sampling_notes(job, methods)]
+    results = Results(
+        problem=setting.problem_name,
+        instances=setting.set_name,
+        objective=f"{setting.problem.minimises}, lower is better",
+        rows=rows,
+        kinds={name: method.kind for name, method in methods.items()},
+        warnings=warnings,
+        fingerprints={label: fingerprint(instance) for label, instance in setting.instances},
+        params={key: one_line(str(value)) for key, value in setting.params.items()},
+        provenance={**provenance(), "seed": job.seed},
+        details={"notes": notes, "reference": reference},
+    )
+
+    draw_fn = functools.partial(_draw_best_plan, benchmark=benchmark, animate=animate)
+    if report is not None:
+        results = Results(**vars(report.complete(setting.problem, setting.instances, results)))
+        draw_fn = functools.partial(_draw_report, report=report)
+
+    if out is not None:
+        save_results(results, draw_fn, out)
+    if cache is not None:
+        cache.remove()
+    return results
+
+
+def _rows_per_seed(benchmark: Benchmark) -> int:
+    rows_per_instance = sum(len(method.runs) for methods in benchmark.rounds for method in methods.values())
+    return len(benchmark.instances) * rows_per_instance
+
+
+def _check_leakage(job: EvaluationJob, benchmark: Benchmark) -> dict[str, str]:
+    """Return a warning for each method that reads the future or was trained on these instances."""
+    instances = [instance for _, instance in benchmark.instances]
+    methods = benchmark.rounds[-1]
+
+    warnings: dict[str, str] = {}
+    for name, method in methods.items():
+        for solve in method.runs:
+            warnings |= leakage_warnings(method.problem or benchmark.problem, instances, {name: solve}, job.seed)
+
+    for name, runs in job.agents.items():
+        if any(agent.was_trained_on(benchmark.problem, instances) for agent in runs):
+            warnings[name] = TRAINED_ON_THESE
+            if name + SAMPLED_SUFFIX in methods:
+                warnings[name + SAMPLED_SUFFIX] = TRAINED_ON_THESE
+    return warnings
+
+
+def _draw_report(results: BaseResults, report: Report) -> list[PictureFile]:
+    pictures = report.draw(results)
+    return [PictureFile(name, picture.caption, to_png(picture.figure)) for name, picture in pictures.items()]
+
+
+def _draw_best_plan(results: BaseResults, benchmark: Benchmark, animate: bool) -> list[PictureFile]:
+    """Draw the first instance after the best plan that any method found for it."""
+    label, instance = benchmark.instances[0]
+    legal_rows = [row for row in results.rows if row.instance == label and row.legal]
+
+    # A row that improves on the start without any action only reports a bound.
+    rows_with_plan = [row for row in legal_rows if row.decisions > 0 or row.objective >= row.start]
+    if not rows_with_plan:
+        return []
+    best = min(rows_with_plan, key=lambda row: row.objective)
+
+    # Rows do not store actions, so the method is run again.
+    method_variants = [methods[best.method] for methods in benchmark.rounds if best.method in methods]
+    method = next(method for method in method_variants if method.limit == best.limit)
+    problem = method.problem or benchmark.problem
+    with counted():
+        solution = method.runs[best.run](problem, instance, np.random.default_rng([0, 0]))
+
+    files = draw_plan(problem, instance, solution.actions, animate)
+    caption = f"The instance {label} after the best plan found."
+    return [PictureFile(name, caption, content) for name, content in files.items()]
+
+
+def _sampling_notes(job: EvaluationJob, method_names: Collection[str]) -> list[str]:
+    """Return a note that explains the sampled rows, if there are any."""
+    if not any(name + SAMPLED_SUFFIX in method_names for name in job.agents):
+        return []
+    return [f"NAME{SAMPLED_SUFFIX} keeps the best of many episodes. That is search, and helps an untrained agent too."]

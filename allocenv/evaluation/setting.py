@@ -1,0 +1,182 @@
+"""Resolving the problem and instances to evaluate on, from the user's arguments and the agents' training parameters."""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import fields
+from itertools import islice
+from typing import Any, NamedTuple
+
+from allocenv.agents.acting import Agent
+from allocenv.agents.config import build_problem
+from allocenv.core import Instance, Problem
+from allocenv.core.instance_sets import full_name
+from allocenv.core.interface import with_interface
+from allocenv.evaluation.instances import TEST_SET, instances_of, is_test_set, validate_params_used, with_room_for
+from allocenv.problems.registry import PROBLEMS, built_in, spec_of
+from allocenv.utils.errors import one_line
+from allocenv.wrappers.conversion import as_problem
+
+GIVEN_SET = "given"  # the set name for instances passed as objects
+
+
+class Setting(NamedTuple):
+    """The problem and the instances on which all methods are evaluated."""
+
+    problem_name: str
+    problem: Problem  # resized to fit the instances
+    params: Mapping[str, Any]  # set by the user or inherited from the agents
+    set_name: str  # includes the version suffix
+    instances: list[tuple[str, Instance]]  # (label, instance) pairs
+    notes: list[str]  # printed below the table
+
+
+def choose_setting(
+    problem: str | Problem,
+    params: Mapping[str, Any],
+    instances: str | os.PathLike[str] | Sequence[Instance],
+    limit: int | None,
+    agent_groups: Mapping[str, Sequence[Agent]],
+) -> Setting:
+    """Resolve the arguments of `allocenv.evaluate` into a setting.
+
+    Raises:
+        ValueError: an unknown problem, parameter or instance set, or a parameter that would have no effect.
+    """
+    agents = [agent for group in agent_groups.values() for agent in group]
+    problem_class = PROBLEMS.find(problem) if isinstance(problem, str) else type(problem)
+    set_name = os.fspath(instances) if isinstance(instances, str | os.PathLike) else GIVEN_SET
+
+    # A user's file becomes the problem's `source`, from which the test set is sampled.
+    if _is_user_file(set_name, problem_class):
+        if "source" in params:
+            raise ValueError(f"Expected either source={params['source']} or the instances {set_name}, got both.")
+        params = {**params, "source": set_name}
+        set_name = TEST_SET
+
+    if isinstance(problem, str):
+        problem_name = problem
+        all_params = _params_of_agents(agents, problem_class, set_name, params)
+        all_params |= spec_of(problem_class).params_for(set_name) | dict(params)
+        problem = build_problem(problem_name, all_params, source=problem_name)
+    else:
+        problem_name = built_in(problem_class) or problem_class.__name__
+        problem = as_problem(problem, params)
+        all_params = _non_default_params(problem)
+
+    labelled_instances = _load_instances(problem, instances, set_name, limit)
+    _validate_labels([label for label, _ in labelled_instances])
+
+    has_fixed_sizes = any(agent.has_fixed_sizes(problem_for(agent, problem)) for agent in agents)
+    instance_list = [instance for _, instance in labelled_instances]
+    resized_problem = _resize(problem, instance_list, set_name, has_fixed_sizes)
+
+    # Parameters that size the spaces for a fixed-size agent do have an effect.
+    params_determine_spaces = has_fixed_sizes and resized_problem is problem
+    if not params_determine_spaces:
+        validate_params_used(problem, params, set_name)
+
+    if set_name != GIVEN_SET:
+        set_name = full_name(set_name, spec_of(problem).instance_set_version)
+    return Setting(
+        problem_name=problem_name,
+        problem=resized_problem,
+        params=all_params,
+        set_name=set_name,
+        instances=labelled_instances,
+        notes=[*_notes(problem, all_params, agent_groups), *problem.instance_notes(instance_list)],
+    )
+
+
+def problem_for(agent: Agent, problem: Problem) -> Problem:
+    """Return the problem as the agent observes it and acts in it."""
+    return with_interface(problem, agent.interface(type(problem)))
+
+
+def _load_instances(
+    problem: Problem, instances: str | os.PathLike[str] | Sequence[Instance], set_name: str, limit: int | None
+) -> list[tuple[str, Instance]]:
+    """Return the first `limit` (label, instance) pairs of the named set, or of the instances passed as objects."""
+    if isinstance(instances, str | os.PathLike):
+        return list(islice(instances_of(problem, set_name), limit))
+    return [(f"{GIVEN_SET}-{index}", instance) for index, instance in enumerate(islice(instances, limit))]
+
+
+def _is_user_file(name: str, problem_class: type[Problem]) -> bool:
+    """Return whether `name` is a file that the problem accepts as its source, rather than an instance set."""
+    set_names = {GIVEN_SET, TEST_SET, *spec_of(problem_class).instance_sets}
+    return "source" in problem_class.sampling_params and name not in set_names and os.path.exists(name)
+
+
+def _validate_labels(labels: list[str]) -> None:
+    if not labels:
+        raise ValueError("instances: expected at least one, got none.")
+    if len(set(labels)) < len(labels):
+        raise ValueError(f"instances: expected different names, got {max(labels, key=labels.count)} twice.")
+
+
+def _resize(problem: Problem, instances: Sequence[Instance], set_name: str, has_fixed_sizes: bool) -> Problem:
+    """Return the problem, resized to fit the instances."""
+    # User-supplied instances may have different resources, so the original sizes are kept only if an agent needs them.
+    if set_name == GIVEN_SET and not has_fixed_sizes:
+        return problem.for_instances(instances)
+    return with_room_for(problem, instances)
+
+
+def _params_of_agents(
+    agents: Sequence[Agent], problem_class: type[Problem], set_name: str, user_params: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return the agents' required parameters and, for the test set, their shared training parameters.
+
+    A named set keeps its own rules, such as T1's 50 moves, so that its results can be compared with published ones.
+    """
+    params = _shared_training_params(agents, problem_class) if is_test_set(set_name) else {}
+    if "source" in user_params:  # a user-supplied source overrides the sampling parameters used in training
+        params = {name: value for name, value in params.items() if name not in problem_class.sampling_params}
+
+    for agent in agents:
+        params = agent.required_params(problem_class) | params
+    return params
+
+
+def _shared_training_params(agents: Sequence[Agent], problem_class: type[Problem]) -> dict[str, Any]:
+    """Return the parameters that are the same for all agents that were trained on this problem."""
+    params_by_agent = [agent.training_params(problem_class) for agent in agents]
+    known_params = [params for params in params_by_agent if params is not None]
+    if not known_params:
+        return {}
+
+    first, *others = known_params
+    return {name: value for name, value in first.items() if all(other.get(name) == value for other in others)}
+
+
+def _non_default_params(problem: Any) -> dict[str, Any]:
+    """Return the problem's numeric and string fields that differ from their defaults."""
+    params = {}
+    for field in fields(problem):
+        value = getattr(problem, field.name)
+        default = getattr(type(problem), field.name, None)
+        if isinstance(value, int | float | str) and value != default:
+            params[field.name] = value
+    return params
+
+
+def _notes(problem: Problem, params: Mapping[str, Any], agent_groups: Mapping[str, Sequence[Agent]]) -> list[str]:
+    """Return table notes that list the parameters in use, and any that differ from an agent's training."""
+    notes = []
+    if params:
+        notes.append(f"Parameters: {_format_params(params)}.")
+
+    for name, group in agent_groups.items():
+        agent = group[0]
+        training_params = agent.training_params(type(problem)) or agent.required_params(type(problem))
+        own_problem = problem_for(agent, problem)
+        changed_params = {
+            key: value for key, value in training_params.items() if getattr(own_problem, key, None) != value
+        }
+        if changed_params:
+            notes.append(f"{name} was trained with {_format_params(changed_params)}.")
+    return notes
+
+
+def _format_params(params: Mapping[str, Any]) -> str:
+    return one_line(", ".join(f"{name}={value}" for name, value in params.items()))

@@ -1,0 +1,1 @@
+"""Where episodes start: the generator, and the fixed sets for evaluation."""

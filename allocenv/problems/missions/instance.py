@@ -1,0 +1,47 @@
+"""An instance of the `missions` problem, and the array sizes that instances need.
+
+Axes: T tasks, M entities, K skills.
+"""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from allocenv.problems.missions.routing.model import Routing
+
+
+class Shape(NamedTuple):
+    """The lengths of a state's axes."""
+
+    tasks: int  # T
+    entities: int  # M
+    skills: int  # K
+    predecessors: int  # A, the width of `Routing.predecessors`
+
+
+@dataclass(frozen=True, eq=False)
+class MissionInstance:
+    """A mission to schedule.
+
+    Args:
+        routing: its entities, tasks, constraints and objective, in the planner's model.
+        name: its label in tables.
+        actions: the actions (task, team) that have been taken already, if this is a snapshot of an episode.
+        published: the objectives that other authors report for it, by method.
+    """
+
+    routing: Routing
+    name: str = field(default="mission", compare=False)
+    actions: tuple[tuple[int, int], ...] = ()
+    published: Mapping[str, float] = field(default_factory=dict, compare=False)
+
+    @property
+    def shape(self) -> Shape:
+        """The sizes of the smallest state that can hold this mission."""
+        routing = self.routing
+        return Shape(routing.n_tasks, routing.n_entities, routing.need.shape[1], routing.predecessors.shape[1])
+
+
+def largest_shape(shapes: Iterable[Shape]) -> Shape:
+    """Return the smallest shape that contains all of these."""
+    return Shape(*(max(lengths) for lengths in zip(*shapes, strict=True)))

@@ -1,0 +1,330 @@
+"""The observation of `missions`: slots are the tasks, the only bin is the fleet, and placements are the teams.
+
+Times are measured in half the mission's mean time per task, which is its mean work plus its mean travel time. Times and
+counts x are then squashed to x / (1 + |x| / 4). So the features depend neither on the unit of time nor on the size of
+the mission. Tasks that are served, or that no team can serve in time, have rows of zeros.
+
+Axes: B rows, M entities, V proposed teams, P features of a team.
+"""
+
+import numpy as np
+
+from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation
+from allocenv.core.observation import FeatureTable
+from allocenv.jit import inlined, kernel, merged
+from allocenv.jit.indices import as_index
+from allocenv.problems.missions.model import (
+    EARLIEST,
+    N_TEAMS,
+    expected_end,
+    is_blocked,
+    is_ready,
+    is_served,
+    measure_team,
+    propose_teams,
+    team_cost,
+)
+from allocenv.problems.missions.state import State
+
+FLEET_BIN = 0
+SQUASH_LIMIT = 4.0
+TIME_UNIT = 0.5  # as a fraction of the mean time per task
+LONG_TIME = 4.0  # times that span much of a mission are divided by this as well
+TYPICAL_TEAM = 3.0  # sums over a team are divided by this
+MIN_TEAM_TIME = 0.1  # keeps a value per time finite
+
+# The features of a team. They describe the earliest team of each task, and each proposed team of the chosen task.
+_team = FeatureTable()
+DELAY = _team.add("start - the earliest start of any task")
+TOTAL_WAITING = _team.add("total waiting time of the members, / 3")
+TOTAL_TRAVEL = _team.add("total travel time of the members, / 3")
+MEAN_WAITING = _team.add("mean waiting time of the members")
+MEAN_TRAVEL = _team.add("mean travel time of the members")
+TEAM_SIZE = _team.add("number of members, / 3")
+TEAM_WORK = _team.add("work times the number of members, / 3")
+WAY_HOME = _team.add("longest journey home of a member; 0 if entities need not return")
+OVERRUN = _team.add("time at which the members could be home - expected end of the mission, / 4")
+TIGHTNESS = _team.add("1 / (1 + how much later the team could start, / 4); 0 without a deadline or end of shift")
+AT_RISK = _team.add("that tightness times the task's relative value, per time that the team travels and works")
+PRICE = _team.add("cost of the members, converted into time as in the objective")
+SURPLUS = _team.add("fraction of the members' abilities that the task does not need")
+FREED_TOGETHER = _team.add("number of other entities that become free near the task's end, / 3")
+
+_task = FeatureTable()
+_task.add(*(f"earliest team: {description}" for description in _team.descriptions))
+IS_READY = _task.add("can be served next")
+IS_BLOCKED = _task.add("waits for a predecessor")
+WORK = _task.add("work")
+VALUE = _task.add("value / mean value")
+URGENCY = _task.add("value / largest value, mapped to [0.1, 1]")
+N_SUCCESSORS = _task.add("number of tasks that come directly after it")
+SKILL_LOAD = _task.add("remaining work per unit of its busiest skill, / that of the mission's busiest skill")
+NEAREST_TASK = _task.add("travel time to the nearest other task that is ready")
+SECOND_NEAREST_TASK = _task.add("travel time to the second nearest one")
+NEAREST_SAME_SIZE = _task.add("travel time to the nearest one with a team of the same size")
+MEAN_DISTANCE = _task.add("mean travel time to the other tasks that are ready")
+PROGRESS = _task.add("fraction of the mission's tasks that are served, mapped to [-1, 1]")
+
+_placement = FeatureTable()
+_placement.add(*_team.descriptions)
+EXTRA_DELAY = _placement.add("start - start of the earliest team")
+EXTRA_WAITING = _placement.add("total waiting time - that of the earliest team")
+EXTRA_TRAVEL = _placement.add("total travel time - that of the earliest team")
+EXTRA_COST = _placement.add("start + price + travel, weighted as in the objective, - that of the earliest team")
+TEAM_KIND = _placement.add(
+    "is the earliest team", "is the balanced team", "is the nearest team", "is the cheapest team"
+)
+
+_fleet = FeatureTable()
+IS_FLEET = _fleet.add("1")
+FIRST_FREE = _fleet.add("earliest start of any task - time at which the first entity is free")
+MEAN_FREE = _fleet.add("mean time at which the entities are free - earliest start of any task")
+LAST_FREE = _fleet.add("time at which the last entity is free - earliest start of any task")
+IDLE_FRACTION = _fleet.add("fraction of the entities that are free before the earliest start of any task")
+
+_context = FeatureTable()
+SERVED_FRACTION = _context.add("fraction of the tasks that are served")
+TASKS_LEFT = _context.add("number of tasks that are ready, / 10")
+TASKS_PER_ENTITY = _context.add("number of tasks that are ready, per entity")
+TIME_LEFT = _context.add("expected end of the mission - earliest start of any task, / 4")
+N_ENTITIES = _context.add("number of entities, / 10")
+HAS_DEADLINES = _context.add("the mission has deadlines, a horizon or shifts that end")
+TRAVEL_WEIGHT = _context.add("weight of the mean travel time per entity in the objective (up to 1)")
+
+FEATURE_NAMES = FeatureNames(_task.descriptions, _fleet.descriptions, _context.descriptions, _placement.descriptions)
+
+
+@inlined
+def squash(value: float) -> float:
+    """Map any number, even an infinite one, into [-SQUASH_LIMIT, SQUASH_LIMIT]. Small numbers change little."""
+    if value == np.inf:
+        return SQUASH_LIMIT
+    return value / (1.0 + abs(value) / SQUASH_LIMIT)
+
+
+@inlined
+def time_unit(state: State, row: int) -> float:
+    """Return the time that is observed as 1."""
+    unit: float = TIME_UNIT * state.mission.task_time[row]
+    return unit
+
+
+@inlined
+def tightness(slack: float) -> float:
+    """Map a slack, in time units, from [0, inf] to [1, 0]."""
+    return 1.0 / (1.0 + slack / LONG_TIME)
+
+
+@inlined
+def value_at_risk(state: State, row: int, task: int, size: int, travel: float, slack: float) -> float:
+    """Return the task's value per time that it takes a team, times the tightness of its deadline."""
+    unit = time_unit(state, row)
+    team_time = (size * state.mission.duration[row, task] + travel) / unit
+    value_per_time: float = state.mission.unserved_penalty[row, task] / (MIN_TEAM_TIME + team_time)
+    return value_per_time * tightness(slack / unit)
+
+
+@kernel
+def observe(state: State, out: Observation, lo: int, hi: int) -> None:
+    """Write the observation into `out`, which starts as `Observation.zeros`."""
+    proposals = state.proposals
+
+    for row in range(lo, hi):
+        out.bins[row, FLEET_BIN, IS_FLEET] = 1.0
+        if proposals.n_ready[row] == 0:
+            out.slot_mask[row, 0] = True  # the action that ends the episode
+            continue
+
+        end = expected_end(state, row)
+        max_load = _update_skill_loads(state, row)
+        for task in range(state.mission.n_tasks[row]):
+            features = out.slots[row, task]
+            if is_ready(state, row, task):
+                out.slot_mask[row, task] = True
+                features[IS_READY] = 1.0
+                _describe_team(
+                    state, row, task, proposals.members[row, task], proposals.start[row, task], end, features
+                )
+            elif is_blocked(state, row, task):
+                features[IS_BLOCKED] = 1.0
+            else:
+                continue
+
+            out.slot_bin[row, task] = FLEET_BIN
+            _describe_task(state, row, task, max_load, features)
+            _describe_surroundings(state, row, task, features)
+
+        _describe_fleet(state, row, out.bins[row, FLEET_BIN])
+        _describe_mission(state, row, end, out.context[row])
+
+
+@kernel
+def placement_features(state: State, tasks: IntArray, out: FloatArray, lo: int, hi: int) -> None:
+    """Write the features, [B, V, P], of the teams proposed for each row's chosen task, [B]. `out` starts as zeros."""
+    for row in range(lo, hi):
+        task = as_index(tasks[row])
+        propose_teams(state, row, task)
+        unit = time_unit(state, row)
+        end = expected_end(state, row)
+        earliest_cost = team_cost(state, row, task, as_index(EARLIEST))
+
+        for team in range(N_TEAMS):
+            start = state.scratch.team_start[row, team]
+            if start == np.inf:
+                continue
+
+            is_member = state.scratch.team_members[row, team]
+            features = out[row, team]
+            _describe_team(state, row, task, is_member, start, end, features)
+
+            _, waiting, travel, _, _ = measure_team(state, row, task, is_member, start)
+            features[EXTRA_DELAY] = squash((start - state.scratch.team_start[row, EARLIEST]) / unit)
+            features[EXTRA_WAITING] = squash((waiting - state.proposals.waiting[row, task]) / unit)
+            features[EXTRA_TRAVEL] = squash((travel - state.proposals.travel[row, task]) / unit)
+            features[EXTRA_COST] = squash((team_cost(state, row, task, team) - earliest_cost) / unit)
+            features[TEAM_KIND + team] = 1.0
+
+
+@inlined
+def _describe_team(
+    state: State, row: int, task: int, is_member: BoolArray, start: float, mission_end: float, features: FloatArray
+) -> None:
+    """Write the features of a team, [M]. `mission_end` is the expected end."""
+    mission = state.mission
+    unit = time_unit(state, row)
+    work = mission.duration[row, task]
+    size, waiting, travel, way_home, slack = measure_team(state, row, task, is_member, start)
+
+    features[DELAY] = squash((start - state.proposals.first_start[row]) / unit)
+    features[TOTAL_WAITING] = squash(waiting / (TYPICAL_TEAM * unit))
+    features[TOTAL_TRAVEL] = squash(travel / (TYPICAL_TEAM * unit))
+    features[MEAN_WAITING] = squash(waiting / (size * unit))
+    features[MEAN_TRAVEL] = squash(travel / (size * unit))
+    features[TEAM_SIZE] = squash(size / TYPICAL_TEAM)
+    features[TEAM_WORK] = squash(size * work / (TYPICAL_TEAM * unit))
+    features[WAY_HOME] = squash(way_home / unit)
+    features[OVERRUN] = squash((start + work + way_home - mission_end) / (LONG_TIME * unit))
+    features[TIGHTNESS] = tightness(slack / unit)
+    features[AT_RISK] = squash(value_at_risk(state, row, task, size, travel, slack))
+
+    price = 0.0
+    total_ability = 0
+    n_freed_together = 0.0
+    for entity in range(mission.n_entities[row]):
+        if is_member[entity]:
+            price += mission.price[row, entity]
+            for skill in range(mission.n_skills[row]):
+                total_ability += mission.ability[row, entity, skill]
+        else:
+            gap = abs(state.schedule.free_at[row, entity] - start - work) / unit
+            n_freed_together += max(0.0, 1.0 - gap)
+
+    total_need = 0
+    for skill in range(mission.n_skills[row]):
+        total_need += mission.need[row, task, skill]
+
+    features[PRICE] = squash(price / unit)
+    features[SURPLUS] = 1.0 - total_need / total_ability
+    features[FREED_TOGETHER] = squash(n_freed_together / TYPICAL_TEAM)
+
+
+@merged
+def _update_skill_loads(state: State, row: int) -> float:
+    """Write `scratch.skill_load`, and return its maximum."""
+    mission = state.mission
+    max_load = 0.0
+
+    for skill in range(mission.n_skills[row]):
+        supply = 0
+        for entity in range(mission.n_entities[row]):
+            supply += mission.ability[row, entity, skill]
+
+        demand = 0.0
+        for task in range(mission.n_tasks[row]):
+            if not is_served(state, row, task):
+                demand += mission.need[row, task, skill] * (mission.duration[row, task] + time_unit(state, row))
+
+        load = demand / supply if supply > 0 else 0.0
+        state.scratch.skill_load[row, skill] = load
+        max_load = max(max_load, load)
+    return max_load
+
+
+@merged
+def _describe_task(state: State, row: int, task: int, max_load: float, features: FloatArray) -> None:
+    """Write the features that depend neither on a team nor on where the other tasks are."""
+    mission = state.mission
+    features[WORK] = squash(mission.duration[row, task] / time_unit(state, row))
+    features[VALUE] = squash(mission.unserved_penalty[row, task])
+    features[PROGRESS] = 2.0 * state.schedule.n_served[row] / mission.n_tasks[row] - 1.0
+    features[URGENCY] = mission.urgency[row, task]
+    features[N_SUCCESSORS] = squash(mission.n_successors[row, task])
+
+    for skill in range(mission.n_skills[row]):
+        if mission.need[row, task, skill] > 0:
+            features[SKILL_LOAD] = max(features[SKILL_LOAD], state.scratch.skill_load[row, skill] / max_load)
+
+
+@merged
+def _describe_surroundings(state: State, row: int, task: int, features: FloatArray) -> None:
+    """Write how far the team would have to travel to its next task."""
+    nearest = np.inf
+    second_nearest = np.inf
+    nearest_same_size = np.inf
+    total_travel = 0.0
+    n_reachable = 0
+
+    for other in range(state.mission.n_tasks[row]):
+        travel = state.mission.travel[row, task, other]
+        if other == task or travel == np.inf or state.proposals.start[row, other] == np.inf:
+            continue
+        second_nearest = min(second_nearest, max(nearest, travel))
+        nearest = min(nearest, travel)
+        if state.proposals.size[row, other] == state.proposals.size[row, task]:
+            nearest_same_size = min(nearest_same_size, travel)
+        total_travel += travel
+        n_reachable += 1
+
+    unit = time_unit(state, row)
+    features[NEAREST_TASK] = squash(nearest / unit)
+    features[SECOND_NEAREST_TASK] = squash(second_nearest / unit)
+    features[NEAREST_SAME_SIZE] = squash(nearest_same_size / unit)
+    features[MEAN_DISTANCE] = squash(total_travel / (max(n_reachable, 1) * unit))
+
+
+@merged
+def _describe_fleet(state: State, row: int, features: FloatArray) -> None:
+    """Write when the entities become free."""
+    n_entities = state.mission.n_entities[row]
+    first_free = np.inf
+    last_free = -np.inf
+    total_free = 0.0
+    n_idle = 0
+
+    for entity in range(n_entities):
+        free_in = (state.schedule.free_at[row, entity] - state.proposals.first_start[row]) / time_unit(state, row)
+        first_free = min(first_free, free_in)
+        last_free = max(last_free, free_in)
+        total_free += free_in
+        n_idle += free_in <= 0.0
+
+    features[FIRST_FREE] = squash(-first_free)
+    features[MEAN_FREE] = squash(total_free / n_entities)
+    features[LAST_FREE] = squash(last_free)
+    features[IDLE_FRACTION] = n_idle / n_entities
+
+
+@merged
+def _describe_mission(state: State, row: int, mission_end: float, context: FloatArray) -> None:
+    """Write the progress, the size and the objective of the mission. `mission_end` is the expected end."""
+    mission = state.mission
+    n_entities = mission.n_entities[row]
+    n_ready = state.proposals.n_ready[row]
+
+    context[SERVED_FRACTION] = state.schedule.n_served[row] / mission.n_tasks[row]
+    context[TASKS_LEFT] = squash(n_ready / 10.0)
+    context[TASKS_PER_ENTITY] = squash(n_ready / n_entities)
+    context[TIME_LEFT] = squash((mission_end - state.proposals.first_start[row]) / (LONG_TIME * time_unit(state, row)))
+    context[N_ENTITIES] = squash(n_entities / 10.0)
+    context[HAS_DEADLINES] = mission.has_deadlines[row]
+    context[TRAVEL_WEIGHT] = min(mission.travel_weight[row] * n_entities, 1.0)

@@ -1,0 +1,276 @@
+"""Mission scheduling as a `Problem`: its parameters, and the methods that connect the other modules of this package."""
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, get_args
+
+import numpy as np
+from typing_extensions import Self
+
+from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
+from allocenv.core.resource_state import check_links
+from allocenv.core.size_ranges import Range, as_range
+from allocenv.problems.missions import model, observation
+from allocenv.problems.missions.instance import MissionInstance, Shape, largest_shape
+from allocenv.problems.missions.instances.generators import PRESETS, MissionGenerator
+from allocenv.problems.missions.instances.sets import instance_set
+from allocenv.problems.missions.readers.folders import read_missions
+from allocenv.problems.missions.readers.values import parse_number, parse_time
+from allocenv.problems.missions.render import plot_schedule
+from allocenv.problems.missions.routing.model import Objective, Schedule
+from allocenv.problems.missions.state import State, empty_state, load_mission, to_schedule
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+GENERATED = "generated"
+MAX_GENERATED_SIZE = 10_000
+
+GENERATOR_PARAMS = ("preset", "n_entities", "n_tasks")
+FILE_SETTINGS = ("horizon", "speed", "return_home", "objective")
+FILE_PARAMS = ("task_table", "carry", *FILE_SETTINGS)
+
+
+@dataclass(frozen=True)
+class Missions(Problem[State, MissionInstance]):
+    """Schedule a mission: choose the next task, and then the team that travels there.
+
+    Entities with skills form teams for tasks, under time windows, shifts and precedences. Every file that
+    `allocenv plan task` reads is an instance, and every episode gives a plan that satisfies all its constraints.
+
+    Action: a task, and one of up to four proposed teams: the one that can start first, one that balances start and
+        travel, the nearest, and the cheapest. The task is appended to the members' routes, and starts as early as
+        possible. A team that equals an earlier one is masked. If no task can be served, (0, 0) ends the episode.
+
+    Observation: slots are the tasks, each with its earliest team, and the only bin is the fleet. Times are measured in
+        half the mean time per task (work plus travel). Times and counts x are squashed to x / (1 + |x| / 4).
+
+    Rewards: the decrease in a forecast of the objective, which grows when a team waits, travels far or is
+        paid, and when a task can no longer be served. The return is a constant minus the objective, in units of the
+        mean time per task or, if the mission has deadlines, of five days. The objective is that of `plan task` (for
+        the benchmarks, the makespan), plus the length of a day for each task of mean value that is left out.
+
+    Start: no task is scheduled, and each entity is at its depot.
+
+    End: no remaining task has a team that can serve it in time. Illegal actions can lead to truncation, after as many
+        steps as there are slots.
+
+    Args:
+        source: `generated`, a file that `plan task` reads, a folder of such files, or a tuple of missions.
+        preset: the kind of generated missions: `dcmrta`, `heteromrta`, `technicians`, or `mixed` for all three.
+        n_entities: the number of entities in generated missions, or a (low, high) range; None: the kind's default.
+        n_tasks: the number of tasks in generated missions, or a range; None: the kind's default.
+        task_table: the table of tasks, if `source` is a table of entities. By default its name is that of the source,
+            with `tasks` in place of `entities`; this also pairs the tables in a folder.
+        carry: the names of extra fields in the files that are not constraints.
+        horizon: the end of the day, such as 480 or "17:00"; it overrides the files' setting.
+        speed: the distance per unit of time; it overrides the files' setting.
+        return_home: whether entities must return to their start; it overrides the files' setting.
+        objective: `finish`, `travel`, or `makespan` as in the benchmarks; it overrides the files' setting.
+
+    Source: Dai et al., "Dynamic coalition formation and routing for multirobot task allocation via reinforcement
+    learning", ICRA 2024; "Heterogeneous multi-robot task allocation and scheduling via reinforcement learning", RA-L
+    2025. Their robots decide one by one, whereas this agent plans centrally.
+    """
+
+    fully_observable = True
+    has_snapshot = True
+    sampling_temperature = 2.5  # imitating a deterministic policy leaves too little variety at 1
+    sampling_params = ("source", *GENERATOR_PARAMS, *FILE_PARAMS)
+
+    minimises = "makespan plus penalties"
+
+    source: str | tuple[MissionInstance, ...] = GENERATED
+    preset: str = "mixed"
+    n_entities: int | tuple[int, ...] | None = None
+    n_tasks: int | tuple[int, ...] | None = None
+    task_table: str | None = None
+    carry: tuple[str, ...] = ()
+    horizon: float | str | None = None
+    speed: float | None = None
+    return_home: bool | None = None
+    objective: str | None = None
+
+    def __post_init__(self) -> None:
+        if self.preset not in PRESETS:
+            raise ValueError(f"Expected a preset among {', '.join(PRESETS)}, got {self.preset!r}.")
+        if self.objective not in (None, *get_args(Objective)):
+            raise ValueError(f"Expected an objective among {', '.join(get_args(Objective))}, got {self.objective!r}.")
+        if not self.source:
+            raise ValueError(f"Expected `{GENERATED}`, a file, a folder or at least one mission as the source.")
+
+        if isinstance(self.source, str):
+            for name in FILE_PARAMS if self.source == GENERATED else GENERATOR_PARAMS:
+                if getattr(self, name) != getattr(Missions, name):
+                    raise ValueError(f"Expected no {name} with source={self.source}, where it has no effect.")
+
+        _ = self._generator, self._file_settings  # both validate their parameters
+
+    # Instances
+
+    @cached_property
+    def missions(self) -> tuple[MissionInstance, ...]:
+        """The missions of the source; empty if they are generated. Raises InputError if a file is invalid."""
+        if not isinstance(self.source, str):
+            return self.source
+        if self.source == GENERATED:
+            return ()
+
+        task_table = None if self.task_table is None else Path(self.task_table)
+        return read_missions(Path(self.source), task_table, self._file_settings, self.carry)
+
+    @cached_property
+    def _generator(self) -> MissionGenerator:
+        return MissionGenerator(
+            self.preset, _size_range("entities", self.n_entities), _size_range("tasks", self.n_tasks)
+        )
+
+    @cached_property
+    def _file_settings(self) -> dict[str, object]:
+        settings = {name: getattr(self, name) for name in FILE_SETTINGS if getattr(self, name) is not None}
+        for name, parse in (("horizon", parse_time), ("speed", parse_number)):
+            if name in settings:
+                settings[name] = parse("params", name, settings[name])
+        return settings
+
+    @cached_property
+    def shape(self) -> Shape:
+        """The largest sizes of the missions."""
+        return largest_shape(mission.shape for mission in self.missions) if self.missions else self._generator.shape
+
+    def sample_instance(self, rng: np.random.Generator) -> MissionInstance:
+        if self.missions:
+            return self.missions[rng.integers(len(self.missions))]
+        return self._generator.sample(rng)
+
+    def source_instances(self) -> Sequence[tuple[str, MissionInstance]]:
+        if not isinstance(self.source, str):
+            return ()  # their names need not be distinct
+        return [(mission.name, mission) for mission in self.missions]
+
+    def validation_instances(self, n_instances: int) -> list[MissionInstance]:
+        if not self.missions:
+            return super().validation_instances(n_instances)
+
+        stride = math.ceil(len(self.missions) / n_instances)  # sampling would repeat the missions of a small folder
+        return list(self.missions[::stride])
+
+    def for_instances(self, instances: Sequence[MissionInstance]) -> Self:
+        return replace(self, source=tuple(instances))
+
+    def instance_set(self, name: str) -> Iterator[tuple[str, MissionInstance]]:
+        return instance_set(name)
+
+    def published_objectives(self, instance: MissionInstance) -> Mapping[str, float]:
+        return instance.published
+
+    def snapshot(self, instance: MissionInstance, state: State, row: int) -> MissionInstance:
+        actions = state.schedule.actions[row, : state.schedule.n_served[row]]
+        return replace(instance, actions=tuple((task, team) for task, team in actions.tolist()))
+
+    # Dynamics
+
+    @cached_property
+    def sizes(self) -> Sizes:
+        names = observation.FEATURE_NAMES
+        return Sizes(
+            slots=self.shape.tasks,
+            bins=1,
+            variants=model.N_TEAMS,
+            slot_features=len(names.slots),
+            bin_features=len(names.bins),
+            context=len(names.context),
+            placement_features=len(names.placements),
+        )
+
+    @property
+    def max_steps(self) -> int:
+        return self.shape.tasks
+
+    @property
+    def slots_persist(self) -> bool:
+        return True
+
+    def allocate_state(self, n_rows: int) -> State:
+        return empty_state(n_rows, self.shape, model.N_TEAMS)
+
+    def reset_row(self, state: State, row: int, instance: MissionInstance) -> None:
+        load_mission(state, row, instance)
+        model.restart(state, row)
+
+    def placement_mask(self, state: State, slots: IntArray, out: BoolArray, lo: int, hi: int) -> None:
+        model.placement_mask(state, slots, out, lo, hi)
+
+    def step(self, state: State, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
+        model.step(state, actions, out, lo, hi)
+
+    def steps_left(self, state: State, row: int) -> int:
+        return 0 if state.schedule.has_ended[row] else self.max_steps - int(state.schedule.steps[row])
+
+    def check(self, state: State, row: int) -> None:
+        alloc = state.alloc
+        check_links(alloc, row)
+
+        served = state.schedule.actions[row, : state.schedule.n_served[row], 0]
+        n_entities = state.mission.n_entities[row]
+        team_abilities = state.schedule.team[row, served, :n_entities] @ alloc.demand[row, :n_entities, 0].astype(int)
+        if len(set(served.tolist())) < len(served) or (team_abilities < alloc.capacity[row, :, served]).any():
+            raise ValueError(f"Row {row} is inconsistent: expected each task served once, by a team that covers it.")
+
+    # Observations
+
+    @property
+    def feature_names(self) -> FeatureNames:
+        return observation.FEATURE_NAMES
+
+    def observe(self, state: State, out: Observation, lo: int, hi: int) -> None:
+        observation.observe(state, out, lo, hi)
+
+    def placement_features(self, state: State, slots: IntArray, out: FloatArray, lo: int, hi: int) -> None:
+        observation.placement_features(state, slots, out, lo, hi)
+
+    # Results
+
+    def cost(self, state: State, row: int) -> float:
+        return float(state.schedule.objective[row])
+
+    def metrics(self, state: State, row: int) -> dict[str, float]:
+        makespan, travel_home = model.end_of_day(state, row)
+        return {
+            "objective": self.cost(state, row),
+            "makespan": float(makespan),
+            "travel": float(state.schedule.total_travel[row] + travel_home),
+            "unserved": float(state.mission.n_tasks[row] - state.schedule.n_served[row]),
+        }
+
+    def schedule(self, state: State, row: int) -> Schedule:
+        """Return the row's start times, teams and routes."""
+        makespan, _ = model.end_of_day(state, row)
+        return to_schedule(state, row, float(makespan))
+
+    def explain_illegal(self, instance: MissionInstance, state: State, row: int, slot: int, placement: int) -> str:
+        action = f"task {slot} with team {placement}"
+        if not 0 <= slot < instance.routing.n_tasks:
+            return f"{action}: the mission has no such task"
+        if np.isfinite(state.schedule.task_end[row, slot]):
+            return f"{action}: the task has been served already"
+        if np.isinf(state.proposals.start[row, slot]):
+            return f"{action}: a predecessor has not been served, or no team can serve the task in time"
+        return f"{action}: no such team is proposed"
+
+    def render_figure(self, state: State, row: int) -> "Figure":
+        return plot_schedule(state, row, self.schedule(state, row), title=self.render_text(state, row))
+
+
+def _size_range(name: str, size: int | tuple[int, ...] | None) -> Range | None:
+    """Return the range that the parameter `n_NAME` gives. Raises ValueError if it is malformed or out of range."""
+    if size is None:
+        return None
+
+    low, high = as_range(name, size)
+    if not 1 <= low <= high <= MAX_GENERATED_SIZE:
+        raise ValueError(f"Expected n_{name} with 1 <= low <= high <= {MAX_GENERATED_SIZE}, got {size}.")
+    return low, high

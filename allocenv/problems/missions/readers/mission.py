@@ -1,0 +1,229 @@
+"""Reads a mission file: a JSON document, or a table of entities and a table of tasks.
+
+Every field is validated; `fields.py` lists them. Clock times become minutes since midnight. Unknown fields are rejected
+or carried along, as `unknown_fields.py` explains.
+"""
+
+import json
+import os
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+from unicodedata import normalize
+
+from allocenv.problems.missions.readers.abilities import add_anyone_ability, align_abilities, validate_levels
+from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, MISSION_FIELDS, TASK_FIELDS, Field
+from allocenv.problems.missions.readers.records import MissionFile, Record
+from allocenv.problems.missions.readers.tables import (
+    ENTITY_TABLE,
+    MAX_RECORDS,
+    TASK_TABLE,
+    output_separator,
+    read_table,
+)
+from allocenv.problems.missions.readers.unknown_fields import find_field, is_custom_field, validate_carried
+from allocenv.problems.missions.readers.values import is_clock_time, parse_time, parse_window
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import read_text
+
+MAX_LONGITUDE = 180
+MAX_LATITUDE = 90
+
+
+def read_mission_file(
+    path: str | os.PathLike[str], tasks: str | os.PathLike[str] | None = None, carry: Sequence[str] = ()
+) -> MissionFile:
+    """Read and validate a mission.
+
+    Args:
+        path: a JSON mission, or a table of entities.
+        tasks: the table of tasks, if `path` is a table.
+        carry: the names of extra fields to accept and ignore when planning; those on tasks are copied to plan.csv.
+            A JSON mission can list more in its own `carry` setting.
+
+    Raises:
+        InputError: a field is invalid. The message names the file, the record, the field and the expected value.
+    """
+    source = os.fspath(path)
+    if tasks is None:
+        return parse_mission(source, read_json(source), carry)
+
+    task_source = os.fspath(tasks)
+    entity_text = read_text(source)
+    task_text = read_text(task_source)
+
+    parser = _MissionParser(name=Path(task_source).stem)
+    parser.settings["carry"] = carry
+    entity_records = parser.parse_records(source, read_table(source, entity_text, ENTITY_TABLE), ENTITY_FIELDS)
+    task_records = parser.parse_records(task_source, read_table(task_source, task_text, TASK_TABLE), TASK_FIELDS)
+
+    file = parser.finish(source, entity_records, task_records)
+    file.separator = output_separator(task_text)
+    return file
+
+
+def read_json(source: str) -> Any:
+    """Read a JSON document. Raises InputError if it is malformed or has duplicate keys."""
+
+    def reject_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        content = dict(pairs)
+        if len(content) < len(pairs):
+            counts = Counter(key for key, _ in pairs)
+            duplicate = next(key for key, count in counts.items() if count > 1)
+            raise InputError(source, duplicate, "the same field twice", "each field once")
+        return content
+
+    try:
+        return json.loads(normalize("NFC", read_text(source)), object_pairs_hook=reject_duplicates)
+    except json.JSONDecodeError as error:
+        raise InputError(source, f"line {error.lineno}", error.msg, "JSON") from None
+    except RecursionError:
+        raise InputError(source, "content", "deeply nested", "JSON") from None
+
+
+def parse_mission(source: str, content: object, carry: Sequence[str] = ()) -> MissionFile:
+    """Validate the content of a JSON mission, like `read_mission_file`."""
+    if not isinstance(content, dict):
+        raise InputError(source, "content", type(content).__name__, "an object with entities and tasks")
+
+    parser = _MissionParser(name=Path(source).stem)
+    parser.parse_settings(source, content)
+    parser.settings["carry"] = [*parser.settings.get("carry", ()), *carry]
+
+    entities = parser.parse_records(source, _listed_objects(source, content, "entities"), ENTITY_FIELDS)
+    tasks = parser.parse_records(source, _listed_objects(source, content, "tasks"), TASK_FIELDS)
+    return parser.finish(source, entities, tasks)
+
+
+def _listed_objects(source: str, content: Mapping[str, object], key: str) -> dict[str, object]:
+    """Return the items of the list `content[key]`, keyed by their location, such as `tasks[3]`."""
+    items = content.get(key)
+    expected = f"a list of 1 to {MAX_RECORDS}"
+    if not isinstance(items, list):
+        raise InputError(source, key, items, expected)
+    if not 1 <= len(items) <= MAX_RECORDS:
+        raise InputError(source, key, len(items), expected)
+    return {f"{key}[{index}]": item for index, item in enumerate(items)}
+
+
+class _MissionParser:
+    """Parses the parts of one mission, and collects its global settings."""
+
+    def __init__(self, name: str) -> None:
+        self.settings: dict[str, Any] = {"name": name}
+        self.has_clock_times = False
+
+    def parse_settings(self, source: str, content: Mapping[str, object]) -> None:
+        for name, value in content.items():
+            field = find_field(source, "field", name, MISSION_FIELDS)
+            if value is not None and field.parse is not None:
+                self.settings[name] = self._parse_value(source, name, value, field)
+
+    def parse_records(self, source: str, objects: Mapping[str, object], fields: Mapping[str, Field]) -> list[Record]:
+        """Return the entities or the tasks. If none of them has an id, they are numbered from 0."""
+        carried_names = set(self.settings["carry"]) - fields.keys()
+        records_by_id: dict[str, Record] = {}
+
+        for index, (where, content) in enumerate(objects.items()):
+            record = self._parse_record(source, where, content, fields, carried_names)
+            carried_names.update(record.carried_fields)  # a field carried once is carried in later records too
+            if "id" not in record.given_fields:
+                record.values["id"] = str(index)
+
+            _validate_all_or_no_ids(record, first=next(iter(records_by_id.values()), record))
+            _validate_unique_id(record, records_by_id)
+            records_by_id[record["id"]] = record
+
+        return list(records_by_id.values())
+
+    def finish(self, source: str, entities: list[Record], tasks: list[Record]) -> MissionFile:
+        """Validate the records against each other, and return the mission."""
+        records = [*entities, *tasks]
+        _validate_same_axes(records)
+        if self.settings.get("coordinates") == "lonlat":
+            _validate_geographic(records, needs_positions="travel_times" not in self.settings)
+
+        ability_names = align_abilities(entities, tasks)
+        validate_carried(records, self.settings["carry"])
+        validate_levels(tasks, ability_names)
+        ability_names = add_anyone_ability(entities, tasks, ability_names)
+
+        return MissionFile(source, self.settings, entities, tasks, ability_names, uses_clock_times=self.has_clock_times)
+
+    def _parse_record(
+        self, source: str, where: str, content: object, fields: Mapping[str, Field], carried_names: set[str]
+    ) -> Record:
+        """Return one entity or task. Custom fields, and those in `carried_names`, are kept as text."""
+        if not isinstance(content, dict):
+            raise InputError(source, where, content, "an object")
+
+        record = Record(source, where, {name: field.default for name, field in fields.items()})
+        for key, value in content.items():
+            name = self._resolve_lonlat(record, key, content)
+            is_carried = name in carried_names or (name not in fields and is_custom_field(name, fields, content))
+            if is_carried:
+                record.carried_fields[name] = "" if value in (None, [], {}) else str(value)
+            else:
+                self._set_field(record, name, value, find_field(source, where, name, fields))
+        return record
+
+    def _resolve_lonlat(self, record: Record, key: str, content: Mapping[str, object]) -> str:
+        """Return the field name for a key. `lon` and `lat` become `x` and `y`, and imply geographic coordinates."""
+        if key not in LONLAT_ALIASES:
+            return key
+
+        name = LONLAT_ALIASES[key]
+        if name in content:
+            raise record.error(key, content[key], f"{key} or {name}, not both")
+        self.settings.setdefault("coordinates", "lonlat")
+        return name
+
+    def _set_field(self, record: Record, name: str, value: object, field: Field) -> None:
+        # Null means "not given" only for a field without a default. For the others, the parser rejects it.
+        if value is None and field.default is None:
+            return
+
+        record.values[name] = self._parse_value(record.source, f"{record.where}, {name}", value, field)
+        record.given_fields.add(name)
+
+    def _parse_value(self, source: str, where: str, value: object, field: Field) -> object:
+        assert field.parse is not None
+        if field.parse in (parse_time, parse_window) and is_clock_time(value):
+            self.has_clock_times = True
+        return field.parse(source, where, value)
+
+
+def _validate_all_or_no_ids(record: Record, first: Record) -> None:
+    """Raise InputError if only one of this record and the first record has an id."""
+    has_id = "id" in record.given_fields
+    first_has_id = "id" in first.given_fields
+    if has_id != first_has_id:
+        record_without_id = first if has_id else record
+        raise record_without_id.error("id", None, "a name, like the other records")
+
+
+def _validate_unique_id(record: Record, earlier_records: Mapping[str, Record]) -> None:
+    duplicate = earlier_records.get(record["id"])
+    if duplicate is not None:
+        raise record.error("id", record["id"], f"a unique id; {duplicate.where} has it too")
+
+
+def _validate_same_axes(records: Sequence[Record]) -> None:
+    """Raise InputError for a record with only one coordinate, unless all positions lie on a line."""
+    has_x = any("x" in record.given_fields for record in records)
+    has_y = any("y" in record.given_fields for record in records)
+    if not (has_x and has_y):
+        return
+
+    for record in records:
+        if ("x" in record.given_fields) != ("y" in record.given_fields):
+            raise record.error("x and y", record.position, "both of them")
+
+
+def _validate_geographic(records: Sequence[Record], needs_positions: bool) -> None:
+    for record in records:
+        if needs_positions and not {"x", "y"} <= record.given_fields:
+            raise record.error("lon and lat", None, "both, because (0, 0) is not a usable default")
+        if abs(record["x"]) > MAX_LONGITUDE or abs(record["y"]) > MAX_LATITUDE:
+            raise record.error("x and y", record.position, "a longitude from -180 to 180 and a latitude from -90 to 90")

@@ -1,0 +1,142 @@
+"""The travel times of a mission file: from its matrix, or from its coordinates and speed."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import numpy as np
+
+from allocenv.core import Array
+from allocenv.problems.missions.readers.mission import MAX_LATITUDE, MAX_LONGITUDE
+from allocenv.problems.missions.readers.records import MissionFile, Record
+from allocenv.utils.errors import InputError
+
+EARTH_RADIUS_KM = 6371.0088
+ROAD_FACTOR = 1.3  # road / great-circle distance: 1.2 to 1.4 in most countries (Ballou et al., Transp. Res. A, 2002)
+GEOGRAPHIC_RATIO = 5.0  # points this many times farther from (0, 0) than from each other are assumed to be geographic
+
+# A speed above MAX_KM_PER_MINUTE is probably not per minute, and a time above MAX_HOURS is probably not in hours.
+MAX_KM_PER_MINUTE = 5.0
+MAX_HOURS = 48.0
+
+MAX_LISTED_IDS = 3
+
+
+def travel_matrix(
+    file: MissionFile, settings: Mapping[str, Any], entities: Sequence[Record]
+) -> tuple[Array, list[str]]:
+    """Return `Routing.travel_times`, and notes that tell the user what was assumed.
+
+    Args:
+        file: the mission.
+        settings: the file's settings, with the command's overrides.
+        entities: the file's entities in the order of the routing problem.
+
+    Raises:
+        InputError: the matrix, the places or the speed are invalid.
+    """
+    if "travel_times" not in settings:
+        return _from_coordinates(file, settings, [*file.tasks, *entities])
+
+    unused = [name for name in ("speed", "road_factor") if name in settings]
+    notes = [f"{' and '.join(unused)}: not used, since travel_times are given"] if unused else []
+    return _from_matrix(file, np.array(settings["travel_times"]), entities), notes
+
+
+def _from_matrix(file: MissionFile, matrix: Array, entities: Sequence[Record]) -> Array:
+    places = _matrix_rows(file, len(matrix))
+    n_entities = len(file.entities)
+    place_of_entity = {entity["id"]: places[index] for index, entity in enumerate(file.entities)}
+
+    order = [*places[n_entities:], *(place_of_entity[entity["id"]] for entity in entities)]
+    return matrix[np.ix_(order, order)]
+
+
+def _matrix_rows(file: MissionFile, n_rows: int) -> list[int]:
+    """Return the matrix's row for each of `file.records`."""
+    records = file.records
+    if any(record["place"] is not None for record in records):
+        for record in records:
+            if record["place"] is None or record["place"] >= n_rows:
+                raise record.error(
+                    "place", record["place"], f"a row of travel_times, 0 to {n_rows - 1}, in every record"
+                )
+        return [record["place"] for record in records]
+
+    if n_rows != len(records):
+        expected = (
+            f"{len(records)} x {len(records)}: {len(file.entities)} entities, then {len(file.tasks)} tasks, in the "
+            "order of the file; or `place`, a row of the matrix, for each of them"
+        )
+        raise InputError(file.source, "travel_times", f"{n_rows} x {n_rows} numbers", expected)
+    return list(range(n_rows))
+
+
+def _from_coordinates(
+    file: MissionFile, settings: Mapping[str, Any], records: Sequence[Record]
+) -> tuple[Array, list[str]]:
+    for record in records:
+        if record["place"] is not None:
+            raise record.error("place", record["place"], "this field only together with travel_times")
+    speed = settings.get("speed", 1.0)
+    if not speed > 0:
+        raise InputError(file.source, "speed", speed, "a number above 0")
+
+    notes = []
+    xy = np.array([record.position for record in records])
+    is_geographic = settings.get("coordinates") == "lonlat"
+    if "coordinates" not in settings and _looks_geographic(xy):
+        is_geographic = True
+        notes.append(
+            "x and y look like longitudes and latitudes and are treated as such, with distances in km; "
+            'if they are not, add "coordinates": "plane" to the file'
+        )
+
+    if is_geographic:
+        notes += _speed_notes(file, settings)
+        distances = _great_circle_distances(xy) * settings.get("road_factor", ROAD_FACTOR)
+    else:
+        distances = np.linalg.norm(xy[:, None] - xy[None], axis=2) * settings.get("road_factor", 1.0)
+    return distances / speed, notes + _position_notes(records)
+
+
+def _speed_notes(file: MissionFile, settings: Mapping[str, Any]) -> list[str]:
+    """Return a note if a geographic mission has no speed, or its speed looks hourly while times look like minutes."""
+    if "speed" not in settings:
+        return ["speed: none given; assuming 1 km per unit of time"]
+
+    longest_time = max(settings.get("horizon", 0.0), *(task["work"] for task in file.tasks))
+    if settings["speed"] > MAX_KM_PER_MINUTE and longest_time > MAX_HOURS:
+        return [f"speed: {settings['speed']:g} km per unit of time; if times are in minutes, 50 km/h is 0.83"]
+    return []
+
+
+def _position_notes(records: Sequence[Record]) -> list[str]:
+    """Return a note if some, but not all, records have no position."""
+    ids = [record["id"] for record in records if "x" not in record.given_fields]
+    if len(ids) in (0, len(records)):
+        return []
+
+    listed = ", ".join(ids[:MAX_LISTED_IDS])
+    if len(ids) > MAX_LISTED_IDS:
+        listed += f" and {len(ids) - MAX_LISTED_IDS} more"
+    return [f"no x and y given for {listed}: assumed to be at (0, 0)"]
+
+
+def _looks_geographic(xy: Array) -> bool:
+    """Return whether the points are valid degrees, mostly fractional, close together and far from (0, 0)."""
+    in_range = (np.abs(xy) <= (MAX_LONGITUDE, MAX_LATITUDE)).all()
+    mostly_fractional = (xy != np.rint(xy)).any(axis=1).mean() > 0.5
+
+    extent = np.ptp(xy, axis=0).max()
+    centre = (xy.max(axis=0) + xy.min(axis=0)) / 2
+    return bool(in_range and mostly_fractional and extent > 0 and np.hypot(*centre) > GEOGRAPHIC_RATIO * extent)
+
+
+def _great_circle_distances(lonlat: Array) -> Array:
+    """Return the distances [n, n] in km between points [n, 2] in degrees, by the haversine formula."""
+    lon, lat = np.radians(lonlat).T
+    lat_term = np.sin((lat[:, None] - lat) / 2) ** 2
+    lon_term = np.cos(lat)[:, None] * np.cos(lat) * np.sin((lon[:, None] - lon) / 2) ** 2
+
+    distances: Array = 2 * EARTH_RADIUS_KM * np.arcsin(np.sqrt(np.clip(lat_term + lon_term, 0, 1)))
+    return distances

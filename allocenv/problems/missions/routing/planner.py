@@ -1,0 +1,50 @@
+"""Runs several searches for a routing problem in parallel."""
+
+import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
+
+from allocenv.core.clock import is_counted
+from allocenv.core.solver import never
+from allocenv.problems.missions.routing.annealing import anneal
+from allocenv.problems.missions.routing.model import Routing, Schedule
+
+
+def plan_routing(
+    problem: Routing,
+    seconds: float = 1.0,
+    seed: int = 0,
+    workers: int | None = None,
+    stop: Callable[[], bool] = never,
+    start: Schedule | None = None,
+) -> Schedule:
+    """Return the best schedule found within the time limit.
+
+    Args:
+        problem: the routing problem. Tasks that cannot be served in time are left out.
+        seconds: the wall-clock time limit. The search ends earlier if it stops improving.
+        seed: the base random seed. Because of the time limit, results still depend on the machine's speed.
+        workers: the number of parallel searches, each with its own seed; by default one per processor.
+        stop: a callback; the searches end once it returns True.
+        start: a valid schedule to start from. The result is at least as good.
+
+    Raises:
+        ValueError: the time limit is not positive.
+    """
+    if not seconds > 0:
+        raise ValueError(f"Expected a positive time limit, got {seconds} s.")
+
+    if is_counted():
+        workers = 1  # several threads would advance the counted clock in an unpredictable order
+    n_workers = workers or os.cpu_count() or 1
+
+    with ThreadPoolExecutor(n_workers) as pool:
+        # The context carries the choice of clock into the threads.
+        futures = [
+            pool.submit(copy_context().run, anneal, problem, seconds, seed * n_workers + worker, stop=stop, start=start)
+            for worker in range(n_workers)
+        ]
+        results = [future.result() for future in futures]
+
+    return min(results, key=lambda result: result.objectives).schedule

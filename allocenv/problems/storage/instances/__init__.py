@@ -1,0 +1,1 @@
+"""Where traces come from: generators, known traces, and the fixed sets for evaluation."""

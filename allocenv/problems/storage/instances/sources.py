@@ -1,0 +1,142 @@
+"""Looking up a trace by name: a file, a real trace from the data folder, or a synthetic trace."""
+
+import logging
+from dataclasses import dataclass
+from functools import cache, partial
+from pathlib import Path
+
+import numpy as np
+
+from allocenv.datasets.registry import DATASETS
+from allocenv.problems.storage.instances.generator import generate
+from allocenv.problems.storage.instances.phased import generate_phased
+from allocenv.problems.storage.instances.workloads import PRESETS
+from allocenv.problems.storage.readers.registry import ReadResult, read_requests, read_trace
+from allocenv.problems.storage.simulator.trace import Trace
+from allocenv.utils.console import report_console
+from allocenv.utils.errors import one_line
+from allocenv.utils.paths import data_file
+
+# The description of each real trace, by name
+REAL_TRACES = {name: dataset.description for name, dataset in DATASETS.items() if dataset.problem == "storage"}
+
+# As a `source` of the environment, this name stands for a group of synthetic traces.
+PHASED = "phased"
+N_PHASED_TRACES = 48
+
+NAMED = "named"  # the format of a built-in trace
+
+_log = logging.getLogger(__name__)
+
+
+def known_traces() -> dict[str, str]:
+    """Return the description of each built-in trace by name, real traces first."""
+    descriptions = dict(REAL_TRACES)
+    for name, workload in PRESETS.items():
+        descriptions[name] = (
+            f"synthetic, like {name}: {workload.write_fraction:.0%} writes, {workload.mean_kib:g} KiB, "
+            f"{workload.unique_pages} pages"
+        )
+    descriptions[PHASED] = f"synthetic, with bursts, scans and idle time; as a `source`, {N_PHASED_TRACES} such traces"
+    return descriptions
+
+
+def find_trace(name: str, seed: int = 0) -> Trace:
+    """Load a trace from `known_traces`, or from a file. `seed` affects only synthetic traces.
+
+    Raises:
+        ValueError: the name is neither known nor a file, or the real trace has not been downloaded.
+        InputError: the file is invalid.
+    """
+    if name in known_traces():
+        return _load_known_trace(name, seed)
+    if Path(name).exists():
+        return read_trace(name)
+    raise ValueError(f"Expected a trace file or one of {', '.join(known_traces())}; got {one_line(name)!r}.")
+
+
+@cache
+def _load_known_trace(name: str, seed: int) -> Trace:
+    if name in REAL_TRACES:
+        return read_trace(data_file(DATASETS[name].files[0]))
+    if name == PHASED:
+        return generate_phased(f"{PHASED}_{seed}", np.random.default_rng(seed))
+    return generate(name, np.random.default_rng(seed))
+
+
+@dataclass(frozen=True)
+class TraceOptions:
+    """The command-line options that select a trace and say how to read it. See `read_requests`."""
+
+    name: str  # a file, or a name in `known_traces`
+    format: str | None = None
+    limit: int | None = None
+    skip_bad: bool = False
+    sort: bool = False
+    columns: str | None = None
+
+    def read(self) -> ReadResult:
+        """Read the trace. For a file, print its format and what was skipped.
+
+        Raises:
+            ValueError: the name is neither a file nor a known trace.
+            InputError: the file is invalid.
+        """
+        result = self._read_silently()
+        if result.format != NAMED:
+            _print_report(result)
+        return result
+
+    def read_group(self) -> tuple[Trace, ...]:
+        """Read the traces that the name stands for, and log what was skipped. Raises as `read` does."""
+        if self.name == PHASED:
+            return tuple(self._read_known_trace(seed).trace for seed in range(N_PHASED_TRACES))
+
+        result = self._read_silently()
+        if result.n_skipped:
+            _log.warning("%s", _describe_skipped(result))
+        return (result.trace,)
+
+    def _read_silently(self) -> ReadResult:
+        if not Path(self.name).exists():
+            return self._read_known_trace()
+
+        return read_requests(
+            self.name,
+            self.format,
+            max_requests=self.limit,
+            skip_bad=self.skip_bad,
+            sort=self.sort,
+            columns=self.columns,
+        )
+
+    def _read_known_trace(self, seed: int = 0) -> ReadResult:
+        trace = find_trace(self.name, seed)
+        for option, value in (("--format", self.format), ("--columns", self.columns)):
+            if value is not None:
+                raise ValueError(f"{option}: not available for the built-in trace {self.name}, got {value!r}.")
+
+        if self.limit is not None:
+            trace = trace.head(self.limit)
+        return ReadResult(trace, format=NAMED)
+
+
+def _print_report(result: ReadResult) -> None:
+    print_line = partial(report_console().print, soft_wrap=True, markup=False, highlight=False)
+
+    print_line(f"Read {len(result.trace):,} requests as {result.format}.")
+    if result.note:
+        print_line(result.note)
+    if result.n_skipped:
+        print_line(_describe_skipped(result))
+
+    if result.n_non_requests:
+        description = "lines or records that are neither reads nor writes"
+        if result.format in ("blkparse", "blktrace"):
+            description = "other lines or records: later steps of the same requests, flushes, discards"
+        print_line(f"Skipped {result.n_non_requests:,} {description}.")
+
+
+def _describe_skipped(result: ReadResult) -> str:
+    noun = "line or record" if result.n_skipped == 1 else "lines or records"
+    return f"Skipped {result.n_skipped} invalid {noun}; first error: {result.first_error}"

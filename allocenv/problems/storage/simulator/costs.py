@@ -1,0 +1,40 @@
+"""Expected times of I/Os and page moves, in microseconds, that policies use to weigh their decisions.
+
+They assume idle devices and a mean seek, unlike the times that the simulation charges. `op` is READ or WRITE.
+"""
+
+from allocenv.jit import inlined
+from allocenv.problems.storage.simulator.devices import MEAN_SQRT_DISTANCE, READ, WRITE
+from allocenv.problems.storage.simulator.system import Rules
+
+
+@inlined
+def access_us(rules: Rules, device: int, op: int, n_pages: float, is_sequential: bool) -> float:
+    """Return the time of one I/O. A sequential one needs no seek."""
+    timing = rules.timing
+    time_us: float = timing.first_page_us[op, device] + (n_pages - 1) * timing.next_page_us[op, device]
+
+    if timing.full_seek_us[device] > 0.0 and not is_sequential:
+        track_us = timing.track_us[device]
+        time_us += track_us + (timing.full_seek_us[device] - track_us) * MEAN_SQRT_DISTANCE
+        time_us += timing.rotation_us[device]
+    return time_us
+
+
+@inlined
+def saving_us(rules: Rules, device: int, op: int, n_pages: int, is_sequential: bool) -> float:
+    """Return the time that a request saves on the device, compared with the slowest one."""
+    slowest = rules.capacity.size - 1
+    return access_us(rules, slowest, op, n_pages, is_sequential) - access_us(rules, device, op, n_pages, is_sequential)
+
+
+@inlined
+def eviction_us(rules: Rules, device: int, n_pages: float) -> float:
+    """Return the time to move a run of adjacent pages to the next slower device."""
+    return access_us(rules, device, READ, n_pages, False) + access_us(rules, device + 1, WRITE, n_pages, False)
+
+
+@inlined
+def wear_us(rules: Rules, device: int, n_pages: int) -> float:
+    """Return the price of writing pages to the device. Only the fastest device has one."""
+    return rules.wear_us * n_pages if device == 0 else 0.0

@@ -1,0 +1,92 @@
+"""The metrics of the measured requests. They are the same for agents and for policies that run in the simulator."""
+
+import math
+
+import numpy as np
+
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.jit import inlined
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Trace
+
+N_SEGMENTS = 64  # the latency curve has a mean for each of this many segments of the measured requests
+LATENCY_CURVE = "latency_us"
+
+# Latencies are counted in a histogram with logarithmic levels, so percentiles are accurate to about 1 %.
+LEVELS_PER_OCTAVE = 32
+N_LEVELS = 32 * LEVELS_PER_OCTAVE
+
+
+@inlined
+def latency_level(latency_us: float) -> int:
+    """Return the level of the histogram that counts this latency."""
+    return min(int(LEVELS_PER_OCTAVE * math.log2(1.0 + latency_us)), N_LEVELS - 1)
+
+
+def count_latencies(latencies_us: Array) -> LongArray:
+    """Return the histogram of the latencies, [N_LEVELS]."""
+    levels = (LEVELS_PER_OCTAVE * np.log2(1.0 + latencies_us)).astype(np.int64)
+    return np.bincount(np.minimum(levels, N_LEVELS - 1), minlength=N_LEVELS)
+
+
+def segments_of(n_requests: int) -> LongArray:
+    """Return the segment of each of the measured requests."""
+    return np.arange(n_requests) * N_SEGMENTS // n_requests
+
+
+def latency_curve(segment_latency_us: Array, n_requests: int) -> dict[str, list[float]]:
+    """Return the mean latency of each segment that has requests, given each segment's total, [N_SEGMENTS]."""
+    counts = np.bincount(segments_of(n_requests), minlength=N_SEGMENTS)
+    means = segment_latency_us[counts > 0] / counts[counts > 0]
+    return {LATENCY_CURVE: np.round(means, 1).tolist()}
+
+
+def measured_metrics(
+    trace: Trace, rules: Rules, state: State, row: int, n_written: int, latency_counts: IntArray | LongArray
+) -> dict[str, float]:
+    """Return the metrics of the requests that a row has served since its totals were reset.
+
+    Args:
+        trace: the trace that the row serves.
+        rules: the system's rules for it.
+        state: the simulation state.
+        row: the row.
+        n_written: the number of pages written to the fastest device since then.
+        latency_counts: the histogram of these requests' latencies, [N_LEVELS].
+    """
+    n_served = state.n_served.item(row)
+    latency_us = state.latency.item(row)
+    cost_us = latency_us + rules.wear_us * n_written
+
+    return {
+        "objective": cost_us / (state.fast_only_latency.item(row) or 1.0),
+        "cost_us": cost_us / (n_served or 1),
+        "mean_latency_us": latency_us / (n_served or 1),
+        "p99_us": _percentile_us(latency_counts, 0.99),
+        "written_kib": n_written * trace.page_bytes / 1024 / (n_served or 1),
+        "on_fastest": state.fast_pages.item(row) / (state.pages_served.item(row) or 1),
+        "promoted": float(state.n_promoted.item(row)),
+        "demoted": float(state.n_demoted.item(row)),
+        "load": _load(trace, rules, state, row),
+    }
+
+
+def _percentile_us(latency_counts: IntArray | LongArray, fraction: float) -> float:
+    cumulative_counts = np.cumsum(latency_counts)
+    level = int(np.searchsorted(cumulative_counts, fraction * cumulative_counts[-1]))
+    return float(2.0 ** ((level + 0.5) / LEVELS_PER_OCTAVE) - 1.0)
+
+
+def _load(trace: Trace, rules: Rules, state: State, row: int) -> float:
+    """Return the busiest device's service time over the time in which the requests came. Above 1 it cannot keep up."""
+    n_served = state.n_served.item(row)
+    if n_served < 2:
+        return 0.0
+
+    elapsed_us = state.latency.item(row)
+    if rules.open_loop:
+        last_request = state.next_request.item(row) - 1
+        arrivals = trace.requests.time
+        elapsed_us = (arrivals.item(last_request) - arrivals.item(last_request - n_served + 1)) * rules.us_per_tick
+    return float(state.busy_us[row].max() / max(elapsed_us, 1.0))

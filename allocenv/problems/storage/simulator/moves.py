@@ -1,0 +1,245 @@
+"""Page moves between devices: moving a request's pages to its target, and evicting others to make room.
+
+Neighbouring pages share one I/O. The I/Os begin no earlier than the time `start`, and the kernels that queue them
+return their total service time in microseconds.
+"""
+
+from allocenv.core import Array, IntArray, LongArray
+from allocenv.core.resource_state import move_run, run_front
+from allocenv.jit import inlined, kernel, merged
+from allocenv.problems.storage.simulator.device_io import copy_run, queue_move_io
+from allocenv.problems.storage.simulator.devices import READ, WRITE
+from allocenv.problems.storage.simulator.state import State
+from allocenv.problems.storage.simulator.system import Rules
+from allocenv.problems.storage.simulator.trace import Requests
+
+# The two devices of a cache
+CACHE = 0
+BACKING = 1
+
+
+@inlined
+def first_large_enough(capacity: LongArray, device: int, n_pages: int) -> int:
+    """Return the first device, from `device` down, that can hold `n_pages` pages. The slowest holds any number."""
+    while device < capacity.size - 1 and n_pages > capacity[device]:
+        device += 1
+    return device
+
+
+@inlined
+def relocate(state: State, row: int, front: int, back: int, n_pages: int, dest: int, request: int) -> None:
+    """Record that pages moved to `dest` during `request`. This takes no time.
+
+    The pages are consecutive in their device's list, from `front` to `back`.
+    """
+    last_move = state.last_move
+    next_held = state.alloc.next_held
+
+    is_promotion = dest < state.alloc.bin_of[row, front]
+    state.n_promoted[row] += n_pages * is_promotion
+    state.n_demoted[row] += n_pages * (not is_promotion)
+    move_run(state.alloc, row, front, back, n_pages, dest)
+
+    page = front
+    for _ in range(n_pages):
+        last_move[row, page] = request
+        page = next_held[row, page]
+
+
+# Moving a request's pages to their target
+
+
+@inlined
+def move_to_target(
+    requests: Requests,
+    rules: Rules,
+    state: State,
+    row: int,
+    first_page: int,
+    n_pages: int,
+    target: int,
+    request: int,
+    start: float,
+    already_written: bool,
+) -> float:
+    """Move a request's pages to the target, skipping any that are already there. The target must have room for them.
+
+    They are written to the target, unless the request itself has `already_written` them there.
+    """
+    bin_of = state.alloc.bin_of
+    end_page = first_page + n_pages
+    move_us = 0.0
+
+    page = first_page
+    while page < end_page:
+        run_end = _next_page_on(bin_of, row, page, end_page, target)
+        if run_end > page:
+            _relocate_range(state, row, page, run_end, target, request)
+            if not already_written:
+                state.pages_written[row, target] += run_end - page
+                move_us += queue_move_io(requests, rules, state, row, target, WRITE, page, run_end - page, start)
+        page = max(run_end, page + 1)
+    return move_us
+
+
+@inlined
+def _next_page_on(bin_of: IntArray, row: int, page: int, end_page: int, device: int) -> int:
+    """Return the first page from `page` on that is on the device, or `end_page` if there is none before it."""
+    while page < end_page and bin_of[row, page] != device:
+        page += 1
+    return page
+
+
+@inlined
+def _relocate_range(state: State, row: int, page: int, end_page: int, dest: int, request: int) -> None:
+    """Relocate the pages from `page` to `end_page - 1`, none of which is on `dest`."""
+    while page < end_page:
+        front = run_front(state.alloc, row, page, end_page)
+        relocate(state, row, front, page, front - page + 1, dest, request)
+        page = front + 1
+
+
+@inlined
+def move_by_page(
+    requests: Requests,
+    rules: Rules,
+    state: State,
+    row: int,
+    targets: Array,
+    first_page: int,
+    n_pages: int,
+    op: int,
+    device: int,
+    request: int,
+    start: float,
+) -> float:
+    """Move the request's pages whose entry in `targets` is `device` to that device, which must have room for them.
+
+    After a read they are written to the device. A write has already put them there.
+    """
+    move_us = 0.0
+    run_length = 0
+    for i in range(n_pages + 1):  # the extra iteration ends the last run
+        page = first_page + i
+        if i < n_pages and targets[i] == device and state.alloc.bin_of[row, page] != device:
+            relocate(state, row, page, page, 1, device, request)
+            run_length += 1
+        elif run_length > 0:
+            if op == READ:
+                run_begin = page - run_length
+                state.pages_written[row, device] += run_length
+                move_us += queue_move_io(requests, rules, state, row, device, WRITE, run_begin, run_length, start)
+            run_length = 0
+    return move_us
+
+
+# Eviction from tiers
+
+
+@kernel
+def make_room(
+    requests: Requests, rules: Rules, state: State, row: int, device: int, n_pages: int, start: float
+) -> float:
+    """Evict the least recently used pages to slower devices until `n_pages` more fit on the device.
+
+    The slowest full device is handled first, so that the pages from faster devices find room. If a device is too small
+    for all pages that come down, all of its own pages leave, and the excess bypasses it.
+    """
+    capacity = rules.capacity
+    used = state.alloc.used
+    last_eviction_us = state.last_eviction_us
+
+    eviction_us = 0.0
+    for source in range(capacity.size - 2, device - 1, -1):
+        # The free room of the devices down to `source` absorbs some of the pages.
+        n_to_evict = n_pages
+        for faster in range(device, source + 1):
+            n_to_evict = max(n_to_evict - (capacity[faster] - used[row, 0, faster]), 0)
+        n_to_evict = min(n_to_evict, used[row, 0, source])
+
+        source_us = 0.0
+        while n_to_evict > 0:
+            dest = source
+            room = 0
+            while room < 1:
+                dest += 1
+                room = capacity[dest] - used[row, 0, dest]
+
+            n_evicted = min(n_to_evict, room)
+            source_us += _evict_lru(requests, rules, state, row, source, dest, n_evicted, start)
+            n_to_evict -= n_evicted
+        eviction_us += source_us
+
+    last_eviction_us[row] = eviction_us
+    return eviction_us
+
+
+@inlined
+def _evict_lru(
+    requests: Requests, rules: Rules, state: State, row: int, source: int, dest: int, n_pages: int, start: float
+) -> float:
+    """Move the `n_pages` least recently used pages of the device `source` to `dest`."""
+    address = requests.address
+    prev_held = state.alloc.prev_held
+    back = state.alloc.last_held[row, source]
+
+    state.pages_written[row, dest] += n_pages
+    state.last_evictions[row] += n_pages
+
+    # Walk from the back of the list towards its front, and copy each run of neighbouring addresses.
+    move_us = 0.0
+    front = back
+    run_begin = back
+    run_length = 1
+    for _ in range(n_pages - 1):
+        front = prev_held[row, front]
+        if address[front] == address[run_begin] + run_length:
+            run_length += 1
+        else:
+            move_us += copy_run(requests, rules, state, row, source, dest, run_begin, run_length, start)
+            run_begin = front
+            run_length = 1
+    move_us += copy_run(requests, rules, state, row, source, dest, run_begin, run_length, start)
+
+    relocate(state, row, front, back, n_pages, dest, state.next_request[row])
+    return move_us
+
+
+# Eviction from a cache
+
+
+@merged
+def make_room_in_cache(requests: Requests, rules: Rules, state: State, row: int, n_pages: int, start: float) -> float:
+    """Drop the least recently used pages from the cache until `n_pages` more fit. Dirty pages are written back."""
+    n_free = rules.capacity[CACHE] - state.alloc.used[row, 0, CACHE]
+
+    write_back_us = 0.0
+    run_begin = 0
+    run_length = 0
+    for _ in range(n_pages - n_free):
+        page = state.alloc.last_held[row, CACHE]
+        if state.dirty[row, page]:
+            if run_length > 0 and requests.address[page] != requests.address[run_begin] + run_length:
+                write_back_us += copy_run(requests, rules, state, row, CACHE, BACKING, run_begin, run_length, start)
+                run_length = 0
+            if run_length == 0:
+                run_begin = page
+            run_length += 1
+            state.pages_written[row, BACKING] += 1
+            state.n_demoted[row] += 1
+
+        drop_from_cache(state, row, page, state.next_request[row])
+        state.last_evictions[row] += 1
+
+    if run_length > 0:
+        write_back_us += copy_run(requests, rules, state, row, CACHE, BACKING, run_begin, run_length, start)
+    state.last_eviction_us[row] = write_back_us
+    return write_back_us
+
+
+@merged
+def drop_from_cache(state: State, row: int, page: int, request: int) -> None:
+    """Discard the cached copy of a page during `request`. This takes no time."""
+    move_run(state.alloc, row, page, page, 1, BACKING)
+    state.last_move[row, page] = request
+    state.dirty[row, page] = False

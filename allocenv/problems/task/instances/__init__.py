@@ -1,0 +1,1 @@
+"""Where missions come from: generators, files, and the fixed sets for evaluation."""

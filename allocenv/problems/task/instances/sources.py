@@ -1,0 +1,163 @@
+"""Sources of missions for episodes: a generator, the published instance, or a file."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Protocol
+
+import numpy as np
+
+from allocenv.core.size_ranges import Range, Size, as_range, sample_size
+from allocenv.problems.task.instances.files import read_mission
+from allocenv.problems.task.instances.generators import GENERATORS
+from allocenv.problems.task.mission import MAX_SLOTS, Mission
+from allocenv.problems.task.paper.published import published_mission
+from allocenv.problems.task.state import Shape
+
+SIZE_LIMITS = {"entities": (1, 10_000), "slots": (0, MAX_SLOTS), "tasks": (1, 100_000), "abilities": (1, 64)}
+MAX_ARRIVAL_RATE = 1e6
+
+
+class Source(Protocol):
+    """A source of missions for episodes."""
+
+    @property
+    def shape(self) -> Shape:
+        """The maximum sizes over all its missions."""
+
+    def sample_instance(self, rng: np.random.Generator) -> Mission:
+        """Return a random mission."""
+
+
+@dataclass(frozen=True, eq=False)
+class FixedSource:
+    """Fixed missions, sampled uniformly."""
+
+    missions: tuple[Mission, ...]
+
+    def __post_init__(self) -> None:
+        if not self.missions:
+            raise ValueError("Expected at least one mission, got none.")
+
+    @property
+    def shape(self) -> Shape:
+        return Shape(
+            entities=max(mission.n_entities for mission in self.missions),
+            slots=max(mission.slots for mission in self.missions),
+            tasks=max(mission.n_tasks for mission in self.missions),
+            abilities=max(mission.n_abilities for mission in self.missions),
+        )
+
+    def sample_instance(self, rng: np.random.Generator) -> Mission:
+        return self.missions[int(rng.integers(len(self.missions)))]
+
+
+@dataclass(frozen=True)
+class Ranges:
+    """The ranges from which each generated mission's sizes are sampled."""
+
+    entities: Range
+    slots: Range  # 0: as many as there are tasks
+    tasks: Range
+    abilities: Range
+
+    def __post_init__(self) -> None:
+        for name, (minimum, maximum) in SIZE_LIMITS.items():
+            low, high = getattr(self, name)
+            if not minimum <= low <= high <= maximum:
+                raise ValueError(f"Expected {name} with {minimum} <= low <= high <= {maximum}, got {low} to {high}.")
+
+    @property
+    def shape(self) -> Shape:
+        """The largest sizes."""
+        return Shape(self.entities[1], self.slots[1] or self.tasks[1], self.tasks[1], self.abilities[1])
+
+    def sample(self, rng: np.random.Generator) -> Shape:
+        """Return the sizes of one mission."""
+        n_entities = sample_size(rng, *self.entities)
+        n_slots = sample_size(rng, *self.slots)
+        n_tasks = sample_size(rng, *self.tasks)
+        n_abilities = sample_size(rng, *self.abilities)
+        return Shape(n_entities, n_slots or n_tasks, n_tasks, n_abilities)
+
+
+@dataclass(frozen=True)
+class GeneratedSource:
+    """Random missions.
+
+    Args:
+        kind: the preset whose generator is used.
+        sizes: the ranges of the mission sizes.
+        arrivals: the mean number of task arrivals per unit of time (Poisson); 0: all tasks are present at the start.
+    """
+
+    kind: str
+    sizes: Ranges
+    arrivals: float = 0.0
+
+    def __post_init__(self) -> None:
+        if self.kind not in GENERATORS:
+            raise ValueError(f"Expected a kind among {', '.join(GENERATORS)}, got {self.kind!r}.")
+        if not 0 <= self.arrivals < MAX_ARRIVAL_RATE:
+            raise ValueError(f"Expected arrivals from 0 to 1e6 per unit of time, got {self.arrivals}.")
+
+    @property
+    def shape(self) -> Shape:
+        return self.sizes.shape
+
+    def sample_instance(self, rng: np.random.Generator) -> Mission:
+        shape = self.sizes.sample(rng)
+        if self.arrivals:
+            arrival_times = np.cumsum(rng.exponential(1.0 / self.arrivals, shape.tasks))
+        else:
+            arrival_times = np.zeros(shape.tasks)
+        return GENERATORS[self.kind](rng, shape, arrival_times)
+
+
+PRESET_RANGES: dict[str, Ranges] = {
+    "rbf": Ranges(entities=(60, 60), slots=(5, 5), tasks=(30, 30), abilities=(3, 3)),
+    "material": Ranges(entities=(100, 100), slots=(5, 5), tasks=(30, 30), abilities=(3, 3)),
+    "electric": Ranges(entities=(20, 20), slots=(5, 5), tasks=(30, 30), abilities=(1, 1)),
+    "almighty": Ranges(entities=(25, 25), slots=(9, 9), tasks=(9, 9), abilities=(8, 8)),
+}
+
+
+def preset_ranges(preset: str, sizes: Mapping[str, Size | None]) -> Ranges:
+    """Return the ranges of a preset, overridden by the `sizes` that are not None. The keys are fields of `Ranges`.
+
+    Raises:
+        ValueError: a size is malformed or out of range, or the preset does not allow changing it.
+    """
+    overrides = {name: as_range(name, size) for name, size in sizes.items() if size is not None}
+    ranges = replace(PRESET_RANGES[preset], **overrides)
+    if preset != "almighty":
+        return ranges
+
+    if overrides.keys() - {"abilities"}:
+        names = ", ".join(overrides)
+        raise ValueError(f"Expected only n_abilities for almighty, since it determines the other sizes; got {names}.")
+
+    low, high = ranges.abilities
+    tasks = (low + 1, high + 1)
+    return Ranges(entities=(3 * low + 1, 3 * high + 1), slots=tasks, tasks=tasks, abilities=(low, high))
+
+
+def make_source(name: str, preset: str, mode: str, ranges: Ranges, arrivals: float) -> Source:
+    """Return a mission source.
+
+    Args:
+        name: `generated`, `published`, or the path of a mission file.
+        preset: the preset that selects the generator or the published instance.
+        mode: `fixed`, or `paper`, which always uses the published instance.
+        ranges: the size ranges of generated missions.
+        arrivals: the mean number of task arrivals per unit of time in generated missions.
+
+    Raises:
+        InputError: a file is missing or invalid.
+    """
+    if mode == "paper":
+        return FixedSource((published_mission(preset, keep_quirks=True),))
+    if name == "generated":
+        return GeneratedSource(preset, ranges, arrivals)
+    if name == "published":
+        return FixedSource((published_mission(preset),))
+    return FixedSource((read_mission(name),))

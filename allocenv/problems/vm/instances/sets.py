@@ -1,0 +1,127 @@
+"""The fixed evaluation sets of clusters. Training uses seeds from 1,000 up, and never these sets."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core.instance_sets import bare_name
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.instances.calibrated import calibrated_cluster, churned_cluster
+from allocenv.problems.vm.instances.families import ODD, PODS, family_cluster
+from allocenv.problems.vm.instances.overfull import OverfullSource
+from allocenv.problems.vm.instances.sources import openb_snapshot, real_snapshot
+
+VERSION = 1  # raise this whenever the instances of a set change
+
+# The first part of each synthetic cluster's seed. The second is its index.
+TEST_SEED = 500_000
+VALIDATION_SEED = 700_000
+
+N_PMS = 100
+LARGE_N_PMS = 500
+PENDING_N_PMS = (4, 8, 16, 32)
+OPENB_N_PMS = 200
+
+
+class InstanceSet(NamedTuple):
+    """A named set of clusters."""
+
+    description: str  # for `allocenv list vm`
+    make_cluster: Callable[[int], Cluster]  # from an index
+    indices: Sequence[int]
+    params: Mapping[str, object] = {}  # the problem parameters that evaluations use by default
+
+
+def _seeded(generate: Callable[[np.random.Generator], Cluster], seed: int) -> Callable[[int], Cluster]:
+    return lambda index: generate(np.random.default_rng([seed, index]))
+
+
+def _churned_medium(index: int) -> Cluster:
+    return churned_cluster(real_snapshot("medium"), np.random.default_rng(index))
+
+
+def _pending_cluster(index: int) -> Cluster:
+    source = OverfullSource(PENDING_N_PMS[index % len(PENDING_N_PMS)])
+    return source.sample_instance(np.random.default_rng([TEST_SEED, index]))
+
+
+def _openb_sample(rng: np.random.Generator) -> Cluster:
+    """Return random GPU machines of the OpenB cluster, with their pods."""
+    snapshot = openb_snapshot()
+    gpu_machines = np.flatnonzero(snapshot.capacity[snapshot.row_of("gpu")] > 0)
+    return snapshot.subcluster(np.sort(rng.choice(gpu_machines, OPENB_N_PMS, replace=False)))
+
+
+_odd_cluster = partial(family_cluster, ODD, N_PMS)
+_pods_cluster = partial(family_cluster, PODS, N_PMS)
+
+INSTANCE_SETS = {
+    "default": InstanceSet(
+        "20 synthetic clusters of 100 machines, calibrated to T1; needs no data",
+        _seeded(partial(calibrated_cluster, N_PMS), TEST_SEED),
+        range(20),
+    ),
+    "t1": InstanceSet("T1: ByteDance's Medium snapshot after churn, seeds 0 to 19", _churned_medium, range(20)),
+    "odd": InstanceSet(
+        "20 synthetic clusters of 100 machines, with VMs of 1, 3, 5, 6, 7, 10 and 12 cores",
+        _seeded(_odd_cluster, TEST_SEED),
+        range(20),
+    ),
+    "pods": InstanceSet(
+        "20 synthetic clusters of 100 nodes, with about 1,700 small pods and anti-affinity",
+        _seeded(_pods_cluster, TEST_SEED),
+        range(20),
+        params={"objective": "cpu:4"},
+    ),
+    "pods_large": InstanceSet(
+        "5 clusters like `pods`, with 500 nodes and 250 moves",
+        _seeded(partial(family_cluster, PODS, LARGE_N_PMS), TEST_SEED + 1),
+        range(5),
+        params={"objective": "cpu:4", "max_moves": 250},
+    ),
+    "openb": InstanceSet(
+        "10 samples of 200 nodes of Alibaba's OpenB cluster, with real pods that share GPUs",
+        _seeded(_openb_sample, TEST_SEED),
+        range(10),
+        params={"objective": "gpu:1"},
+    ),
+    "pending": InstanceSet(
+        "20 synthetic clusters of 4 to 32 machines with pending pods",
+        _pending_cluster,
+        range(20),
+        params={"objective": "pending"},
+    ),
+    "medium": InstanceSet(
+        "ByteDance's Medium snapshot, unchanged: 279 machines, 2,089 VMs", lambda _: real_snapshot("medium"), [0]
+    ),
+    "large": InstanceSet(
+        "ByteDance's Large snapshot: 1,176 machines, 4,546 VMs", lambda _: real_snapshot("large"), [0]
+    ),
+    "validation": InstanceSet(
+        "like T1, with seeds 2000 to 2009; for model selection and tuning", _churned_medium, range(2000, 2010)
+    ),
+    "odd_validation": InstanceSet("like `odd`, for tuning", _seeded(_odd_cluster, VALIDATION_SEED), range(20)),
+    "pods_validation": InstanceSet(
+        "like `pods`, for tuning", _seeded(_pods_cluster, VALIDATION_SEED), range(20), params={"objective": "cpu:4"}
+    ),
+}
+
+
+def instance_set(name: str, places_vms: bool = False) -> Iterator[tuple[str, Cluster]]:
+    """Yield the label and the cluster of each member of a set. With `places_vms`, `default` means `pending`.
+
+    Raises:
+        ValueError: the name or version is unknown, or the real data is missing.
+    """
+    name = bare_name(name, VERSION)
+    if name == "default" and places_vms:
+        name = "pending"
+    if name not in INSTANCE_SETS:
+        raise ValueError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
+
+    _, make_cluster, indices, _ = INSTANCE_SETS[name]
+    for index in indices:
+        label = f"{name}-{index}" if len(indices) > 1 else name
+        yield label, make_cluster(index)

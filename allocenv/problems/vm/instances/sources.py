@@ -1,0 +1,192 @@
+"""Sources of initial clusters for episodes: generators, real snapshots and files."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import cache, cached_property, partial
+from pathlib import Path
+from typing import Protocol
+
+import numpy as np
+
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.instances.calibrated import CALIBRATIONS, calibrated_cluster, churned_cluster
+from allocenv.problems.vm.instances.families import VariedSource
+from allocenv.problems.vm.instances.overfull import OverfullSource
+from allocenv.problems.vm.model import Dimensions, dimensions_of
+from allocenv.problems.vm.readers.detection import detect_format
+from allocenv.problems.vm.readers.registry import read_cluster
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import visible_entries
+from allocenv.utils.paths import data_file
+
+REAL_SNAPSHOTS = ("medium", "large")
+
+# A generated cluster may have up to MAX_VMS_FACTOR * (the example's VM count) + EXTRA_VMS VMs.
+MAX_VMS_FACTOR = 1.25
+EXTRA_VMS = 16
+MAX_DRAWS = 100
+
+
+class Source(Protocol):
+    """A distribution of clusters that all have the same cells and resources."""
+
+    @property
+    def example(self) -> Cluster:
+        """A cluster with these cells and resources."""
+
+    @property
+    def max_dims(self) -> Dimensions:
+        """Dimensions that hold every cluster. `terms` and `loads` are 0, because they depend on the objective."""
+
+    def sample_instance(self, rng: np.random.Generator) -> Cluster:
+        """Return a random cluster."""
+
+
+@dataclass(frozen=True)
+class FixedSource:
+    """A source that draws uniformly from the given clusters."""
+
+    clusters: tuple[Cluster, ...]
+    names: tuple[str, ...] = ()  # of their files, if they come from a folder
+
+    def __post_init__(self) -> None:
+        schemas = {(cluster.n_cells, cluster.cell_resources, cluster.host_resources) for cluster in self.clusters}
+        if len(schemas) != 1:
+            raise ValueError(f"Expected clusters with the same cells and resources, got {sorted(schemas)}.")
+
+    @property
+    def example(self) -> Cluster:
+        return self.clusters[0]
+
+    @cached_property
+    def max_dims(self) -> Dimensions:
+        all_dims = [dimensions_of(cluster) for cluster in self.clusters]
+        return Dimensions(*(max(lengths) for lengths in zip(*all_dims, strict=True)))
+
+    def sample_instance(self, rng: np.random.Generator) -> Cluster:
+        if len(self.clusters) == 1:
+            return self.example
+        return self.clusters[int(rng.integers(len(self.clusters)))]
+
+
+@dataclass(frozen=True)
+class GeneratedSource:
+    """A source that generates a new cluster for every episode. They differ from `example` only in their VMs."""
+
+    example: Cluster
+    generate: Callable[[np.random.Generator], Cluster] = field(repr=False)
+
+    @property
+    def max_dims(self) -> Dimensions:
+        return dimensions_of(self.example, vms=int(MAX_VMS_FACTOR * self.example.n_vms) + EXTRA_VMS)
+
+    def sample_instance(self, rng: np.random.Generator) -> Cluster:
+        max_vms = self.max_dims.vms
+        for _ in range(MAX_DRAWS):
+            cluster = self.generate(rng)
+            if cluster.n_vms <= max_vms:
+                return cluster
+        raise ValueError(f"None of {MAX_DRAWS} clusters had at most {max_vms} VMs.")
+
+
+def find_source(name: str, n_pms: int, places_vms: bool = False) -> Source:
+    """Return the source with this name.
+
+    Args:
+        name: a key of `CALIBRATIONS`, `varied`, `t1`, a real snapshot, or the path of a snapshot or a folder of them.
+        n_pms: the number of machines in a synthetic cluster.
+        places_vms: whether the clusters should have waiting VMs, for the `pending` objective.
+
+    Raises:
+        ValueError: the name is neither known nor a file, or the real data is missing.
+    """
+    if places_vms:
+        return _find_pending_source(name, n_pms)
+
+    if name in CALIBRATIONS:
+        generate = partial(calibrated_cluster, n_pms, calibration=CALIBRATIONS[name])
+        return GeneratedSource(generate(np.random.default_rng(0)), generate)
+    if name == "varied":
+        return VariedSource(n_pms)
+    if name == "t1":
+        medium = real_snapshot("medium")
+        return GeneratedSource(medium, partial(_churn_for_training, medium))
+    if name in REAL_SNAPSHOTS:
+        return FixedSource((real_snapshot(name),))
+    if Path(name).exists():
+        return _read_source(Path(name))
+
+    names = ", ".join([*CALIBRATIONS, "varied", "t1", *REAL_SNAPSHOTS])
+    raise ValueError(f"Expected a source among {names} or a file, got {name!r}.")
+
+
+def real_snapshot(name: str) -> Cluster:
+    """Return ByteDance's snapshot `medium` or `large`.
+
+    Raises:
+        MissingData: the data has not been downloaded.
+    """
+    return _read_cached(data_file(f"vm/bytedance/{name}.json.gz"))
+
+
+def openb_snapshot() -> Cluster:
+    """Return Alibaba's OpenB cluster with all the pods that fit. Raises MissingData as `real_snapshot` does."""
+    return _read_cached(data_file("vm/openb/openb_pod_list_default.csv.gz"))
+
+
+def _find_pending_source(name: str, n_pms: int) -> Source:
+    if name == "calibrated":
+        return OverfullSource(n_pms)
+    if not Path(name).exists():
+        raise ValueError(f"Expected the source calibrated or a file for the objective 'pending', got {name!r}.")
+
+    # Pending VMs become resources of their cluster, so the snapshots of a folder would not fit together.
+    if _holds_snapshots(Path(name)):
+        raise InputError(name, "source", "a folder of snapshots", "a single snapshot for the objective `pending`")
+
+    cluster = _read_cached(Path(name))
+    return FixedSource((cluster.with_placeholders or cluster,))
+
+
+def _read_source(path: Path) -> FixedSource:
+    """Read a snapshot, or each snapshot in a folder."""
+    if not _holds_snapshots(path):
+        return FixedSource((_read_cached(path),))
+
+    entries = visible_entries(path)
+    clusters = tuple(_read_cached(entry) for entry in entries)
+
+    first_resources = _describe_resources(clusters[0])
+    for entry, cluster in zip(entries, clusters, strict=True):
+        resources = _describe_resources(cluster)
+        if resources != first_resources:
+            raise InputError(str(entry), "resources", resources, f"{first_resources}, as in {entries[0].name}")
+
+    return FixedSource(clusters, tuple(entry.name for entry in entries))
+
+
+def _describe_resources(cluster: Cluster) -> str:
+    names = ", ".join([*cluster.cell_resources, *cluster.host_resources])
+    return f"{names} on {cluster.n_cells} NUMA node(s)"
+
+
+def _holds_snapshots(path: Path) -> bool:
+    """Return whether the path is a folder of snapshots. In some formats, a folder is itself one snapshot."""
+    if not path.is_dir() or not visible_entries(path):
+        return False
+
+    try:
+        detect_format(path)
+    except InputError:
+        return True
+    return False
+
+
+def _churn_for_training(base: Cluster, rng: np.random.Generator) -> Cluster:
+    # Without a new seed, row 0 of a batch could draw the evaluation set T1: NumPy treats [seed, 0] like `seed`.
+    return churned_cluster(base, np.random.default_rng(rng.integers(2**63)))
+
+
+@cache
+def _read_cached(path: Path) -> Cluster:
+    return read_cluster(path)

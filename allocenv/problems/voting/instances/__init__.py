@@ -1,0 +1,1 @@
+"""Where questions come from: the generator, and the fixed sets for evaluation."""

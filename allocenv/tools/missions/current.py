@@ -1,0 +1,59 @@
+"""The current plan, as read from its plan.json."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from allocenv.tools.missions.document import EDITABLE_FIELDS, Journey
+from allocenv.utils.checksums import read_verified
+from allocenv.utils.errors import InputError
+
+NO_TASK_ID = ""  # the destination of a journey home
+
+
+class ReplanRequest(NamedTuple):
+    """The inputs for replanning the rest of a day."""
+
+    plan_path: Path  # the path of the current plan.json
+    time: float
+    absent: Sequence[str] = ()  # entities that finish their started work but take no new tasks
+
+
+class Activity(NamedTuple):
+    """A served task in the current plan, or a journey that ends without work."""
+
+    task: str  # the task id, or NO_TASK_ID
+    start: float  # when the work starts, or the arrival time if there is no work
+    team: Mapping[str, Journey]  # by entity
+    has_work: bool
+
+
+class CurrentPlan(NamedTuple):
+    """The parts of the current plan that replanning needs."""
+
+    activities: list[Activity]  # sorted by start
+    absent: list[str]
+
+
+def read_current_plan(path: Path) -> CurrentPlan:
+    """Read a plan.json. Raises InputError if it is missing, damaged or not a plan."""
+    content = read_verified(path, EDITABLE_FIELDS)
+    try:
+        activities = []
+        for journey in [*content["returns"], *content.get("detours", ())]:
+            task = journey.get("task", NO_TASK_ID)
+            activities.append(Activity(task, float(journey["arrives"]), _parse_team([journey]), has_work=False))
+        for service in content["tasks"]:
+            team = _parse_team(service["team"])
+            activities.append(Activity(service["task"], float(service["starts"]), team, has_work=True))
+        absent = [str(name) for name in content.get("absent", ())]
+    except (AttributeError, KeyError, TypeError, ValueError):
+        raise InputError(str(path), "tasks", "an unrecognised structure", "the plan.json of an earlier plan") from None
+
+    activities.sort(key=lambda activity: (activity.start, activity.has_work))
+    return CurrentPlan(activities, absent)
+
+
+def _parse_team(members: Iterable[Mapping[str, Any]]) -> dict[str, Journey]:
+    journeys = [Journey(member["entity"], float(member["leaves"]), float(member["arrives"])) for member in members]
+    return {journey.entity: journey for journey in journeys}

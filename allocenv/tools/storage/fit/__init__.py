@@ -1,0 +1,1 @@
+"""Fitting a device model to fio's measurements. Start with `fitting.py`."""

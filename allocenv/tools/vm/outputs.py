@@ -1,0 +1,69 @@
+"""Writing a new plan's output files: the plan itself, its curve, its migration commands and its picture."""
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import numpy as np
+
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.tools.vm.export import commands_file_name, export_commands
+from allocenv.tools.vm.files import CURVE_FILE, PICTURE_FILE, write_plan
+from allocenv.tools.vm.overview import draw_overview
+from allocenv.tools.vm.picture import draw_small_plan
+from allocenv.tools.vm.planner import SnapshotPlan
+from allocenv.tools.vm.summary import achievement
+from allocenv.utils.errors import one_line
+from allocenv.utils.io import write_atomically
+from allocenv.utils.plotting import to_png
+
+
+def write_outputs(planned: SnapshotPlan, folder: Path, export: str | None = None) -> tuple[list[Path], list[str]]:
+    """Write the plan's files to the folder.
+
+    Args:
+        export: the style of migration commands to write, if any.
+
+    Returns:
+        The paths written, and a message for each auxiliary file that failed. Such failures never lose the plan.
+    """
+    paths = write_plan(planned.document, folder)
+
+    contents: dict[str, Callable[[], str | bytes]] = {CURVE_FILE: lambda: _curve_csv(planned)}
+    if export is not None:
+        contents[commands_file_name(export)] = lambda: export_commands(planned.document, export)
+    contents[PICTURE_FILE] = lambda: _picture_png(planned)
+
+    failures = []
+    for name, make_content in contents.items():
+        try:
+            write_atomically(folder / name, make_content())
+            paths.append(folder / name)
+        except Exception as error:
+            failures.append(f"{name} could not be written: {one_line(str(error) or type(error).__name__)}")
+    return paths, failures
+
+
+def reported_cluster(planned: SnapshotPlan) -> Cluster:
+    """Return the cluster that reports describe: the planned cluster, without placeholder machines."""
+    return planned.snapshot if planned.document.objective == "pending" else planned.cluster
+
+
+def _curve_csv(planned: SnapshotPlan) -> str:
+    plan = planned.document
+    columns: dict[str, Sequence[float]] = {"moves": range(len(plan.curve)), "objective": plan.curve}
+    if plan.price:
+        costs = [planned.cluster.cost[vm] for vm, _, _ in planned.moves]
+        columns["price"] = plan.price
+        columns["disruption"] = np.append(0.0, np.cumsum(costs)).tolist()
+
+    lines = [",".join(columns)]
+    for values in zip(*columns.values(), strict=True):
+        lines.append(",".join(f"{value:.9g}" for value in values))
+    return "\n".join(lines) + "\n"
+
+
+def _picture_png(planned: SnapshotPlan) -> bytes:
+    figure = draw_small_plan(planned.cluster, planned.moves, planned.document, achievement(planned))
+    if figure is None:
+        figure = draw_overview(reported_cluster(planned), planned.problem.rules, planned.moves)
+    return to_png(figure)

@@ -1,0 +1,286 @@
+"""From a snapshot to a plan: choose an objective, repair broken rules, search for moves, and assemble the document."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+import numpy as np
+
+from allocenv.core import BoolArray
+from allocenv.core.clock import perf_counter
+from allocenv.planner import PlanResult
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.pending import placeholder_mask
+from allocenv.problems.vm.problem import VM, planning_problem
+from allocenv.problems.vm.solvers.bounds import lower_bound
+from allocenv.problems.vm.solvers.registry import solvers_for as default_solvers
+from allocenv.problems.vm.solvers.savings import SavingsPlan
+from allocenv.problems.vm.text import count_of, resolve_machine_names
+from allocenv.tools.vm.assembly import make_plan
+from allocenv.tools.vm.consolidation import empty_by_price, empty_by_size, machine_sizes
+from allocenv.tools.vm.document import HOST_CAP, WAVE_CAP, Pending, Plan
+from allocenv.tools.vm.drain import remaining_vms, search_drain
+from allocenv.tools.vm.goals import default_objective, goal_value, validate_chunks
+from allocenv.tools.vm.phrases import vm_noun
+from allocenv.tools.vm.preferences import retarget_for_preferences
+from allocenv.tools.vm.repair import Repair, after_repairs, find_repairs, with_real_limits
+from allocenv.tools.vm.replicas import keep_replicas_apart
+from allocenv.tools.vm.scenarios import avoid_machines, close_machines, evacuate, prepare_for_objective, request_room
+from allocenv.tools.vm.search import (
+    PortfolioSearch,
+    ProgressListener,
+    SearchOutcome,
+    SolverFactory,
+    solution_without_actions,
+    without_proofs,
+)
+from allocenv.tools.vm.transfers import Transfer
+
+# Fractions of the time limit, and minimum durations that apply however short the limit is.
+MAX_PREPARATION_FRACTION = 0.5  # the most that choosing an objective and making repairs may take from the search
+REPAIR_TIME_FRACTION = 0.3
+MIN_REPAIR_SECONDS = 1.0
+PREFERENCE_TIME_FRACTION = 0.1  # for retargeting moves to keep preferences
+MIN_PREFERENCE_SECONDS = 0.3
+
+
+class SnapshotPlan(NamedTuple):
+    """A plan for a snapshot, and the data it was made from."""
+
+    document: Plan
+    result: PlanResult  # the solver, the bound and the time
+    problem: VM
+    cluster: Cluster  # the snapshot as the plan sees it: see `prepare_for_objective`
+    moves: list[Transfer]  # the document's moves as indices, followed by the placements of pending VMs
+    snapshot: Cluster  # the input snapshot, plus the VMs to make room for
+    savings: SavingsPlan | None = None  # set if machines have prices or differ in size
+
+
+def plan_snapshot(
+    snapshot: Cluster,
+    objective: str | None = None,
+    max_moves: int = 50,
+    seconds: float = 5.0,
+    seed: int = 0,
+    *,
+    drain_pms: Sequence[str] = (),
+    room: Sequence[str] = (),
+    avoid: Sequence[str] = (),
+    goal: float | None = None,
+    wave_cap: int = WAVE_CAP,
+    host_cap: int = HOST_CAP,
+    min_savings_ratio: float = 0.5,
+    solvers_for: SolverFactory = default_solvers,
+    listener: ProgressListener | None = None,
+) -> SnapshotPlan:
+    """Return the best plan for a snapshot found within `seconds`. Its first moves repair rules that are broken now.
+
+    Args:
+        objective: the objective to minimise. If None, one is chosen that this cluster can improve.
+        max_moves: the maximum number of migrations.
+        drain_pms: the machines to empty; replaces the objective. `max_moves` then only limits the moves of other VMs.
+        room: sizes of VMs to make room for, such as `cpu:64+memory:256`; replaces the objective.
+        avoid: the machines to exclude as targets.
+        goal: the objective value to reach with as few moves as possible; for `empty`, see `goal_value`.
+        wave_cap: the maximum number of concurrent moves.
+        host_cap: the maximum number of concurrent moves into and out of one host.
+        min_savings_ratio: if machines have prices, the minimum ratio of savings to disruption, each measured as a
+            fraction of its cluster-wide total.
+        solvers_for: a function that returns the solvers to run for a problem. Pass
+            `allocenv.agents.portfolio.default_portfolio` to include the pretrained agent, as the command does.
+        listener: a function called with the problem and the objective value at every improvement.
+
+    Raises:
+        ValueError: the objective does not apply to this cluster, or a named machine is not in it.
+    """
+    start_time = perf_counter()
+    drain_pms = _resolve_machines(snapshot, drain_pms, "--drain")
+    avoid = _resolve_machines(snapshot, avoid, "--avoid")
+
+    if room:
+        snapshot = request_room(snapshot, room)
+        objective = "pending"
+    if avoid:
+        snapshot = avoid_machines(snapshot, avoid)
+    if drain_pms:
+        objective = "empty"
+    objective = objective or default_objective(snapshot, max_moves)
+
+    snapshot = with_real_limits(snapshot)
+    cluster = close_machines(snapshot, drain_pms) if drain_pms else prepare_for_objective(snapshot, objective)
+    if goal is not None:
+        goal = goal_value(cluster, objective, goal)
+
+    # If no migration can help any pending VM, there are no placeholders for the objective to count.
+    is_hopeless = objective == "pending" and bool(snapshot.waiting) and snapshot.with_placeholders is None
+    problem = planning_problem(cluster, "empty" if is_hopeless else objective, max_moves, goal)
+    validate_chunks(cluster, problem.objective, problem.rules)
+
+    repair_seconds = max(REPAIR_TIME_FRACTION * seconds, MIN_REPAIR_SECONDS)
+    repairs = find_repairs(cluster, problem.rules, max_moves, repair_seconds, drain_pms)
+    seconds -= min(perf_counter() - start_time, MAX_PREPARATION_FRACTION * seconds)
+
+    if is_hopeless:
+        attempt = _Attempt(repairs, cluster, _empty_outcome())
+    else:
+        search = PortfolioSearch(solvers_for, listener)
+        request = _Request(cluster, objective, max_moves, goal, drain_pms, min_savings_ratio, seed, search)
+        attempt = request.solve(repairs, seconds)
+
+    outcome = attempt.outcome
+    tightened_rules = attempt.start.tightened
+    result = without_proofs(outcome.result) if tightened_rules else outcome.result
+    transfers = [repair.transfer for repair in attempt.repairs] + outcome.transfers
+    has_only_repairs = attempt.repairs and not outcome.transfers
+    document = make_plan(
+        cluster,
+        problem.rules,
+        objective,
+        transfers,
+        bound=-np.inf if drain_pms else result.bound,
+        found_by="repair" if has_only_repairs else result.solution.found_by,
+        wave_cap=wave_cap,
+        host_cap=host_cap,
+        drain=drain_pms,
+        repair_reasons={repair.vm: repair.reason for repair in attempt.repairs},
+    )
+    document = replace(document, room=tuple(room), avoid=tuple(avoid), tightened=tightened_rules)
+    document = _with_unmet_requests(document, snapshot, attempt, drain_pms, result.proven, max_moves)
+    return SnapshotPlan(document, result, problem, cluster, transfers, snapshot, outcome.savings)
+
+
+class _Attempt(NamedTuple):
+    """Repairs, and the moves that solvers have found after them."""
+
+    repairs: Sequence[Repair]
+    start: Cluster  # the cluster after the repairs, as the solvers saw it
+    outcome: SearchOutcome
+
+
+@dataclass(frozen=True)
+class _Request:
+    """A planning request. The fields are arguments of `plan_snapshot`."""
+
+    cluster: Cluster
+    objective: str
+    max_moves: int
+    goal: float | None
+    drain_pms: Sequence[str]
+    min_savings_ratio: float
+    seed: int
+    search: PortfolioSearch
+
+    @property
+    def must_place_vms(self) -> bool:
+        """Whether specific VMs need a machine, because they are pending or on a drained machine."""
+        return bool(self.drain_pms) or self.objective == "pending"
+
+    def solve(self, repairs: Sequence[Repair], seconds: float) -> _Attempt:
+        """Search for the moves that follow the repairs, or that do better without them."""
+        if not repairs or not self.must_place_vms:
+            return self._solve_after(repairs, seconds)
+
+        # Repairs must not use up the room or the moves for what was asked.
+        with_repairs = self._solve_after(repairs, seconds / 2)
+        if self._count_unplaced(with_repairs) == 0:
+            return with_repairs
+        without_repairs = self._solve_after([], seconds / 2)
+        return min(with_repairs, without_repairs, key=self._count_unplaced)
+
+    def _solve_after(self, repairs: Sequence[Repair], seconds: float) -> _Attempt:
+        cluster = after_repairs(self.cluster, repairs)
+        if not self.must_place_vms:  # placing VMs takes priority over keeping replicas apart
+            cluster = keep_replicas_apart(cluster)
+
+        max_moves = self.max_moves - len(repairs)
+        if repairs and max_moves == 0:  # only VMs that have to be placed may still move, since they do not count
+            cluster = replace(cluster, movable=cluster.movable & self._evacuation_mask(cluster)[cluster.bin_of])
+            max_moves = 1
+
+        if self.drain_pms:
+            search_cluster = evacuate(cluster, self.drain_pms)
+            if search_cluster is cluster:  # no VM can leave
+                return _Attempt(repairs, cluster, _empty_outcome())
+            outcome = search_drain(self.search, cluster, search_cluster, max_moves, seconds, self.seed)
+            rules = VM.on(search_cluster, objective="pending").rules
+        else:
+            search_cluster = cluster
+            problem = planning_problem(cluster, self.objective, max_moves, self.goal)
+            outcome = self._optimise(problem, cluster, max_moves, seconds)
+            rules = problem.rules
+
+        preference_seconds = max(PREFERENCE_TIME_FRACTION * seconds, MIN_PREFERENCE_SECONDS)
+        transfers = retarget_for_preferences(search_cluster, rules, outcome.transfers, preference_seconds)
+        return _Attempt(repairs, cluster, outcome._replace(transfers=transfers))
+
+    def _optimise(self, problem: VM, cluster: Cluster, max_moves: int, seconds: float) -> SearchOutcome:
+        """Minimise the objective. For `empty`, machines are weighted by price or size if these differ."""
+        if self.objective == "empty" and self.goal is None:
+            if len(cluster.price):
+                return empty_by_price(problem, cluster, seconds, self.seed, self.min_savings_ratio)
+            if (sizes := machine_sizes(cluster)) is not None:
+                return empty_by_size(self.search, problem, cluster, sizes, seconds, self.seed)
+
+        outcome = self.search.run(problem, cluster, max_moves, seconds, self.seed)
+        if outcome.result.proven or self.objective == "pending" or cluster.tightened:
+            return outcome
+
+        bound = max(outcome.result.bound, lower_bound(cluster, problem.rules, max_moves))
+        return outcome._replace(result=replace(outcome.result, bound=bound))
+
+    def _evacuation_mask(self, cluster: Cluster) -> BoolArray:
+        """Return a mask [N] of the machines that VMs must leave: placeholders and drained machines."""
+        return placeholder_mask(cluster) | np.isin(cluster.pm_ids, self.drain_pms)
+
+    def _count_unplaced(self, attempt: _Attempt) -> int:
+        """Return how many VMs are still pending, or still on machines to drain."""
+        final = attempt.start.after_moves(attempt.outcome.transfers)
+        return int(self._evacuation_mask(final)[final.bin_of].sum())
+
+
+def _resolve_machines(snapshot: Cluster, names: Sequence[str], option: str) -> list[str]:
+    """Return the ids of the machines that an option names. Raises ValueError for an unknown one."""
+    machines = resolve_machine_names(names, snapshot.pm_ids)
+    if unknown := set(machines).difference(snapshot.pm_ids):
+        examples = ", ".join(snapshot.pm_ids[:5]) + (", ..." if snapshot.n_pms > 5 else "")
+        raise ValueError(f"{option}: expected a machine of the snapshot ({examples}), got {min(unknown)!r}.")
+    return machines
+
+
+def _empty_outcome() -> SearchOutcome:
+    solution = replace(solution_without_actions(), optimal=True)
+    return SearchOutcome(PlanResult(solution, start=0.0), transfers=[])
+
+
+def _with_unmet_requests(
+    document: Plan, snapshot: Cluster, attempt: _Attempt, drain_pms: Sequence[str], proven: bool, max_moves: int
+) -> Plan:
+    """Add the VMs that stay pending or stay on drained machines to the plan, each with the reason."""
+    outcome = attempt.outcome
+    unplaced_vms = _unplaced_vms(snapshot, document, proven, max_moves)
+    no_room_reason = "finds no room elsewhere" if outcome.result.proven else "found no room elsewhere in time"
+    stranded_vms = remaining_vms(attempt.start, drain_pms, outcome.transfers, snapshot.active, no_room_reason)
+    return replace(document, pending=(*document.pending, *unplaced_vms), drain=stranded_vms)
+
+
+def _unplaced_vms(snapshot: Cluster, document: Plan, proven: bool, max_moves: int) -> list[Pending]:
+    """Return the VMs that the plan leaves pending, each with the reason."""
+    no_plan = f"no plan of at most {count_of(max_moves, 'move')}"
+    if proven:
+        reason = f"{no_plan} makes room for it"
+    elif document.tightened:
+        reason = f"{no_plan} that makes room for it was found"
+    else:
+        reason = f"{no_plan} that makes room for it was found in time"
+
+    if document.objective != "pending":
+        reason = "not planned for: use --objective pending"
+    elif snapshot.pin_reasons:
+        reason += f" ({len(snapshot.pin_reasons)} of {snapshot.n_vms} running {vm_noun(snapshot)}s may not move)"
+
+    # The VMs to make room for come first, and then only they are planned for.
+    requested_vms = snapshot.waiting[: len(document.room)] if document.room else snapshot.waiting
+    placed_ids = {entry.vm for entry in document.pending}
+    return [
+        Pending(entry.vm.id, None, entry.reason or reason) for entry in requested_vms if entry.vm.id not in placed_ids
+    ]

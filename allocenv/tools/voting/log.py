@@ -1,0 +1,115 @@
+"""The log of `allocenv.vote`: one line of JSON per sample, which is on disk before the sample is used."""
+
+import json
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from threading import Lock
+
+from filelock import FileLock, Timeout
+
+from allocenv.problems.voting.readers.records import parse_record, read_json_lines
+from allocenv.tools.voting.sampling import Question, Sample
+from allocenv.utils.errors import InputError
+from allocenv.utils.hashing import checksum
+from allocenv.utils.io import decode_text
+
+
+class SampleLog:
+    """A file that samples are appended to, from any thread.
+
+    Args:
+        path: the file, which need not exist.
+        model: the model's name, which each line records.
+        settings: a description of everything else that determines the samples. Only its hash is written.
+    """
+
+    def __init__(self, path: Path, model: str, settings: str) -> None:
+        self.path = path
+        self.model = model
+        self.settings = settings
+        self._write_lock = Lock()
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        """Keep other processes from using the log. Raises ValueError if one already does."""
+        self.path.parent.mkdir(parents=True, exist_ok=True)
+        lock = FileLock(self.path.with_name(f".{self.path.name}.lock"))
+        try:
+            lock.acquire(timeout=0)
+        except Timeout:
+            raise ValueError(f"{self.path}: another run is writing to this log. Wait for it, or use another.") from None
+
+        try:
+            yield
+        finally:
+            lock.release()
+
+    def resume(self, questions: Sequence[Question]) -> dict[str, list[Sample]]:
+        """Return the logged samples by question id, and prepare the file for appending.
+
+        Raises:
+            InputError: a line is damaged, or was written for another question text, model or settings.
+        """
+        source = str(self.path)
+        content = self.path.read_bytes() if self.path.exists() else b""
+        questions_by_id = {question.id: question for question in questions}
+
+        samples: dict[str, list[Sample]] = {}
+        n_last_line = 0
+        for n_last_line, fields in read_json_lines(source, decode_text(source, content)):
+            record = parse_record(source, n_last_line, fields)
+            if record.question in questions_by_id:
+                self._validate_origin(n_last_line, fields, questions_by_id[record.question])
+
+            text = None if fields.get("text") is None else str(fields["text"])
+            sample = Sample(record.answer, record.tokens, text, bool(fields.get("cut")), record.score)
+            samples.setdefault(record.question, []).append(sample)
+
+        self._end_last_line(content, is_complete=n_last_line > content.count(b"\n"))
+        return samples
+
+    def append(self, question: Question, sample: Sample) -> None:
+        """Write a sample through to the disk."""
+        fields = {
+            "question": question.id,
+            "answer": sample.answer,
+            "tokens": sample.tokens,
+            "cut": sample.cut,
+            "correct": None if question.reference is None else sample.answer == question.reference,
+            "score": sample.score,
+            "model": self.model,
+            "request": self._request_hash(question),
+            "text": sample.text,
+        }
+        self._write(json.dumps(fields) + "\n")
+
+    def _write(self, text: str) -> None:
+        with self._write_lock, open(self.path, "ab") as file:
+            file.write(text.encode())
+            file.flush()
+            os.fsync(file.fileno())
+
+    def _request_hash(self, question: Question) -> str:
+        return checksum(json.dumps([question.text, self.settings]))
+
+    def _validate_origin(self, line: int, fields: Mapping[str, object], question: Question) -> None:
+        source = str(self.path)
+        if fields.get("model", self.model) != self.model:
+            raise InputError(source, f"line {line}, model", fields["model"], f"{self.model!r}: use a new log for it")
+
+        request_hash = self._request_hash(question)
+        if fields.get("request", request_hash) != request_hash:
+            expected = (
+                f"the same text and settings for question {question.id} as before: restore them, or use a new log"
+            )
+            raise InputError(source, f"line {line}, request", fields["request"], expected)
+
+    def _end_last_line(self, content: bytes, is_complete: bool) -> None:
+        """Remove a line that a killed run has left unfinished. One that lacks only its line break gets it."""
+        end_of_lines = content.rfind(b"\n") + 1
+        if is_complete:
+            self._write("\n")
+        elif end_of_lines < len(content):
+            os.truncate(self.path, end_of_lines)

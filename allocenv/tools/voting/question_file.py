@@ -1,0 +1,65 @@
+"""Read the questions for `allocenv vote`."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from allocenv.problems.voting.readers.records import read_json_lines
+from allocenv.tools.voting.answers import normalise
+from allocenv.tools.voting.sampling import Question
+from allocenv.utils.errors import InputError
+from allocenv.utils.io import read_text
+from allocenv.utils.tables import read_records
+
+# The accepted names of each field, in order of preference.
+TEXT_FIELDS = ("question", "problem", "prompt")
+ID_FIELDS = ("id", "unique_id")
+REFERENCE_FIELDS = ("answer", "reference")
+
+
+def read_questions(path: Path) -> list[Question]:
+    """Return the questions in a file.
+
+    The file holds JSON Lines, or CSV if its name has `.csv`. A file with `.txt` has one question per line.
+
+    Raises:
+        InputError: the file is missing or damaged, a question has no text, or only some have a reference answer.
+    """
+    questions = []
+    lines_without_reference = []
+    for line, fields in _read_fields(path):
+        text = _first_value(fields, TEXT_FIELDS)
+        if text is None:
+            expected = f"the question's text in one of the fields {', '.join(TEXT_FIELDS)}"
+            raise InputError(str(path), f"line {line}", dict(fields), expected)
+
+        question_id = _first_value(fields, ID_FIELDS)
+        reference = _first_value(fields, REFERENCE_FIELDS)
+        if reference is None:
+            lines_without_reference.append(line)
+        questions.append(Question(text, question_id or "", normalise(reference or "")))
+
+    if not questions:
+        raise InputError(str(path), "questions", 0, "at least one")
+    if 0 < len(lines_without_reference) < len(questions):
+        field = f"line {lines_without_reference[0]}, {REFERENCE_FIELDS[0]}"
+        raise InputError(str(path), field, None, "a reference answer for all questions or for none")
+    return questions
+
+
+def _read_fields(path: Path) -> Iterator[tuple[int, Mapping[str, object]]]:
+    text = read_text(path)
+    if ".csv" in path.suffixes:
+        return read_records(str(path), text, as_written=True)
+    if ".txt" in path.suffixes:
+        numbered_lines = enumerate(text.split("\n"), start=1)
+        return ((number, {TEXT_FIELDS[0]: line.strip()}) for number, line in numbered_lines if line.strip())
+    return read_json_lines(str(path), text + "\n")  # with the line break, a damaged last line is not skipped
+
+
+def _first_value(fields: Mapping[str, object], names: Sequence[str]) -> str | None:
+    """Return the first of these fields that holds a text or a number, as text."""
+    for name in names:
+        value = fields.get(name)
+        if isinstance(value, str | int | float) and str(value).strip():
+            return str(value)
+    return None

@@ -1,0 +1,85 @@
+"""An on-disk cache of partial results, so that a stopped or killed run can resume."""
+
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from allocenv.utils.errors import one_line
+from allocenv.utils.hashing import checksum
+from allocenv.utils.io import write_atomically
+from allocenv.utils.pool import Pool, Task, TaskResult, run_tasks
+
+SHARD_FORMAT = "allocenv-shard-1"
+SHARDS_FOLDER = "shards"  # inside the output folder of an evaluation
+
+
+class ResultCache:
+    """A folder of shards. A shard is a JSON file with the results of some tasks, written atomically and never changed.
+
+    Args:
+        folder: the parent folder. Shards are written to `folder / key`.
+        key: a hash of everything that determines the results. Shards with other keys are left alone.
+        log: a function that shows messages to the user, such as warnings about damaged shards.
+    """
+
+    def __init__(self, folder: Path, key: str, log: Callable[[str], None]) -> None:
+        self.folder = folder / key
+        self.key = key
+        self.log = log
+
+    def read(self) -> dict[Task, TaskResult]:
+        """Return the results of the finished tasks. Damaged shards are reported and skipped."""
+        results: dict[Task, TaskResult] = {}
+        for file in sorted(self.folder.glob("*.json")):
+            try:
+                results.update(self._read_shard(file))
+            except (ValueError, OSError) as error:
+                self.log(f"Ignoring {file} and repeating its work: {one_line(str(error))}.")
+        return results
+
+    def write(self, results: Mapping[Task, TaskResult]) -> None:
+        """Store the results of some tasks as a shard."""
+        shard = {"format": SHARD_FORMAT, "key": self.key, "sum": checksum(json.dumps(results)), "results": results}
+        name = checksum(json.dumps(list(results)))
+        write_atomically(self.folder / f"{name}.json", json.dumps(shard) + "\n")
+
+    def remove(self) -> None:
+        """Delete the cache. Call this once the run has written its results."""
+        for file in self.folder.glob("*"):  # including the partial files of a killed run
+            file.unlink()
+
+        for folder in (self.folder, self.folder.parent):
+            with suppress(OSError):  # missing, or not empty
+                folder.rmdir()
+
+    def _read_shard(self, file: Path) -> dict[Task, TaskResult]:
+        """Return the results in a shard. Raises ValueError if it is damaged."""
+        shard = json.loads(file.read_text(encoding="utf-8"))
+        results = shard.get("results") if isinstance(shard, dict) else None
+
+        if not isinstance(results, dict) or shard.get("format") != SHARD_FORMAT:
+            raise ValueError(f"expected a shard of format {SHARD_FORMAT!r}")
+        if shard.get("key") != self.key:
+            raise ValueError(f"key: found {shard.get('key')!r}, expected {self.key!r}")
+        if shard.get("sum") != checksum(json.dumps(results)):
+            raise ValueError("the checksum does not match the results")
+        return results
+
+
+def run_resumable(pool: Pool, tasks: Sequence[Task], cache: ResultCache | None) -> Iterator[dict[Task, TaskResult]]:
+    """Yield the results of all tasks: first those in the cache, then the others, which are cached as they finish."""
+    if cache is None:
+        yield from run_tasks(pool, tasks)
+        return
+
+    stored_results = cache.read()
+    cached_results = {task: stored_results[task] for task in tasks if task in stored_results}
+    if cached_results:
+        cache.log(f"Resuming from {cache.folder}. Tasks already finished: {len(cached_results)} of {len(tasks)}.")
+        yield cached_results
+
+    remaining_tasks = [task for task in tasks if task not in cached_results]
+    for results in run_tasks(pool, remaining_tasks):
+        cache.write(results)
+        yield results

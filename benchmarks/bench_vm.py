@@ -1,0 +1,75 @@
+"""How fast VM rescheduling is on synthetic clusters of the size of ByteDance's Medium snapshot (280 machines).
+
+pytest -o python_files='bench_*.py' benchmarks/bench_vm.py
+"""
+
+import numpy as np
+import pytest
+
+from allocenv.core.batch import Batch
+from allocenv.problems.vm.instances.calibrated import calibrated_cluster
+from allocenv.problems.vm.problem import VM
+from allocenv.problems.vm.solvers.annealing import anneal
+from allocenv.problems.vm.solvers.exact import solve_exact
+from allocenv.problems.vm.solvers.greedy import greedy
+
+ROWS, MOVES = 16, 50
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    return calibrated_cluster(280, np.random.default_rng(0))
+
+
+@pytest.fixture
+def batch(cluster):
+    batch = Batch(VM.on(cluster, max_moves=MOVES), ROWS)
+    batch.reset()
+    batch.observe()
+    return batch
+
+
+def legal_actions(batch):
+    """As many legal actions as an episode has steps, drawn beforehand."""
+    rng, actions = np.random.default_rng(0), []
+    for _ in range(MOVES - 1):
+        slots = np.array([rng.choice(np.flatnonzero(row)) for row in batch.observe().slot_mask[:, :-1]], np.int32)
+        placements = [rng.choice(np.flatnonzero(row)) for row in batch.placement_mask(slots)]
+        actions.append(np.stack([slots, placements], axis=1).astype(np.int32))
+        batch.step(actions[-1])
+    batch.reset()
+    return actions
+
+
+def test_reset_of_a_row(benchmark, batch, cluster):
+    benchmark(lambda: batch.problem.reset_row(batch.state, 0, cluster))
+
+
+@pytest.mark.parametrize("observed", [False, True])
+def test_an_episode_of_all_rows(benchmark, batch, observed):
+    actions = legal_actions(batch)
+
+    def play():
+        for action in actions:
+            batch.step(action)
+            if observed:
+                batch.observe()
+
+    benchmark.pedantic(play, setup=batch.reset, rounds=20)
+
+
+def test_what_placements_mean(benchmark, batch):
+    slots = np.zeros(ROWS, np.int32)
+    benchmark(lambda: batch.placement_features(slots))
+
+
+def test_greedy(benchmark, batch, cluster):
+    benchmark(lambda: greedy(cluster, batch.problem.rules, MOVES))
+
+
+def test_a_million_tries_of_annealing(benchmark, batch, cluster):
+    benchmark.pedantic(lambda: anneal(cluster, batch.problem.rules, MOVES, 60.0, 0, max_trials=10**6), rounds=5)
+
+
+def test_the_optimum_and_its_proof(benchmark, batch, cluster):
+    benchmark.pedantic(lambda: solve_exact(cluster, batch.problem.rules, MOVES, 60.0), rounds=3, warmup_rounds=1)

@@ -1,0 +1,171 @@
+"""Cross-validate the voting index and the trained network on unseen questions and model families.
+
+    python -m benchmarks.voting_folds [--generations N]
+
+Each of the nine folds holds out one benchmark and one group of model families. On the recordings that share neither,
+the index is tuned and a network is trained from scratch. Both are then scored on the held-out recordings. The table
+goes into the problem's README. It needs `allocenv data get boinf` and about five CPU minutes.
+"""
+
+import argparse
+import itertools
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+
+import numpy as np
+
+from allocenv.agents.evolution.strategy import EvolutionStrategy
+from allocenv.problems.voting.evaluation.curves import (
+    METHODS,
+    Curve,
+    Method,
+    Points,
+    adaptive_consistency_rules,
+    mean_curve,
+    play_method,
+    shuffled_replay,
+)
+from allocenv.problems.voting.problem import Voting
+from allocenv.problems.voting.readers.recordings import load_recordings
+from allocenv.problems.voting.samples import Recording
+from allocenv.problems.voting.selection import Selection
+from allocenv.problems.voting.solvers import rules
+from allocenv.problems.voting.solvers.network import NetworkFitness
+from allocenv.problems.voting.solvers.replay import Replay
+from allocenv.utils.provenance import machine
+from benchmarks.headline import ROOT
+from benchmarks.tables import replace_table
+
+#: The other models are Qwen3, or fine-tuned from Qwen2.5 or QwQ, so they all count as one family.
+FAMILY_GROUPS = {"EXAONE-Deep-32B": 1, "Phi-4-reasoning": 2, "gpt-oss-20b": 2}
+QWEN_GROUP = 0
+
+INDEX_GRID = list(itertools.product((0.0, 0.25, 0.5, 0.75, 1.0, 1.5), (0.0, 0.15, 0.3, 0.6)))
+TUNING_BUDGETS = (2, 3, 4, 6, 8, 12, 16)
+TUNING_INSTANCES = 1500
+CAPS = (6, 8, 12, 16, 40)  # of Adaptive-Consistency; the best is chosen in hindsight, in its favour
+
+N_SEEDS = 4
+N_RESAMPLES = 1000
+
+
+def family_group(recording: Recording) -> int:
+    return FAMILY_GROUPS.get(recording.model, QWEN_GROUP)
+
+
+def folds(recordings: Sequence[Recording]) -> Iterator[tuple[list[Recording], list[Recording]]]:
+    """Yield the training recordings and the held-out recordings of each fold."""
+    for dataset, group in sorted({(recording.dataset, family_group(recording)) for recording in recordings}):
+        training = [each for each in recordings if each.dataset != dataset and family_group(each) != group]
+        held_out = [each for each in recordings if each.dataset == dataset and family_group(each) == group]
+        yield training, held_out
+
+
+def tune_index(problem: Voting, rng: np.random.Generator) -> rules.Rule:
+    """Return the index with the weights of `INDEX_GRID` that have the highest mean accuracy."""
+    replay = Replay([problem.sample_instance(rng) for _ in range(TUNING_INSTANCES)], Selection())
+    candidates = [partial(rules.index, samples_weight=samples, length_weight=length) for samples, length in INDEX_GRID]
+    return max(candidates, key=lambda rule: replay.play(rule, TUNING_BUDGETS).solved.mean())
+
+
+def train_network(problem: Voting, n_generations: int, rng: np.random.Generator) -> rules.Rule:
+    """Return a network that is trained as by `allocenv train voting/evolution`."""
+    fitness = NetworkFitness(problem)
+    strategy = EvolutionStrategy(fitness.start(), step_size=0.3, population_size=16, min_step_size=0.1)
+    for _ in range(n_generations):
+        population = strategy.sample(rng)
+        strategy.update(population, fitness.returns(population, rng).mean(axis=1))
+    return fitness.network(strategy.average).priorities
+
+
+def score(recording: Recording, methods: Mapping[str, Method], rng: np.random.Generator) -> dict[str, Points]:
+    """Return each method's results, averaged over the same orders of the samples."""
+    results = defaultdict(list)
+    for seed in rng.integers(2**32, size=N_SEEDS):
+        selections = {method.selection for method in methods.values()}
+        replays = {
+            name: shuffled_replay(recording, Selection(name), np.random.default_rng(seed)) for name in selections
+        }
+        for name, method in methods.items():
+            results[name].append(play_method(replays[method.selection], method))
+    return {name: Points(*np.mean(points, axis=0)) for name, points in results.items()}
+
+
+def ratios(curves: Mapping[str, Curve]) -> dict[str, float]:
+    """Return the ratios of tokens at the accuracy of self-consistency with 8 samples, by the name of their row."""
+    tokens = {name: curve.token_ratio(curves["self_consistency"]) for name, curve in curves.items()}
+    return {
+        "index / self-consistency": tokens["index"],
+        "index / self-consistency with a weighted vote": curves["index"].token_ratio(curves["weighted_vote"]),
+        "index / Adaptive-Consistency with its best cap": tokens["index"] / min(tokens[f"cap {cap}"] for cap in CAPS),
+        "trained network / index": tokens["network"] / tokens["index"],
+        "untrained network / index": tokens["untrained"] / tokens["index"],
+    }
+
+
+def repeated_questions(recording: Recording, counts: Counter[int]) -> np.ndarray:
+    """Return the index of each of the recording's questions, as often as its key has been drawn."""
+    repeats = [counts[key] for key in recording.question_keys.tolist()]
+    return np.repeat(np.arange(len(repeats)), repeats)
+
+
+def bootstrap_table(recordings: Sequence[Recording], scores: Sequence[Mapping[str, Points]]) -> str:
+    """Return the ratios as Markdown. The bootstrap draws the same questions for all models."""
+    datasets = [recording.dataset for recording in recordings]
+    points = {name: [each[name] for each in scores] for name in scores[0]}
+    rng = np.random.default_rng(0)
+
+    keys_by_dataset = defaultdict(set)
+    for recording in recordings:
+        keys_by_dataset[recording.dataset].update(recording.question_keys.tolist())
+
+    resamples = []
+    for _ in range(N_RESAMPLES):
+        counts = {name: Counter(rng.choice(sorted(keys), len(keys)).tolist()) for name, keys in keys_by_dataset.items()}
+        questions = [repeated_questions(recording, counts[recording.dataset]) for recording in recordings]
+        resamples.append(ratios({name: mean_curve(datasets, points[name], questions) for name in points}))
+
+    lines = ["| tokens of | ratio (95 %) |", "| --- | ---: |"]
+    for name, ratio in ratios({name: mean_curve(datasets, points[name]) for name in points}).items():
+        low, high = np.quantile([resample[name] for resample in resamples], [0.025, 0.975], method="nearest")
+        lines.append(f"| {name} | {ratio:.2f} [{low:.2f}, {high:.2f}] |")
+    return "\n".join(lines)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--generations", type=int, default=150, help="of each network's training")
+    n_generations = parser.parse_args().generations
+
+    baselines = {name: METHODS[name] for name in ("self_consistency", "weighted_vote")}
+    baselines |= {f"cap {cap}": Method(adaptive_consistency_rules(cap), "majority") for cap in CAPS}
+
+    recordings = []
+    scores = []
+    training_seconds = []
+    for fold, (training, held_out) in enumerate(folds(load_recordings("boinf"))):
+        rng = np.random.default_rng(fold)
+        problem = Voting(source=tuple(training), price=0.0)
+        fitted = {"index": tune_index(problem, rng), "untrained": train_network(problem, 0, rng)}
+
+        start = time.process_time()
+        fitted["network"] = train_network(problem, n_generations, rng)
+        training_seconds.append(time.process_time() - start)
+
+        methods = baselines | {name: Method([rule], "weighted") for name, rule in fitted.items()}
+        recordings += held_out
+        scores += [score(recording, methods, rng) for recording in held_out]
+        print(f"Fold {fold}: {held_out[0].dataset}, {held_out[0].model}, ...: {fitted['index'].keywords}", flush=True)
+
+    table = (
+        f"{bootstrap_table(recordings, scores)}\n\n`python -m benchmarks.voting_folds`; 9 folds, each with a "
+        f"training of {np.mean(training_seconds):.0f} CPU seconds; bootstrap over questions; {machine()}.\n"
+    )
+    print(table)
+    replace_table(ROOT / "allocenv/problems/voting/README.md", "voting_folds", table)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,123 @@
+"""The solvers of `missions`, and their results on the published benchmarks."""
+
+import numpy as np
+import pytest
+
+import allocenv
+from allocenv.agents.pretrained.solvers import load_two_stage_network
+from allocenv.agents.two_stage.solver import best_trajectory
+from allocenv.core.replay import replay
+from allocenv.core.solver import SolverOptions, never
+from allocenv.heuristics import random_legal
+from allocenv.problems.missions.instance import MissionInstance
+from allocenv.problems.missions.problem import Missions
+from allocenv.problems.missions.routing.annealing import anneal
+from allocenv.problems.missions.solvers.linear import WEIGHTS_SHAPE
+from allocenv.problems.missions.solvers.registry import planner_objective
+from allocenv.problems.missions.solvers.training import LinearFitness
+from allocenv.problems.registry import solvers_of
+from tests.support.mission_episodes import play, random_file, to_mission
+
+
+def solve(name, problem, instance, seconds=1.0):
+    return solvers_of(problem)[name].solver(problem, instance, SolverOptions(seconds, np.random.default_rng(0)))
+
+
+def test_the_search_scores_an_episode_as_the_environment_does_and_never_makes_it_worse():
+    n_unchanged = 0
+    for seed in range(80):
+        rng = np.random.default_rng(seed)
+        routing = to_mission(random_file(rng, max_entities=4, max_tasks=5)).problem
+        batch = play(routing, random_legal(rng))
+        schedule = batch.problem.schedule(batch.state, 0)
+
+        result = anneal(routing, 60.0, seed=0, max_iterations=0, start=schedule)
+        assert result.objectives <= anneal(routing, 60.0, seed=0, max_iterations=0).objectives
+        assert routing.value @ np.isfinite(result.schedule.start) >= routing.value @ np.isfinite(schedule.start)
+        if result.schedule.routes == schedule.routes:
+            n_unchanged += any(schedule.routes)
+            assert planner_objective(routing, result.objectives) == pytest.approx(batch.costs()[0])
+
+    assert n_unchanged >= 10
+
+
+def test_the_search_keeps_a_start_that_is_better_than_its_own():
+    routing = Missions(preset="dcmrta").sample_instance(np.random.default_rng(0)).routing
+    good_schedule = anneal(routing, 60.0, seed=0, max_iterations=2000).schedule
+
+    assert anneal(routing, 60.0, seed=1, max_iterations=0).schedule.makespan > good_schedule.makespan
+    assert anneal(routing, 60.0, seed=1, max_iterations=0, start=good_schedule).schedule.routes == good_schedule.routes
+
+
+def test_sampling_improves_on_one_episode_and_reports_the_objective_of_its_actions():
+    problem = Missions(preset="heteromrta")
+    instance = problem.sample_instance(np.random.default_rng(0))
+    sampled = solve("linear_sampled", problem, instance)
+
+    assert sampled.objective < solve("linear", problem, instance).objective
+    assert replay(problem, instance, sampled.actions).costs[-1] == sampled.objective
+
+
+def test_the_network_samples_at_the_temperature_of_the_problem(monkeypatch):
+    problem = Missions(preset="heteromrta")
+    instance = problem.sample_instance(np.random.default_rng(0))
+    network = load_two_stage_network("missions_two_stage")
+
+    def best_of(n_rows):
+        return best_trajectory(network, problem, instance, n_rows, np.random.default_rng(0), never).objective
+
+    assert best_of(24) < best_of(1)
+    monkeypatch.setattr(Missions, "sampling_temperature", 1e-6)
+    assert best_of(24) == pytest.approx(best_of(1))
+
+
+def test_sampling_continues_a_snapshot():
+    problem = Missions(preset="heteromrta")
+    routing = problem.sample_instance(np.random.default_rng(0)).routing
+    snapshot = MissionInstance(routing, actions=((7, 0), (3, 0)))
+    sampled = solve("linear_sampled", problem, snapshot)
+
+    assert sorted(sampled.actions[:, 0]) == [task for task in range(20) if task not in (3, 7)]
+    assert replay(problem, snapshot, sampled.actions).costs[-1] == sampled.objective
+
+
+def test_the_fitness_is_what_the_policy_reaches_in_the_environment():
+    problem = Missions(preset="heteromrta")
+    fitness = LinearFitness(problem, n_instances=1)
+    population = np.random.default_rng(1).normal(size=(2, np.prod(WEIGHTS_SHAPE)))
+    returns = fitness.returns(population, np.random.default_rng(0))
+
+    routing = problem.sample_instance(np.random.default_rng(0)).routing
+    for weights, (episode_return,) in zip(population, returns, strict=True):
+        batch = play(routing, fitness.policy(weights))
+        assert episode_return * batch.state.mission.task_time[0] == pytest.approx(-batch.costs()[0])
+
+
+def test_the_planners_search_is_a_valid_row_of_an_evaluation():
+    results = allocenv.evaluate("missions", against="annealing,earliest_start", seconds=0.02, limit=3, n_tasks=10)
+    table = results.to_pandas()
+
+    assert table.valid.all()
+    assert table.kind["annealing"] == "search"
+    assert 0.6 * table.objective["earliest_start"] < table.objective["annealing"] < table.objective["earliest_start"]
+
+
+@pytest.mark.data
+def test_the_pretrained_policies_beat_the_published_agent_on_dcmrta():
+    methods = "two_stage_greedy,linear,earliest_start,published_rl_lf"
+    table = allocenv.evaluate("missions", instances="dcmrta", against=methods).to_pandas()
+
+    assert table.kind["published_rl_lf"] == "published"
+    assert table.objective["published_rl_lf"] == pytest.approx(34.88, abs=0.01)
+    assert table.objective["earliest_start"] == pytest.approx(34.41, abs=0.01)
+    assert table.objective["two_stage_greedy"] <= 32.8
+    assert table.objective["linear"] <= 32.8
+
+
+@pytest.mark.data
+def test_the_pretrained_policies_beat_earliest_start_on_heteromrta():
+    methods = "two_stage_greedy,linear,earliest_start,published_ctas_d"
+    objective = allocenv.evaluate("missions", instances="heteromrta", against=methods).to_pandas().objective
+
+    assert objective["published_ctas_d"] == pytest.approx(23.47, abs=0.01)
+    assert max(objective["two_stage_greedy"], objective["linear"]) < objective["earliest_start"]

@@ -1,0 +1,57 @@
+"""Logs from the field that `allocenv plan budget` once misread in silence."""
+
+import json
+
+import pytest
+
+from allocenv.problems.budget.readers.history import read_history
+from allocenv.tools.budget.plan.command import run_plan
+from allocenv.tools.budget.plan.planner import PlanOptions
+from allocenv.utils.errors import InputError
+from tests.support.paths import DATA
+
+CASES = DATA / "cases" / "budget"
+
+
+def planned_prompts(case, total, folder):
+    run_plan(CASES / case, PlanOptions(total), folder)
+    return json.loads((folder / "allocation.json").read_text())["prompts"]
+
+
+def renamed(case, old, new, folder, count=-1):
+    path = folder / case
+    path.write_text((CASES / case).read_text().replace(f'"{old}"', f'"{new}"', count))
+    return path
+
+
+def test_questions_with_the_same_text_are_told_apart_by_their_answers(tmp_path, capsys):
+    prompts = planned_prompts("same_text_other_picture.jsonl", 48, tmp_path)
+    same_text = [prompt for prompt in prompts if "marked side" in prompt["prompt_id"]]
+
+    assert (len(prompts), len(same_text)) == (6, 4)
+    assert all(prompt["seen_correct"] in (0, prompt["seen_rollouts"]) for prompt in same_text)
+    assert "told apart by gts" in capsys.readouterr().out
+
+
+def test_merged_groups_are_reported_where_no_column_tells_them_apart(tmp_path):
+    (note,) = read_history(renamed("same_text_other_picture.jsonl", "gts", "other", tmp_path)).notes
+    assert "If different questions share a text" in note
+
+
+def test_length_penalties_are_not_taken_for_success(tmp_path, capsys):
+    prompts = planned_prompts("overlong_penalty.jsonl", 72, tmp_path)
+
+    assert max(prompt["expected_rate"] for prompt in prompts if prompt["prompt_id"].startswith("long")) < 0.02
+    assert "read from the column acc" in capsys.readouterr().out
+    assert len(read_history(CASES / "overlong_penalty.jsonl", "reward=score").distinct_rewards) > 2
+
+
+@pytest.mark.parametrize("column", ["is_correct", "accuracy_reward", "Success"])
+def test_other_columns_of_correctness_are_pointed_to(column, tmp_path):
+    (note,) = read_history(renamed("overlong_penalty.jsonl", "acc", column, tmp_path)).notes
+    assert f"--columns reward={column}" in note
+
+
+def test_scores_and_accuracies_are_never_mixed(tmp_path):
+    with pytest.raises(InputError, match="on all lines, or --columns reward=score"):
+        read_history(renamed("overlong_penalty.jsonl", "acc", "other", tmp_path, count=8))

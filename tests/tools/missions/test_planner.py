@@ -1,0 +1,434 @@
+"""`allocenv plan task` on real missions: every rule that a file states is kept, and what is not served has a reason."""
+
+import json
+
+import numpy as np
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from rich.console import Console
+from typer.testing import CliRunner
+
+from allocenv.cli.app import app
+from allocenv.problems.missions.instances.example import example_mission
+from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS
+from allocenv.problems.missions.readers.mission import read_mission_file
+from allocenv.tools.missions.current import ReplanRequest
+from allocenv.tools.missions.document import plan_json
+from allocenv.tools.missions.figure import plan_figure
+from allocenv.tools.missions.options import PlanOptions
+from allocenv.tools.missions.planner import plan_mission, run_plan
+from allocenv.utils.errors import InputError
+from tests.support.missions import Judge, drawn_mission, most_value
+from tests.support.paths import DOCS
+
+PEOPLE = {"Ana": (1, 0), "Ben": (1, 0), "Cleo": (0, 1), "Dan": (0, 1), "Eve": (1, 1)}
+JOBS = {  # electricians, plumbers, x, y, minutes
+    "boiler": (0, 1, 5, 3, 60),
+    "panel": (1, 0, -4, 6, 45),
+    "heatpump": (1, 1, 8, -2, 120),
+    "rewire": (2, 0, -7, -5, 180),
+    "office": (1, 2, 2, 9, 150),
+    "shop": (1, 0, 10, 4, 30),
+    "clinic": (0, 1, -3, -9, 90),
+    "school": (2, 1, 6, 7, 200),
+}
+
+
+def town(entity=None, task=None, **mission):
+    """Five technicians and eight jobs; `entity` and `task`: fields of each, or {name: fields}."""
+    people = [{"id": name, "abilities": list(has), "x": 0, "y": 0} for name, has in PEOPLE.items()]
+    jobs = [{"id": n, "needs": [e, p], "x": x, "y": y, "work": work} for n, (e, p, x, y, work) in JOBS.items()]
+    for rows, fields in ((people, entity or {}), (jobs, task or {})):
+        for row in rows:
+            row.update(fields.get(row["id"], {}) if any(isinstance(v, dict) for v in fields.values()) else fields)
+    return {"entities": people, "tasks": jobs, **mission}
+
+
+def one_person(tasks, **mission):
+    return {"entities": [{"id": "Tom"}], "tasks": tasks, **mission}
+
+
+def planned(mission, folder, seconds=0.3, **options):
+    """The plan as a document, which the judge of `missions.py` finds legal and complete; and notes."""
+    path = folder / "mission.json"
+    path.write_text(json.dumps(mission))
+    document, notes, _ = plan_mission(Console(quiet=True), path, PlanOptions(seconds=seconds, **options))
+    plan = json.loads(plan_json(document))
+    judge = Judge(mission)
+    assert judge.faults(plan) == []
+    assert [one["task"] for one in plan["unserved"] if judge.fits(plan, one["task"])] == []
+    return plan, notes
+
+
+def teams(plan):
+    return {one["task"]: {member["entity"] for member in one["team"]} for one in plan["tasks"]}
+
+
+def reasons(plan):
+    return {one["task"]: one["reason"] for one in plan["unserved"]}
+
+
+def test_a_day_of_technicians_is_short(tmp_path):
+    plan, _ = planned(town(), tmp_path, 1.0)
+    assert len(plan["tasks"]) == 8
+    assert plan["makespan"] < 430
+
+
+def test_who_is_named_does_the_job(tmp_path):
+    plan, _ = planned(town(task={"panel": {"entity": "Ben"}, "office": {"entity": ["Ben", "Eve"]}}), tmp_path)
+    assert teams(plan)["panel"] == {"Ben"}
+    assert teams(plan)["office"] >= {"Ben", "Eve"}
+
+
+@pytest.mark.parametrize(
+    ("mission", "served"),
+    [
+        (town(task={"time_window": [0, 60]}), {"panel", "shop"}),
+        (town(task={"deadline": 60}), {"panel", "shop"}),
+        (town(entity={"available": [0, 60]}), {"panel", "shop"}),
+        (town(horizon=60), {"panel", "shop"}),
+        (town(horizon=60, return_home=True), {"panel", "shop"}),
+        (town(horizon=55, return_home=True), {"shop"}),
+    ],
+)
+def test_windows_deadlines_shifts_and_the_day_are_kept_and_the_rest_has_a_reason(mission, served, tmp_path):
+    plan, _ = planned(mission, tmp_path)
+    assert set(teams(plan)) == served
+    assert "188.60 at the earliest" in reasons(plan)["rewire"]
+
+
+def test_journeys_home_are_in_every_output_and_a_far_task_does_not_squash_the_map(tmp_path, capsys):
+    jobs = [{"id": "near", "x": 3, "y": 4, "work": 10}, {"id": "far", "x": 9000, "y": 0}]
+    (tmp_path / "m.json").write_text(json.dumps(one_person(jobs, return_home=True, horizon=50)))
+    document = run_plan(tmp_path / "m.json", tmp_path, PlanOptions(seconds=0.1))
+    told = capsys.readouterr().out
+    assert "the last ends at 15.00; all are home at 20.00" in told
+    assert "on the way home" in told
+    assert json.loads((tmp_path / "plan.json").read_text())["returns"] == [
+        {"entity": "Tom", "leaves": 15, "arrives": 20}
+    ]
+    assert (tmp_path / "plan.csv").read_text("utf-8-sig").splitlines() == [
+        "entity,from,to,leaves,way,arrives,starts,done,with",
+        "Tom,start,near,0,5,5,5,15,",
+        "Tom,near,home,15,5,20,,,",
+    ]
+    when, where = plan_figure(document, {"Tom": (0, 0)}, {"near": (3, 4), "far": (9000, 0)}).axes
+    assert when.get_xlim()[1] >= 20
+    assert where.get_xlim()[1] < 10
+    assert {text.get_text() for text in where.texts} == {"near", "far"}
+
+
+def test_a_kilometre_of_longitude_is_a_kilometre(tmp_path):
+    van, stop = {"id": "van", "x": 18.42, "y": -33.93}, {"id": "Stellenbosch", "x": 18.86, "y": -33.93, "work": 30}
+    plan, notes = planned({"entities": [van], "tasks": [stop], "coordinates": "lonlat", "speed": 1}, tmp_path)
+    assert plan["travel"] == pytest.approx(1.3 * 40.6, abs=0.1)
+    assert notes == ()
+    named = [{{"x": "lon", "y": "lat"}.get(key, key): value for key, value in row.items()} for row in (van, stop)]
+    for rows, remark in ((named, ()), ((van, stop), ("x and y look like longitudes and latitudes",))):
+        (tmp_path / "mission.json").write_text(json.dumps({"entities": rows[:1], "tasks": rows[1:], "speed": 1}))
+        document, notes, _ = plan_mission(Console(quiet=True), tmp_path / "mission.json", PlanOptions(seconds=0.1))
+        assert document.travel == pytest.approx(plan["travel"])
+        assert tuple(note[: len(remark[0])] for note in notes) == remark
+
+
+def test_a_travel_matrix_is_used_and_one_of_the_wrong_size_refused(tmp_path):
+    tasks = [{"id": "a", "work": 10}, {"id": "b", "work": 10}]
+    matrix = [[0, 30, 5], [30, 0, 7], [5, 8, 0]]
+    plan, notes = planned(one_person(tasks, travel_times=matrix, speed=2), tmp_path)
+    assert [one["starts"] for one in plan["tasks"]] == [5, 23]  # b, then a by 8
+    assert "speed: not used" in notes[0]
+    with pytest.raises(InputError, match=r"travel_times: found '2 x 2 numbers', expected 3 x 3"):
+        planned(one_person(tasks, travel_times=[[0, 1], [1, 0]]), tmp_path)
+
+
+def test_levels_do_not_add_up(tmp_path):
+    people = [{"id": f"novice {i}", "abilities": {"volts": 1}} for i in range(3)]
+    expert = {"id": "expert", "abilities": {"volts": 3}, "cost": 9}
+    job = {"id": "line", "needs": {"volts": 3}}
+    assert len(teams(planned({"entities": [*people, expert], "tasks": [job]}, tmp_path)[0])["line"]) == 3
+    job["levels"] = {"volts": 3}
+    assert teams(planned({"entities": [*people, expert], "tasks": [job]}, tmp_path)[0])["line"] == {"expert"}
+    plan, _ = planned({"entities": people, "tasks": [job]}, tmp_path)
+    assert reasons(plan) == {"line": "nobody has volts of level 3 or more"}
+
+
+def test_what_needs_more_than_all_is_impossible_and_the_rest_is_served(tmp_path):
+    crews = [{"id": f"crew {i}", "abilities": [1]} for i in range(5)]
+    fires = [{"id": "large", "value": 100, "needs": [6]}, {"id": "small", "needs": [2]}]
+    fires.append({"id": "clean up", "needs": [1], "after": "large"})
+    plan, _ = planned({"entities": crews, "tasks": fires}, tmp_path)
+    assert len(teams(plan)["small"]) == 2
+    assert reasons(plan) == {
+        "large": "it needs 6 of ability 1, and all 5 entities together have 5",
+        "clean up": "it comes after large, which is not served",
+    }
+
+
+def test_what_nobody_has_leaves_one_task_out_and_not_the_plan(tmp_path):
+    people = [{"id": "Ana", "abilities": {"electric": 1}}, {"id": "Ben", "abilities": {"plumbing": 1}}]
+    jobs = [{"id": "panel", "needs": {"electric": 1}}, {"id": "roof", "needs": {"crane": 1}}]
+    plan, _ = planned({"entities": people, "tasks": jobs}, tmp_path)
+    assert teams(plan) == {"panel": {"Ana"}}
+    assert reasons(plan) == {"roof": "nobody has crane"}
+
+
+def test_names_of_abilities_mean_one_of_each(tmp_path):
+    people = [{"id": "Ana", "abilities": ["electric", "plumbing"]}, {"id": "Ben", "abilities": "plumbing"}]
+    mission = {"entities": people, "tasks": [{"id": "panel", "needs": ["electric"]}]}
+    (tmp_path / "mission.json").write_text(json.dumps(mission))
+    file = read_mission_file(tmp_path / "mission.json")
+    assert file.abilities == ("electric", "plumbing")
+    assert [row["abilities"] for row in file.entities] == [[1, 1], [0, 1]]
+    assert file.tasks[0]["needs"] == [1, 0]
+
+
+@pytest.mark.parametrize(
+    ("mission", "remark"),
+    [
+        (one_person([{"id": "a", "x": 500, "y": 600}]), "no x and y given for Tom: assumed to be at (0, 0)"),
+        (one_person([{"id": "a", "x": 5, "y": 6}, {"id": "b"}]), "no x and y given for b, Tom: assumed"),
+        (town(coordinates="lonlat", horizon=480), "speed: none given; assuming 1 km per unit of time"),
+        (town(coordinates="lonlat", horizon=480, speed=50), "if times are in minutes, 50 km/h is 0.83"),
+        (town(coordinates="lonlat", horizon=480, speed=0.8), ""),
+    ],
+)
+def test_what_a_plan_assumes_is_told_with_it(mission, remark, tmp_path):
+    (tmp_path / "mission.json").write_text(json.dumps(mission))
+    _, notes, _ = plan_mission(Console(quiet=True), tmp_path / "mission.json", PlanOptions(seconds=0.05))
+    assert remark in " ".join(notes)
+    assert bool(notes) == bool(remark)
+
+
+def test_one_job_follows_another(tmp_path):
+    plan, _ = planned(town(task={"rewire": {"after": "panel"}}), tmp_path)
+    assert len(plan["tasks"]) == 8
+    with pytest.raises(InputError, match=r"after: found .*'panel' after 'rewire'"):
+        planned(town(task={"rewire": {"after": "panel"}, "panel": {"after": ["rewire"]}}), tmp_path)
+
+
+def test_urgent_jobs_come_first_and_are_kept_where_not_all_fit(tmp_path):
+    jobs = [{"id": str(v), "value": v, "x": x, "work": 60} for v, x in ((1, -8), (10, -5), (5, -2), (3, 1), (8, 4))]
+    plan, _ = planned(one_person(jobs), tmp_path)
+    assert [one["task"] for one in plan["tasks"]] == ["10", "8", "5", "3", "1"]
+    plan, _ = planned(one_person(jobs, horizon=150), tmp_path)
+    assert set(teams(plan)) == {"10", "8"}
+    assert plan["value"] == plan["bound"] == 18
+    assert "worth more" in reasons(plan)["5"]
+
+
+def test_what_is_left_out_tells_what_would_help(tmp_path):
+    jobs = [{"id": "a", "value": 9, "work": 60, "time_window": [0, 60]}, {"id": "b", "work": 60, "deadline": 90}]
+    people = [{"id": "Ana", "abilities": ["gas"], "available": [0, 140]}]
+    told = reasons(planned({"entities": people, "tasks": jobs}, tmp_path)[0])["b"]
+    assert told.endswith("it would fit at 60.00, or at 0.00 with 1 more gas")
+    jobs[1]["deadline"], people[0]["available"] = 500, [0, 100]
+    told = reasons(planned({"entities": people, "tasks": jobs}, tmp_path)[0])["b"]
+    assert told.endswith("it would fit at 0.00 with 1 more gas, or if Ana worked until 120.00")
+    far = {"entities": people, "tasks": [{"id": "far", "x": 50, "y": 0}], "return_home": True}
+    assert (
+        "Ana would be home at 101.00, but is only available until 100.00" in reasons(planned(far, tmp_path)[0])["far"]
+    )
+
+
+def test_the_rest_of_a_day_is_planned_anew_with_few_changes(tmp_path):
+    mission = town(return_home=True)
+    before, _ = planned(mission, tmp_path, 0.5)
+    (tmp_path / "plan.json").write_text(json.dumps(before))
+    sick = next(name for one in before["tasks"] if one["starts"] > 100 for name in teams(before)[one["task"]])
+    mission["tasks"].append({"id": "urgent", "needs": [0, 1], "x": 1, "y": 1, "work": 30, "latest_start": 200})
+    after, notes = planned(mission, tmp_path, 1.0, current=ReplanRequest(tmp_path / "plan.json", 100.0, [sick]))
+    assert "urgent" in teams(after)
+    assert "previously planned tasks" in notes[-1]
+    now = {one["task"]: one for one in after["tasks"]}
+    for one in before["tasks"]:
+        if one["starts"] < 100:
+            assert teams(after)[one["task"]] == teams(before)[one["task"]]
+            assert now[one["task"]]["starts"] == one["starts"]
+        elif one["task"] in now:
+            assert min(member["leaves"] for member in now[one["task"]]["team"]) >= 100
+            assert sick not in teams(after)[one["task"]]
+    unchanged, _ = planned(town(return_home=True), tmp_path, 0.5, current=ReplanRequest(tmp_path / "plan.json", 100.0))
+    assert teams(unchanged) == teams(before)
+    assert [one["starts"] for one in unchanged["tasks"]] == pytest.approx([one["starts"] for one in before["tasks"]])
+
+
+def again(mission, folder, time, absent=()):
+    """The plan in the folder, planned anew at this time and put in its place; and notes."""
+    (folder / "mission.json").write_text(json.dumps(mission))
+    options = PlanOptions(seconds=0.3, current=ReplanRequest(folder / "plan.json", time, absent))
+    document, notes, _ = plan_mission(Console(quiet=True), folder / "mission.json", options)
+    (folder / "plan.json").write_text(plan_json(document))
+    plan = json.loads(plan_json(document))
+    assert Judge(mission).faults(plan) == []
+    return {one["task"]: one["starts"] for one in plan["tasks"]}, notes
+
+
+def test_who_has_gone_home_starts_from_there(tmp_path):
+    tasks = [{"id": "far", "x": 30, "work": 30}]
+    plan, _ = planned(one_person(tasks, return_home=True), tmp_path)
+    (tmp_path / "plan.json").write_text(json.dumps(plan))
+    tasks.append({"id": "urgent", "x": 31, "work": 30})
+    for now in 70, 200, 205:  # on the way home, at home, and on the way to the urgent task
+        starts, _ = again(one_person(tasks, return_home=True), tmp_path, now)
+        assert starts == {"far": 30, "urgent": pytest.approx(max(90, min(now, 200)) + 31)}
+        if now == 70:
+            (tmp_path / "plan.json").write_text(json.dumps(plan))
+
+
+def test_who_is_on_the_way_to_a_task_given_up_gets_there_first_and_the_absent_stay_so(tmp_path):
+    people = [{"id": name, "abilities": [1]} for name in ("Ana", "Ben")]
+    mission = {"entities": people, "tasks": [{"id": "both", "x": 60, "needs": [2]}]}
+    plan, _ = planned(mission, tmp_path)
+    (tmp_path / "plan.json").write_text(json.dumps(plan))
+    mission["tasks"].append({"id": "office", "needs": [1]})
+    starts, notes = again(mission, tmp_path, 50, ["Ben"])
+    assert starts == {"office": 120}
+    assert "left out: both" in notes[-1]
+    mission["tasks"].append({"id": "urgent", "needs": [1], "value": 9})
+    starts, notes = again(mission, tmp_path, 55)
+    assert min(starts.values()) == 120
+    assert "still absent" in notes[-1]
+    assert "Ben" in notes[-1]
+
+
+def test_one_late_visit_changes_one_other(tmp_path):
+    people = [{"id": name} for name in ("Ana", "Ben")]
+    tasks = [{"id": f"{i}", "work": 30, "time_window": [40 * i, 40 * i + 300], "entity": "Ana"} for i in range(4)]
+    plan, _ = planned({"entities": people, "tasks": tasks}, tmp_path)
+    (tmp_path / "plan.json").write_text(json.dumps(plan))
+    tasks[0]["work"] = 60
+    for task in tasks[1:]:
+        del task["entity"]
+    starts, notes = again({"entities": people, "tasks": tasks}, tmp_path, 20)
+    assert starts == {"0": 0, "1": 40, "2": 80, "3": 120}
+    assert "0 start at a different time; with a different team: 1 (Ben)" in notes[-1]
+
+
+def test_who_takes_over_from_the_absent_keeps_the_times(tmp_path):
+    people = [{"id": name} for name in ("Ana", "Ben")]
+    tasks = [{"id": f"{i}", "work": 30, "time_window": [40 * i, 40 * i + 300], "entity": "Ana"} for i in range(4)]
+    plan, _ = planned({"entities": people, "tasks": tasks}, tmp_path)
+    del plan["checksum"]
+    plan["tasks"][2]["starts"] += 7
+    for way in plan["tasks"][2]["team"]:
+        way["leaves"] = way["arrives"] = 87
+    (tmp_path / "plan.json").write_text(json.dumps(plan))
+    for task in tasks[1:]:
+        del task["entity"]
+    assert again({"entities": people, "tasks": tasks}, tmp_path, 20, ["Ana"])[0] == {"0": 0, "1": 40, "2": 87, "3": 120}
+
+
+def test_abilities_of_tables_match_by_name(tmp_path):
+    (tmp_path / "e.csv").write_text("id,ability_electric,ability_plumbing\nelectrician,1,0\nplumber,0,1\n")
+    (tmp_path / "t.csv").write_text("id,value,need_plumbing,need_electric,time_window\nburst pipe,10,1,0,5;9\n")
+    out = tmp_path / "out"
+    plan = run_plan(tmp_path / "e.csv", out, PlanOptions(tmp_path / "t.csv", seconds=0.1))
+    assert [(one.starts, one.team[0].entity) for one in plan.services] == [(5.0, "plumber")]
+    (tmp_path / "t.csv").write_text("id,need_plumming\nburst pipe,1\n")
+    with pytest.raises(InputError, match=r"found 'plumming'.* did you mean 'plumbing'"):
+        run_plan(tmp_path / "e.csv", out, PlanOptions(tmp_path / "t.csv"))
+
+
+EXCEL = (
+    "id;lon;lat;available;ability_WP;ability_Lift\nMüller, Jörg;7,5;47,5;07:00-16:00;1;\nFäh;7,5;47,5;7:30-16:00;;1",
+    "id;Kunde;lon;lat;work;time_window;need_WP;Preis\n1;Hôtel;7,5;47,5;45;8:00-12:00;1;1,50\n;;;;;;;\n"
+    "2;Büro;7,5;47,5;30;;;",
+)
+
+
+def test_tables_of_a_german_excel_become_sheets_for_it(tmp_path):
+    (tmp_path / "e.csv").write_bytes(EXCEL[0].encode("cp1252"))
+    (tmp_path / "t.csv").write_bytes(EXCEL[1].encode("utf-16"))
+    options = PlanOptions(tmp_path / "t.csv", seconds=0.1, return_home=True, carry=("Kunde", "Preis"))
+    run_plan(tmp_path / "e.csv", tmp_path, options)
+    assert (tmp_path / "plan.csv").read_text("utf-8-sig").splitlines() == [
+        "entity;from;to;leaves;way;arrives;starts;done;with;Kunde;Preis",
+        "Müller, Jörg;start;2;07:00;0;07:00;07:00;07:30;;Büro;",
+        "Müller, Jörg;2;1;08:00;0;08:00;08:00;08:45;;Hôtel;1,50",
+        "Müller, Jörg;1;home;08:45;0;08:45;;;;;",
+    ]
+
+
+def test_a_task_without_needs_takes_anyone(tmp_path):
+    mission = town(task={"panel": {"entity": "Cleo"}})
+    for job in mission["tasks"][:2]:
+        del job["needs"]
+    plan, _ = planned(mission, tmp_path)
+    assert len(teams(plan)["boiler"]) == 1
+    assert teams(plan)["panel"] == {"Cleo"}
+
+
+@pytest.mark.parametrize(
+    ("mission", "told"),
+    [
+        (town(horizont=480), "field: found 'horizont'.* did you mean 'horizon'"),
+        (town(task={"duration": 5}), r"tasks\[0\]: found 'duration'.* did you mean 'work'"),
+        (town(entity={"skils": 5}), r"entities\[0\]: found 'skils'"),
+        (town(task={"panel": {"entity": "Bem"}}), "found 'Bem'.* did you mean 'Ben'"),
+        (town(task={"panel": {"after": "boilr"}}), "found 'boilr'.* did you mean 'boiler'"),
+        (town(task={"panel": {"id": "boiler"}}), r"found 'boiler', expected a unique id; tasks\[0\] has it too"),
+        (town(task={"time_window": [60, 0]}), "the earlier one first"),
+        (town(speed=0), "speed: found 0"),
+        (town(task={"panel": {"time_window": "08:00-10:77"}}), "found '10:77', expected a time such as 08:30"),
+        (town(task={"panel": {"needs": {"1": 1}, "time_windw": [0, 5]}}), "did you mean 'time_window'"),
+        (town(task={"panel": {"id": None}}), r"tasks\[1\], id: found None, expected a name, like the other records"),
+        ({"entities": [{"abilities": {"WP": 1}}], "tasks": [{"needs": {"wp": 1}}]}, "did you mean 'WP'"),
+        ({"entities": [{"abilities": {"WP": 1}}], "tasks": [{"WP": 1}]}, "expected the name need_WP"),
+        (town(task={"panel": {"needs": {"1": 1, "3": 1}}}), "an ability that an entity has: 1, 2"),
+        (one_person([{"id": "a", "x": 5}, {"id": "b", "x": 5, "y": 1}]), "x and y: .* expected both"),
+        (town(task={"priority": 1}), r"did you mean 'value' \(its priority: .*valuable or urgent"),
+        (town(task={"owner": "Ana"}), "only with benchmark rules"),
+        (town(entity={"place": 0}), "only together with travel_times"),
+    ],
+)
+def test_what_a_file_cannot_mean_is_told_in_one_line(mission, told, tmp_path):
+    with pytest.raises(InputError, match=told):
+        planned(mission, tmp_path)
+
+
+def test_names_are_printed_as_they_are_within_a_hundred_columns(tmp_path):
+    names = ("[/b] x", "[prod] web-1", "$x_1$", "a long name " * 12)
+    jobs = [{"id": name, "after": []} for name in names] + [{"id": "[bold]late", "deadline": 0}]
+    (tmp_path / "m.json").write_text(json.dumps({"entities": [{"id": "[red]Tom"}], "tasks": jobs}))
+    done = CliRunner().invoke(
+        app, ["plan", "task", "--input", str(tmp_path / "m.json"), "--seconds", "0.1", "--out", str(tmp_path)]
+    )
+    assert done.exit_code == 0, done.output
+    for name in (*names[:3], "[red]Tom", "[bold]late"):
+        assert name in done.output
+    table = done.output.split("tasks served")[0].splitlines()[:-1]
+    assert max(map(len, table)) <= 100
+
+
+def test_the_example_is_a_mission_that_can_be_planned(tmp_path):
+    for n in (1, 2, 12, 30):
+        planned(example_mission(np.random.default_rng(n), 1 + n // 2, n), tmp_path, 0.1)
+
+
+@settings(max_examples=30)
+@given(st.integers(0, 2**32))
+def test_plans_of_any_mission_are_legal_and_leave_out_nothing_that_fits(tmp_path_factory, seed):
+    planned(drawn_mission(np.random.default_rng(seed), 8, 20), tmp_path_factory.mktemp("m"), 0.02)
+
+
+@settings(max_examples=15)
+@given(st.integers(0, 2**32))
+def test_no_plan_of_a_tiny_mission_is_worth_more(tmp_path_factory, seed):
+    mission = drawn_mission(np.random.default_rng(seed), 3, 4)
+    plan, _ = planned(mission, tmp_path_factory.mktemp("m"), 0.1)
+    assert plan["value"] == pytest.approx(most_value(mission))
+
+
+def test_help_and_manual_describe_every_field():
+    manual = (DOCS / "plan_missions.md").read_text()
+    told = CliRunner().invoke(app, ["plan", "task", "--help"]).output
+    for fields in (MISSION_FIELDS, ENTITY_FIELDS, TASK_FIELDS):
+        for name, spec in fields.items():
+            assert f"| `{name}` | {spec.description} |" in manual
+            assert f"{name}: {spec.description}" in told
+
+
+def test_too_large_a_time_limit_is_rejected_with_the_maximum(tmp_path):
+    with pytest.raises(ValueError, match="--seconds: expected a positive number below 1,000,000"):
+        run_plan(tmp_path / "mission.json", tmp_path, PlanOptions(seconds=1e7))

@@ -1,0 +1,58 @@
+"""Worker pools run every task once, in chunks."""
+
+import os
+import signal
+from concurrent.futures import Future
+
+import pytest
+
+from allocenv.utils.pool import ChunkResult, local_pool, run_tasks
+
+TASKS = [f"{i}" for i in range(20)]
+
+
+def squared(task):
+    return int(task) ** 2
+
+
+def collected(chunks):
+    merged = {}
+    for results in chunks:
+        assert not set(results) & set(merged)
+        merged.update(results)
+    return merged
+
+
+@pytest.mark.parametrize("processes", [1, 2])
+def test_every_task_is_done_once(processes):
+    with local_pool(squared, processes) as pool:
+        assert collected(run_tasks(pool, TASKS)) == {task: squared(task) for task in TASKS}
+
+
+def test_quick_tasks_go_out_together_and_the_last_ones_alone():
+    sizes = []
+
+    class Pool:
+        n_workers = 1
+
+        def submit(self, tasks):
+            sizes.append(len(tasks))
+            future = Future()
+            future.set_result(ChunkResult(0.001 * len(tasks), [squared(task) for task in tasks]))
+            return future
+
+    collected(run_tasks(Pool(), [f"{i}" for i in range(400)]))
+    # One task while their time is unknown; then a quarter of what is left: 399 // 4, 300 // 4 ...
+    assert sizes[:4] == [1, 99, 75, 56]
+    assert sizes[-3:] == [1, 1, 1]
+
+
+def test_a_dead_process_is_reported_in_one_line():
+    with pytest.raises(ValueError, match="A process of this evaluation died"):  # noqa: SIM117
+        with local_pool(lambda task: os.kill(os.getpid(), signal.SIGKILL), 2) as pool:
+            list(run_tasks(pool, TASKS))
+
+
+def test_an_error_of_a_task_is_passed_on():
+    with local_pool(lambda task: int("x"), 2) as pool, pytest.raises(ValueError, match="invalid literal"):
+        list(run_tasks(pool, TASKS))
