@@ -12,6 +12,7 @@ import numpy as np
 from allocenv.core import Array, Instance, IntArray, Problem
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import Policy
+from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import as_dict, as_pairs, one_slot_choices
 from allocenv.wrappers.single import AllocEnv, make
 from allocenv.wrappers.two_step import NO_CHOICE, PLACEMENT, TwoStepBatch, is_two_step
@@ -60,9 +61,9 @@ class Agent(ABC):
             ValueError: the observation's shapes do not match the agent's.
         """
         if not isinstance(obs, Mapping) or "context" not in obs:
-            raise ValueError(f"{self.name}: expected the dictionary that allocenv observes, got {type(obs).__name__}.")
+            raise UserError(f"{self.name}: expected the dictionary that allocenv observes, got {type(obs).__name__}.")
         if self.two_step is not False and "action_mask" not in obs:
-            raise ValueError(
+            raise UserError(
                 f"{self.name}: expected an observation with `action_mask`, got one for actions that are pairs. "
                 "Use allocenv.make(PROBLEM), or the Gymnasium id with -TwoStep."
             )
@@ -87,7 +88,7 @@ class Agent(ABC):
         Runs and pretrained agents default to their training problem and parameters; `params` overrides these.
         """
         if problem is None:
-            raise ValueError(f"{self.name}: expected a problem, such as make_env('vm'): this agent does not name one.")
+            raise UserError(f"{self.name}: expected a problem, such as make_env('vm'): this agent does not name one.")
         return make(problem, two_step=self.two_step, **params)
 
     def policy(self, problem: Problem) -> Policy:

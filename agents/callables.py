@@ -12,6 +12,7 @@ from torch import Tensor, nn
 from allocenv.agents.acting import Agent, AgentState, Observations
 from allocenv.agents.shapes import HasShape, describe_shapes
 from allocenv.core import Array
+from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import copy_row
 from allocenv.wrappers.two_step import PLACEMENT
 
@@ -110,7 +111,7 @@ class ModuleAgent(Agent):
         n_stage_actions = len(obs["placements"]) if is_placement_stage else len(obs["slots"])
         n_actions = len(obs["action_mask"])
         if scores.numel() not in (n_stage_actions, n_actions):
-            raise ValueError(f"{self.name}: expected scores of shape (1, {n_actions}), got {tuple(scores.shape)}.")
+            raise UserError(f"{self.name}: expected scores of shape (1, {n_actions}), got {tuple(scores.shape)}.")
 
         legal_actions = np.flatnonzero(obs["action_mask"])
         if len(legal_actions) == 0:  # the episode is over
@@ -118,7 +119,7 @@ class ModuleAgent(Agent):
 
         legal_scores = scores.flatten().cpu()[legal_actions]
         if legal_scores.isnan().any():
-            raise ValueError(f"{self.name}: expected a score for every legal action, got NaN.")
+            raise UserError(f"{self.name}: expected a score for every legal action, got NaN.")
 
         if deterministic:
             choice = legal_scores.argmax()
@@ -142,7 +143,7 @@ def _call_user_code(name: str, function: Callable[..., Any], obs: Mapping[str, H
         user_frames = [frame for frame in frames if "site-packages" not in frame.filename]
         frame = user_frames[-1] if user_frames else frames[-1]
 
-        raise ValueError(
+        raise UserError(
             f"{name} failed on an observation with {describe_shapes(obs)}: "
             f"{type(error).__name__}: {error} ({frame.filename}, line {frame.lineno})."
         ) from error
@@ -154,4 +155,4 @@ def _as_action(name: str, output: Any) -> int:
         scalar = output.item() if hasattr(output, "item") else output
         return operator.index(scalar)
     except (TypeError, ValueError, RuntimeError):
-        raise ValueError(f"{name}: expected one integer, an index into obs['action_mask'], got {output!r}.") from None
+        raise UserError(f"{name}: expected one integer, an index into obs['action_mask'], got {output!r}.") from None

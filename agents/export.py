@@ -18,6 +18,7 @@ from allocenv.agents.weights import canonical_names
 from allocenv.core import Problem
 from allocenv.core.rollout import rollout
 from allocenv.utils.checksums import read_verified, with_checksum
+from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import write_atomically
 
@@ -91,7 +92,7 @@ def _requirements(config: RunConfig, required_params: Sequence[str]) -> Requirem
     problem = config.make_problem()
     for name in required_params:
         if not hasattr(problem, name):
-            raise ValueError(f"--only: expected a parameter of {config.problem}, got {name!r}.")
+            raise UserError(f"--only: expected a parameter of {config.problem}, got {name!r}.")
 
     required_sizes = list(FEATURE_SIZES)
     if config.agent != "two_stage":  # a set policy has an embedding for each variant

@@ -12,6 +12,7 @@ from allocenv.agents.callables import FunctionAgent, ModuleAgent, PredictorAgent
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.sources import AgentFiles, find_agent_files, source_hint
 from allocenv.agents.trained import TrainedAgent
+from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_object, is_import_path
 
 
@@ -32,7 +33,7 @@ def _load_by_name(name: str) -> Agent:
     if is_import_path(name):
         return _wrap_object(import_object(name), name)
 
-    raise ValueError(
+    raise UserError(
         f"{name}: expected a run folder, a checkpoint in it, a .safetensors or SB3 .zip file, a pretrained agent or "
         f"module:name{source_hint(name)}."
     )
@@ -49,7 +50,7 @@ def _load_files(files: AgentFiles) -> Agent:
 def _wrap_object(source: Any, name: str) -> Agent:
     """Return a user's model, policy, predictor, torch module or function as an agent."""
     if isinstance(source, type):
-        raise ValueError(f"{name}: expected an object with its weights, got a class. Create it, and name that object.")
+        raise UserError(f"{name}: expected an object with its weights, got a class. Create it, and name that object.")
 
     # The order matters: an SB3 policy also has `predict` and is a torch module, and a module is callable.
     if isinstance(source, Agent):
@@ -65,4 +66,4 @@ def _wrap_object(source: Any, name: str) -> Agent:
     if callable(source):
         return FunctionAgent(source, name)
 
-    raise ValueError(f"{name}: expected an SB3 model, a torch module or a function, got {type(source).__name__}.")
+    raise UserError(f"{name}: expected an SB3 model, a torch module or a function, got {type(source).__name__}.")

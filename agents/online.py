@@ -19,6 +19,7 @@ from allocenv.agents.config.bounds import Size, UnitInterval
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 from allocenv.problems.registry import spec_of
+from allocenv.utils.errors import UserError
 
 
 @dataclass(frozen=True)
@@ -82,7 +83,7 @@ class OnlineAgent(Trainable):
         return self.learner.policy()
 
     def actor(self) -> Agent:
-        raise ValueError(
+        raise UserError(
             f"{self.config.name}: `{self.config.agent}` learns inside the simulator, so it has no `predict`. "
             "Pass it to allocenv.evaluate."
         )

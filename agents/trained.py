@@ -22,7 +22,7 @@ from allocenv.agents.weights import match_weights, read_exported
 from allocenv.core import Array, Instance, Problem
 from allocenv.core.rollout import Policy
 from allocenv.problems.registry import PROBLEMS, are_related, built_in
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.hashing import fingerprint
 from allocenv.wrappers.single import AllocEnv
 from allocenv.wrappers.spaces import two_step_space
@@ -101,7 +101,7 @@ class TrainedAgent(Agent):
 
         trained_problems = ", ".join(config.problem for config in self.configs)
         expected = built_in(problem_class) or problem_class.__name__
-        raise ValueError(f"{self.name}: problem: found {trained_problems!r}, expected {expected!r}.")
+        raise UserError(f"{self.name}: problem: found {trained_problems!r}, expected {expected!r}.")
 
     def build(self, problem: Problem | None = None) -> Trainable:
         """Return a `Trainable` with these weights for the given problem (default: the training problem).
@@ -194,7 +194,7 @@ class TrainedAgent(Agent):
             trainable.load_weights(match_weights(self.weights, trainable.weights()))
         except ValueError as error:
             message = f"{self.name}: the network or the features have changed since training: {error}."
-            raise ValueError(message) from None
+            raise UserError(message) from None
 
     def _build_actor(self, obs: Observations) -> Agent:
         """Return the actor for the training problem that matches the observation's feature counts."""

@@ -8,7 +8,7 @@ from safetensors.torch import load_file
 from allocenv.agents.base import Weights
 from allocenv.agents.model_cards import ModelCard
 from allocenv.utils.checksums import read_verified
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.hashing import checksum
 
 
@@ -55,10 +55,10 @@ def match_weights(stored: Weights, expected: Weights) -> Weights:
 
     for name in sorted(weights.keys() | expected.keys()):
         if name not in expected:
-            raise ValueError(f"{name} is only in the file")
+            raise UserError(f"{name} is only in the file")
         if name not in weights:
-            raise ValueError(f"{name} is only in the network")
+            raise UserError(f"{name} is only in the network")
         if weights[name].shape != expected[name].shape:
-            raise ValueError(f"{name} has shape {tuple(weights[name].shape)}, expected {tuple(expected[name].shape)}")
+            raise UserError(f"{name} has shape {tuple(weights[name].shape)}, expected {tuple(expected[name].shape)}")
 
     return weights

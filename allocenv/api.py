@@ -23,7 +23,7 @@ from allocenv.evaluation.results import Results
 from allocenv.evaluation.run import run_evaluation
 from allocenv.evaluation.setting import choose_setting
 from allocenv.planner import Listener, PlanResult, run_portfolio
-from allocenv.utils.errors import ArgumentError
+from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import validate_folder
 
@@ -78,7 +78,7 @@ def train(
     run_config = RunConfig.load(config, overrides or (), seed)
     if init is not None:
         if not isinstance(init, str | os.PathLike):
-            raise ValueError(f"init: expected a name or a path, got {type(init).__name__}. Save the model first.")
+            raise UserError(f"init: expected a name or a path, got {type(init).__name__}. Save the model first.")
         run_config = replace(run_config, init=os.fspath(init))
 
     folder = run_config.folder(Path(out))

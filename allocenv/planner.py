@@ -22,7 +22,7 @@ from allocenv.core import Instance, Problem
 from allocenv.core.clock import is_counted, perf_counter
 from allocenv.core.replay import replay
 from allocenv.core.solver import BOUND_TOLERANCE, Solution, Solver, SolverOptions, SolverSpec
-from allocenv.utils.errors import one_line
+from allocenv.utils.errors import UserError, one_line
 
 MIN_EXACT_SECONDS = 0.5  # with a shorter time limit, an exact solver is not worth starting
 WARM_START_FRACTION = 0.15  # fraction of the time limit spent on search before the exact solver starts
@@ -43,7 +43,7 @@ _log = logging.getLogger(__name__)
 Listener = Callable[[float, str, float], None]  # called with the seconds, solver and objective of every improvement
 
 
-class NoPlanError(ValueError):
+class NoPlanError(UserError):
     """The solvers produced no plan. Returning an empty plan instead would wrongly suggest there is nothing to gain."""
 
 
@@ -79,7 +79,7 @@ def run_portfolio(
 ) -> PlanResult:
     """Return the best plan that the solvers find in time. `allocenv.plan` describes the arguments and errors."""
     if not seconds > 0:
-        raise ValueError(f"Expected a positive time limit, got {seconds} s.")
+        raise UserError(f"Expected a positive time limit, got {seconds} s.")
     if all(spec.role in ("none", "external") for spec in solvers.values()):
         raise NoPlanError("No solver of this problem takes part in planning. Compare them with `evaluate` instead.")
 
@@ -261,7 +261,7 @@ class _Portfolio:
         replayed = replay(self.problem, self.instance, solution.actions)
         if replayed.illegal.any():
             step = int(np.argmax(replayed.illegal))
-            raise ValueError(f"Solver {name} returned a plan whose action {step} is illegal; this is a bug.")
+            raise UserError(f"Solver {name} returned a plan whose action {step} is illegal; this is a bug.")
         if replayed.refused and not replayed.cut_off:
             raise OutOfTimeError(f"{replayed.refused}; with more time it may be complete")
 

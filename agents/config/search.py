@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, get_type_hints
 from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.problem_params import read_problem_params
 from allocenv.agents.config.tables import get_table, read_table, validate_keys
+from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     import optuna
@@ -62,21 +63,21 @@ class SearchRange:
     def _validate_choices(self) -> None:
         has_interval = self.log or any(value is not None for value in (self.low, self.high, self.step))
         if has_interval:
-            raise ValueError("either choices, or low and high")
+            raise UserError("either choices, or low and high")
 
         distinct_choices = {repr(choice) for choice in self.choices}  # as values, 1 and True would be equal
         if len(distinct_choices) < len(self.choices):
-            raise ValueError("choices that differ")
+            raise UserError("choices that differ")
 
     def _validate_interval(self) -> None:
         if self.low is None or self.high is None:
-            raise ValueError("low and high, or choices")
+            raise UserError("low and high, or choices")
         if not -math.inf < self.low < self.high < math.inf:
-            raise ValueError("finite numbers low < high")
+            raise UserError("finite numbers low < high")
         if self.step is not None and not 0 < self.step <= self.high - self.low:
-            raise ValueError("a step above 0, up to high - low")
+            raise UserError("a step above 0, up to high - low")
         if self.log and (self.low <= 0 or self.step is not None):
-            raise ValueError("low above 0 and no step where log = true")
+            raise UserError("low above 0 and no step where log = true")
 
 
 def read_search(

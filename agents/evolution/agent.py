@@ -19,7 +19,7 @@ from allocenv.core import Array, Problem
 from allocenv.core.rollout import Policy
 from allocenv.core.spec import FitnessFunction
 from allocenv.problems.registry import spec_of
-from allocenv.utils.errors import FieldError
+from allocenv.utils.errors import FieldError, UserError
 
 
 @dataclass(frozen=True)
@@ -92,7 +92,7 @@ class EvolutionAgent(Trainable):
         return self.fitness.policy(self.strategy.average)
 
     def actor(self) -> Agent:
-        raise ValueError(
+        raise UserError(
             f"{self.config.name}: `evolution` tunes a compiled rule that runs inside the simulator, so it has no "
             "`predict`. Pass it to allocenv.evaluate."
         )

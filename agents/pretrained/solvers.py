@@ -13,6 +13,7 @@ from allocenv.core.interface import with_interface
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import Solution, Solver, SolverOptions, SolverSpec
 from allocenv.problems.registry import built_in, solvers_of
+from allocenv.utils.errors import UserError
 
 
 def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:
@@ -67,7 +68,7 @@ def load_two_stage_network(name: str, problem: str = "") -> FrozenNetwork:
     """
     file = weights_file(name)
     if not file.exists():
-        raise ValueError(f"Expected pretrained weights ({', '.join(model_cards())}), got {name!r}.")
+        raise UserError(f"Expected pretrained weights ({', '.join(model_cards())}), got {name!r}.")
 
     weights = {}
     for key, array in load_file(file).items():

@@ -12,6 +12,7 @@ from allocenv.agents.base import Trainable
 from allocenv.agents.sb3.off_policy import OffPolicyAgent
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import SetPPOParams, is_from_sb3, make_params_class
+from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_subclass
 
 
@@ -43,7 +44,7 @@ def agent_for(path: str) -> type[Trainable]:
     """
     algorithm = import_subclass(path, OnPolicyAlgorithm, OffPolicyAlgorithm)
     if not is_from_sb3(algorithm.learn):
-        raise ValueError(
+        raise UserError(
             f"{path} overrides learn(), which allocenv does not call. Override train() or collect_rollouts(), "
             "or call learn() yourself and pass the model to allocenv.evaluate."
         )

@@ -15,6 +15,7 @@ from stable_baselines3.common.torch_layers import BaseFeaturesExtractor
 from torch import Tensor, nn
 from torch.nn.functional import pad
 
+from allocenv.utils.errors import UserError
 from allocenv.wrappers.two_step import PLACEMENT, SLOT
 
 FORBIDDEN = -1e8  # the score of an illegal action
@@ -36,7 +37,7 @@ class SetExtractor(BaseFeaturesExtractor):
 
     def __init__(self, observation_space: spaces.Dict, width: int = DEFAULT_WIDTH) -> None:
         if not isinstance(observation_space, spaces.Dict) or "action_mask" not in observation_space.spaces:
-            raise ValueError(
+            raise UserError(
                 "SetPolicy: expected an observation with `action_mask`. "
                 "Use allocenv.make(PROBLEM), allocenv.make_sb3(PROBLEM), or the Gymnasium id with -TwoStep."
             )

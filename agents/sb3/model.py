@@ -21,7 +21,7 @@ from allocenv.agents.sb3.extractor import SetExtractor
 from allocenv.agents.sb3.policies import SetPolicy
 from allocenv.agents.shapes import describe_shapes, shape_mismatch
 from allocenv.core import Array, BoolArray, Problem, Sizes
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from allocenv.wrappers.spaces import n_choices, observation_space, two_step_space
 
 
@@ -75,7 +75,7 @@ class SB3Model(Agent):
         try:
             data, parameters, _ = load_from_zip_file(file, device="cpu")
             if data is None:
-                raise ValueError("no model in the archive")
+                raise UserError("no model in the archive")
 
             policy_kwargs = data["policy_kwargs"]
             network = _build_policy(
@@ -89,7 +89,7 @@ class SB3Model(Agent):
         # An on-policy model keeps the original observation only under VecNormalize.
         is_on_policy = "buffer_size" not in data
         if is_on_policy and data.get("_last_original_obs") is not None:
-            raise ValueError(
+            raise UserError(
                 f"{file} was trained under VecNormalize, whose statistics it does not hold. Load it with that "
                 "environment, as in PPO.load(FILE, VecNormalize.load(...)), and pass the model."
             )

@@ -13,6 +13,7 @@ from stable_baselines3.dqn.policies import DQNPolicy, QNetwork
 from torch import Tensor, nn
 
 from allocenv.agents.sb3.extractor import DEFAULT_WIDTH, SetExtractor
+from allocenv.utils.errors import UserError
 
 
 class _SetExtractorMixin:
@@ -28,7 +29,7 @@ class _SetExtractorMixin:
         **kwargs: Any,
     ) -> None:
         if kwargs.get("net_arch"):
-            raise ValueError(f"{type(self).__name__}: expected `width` in policy_kwargs, got net_arch.")
+            raise UserError(f"{type(self).__name__}: expected `width` in policy_kwargs, got net_arch.")
 
         defaults = {
             "net_arch": [],

@@ -12,6 +12,7 @@ from torch import nn, optim
 
 from allocenv.agents.sb3.params import DEFAULT_CONFIG_WIDTH, PolicyParams
 from allocenv.agents.sb3.policies import SetPolicy, SetQPolicy, SetQuantilePolicy
+from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_subclass, is_import_path
 
 #: Each algorithm's "MlpPolicy" class -> the set policy with the same interface.
@@ -38,7 +39,7 @@ def choose_policy(algorithm: type[BaseAlgorithm], params: PolicyParams) -> tuple
         return policy_class, {"width": params.width, **policy_kwargs}
 
     if params.width != DEFAULT_CONFIG_WIDTH:
-        raise ValueError(
+        raise UserError(
             f"agent_params.width: found {params.width}, but {policy_class.__name__} takes no width. "
             "Leave it out, and set the size in agent_params.policy_kwargs."
         )
@@ -63,7 +64,7 @@ def _find_policy_class(algorithm: type[BaseAlgorithm], name: str | None) -> type
         return aliases[name]
 
     expected = " or ".join([*dict_aliases, "module:Class"])
-    raise ValueError(f"agent_params.policy: found {name!r}, expected {expected}.")
+    raise UserError(f"agent_params.policy: found {name!r}, expected {expected}.")
 
 
 def _import_if_class_path(value: object) -> object:

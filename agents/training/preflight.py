@@ -13,6 +13,7 @@ from allocenv.agents.training.checkpoint import read_checkpoint
 from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.agents.weights import match_weights, read_exported
 from allocenv.core import Problem
+from allocenv.utils.errors import UserError
 
 
 def dry_run(config: RunConfig, problem: Problem, is_resumed: bool) -> Weights | None:
@@ -56,7 +57,7 @@ def _read_weights(source: str) -> Weights:
     files = find_agent_files(source)
     if files is None:
         expected = "a run, a checkpoint, pretrained weights or an SB3 model"
-        raise ValueError(f"init: expected {expected}, got {source!r}{source_hint(source)}.")
+        raise UserError(f"init: expected {expected}, got {source!r}{source_hint(source)}.")
 
     if files.kind == "run":
         return read_checkpoint(find_checkpoint(files.path, files.checkpoint), part="weights")

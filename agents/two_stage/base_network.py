@@ -11,6 +11,7 @@ from torch import Tensor, nn
 from allocenv.agents.two_stage.decoding import Decodable
 from allocenv.agents.two_stage.kernels import FORBIDDEN
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Sizes
+from allocenv.utils.errors import UserError
 
 
 class Widths(NamedTuple):
@@ -108,7 +109,7 @@ class ForwardPass:
     def _check(self, method: str, output: Tensor, shape: torch.Size) -> None:
         if output.shape != shape:  # broadcasting would hide it
             name = f"{type(self.network).__name__}.{method}"
-            raise ValueError(f"{name}: expected a tensor of shape {tuple(shape)}, got {tuple(output.shape)}.")
+            raise UserError(f"{name}: expected a tensor of shape {tuple(shape)}, got {tuple(output.shape)}.")
 
 
 class _TorchNetwork(NamedTuple):

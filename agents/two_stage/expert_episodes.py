@@ -12,6 +12,7 @@ from allocenv.core import Array, BoolArray, FloatArray, IntArray
 from allocenv.core.batch import Batch
 from allocenv.core.replay import replay
 from allocenv.problems.registry import spec_of
+from allocenv.utils.errors import UserError
 
 
 class _Plan(NamedTuple):
@@ -133,11 +134,11 @@ class ExpertEpisodes:
         name = f"The expert of {type(problem).__name__}"
         if actions.size and (actions.shape != (len(actions), 2) or rewards.shape != (len(actions),)):
             shapes = f"{actions.shape} and {rewards.shape}"
-            raise ValueError(f"{name}: expected actions [n, 2] and rewards [n], got {shapes}.")
+            raise UserError(f"{name}: expected actions [n, 2] and rewards [n], got {shapes}.")
         actions = actions.astype(np.int32).reshape(-1, 2)
 
         if self.n_steps == 0:
             refusal_reason = replay(problem, self.instances[row], actions).refused
             if refusal_reason:
-                raise ValueError(f"{name}: expected a legal plan, but {refusal_reason}.")
+                raise UserError(f"{name}: expected a legal plan, but {refusal_reason}.")
         return _Plan(actions, rewards)

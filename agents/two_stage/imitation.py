@@ -19,6 +19,7 @@ from allocenv.agents.two_stage.examples import Examples, concatenate, without_du
 from allocenv.agents.two_stage.expert_episodes import ExpertEpisodes
 from allocenv.core import Array, Problem
 from allocenv.core.batch import Batch
+from allocenv.utils.errors import UserError
 
 
 @dataclass(frozen=True)
@@ -36,12 +37,12 @@ class Imitation:
 
     def __post_init__(self) -> None:
         if self.rounds < 0 or self.rows < 1 or not 0 <= self.rollin_prob <= 1:
-            raise ValueError(
+            raise UserError(
                 f"Expected rounds >= 0, rows >= 1 and rollin_prob in [0, 1], "
                 f"got {self.rounds}, {self.rows} and {self.rollin_prob}."
             )
         if self.epochs < 1 or self.batch_size < 1:
-            raise ValueError(f"Expected epochs >= 1 and batch_size >= 1, got {self.epochs} and {self.batch_size}.")
+            raise UserError(f"Expected epochs >= 1 and batch_size >= 1, got {self.epochs} and {self.batch_size}.")
 
 
 class Imitator:

@@ -13,6 +13,7 @@ import numpy as np
 from allocenv.agents.two_stage.fused_weights import FusedWeights, fuse
 from allocenv.agents.two_stage.kernels import FORBIDDEN, Encoding, predict_values, score_placements, score_slots
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation
+from allocenv.utils.errors import UserError
 
 TRUNK = "trunk"  # a generalist's weights are called trunk/NAME, and those of its adapters PROBLEM/NAME
 
@@ -76,7 +77,7 @@ class Scorer:
         """Return the stage-one logits [B, S]. The observation is kept until the next call and must not change."""
         max_bin = obs.slot_bin.max()
         if max_bin >= obs.bins.shape[1]:
-            raise ValueError(f"Expected `slot_bin` below the number of bins, {obs.bins.shape[1]}, got {max_bin}.")
+            raise UserError(f"Expected `slot_bin` below the number of bins, {obs.bins.shape[1]}, got {max_bin}.")
 
         logits = np.empty(obs.slot_mask.shape, np.float32)
         score_slots(self.network.weights, self.encoding, self.last_obs, obs, logits)
@@ -102,4 +103,4 @@ class Scorer:
 def _validate_features(owner: str, features: FloatArray, expected: int) -> None:
     actual = features.shape[-1]
     if actual != expected:  # kernels do not check bounds
-        raise ValueError(f"Expected {expected} features of {owner}, as in the network's training, got {actual}.")
+        raise UserError(f"Expected {expected} features of {owner}, as in the network's training, got {actual}.")

@@ -7,6 +7,7 @@ import typer
 
 import allocenv
 from allocenv.cli import options
+from allocenv.utils.errors import UserError
 
 #: Budget can also replay recorded data. Its name with this suffix always evaluates on episodes.
 EPISODES_SUFFIX = "-episodes"
@@ -86,5 +87,5 @@ def _parse_agents(arguments: Sequence[str]) -> dict[str, Sequence[object]]:
     groups = load_agent_groups(unnamed_sources)
     duplicates = groups.keys() & named_sources.keys()
     if duplicates:
-        raise ValueError(f"--agent: two agents are called {min(duplicates)}; give one of them another NAME.")
+        raise UserError(f"--agent: two agents are called {min(duplicates)}; give one of them another NAME.")
     return {**groups, **named_sources}

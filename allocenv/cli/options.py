@@ -6,6 +6,8 @@ from typing import Annotated
 
 import typer
 
+from allocenv.utils.errors import UserError
+
 AGENT_SOURCES = (
     "a run folder, a checkpoint in it, a pretrained name, a .safetensors file, a function or torch module as "
     "module:name, or an SB3 .zip (it holds pickles, which can run any code: load only files you trust)"
@@ -76,4 +78,4 @@ def reject_options(context: typer.Context, names: Collection[str], reason: str) 
     """Raise ValueError with the reason if the user has set any of the named parameters."""
     flags = given_options(context, names)
     if flags:
-        raise ValueError(f"{', '.join(flags)}: {reason}")
+        raise UserError(f"{', '.join(flags)}: {reason}")

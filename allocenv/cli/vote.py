@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 import typer
 
+from allocenv.utils.errors import UserError
 from allocenv.utils.imports import require
 from allocenv.utils.io import validate_folder
 
@@ -87,25 +88,25 @@ def vote_command(
 def _validate_url(url: str) -> None:
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname:
-        raise ValueError(f"--url: expected an address such as http://localhost:8000/v1, got {url!r}.")
+        raise UserError(f"--url: expected an address such as http://localhost:8000/v1, got {url!r}.")
 
 
 def _parse_pattern(pattern: str | None) -> re.Pattern[str] | None:
     try:
         return None if pattern is None else re.compile(pattern)
     except re.error as error:
-        raise ValueError(f"--pattern: expected a regular expression, got {pattern!r} ({error}).") from None
+        raise UserError(f"--pattern: expected a regular expression, got {pattern!r} ({error}).") from None
 
 
 def _parse_extra_body(text: str) -> dict[str, object]:
     try:
         fields = json.loads(text)
     except ValueError as error:
-        raise ValueError(f"--extra-body: expected a JSON object ({error}).") from None
+        raise UserError(f"--extra-body: expected a JSON object ({error}).") from None
 
     if not isinstance(fields, dict):
-        raise ValueError(f"--extra-body: expected a JSON object, got a {type(fields).__name__}.")
+        raise UserError(f"--extra-body: expected a JSON object, got a {type(fields).__name__}.")
     for name in RESERVED_FIELDS:
         if name in fields:
-            raise ValueError(f"--extra-body: `{name}` cannot be set, because the command controls it. Leave it out.")
+            raise UserError(f"--extra-body: `{name}` cannot be set, because the command controls it. Leave it out.")
     return fields

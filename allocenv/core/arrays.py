@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import DTypeLike
 
 from allocenv.core.types import Array, State
+from allocenv.utils.errors import UserError
 
 Record = TypeVar("Record")
 
@@ -63,7 +64,7 @@ def _array_fields(record_class: type) -> list[_ArrayField]:
 def copy_padded(target: Array, source: Array, padding: float = 0) -> None:
     """Copy an array into the corner of a larger one, and pad the rest. Raises ValueError if it does not fit."""
     if any(needed > length for needed, length in zip(source.shape, target.shape, strict=True)):
-        raise ValueError(f"Expected an array that fits into the shape {target.shape}, got {source.shape}.")
+        raise UserError(f"Expected an array that fits into the shape {target.shape}, got {source.shape}.")
 
     target[...] = padding
     target[tuple(slice(length) for length in source.shape)] = source
@@ -88,10 +89,10 @@ def load_arrays(state: State, saved: dict[str, Array]) -> None:
     arrays = dict(named_arrays(state))
     if arrays.keys() != saved.keys():
         differing = sorted(arrays.keys() ^ saved.keys())
-        raise ValueError(f"Expected the saved state to hold the fields of this problem; {differing} differ.")
+        raise UserError(f"Expected the saved state to hold the fields of this problem; {differing} differ.")
 
     for name, array in arrays.items():
         value = np.asarray(saved[name])
         if value.shape != array.shape:
-            raise ValueError(f"Expected field {name} of shape {array.shape}, the saved one has {value.shape}.")
+            raise UserError(f"Expected field {name} of shape {array.shape}, the saved one has {value.shape}.")
         array[...] = value

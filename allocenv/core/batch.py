@@ -12,6 +12,7 @@ from allocenv.core.arrays import copy_arrays, load_arrays
 from allocenv.core.observation import Observation
 from allocenv.core.problem import Outcome, Problem
 from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
+from allocenv.utils.errors import UserError
 
 ProblemT = TypeVar("ProblemT", bound=Problem, default=Problem, covariant=True)
 
@@ -31,9 +32,9 @@ class Batch(Generic[ProblemT]):
 
     def __init__(self, problem: ProblemT, n: int, seed: int = 0, threads: int = 1) -> None:
         if n < 1:
-            raise ValueError(f"Expected a batch of at least 1 instance, got {n}.")
+            raise UserError(f"Expected a batch of at least 1 instance, got {n}.")
         if threads < 1:
-            raise ValueError(f"Expected at least 1 thread, got {threads}.")
+            raise UserError(f"Expected at least 1 thread, got {threads}.")
 
         self.problem = problem
         self.n = n
@@ -44,7 +45,7 @@ class Batch(Generic[ProblemT]):
         uses_default_step = type(problem).step is Problem.step
         if uses_default_step and not hasattr(self.state, "steps"):
             name = type(problem).__name__
-            raise ValueError(f"{name}.allocate_state: the state needs a field `steps` [B] for `step` to count.")
+            raise UserError(f"{name}.allocate_state: the state needs a field `steps` [B] for `step` to count.")
 
         self._threads = min(threads, n)
         self._start_threads()
@@ -73,20 +74,20 @@ class Batch(Generic[ProblemT]):
             ValueError: an instance does not fit the arrays; `problem.for_instances(instances)` has room for it.
         """
         if len(instances) != self.n:
-            raise ValueError(f"Expected {self.n} instances, one per row, got {len(instances)}.")
+            raise UserError(f"Expected {self.n} instances, one per row, got {len(instances)}.")
 
         for row, instance in enumerate(instances):
             try:
                 self.problem.reset_row(self.state, row, instance)
             except ValueError as error:
                 hint = "problem.for_instances([instance]) has room for one of another size"
-                raise ValueError(f"Expected an instance of this problem: {hint} ({error}).") from error
+                raise UserError(f"Expected an instance of this problem: {hint} ({error}).") from error
 
     def step(self, actions: IntArray) -> Outcome:
         """Apply one action (slot, placement) per row, [B, 2]. The next step overwrites the returned arrays."""
         actions = np.ascontiguousarray(actions, np.int32)
         if actions.shape != (self.n, 2):
-            raise ValueError(f"Expected actions of shape ({self.n}, 2), got {actions.shape}.")
+            raise UserError(f"Expected actions of shape ({self.n}, 2), got {actions.shape}.")
 
         self._for_all_rows(self.problem.step, self.state, actions, self.outcome)
         return self.outcome
@@ -171,7 +172,7 @@ class Batch(Generic[ProblemT]):
     def _as_slots(self, slots: IntArray) -> IntArray:
         slots = np.ascontiguousarray(slots, np.int32)
         if slots.shape != (self.n,):
-            raise ValueError(f"Expected one slot per row, shape ({self.n},), got {slots.shape}.")
+            raise UserError(f"Expected one slot per row, shape ({self.n},), got {slots.shape}.")
         return slots
 
     def _for_all_rows(self, method: Callable[..., None], *arguments: Any) -> None:

@@ -18,6 +18,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from types import FrameType
 
+from allocenv.utils.errors import UserError
 from allocenv.utils.pause import paused
 
 SECONDS_PER_CHECK = 1e-4  # how far a check advances the counted clock by default
@@ -114,5 +115,5 @@ def parse_seconds(text: str) -> float:
     match = _DURATION.fullmatch(text)
     seconds = float(match["number"]) * _SECONDS_PER_UNIT[match["unit"]] if match else 0.0
     if not 0 < seconds < FOREVER:
-        raise ValueError(f"--time: expected a time such as 5s, 500ms or 2m, got {text!r}.")
+        raise UserError(f"--time: expected a time such as 5s, 500ms or 2m, got {text!r}.")
     return seconds

@@ -6,6 +6,8 @@ of a set changes, so that results from different versions are never confused.
 
 import re
 
+from allocenv.utils.errors import UserError
+
 # Default sets for problems that define none. Training uses smaller seeds, so it never sees these instances.
 INSTANCE_SEEDS = {"default": 500_000, "validation": 900_000}
 INSTANCES_PER_SET = 20
@@ -24,7 +26,7 @@ def bare_name(name: str, version: int) -> str:
         return name
 
     if int(match["version"]) != version:
-        raise ValueError(f"Expected {match['name']}-v{version}, the version of this installation; got {name}.")
+        raise UserError(f"Expected {match['name']}-v{version}, the version of this installation; got {name}.")
     return match["name"]
 
 

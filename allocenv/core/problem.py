@@ -16,6 +16,7 @@ from allocenv.core.immutable import Immutable
 from allocenv.core.instance_sets import INSTANCE_SEEDS, INSTANCES_PER_SET, bare_name
 from allocenv.core.observation import FeatureNames, Observation, Sizes
 from allocenv.core.types import Array, BoolArray, FloatArray, IntArray
+from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -210,7 +211,7 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         """
         set_name = bare_name(name, version=1)
         if set_name not in INSTANCE_SEEDS:
-            raise ValueError(f"Expected an instance set, one of {', '.join(INSTANCE_SEEDS)}; got {name!r}.")
+            raise UserError(f"Expected an instance set, one of {', '.join(INSTANCE_SEEDS)}; got {name!r}.")
 
         for index in range(INSTANCES_PER_SET):
             rng = np.random.default_rng([INSTANCE_SEEDS[set_name], index])

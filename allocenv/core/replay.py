@@ -10,6 +10,7 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.problem import Problem
 from allocenv.core.solver import Solution
 from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray
+from allocenv.utils.errors import UserError
 
 
 class Replay(NamedTuple):
@@ -56,7 +57,7 @@ def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
 
     if np.isnan(costs).any():
         n_actions = int(np.argmax(np.isnan(costs)))
-        raise ValueError(f"{type(problem).__name__}.cost: expected a number, got nan after {n_actions} actions.")
+        raise UserError(f"{type(problem).__name__}.cost: expected a number, got nan after {n_actions} actions.")
 
     if not complete and not refused:
         if truncated:

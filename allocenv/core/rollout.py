@@ -11,6 +11,7 @@ from allocenv.core.clock import is_counted, perf_counter
 from allocenv.core.problem import Problem
 from allocenv.core.solver import Measurement, Solution, SolverOptions, never
 from allocenv.core.types import BoolArray, FloatArray, Instance, IntArray
+from allocenv.utils.errors import UserError
 
 
 class Policy(Protocol):
@@ -35,7 +36,7 @@ class SimulatedPolicy(ABC):
         """Run the policy on the whole instance."""
 
     def __call__(self, batch: Batch[Any], /) -> IntArray:
-        raise ValueError("This policy runs inside the simulator and takes no actions. Pass it to allocenv.evaluate.")
+        raise UserError("This policy runs inside the simulator and takes no actions. Pass it to allocenv.evaluate.")
 
 
 class Rollout(NamedTuple):

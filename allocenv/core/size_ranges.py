@@ -4,6 +4,8 @@ from typing import TypeAlias
 
 import numpy as np
 
+from allocenv.utils.errors import UserError
+
 Range: TypeAlias = tuple[int, int]  # inclusive
 Size: TypeAlias = int | tuple[int, ...]  # as a user gives it: a number, or (low, high)
 
@@ -12,7 +14,7 @@ def as_range(name: str, size: Size) -> Range:
     """Return the value of the parameter `n_NAME` as a range. Raises ValueError if it is malformed."""
     ends = (size, size) if isinstance(size, int) else tuple(size)
     if len(ends) != 2 or not all(isinstance(end, int) for end in ends):
-        raise ValueError(f"Expected n_{name} to be a number or a (low, high) pair, got {size!r}.")
+        raise UserError(f"Expected n_{name} to be a number or a (low, high) pair, got {size!r}.")
     return ends[0], ends[1]
 
 

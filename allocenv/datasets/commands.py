@@ -14,6 +14,7 @@ from allocenv.datasets.download import download, is_downloaded
 from allocenv.datasets.fetch import DownloadError, HostError
 from allocenv.datasets.registry import DATASETS, Dataset
 from allocenv.utils.console import report_console
+from allocenv.utils.errors import UserError
 from allocenv.utils.paths import data_folder, has_data
 
 
@@ -43,7 +44,7 @@ def select_datasets(names: Sequence[str]) -> dict[str, Dataset]:
     for name in names or {dataset.problem for dataset in DATASETS.values()}:
         matches = {key for key, dataset in DATASETS.items() if name == key or _is_covered_by(name, dataset)}
         if not matches:
-            raise ValueError(f"Expected data set names among {', '.join(DATASETS)}; got {name!r}.")
+            raise UserError(f"Expected data set names among {', '.join(DATASETS)}; got {name!r}.")
         selected_keys |= matches
     return {key: dataset for key, dataset in DATASETS.items() if key in selected_keys}
 
@@ -114,7 +115,7 @@ def _writable_data_folder() -> Path:
         folder.mkdir(parents=True, exist_ok=True)
 
     if not (folder.is_dir() and os.access(folder, os.W_OK)):
-        raise ValueError(f"{folder}: expected a writable data folder. Set ALLOCENV_DATA to a different path.")
+        raise UserError(f"{folder}: expected a writable data folder. Set ALLOCENV_DATA to a different path.")
     return folder
 
 

@@ -13,6 +13,7 @@ from typing import TypeAlias
 from urllib.error import HTTPError, URLError
 from urllib.parse import urlsplit
 
+from allocenv.utils.errors import UserError
 from allocenv.utils.io import MAX_BYTES
 
 MAX_ATTEMPTS = 3
@@ -28,7 +29,7 @@ TEMPORARY_STATUSES = (429, 500, 502, 503, 504)
 ProgressCallback: TypeAlias = Callable[[int, float], None]
 
 
-class DownloadError(ValueError):
+class DownloadError(UserError):
     """One data set could not be downloaded. Others may still succeed."""
 
 

@@ -20,6 +20,7 @@ from allocenv.evaluation.statistics import margin_of_error
 from allocenv.evaluation.summary import validate_reference
 from allocenv.evaluation.tables import latex_table, markdown_table, print_table
 from allocenv.utils.console import report_console, summary_table
+from allocenv.utils.errors import UserError
 from allocenv.utils.io import write_atomically
 
 
@@ -52,7 +53,7 @@ def compare_folders(
     """
     contents = _read_folders(folders)
     if not (contents.evaluations or contents.runs or contents.searches):
-        raise ValueError(contents.errors[0])
+        raise UserError(contents.errors[0])
 
     evaluations = merge_comparable(contents.evaluations)
     curves = learning_curves(contents.runs)
@@ -102,7 +103,7 @@ def _find_result_folders(folders: Sequence[Path]) -> list[Path]:
 def _read_folder(path: Path, contents: _FolderContents) -> None:
     """Add a run, a search or an evaluation to the contents. The path may also be an evaluation's results file."""
     if not path.exists():
-        raise ValueError(f"Expected a folder with {RESULTS_FILE} or a run folder, got {path}, which does not exist.")
+        raise UserError(f"Expected a folder with {RESULTS_FILE} or a run folder, got {path}, which does not exist.")
 
     if (path / CONFIG_FILE).is_file():
         contents.runs.append(read_training(path))

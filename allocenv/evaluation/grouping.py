@@ -8,6 +8,7 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.loading import load
 from allocenv.agents.runs import find_runs, group_names, group_seeds
 from allocenv.agents.trained import TrainedAgent
+from allocenv.utils.errors import UserError
 
 
 def load_agent_groups(agents: object) -> dict[str, list[Agent]]:
@@ -46,17 +47,17 @@ def _experiment_key(agent: Agent) -> Hashable:
 
 def _load_named_group(name: str, sources: Sequence[object]) -> list[Agent]:
     if not sources:
-        raise ValueError(f"{name}: expected at least one agent, got an empty list.")
+        raise UserError(f"{name}: expected at least one agent, got an empty list.")
     agents = [load(source) for source in sources]
 
     configs = [agent.config for agent in agents if isinstance(agent, TrainedAgent)]
     if len({config.recipe for config in configs}) > 1:
-        raise ValueError(f"{name}: expected seeds of one config, got runs of several. Give each config its own name.")
+        raise UserError(f"{name}: expected seeds of one config, got runs of several. Give each config its own name.")
 
     repeats_source = len({_identity(source) for source in sources}) < len(sources)
     repeats_seed = len({config.seed for config in configs}) < len(configs)
     if repeats_source or repeats_seed:
-        raise ValueError(f"{name}: expected different seeds, got the same one twice; the interval would be too narrow.")
+        raise UserError(f"{name}: expected different seeds, got the same one twice; the interval would be too narrow.")
     return agents
 
 

@@ -8,6 +8,7 @@ import numpy as np
 
 from allocenv.core import Instance, Problem
 from allocenv.core.batch import Batch
+from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import fingerprint
 
 #: The held-out set, sampled with the problem's parameters. It is used for neither training nor checkpoint selection.
@@ -76,13 +77,13 @@ def validate_params_used(problem: Problem, params: Mapping[str, Any], set_name: 
             continue
 
         if not is_test_set(set_name):
-            raise ValueError(
+            raise UserError(
                 f"{name}={value} has no effect on the fixed instances `{set_name}`. "
                 f"Leave it out, or use the instances `{TEST_SET}`, which are sampled with it."
             )
         if _is_ignored_by_source(problem, name, value):
             source = getattr(problem, "source", None)
-            raise ValueError(f"{name}={value} has no effect with source={source}. Leave it out.")
+            raise UserError(f"{name}={value} has no effect with source={source}. Leave it out.")
 
 
 def _is_ignored_by_source(problem: Any, name: str, value: object) -> bool:

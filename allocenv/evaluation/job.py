@@ -23,7 +23,7 @@ from allocenv.evaluation.setting import Setting, problem_for
 from allocenv.heuristics import random_legal
 from allocenv.planner import as_solver
 from allocenv.problems.registry import solvers_of, spec_of
-from allocenv.utils.errors import ArgumentError
+from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.provenance import code_fingerprint
 from allocenv.utils.spelling import parse_names
@@ -127,7 +127,7 @@ class EvaluationJob:
             if name in methods and baseline.kind == "agent":
                 name = f"built-in {name}" if name in solvers_of(self.setting.problem) else f"pretrained {name}"
             if name in methods:
-                raise ValueError(f"{name}: a baseline has this name; give the agent another one.")
+                raise UserError(f"{name}: a baseline has this name; give the agent another one.")
             methods[name] = baseline
         return methods
 

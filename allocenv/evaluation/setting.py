@@ -13,7 +13,7 @@ from allocenv.core.instance_sets import full_name
 from allocenv.core.interface import with_interface
 from allocenv.evaluation.instances import TEST_SET, instances_of, is_test_set, validate_params_used, with_room_for
 from allocenv.problems.registry import PROBLEMS, built_in, spec_of
-from allocenv.utils.errors import one_line
+from allocenv.utils.errors import UserError, one_line
 from allocenv.wrappers.conversion import as_problem
 
 GIVEN_SET = "given"  # the set name for instances passed as objects
@@ -49,7 +49,7 @@ def choose_setting(
     # A user's file becomes the problem's `source`, from which the test set is sampled.
     if _is_user_file(set_name, problem_class):
         if "source" in params:
-            raise ValueError(f"Expected either source={params['source']} or the instances {set_name}, got both.")
+            raise UserError(f"Expected either source={params['source']} or the instances {set_name}, got both.")
         params = {**params, "source": set_name}
         set_name = TEST_SET
 
@@ -109,9 +109,9 @@ def _is_user_file(name: str, problem_class: type[Problem]) -> bool:
 
 def _validate_labels(labels: list[str]) -> None:
     if not labels:
-        raise ValueError("instances: expected at least one, got none.")
+        raise UserError("instances: expected at least one, got none.")
     if len(set(labels)) < len(labels):
-        raise ValueError(f"instances: expected different names, got {max(labels, key=labels.count)} twice.")
+        raise UserError(f"instances: expected different names, got {max(labels, key=labels.count)} twice.")
 
 
 def _resize(problem: Problem, instances: Sequence[Instance], set_name: str, has_fixed_sizes: bool) -> Problem:

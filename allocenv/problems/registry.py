@@ -17,6 +17,7 @@ from allocenv.core import Problem
 from allocenv.core.solver import SolverSpec
 from allocenv.core.spec import ProblemSpec
 from allocenv.heuristics import GENERAL_SOLVERS
+from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_object, import_path
 from allocenv.utils.spelling import did_you_mean
 
@@ -113,7 +114,7 @@ class _ProblemClasses(Mapping[str, type[Problem]]):
         """
         if name not in self:
             hint = did_you_mean(name, REGISTRY)
-            raise ValueError(f"Expected a problem, one of {', '.join(REGISTRY)} or module:Class; got {name!r}{hint}.")
+            raise UserError(f"Expected a problem, one of {', '.join(REGISTRY)} or module:Class; got {name!r}{hint}.")
         return self[name]
 
 
@@ -208,13 +209,13 @@ def _import_user_problem(class_path: str) -> type[Problem]:
     """Import a user-defined problem class. Raises ValueError unless it is a complete problem."""
     imported = import_object(class_path)
     if not (isinstance(imported, type) and issubclass(imported, Problem)):
-        raise ValueError(f"{class_path}: expected a subclass of allocenv.Problem, got {imported!r}.")
+        raise UserError(f"{class_path}: expected a subclass of allocenv.Problem, got {imported!r}.")
     if not is_dataclass(imported):
-        raise ValueError(
+        raise UserError(
             f"{class_path}: expected a dataclass; write @dataclass(frozen=True) above class {imported.__name__}."
         )
 
     if isabstract(imported):
         missing = ", ".join(sorted(imported.__abstractmethods__))
-        raise ValueError(f"{class_path}: expected a complete problem, but it does not define {missing}.")
+        raise UserError(f"{class_path}: expected a complete problem, but it does not define {missing}.")
     return imported

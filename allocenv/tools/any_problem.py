@@ -19,6 +19,7 @@ from allocenv.evaluation.instances import instances_of, with_room_for
 from allocenv.planner import PlanResult, run_portfolio
 from allocenv.problems.registry import PROBLEMS, solvers_of, spec_of
 from allocenv.utils.console import report_console
+from allocenv.utils.errors import UserError
 from allocenv.utils.io import write_atomically
 
 PLAN_FILE = "plan.json"
@@ -95,7 +96,7 @@ def best_episode(agent: Agent, problem: Problem, instance: Instance, seconds: fl
     solution = episode_solver(agent)(problem, instance, SolverOptions(np.inf, rng))
     if not np.isfinite(solution.objective):
         reason = replay(problem, instance, solution.actions).refused
-        raise ValueError(f"{agent.name}: expected a valid plan, but {reason}.")
+        raise UserError(f"{agent.name}: expected a valid plan, but {reason}.")
 
     seconds_left = seconds - (perf_counter() - start_time)
     if sampler is None or seconds_left <= 0:
@@ -107,7 +108,7 @@ def _instance_at(problem: Problem, set_name: str, index: int) -> tuple[str, Inst
     """Return the label and the instance at a position of a set."""
     labelled_instance = next(islice(instances_of(problem, set_name), index, None), None)
     if labelled_instance is None:
-        raise ValueError(f"--number: expected an instance of {set_name!r}, got {index}; it has fewer.")
+        raise UserError(f"--number: expected an instance of {set_name!r}, got {index}; it has fewer.")
     return labelled_instance
 
 
@@ -126,12 +127,12 @@ def _agent_spec(agent: Agent, problem: Problem, instance: Instance, seed: int) -
 def _validate_finished(result: PlanResult, problem: Problem) -> None:
     """Raise ValueError unless the plan is a valid episode."""
     if result.cut_off:
-        raise ValueError(
+        raise UserError(
             f"No solver finished the episode: it is cut off after {problem.max_steps} actions. Expected a `max_steps` "
             "that suffices, and an `is_over` that becomes true once everything is done."
         )
     if not np.isfinite(result.solution.objective):
-        raise ValueError("No solver reached the end of the episode. Unless a line above says why, try a longer --time.")
+        raise UserError("No solver reached the end of the episode. Unless a line above says why, try a longer --time.")
 
 
 def _plan_document(problem_name: str, label: str, result: PlanResult) -> str:

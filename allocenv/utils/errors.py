@@ -12,7 +12,11 @@ _SHORT_REPR.maxlong = MAX_VALUE_LENGTH
 _SHORT_REPR.maxother = MAX_VALUE_LENGTH
 
 
-class InputError(ValueError):
+class UserError(ValueError):
+    """Something that the user can put right: a bad file, option or argument. The message says how, in one line."""
+
+
+class InputError(UserError):
     """An error in an input file. Its message is "SOURCE: FIELD: found VALUE, expected EXPECTED."
 
     Args:
@@ -31,7 +35,7 @@ class InputError(ValueError):
         return type(self), self._arguments  # so that it can be raised in a worker process
 
 
-class FieldError(ValueError):
+class FieldError(UserError):
     """An invalid field, raised by a dataclass's `__post_init__`. `validation.convert` reports it under its key.
 
     Args:
@@ -48,7 +52,7 @@ class FieldError(ValueError):
         return f"{self.field}: expected {self.expected}."
 
 
-class ArgumentError(ValueError):
+class ArgumentError(UserError):
     """An invalid argument to a public function.
 
     The message refers to keyword arguments in backticks, as in `out` or `engine='ray'`. The command line rewrites them

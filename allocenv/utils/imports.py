@@ -7,6 +7,8 @@ from importlib.util import find_spec
 from pkgutil import resolve_name
 from typing import Any
 
+from allocenv.utils.errors import UserError
+
 _IMPORT_PATH = re.compile(r"[\w.]+:[\w.]+")
 
 
@@ -24,7 +26,7 @@ def require(module: str, extra: str, purpose: str) -> None:
         purpose: what needs it, as the subject of a sentence.
     """
     if find_spec(module) is None:
-        raise ValueError(f"{purpose} needs the package {module}. In a clone of allocenv: pip install '.[{extra}]'")
+        raise UserError(f"{purpose} needs the package {module}. In a clone of allocenv: pip install '.[{extra}]'")
 
 
 def import_object(path: str) -> Any:
@@ -34,9 +36,9 @@ def import_object(path: str) -> Any:
         ValueError: there is no such module or name.
     """
     if not is_import_path(path):
-        raise ValueError(f"{path}: expected module:name, such as my_file:MyClass.")
+        raise UserError(f"{path}: expected module:name, such as my_file:MyClass.")
     if ".py:" in path:
-        raise ValueError(f"{path}: expected a module without its suffix: {path.replace('.py:', ':')}.")
+        raise UserError(f"{path}: expected a module without its suffix: {path.replace('.py:', ':')}.")
 
     if "" not in sys.path:
         sys.path.insert(0, "")  # `python` does this itself, but console scripts do not
@@ -45,7 +47,7 @@ def import_object(path: str) -> Any:
     try:
         return resolve_name(path)
     except (ImportError, AttributeError) as error:
-        raise ValueError(f"{path}: {error}; expected a module that is installed or in the working folder.") from error
+        raise UserError(f"{path}: {error}; expected a module that is installed or in the working folder.") from error
 
 
 def import_subclass(path: str, *bases: type) -> Any:
@@ -59,7 +61,7 @@ def import_subclass(path: str, *bases: type) -> Any:
     imported = import_object(path)
     if not (isinstance(imported, type) and issubclass(imported, bases)):
         names = " or ".join(base.__name__ for base in bases)
-        raise ValueError(f"{path}: expected a subclass of {names}, got {imported!r}.")
+        raise UserError(f"{path}: expected a subclass of {names}, got {imported!r}.")
     return imported
 
 

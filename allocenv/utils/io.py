@@ -13,7 +13,7 @@ from io import BytesIO
 from pathlib import Path
 from typing import Any
 
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 
 MAX_BYTES = 1 << 30  # limit on decompressed size, to guard against decompression bombs
 
@@ -131,4 +131,4 @@ def visible_entries(folder: Path) -> list[Path]:
 def validate_folder(out: Path) -> None:
     """Raise ValueError if the option --out names a file. Call this before a long run starts."""
     if out.exists() and not out.is_dir():
-        raise ValueError(f"--out: expected a folder, got {out}, which is a file.")
+        raise UserError(f"--out: expected a folder, got {out}, which is a file.")

@@ -14,7 +14,7 @@ from concurrent.futures.process import BrokenProcessPool
 from contextlib import contextmanager
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
-from allocenv.utils.errors import ArgumentError
+from allocenv.utils.errors import ArgumentError, UserError
 
 Task: TypeAlias = str
 TaskResult: TypeAlias = Any  # a JSON value
@@ -119,7 +119,7 @@ def local_pool(work: Work, processes: int = 1) -> Iterator[Pool]:
     try:
         yield pool
     except BrokenProcessPool:
-        raise ValueError("A process of this evaluation died (out of memory?). Start it again.") from None
+        raise UserError("A process of this evaluation died (out of memory?). Start it again.") from None
     finally:
         pool.executor.shutdown(cancel_futures=True)
 

@@ -3,6 +3,8 @@
 from collections.abc import Iterable
 from difflib import get_close_matches
 
+from allocenv.utils.errors import UserError
+
 
 def closest_name(name: str, known: Iterable[str], cutoff: float = 0.4) -> str:
     """Return the closest known name, ignoring case, or an empty string if no similarity reaches `cutoff` (0 to 1)."""
@@ -30,8 +32,8 @@ def parse_names(text: str, known: Iterable[str], option: str) -> tuple[str, ...]
 
     expected = f"{option}: expected names among {', '.join(known)}, or all"
     if not names:
-        raise ValueError(f"{expected}; got none.")
+        raise UserError(f"{expected}; got none.")
     for name in names:
         if name not in known:
-            raise ValueError(f"{expected}; got {name!r}{did_you_mean(name, known)}.")
+            raise UserError(f"{expected}; got {name!r}{did_you_mean(name, known)}.")
     return names

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from allocenv.utils.errors import one_line
+from allocenv.utils.errors import UserError, one_line
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import write_atomically
 from allocenv.utils.pool import Pool, Task, TaskResult, run_tasks
@@ -59,11 +59,11 @@ class ResultCache:
         results = shard.get("results") if isinstance(shard, dict) else None
 
         if not isinstance(results, dict) or shard.get("format") != SHARD_FORMAT:
-            raise ValueError(f"expected a shard of format {SHARD_FORMAT!r}")
+            raise UserError(f"expected a shard of format {SHARD_FORMAT!r}")
         if shard.get("key") != self.key:
-            raise ValueError(f"key: found {shard.get('key')!r}, expected {self.key!r}")
+            raise UserError(f"key: found {shard.get('key')!r}, expected {self.key!r}")
         if shard.get("sum") != checksum(json.dumps(results)):
-            raise ValueError("the checksum does not match the results")
+            raise UserError("the checksum does not match the results")
         return results
 
 

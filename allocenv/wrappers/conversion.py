@@ -9,6 +9,7 @@ from numpy.typing import ArrayLike
 from allocenv.core import Array, BoolArray, IntArray, Observation, Problem, Sizes
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
+from allocenv.utils.errors import UserError
 
 ObsDict: TypeAlias = dict[str, Array]  # an observation as Gymnasium's `Dict` spaces describe it
 
@@ -18,7 +19,7 @@ def as_problem(problem: str | Problem, params: Mapping[str, Any]) -> Problem:
     if isinstance(problem, str):
         return make_problem(problem, **params)
     if params:
-        raise ValueError(f"Expected parameters only with a problem name, got {', '.join(params)}.")
+        raise UserError(f"Expected parameters only with a problem name, got {', '.join(params)}.")
     return problem
 
 
@@ -78,7 +79,7 @@ def as_pairs(actions: ArrayLike, n_rows: int, sizes: Sizes) -> IntArray:
     actions = np.asarray(actions)
     expected_shape = (n_rows, 2) if sizes.slots > 1 else (n_rows,)
     if actions.shape != expected_shape:
-        raise ValueError(f"Expected actions of shape {expected_shape}, got {actions.shape}.")
+        raise UserError(f"Expected actions of shape {expected_shape}, got {actions.shape}.")
 
     pairs = np.zeros((n_rows, 2), np.int32)
     if sizes.slots > 1:

@@ -10,6 +10,7 @@ from pettingzoo import ParallelEnv
 
 from allocenv.core import Array, Problem
 from allocenv.core.batch import Batch
+from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import ObsDict, as_dict, as_problem, one_slot_choices
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, render_row, validate_render_mode
@@ -53,7 +54,7 @@ class MultiAgentEnv(ParallelEnv):  # type: ignore[misc]
 
         agent_names = self.problem.agent_names
         if agent_names is None:
-            raise ValueError("Expected a problem with two agents, such as storage in mode `joint`; see `agent_names`.")
+            raise UserError("Expected a problem with two agents, such as storage in mode `joint`; see `agent_names`.")
 
         self.batch = Batch(self.problem, 1)
         self.possible_agents = list(agent_names)

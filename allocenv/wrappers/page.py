@@ -9,6 +9,7 @@ from gymnasium import spaces
 
 from allocenv.core import Problem
 from allocenv.problems.registry import PROBLEMS, REGISTRY, BuiltInProblem
+from allocenv.utils.errors import UserError
 from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
 
 #: The sections that the docstring of a built-in problem must have.
@@ -45,7 +46,7 @@ def environment_page(name: str, picture: str | None = None) -> str:
     description, sections = split_sections(getdoc(problem_class) or "")
     missing_titles = [f"`{title}:`" for title in SECTIONS if title not in sections]
     if missing_titles:
-        raise ValueError(f"{problem_class.__name__}: expected {', '.join(missing_titles)} in its docstring.")
+        raise UserError(f"{problem_class.__name__}: expected {', '.join(missing_titles)} in its docstring.")
 
     env_id = entry.two_step_env_name if entry.two_step else entry.env_name
     space = two_step_space(problem.sizes) if entry.two_step else observation_space(problem.sizes)

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from allocenv.core import Array
 from allocenv.core.batch import Batch
+from allocenv.utils.errors import UserError
 from allocenv.utils.plotting import to_pixels
 
 HUMAN = "human"
@@ -18,7 +19,7 @@ _CLEAR_SCREEN = "\x1b[H\x1b[2J"
 def validate_render_mode(mode: str | None, supported: Sequence[str]) -> None:
     """Raise ValueError unless the mode is None or supported."""
     if mode is not None and mode not in supported:
-        raise ValueError(f"Expected render_mode None or one of {', '.join(supported)}, got {mode!r}.")
+        raise UserError(f"Expected render_mode None or one of {', '.join(supported)}, got {mode!r}.")
 
 
 def render_row(batch: Batch, row: int, mode: str | None) -> str | Array | None:

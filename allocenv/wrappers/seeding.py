@@ -7,6 +7,7 @@ from typing import SupportsIndex, TypeAlias, cast
 import numpy as np
 
 from allocenv.core import Array
+from allocenv.utils.errors import UserError
 
 Seeds: TypeAlias = int | Sequence[int | None] | Array | None
 
@@ -29,7 +30,7 @@ def row_generators(seeds: Seeds, n_rows: int) -> list[np.random.Generator | None
 
     row_seeds = list(cast("Sequence[int | None]", seeds))
     if len(row_seeds) != n_rows:
-        raise ValueError(f"Expected one seed per row, {n_rows}, got {len(row_seeds)}.")
+        raise UserError(f"Expected one seed per row, {n_rows}, got {len(row_seeds)}.")
     return [None if seed is None else np.random.default_rng([validate_seed(seed), 0]) for seed in row_seeds]
 
 
@@ -46,8 +47,8 @@ def validate_seed(seed: object) -> int:
     try:
         value = operator.index(cast(SupportsIndex, seed))
     except TypeError:
-        raise ValueError(message) from None
+        raise UserError(message) from None
 
     if value < 0:
-        raise ValueError(message)
+        raise UserError(message)
     return value

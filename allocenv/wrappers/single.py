@@ -9,6 +9,7 @@ from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, Instance, Observation, Outcome, Problem
 from allocenv.core.batch import Batch
+from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import ObsDict, action_masks, as_pairs, as_problem
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, render_row, validate_render_mode
@@ -224,5 +225,5 @@ def _instance_option(options: dict[str, Any]) -> Instance | None:
     """Return the `instance` reset option, if given. Raises ValueError for any other option."""
     unknown_options = sorted(options.keys() - {"instance"})
     if unknown_options:
-        raise ValueError(f"Expected only the reset option 'instance', got {', '.join(unknown_options)}.")
+        raise UserError(f"Expected only the reset option 'instance', got {', '.join(unknown_options)}.")
     return options.get("instance")

@@ -11,6 +11,7 @@ from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, FloatArray, Instance, IntArray, Outcome, Problem
 from allocenv.core.batch import Batch
+from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import ObsDict, as_dict
 from allocenv.wrappers.spaces import n_choices
 
@@ -74,7 +75,7 @@ class TwoStepBatch:
         """
         choices = np.asarray(choices)
         if choices.shape != (self.batch.n,):
-            raise ValueError(f"Expected one choice per row, shape ({self.batch.n},), got {choices.shape}.")
+            raise UserError(f"Expected one choice per row, shape ({self.batch.n},), got {choices.shape}.")
 
         placements = _within_range(choices, self._sizes.placements)
         actions = np.stack([self.chosen, placements], axis=1)

@@ -12,6 +12,7 @@ from numpy.typing import ArrayLike
 
 from allocenv.core import Array, BoolArray, Instance, IntArray, Outcome, Problem
 from allocenv.core.batch import Batch
+from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import (
     ObsDict,
     action_masks,
@@ -143,13 +144,13 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
         """Validate the options of `reset`, and return the rows that they select."""
         unknown_options = sorted(options.keys() - {"reset_mask", "instances"})
         if unknown_options:
-            raise ValueError(f"Expected reset options 'reset_mask' and 'instances', got {', '.join(unknown_options)}.")
+            raise UserError(f"Expected reset options 'reset_mask' and 'instances', got {', '.join(unknown_options)}.")
 
         mask = options.get("reset_mask", np.ones(self.num_envs, np.bool_))
         if not isinstance(mask, np.ndarray) or mask.dtype != np.bool_ or mask.shape != (self.num_envs,):
-            raise ValueError(f"Expected a reset_mask of {self.num_envs} booleans in an array, got {mask!r}.")
+            raise UserError(f"Expected a reset_mask of {self.num_envs} booleans in an array, got {mask!r}.")
         if not mask.any():
-            raise ValueError("Expected a reset_mask with at least one row to reset.")
+            raise UserError("Expected a reset_mask with at least one row to reset.")
 
         rows: list[int] = np.flatnonzero(mask).tolist()
         return rows
@@ -211,7 +212,7 @@ class AllocVectorEnv(VectorEnv[ObsDict, Any, Array]):
             return
 
         if len(instances) != len(rows):
-            raise ValueError(f"Expected {len(rows)} instances, one for each row to reset, got {len(instances)}.")
+            raise UserError(f"Expected {len(rows)} instances, one for each row to reset, got {len(instances)}.")
         for row, instance in zip(rows, instances, strict=True):
             self.problem.reset_row(self.batch.state, row, instance)
 

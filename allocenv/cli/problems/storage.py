@@ -8,6 +8,8 @@ from typing import Annotated
 
 import typer
 
+from allocenv.utils.errors import UserError
+
 TraceName = Annotated[
     str,
     typer.Option("--trace", "--input", help="Trace file or name from `allocenv list storage`, such as cloudphysics."),
@@ -137,7 +139,7 @@ def generate_command(
 
     validate_format(format, "--format")
     if like not in PRESETS:
-        raise ValueError(f"--like: expected one of {', '.join(PRESETS)}, got {like!r}.")
+        raise UserError(f"--like: expected one of {', '.join(PRESETS)}, got {like!r}.")
 
     workload = PRESETS[like]
     if hours is not None:

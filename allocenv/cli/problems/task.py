@@ -10,6 +10,7 @@ import typer
 from allocenv.cli.options import AGENT_SOURCES
 from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, Field
 from allocenv.problems.missions.readers.values import parse_time
+from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     from allocenv.tools.missions.options import PlanningAgent
@@ -100,7 +101,7 @@ def plan_command(
     if current is not None and now is not None:
         replan_request = ReplanRequest(current, parse_time("options", "--now", now), absent or ())
     elif current is not None or now is not None or absent:
-        raise ValueError("--current, --now: both are required to replan the rest of a day.")
+        raise UserError("--current, --now: both are required to replan the rest of a day.")
 
     options = PlanOptions(
         tasks=tasks,

@@ -17,6 +17,7 @@ import allocenv
 from allocenv.cli.options import AGENT_SOURCES
 from allocenv.core.clock import parse_seconds, perf_counter
 from allocenv.problems.vm.cluster import Cluster
+from allocenv.utils.errors import UserError
 from allocenv.utils.io import validate_folder, write_atomically
 from allocenv.utils.process import Background
 
@@ -169,7 +170,7 @@ def plan_command(
         return
 
     if repair is not None:
-        raise ValueError("--repair: expected --check with the plan to repair.")
+        raise UserError("--repair: expected --check with the plan to repair.")
     _reject_conflicting_objectives(drain, room, objective, goal)
 
     is_complete = run_plan(
@@ -269,7 +270,7 @@ def _reject_conflicting_objectives(
     objectives = {"--drain": drain, "--room": room, "--objective": objective, "--goal": goal}
     given_flags = [name for name, value in objectives.items() if value not in (None, [])]
     if (drain or room) and len(given_flags) > 1:
-        raise ValueError(f"{given_flags[0]} is an objective of its own: leave out {' and '.join(given_flags[1:])}.")
+        raise UserError(f"{given_flags[0]} is an objective of its own: leave out {' and '.join(given_flags[1:])}.")
 
 
 def _reject_planning_options(context: typer.Context) -> None:
@@ -277,7 +278,7 @@ def _reject_planning_options(context: typer.Context) -> None:
     for name in sorted(context.params.keys() - CHECK_OPTIONS):
         source = context.get_parameter_source(name)
         if source is not None and source.name == "COMMANDLINE":
-            raise ValueError(f"--{name.replace('_', '-')} makes a new plan: leave it out with --check.")
+            raise UserError(f"--{name.replace('_', '-')} makes a new plan: leave it out with --check.")
 
 
 def _read_snapshot(
@@ -382,7 +383,7 @@ def generate_command(
     from allocenv.problems.vm.readers.bytedance import write_bytedance
 
     if kind not in CALIBRATIONS:
-        raise ValueError(f"--kind: expected one of {', '.join(CALIBRATIONS)}, got {kind!r}.")
+        raise UserError(f"--kind: expected one of {', '.join(CALIBRATIONS)}, got {kind!r}.")
 
     cluster = calibrated_cluster(machines, np.random.default_rng(seed), CALIBRATIONS[kind])
     write_atomically(out, write_bytedance(cluster))

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from allocenv.cli import options
+from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     from allocenv.problems.voting.solvers.rules import Rule
@@ -60,10 +61,10 @@ def _load_rules(agent_sources: Sequence[str], samples: str) -> "dict[str, Rule]"
         agent = allocenv.load(source)
         policy = agent.policy(problem)
         if not isinstance(policy, RulePolicy):
-            raise ValueError(f"--agent {source}: expected an agent of `evolution`. Use `allocenv evaluate voting`.")
+            raise UserError(f"--agent {source}: expected an agent of `evolution`. Use `allocenv evaluate voting`.")
         if agent.was_trained_on(problem, [as_one_batch(recording) for recording in problem.recordings]):
             remedy = f"Use `allocenv evaluate voting --instances {samples}`, which takes the held-out half."
-            raise ValueError(f"--agent {source}: it was trained on some of these questions. {remedy}")
+            raise UserError(f"--agent {source}: it was trained on some of these questions. {remedy}")
 
         rules[source if agent.name in rules else agent.name] = policy.rule
     return rules

@@ -25,6 +25,7 @@ from allocenv.problems.budget.instances import sets as instance_sets
 from allocenv.problems.budget.instances.sets import Instance
 from allocenv.problems.budget.model import Rules, State
 from allocenv.problems.budget.simulator import FITTED_PARAMS, MAX_SEED, seed_row
+from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -94,14 +95,14 @@ class Budget(Problem[State, Instance]):
         for name, (minimum, maximum) in PARAMETER_RANGES.items():
             value = getattr(self, name)
             if not minimum <= value <= maximum:
-                raise ValueError(f"Expected {name} from {minimum} to {maximum}, got {value}.")
+                raise UserError(f"Expected {name} from {minimum} to {maximum}, got {value}.")
 
         if self.batch > self.prompts:
-            raise ValueError(f"Expected a batch of at most {self.prompts} prompts, got {self.batch}.")
+            raise UserError(f"Expected a batch of at most {self.prompts} prompts, got {self.batch}.")
         if not self.levels or self._min_level_gap() <= 0 or self.levels[-1] > MAX_LEVEL:
-            raise ValueError(f"Expected ascending levels from 1 to {MAX_LEVEL}, got {self.levels}.")
+            raise UserError(f"Expected ascending levels from 1 to {MAX_LEVEL}, got {self.levels}.")
         if not 0 < self.forget <= 1:
-            raise ValueError(f"Expected 0 < forget <= 1, got {self.forget}.")
+            raise UserError(f"Expected 0 < forget <= 1, got {self.forget}.")
 
     @property
     def rules(self) -> Rules:

@@ -27,6 +27,7 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.core.arrays import allocate_arrays
 from allocenv.jit import inlined, kernel, merged
 from allocenv.jit.random import XORSHIFT_MULTIPLIER, next_bits, standard_normal
+from allocenv.utils.errors import UserError
 
 
 class SimulatorParams(NamedTuple):
@@ -161,7 +162,7 @@ def sample_learner(
 def allocate_learners(n_rows: int, n_prompts: int, batch_size: int) -> LearnerState:
     """Return a state with room for `n_rows` learners. Raises ValueError if the batch is empty or exceeds the pool."""
     if not 1 <= batch_size <= n_prompts:
-        raise ValueError(f"Expected a batch of 1 to {n_prompts} prompts, got {batch_size}.")
+        raise UserError(f"Expected a batch of 1 to {n_prompts} prompts, got {batch_size}.")
 
     state = allocate_arrays(LearnerState, B=n_rows, P=n_prompts, M=batch_size)
     state.rng[:] = 1
@@ -176,7 +177,7 @@ def load_learner(state: LearnerState, row: int, learner: Learner) -> None:
     """
     n_prompts = state.ease.shape[1]
     if len(learner.ease) != n_prompts:
-        raise ValueError(f"Expected a learner with {n_prompts} prompts, got {len(learner.ease)}.")
+        raise UserError(f"Expected a learner with {n_prompts} prompts, got {len(learner.ease)}.")
 
     state.slope[row] = learner.slope
     state.ease[row] = learner.ease

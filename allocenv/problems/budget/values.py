@@ -28,6 +28,7 @@ from numpy.typing import ArrayLike
 
 from allocenv.core import Array, LongArray
 from allocenv.jit import inlined, kernel
+from allocenv.utils.errors import UserError
 
 # The shapes of a value
 GRADIENT = 0
@@ -87,7 +88,7 @@ def known_rates(rates: ArrayLike) -> Belief:
 
     is_valid = (column >= 0) & (column <= 1)
     if not is_valid.all():
-        raise ValueError(f"Expected rates from 0 to 1, got {column[~is_valid][0]}.")
+        raise UserError(f"Expected rates from 0 to 1, got {column[~is_valid][0]}.")
     return Belief(weight=np.ones_like(column), alpha=column, beta=1.0 - column, increment=0.0)
 
 
@@ -101,9 +102,9 @@ def beta_belief(alpha: ArrayLike, beta: ArrayLike) -> Belief:
     beta = np.asarray(beta, np.float64).reshape(-1, 1)
 
     if alpha.shape != beta.shape:
-        raise ValueError(f"Expected alpha and beta of equal length, got {len(alpha)} and {len(beta)}.")
+        raise UserError(f"Expected alpha and beta of equal length, got {len(alpha)} and {len(beta)}.")
     if not ((alpha > 0) & (beta > 0) & (alpha + beta < np.inf)).all():
-        raise ValueError("Expected finite Beta parameters above 0.")
+        raise UserError("Expected finite Beta parameters above 0.")
     return Belief(weight=np.ones_like(alpha), alpha=alpha, beta=beta, increment=1.0)
 
 

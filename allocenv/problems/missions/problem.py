@@ -22,6 +22,7 @@ from allocenv.problems.missions.readers.values import parse_number, parse_time
 from allocenv.problems.missions.render import plot_schedule
 from allocenv.problems.missions.routing.model import Objective, Schedule
 from allocenv.problems.missions.state import State, empty_state, load_mission, to_schedule
+from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -96,16 +97,16 @@ class Missions(Problem[State, MissionInstance]):
 
     def __post_init__(self) -> None:
         if self.preset not in PRESETS:
-            raise ValueError(f"Expected a preset among {', '.join(PRESETS)}, got {self.preset!r}.")
+            raise UserError(f"Expected a preset among {', '.join(PRESETS)}, got {self.preset!r}.")
         if self.objective not in (None, *get_args(Objective)):
-            raise ValueError(f"Expected an objective among {', '.join(get_args(Objective))}, got {self.objective!r}.")
+            raise UserError(f"Expected an objective among {', '.join(get_args(Objective))}, got {self.objective!r}.")
         if not self.source:
-            raise ValueError(f"Expected `{GENERATED}`, a file, a folder or at least one mission as the source.")
+            raise UserError(f"Expected `{GENERATED}`, a file, a folder or at least one mission as the source.")
 
         if isinstance(self.source, str):
             for name in FILE_PARAMS if self.source == GENERATED else GENERATOR_PARAMS:
                 if getattr(self, name) != getattr(Missions, name):
-                    raise ValueError(f"Expected no {name} with source={self.source}, where it has no effect.")
+                    raise UserError(f"Expected no {name} with source={self.source}, where it has no effect.")
 
         _ = self._generator, self._file_settings  # both validate their parameters
 
@@ -272,5 +273,5 @@ def _size_range(name: str, size: int | tuple[int, ...] | None) -> Range | None:
 
     low, high = as_range(name, size)
     if not 1 <= low <= high <= MAX_GENERATED_SIZE:
-        raise ValueError(f"Expected n_{name} with 1 <= low <= high <= {MAX_GENERATED_SIZE}, got {size}.")
+        raise UserError(f"Expected n_{name} with 1 <= low <= high <= {MAX_GENERATED_SIZE}, got {size}.")
     return low, high

@@ -15,6 +15,7 @@ from allocenv.problems.missions.instance import MissionInstance, Shape
 from allocenv.problems.missions.routing.data import objective_weights
 from allocenv.problems.missions.routing.dispatch import make_layout
 from allocenv.problems.missions.routing.model import NO_TASK, Routing, Schedule
+from allocenv.utils.errors import UserError
 
 MAX_TRAVEL_BYTES = 4e9  # every row has its own travel matrix, which dominates the memory of a batch
 LOST_TASK_REWARD = 0.2  # what losing a task of mean value costs in a mission with deadlines; see `_reward_unit`
@@ -121,7 +122,7 @@ def empty_state(n_rows: int, shape: Shape, n_teams: int) -> State:
     n_places = shape.tasks + shape.entities
     n_bytes = n_rows * n_places * shape.tasks * np.dtype(np.float64).itemsize
     if n_bytes > MAX_TRAVEL_BYTES:
-        raise ValueError(
+        raise UserError(
             f"Expected at most {MAX_TRAVEL_BYTES / 1e9:g} GB of travel times, but {n_rows} episodes of {shape.tasks} "
             f"tasks need {n_bytes / 1e9:.0f} GB. Run fewer episodes at once (train.n_envs), or smaller missions."
         )

@@ -53,6 +53,7 @@ from allocenv.problems.storage.simulator.reuse import allocate_reuse_counts, res
 from allocenv.problems.storage.simulator.state import empty_state, reset_state
 from allocenv.problems.storage.simulator.system import FREE, Rules, System, parse_capacities
 from allocenv.problems.storage.simulator.trace import Trace
+from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -160,16 +161,16 @@ class Storage(Problem[Episode, Window]):
 
     def __post_init__(self) -> None:
         if self.mode not in MODES:
-            raise ValueError(f"Expected mode among {', '.join(MODES)}, got {self.mode!r}.")
+            raise UserError(f"Expected mode among {', '.join(MODES)}, got {self.mode!r}.")
         if self.reward not in REWARDS:
-            raise ValueError(f"Expected reward among {', '.join(REWARDS)}, got {self.reward!r}.")
+            raise UserError(f"Expected reward among {', '.join(REWARDS)}, got {self.reward!r}.")
 
         for name, (low, high) in PARAMETER_RANGES.items():
             value = getattr(self, name)
             if not low <= value <= high:
-                raise ValueError(f"Expected {name} from {low} to {high}, got {value}.")
+                raise UserError(f"Expected {name} from {low} to {high}, got {value}.")
         if self.max_requests is not None and self.max_requests < 1:
-            raise ValueError(f"Expected max_requests of at least 1, got {self.max_requests}.")
+            raise UserError(f"Expected max_requests of at least 1, got {self.max_requests}.")
 
         # The defaults are stored, so that a copy in another mode keeps the same rules and the same objective.
         for name, value in (IDLE_DEFAULTS if self.uses_idle_time else DEFAULTS).items():
@@ -178,7 +179,7 @@ class Storage(Problem[Episode, Window]):
 
         _ = self.systems  # validates the remaining parameters
         if self.uses_idle_time and self.loop != "open":
-            raise ValueError(f"Expected loop=open for mode `{self.mode}`: in a closed loop, idle time is unknown.")
+            raise UserError(f"Expected loop=open for mode `{self.mode}`: in a closed loop, idle time is unknown.")
 
     @classmethod
     def on(cls, *windows: Window, **params: Any) -> "Storage":
@@ -271,7 +272,7 @@ class Storage(Problem[Episode, Window]):
     def instance_set(self, name: str) -> Iterator[tuple[str, Window]]:
         name = bare_name(name, VERSION)
         if name not in INSTANCE_SETS:
-            raise ValueError(
+            raise UserError(
                 f"Expected a trace file or an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}."
             )
 
@@ -414,14 +415,14 @@ class Storage(Problem[Episode, Window]):
         """Return the index of the reward. It is checked only now, because an evaluation may change the mode."""
         rewards = MODES[self.mode].rewards
         if self.reward not in rewards:
-            raise ValueError(f"Expected reward among {', '.join(rewards)} for mode `{self.mode}`, got {self.reward!r}.")
+            raise UserError(f"Expected reward among {', '.join(rewards)} for mode `{self.mode}`, got {self.reward!r}.")
         return REWARDS.index(self.reward)
 
     def _setup_index(self, window: Window) -> int:
         traces = self.windows.traces
         if window.trace not in traces:  # traces compare by identity
             names = ", ".join(known_trace.name for known_trace in traces)
-            raise ValueError(f"Expected a window of {names}, got one of {window.trace.name}: see `for_instances`.")
+            raise UserError(f"Expected a window of {names}, got one of {window.trace.name}: see `for_instances`.")
         return traces.index(window.trace) * len(self.systems) + window.system
 
     def _set_up(self, trace: Trace, system: System) -> Setup:

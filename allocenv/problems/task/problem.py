@@ -38,6 +38,7 @@ from allocenv.problems.task.teams.features import N_FEATURES
 from allocenv.problems.task.teams.scratch import Scratch, empty_scratch
 from allocenv.problems.task.teams.simplex import Workspace, empty_workspace
 from allocenv.problems.task.teams.weights import pretrained_weights
+from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -354,22 +355,22 @@ class Task(Problem[Episode, Mission]):
     def validate_entity_actions(self) -> None:
         """Raise ValueError if actions are whole teams. Policies that form their own teams call this."""
         if self.sends_teams:
-            raise ValueError("Expected action='entity' for a policy that forms its own teams, got action='team'.")
+            raise UserError("Expected action='entity' for a policy that forms its own teams, got action='team'.")
 
     def _validate_values(self) -> None:
         if not 1 <= self.step_limit <= MAX_STEP_LIMIT:
-            raise ValueError(f"Expected step_limit from 1 to {MAX_STEP_LIMIT}, got {self.step_limit}.")
+            raise UserError(f"Expected step_limit from 1 to {MAX_STEP_LIMIT}, got {self.step_limit}.")
         for name, (low, high) in PARAMETER_RANGES.items():
             value = getattr(self, name)
             if value is not None and not low <= value <= high:
-                raise ValueError(f"Expected {name} from {low:g} to {high:g}, got {value}.")
+                raise UserError(f"Expected {name} from {low:g} to {high:g}, got {value}.")
         if self.period and not 1e-6 <= self.period <= 1e9:
-            raise ValueError(f"Expected period to be 0 or from 1e-06 to 1e+09, got {self.period}.")
+            raise UserError(f"Expected period to be 0 or from 1e-06 to 1e+09, got {self.period}.")
 
         if self.action not in (None, "entity", "team"):
-            raise ValueError(f"Expected action to be 'entity' or 'team', got {self.action!r}.")
+            raise UserError(f"Expected action to be 'entity' or 'team', got {self.action!r}.")
         if self.observation not in ("derived", "raw"):
-            raise ValueError(f"Expected observation to be 'derived' or 'raw', got {self.observation!r}.")
+            raise UserError(f"Expected observation to be 'derived' or 'raw', got {self.observation!r}.")
 
         _ = self.rules  # validates the preset and the mode
         self._size_ranges()  # validates the sizes
@@ -387,19 +388,19 @@ class Task(Problem[Episode, Mission]):
 
         if self.sends_teams and conflicts:
             name = conflicts[0]
-            raise ValueError(f"Expected action 'entity' with {name}={getattr(self, name)!r}, got action 'team'.")
+            raise UserError(f"Expected action 'entity' with {name}={getattr(self, name)!r}, got action 'team'.")
         if self.teacher_score and not self.sends_teams:
-            raise ValueError("Expected action 'team' with teacher_score=true, got action 'entity'.")
+            raise UserError("Expected action 'team' with teacher_score=true, got action 'entity'.")
 
     def _validate_paper_mode(self) -> None:
         changed = [name for name in FIXED_IN_PAPER_MODE if getattr(self, name) is not None]
         if self.arrivals:
             changed.append("arrivals")
         if changed:
-            raise ValueError(f"Expected mode 'paper' without {', '.join(changed)}: it keeps the published values.")
+            raise UserError(f"Expected mode 'paper' without {', '.join(changed)}: it keeps the published values.")
 
         if isinstance(self.source, str) and self.source not in ("generated", "published"):
-            raise ValueError(f"Expected the source 'published' in mode 'paper', got {self.source!r}.")
+            raise UserError(f"Expected the source 'published' in mode 'paper', got {self.source!r}.")
 
 
 def _load_row(state: Episode, row: int, saved: Mapping[str, Array]) -> None:

@@ -5,6 +5,7 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array
+from allocenv.utils.errors import UserError
 
 # Distance metrics. Travel takes distance / speed.
 NO_TRAVEL = 0
@@ -55,9 +56,9 @@ def preset_rules(preset: str, mode: str) -> Rules:
         ValueError: the preset or the mode is unknown.
     """
     if preset not in PRESET_RULES:
-        raise ValueError(f"Expected a preset among {', '.join(PRESET_RULES)}, got {preset!r}.")
+        raise UserError(f"Expected a preset among {', '.join(PRESET_RULES)}, got {preset!r}.")
     if mode not in MODES:
-        raise ValueError(f"Expected a mode among {', '.join(MODES)}, got {mode!r}.")
+        raise UserError(f"Expected a mode among {', '.join(MODES)}, got {mode!r}.")
 
     if mode == "fixed":
         return PRESET_RULES[preset]

@@ -24,7 +24,7 @@ import numpy as np
 from allocenv.core import Array, IntArray, LongArray
 from allocenv.problems.vm.cluster import INT_MAX, Cluster
 from allocenv.problems.vm.units import MEASURED_CPU, UNITS
-from allocenv.utils.errors import one_line
+from allocenv.utils.errors import UserError, one_line
 
 MAX_WEIGHT = 1e6
 DEFAULT_CHUNK = 16.0  # scales the observation if the objective has no chunks
@@ -88,14 +88,14 @@ class Objective:
         for summand in text.split("+"):
             match = _SUMMAND.fullmatch(summand.strip())
             if match is None:
-                raise ValueError(
+                raise UserError(
                     f"Expected an objective such as 'cpu:16', 'cpu:64x2', 'empty', 'balance', 'pending' or "
                     f"'0.7*cpu:16 + 0.3*memory:64', got {one_line(text)!r}."
                 )
 
             weight = float(match["weight"] or 1)
             if weight > MAX_WEIGHT:
-                raise ValueError(f"Expected a weight of at most {MAX_WEIGHT:g} in {one_line(match[0])!r}.")
+                raise UserError(f"Expected a weight of at most {MAX_WEIGHT:g} in {one_line(match[0])!r}.")
 
             if match["resource"] is None:
                 weights[match["name"]] += weight
@@ -134,7 +134,7 @@ def _parse_term(match: re.Match[str], weight: float) -> ChunkTerm:
     chunk = float(match["chunk"])
     nodes = int(match["nodes"] or 1)
     if not 0 < chunk <= INT_MAX or nodes not in (1, 2):
-        raise ValueError(f"Expected 0 < chunk <= {INT_MAX} and 1 or 2 nodes in {one_line(match[0])!r}.")
+        raise UserError(f"Expected 0 < chunk <= {INT_MAX} and 1 or 2 nodes in {one_line(match[0])!r}.")
     return ChunkTerm(match["resource"], chunk, nodes, weight)
 
 
@@ -218,10 +218,10 @@ def _compile_term(
         nodes = ON_HOST
     else:
         names = ", ".join(cell_resources + host_resources)
-        raise ValueError(f"Expected the objective to name one of {names}, got {one_line(term.resource)!r}.")
+        raise UserError(f"Expected the objective to name one of {names}, got {one_line(term.resource)!r}.")
 
     if not 1 <= chunk <= INT_MAX:
-        raise ValueError(f"Expected a chunk of {term.resource} from 1 to {INT_MAX} units, got {chunk}.")
+        raise UserError(f"Expected a chunk of {term.resource} from 1 to {INT_MAX} units, got {chunk}.")
     return resource, chunk, nodes
 
 
@@ -238,7 +238,7 @@ def _balanced_rows(n_cells: int, cell_resources: tuple[str, ...], host_resources
             load_rows.append([n_cells * stride + host_resources.index(name), *padding])
 
     if not load_rows:
-        raise ValueError(f"Expected machines with {' or '.join(BALANCED_RESOURCES)} for the objective 'balance'.")
+        raise UserError(f"Expected machines with {' or '.join(BALANCED_RESOURCES)} for the objective 'balance'.")
     return load_rows
 
 
@@ -256,7 +256,7 @@ def _pending_terms(host_resources: tuple[str, ...]) -> tuple[ChunkTerm, ...]:
             terms.append(ChunkTerm(name, int(chunk), weight=float(weight)))
 
     if not terms:
-        raise ValueError("Expected pending VMs or pods for the objective 'pending', found none.")
+        raise UserError("Expected pending VMs or pods for the objective 'pending', found none.")
     return tuple(sorted(terms, key=lambda term: -term.weight))
 
 

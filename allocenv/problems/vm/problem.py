@@ -29,6 +29,7 @@ from allocenv.problems.vm.observation_pending import PendingCache, PendingObserv
 from allocenv.problems.vm.observer import Observer
 from allocenv.problems.vm.pending import waiting_mask
 from allocenv.problems.vm.placement import Placement
+from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -96,14 +97,14 @@ class VM(Problem[Episode, Cluster]):
 
     def __post_init__(self) -> None:
         if not 1 <= self.max_moves <= MAX_MOVES:
-            raise ValueError(f"Expected max_moves from 1 to {MAX_MOVES}, got {self.max_moves}.")
+            raise UserError(f"Expected max_moves from 1 to {MAX_MOVES}, got {self.max_moves}.")
         if not 1 <= self.n_pms <= MAX_PMS:
-            raise ValueError(f"Expected n_pms from 1 to {MAX_PMS}, got {self.n_pms}.")
+            raise UserError(f"Expected n_pms from 1 to {MAX_PMS}, got {self.n_pms}.")
         Objective.parse(self.objective)  # raises ValueError if it is malformed
         if self.goal is not None and not np.isfinite(self.goal):
-            raise ValueError(f"Expected a finite goal, got {self.goal}.")
+            raise UserError(f"Expected a finite goal, got {self.goal}.")
         if not 0 <= self.move_price <= MAX_COST:
-            raise ValueError(f"Expected move_price from 0 to {MAX_COST:g}, got {self.move_price}.")
+            raise UserError(f"Expected move_price from 0 to {MAX_COST:g}, got {self.move_price}.")
 
     @classmethod
     def on(cls, cluster: Cluster, **params: Any) -> "VM":

@@ -21,6 +21,7 @@ from allocenv.jit import kernel
 from allocenv.problems.voting.samples import Questions
 from allocenv.problems.voting.selection import Selection, submission_history
 from allocenv.problems.voting.tally import Tally, tally_after, tally_history, value_after
+from allocenv.utils.errors import UserError
 
 # The resources of a question.
 SAMPLES = 0
@@ -73,7 +74,7 @@ def reset_row(state: State, row: int, instance: Questions, selection: Selection)
     """Start an episode in one row. Raises ValueError if the instance is too large."""
     samples = instance.samples
     if instance.budget > MAX_BUDGET:
-        raise ValueError(f"Expected a budget of at most {MAX_BUDGET:,} tokens, got {instance.budget:,}.")
+        raise UserError(f"Expected a budget of at most {MAX_BUDGET:,} tokens, got {instance.budget:,}.")
 
     for target, source in zip(state.history, tally_history(samples, instance.mean_tokens), strict=True):
         copy_padded(target[row], source)

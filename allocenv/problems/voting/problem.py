@@ -28,6 +28,7 @@ from allocenv.problems.voting.render import plot_votes
 from allocenv.problems.voting.samples import Questions, Recording, draw_questions
 from allocenv.problems.voting.selection import DEFAULT_MIN_FREQUENCY, METHODS_WITH_SCORES, SELECTION_METHODS, Selection
 from allocenv.problems.voting.tally import MAX_SAMPLES
+from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -88,17 +89,17 @@ class Voting(Problem[State, Questions]):
     def __post_init__(self) -> None:
         for name, maximum in MAX_VALUES.items():
             if not 1 <= getattr(self, name) <= maximum:
-                raise ValueError(f"Expected {name} from 1 to {maximum}, got {getattr(self, name)}.")
+                raise UserError(f"Expected {name} from 1 to {maximum}, got {getattr(self, name)}.")
 
         lowest, highest = self.budget_range
         if not 0 < lowest <= highest <= MAX_SAMPLES:
-            raise ValueError(f"Expected a budget from 0 to {MAX_SAMPLES}, or a range [low, high], got {self.budget}.")
+            raise UserError(f"Expected a budget from 0 to {MAX_SAMPLES}, or a range [low, high], got {self.budget}.")
         if not 0 <= self.price < 1:
-            raise ValueError(f"Expected 0 <= price < 1, got {self.price}.")
+            raise UserError(f"Expected 0 <= price < 1, got {self.price}.")
         if not 0 <= self.min_frequency <= 1:
-            raise ValueError(f"Expected min_frequency from 0 to 1, got {self.min_frequency}.")
+            raise UserError(f"Expected min_frequency from 0 to 1, got {self.min_frequency}.")
         if self.selection not in SELECTION_METHODS:
-            raise ValueError(f"Expected a selection, one of {', '.join(SELECTION_METHODS)}; got {self.selection!r}.")
+            raise UserError(f"Expected a selection, one of {', '.join(SELECTION_METHODS)}; got {self.selection!r}.")
 
     @property
     def budget_range(self) -> tuple[float, float]:
@@ -165,7 +166,7 @@ class Voting(Problem[State, Questions]):
     def instance_set(self, name: str) -> Iterator[tuple[str, Questions]]:
         name = bare_name(name, VERSION)
         if name not in SEEDS:
-            raise ValueError(f"Expected an instance set, one of {', '.join(SEEDS)}, or a file; got {name!r}.")
+            raise UserError(f"Expected an instance set, one of {', '.join(SEEDS)}, or a file; got {name!r}.")
 
         if name == "boinf":
             yield from self._recorded_set(load_recordings(name), SEEDS[name])
@@ -212,7 +213,7 @@ class Voting(Problem[State, Questions]):
         halves = split_questions(self.recordings, held_out)
         if not halves:
             purpose = "testing" if held_out else "training"
-            raise ValueError(f"source: none of its few questions is in the half for {purpose}. Record more questions.")
+            raise UserError(f"source: none of its few questions is in the half for {purpose}. Record more questions.")
         return halves
 
     def _recorded_set(self, recordings: Sequence[Recording], seed: int) -> Iterator[tuple[str, Questions]]:
@@ -227,7 +228,7 @@ class Voting(Problem[State, Questions]):
 
     def _draw(self, recording: Recording, rng: np.random.Generator) -> Questions:
         if self.selection in METHODS_WITH_SCORES and not recording.has_scores:
-            raise ValueError(f"selection={self.selection}: expected a `score` for each sample, but there are none.")
+            raise UserError(f"selection={self.selection}: expected a `score` for each sample, but there are none.")
 
         lowest, highest = self.budget_range
         budget = lowest * (highest / lowest) ** rng.random()

@@ -24,6 +24,7 @@ from allocenv.tools.missions.replan import replan
 from allocenv.tools.missions.schedule import schedule_to_plan
 from allocenv.tools.missions.terminal import plan_table, summary_lines
 from allocenv.utils.console import report_console
+from allocenv.utils.errors import UserError
 from allocenv.utils.io import validate_folder, write_atomically
 from allocenv.utils.plotting import prepare_drawing, to_png
 
@@ -134,15 +135,15 @@ def _describe_schedule(mission: RoutingMission, schedule: Schedule) -> str:
 
 def _validate_options(path: Path, options: PlanOptions) -> None:
     if not 0 < options.seconds < MAX_SECONDS:
-        raise ValueError(f"--seconds: expected a positive number below {MAX_SECONDS:,.0f}, got {options.seconds}.")
+        raise UserError(f"--seconds: expected a positive number below {MAX_SECONDS:,.0f}, got {options.seconds}.")
     if path.suffix.lower() in TABLE_SUFFIXES and options.tasks is None:
-        raise ValueError(f"--tasks: expected a table of tasks to go with the entities in {path}.")
+        raise UserError(f"--tasks: expected a table of tasks to go with the entities in {path}.")
     if path.suffix.lower() == ".json" and options.tasks is not None:
-        raise ValueError("--tasks: only valid with a table of entities, not with JSON.")
+        raise UserError("--tasks: only valid with a table of entities, not with JSON.")
     if options.agent is not None and options.current is not None:
-        raise ValueError("--agent: cannot be combined with --current, since an agent plans the whole day anew.")
+        raise UserError("--agent: cannot be combined with --current, since an agent plans the whole day anew.")
     if options.preset is not None and options.preset not in PRESETS:
-        raise ValueError(f"--preset: expected one of {', '.join(PRESETS)}, got {options.preset!r}.")
+        raise UserError(f"--preset: expected one of {', '.join(PRESETS)}, got {options.preset!r}.")
 
 
 def _apply_options(file: MissionFile, options: PlanOptions) -> None:

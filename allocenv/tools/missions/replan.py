@@ -14,7 +14,7 @@ from allocenv.tools.missions.progress import DayProgress
 from allocenv.tools.missions.schedule import schedule_to_plan, sort_returns, sort_services
 from allocenv.tools.missions.terminal import short_name
 from allocenv.tools.missions.violations import find_violations
-from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.errors import InputError, UserError, one_line
 from allocenv.utils.spelling import did_you_mean
 
 
@@ -28,7 +28,7 @@ def replan(mission: RoutingMission, request: ReplanRequest, source: str, seconds
     for name in request.absent:
         if name not in mission.entity_index:
             hint = did_you_mean(name, mission.entity_index)
-            raise ValueError(f"--absent: expected an entity, got {one_line(name)!r}{hint}.")
+            raise UserError(f"--absent: expected an entity, got {one_line(name)!r}{hint}.")
 
     current = read_current_plan(request.plan_path)
     still_absent = [name for name in current.absent if name in mission.entity_index and name not in request.absent]

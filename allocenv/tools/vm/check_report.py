@@ -16,7 +16,7 @@ from allocenv.tools.vm.phrases import vm_noun
 from allocenv.tools.vm.report import EXIT_INCOMPLETE, EXIT_MOVE_FAILS, print_lines, remarks, violation_lines
 from allocenv.tools.vm.scenarios import avoid_machines, request_room
 from allocenv.utils.console import report_console
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.io import write_atomically
 
 REPLANNING_SECONDS = 5.0  # for the moves of VMs that the plan leaves on machines to drain
@@ -45,7 +45,7 @@ def run_check(
         1 if a move fails; 3 if a machine to empty keeps VMs, or the requested room is not there; otherwise 0.
     """
     if export is not None and repair_folder is None:
-        raise ValueError("--export with --check: expected --repair beside it.")
+        raise UserError("--export with --check: expected --repair beside it.")
 
     plan = read_plan(plan_file)
     plan = replace(plan, allow=tuple(dict.fromkeys((*plan.allow, *allow))))

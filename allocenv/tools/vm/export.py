@@ -21,7 +21,7 @@ from pathlib import Path
 
 from allocenv.problems.vm.text import cells_text
 from allocenv.tools.vm.document import Move, Plan
-from allocenv.utils.errors import one_line
+from allocenv.utils.errors import UserError, one_line
 
 # The cluster autoscaler treats nodes with this taint prefix as about to become free, so it adds no new ones.
 TAINT = "startup-taint.cluster-autoscaler.kubernetes.io/allocenv"
@@ -49,7 +49,7 @@ def export_commands(plan: Plan, style: str) -> str:
 def validate_style(style: str, format: str = "") -> None:
     """Raise ValueError unless the style exists and suits this snapshot format (empty if unknown)."""
     if style not in STYLES:
-        raise ValueError(f"--export: expected one of {', '.join(STYLES)}, got {style!r}.")
+        raise UserError(f"--export: expected one of {', '.join(STYLES)}, got {style!r}.")
 
     # Generic formats can come from any system, and these two styles only need names.
     is_generic_format = format not in ("kubernetes", "openstack", "proxmox", "rvtools")
@@ -58,7 +58,7 @@ def validate_style(style: str, format: str = "") -> None:
 
     system = style if style in ("openstack", "proxmox") else "kubernetes"
     if format not in ("", system):
-        raise ValueError(f"--export {style}: expected a snapshot of format {system}, got one of format {format}.")
+        raise UserError(f"--export {style}: expected a snapshot of format {system}, got one of format {format}.")
 
 
 def commands_file_name(style: str) -> str:

@@ -10,6 +10,7 @@ from allocenv.problems.vm.solvers.greedy import greedy
 from allocenv.problems.vm.units import UNITS, amount_text
 from allocenv.tools.vm.scenarios import prepare_for_objective
 from allocenv.tools.vm.transfers import MIN_GAIN, rules_for
+from allocenv.utils.errors import UserError
 
 STANDARD_CHUNK_CORES = 16  # the chunk size of the fragment rate in papers on VM rescheduling
 STANDARD_CHUNK = f"cpu:{STANDARD_CHUNK_CORES}"
@@ -65,7 +66,7 @@ def validate_chunks(cluster: Cluster, objective: str, rules: Rules) -> None:
         capacities = cluster.capacity[term_rows(rules, i)]
         largest = int(capacities[:, cluster.active].max(initial=0))
         if largest < rules.term_chunk[i]:
-            raise ValueError(
+            raise UserError(
                 f"--objective: expected a chunk that fits on a machine, got {term.resource}:{term.chunk:g}; "
                 f"the largest has {amount_text(term.resource, largest)}. Try {suggest_chunk(cluster)} or empty."
             )
@@ -78,13 +79,11 @@ def goal_value(cluster: Cluster, objective: str, goal: float) -> float:
         ValueError: a goal for `pending`, or no machine to empty.
     """
     if objective == "pending":
-        raise ValueError("--goal: expected an --objective with a value to reach, such as empty, not pending.")
+        raise UserError("--goal: expected an --objective with a value to reach, such as empty, not pending.")
     if objective != "empty" or not np.isfinite(goal):
         return goal
     if goal <= 0:
-        raise ValueError(
-            f"--goal: expected a fraction of the machines to empty such as 0.3, or a number, got {goal:g}."
-        )
+        raise UserError(f"--goal: expected a fraction of the machines to empty such as 0.3, or a number, got {goal:g}.")
 
     n_held = np.bincount(cluster.bin_of, minlength=cluster.n_pms)[cluster.active]
     n_to_empty = np.ceil(goal * cluster.n_pms - MIN_GAIN) if goal < 1 else np.ceil(goal)

@@ -35,6 +35,7 @@ from allocenv.tools.vm.search import (
     without_proofs,
 )
 from allocenv.tools.vm.transfers import Transfer
+from allocenv.utils.errors import UserError
 
 # Fractions of the time limit, and minimum durations that apply however short the limit is.
 MAX_PREPARATION_FRACTION = 0.5  # the most that choosing an objective and making repairs may take from the search
@@ -243,7 +244,7 @@ def _resolve_machines(snapshot: Cluster, names: Sequence[str], option: str) -> l
     machines = resolve_machine_names(names, snapshot.pm_ids)
     if unknown := set(machines).difference(snapshot.pm_ids):
         examples = ", ".join(snapshot.pm_ids[:5]) + (", ..." if snapshot.n_pms > 5 else "")
-        raise ValueError(f"{option}: expected a machine of the snapshot ({examples}), got {min(unknown)!r}.")
+        raise UserError(f"{option}: expected a machine of the snapshot ({examples}), got {min(unknown)!r}.")
     return machines
 
 

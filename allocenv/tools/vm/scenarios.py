@@ -11,7 +11,7 @@ from allocenv.problems.vm.cluster import INT_MAX, NO_GROUP, VM, Cluster, Waiting
 from allocenv.problems.vm.objective import ChunkTerm, Objective, placeholder_resource
 from allocenv.problems.vm.pending import PLACEHOLDER_PREFIX
 from allocenv.problems.vm.units import UNITS, amount_text, in_mib
-from allocenv.utils.errors import one_line
+from allocenv.utils.errors import UserError, one_line
 
 _TOO_LARGE = "no machine that may run it would be large enough, even without its VMs"
 
@@ -120,12 +120,12 @@ def _parse_size(cluster: Cluster, size: str) -> tuple[ChunkTerm, ...]:
     resources = {term.resource for term in terms}
     is_plain_sum = parsed_objective == Objective(terms) and all(term.weight == 1 for term in terms)
     if not terms or not is_plain_sum or len(resources) < len(terms):
-        raise ValueError(f"--room: expected the size of a VM such as cpu:64+memory:256, got {one_line(size)!r}.")
+        raise UserError(f"--room: expected the size of a VM such as cpu:64+memory:256, got {one_line(size)!r}.")
 
     available = cluster.cell_resources + cluster.host_resources
     unknown = resources.difference(available)
     if unknown:
-        raise ValueError(f"--room: expected resources of the machines ({', '.join(available)}), got {min(unknown)!r}.")
+        raise UserError(f"--room: expected resources of the machines ({', '.join(available)}), got {min(unknown)!r}.")
     return terms
 
 

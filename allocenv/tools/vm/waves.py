@@ -14,6 +14,7 @@ from allocenv.problems.vm.objective import Rules
 from allocenv.problems.vm.placement import Placement
 from allocenv.tools.vm.document import HOST_CAP, WAVE_CAP
 from allocenv.tools.vm.transfers import Transfer
+from allocenv.utils.errors import UserError
 
 
 def assign_waves(
@@ -30,7 +31,7 @@ def assign_waves(
         ValueError: a cap below 1.
     """
     if wave_cap < 1 or host_cap < 1:
-        raise ValueError(f"Expected caps of at least 1, got {wave_cap} per wave and {host_cap} per host.")
+        raise UserError(f"Expected caps of at least 1, got {wave_cap} per wave and {host_cap} per host.")
 
     placement = Placement(cluster, rules)
     wave_of: dict[int, int] = {}

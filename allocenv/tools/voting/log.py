@@ -11,7 +11,7 @@ from filelock import FileLock, Timeout
 
 from allocenv.problems.voting.readers.records import parse_record, read_json_lines
 from allocenv.tools.voting.sampling import Question, Sample
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import decode_text
 
@@ -39,7 +39,7 @@ class SampleLog:
         try:
             lock.acquire(timeout=0)
         except Timeout:
-            raise ValueError(f"{self.path}: another run is writing to this log. Wait for it, or use another.") from None
+            raise UserError(f"{self.path}: another run is writing to this log. Wait for it, or use another.") from None
 
         try:
             yield

@@ -7,6 +7,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray
 from allocenv.problems.budget.allocator.prompt_ids import group_by_prompt
+from allocenv.utils.errors import UserError
 
 SCALINGS = ("group", "batch", "none")
 ZERO_STD_TOLERANCE = 1e-8  # as in torch.isclose
@@ -38,7 +39,7 @@ def group_advantages(
         ValueError: `scale` is unknown.
     """
     if scale not in SCALINGS:
-        raise ValueError(f"Expected scale (TRL's scale_rewards) to be one of {', '.join(SCALINGS)}, got {scale!r}.")
+        raise UserError(f"Expected scale (TRL's scale_rewards) to be one of {', '.join(SCALINGS)}, got {scale!r}.")
 
     distinct_ids, groups = group_by_prompt(prompt_ids)
     is_scored = ~np.isnan(rewards)

@@ -59,6 +59,7 @@ from allocenv.problems.budget.allocator.validation import (
 )
 from allocenv.problems.budget.estimators import DiscountedBeta, Estimator, ItemResponse
 from allocenv.problems.budget.values import VALUES, VARIANCE, Belief, Value
+from allocenv.utils.errors import UserError
 
 EstimatorFactory: TypeAlias = Callable[[int], Estimator]  # takes the number of prompts
 
@@ -112,7 +113,7 @@ class Allocator:
         self.n_prompts = n_prompts
         self.value = _resolve_value(value)
         if self.value.shape == VARIANCE and n_low < 2:
-            raise ValueError(f"Expected n_low >= 2 for the value `variance`, got {n_low}.")
+            raise UserError(f"Expected n_low >= 2 for the value `variance`, got {n_low}.")
 
         self._forget = DEFAULT_FORGET if forget is None else float(forget)
         self._make_estimator = _resolve_estimator(estimator, self._forget)
@@ -168,7 +169,7 @@ class Allocator:
         """Return the batch row of each rollout, [total]: row 0 `counts[0]` times, then row 1, and so on."""
         repeats = np.asarray(counts) if np.size(counts) else np.zeros(0, np.int64)
         if repeats.ndim != 1 or repeats.dtype.kind not in "iu" or (repeats < 0).any():
-            raise ValueError(f"Expected counts: a list of whole numbers of at least 0, got {short_repr(counts)}.")
+            raise UserError(f"Expected counts: a list of whole numbers of at least 0, got {short_repr(counts)}.")
         return np.repeat(np.arange(len(repeats)), repeats)
 
     def observe(
@@ -333,12 +334,12 @@ class Allocator:
         try:
             allocator = cls._from_settings(json.loads(str(state["settings"])), estimator)
         except (KeyError, TypeError) as error:
-            raise ValueError(f"{source}: expected a state written by Allocator.save: {error}.") from None
+            raise UserError(f"{source}: expected a state written by Allocator.save: {error}.") from None
 
         try:
             allocator.load_arrays(state)
         except ValueError as error:
-            raise ValueError(f"{source}: {error}") from None
+            raise UserError(f"{source}: {error}") from None
         return allocator
 
     @classmethod
@@ -346,7 +347,7 @@ class Allocator:
         """Return a fresh allocator with the saved settings."""
         estimator_name = settings["estimator"]
         if estimator is None and estimator_name == CUSTOM_ESTIMATOR:
-            raise ValueError("Expected the estimator that this state was saved with.")
+            raise UserError("Expected the estimator that this state was saved with.")
 
         allocator = cls(
             n_low=settings["n_low"],
@@ -361,12 +362,12 @@ class Allocator:
 
     def _restore(self, state: SavedState) -> None:
         if state["format"] != STATE_FORMAT:
-            raise ValueError(f"Expected a state of format {STATE_FORMAT}, got {short_repr(state['format'])}.")
+            raise UserError(f"Expected a state of format {STATE_FORMAT}, got {short_repr(state['format'])}.")
 
         settings = json.loads(str(state["settings"]))
         for name, expected in (("estimator", self._estimator_name), ("forget", self._forget)):
             if settings[name] != expected:
-                raise ValueError(f"Expected a state with {name} {expected!r}, got {settings[name]!r}.")
+                raise UserError(f"Expected a state with {name} {expected!r}, got {settings[name]!r}.")
 
         # Everything is decoded before anything is replaced, so that an error leaves the allocator as it was.
         n_prompts = settings["n_prompts"]
@@ -375,7 +376,7 @@ class Allocator:
 
         token_sums = np.array(state["tokens"], np.float64)
         if token_sums.ndim != 2 or len(token_sums) != 2 or token_sums.shape[1] < max(len(prompts), 1):
-            raise ValueError(f"Expected token sums for {len(prompts)} prompts, got shape {token_sums.shape}.")
+            raise UserError(f"Expected token sums for {len(prompts)} prompts, got shape {token_sums.shape}.")
         capacity = token_sums.shape[1]
 
         estimator = self._make_estimator(capacity)
@@ -399,7 +400,7 @@ class Allocator:
     def _known_indices(self, prompt_ids: Sequence[Any]) -> LongArray:
         indices, new_ids = self._prompts.look_up(prompt_ids)
         if new_ids:
-            raise ValueError(f"Expected known prompt ids, got {short_repr(new_ids[0])}.")
+            raise UserError(f"Expected known prompt ids, got {short_repr(new_ids[0])}.")
         return indices
 
     def _look_up_reported(self, prompt_ids: Sequence[Any], allow_new: bool) -> Lookup:
@@ -408,7 +409,7 @@ class Allocator:
             unknown = short_repr(lookup.new_ids[0])
             if len(lookup.new_ids) > 1:
                 unknown += f" and {len(lookup.new_ids) - 1} more"
-            raise ValueError(f"Expected prompt ids that were allocated before (or allow_new=True), got {unknown}.")
+            raise UserError(f"Expected prompt ids that were allocated before (or allow_new=True), got {unknown}.")
         return lookup
 
     def _add_prompts(self, new_ids: Sequence[PromptId]) -> None:
@@ -430,7 +431,7 @@ class Allocator:
         if not isinstance(costs, str):
             return validate_costs(costs, len(prompts))
         if costs != "observed":
-            raise ValueError(f"Expected costs: numbers or 'observed', got {costs!r}.")
+            raise UserError(f"Expected costs: numbers or 'observed', got {costs!r}.")
         return self._token_costs.estimate(prompts)
 
     # Learning
@@ -488,20 +489,20 @@ def _validate_settings(
 ) -> None:
     for name, count in (("n_low", n_low), ("n_up", n_up), ("n_prompts", n_prompts)):
         if type(count) is not int or count < 0:
-            raise ValueError(f"Expected {name}: a whole number of at least 0, got {count!r}.")
+            raise UserError(f"Expected {name}: a whole number of at least 0, got {count!r}.")
     if n_low > n_up or n_up == 0:
-        raise ValueError(f"Expected n_low <= n_up and n_up >= 1, got {n_low} and {n_up}.")
+        raise UserError(f"Expected n_low <= n_up and n_up >= 1, got {n_low} and {n_up}.")
     if forget is not None and not 0 < forget <= 1:
-        raise ValueError(f"Expected 0 < forget <= 1, got {forget}.")
+        raise UserError(f"Expected 0 < forget <= 1, got {forget}.")
     if forget is not None and estimator == "rasch":
-        raise ValueError("Expected forget only with the `beta` estimator: `rasch` does not discount.")
+        raise UserError("Expected forget only with the `beta` estimator: `rasch` does not discount.")
 
 
 def _resolve_value(value: str | Value) -> Value:
     if isinstance(value, Value):
         return value
     if value not in NAMED_VALUES:
-        raise ValueError(f"Expected a value among {', '.join(NAMED_VALUES)}, got {value!r}.")
+        raise UserError(f"Expected a value among {', '.join(NAMED_VALUES)}, got {value!r}.")
     return NAMED_VALUES[value]
 
 
@@ -512,7 +513,7 @@ def _resolve_estimator(estimator: str | EstimatorFactory, forget: float) -> Esti
         return ItemResponse
     if callable(estimator):
         return estimator
-    raise ValueError(f"Expected an estimator: beta, rasch, or a function of the number of prompts; got {estimator!r}.")
+    raise UserError(f"Expected an estimator: beta, rasch, or a function of the number of prompts; got {estimator!r}.")
 
 
 def _copy_into_larger(estimator: Estimator, larger: Estimator) -> Estimator:
@@ -538,7 +539,7 @@ def _look_like_fractions(n_correct: Array, n_rollouts: LongArray) -> bool:
 def _last_row_of_each_rollout(groups: LongArray, rollout_ids: Sequence[Any]) -> LongArray:
     """Return the index of each rollout's last row. Rollout ids need only be unique within a group."""
     if len(rollout_ids) != len(groups):
-        raise ValueError(f"Expected rollout_ids: one for each of {len(groups)} rewards, got {len(rollout_ids)}.")
+        raise UserError(f"Expected rollout_ids: one for each of {len(groups)} rewards, got {len(rollout_ids)}.")
 
     rollouts = zip(groups.tolist(), rollout_ids, strict=True)
     last_row = {rollout: row for row, rollout in enumerate(rollouts)}

@@ -47,6 +47,7 @@ from allocenv.problems.budget.values import (
     next_gain,
     next_gains,
 )
+from allocenv.utils.errors import UserError
 
 MIN_PROMPTS_FOR_SAMPLING = 128  # with fewer prompts, estimating a price first saves no time
 SAMPLE_STRIDE = 8  # one in this many prompts is in the sample
@@ -78,9 +79,9 @@ def make_knapsack(value: Value, n_prompts: int, low: ArrayLike, up: ArrayLike) -
 
     if (low > up).any():
         prompt = int(np.argmax(low > up))
-        raise ValueError(f"Expected low <= up, got {low[prompt]} > {up[prompt]} for prompt {prompt}.")
+        raise UserError(f"Expected low <= up, got {low[prompt]} > {up[prompt]} for prompt {prompt}.")
     if value.shape == VARIANCE and (low < 2).any():
-        raise ValueError(f"Expected low >= 2 for the value `variance`, got {low.min()}.")
+        raise UserError(f"Expected low >= 2 for the value `variance`, got {low.min()}.")
 
     needs_pair = (low == 0) & (value.shape == GRADIENT)
     is_paired = needs_pair & (up >= 2)
@@ -110,7 +111,7 @@ def allocate(value: Value, belief: Belief, total: int, low: ArrayLike = 2, up: A
     min_total = int(knapsack.low.sum())
     max_total = int(knapsack.up.sum())
     if not min_total <= total <= max_total or total != int(total):
-        raise ValueError(
+        raise UserError(
             f"Expected an integer total from {min_total} to {max_total} for {n_prompts} prompts and their bounds, "
             f"got {total}."
         )
@@ -132,9 +133,9 @@ def take_largest(gains: Array, n_rollouts: int) -> LongArray:
         ValueError: `n_rollouts` is not between 0 and M L, or the gains rise along a row.
     """
     if not 0 <= n_rollouts <= gains.size:
-        raise ValueError(f"Expected n_rollouts from 0 to {gains.size}, got {n_rollouts}.")
+        raise UserError(f"Expected n_rollouts from 0 to {gains.size}, got {n_rollouts}.")
     if (np.diff(gains, axis=1) > CONCAVITY_TOLERANCE).any():
-        raise ValueError("Expected non-increasing gains along each row.")
+        raise UserError("Expected non-increasing gains along each row.")
 
     n_prompts = len(gains)
     if n_prompts == 0:
@@ -151,9 +152,9 @@ def _broadcast_bound(name: str, bound: ArrayLike, n_prompts: int) -> LongArray:
 
     array = np.asarray(bound)
     if array.shape not in ((), (n_prompts,)) or array.dtype.kind not in "iu":
-        raise ValueError(f"Expected {name}: one whole number or one for each of {n_prompts} prompts, got {bound!r}.")
+        raise UserError(f"Expected {name}: one whole number or one for each of {n_prompts} prompts, got {bound!r}.")
     if (array < 0).any():
-        raise ValueError(f"Expected {name} >= 0, got {array.min()}.")
+        raise UserError(f"Expected {name} >= 0, got {array.min()}.")
     return np.array(np.broadcast_to(array, (n_prompts,)), np.int64)
 
 

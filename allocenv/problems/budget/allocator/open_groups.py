@@ -6,6 +6,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.budget.allocator.rewards import N_POWER_SUMS, equivalent_correct
+from allocenv.utils.errors import UserError
 
 
 class OpenGroups:
@@ -78,5 +79,5 @@ class OpenGroups:
     def _copy_as(self, saved: Array, template: Array) -> Array:
         """Return a copy of a saved array with the template's dtype. The shapes must match."""
         if saved.shape != template.shape:
-            raise ValueError(f"Expected open groups of {len(self.outstanding)} prompts, got shape {saved.shape}.")
+            raise UserError(f"Expected open groups of {len(self.outstanding)} prompts, got shape {saved.shape}.")
         return np.array(saved, template.dtype)

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple, TypeAlias
 import numpy as np
 
 from allocenv.core import LongArray
+from allocenv.utils.errors import UserError
 
 PromptId: TypeAlias = str | int | tuple["PromptId", ...]
 
@@ -60,7 +61,7 @@ class PromptIndex:
 
         if len(set(indices)) < len(indices):
             duplicate = next(ids[i] for i, index in enumerate(indices) if index in indices[:i])
-            raise ValueError(f"Expected each prompt id once, got {short_repr(duplicate)} twice.")
+            raise UserError(f"Expected each prompt id once, got {short_repr(duplicate)} twice.")
         return Lookup(np.array(indices, np.int64), list(new_indices))
 
     def to_json(self) -> str:
@@ -72,11 +73,11 @@ class PromptIndex:
         """Return the index that `to_json` wrote. Raises ValueError if the text is not a list of distinct ids."""
         entries = json.loads(text)
         if type(entries) is not list:
-            raise ValueError("Expected a list of prompt ids.")
+            raise UserError("Expected a list of prompt ids.")
 
         index = cls(_normalise(_lists_to_tuples(entry)) for entry in entries)
         if len(index) < len(entries):
-            raise ValueError("Expected each prompt id once.")
+            raise UserError("Expected each prompt id once.")
         return index
 
 
@@ -91,7 +92,7 @@ def group_by_prompt(prompt_ids: Sequence[Any]) -> tuple[list[Any], LongArray]:
     try:
         groups = [group_of.setdefault(prompt_id, len(group_of)) for prompt_id in ids]
     except TypeError:  # not hashable
-        raise ValueError("Expected prompt ids: strings, integers or tuples of these.") from None
+        raise UserError("Expected prompt ids: strings, integers or tuples of these.") from None
     return list(group_of), np.array(groups, np.int64)
 
 
@@ -103,7 +104,7 @@ def as_list(ids: object) -> list[Any]:
             return ids
     elif isinstance(ids, Iterable) and not isinstance(ids, (str, bytes, dict)):
         return list(ids)
-    raise ValueError(f"Expected prompt_ids: a list of strings or integers, got {short_repr(ids)}.")
+    raise UserError(f"Expected prompt_ids: a list of strings or integers, got {short_repr(ids)}.")
 
 
 def short_repr(value: object) -> str:
@@ -125,7 +126,7 @@ def _normalise(prompt_id: object) -> PromptId:
         return int(prompt_id)
 
     actual = f"{short_repr(prompt_id)} ({type(prompt_id).__name__})"
-    raise ValueError(f"Expected a prompt id: a string, an integer or a tuple of these, got {actual}.")
+    raise UserError(f"Expected a prompt id: a string, an integer or a tuple of these, got {actual}.")
 
 
 def _lists_to_tuples(entry: object) -> object:

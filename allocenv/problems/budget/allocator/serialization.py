@@ -13,7 +13,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.utils.checksums import read_verified, with_checksum
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.io import write_atomically
 
 SavedState: TypeAlias = dict[str, Array | str]
@@ -90,7 +90,7 @@ def _array_to_dict(array: Array) -> dict[str, Any]:
 def _array_from_dict(fields: Mapping[str, Any]) -> Array:
     dtype = np.dtype(str(fields["type"]))
     if dtype.kind not in NUMERIC_DTYPE_KINDS:
-        raise ValueError(f"array of {dtype}")
+        raise UserError(f"array of {dtype}")
 
     array: Array = np.array(fields["data"], dtype).reshape(fields["shape"])
     return array
@@ -113,7 +113,7 @@ def _decode_npz(data: bytes) -> SavedState:
     # NumPy reads only as much as an array's header says, so it may never reach the checksum at the end.
     damaged_entry = zipfile.ZipFile(BytesIO(data)).testzip()
     if damaged_entry:
-        raise ValueError(f"{damaged_entry} is damaged")
+        raise UserError(f"{damaged_entry} is damaged")
 
     state: SavedState = {}
     with np.load(BytesIO(data), allow_pickle=False) as entries:

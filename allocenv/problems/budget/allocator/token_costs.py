@@ -3,6 +3,7 @@
 import numpy as np
 
 from allocenv.core import Array, LongArray
+from allocenv.utils.errors import UserError
 
 # The weight of the global mean length, in rollouts. It is small because lengths vary more across prompts than within
 # one prompt.
@@ -39,7 +40,7 @@ class TokenCosts:
         """
         total_rollouts, total_tokens = self.sums.sum(axis=1)
         if total_rollouts == 0 or total_tokens == 0:
-            raise ValueError("Expected tokens to be passed to observe() before using costs='observed'.")
+            raise UserError("Expected tokens to be passed to observe() before using costs='observed'.")
 
         is_stored = prompts < self.sums.shape[1]
         sums = np.zeros((2, len(prompts)))

@@ -25,6 +25,7 @@ from allocenv.problems.budget.values import (
     gain_curves,
     next_gain,
 )
+from allocenv.utils.errors import UserError
 
 
 class TokenAllocation(NamedTuple):
@@ -58,7 +59,7 @@ def allocate_tokens(
 
     min_tokens = float(knapsack.low @ costs)
     if not min_tokens <= tokens < np.inf:
-        raise ValueError(f"Expected at least {min_tokens:g} tokens for the minimum rollouts, got {tokens}.")
+        raise UserError(f"Expected at least {min_tokens:g} tokens for the minimum rollouts, got {tokens}.")
 
     counts = knapsack.low.copy()
     max_added_value = _fill_by_gain_per_token(
@@ -81,11 +82,11 @@ def allocate_tokens(
 def _validate_costs(costs: ArrayLike, n_prompts: int) -> Array:
     array = np.asarray(costs, np.float64)
     if array.shape != (n_prompts,):
-        raise ValueError(f"Expected one cost for each of {n_prompts} prompts, got shape {array.shape}.")
+        raise UserError(f"Expected one cost for each of {n_prompts} prompts, got shape {array.shape}.")
 
     is_valid = (array > 0) & (array < np.inf)
     if not is_valid.all():
-        raise ValueError(f"Expected finite costs above 0, got {array[~is_valid][0]}.")
+        raise UserError(f"Expected finite costs above 0, got {array[~is_valid][0]}.")
     return array
 
 

@@ -14,6 +14,7 @@ from allocenv.core import Array
 from allocenv.jit import inlined, interpreted
 from allocenv.problems.budget.estimators.base import Estimator, nonempty_groups
 from allocenv.problems.budget.values import Belief, beta_belief
+from allocenv.utils.errors import UserError
 
 POOL_MEMORY_PASSES = 4  # the pool's moments average over about this many visits of every prompt
 JEFFREYS_PRIOR = (0.5, 0.5)
@@ -58,7 +59,7 @@ class DiscountedBeta(Estimator):
 
     def __init__(self, n_prompts: int, forget: float = 0.9) -> None:
         if not 0 < forget <= 1:
-            raise ValueError(f"Expected 0 < forget <= 1, got {forget}.")
+            raise UserError(f"Expected 0 < forget <= 1, got {forget}.")
 
         self.n_prompts = n_prompts
         self.forget = forget

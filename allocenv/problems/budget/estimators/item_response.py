@@ -25,6 +25,7 @@ from allocenv.core import Array, LongArray
 from allocenv.jit import kernel
 from allocenv.problems.budget.estimators.base import Estimator, nonempty_groups
 from allocenv.problems.budget.values import Belief
+from allocenv.utils.errors import UserError
 
 EASE_GRID = np.linspace(-7.5, 6.0, 37)  # [G] logits
 GRID_SPACING = float(EASE_GRID[1] - EASE_GRID[0])
@@ -68,7 +69,7 @@ class ItemResponse(Estimator):
     def __init__(self, n_prompts: int, ease_drift: float = 0.03, ability_drift: float = 0.003) -> None:
         for name, drift in (("ease_drift", ease_drift), ("ability_drift", ability_drift)):
             if not 0 <= drift < np.inf:
-                raise ValueError(f"Expected {name} >= 0, got {drift}.")
+                raise UserError(f"Expected {name} >= 0, got {drift}.")
 
         self.n_prompts = n_prompts
         self.ease_drift = float(ease_drift)

@@ -11,6 +11,7 @@ from allocenv.problems.budget.evaluation.curves import Curves, plot_by_rate, plo
 from allocenv.problems.budget.evaluation.replay import DEFAULT_SETTINGS, ReplaySettings, ReplayStep, replay
 from allocenv.problems.budget.solvers.rules.base import MAX_ROLLOUTS, MIN_ROLLOUTS
 from allocenv.problems.budget.solvers.rules.registry import RULES
+from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import fingerprint
 
 # These two are always run, because each rule is scored by how much of the gap between them it closes.
@@ -51,11 +52,11 @@ def compare_rules(
         ValueError: there are no prompts, no visits follow the warm-up, or the group size leaves nothing to allocate.
     """
     if rates.ndim != 2 or len(rates) == 0 or rates.shape[1] <= settings.warm_up:
-        raise ValueError(
+        raise UserError(
             f"Expected rates [P, V] with V > {settings.warm_up} visits of every prompt (--warm-up), got {rates.shape}."
         )
     if not MIN_ROLLOUTS < settings.group < MAX_ROLLOUTS:
-        raise ValueError(
+        raise UserError(
             f"--group: expected more than {MIN_ROLLOUTS} and fewer than {MAX_ROLLOUTS} rollouts per prompt, got "
             f"{settings.group}. At these bounds, even the oracle has to use equal groups."
         )

@@ -8,6 +8,7 @@ import numpy as np
 from allocenv.core import Array
 from allocenv.core.instance_sets import bare_name
 from allocenv.problems.budget.simulator import Learner, sample_learner, sample_traits
+from allocenv.utils.errors import UserError
 
 VERSION = 1  # incremented whenever the content of a set changes
 LEARNERS_PER_SET = 16
@@ -38,7 +39,7 @@ def instance_set(name: str, n_prompts: int, max_warm_up: int) -> Iterator[tuple[
     """Yield the (label, instance) pairs of a set. Raises ValueError for an unknown name or version."""
     name = bare_name(name, VERSION)
     if name not in INSTANCE_SETS:
-        raise ValueError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
+        raise UserError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
 
     for index in range(LEARNERS_PER_SET):
         rng = np.random.default_rng([SEEDS[name], index])

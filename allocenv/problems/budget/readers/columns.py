@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.errors import InputError, UserError, one_line
 from allocenv.utils.spelling import closest_name
 
 OUTCOME_FIELDS = ("correct", "pass_rate", "rollouts", "reward")
@@ -52,7 +52,7 @@ def parse_columns_option(text: str | None) -> dict[str, str]:
     for assignment in text.split(","):
         field, _, column = assignment.strip().partition("=")
         if field not in FIELDS or not column:
-            raise ValueError(
+            raise UserError(
                 "--columns: expected FIELD=COLUMN, such as prompt_id=uid,reward=accuracy, with FIELD one of "
                 f"{', '.join(FIELDS)}; got {one_line(assignment.strip(), 60)!r}."
             )

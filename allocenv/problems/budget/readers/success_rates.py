@@ -8,7 +8,7 @@ from allocenv.core import Array, IntArray, LongArray
 from allocenv.problems.budget.readers.formats import PARQUET_MAGIC
 from allocenv.problems.budget.readers.history import read_history
 from allocenv.problems.budget.readers.real_run import GROUP_SIZE, NO_VISIT, RecordedRun, read_real_run, tuning_half
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.io import decode_text, read_content
 
 PARTS = ("held-out", "tuning", "all")
@@ -39,7 +39,7 @@ def read_success_rates(path: Path | None, part: str) -> Array:
         FileNotFoundError: the published run has not been downloaded.
     """
     if part not in PARTS:
-        raise ValueError(f"--part: expected one of {', '.join(PARTS)}, got {part!r}.")
+        raise UserError(f"--part: expected one of {', '.join(PARTS)}, got {part!r}.")
 
     if path is None or _has_published_format(path):
         run = read_real_run(path)
@@ -49,7 +49,7 @@ def read_success_rates(path: Path | None, part: str) -> Array:
     tuning = tuning_half(run)
     in_part = {"held-out": ~tuning, "tuning": tuning, "all": np.ones_like(tuning)}[part]
     if not in_part.any():
-        raise ValueError(f"--part: expected prompts in part {part}, found none.")
+        raise UserError(f"--part: expected prompts in part {part}, found none.")
 
     is_covered = (run.correct != NO_VISIT).mean(axis=0) >= MIN_VISIT_COVERAGE
     n_visits = len(is_covered) if is_covered.all() else int(np.argmin(is_covered))

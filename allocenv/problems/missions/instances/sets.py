@@ -8,6 +8,7 @@ from allocenv.core.instance_sets import bare_name
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.instances.generators import MissionGenerator
 from allocenv.problems.missions.readers.benchmarks import BENCHMARK_FILES, benchmark_missions
+from allocenv.utils.errors import UserError
 
 VERSION = 1  # incremented whenever the contents of a set change
 
@@ -51,4 +52,4 @@ def instance_set(name: str) -> Iterator[tuple[str, MissionInstance]]:
             yield mission.name, mission
     else:
         choices = ", ".join(INSTANCE_SETS)
-        raise ValueError(f"Expected a mission file, a folder or an instance set, one of {choices}; got {name!r}.")
+        raise UserError(f"Expected a mission file, a folder or an instance set, one of {choices}; got {name!r}.")

@@ -13,7 +13,7 @@ from allocenv.core import Array
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.readers.mission import read_json
 from allocenv.problems.missions.routing.model import Routing
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.paths import data_file
 
 BENCHMARK_FILES = {"dcmrta": "task/dcmrta_20a50t.json", "heteromrta": "task/heteromrta_15r20t.json"}
@@ -47,7 +47,7 @@ def _parse_record(benchmark: str, record: Mapping[str, object]) -> MissionInstan
     def numbers(key: str) -> Array:
         array = np.array(record[key], np.float64)
         if not (np.isfinite(array) & (array >= 0)).all():
-            raise ValueError(f"{key} is not a finite number of at least 0")
+            raise UserError(f"{key} is not a finite number of at least 0")
         return array
 
     if benchmark == "dcmrta":  # identical robots at one depot; a need is a number of robots

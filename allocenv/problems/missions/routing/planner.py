@@ -9,6 +9,7 @@ from allocenv.core.clock import is_counted
 from allocenv.core.solver import never
 from allocenv.problems.missions.routing.annealing import anneal
 from allocenv.problems.missions.routing.model import Routing, Schedule
+from allocenv.utils.errors import UserError
 
 
 def plan_routing(
@@ -33,7 +34,7 @@ def plan_routing(
         ValueError: the time limit is not positive.
     """
     if not seconds > 0:
-        raise ValueError(f"Expected a positive time limit, got {seconds} s.")
+        raise UserError(f"Expected a positive time limit, got {seconds} s.")
 
     if is_counted():
         workers = 1  # several threads would advance the counted clock in an unpredictable order

@@ -12,6 +12,7 @@ from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.solvers.linear import WEIGHTS_SHAPE, LinearPolicy, play_episode
 from allocenv.problems.missions.solvers.weights import TENSOR_NAME, earliest_start_weights, from_tensors
+from allocenv.utils.errors import UserError
 
 MAX_INSTANCES = 10_000
 
@@ -30,7 +31,7 @@ class LinearFitness:
 
     def __post_init__(self) -> None:
         if not isinstance(self.n_instances, int) or not 1 <= self.n_instances <= MAX_INSTANCES:
-            raise ValueError(f"Expected n_instances from 1 to {MAX_INSTANCES}, got {self.n_instances}.")
+            raise UserError(f"Expected n_instances from 1 to {MAX_INSTANCES}, got {self.n_instances}.")
 
     def start(self) -> Array:
         """Return the rule `earliest_start`, [12]."""

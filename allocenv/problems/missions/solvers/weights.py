@@ -8,6 +8,7 @@ from safetensors.numpy import load_file
 
 from allocenv.core import Array
 from allocenv.problems.missions.solvers.linear import AT_RISK, CONSTANT, TEAM_SIZE, WAY_HOME, WEIGHTS_SHAPE
+from allocenv.utils.errors import UserError
 
 TENSOR_NAME = "weights"
 PRETRAINED_FILE = Path(__file__).with_name("linear.safetensors")
@@ -43,5 +44,5 @@ def from_tensors(tensors: Mapping[str, Array]) -> Array:
     """Return the weight table in a file's tensors. Raises ValueError if there is none, or if it is not finite."""
     weights = np.array(tensors.get(TENSOR_NAME, ()), np.float64)
     if weights.shape != WEIGHTS_SHAPE or not np.isfinite(weights).all():
-        raise ValueError(f"Expected a tensor `{TENSOR_NAME}` of finite numbers with the shape {WEIGHTS_SHAPE}.")
+        raise UserError(f"Expected a tensor `{TENSOR_NAME}` of finite numbers with the shape {WEIGHTS_SHAPE}.")
     return weights

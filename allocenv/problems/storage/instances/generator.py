@@ -14,6 +14,7 @@ from allocenv.core import Array, BoolArray, LongArray
 from allocenv.jit import kernel, merged
 from allocenv.problems.storage.instances.workloads import PRESETS, Workload
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
+from allocenv.utils.errors import UserError
 
 MAX_RETURN_DISTANCE = 4096  # requests
 WRITE_MOSTLY_PROBABILITY = 0.9  # the probability that a request to a write-mostly extent is a write
@@ -52,7 +53,7 @@ def generate(workload: str | Workload, rng: np.random.Generator) -> Trace:
     """
     if isinstance(workload, str):
         if workload not in PRESETS:
-            raise ValueError(f"Expected a workload among {', '.join(PRESETS)}, got {workload!r}.")
+            raise UserError(f"Expected a workload among {', '.join(PRESETS)}, got {workload!r}.")
         workload = PRESETS[workload]
 
     extents = _draw_extents(workload, rng)

@@ -17,6 +17,7 @@ from allocenv.problems.storage.instances.phased import generate_phased
 from allocenv.problems.storage.instances.sources import REAL_TRACES
 from allocenv.problems.storage.instances.workloads import PRESETS
 from allocenv.problems.storage.simulator.trace import Trace
+from allocenv.utils.errors import UserError
 
 VERSION = 2  # incremented whenever the content of a set changes
 
@@ -67,14 +68,14 @@ class Window:
 
     def __post_init__(self) -> None:
         if not 0 <= self.begin < self.end <= len(self.trace):
-            raise ValueError(
+            raise UserError(
                 f"Expected 0 <= begin < end <= {len(self.trace)} requests of {self.trace.name}, "
                 f"got {self.begin} and {self.end}."
             )
         if not 0 <= self.warm <= self.begin:
-            raise ValueError(f"Expected warm from 0 to {self.begin}, the requests before it, got {self.warm}.")
+            raise UserError(f"Expected warm from 0 to {self.begin}, the requests before it, got {self.warm}.")
         if self.is_replay and (self.begin > 0 or self.end < 2):
-            raise ValueError(f"Expected a replay of at least 2 requests from 0 on, got {self.begin} to {self.end}.")
+            raise UserError(f"Expected a replay of at least 2 requests from 0 on, got {self.begin} to {self.end}.")
 
     def __len__(self) -> int:
         return self.end - self.begin
@@ -103,7 +104,7 @@ def replay_of(trace: Trace) -> Window:
 def validate_length(trace: Trace) -> None:
     """Raise ValueError if the trace is too short to be split into halves."""
     if len(trace) < MIN_REPLAY_REQUESTS:
-        raise ValueError(
+        raise UserError(
             f"{trace.name}: found {len(trace)} requests, expected at least {MIN_REPLAY_REQUESTS}: the trace is too "
             "short to split into a half to learn from and a half to measure."
         )
@@ -235,7 +236,7 @@ class FixedWindows:
 
     def __post_init__(self) -> None:
         if not self.windows:
-            raise ValueError("Expected at least one window, got none.")
+            raise UserError("Expected at least one window, got none.")
 
     @property
     def traces(self) -> tuple[Trace, ...]:

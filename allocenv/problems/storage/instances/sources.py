@@ -14,7 +14,7 @@ from allocenv.problems.storage.instances.workloads import PRESETS
 from allocenv.problems.storage.readers.registry import ReadResult, read_requests, read_trace
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.utils.console import report_console
-from allocenv.utils.errors import one_line
+from allocenv.utils.errors import UserError, one_line
 from allocenv.utils.paths import data_file
 
 # The description of each real trace, by name
@@ -52,7 +52,7 @@ def find_trace(name: str, seed: int = 0) -> Trace:
         return _load_known_trace(name, seed)
     if Path(name).exists():
         return read_trace(name)
-    raise ValueError(f"Expected a trace file or one of {', '.join(known_traces())}; got {one_line(name)!r}.")
+    raise UserError(f"Expected a trace file or one of {', '.join(known_traces())}; got {one_line(name)!r}.")
 
 
 @cache
@@ -114,7 +114,7 @@ class TraceOptions:
         trace = find_trace(self.name, seed)
         for option, value in (("--format", self.format), ("--columns", self.columns)):
             if value is not None:
-                raise ValueError(f"{option}: not available for the built-in trace {self.name}, got {value!r}.")
+                raise UserError(f"{option}: not available for the built-in trace {self.name}, got {value!r}.")
 
         if self.limit is not None:
             trace = trace.head(self.limit)

@@ -6,6 +6,7 @@ The presets include write-heavy workloads, for which few public traces exist.
 from dataclasses import dataclass, replace
 
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES
+from allocenv.utils.errors import UserError
 
 SECONDS_PER_HOUR = 3600
 
@@ -42,15 +43,15 @@ class Workload:
         for name in ("write_fraction", "sequential_fraction", "recency"):
             fraction = getattr(self, name)
             if not 0 <= fraction <= 1:
-                raise ValueError(f"Expected 0 <= {name} <= 1, got {fraction}.")
+                raise UserError(f"Expected 0 <= {name} <= 1, got {fraction}.")
 
         if not (self.accesses_per_page >= 1 and self.mean_pages >= 1 and self.per_second > 0):
-            raise ValueError(
+            raise UserError(
                 "Expected at least 1 access per page, 4 KiB per request and a positive request rate, got "
                 f"{self.accesses_per_page}, {self.mean_kib} and {self.per_second}."
             )
         if not (self.unique_pages >= self.mean_pages and self.skew >= 0 and self.drift >= 0):
-            raise ValueError(f"Expected unique_pages >= mean_pages, skew >= 0 and drift >= 0, got {self}.")
+            raise UserError(f"Expected unique_pages >= mean_pages, skew >= 0 and drift >= 0, got {self}.")
 
     @property
     def mean_pages(self) -> float:

@@ -25,6 +25,7 @@ from allocenv.problems.storage.readers.parsing import (
 )
 from allocenv.problems.storage.readers.raw import Units
 from allocenv.problems.storage.simulator.devices import READ, WRITE
+from allocenv.utils.errors import UserError
 
 SKIPPED = "-"  # the role of a column that is not read
 
@@ -87,7 +88,7 @@ def parse_columns(description: str, names: Sequence[str] = (), reject_extra_fiel
 
     unique_roles = [role for role in roles if role not in (SKIPPED, "volume")]
     if len(set(unique_roles)) < len(unique_roles) or not {"offset", "size"} <= set(unique_roles):
-        raise ValueError(f"--columns: expected an offset and a size, and every role once; got {description!r}.")
+        raise UserError(f"--columns: expected an offset and a size, and every role once; got {description!r}.")
 
     names = tuple(names) or roles
     name_by_role = dict(zip(roles, names, strict=True))
@@ -129,7 +130,7 @@ def _parse_entry(entry: str) -> tuple[str, str]:
         is_valid = role in ("offset", "size") and re.fullmatch(r"0*[1-9][0-9]{0,9}", argument) is not None
 
     if not is_valid:
-        raise ValueError(f"--columns: expected {expected}; got {entry!r}.")
+        raise UserError(f"--columns: expected {expected}; got {entry!r}.")
     return role, argument
 
 

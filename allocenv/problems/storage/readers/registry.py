@@ -23,7 +23,7 @@ from allocenv.problems.storage.readers.sampling import columns_for_file
 from allocenv.problems.storage.readers.text import MSR, SPC, read_columns, read_table
 from allocenv.problems.storage.readers.validation import build_trace, validate_requests, validate_sector_alignment
 from allocenv.problems.storage.simulator.trace import Trace
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 
 #: (path, the maximum number of requests or None, where to report invalid lines or records) -> the file's content
 Reader: TypeAlias = Callable[[str, int | None, ErrorLog], FileContent]
@@ -89,9 +89,9 @@ def read_requests(
         InputError: the file is invalid.
     """
     if max_requests is not None and max_requests < 1:
-        raise ValueError(f"Expected max_requests >= 1, got {max_requests}.")
+        raise UserError(f"Expected max_requests >= 1, got {max_requests}.")
     if columns is not None and format is not None:
-        raise ValueError(f"--columns: cannot be combined with --format, got {format!r}.")
+        raise UserError(f"--columns: cannot be combined with --format, got {format!r}.")
 
     path = os.fspath(path)
     format, reader, header_note = _choose_reader(path, format, columns)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from allocenv.problems.storage.readers.columns import SKIPPED, Columns, parse_columns
 from allocenv.problems.storage.readers.files import read_first_lines
 from allocenv.problems.storage.readers.parsing import OTHER_OPERATION, pack_code
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 
 SAMPLE_LINES = 50
 
@@ -127,7 +127,7 @@ def _validate_codes(path: str, description: str, columns: Columns, sample: LineS
     unknown_are_requests = columns.default_operation != OTHER_OPERATION
     if len(unknown_codes) > 1 and (unknown_are_requests or len(unknown_codes) == len(codes)):
         examples = ", ".join(sorted(codes.values())[:5])
-        raise ValueError(
+        raise UserError(
             f"{path}: expected read and write codes that occur in column {index + 1}, {examples}; "
             f"got the columns {description}."
         )

@@ -14,6 +14,7 @@ from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
 from allocenv.problems.storage.readers.records import NO_NEXT_ACCESS, ORACLE_DTYPE
 from allocenv.problems.storage.simulator.trace import Trace
+from allocenv.utils.errors import UserError
 from allocenv.utils.io import compress, write_atomically
 
 MSR_START_TIME = 128_166_372_000_000_000  # the start of the MSR traces, 22 February 2007, as a Windows file time
@@ -56,9 +57,9 @@ def write_trace(trace: Trace, path: str | os.PathLike[str], format: str) -> tupl
     requests = trace.requests
 
     if int(requests.address[-1]) >= OFFSET_LIMIT // trace.page_bytes:
-        raise ValueError("Expected a trace that ends below 2**63 bytes: its volumes are too many or too large.")
+        raise UserError("Expected a trace that ends below 2**63 bytes: its volumes are too many or too large.")
     if trace.page_bytes % writer.alignment:
-        raise ValueError(f"Expected pages of a multiple of {writer.alignment} bytes, got {trace.page_bytes}.")
+        raise UserError(f"Expected pages of a multiple of {writer.alignment} bytes, got {trace.page_bytes}.")
 
     byte_requests = ByteRequests(
         time=requests.time // writer.time_ns,
@@ -68,7 +69,7 @@ def write_trace(trace: Trace, path: str | os.PathLike[str], format: str) -> tupl
         timed=trace.timed,
     )
     if int(byte_requests.size.max()) >= writer.size_limit or int(byte_requests.time[-1]) >= writer.time_limit:
-        raise ValueError(f"Expected sizes and times that {format} can hold, below {writer.size_limit}.")
+        raise UserError(f"Expected sizes and times that {format} can hold, below {writer.size_limit}.")
 
     content = writer.encode(byte_requests)
     _write_compressed(os.fspath(path), content.encode() if isinstance(content, str) else content)
@@ -85,7 +86,7 @@ def write_trace(trace: Trace, path: str | os.PathLike[str], format: str) -> tupl
 def validate_format(name: str, option: str) -> None:
     """Raise ValueError, mentioning `option`, unless the format `name` can be written."""
     if name not in WRITERS:
-        raise ValueError(f"{option}: expected one of {', '.join(WRITERS)}, got {name!r}.")
+        raise UserError(f"{option}: expected one of {', '.join(WRITERS)}, got {name!r}.")
 
 
 def format_lines(template: str, *columns: Array) -> str:

@@ -10,7 +10,7 @@ import numpy as np
 
 from allocenv.core import Array
 from allocenv.problems.storage.simulator.trace import Requests
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.io import read_text, write_atomically
 
 # Operations, which index the first axis of `Timing`'s arrays
@@ -61,14 +61,14 @@ class Device:
         for name in ("read_us", "write_us", "gigabytes", "dwpd"):
             value = parameters.pop(name)
             if not value > 0:
-                raise ValueError(f"Device {self.name}: expected {name} > 0, got {value}.")
+                raise UserError(f"Device {self.name}: expected {name} > 0, got {value}.")
 
         for name, value in parameters.items():
             if not 0 <= value < math.inf:
-                raise ValueError(f"Device {self.name}: expected {name} >= 0, got {value}.")
+                raise UserError(f"Device {self.name}: expected {name} >= 0, got {value}.")
 
         if self.track_us > self.seek_us:
-            raise ValueError(f"Device {self.name}: expected track_us <= seek_us, got {self.track_us}.")
+            raise UserError(f"Device {self.name}: expected track_us <= seek_us, got {self.track_us}.")
 
     @property
     def random_read_us(self) -> float:
@@ -141,7 +141,7 @@ def find_devices(text: str) -> tuple[Device, ...]:
     names = [name.strip() for name in text.replace(",", "&").split("&")]
     for name in names:
         if name not in DEVICES and not name.endswith(".json"):
-            raise ValueError(f"Expected devices among {', '.join(DEVICES)}, or .json files; got {name!r}.")
+            raise UserError(f"Expected devices among {', '.join(DEVICES)}, or .json files; got {name!r}.")
     validate_device_count(len(names))
 
     return tuple(DEVICES[name] if name in DEVICES else read_device(name) for name in names)
@@ -150,7 +150,7 @@ def find_devices(text: str) -> tuple[Device, ...]:
 def validate_device_count(n_devices: int) -> None:
     """Raise ValueError unless a system can have this many devices."""
     if not MIN_DEVICES <= n_devices <= MAX_DEVICES:
-        raise ValueError(f"Expected {MIN_DEVICES} to {MAX_DEVICES} devices, got {n_devices}.")
+        raise UserError(f"Expected {MIN_DEVICES} to {MAX_DEVICES} devices, got {n_devices}.")
 
 
 def read_device(path: str | os.PathLike[str]) -> Device:

@@ -15,6 +15,7 @@ from allocenv.jit.random import make_rng
 from allocenv.problems.storage.simulator.state import empty_state, reset_state, reset_totals
 from allocenv.problems.storage.simulator.system import DAY_US, System
 from allocenv.problems.storage.simulator.trace import Trace
+from allocenv.utils.errors import UserError
 
 CHUNK_REQUESTS = 50_000  # Ctrl-C takes effect only between chunks of this many requests
 MIN_RELIABLE_REQUESTS = 1000  # shorter traces are too noisy for choosing a policy
@@ -111,7 +112,7 @@ class Simulation:
             ValueError: the policy needs tiers, but the system is a cache.
         """
         if self.system.kind == "cache" and getattr(policy, "tiers_only", False):
-            raise ValueError(f"Expected a system of tiers for {type(policy).__name__}, got a cache.")
+            raise UserError(f"Expected a system of tiers for {type(policy).__name__}, got a cache.")
 
         self.run_end = len(self.trace)
         if n_requests is not None:
@@ -126,14 +127,14 @@ class Simulation:
     def validate_not_started(self) -> None:
         """Raise ValueError if a request has been served. For policies that must see the whole trace."""
         if self.next_request > 0:
-            raise ValueError(f"Expected a simulation at its first request, got one at {self.next_request}.")
+            raise UserError(f"Expected a simulation at its first request, got one at {self.next_request}.")
 
     def summary(self) -> Summary:
         """Return the metrics since `measure_from_here`. Raises ValueError if no request was served."""
         state = self.state
         n_served = int(state.n_served[0])
         if n_served == 0:
-            raise ValueError("Expected at least one request served, got 0.")
+            raise UserError("Expected at least one request served, got 0.")
 
         total_latency = float(state.latency[0])
         p50, p99 = np.percentile(self.latency[self._first_measured : self.next_request], [50, 99])

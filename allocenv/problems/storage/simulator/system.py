@@ -10,6 +10,7 @@ import numpy as np
 from allocenv.core import LongArray
 from allocenv.problems.storage.simulator.devices import Device, Timing, find_devices, validate_device_count
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
+from allocenv.utils.errors import UserError
 
 # The ways to charge page moves. Kernels use the index.
 ACCOUNTING = ("charged", "background", "free")
@@ -86,23 +87,23 @@ class System:
         n_devices = len(self.devices)
         validate_device_count(n_devices)
         if len(self.shares) != n_devices - 1:
-            raise ValueError(f"Expected a share for each of {n_devices - 1} devices, got {self.shares}.")
+            raise UserError(f"Expected a share for each of {n_devices - 1} devices, got {self.shares}.")
         if not all(_is_fraction(share) or _is_size(share) for share in self.shares):
-            raise ValueError(f"Expected shares above 0 and up to 1, or bytes of a page or more, got {self.shares}.")
+            raise UserError(f"Expected shares above 0 and up to 1, or bytes of a page or more, got {self.shares}.")
 
         if self.accounting not in ACCOUNTING:
-            raise ValueError(f"Expected accounting among {', '.join(ACCOUNTING)}, got {self.accounting!r}.")
+            raise UserError(f"Expected accounting among {', '.join(ACCOUNTING)}, got {self.accounting!r}.")
         if self.loop not in ("open", "closed"):
-            raise ValueError(f"Expected loop `open` or `closed`, got {self.loop!r}.")
+            raise UserError(f"Expected loop `open` or `closed`, got {self.loop!r}.")
         if self.kind not in KINDS:
-            raise ValueError(f"Expected kind among {', '.join(KINDS)}, got {self.kind!r}.")
+            raise UserError(f"Expected kind among {', '.join(KINDS)}, got {self.kind!r}.")
         if self.kind == "cache" and n_devices != 2:
-            raise ValueError(f"Expected 2 devices, the cache and what it caches, got {n_devices}.")
+            raise UserError(f"Expected 2 devices, the cache and what it caches, got {n_devices}.")
 
         if not 0 < self.speed < math.inf:
-            raise ValueError(f"Expected speed > 0, got {self.speed}.")
+            raise UserError(f"Expected speed > 0, got {self.speed}.")
         if not 0 <= self.wear_price < math.inf:
-            raise ValueError(f"Expected wear_price >= 0, got {self.wear_price}.")
+            raise UserError(f"Expected wear_price >= 0, got {self.wear_price}.")
 
     @classmethod
     def from_names(cls, devices: str = "H&M", shares: Sequence[float] | None = None, **options: Any) -> "System":
@@ -159,7 +160,7 @@ class System:
             ValueError: the loop is open, but the trace has no timestamps.
         """
         if self.loop == "open" and not trace.timed:
-            raise ValueError(
+            raise UserError(
                 f"{trace.name}: it has no clock, so its idle time is unknown. It allows only placement in a closed "
                 "loop, as in `allocenv train storage/ppo`."
             )
@@ -212,7 +213,7 @@ def parse_capacities(text: str | None, option: str = "--fast") -> tuple[float, .
         return tuple(_parse_capacity(entry.strip().lower()) for entry in text.split(","))
     except ValueError:
         expected = "shares above 0 and up to 1, such as 0.1 or 0.05,0.1, or sizes such as 100GB or 64GiB"
-        raise ValueError(f"{option}: expected {expected}; got {text!r}.") from None
+        raise UserError(f"{option}: expected {expected}; got {text!r}.") from None
 
 
 def _parse_capacity(text: str) -> float:

@@ -12,6 +12,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, IntArray, LongArray
 from allocenv.core.immutable import Immutable
+from allocenv.utils.errors import UserError
 
 PAGE_BYTES = 4096
 MAX_INT64 = 2**63 - 1
@@ -87,7 +88,7 @@ class Trace(Immutable):
         else:
             elapsed_ns = np.asarray(time, np.int64) - int(time[0])
             if (np.diff(elapsed_ns) < 0).any():
-                raise ValueError("Expected times that never decrease.")
+                raise UserError("Expected times that never decrease.")
 
         requests = Requests(
             time=elapsed_ns,
@@ -176,13 +177,13 @@ class Trace(Immutable):
 
 def _validate_byte_ranges(offset: LongArray, size: LongArray) -> None:
     if len(offset) == 0:
-        raise ValueError("Expected at least one request.")
+        raise UserError("Expected at least one request.")
     if (offset < 0).any():
-        raise ValueError(f"Expected offsets of 0 and above, got {offset.min()}.")
+        raise UserError(f"Expected offsets of 0 and above, got {offset.min()}.")
     if (size < 1).any():
-        raise ValueError(f"Expected sizes of at least 1 byte, got {size.min()}.")
+        raise UserError(f"Expected sizes of at least 1 byte, got {size.min()}.")
     if (offset > MAX_INT64 - size).any():
-        raise ValueError("Expected requests that end below 2**63 bytes.")
+        raise UserError("Expected requests that end below 2**63 bytes.")
 
 
 def _number_pages(begin: LongArray, end: LongArray) -> tuple[LongArray, LongArray]:
@@ -203,7 +204,7 @@ def _number_pages(begin: LongArray, end: LongArray) -> tuple[LongArray, LongArra
     pages_before = np.concatenate([[0], np.cumsum(extent_size)])
     n_pages = pages_before[-1]
     if n_pages >= 2**31:
-        raise ValueError(f"Expected fewer than 2**31 pages, got {n_pages}.")
+        raise UserError(f"Expected fewer than 2**31 pages, got {n_pages}.")
 
     extent = np.searchsorted(extent_begin, begin, side="right") - 1
     first_page = pages_before[extent] + begin - extent_begin[extent]

@@ -13,6 +13,7 @@ from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.simulator.trace import Requests
+from allocenv.utils.errors import UserError
 
 
 class IdleMigration:
@@ -30,9 +31,9 @@ class IdleMigration:
 
     def __call__(self, simulation: Simulation, n_requests: int) -> None:
         if not simulation.rules.open_loop:
-            raise ValueError("Expected loop=open for idle_migration: in a closed loop, idle time is unknown.")
+            raise UserError("Expected loop=open for idle_migration: in a closed loop, idle time is unknown.")
         if simulation.trace.original_footprint is None:
-            raise ValueError("Expected a trace from `with_room_to_read_ahead`; otherwise read-ahead sees the future.")
+            raise UserError("Expected a trace from `with_room_to_read_ahead`; otherwise read-ahead sees the future.")
 
         follow_simulation(self._guard, simulation)
         latencies = simulation.next_latencies(n_requests)

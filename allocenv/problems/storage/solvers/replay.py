@@ -21,6 +21,7 @@ from allocenv.problems.storage.simulator.metrics import (
 from allocenv.problems.storage.simulator.simulation import Replayer, Simulation
 from allocenv.problems.storage.simulator.system import System
 from allocenv.problems.storage.simulator.trace import Trace
+from allocenv.utils.errors import UserError
 
 #: (trace, system, seed) -> a policy for one replay. It may train on the first half of the trace.
 ReplayerFactory: TypeAlias = Callable[[Trace, System, int], Replayer]
@@ -43,7 +44,7 @@ class ReplayPolicy(SimulatedPolicy):
     def simulate(self, problem: Storage, window: Window) -> Measurement:
         """Serve the window and measure its second half. Raises ValueError if it is a training window."""
         if not window.is_replay:
-            raise ValueError("Expected a replay of a trace, got a training window. Use `instance_sets.replay_of`.")
+            raise UserError("Expected a replay of a trace, got a training window. Use `instance_sets.replay_of`.")
 
         trace = with_room_to_read_ahead(window.trace) if self.reads_ahead else window.trace
         trace = trace.part(0, window.end)

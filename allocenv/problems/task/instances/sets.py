@@ -8,6 +8,7 @@ from allocenv.core.instance_sets import bare_name
 from allocenv.problems.task.instances.sources import PRESET_RANGES, GeneratedSource
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.paper.published import published_mission
+from allocenv.utils.errors import UserError
 
 VERSION = 1  # incremented whenever the contents of a set change
 
@@ -51,4 +52,4 @@ def instance_set(name: str, preset: str, mode: str) -> Iterator[tuple[str, Missi
     elif name == "published":
         yield f"{preset}-published", published_mission(preset, keep_quirks=mode == "paper")
     else:
-        raise ValueError(f"Expected an instance set of {preset}, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
+        raise UserError(f"Expected an instance set of {preset}, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")

@@ -12,6 +12,7 @@ from allocenv.problems.task.instances.generators import GENERATORS
 from allocenv.problems.task.mission import MAX_SLOTS, Mission
 from allocenv.problems.task.paper.published import published_mission
 from allocenv.problems.task.state import Shape
+from allocenv.utils.errors import UserError
 
 SIZE_LIMITS = {"entities": (1, 10_000), "slots": (0, MAX_SLOTS), "tasks": (1, 100_000), "abilities": (1, 64)}
 MAX_ARRIVAL_RATE = 1e6
@@ -36,7 +37,7 @@ class FixedSource:
 
     def __post_init__(self) -> None:
         if not self.missions:
-            raise ValueError("Expected at least one mission, got none.")
+            raise UserError("Expected at least one mission, got none.")
 
     @property
     def shape(self) -> Shape:
@@ -64,7 +65,7 @@ class Ranges:
         for name, (minimum, maximum) in SIZE_LIMITS.items():
             low, high = getattr(self, name)
             if not minimum <= low <= high <= maximum:
-                raise ValueError(f"Expected {name} with {minimum} <= low <= high <= {maximum}, got {low} to {high}.")
+                raise UserError(f"Expected {name} with {minimum} <= low <= high <= {maximum}, got {low} to {high}.")
 
     @property
     def shape(self) -> Shape:
@@ -96,9 +97,9 @@ class GeneratedSource:
 
     def __post_init__(self) -> None:
         if self.kind not in GENERATORS:
-            raise ValueError(f"Expected a kind among {', '.join(GENERATORS)}, got {self.kind!r}.")
+            raise UserError(f"Expected a kind among {', '.join(GENERATORS)}, got {self.kind!r}.")
         if not 0 <= self.arrivals < MAX_ARRIVAL_RATE:
-            raise ValueError(f"Expected arrivals from 0 to 1e6 per unit of time, got {self.arrivals}.")
+            raise UserError(f"Expected arrivals from 0 to 1e6 per unit of time, got {self.arrivals}.")
 
     @property
     def shape(self) -> Shape:
@@ -134,7 +135,7 @@ def preset_ranges(preset: str, sizes: Mapping[str, Size | None]) -> Ranges:
 
     if overrides.keys() - {"abilities"}:
         names = ", ".join(overrides)
-        raise ValueError(f"Expected only n_abilities for almighty, since it determines the other sizes; got {names}.")
+        raise UserError(f"Expected only n_abilities for almighty, since it determines the other sizes; got {names}.")
 
     low, high = ranges.abilities
     tasks = (low + 1, high + 1)

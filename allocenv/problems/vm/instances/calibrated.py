@@ -14,6 +14,7 @@ from allocenv.core.resource_state import UNPLACED, has_room_in
 from allocenv.jit import kernel, merged
 from allocenv.problems.vm.cluster import NO_GROUP, Cluster
 from allocenv.problems.vm.units import UNITS
+from allocenv.utils.errors import UserError
 
 # The benchmark is based on ByteDance's Medium snapshot, and starts at the fragment rate of VMR2L (EuroSys 2025).
 MEDIUM_UTILISATION = 1 - 2_340 / 24_552  # the fraction of its cores in use
@@ -112,7 +113,7 @@ def churned_cluster(base: Cluster, rng: np.random.Generator) -> Cluster:
     churn = Churn()
     cluster, rate = _churn_to_target(base, base.shape_of, churn, CHURN_ATTEMPTS, rng)
     if abs(rate - TARGET_RATE) > churn.tolerance:
-        raise ValueError(
+        raise UserError(
             f"Expected a {CHUNK_CORES}-core fragment rate of {TARGET_RATE:g} +- {churn.tolerance:g} from churning "
             f"{base.source}; the nearest of {CHURN_ATTEMPTS} attempts has {rate:.3f}."
         )
@@ -175,7 +176,7 @@ def _churn_to_target(
 def _cpu_rows(cluster: Cluster) -> IntArray:
     """Return the rows of the capacity that hold the cores of each cell, [K]."""
     if "cpu" not in cluster.cell_resources:
-        raise ValueError(f"Expected cells with 'cpu', got {', '.join(cluster.cell_resources) or 'none'}.")
+        raise UserError(f"Expected cells with 'cpu', got {', '.join(cluster.cell_resources) or 'none'}.")
     return np.array([cluster.row_of("cpu", cell) for cell in range(cluster.n_cells)], np.int32)
 
 

@@ -12,6 +12,7 @@ from allocenv.problems.vm.instances.calibrated import calibrated_cluster, churne
 from allocenv.problems.vm.instances.families import ODD, PODS, family_cluster
 from allocenv.problems.vm.instances.overfull import OverfullSource
 from allocenv.problems.vm.instances.sources import openb_snapshot, real_snapshot
+from allocenv.utils.errors import UserError
 
 VERSION = 1  # raise this whenever the instances of a set change
 
@@ -119,7 +120,7 @@ def instance_set(name: str, places_vms: bool = False) -> Iterator[tuple[str, Clu
     if name == "default" and places_vms:
         name = "pending"
     if name not in INSTANCE_SETS:
-        raise ValueError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
+        raise UserError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
 
     _, make_cluster, indices, _ = INSTANCE_SETS[name]
     for index in indices:

@@ -15,7 +15,7 @@ from allocenv.problems.vm.instances.overfull import OverfullSource
 from allocenv.problems.vm.model import Dimensions, dimensions_of
 from allocenv.problems.vm.readers.detection import detect_format
 from allocenv.problems.vm.readers.registry import read_cluster
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.io import visible_entries
 from allocenv.utils.paths import data_file
 
@@ -52,7 +52,7 @@ class FixedSource:
     def __post_init__(self) -> None:
         schemas = {(cluster.n_cells, cluster.cell_resources, cluster.host_resources) for cluster in self.clusters}
         if len(schemas) != 1:
-            raise ValueError(f"Expected clusters with the same cells and resources, got {sorted(schemas)}.")
+            raise UserError(f"Expected clusters with the same cells and resources, got {sorted(schemas)}.")
 
     @property
     def example(self) -> Cluster:
@@ -86,7 +86,7 @@ class GeneratedSource:
             cluster = self.generate(rng)
             if cluster.n_vms <= max_vms:
                 return cluster
-        raise ValueError(f"None of {MAX_DRAWS} clusters had at most {max_vms} VMs.")
+        raise UserError(f"None of {MAX_DRAWS} clusters had at most {max_vms} VMs.")
 
 
 def find_source(name: str, n_pms: int, places_vms: bool = False) -> Source:
@@ -117,7 +117,7 @@ def find_source(name: str, n_pms: int, places_vms: bool = False) -> Source:
         return _read_source(Path(name))
 
     names = ", ".join([*CALIBRATIONS, "varied", "t1", *REAL_SNAPSHOTS])
-    raise ValueError(f"Expected a source among {names} or a file, got {name!r}.")
+    raise UserError(f"Expected a source among {names} or a file, got {name!r}.")
 
 
 def real_snapshot(name: str) -> Cluster:
@@ -138,7 +138,7 @@ def _find_pending_source(name: str, n_pms: int) -> Source:
     if name == "calibrated":
         return OverfullSource(n_pms)
     if not Path(name).exists():
-        raise ValueError(f"Expected the source calibrated or a file for the objective 'pending', got {name!r}.")
+        raise UserError(f"Expected the source calibrated or a file for the objective 'pending', got {name!r}.")
 
     # Pending VMs become resources of their cluster, so the snapshots of a folder would not fit together.
     if _holds_snapshots(Path(name)):

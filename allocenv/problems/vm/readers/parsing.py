@@ -19,7 +19,7 @@ from msgspec.json import Decoder, decode
 from msgspec.msgpack import encode
 
 from allocenv.problems.vm.readers.fields import Field, Row
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 from allocenv.utils.io import decode_text, read_content, read_text
 from allocenv.utils.tables import read_cells, read_records
 
@@ -155,4 +155,4 @@ def _select(value: object, schema: Schema) -> object:
 
 
 def _reject_constant(name: str) -> NoReturn:
-    raise ValueError(f"{name} is not a valid number in JSON")
+    raise UserError(f"{name} is not a valid number in JSON")

@@ -21,7 +21,7 @@ from allocenv.problems.vm.readers.pinning import ALLOW_SWITCHES, REPLICAS_TOGETH
 from allocenv.problems.vm.readers.proxmox import read_proxmox
 from allocenv.problems.vm.readers.rvtools import read_rvtools
 from allocenv.problems.vm.readers.table import read_table
-from allocenv.utils.errors import InputError
+from allocenv.utils.errors import InputError, UserError
 
 
 class Reader(NamedTuple):
@@ -98,18 +98,18 @@ def _validate_options(
     if format not in READERS:
         raise InputError(str(path), "format", format, f"one of {', '.join(FORMATS)}")
     if unknown := set(allow) - ALLOW_SWITCHES.keys():
-        raise ValueError(f"--allow: expected {', '.join(ALLOW_SWITCHES)}, got {min(unknown)!r}.")
+        raise UserError(f"--allow: expected {', '.join(ALLOW_SWITCHES)}, got {min(unknown)!r}.")
 
     accepted_options = READERS[format].options
     if prices is not None and "prices" not in accepted_options:
-        raise ValueError("--prices: expected a Kubernetes snapshot; the CSV tables have a column price in pms.csv.")
+        raise UserError("--prices: expected a Kubernetes snapshot; the CSV tables have a column price in pms.csv.")
 
     # Per-cluster ratios come from an earlier plan, and only two readers infer them.
     if isinstance(overcommit, dict) and format not in ("proxmox", "rvtools"):
         raise InputError(str(path), "format", format, "proxmox or rvtools, for which the plan was made")
     if overcommit is not None and "overcommit" not in accepted_options:
         formats = [name for name, reader in READERS.items() if "overcommit" in reader.options]
-        raise ValueError(f"--overcommit: expected it for {', '.join(formats)} only, got it for {format}.")
+        raise UserError(f"--overcommit: expected it for {', '.join(formats)} only, got it for {format}.")
 
 
 @contextmanager

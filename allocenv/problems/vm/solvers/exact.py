@@ -25,6 +25,7 @@ from allocenv.problems.vm.solvers.kinds import (
     placement_of,
 )
 from allocenv.problems.vm.solvers.lattice import lattice_of
+from allocenv.utils.errors import UserError
 
 TOLERANCE = 1e-9  # values that are closer than this count as equal
 BOUND_TIME_FRACTION = 0.6  # the fraction of the remaining time given to each bound computation
@@ -78,9 +79,9 @@ def solve_exact(
             moves one that may not move, or exceeds a capacity.
     """
     if rules.load_weight:
-        raise ValueError("Expected an objective without `balance`, which has no exact solver.")
+        raise UserError("Expected an objective without `balance`, which has no exact solver.")
     if max_moves < 0:
-        raise ValueError(f"Expected max_moves >= 0, got {max_moves}.")
+        raise UserError(f"Expected max_moves >= 0, got {max_moves}.")
 
     search = _ExactSearch(cluster, rules, max_moves, seconds, workers)
     plan = search.evaluate(search.kinds.counts)
@@ -176,14 +177,14 @@ class _ExactSearch:
         cluster = self.cluster
         is_displaced = (bin_of != cluster.bin_of) | (variant_of != cluster.variant_of)
         if is_displaced[self.kinds.kind_of == FIXED].any():
-            raise ValueError("Expected `start` to leave VMs that may not move where they are.")
+            raise UserError("Expected `start` to leave VMs that may not move where they are.")
         if (cluster.with_placement(bin_of, variant_of).used > cluster.capacity).any():
-            raise ValueError("Expected `start` to keep every machine within its capacity.")
+            raise UserError("Expected `start` to keep every machine within its capacity.")
 
         counts = counts_of(self.kinds, bin_of, variant_of)
         n_moves = int(moves_between(self.kinds.counts, counts).sum())
         if n_moves > self.max_moves:
-            raise ValueError(f"Expected `start` to displace at most {self.max_moves} VMs, it displaces {n_moves}.")
+            raise UserError(f"Expected `start` to displace at most {self.max_moves} VMs, it displaces {n_moves}.")
         return counts
 
     # Without a goal

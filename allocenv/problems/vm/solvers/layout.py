@@ -17,6 +17,7 @@ from allocenv.core.resource_state import NO_ITEM, links_of
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.constraints import Constraints, constraints_of
 from allocenv.problems.vm.objective import Rules, coefficients_of, term_rows
+from allocenv.utils.errors import UserError
 
 MAX_TABLE_SIZE = 2**24
 NO_TABLE = -1
@@ -199,7 +200,7 @@ def _assign_tables(rules: Rules, terms: LongArray, n_resources: int) -> LongArra
 def _build_tables(table_of: LongArray, capacity: IntArray, table_terms: LongArray, values: Array) -> Array:
     size = int(capacity[:, table_of != NO_TABLE].max(initial=0)) + 1
     if size > MAX_TABLE_SIZE:
-        raise ValueError(
+        raise UserError(
             f"Expected the objective's resources to come in at most {MAX_TABLE_SIZE} distinct amounts, got {size}: "
             "state them in a coarser unit."
         )

@@ -25,6 +25,7 @@ from allocenv.problems.voting.readers.recordings import SYNTHETIC, load_recordin
 from allocenv.problems.voting.samples import Recording
 from allocenv.problems.voting.selection import METHODS_WITH_SCORES, Selection
 from allocenv.problems.voting.solvers.rules import Rule
+from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.spelling import parse_names
 
@@ -64,7 +65,7 @@ def compare_methods(source: str, names: str, agents: Mapping[str, Rule], selecti
     methods = {name: METHODS[name] for name in (BASELINE, *_choose_methods(source, names, recordings))}
     for name, rule in agents.items():
         if name in methods:
-            raise ValueError(f"{name}: a baseline has this name; give the agent another one.")
+            raise UserError(f"{name}: a baseline has this name; give the agent another one.")
         methods[name] = Method([rule], "weighted", learned=True)
 
     n_questions = len(np.unique(np.concatenate([recording.question_keys for recording in recordings])))
@@ -104,7 +105,7 @@ def _choose_methods(source: str, names: str, recordings: Sequence[Recording]) ->
         if has_scores or METHODS[name].selection not in METHODS_WITH_SCORES:
             chosen.append(name)
         elif names != "all":
-            raise ValueError(f"--methods: {name} needs a `score` for each sample, but {source} has none.")
+            raise UserError(f"--methods: {name} needs a `score` for each sample, but {source} has none.")
     return chosen
 
 

@@ -20,6 +20,7 @@ from allocenv.problems.voting.solvers.policies import RulePolicy
 from allocenv.problems.voting.solvers.replay import Replay
 from allocenv.problems.voting.solvers.rules import by_gain
 from allocenv.problems.voting.tally import Tally
+from allocenv.utils.errors import UserError
 
 OUTPUT_SCALE = 4.0  # log gains span about ten units, and the search works best on weights of about one
 N_BUDGETS = 8  # each instance is played with this many budgets from the problem's range
@@ -69,9 +70,9 @@ class NetworkFitness:
 
     def __init__(self, problem: Voting, n_instances: int = 128, hidden_units: int = 4) -> None:
         if not isinstance(n_instances, int) or n_instances < 1:
-            raise ValueError(f"Expected n_instances of at least 1, got {n_instances!r}.")
+            raise UserError(f"Expected n_instances of at least 1, got {n_instances!r}.")
         if not isinstance(hidden_units, int) or hidden_units < 0:
-            raise ValueError(f"Expected hidden_units of at least 0, got {hidden_units!r}.")
+            raise UserError(f"Expected hidden_units of at least 0, got {hidden_units!r}.")
 
         self.problem = problem
         self.n_instances = n_instances
@@ -110,7 +111,7 @@ class NetworkFitness:
     def flatten(self, named_weights: Mapping[str, Array]) -> Array:
         shapes = {name: array.shape for name, array in named_weights.items()}
         if shapes != self._shapes:
-            raise ValueError(f"Expected weights of the shapes {self._shapes}, got {shapes}.")
+            raise UserError(f"Expected weights of the shapes {self._shapes}, got {shapes}.")
         return np.concatenate([named_weights[name].ravel() for name in self._shapes], dtype=np.float64)
 
     def network(self, weights: Array) -> Network:

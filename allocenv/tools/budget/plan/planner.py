@@ -13,6 +13,7 @@ from allocenv.problems.budget.allocator.knapsack import allocate
 from allocenv.problems.budget.readers.history import History
 from allocenv.problems.budget.solvers.rules.apportion import equal_groups
 from allocenv.problems.budget.values import Belief, Value, effective_probability, expected_value, mean_rates
+from allocenv.utils.errors import UserError
 
 RULE_ESTIMATORS = {"posterior": "beta", "rasch": "rasch"}
 
@@ -40,7 +41,7 @@ class PlanOptions:
     def make_allocator(self, n_prompts: int = 0) -> Allocator:
         """Return a new allocator with these options. Raises ValueError if one is invalid."""
         if self.rule not in RULE_ESTIMATORS:
-            raise ValueError(f"--rule: expected one of {', '.join(RULE_ESTIMATORS)}, got {self.rule!r}.")
+            raise UserError(f"--rule: expected one of {', '.join(RULE_ESTIMATORS)}, got {self.rule!r}.")
 
         return Allocator(
             n_low=self.low,
@@ -58,7 +59,7 @@ class PlanOptions:
 
         if not min_total <= self.total <= max_total:
             hint = "; --low 0 lets prompts be skipped" if self.total < min_total else ""
-            raise ValueError(
+            raise UserError(
                 f"--total: expected {min_total} to {max_total} rollouts for {n_prompts} prompts "
                 f"with {self.low} to {self.up} each, got {self.total}{hint}."
             )
@@ -136,7 +137,7 @@ def make_plan(history: History, options: PlanOptions) -> Plan:
     if not options.costs:
         rollouts = allocator.allocate(ids, options.total)
     elif tokens_per_rollout is None:
-        raise ValueError("--costs: expected a tokens column in the history, found none.")
+        raise UserError("--costs: expected a tokens column in the history, found none.")
     else:
         token_budget = float(uniform_rollouts @ tokens_per_rollout)
         rollouts = allocator.allocate(ids, token_budget, costs=tokens_per_rollout)

@@ -44,6 +44,7 @@ from allocenv.problems.budget.allocator.advantages import group_advantages
 from allocenv.problems.budget.allocator.allocator import Allocator
 from allocenv.problems.budget.allocator.prompt_ids import PromptId, PromptIndex
 from allocenv.problems.budget.allocator.serialization import STATE_FILE, read_state, write_state
+from allocenv.utils.errors import UserError
 
 # At run time, the mix-in has no base class, so that this module does not import TRL. For type checking, it derives
 # from Any, so that it can use the trainer's attributes.
@@ -241,7 +242,7 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
         counts = np.array(state["sampler.counts"])
         n_prompts = len(self._sampler.counts)
         if len(counts) != n_prompts:
-            raise ValueError(f"{path}: expected the data set of {len(counts)} prompts, got {n_prompts}.")
+            raise UserError(f"{path}: expected the data set of {len(counts)} prompts, got {n_prompts}.")
         self._sampler.counts = counts
         self._sampler.counts_epoch = int(np.asarray(state["sampler.epoch"]))
 
@@ -257,19 +258,19 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
 
     def _validate_settings(self) -> None:
         if getattr(self, "use_vllm", False) and getattr(self.args, "vllm_mode", None) == "server":
-            raise ValueError("Expected vllm_mode='colocate' for unequal groups: TRL's server mode makes them equal.")
+            raise UserError("Expected vllm_mode='colocate' for unequal groups: TRL's server mode makes them equal.")
 
         aggregation = getattr(self, "multi_objective_aggregation", SUPPORTED_AGGREGATION)
         if aggregation != SUPPORTED_AGGREGATION:
-            raise ValueError(f"Expected multi_objective_aggregation={SUPPORTED_AGGREGATION!r}, got {aggregation!r}.")
+            raise UserError(f"Expected multi_objective_aggregation={SUPPORTED_AGGREGATION!r}, got {aggregation!r}.")
 
         if self.correctness is not None and self.correctness not in self.reward_func_names:
             names = ", ".join(self.reward_func_names)
-            raise ValueError(f"Expected correctness: a reward function among {names}, got {self.correctness!r}.")
+            raise UserError(f"Expected correctness: a reward function among {names}, got {self.correctness!r}.")
 
         allocator = self._get_allocator()
         if not allocator.n_low <= self.num_generations <= allocator.n_up:
-            raise ValueError(
+            raise UserError(
                 f"Expected num_generations from {allocator.n_low} to {allocator.n_up}, the bounds of the allocator, "
                 f"got {self.num_generations}."
             )
@@ -277,16 +278,16 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
     def _validate_dataset(self) -> None:
         dataset = self.train_dataset
         if not hasattr(dataset, "__len__") or not hasattr(dataset, "add_column"):
-            raise ValueError(
+            raise UserError(
                 f"Expected a train_dataset with random access, got {type(dataset).__name__}: load it without "
                 "streaming=True."
             )
         if self.args.remove_unused_columns:
-            raise ValueError("Expected remove_unused_columns=False, GRPOConfig's default: prompt_id must stay.")
+            raise UserError("Expected remove_unused_columns=False, GRPOConfig's default: prompt_id must stay.")
 
         min_prompts = self._prompts_per_batch()
         if len(dataset) < min_prompts:
-            raise ValueError(f"Expected at least {min_prompts} prompts, enough for one batch, got {len(dataset)}.")
+            raise UserError(f"Expected at least {min_prompts} prompts, enough for one batch, got {len(dataset)}.")
 
     def _ensure_prompt_ids(self) -> None:
         """Validate the data set's prompt ids, or add its row numbers as ids if it has none."""
@@ -298,7 +299,7 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
         try:
             PromptIndex().look_up(list(dataset[ID_COLUMN]))
         except ValueError as error:
-            raise ValueError(f"Column {ID_COLUMN}: {error} Without this column, row numbers are used as ids.") from None
+            raise UserError(f"Column {ID_COLUMN}: {error} Without this column, row numbers are used as ids.") from None
 
 
 def weighted_rewards(rewards_per_function: Array, weights: Array) -> Array:

@@ -39,6 +39,7 @@ import numpy as np
 from allocenv.problems.budget.allocator.allocator import Allocator
 from allocenv.problems.budget.allocator.prompt_ids import PromptId, PromptIndex
 from allocenv.problems.budget.allocator.serialization import STATE_FILE, read_state
+from allocenv.utils.errors import UserError
 
 # At run time, the mix-in has no base class, so that this module does not import verl. For type checking, it derives
 # from Any, so that it can use the trainer's attributes.
@@ -66,7 +67,7 @@ class UnequalGroups(_Trainer):  # type: ignore[misc]
 
         filter_groups = self.config.algorithm.get("filter_groups", None)
         if filter_groups is not None and filter_groups.get("enable", False):
-            raise ValueError(
+            raise UserError(
                 "Expected algorithm.filter_groups.enable=False: groups of equal rewards would be thrown away before "
                 "the allocator sees them."
             )
@@ -150,7 +151,7 @@ def _validate_unique_prompts(dataframe: Any) -> None:
         PromptIndex().look_up(prompt_ids)
     except ValueError as error:
         hint = "Give each row of a data_source a unique integer in extra_info.index."
-        raise ValueError(f"data.train_files: {error} {hint}") from None
+        raise UserError(f"data.train_files: {error} {hint}") from None
 
 
 def _prompt_ids(batch: Any) -> list[PromptId]:

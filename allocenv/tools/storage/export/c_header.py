@@ -9,6 +9,7 @@ from allocenv.problems.storage.simulator.admission import MAX_RUN_PAGES
 from allocenv.problems.storage.simulator.devices import MEAN_SQRT_DISTANCE, READ, WRITE
 from allocenv.problems.storage.simulator.system import Rules
 from allocenv.problems.storage.solvers import frequency
+from allocenv.utils.errors import UserError
 
 SOURCES = files("allocenv.tools.storage.export") / "c"
 PREFIX = "tier"  # of every name in the sources
@@ -61,7 +62,7 @@ def render_header(policy: str, rules: Rules, name: str = PREFIX, origin: str = "
 def validate_name(name: str) -> None:
     """Raise ValueError for a name that is not a C identifier."""
     if not C_IDENTIFIER.fullmatch(name):
-        raise ValueError(f"Expected a name of up to 31 letters, digits and _, that begins with a letter, got {name!r}.")
+        raise UserError(f"Expected a name of up to 31 letters, digits and _, that begins with a letter, got {name!r}.")
 
 
 def _constants(policy: str, rules: Rules) -> dict[str, str]:

@@ -27,7 +27,7 @@ from allocenv.problems.storage.simulator.state import State
 from allocenv.problems.storage.simulator.system import Rules, System
 from allocenv.problems.storage.simulator.trace import Requests, Trace
 from allocenv.tools.storage.export.c_header import IDLE_POLICY, PREFIX, SOURCES, render_header
-from allocenv.utils.errors import one_line
+from allocenv.utils.errors import UserError, one_line
 
 COMPILER_FLAGS = ("-std=c99", "-O2", "-Wall", "-Wextra", "-pedantic", "-shared", "-fPIC")
 
@@ -133,9 +133,9 @@ def _compile(header: str) -> ctypes.CDLL:
         try:
             subprocess.run(command, cwd=folder, check=True, capture_output=True, text=True)
         except FileNotFoundError:
-            raise ValueError(f"Expected a C compiler to test the header, found no {compiler!r}. Set CC.") from None
+            raise UserError(f"Expected a C compiler to test the header, found no {compiler!r}. Set CC.") from None
         except subprocess.CalledProcessError as error:
-            raise ValueError(f"{compiler} could not compile the header: {one_line(error.stderr, 300)}") from None
+            raise UserError(f"{compiler} could not compile the header: {one_line(error.stderr, 300)}") from None
         library = ctypes.CDLL(str(folder / "driver.so"))
 
     for function_name, (result_type, argument_types) in _SIGNATURES.items():

@@ -16,6 +16,7 @@ from allocenv.problems.storage.solvers.replay import ReplayerFactory, ReplayPoli
 from allocenv.tools.storage.export.c_header import IDLE_POLICY, POLICIES, render_header, validate_name
 from allocenv.tools.storage.export.compiled import CompiledHeader
 from allocenv.utils.console import progress_bar, report_console, summary_table
+from allocenv.utils.errors import UserError
 from allocenv.utils.io import validate_folder, write_atomically
 
 BASELINES = ("slow_only", "lru_p05")
@@ -50,7 +51,7 @@ def choose_header(problem: Storage, trace: Trace) -> Export:
 
     if system.loop == "open":
         if len(system.devices) > 2:
-            raise ValueError(f"--idle-time: expected 2 devices, got {len(system.devices)}. A header manages only one.")
+            raise UserError(f"--idle-time: expected 2 devices, got {len(system.devices)}. A header manages only one.")
         system.rules(trace)
         candidates.append(IDLE_POLICY)
         replay = replay_of(with_room_to_read_ahead(trace))
@@ -91,7 +92,7 @@ def run_export(problem: Storage, trace: Trace, out: Path, name: str, force: bool
     _print_export(export, problem, trace)
 
     if not export.beats_slow_only and not force:
-        raise ValueError(
+        raise UserError(
             "Nothing was written: on this trace, no policy beats leaving all pages on the slowest device. To write the "
             "header anyway, add --force."
         )

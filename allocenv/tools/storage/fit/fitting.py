@@ -23,7 +23,7 @@ from scipy.special import ndtri
 from allocenv.core import Array
 from allocenv.problems.storage.simulator.devices import MEAN_SQRT_DISTANCE, READ, WRITE, Device
 from allocenv.tools.storage.fit.fio import Measurement, SkippedJob, read_fio
-from allocenv.utils.errors import InputError, one_line
+from allocenv.utils.errors import InputError, UserError, one_line
 
 # A device is a hard disk if its random I/O is slower than sequential I/O both by this factor and by this time.
 MIN_DISK_SLOWDOWN = 3.0
@@ -126,7 +126,7 @@ def fit_device(
         TooFewJobs: there are too few measurements.
     """
     if not rpm > 0:
-        raise ValueError(f"Expected rpm > 0, got {rpm}.")
+        raise UserError(f"Expected rpm > 0, got {rpm}.")
     paths = [paths] if isinstance(paths, str | os.PathLike) else list(paths)
     source = ", ".join(os.fspath(path) for path in paths)
 

@@ -11,7 +11,7 @@ from allocenv.problems.storage.simulator.devices import write_device
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES
 from allocenv.tools.storage.fit.fitting import Fit, Prediction, TooFewJobs, fit_device
 from allocenv.utils.console import report_console
-from allocenv.utils.errors import one_line
+from allocenv.utils.errors import UserError, one_line
 
 MAX_MEAN_ERROR = 0.3  # a fit with a larger relative error is only written with --force
 MAX_JOB_NAME_LENGTH = 40  # characters
@@ -68,7 +68,7 @@ def run_fit(
         InputError: a file is invalid.
     """
     if out.suffix != ".json":
-        raise ValueError(f"--out: expected a .json file for use with --devices, got {out}.")
+        raise UserError(f"--out: expected a .json file for use with --devices, got {out}.")
 
     console = report_console()
     try:
@@ -87,7 +87,7 @@ def run_fit(
     if not should_write:
         worst = max(fit.predictions, key=lambda prediction: abs(prediction.mean_error))
         job_name = one_line(worst.measurement.job_name, MAX_JOB_NAME_LENGTH)
-        raise ValueError(
+        raise UserError(
             f"{out} was not written: the modelled mean latency of {job_name} is off by {abs(worst.mean_error):.0%}, "
             f"above the limit of {MAX_MEAN_ERROR:.0%}. Measure again on an idle device, or use --force."
         )

@@ -13,6 +13,7 @@ from allocenv.tools.storage.plan.planner import advise
 from allocenv.tools.storage.plan.report import Plan, print_plan, to_document
 from allocenv.tools.storage.plan.stacks import NOT_SIMULATED, STACK_NAMES, STACKS
 from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.errors import UserError
 from allocenv.utils.io import validate_folder, write_atomically
 from allocenv.utils.spelling import parse_names
 
@@ -37,7 +38,7 @@ def run_plan(source: TraceOptions, devices: str, fast: str | None, loop: str | N
 
     trace = source.read().trace
     if len(trace) < 2:
-        raise ValueError("Expected a trace of at least 2 requests: one half to tune on, and one to evaluate on.")
+        raise UserError("Expected a trace of at least 2 requests: one half to tune on, and one to evaluate on.")
     if loop is None and _has_fine_grained_timestamps(trace):
         system = replace(system, loop="open")
 

@@ -8,6 +8,7 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, LongArray
 from allocenv.problems.budget.estimators import Estimator
+from allocenv.utils.errors import UserError
 
 # The bounds on a prompt's rollouts, as published in Knapsack RL
 MIN_ROLLOUTS = 2
@@ -79,7 +80,7 @@ def run_step(
         n_rollouts = n_rollouts + counts
         n_spent = int(n_rollouts.sum())
         if n_spent > total:
-            raise ValueError(f"Expected at most {total} rollouts, got {n_spent}.")
+            raise UserError(f"Expected at most {total} rollouts, got {n_spent}.")
 
         n_correct = n_correct + generate_fn(counts)
         counts = rule.next_round(prompts, n_correct, n_rollouts, total - n_spent, rng)

@@ -12,6 +12,7 @@ from allocenv.problems.budget.solvers.rules.pilot_commit import PilotCommit
 from allocenv.problems.budget.solvers.rules.reinforce_ada import ReinforceAda
 from allocenv.problems.budget.solvers.rules.uniform import DapoFilter, Uniform
 from allocenv.problems.budget.values import VALUES
+from allocenv.utils.errors import UserError
 
 #: Each description ends with the arXiv number of its source.
 RULES = {
@@ -81,9 +82,9 @@ def make_rule(name: str, n_prompts: int, true_rates_fn: TrueRatesFn | None = Non
         ValueError: the name is not in RULES, or it names an oracle and `true_rates_fn` is missing.
     """
     if name not in RULES:
-        raise ValueError(f"Expected a rule among {', '.join(RULES)}, got {name!r}.")
+        raise UserError(f"Expected a rule among {', '.join(RULES)}, got {name!r}.")
     if name.startswith(ORACLE) and true_rates_fn is None:
-        raise ValueError(f"Expected the true rates for the rule `{name}`, got none.")
+        raise UserError(f"Expected the true rates for the rule `{name}`, got none.")
 
     rule: Rule = RULES[name].make(n_prompts, true_rates_fn)
     return rule

@@ -19,6 +19,7 @@ from allocenv.problems.task.teams.features import N_FEATURES
 from allocenv.problems.task.teams.scoring import begin_round, build_and_score, reserve_team, round_prices
 from allocenv.problems.task.teams.scratch import Scratch, empty_scratch
 from allocenv.problems.task.teams.simplex import Workspace
+from allocenv.utils.errors import UserError
 
 
 class BestProposal:
@@ -73,7 +74,7 @@ def net_values(problem: Task, missions: Sequence[Mission], population: Array) ->
         ValueError: the problem is in paper mode (use `LinearPolicy` on a batch instead).
     """
     if problem.rules.step_function != EVENT_DRIVEN:
-        raise ValueError(f"Expected mode 'fixed', got {problem.mode!r}.")
+        raise UserError(f"Expected mode 'fixed', got {problem.mode!r}.")
 
     problem = replace(problem, action="entity", teacher_score=False).for_instances(missions)
     n_rows = len(population) * len(missions)

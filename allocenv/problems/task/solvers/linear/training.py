@@ -11,6 +11,7 @@ from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.linear.policy import LinearPolicy, net_values
 from allocenv.problems.task.teams.weights import from_tensors, patience_weights, pretrained_weights, to_tensors
+from allocenv.utils.errors import UserError
 
 # Varied missions sample these quantities log-uniformly.
 FLEET_FACTOR_RANGE = (0.33, 2.0)
@@ -59,9 +60,9 @@ class TeamFitness:
 
         for name, (low, high) in SETTING_RANGES.items():
             if not low <= getattr(self, name) <= high:
-                raise ValueError(f"Expected {name} from {low} to {high}, got {getattr(self, name)}.")
+                raise UserError(f"Expected {name} from {low} to {high}, got {getattr(self, name)}.")
         if self.start_at not in ("patience", "pretrained"):
-            raise ValueError(f"Expected start_at to be 'patience' or 'pretrained', got {self.start_at!r}.")
+            raise UserError(f"Expected start_at to be 'patience' or 'pretrained', got {self.start_at!r}.")
 
     def start(self) -> Array:
         """Return the initial weights, [N_WEIGHTS]."""
