@@ -15,7 +15,8 @@ from allocenv.core.rollout import Policy
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import as_dict, as_pairs, one_slot_choices
 from allocenv.wrappers.single import AllocEnv, make
-from allocenv.wrappers.two_step import NO_CHOICE, PLACEMENT, TwoStepBatch, is_two_step
+from allocenv.wrappers.spaces import PLACEMENT
+from allocenv.wrappers.two_step import NO_CHOICE, TwoStepBatch, is_two_step
 
 #: A batch of observations from B environments: every array has B rows.
 Observations: TypeAlias = Mapping[str, Array]
@@ -65,7 +66,7 @@ class Agent(ABC):
         if self.two_step is not False and "action_mask" not in obs:
             raise UserError(
                 f"{self.name}: expected an observation with `action_mask`, got one for actions that are pairs. "
-                "Use allocenv.make(PROBLEM), or the Gymnasium id with -TwoStep."
+                "Create the environment without two_step=False."
             )
 
         is_batched = np.ndim(obs["context"]) == 2

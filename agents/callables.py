@@ -14,7 +14,7 @@ from allocenv.agents.shapes import HasShape, describe_shapes
 from allocenv.core import Array
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import copy_row
-from allocenv.wrappers.two_step import PLACEMENT
+from allocenv.wrappers.spaces import PLACEMENT
 
 
 class FunctionAgent(Agent):
@@ -107,7 +107,7 @@ class ModuleAgent(Agent):
         return _as_action(self.name, output)
 
     def _choose_by_score(self, scores: Tensor, obs: Mapping[str, Array], deterministic: bool) -> int:
-        is_placement_stage = "stage" not in obs or obs["stage"][0] == PLACEMENT
+        is_placement_stage = obs["stage"][0] == PLACEMENT
         n_stage_actions = len(obs["placements"]) if is_placement_stage else len(obs["slots"])
         n_actions = len(obs["action_mask"])
         if scores.numel() not in (n_stage_actions, n_actions):

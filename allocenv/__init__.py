@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from allocenv.tools.voting.vote import VoteResult, vote
     from allocenv.utils.paths import MissingData
     from allocenv.wrappers.sb3 import make_sb3
-    from allocenv.wrappers.single import make, make_two_step
+    from allocenv.wrappers.single import make
     from allocenv.wrappers.vector import make_vec
 
 from allocenv.lazy_exports import import_export as __getattr__  # noqa: F401
@@ -58,7 +58,6 @@ __all__ = [
     "make",
     "make_problem",
     "make_sb3",
-    "make_two_step",
     "make_vec",
     "plan",
     "register",

@@ -30,7 +30,6 @@ MODULE_OF = {
     "MissingData": "allocenv.utils.paths",
     "make_sb3": "allocenv.wrappers.sb3",
     "make": "allocenv.wrappers.single",
-    "make_two_step": "allocenv.wrappers.single",
     "make_vec": "allocenv.wrappers.vector",
 }
 

@@ -53,14 +53,14 @@ print(allocator.allocate(["a", "b"], total=16).sum())
 
 
 def test_the_id_with_its_module_works_in_a_fresh_interpreter():
-    made = run("import gymnasium; print(gymnasium.make('allocenv:allocenv/VMRescheduling-v0', n_pms=2).unwrapped)")
+    made = run("import gymnasium; print(gymnasium.make('allocenv:allocenv/VMRescheduling-v1', n_pms=2).unwrapped)")
     assert "AllocEnv" in made
 
 
 def test_make_passes_parameters_on():
     assert allocenv.make("vm", n_pms=3).problem.n_pms == 3
     assert allocenv.make_vec("vm", 2, n_pms=3).num_envs == 2
-    assert allocenv.make_two_step("vm", n_pms=3).problem.n_pms == 3
+    assert allocenv.make("vm", n_pms=3).problem.n_pms == 3
 
 
 @pytest.mark.parametrize("make", [allocenv.make, lambda name: allocenv.make_vec(name, 2), allocenv.make_problem])

@@ -12,7 +12,7 @@ from allocenv.agents.preassign.observation import RawObservation, Rounds
 from allocenv.agents.preassign.plans import Plans
 from allocenv.agents.preassign.teams import assign_candidates, select_teams
 from allocenv.core import Array, LongArray
-from allocenv.wrappers.two_step import SLOT
+from allocenv.wrappers.spaces import SLOT
 
 FIXED_SEED = 0
 

@@ -16,7 +16,7 @@ from torch import Tensor, nn
 from torch.nn.functional import pad
 
 from allocenv.utils.errors import UserError
-from allocenv.wrappers.two_step import PLACEMENT, SLOT
+from allocenv.wrappers.spaces import PLACEMENT, SLOT
 
 FORBIDDEN = -1e8  # the score of an illegal action
 DEFAULT_WIDTH = 32
@@ -38,8 +38,7 @@ class SetExtractor(BaseFeaturesExtractor):
     def __init__(self, observation_space: spaces.Dict, width: int = DEFAULT_WIDTH) -> None:
         if not isinstance(observation_space, spaces.Dict) or "action_mask" not in observation_space.spaces:
             raise UserError(
-                "SetPolicy: expected an observation with `action_mask`. "
-                "Use allocenv.make(PROBLEM), allocenv.make_sb3(PROBLEM), or the Gymnasium id with -TwoStep."
+                "SetPolicy: expected an observation with `action_mask`. Create the environment without two_step=False."
             )
 
         shapes = {key: space.shape or () for key, space in observation_space.items()}
@@ -74,7 +73,7 @@ class SetExtractor(BaseFeaturesExtractor):
         bin_mean, bin_max = _pool(bins, obs["bins"])
         summary = self.of_all(torch.cat([slot_mean, slot_max, bin_mean, bin_max, obs["context"]], dim=1))  # [B, W]
 
-        if "stage" in obs:
+        if slots.shape[1] > 1:
             scores = self._score_stages(obs, slots, bins, summary)
         else:  # there is only one slot, and the summary already describes it
             scores = self._score_placements(bins, summary, torch.zeros_like(summary), obs["placements"])

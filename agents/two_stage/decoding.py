@@ -13,7 +13,7 @@ from allocenv.agents.two_stage.kernels import FORBIDDEN
 from allocenv.core import Array, BoolArray, FloatArray, IntArray, Observation, Problem
 from allocenv.core.batch import Batch
 from allocenv.wrappers.conversion import from_dict
-from allocenv.wrappers.two_step import PLACEMENT
+from allocenv.wrappers.spaces import PLACEMENT
 
 MIN_STOP_PROBABILITY = 0.8
 
@@ -126,12 +126,8 @@ class TwoStageActor(Agent):
 
         n_rows, n_slots = slot_logits.shape
         n_placements = obs["placements"].shape[1]
-        if "stage" in obs:
-            is_placing = obs["stage"][:, 0] == PLACEMENT
-            chosen_slots = obs["chosen"][:, 0].clip(0, n_slots - 1).astype(np.int32)
-        else:
-            is_placing = np.ones(n_rows, bool)
-            chosen_slots = np.zeros(n_rows, np.int32)
+        is_placing = obs["stage"][:, 0] == PLACEMENT
+        chosen_slots = obs["chosen"][:, 0].clip(0, n_slots - 1).astype(np.int32)
         mask = obs["action_mask"][:, :n_placements].astype(bool) & is_placing[:, None]
 
         if self.problem.has_stop_slot:

@@ -28,21 +28,15 @@ class BuiltInProblem(NamedTuple):
     class_path: str
     spec_path: str
     env_name: str  # the Gymnasium id, without the namespace
-    config: str = ""  # the default config for `allocenv train PROBLEM`
-    two_step: bool = True  # whether to register a two-step variant; single-slot problems need none
+    config: str  # the default config for `allocenv train PROBLEM`
     forms: Mapping[str, Mapping[str, Any]] = {}  # further Gymnasium ids, with the parameters that each one sets
-
-    @property
-    def two_step_env_name(self) -> str:
-        """The id of the variant that chooses the slot and the placement in two steps, each with an exact mask."""
-        return self.env_name.replace("-v", "-TwoStep-v")
 
 
 REGISTRY = {
     "vm": BuiltInProblem(
         class_path="allocenv.problems.vm.problem:VM",
         spec_path="allocenv.problems.vm.spec:SPEC",
-        env_name="VMRescheduling-v0",
+        env_name="VMRescheduling-v1",
         config="vm/two_stage",
     ),
     "storage": BuiltInProblem(
@@ -50,33 +44,31 @@ REGISTRY = {
         spec_path="allocenv.problems.storage.spec:SPEC",
         env_name="HybridStorage-v1",
         config="storage/ppo",
-        two_step=False,
-        forms={"StorageMigration-v0": {"mode": "migration"}, "StorageJoint-v0": {"mode": "joint"}},
+        forms={"StorageMigration-v1": {"mode": "migration"}, "StorageJoint-v1": {"mode": "joint"}},
     ),
     "task": BuiltInProblem(
         class_path="allocenv.problems.task.problem:Task",
         spec_path="allocenv.problems.task.spec:SPEC",
-        env_name="TaskAllocation-v0",
+        env_name="TaskAllocation-v1",
         config="task/two_stage",
     ),
     "missions": BuiltInProblem(
         class_path="allocenv.problems.missions.problem:Missions",
         spec_path="allocenv.problems.missions.spec:SPEC",
-        env_name="MissionScheduling-v0",
+        env_name="MissionScheduling-v1",
         config="missions/two_stage",
     ),
     "budget": BuiltInProblem(
         class_path="allocenv.problems.budget.problem:Budget",
         spec_path="allocenv.problems.budget.spec:SPEC",
-        env_name="RolloutBudget-v0",
+        env_name="RolloutBudget-v1",
         config="budget/maskable_ppo",
     ),
     "voting": BuiltInProblem(
         class_path="allocenv.problems.voting.problem:Voting",
         spec_path="allocenv.problems.voting.spec:SPEC",
-        env_name="Voting-v0",
+        env_name="Voting-v1",
         config="voting/evolution",
-        two_step=False,
     ),
 }
 
@@ -178,16 +170,9 @@ def register_environments() -> None:
         for env_name, params in {entry.env_name: {}, **entry.forms}.items():
             gymnasium.register(
                 f"allocenv/{env_name}",
-                entry_point="allocenv.wrappers.single:AllocEnv",
-                vector_entry_point="allocenv.wrappers.vector:AllocVectorEnv",
+                entry_point="allocenv.wrappers.single:make",
+                vector_entry_point="allocenv.wrappers.vector:make_vec",
                 kwargs={"problem": name, **params},
-            )
-        if entry.two_step:
-            gymnasium.register(
-                f"allocenv/{entry.two_step_env_name}",
-                entry_point="allocenv.wrappers.single:TwoStepEnv",
-                vector_entry_point="allocenv.wrappers.vector:TwoStepVectorEnv",
-                kwargs={"problem": name},
             )
 
 

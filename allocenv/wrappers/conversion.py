@@ -10,6 +10,7 @@ from allocenv.core import Array, BoolArray, IntArray, Observation, Problem, Size
 from allocenv.core.batch import Batch
 from allocenv.problems.registry import make_problem
 from allocenv.utils.errors import UserError
+from allocenv.wrappers.spaces import PLACEMENT
 
 ObsDict: TypeAlias = dict[str, Array]  # an observation as Gymnasium's `Dict` spaces describe it
 
@@ -44,13 +45,15 @@ def copy_row(obs: Mapping[str, Array], row: int) -> ObsDict:
 def one_slot_choices(batch: Batch) -> ObsDict:
     """Return the extra observation entries for a single-slot problem, or an empty dict for other problems.
 
-    They are `placements`, [B, N * V, P], and `action_mask`, [B, N * V].
+    They are those of `TwoStepBatch`, with the only slot already chosen, so that all problems have the same keys.
     """
     if batch.problem.sizes.slots > 1:
         return {}
 
     slots = np.zeros(batch.n, np.int32)
     return {
+        "stage": np.full((batch.n, 1), PLACEMENT, np.int8),
+        "chosen": np.zeros((batch.n, 1), np.int32),
         "placements": batch.placement_features(slots),
         "action_mask": batch.placement_mask(slots).view(np.int8),
     }

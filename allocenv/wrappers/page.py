@@ -8,9 +8,9 @@ from inspect import getdoc
 from gymnasium import spaces
 
 from allocenv.core import Problem
-from allocenv.problems.registry import PROBLEMS, REGISTRY, BuiltInProblem
+from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.utils.errors import UserError
-from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
+from allocenv.wrappers.spaces import action_space, n_choices, two_step_space
 
 #: The sections that the docstring of a built-in problem must have.
 SECTIONS = ("Action", "Observation", "Rewards", "Start", "End", "Args", "Source")
@@ -22,7 +22,7 @@ OBSERVATION_KEYS = {
     "slot_bin": "the bin that holds the slot's item, or -1",
     "placements": "one row of features per placement of the chosen slot",
     "action_mask": "1 for each legal action, as `action_masks()`",
-    "stage": "0: choose a slot (`placements` is all zero); 1: choose its placement",
+    "stage": "0: choose a slot (`placements` is all zero); 1: choose its placement. With one slot, always 1",
     "chosen": "the chosen slot; -1 in stage 0",
 }
 
@@ -48,18 +48,18 @@ def environment_page(name: str, picture: str | None = None) -> str:
     if missing_titles:
         raise UserError(f"{problem_class.__name__}: expected {', '.join(missing_titles)} in its docstring.")
 
-    env_id = entry.two_step_env_name if entry.two_step else entry.env_name
-    space = two_step_space(problem.sizes) if entry.two_step else observation_space(problem.sizes)
+    space = two_step_space(problem.sizes)
     feature_lists = [_feature_list(key, names) for key, names in problem.feature_names._asdict().items()]
 
     paragraphs = [f"# allocenv/{entry.env_name}", description]
     if picture:
         paragraphs.append(f"![An episode of {entry.env_name}]({picture})")
     paragraphs += [
-        f'```python\nenv = allocenv.make("{name}")  # or:\nenv = gymnasium.make("allocenv:allocenv/{env_id}")\n```',
+        f'```python\nenv = allocenv.make("{name}")  # or:\n'
+        f'env = gymnasium.make("allocenv:allocenv/{entry.env_name}")\n```',
         "Spaces and features are shown for the default arguments.",
         "## Action space",
-        _describe_action_space(problem, entry),
+        _describe_action_space(problem),
         _capitalize(sections["Action"]),
         "## Observation space",
         _capitalize(sections["Observation"]),
@@ -95,15 +95,15 @@ def _capitalize(text: str) -> str:
     return text[:1].upper() + text[1:]
 
 
-def _describe_action_space(problem: Problem, entry: BuiltInProblem) -> str:
+def _describe_action_space(problem: Problem) -> str:
     summary = f"`Discrete({n_choices(problem.sizes)})`, with an exact mask in the observation."
-    if not entry.two_step:
+    if problem.sizes.slots == 1:
         return summary
 
     return (
         f"{summary} An action is a pair (slot, placement),\n"
-        "chosen in two steps; the reward comes with the second. With `two_step=False`, or as\n"
-        f"`allocenv/{entry.env_name}`, the pair is one step of `{action_space(problem.sizes)}`. That form\n"
+        "chosen in two steps; the reward comes with the second. With `two_step=False`,\n"
+        f"the pair is one step of `{action_space(problem.sizes)}`. That form\n"
         "has no exact mask, and lacks the keys `placements`, `action_mask`, `stage` and `chosen`."
     )
 

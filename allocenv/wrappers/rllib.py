@@ -27,7 +27,7 @@ from typing import Any
 from ray.tune.registry import register_env
 
 from allocenv.problems.registry import REGISTRY
-from allocenv.wrappers.single import AllocEnv, TwoStepEnv, make, make_two_step
+from allocenv.wrappers.single import AllocEnv, make
 from allocenv.wrappers.vector import AllocVectorEnv, make_vec
 
 
@@ -46,7 +46,7 @@ def register() -> list[str]:
 def _create_env(problem_name: str, env_config: Mapping[str, Any]) -> AllocEnv | AllocVectorEnv:
     """Create a vector environment if RLlib passes `num_envs`, and a single environment otherwise."""
     params = dict(env_config)
-    params.setdefault("two_step", False)  # like the Gymnasium id of the same name
+    params.setdefault("two_step", False)  # RLlib's vector runners need one step for each action
 
     num_envs = params.pop("num_envs", None)
     if num_envs is None:
@@ -54,5 +54,5 @@ def _create_env(problem_name: str, env_config: Mapping[str, Any]) -> AllocEnv | 
     return make_vec(problem_name, num_envs, **params)
 
 
-def _create_two_step_env(problem_name: str, env_config: Mapping[str, Any]) -> TwoStepEnv:
-    return make_two_step(problem_name, **env_config)
+def _create_two_step_env(problem_name: str, env_config: Mapping[str, Any]) -> AllocEnv:
+    return make(problem_name, **env_config)

@@ -14,7 +14,7 @@ from allocenv.wrappers.conversion import ObsDict, action_masks, as_pairs, as_pro
 from allocenv.wrappers.info import Info, metric_infos
 from allocenv.wrappers.rendering import HUMAN, RENDER_FPS, RENDER_MODES, render_row, validate_render_mode
 from allocenv.wrappers.seeding import validate_seed
-from allocenv.wrappers.spaces import action_space, n_choices, observation_space, two_step_space
+from allocenv.wrappers.spaces import PLACEMENT, action_space, n_choices, observation_space, two_step_space
 from allocenv.wrappers.two_step import TwoStepBatch, is_two_step
 
 
@@ -31,7 +31,7 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
     - `illegal`: bool, shape ().
     - `metrics/objective` and the problem's other metrics: float64.
     - `slot_mask`: int8 [S], the slots with at least one legal placement. A problem with one slot has `action_mask`
-      instead, int8 [N * V]; its observation then holds `action_mask` and `placements` too.
+      instead, int8 [N * V]; its observation then has the keys of `TwoStepEnv`.
 
     `reset(seed=s)` starts the same episode as row 0 of any `Batch` with seed s. `copy.deepcopy` and `pickle` give
     an independent environment that continues from the same state.
@@ -144,6 +144,8 @@ class AllocEnv(gymnasium.Env[ObsDict, Any]):
             "slot_bin": observation.slot_bin[0],
         }
         if self._has_one_slot:
+            obs["stage"] = np.full(1, PLACEMENT, np.int8)
+            obs["chosen"] = np.zeros(1, np.int32)
             obs["action_mask"] = self.placement_mask(0)  # also puts slot 0 into the buffer
             obs["placements"] = self.batch.placement_features(self._slot_buffer)[0]
         return obs
@@ -204,8 +206,8 @@ def make(
     Args:
         problem: a name such as `vm`, `module:Class`, or a `Problem`.
         render_mode: `ansi`, `rgb_array`, `human` or None.
-        two_step: whether slot and placement are chosen in two steps. Defaults to True if there are several slots. If
-            False, an action is a (slot, placement) pair, which cannot be masked exactly.
+        two_step: whether slot and placement are chosen in two steps, which is the default. If False, an action is a
+            (slot, placement) pair, which cannot be masked exactly. A problem with one slot always takes one step.
         params: the problem's parameters, if it is given by name; `allocenv list PROBLEM` shows them.
 
     Raises:
@@ -214,11 +216,6 @@ def make(
     problem = as_problem(problem, params)
     env_class = TwoStepEnv if is_two_step(problem, two_step) else AllocEnv
     return env_class(problem, render_mode)
-
-
-def make_two_step(problem: str | Problem, render_mode: str | None = None, **params: Any) -> TwoStepEnv:
-    """Create a Gymnasium environment that takes slot and placement in two Discrete steps, each with an exact mask."""
-    return TwoStepEnv(problem, render_mode, **params)
 
 
 def _instance_option(options: dict[str, Any]) -> Instance | None:

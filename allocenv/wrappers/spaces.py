@@ -3,8 +3,6 @@
 S is the number of slots, N of bins, V of variants, and P of features per placement.
 """
 
-from typing import Any
-
 import numpy as np
 from gymnasium import spaces
 
@@ -12,6 +10,10 @@ from allocenv.core import Sizes
 
 # Features are scaled to about [-1, 1]. The bound is finite because environment checkers reject infinity.
 FEATURE_BOUND = 1000.0
+
+# The values of `stage`: what is chosen next
+SLOT = 0
+PLACEMENT = 1
 
 
 def state_space(sizes: Sizes) -> spaces.Dict:
@@ -28,10 +30,11 @@ def state_space(sizes: Sizes) -> spaces.Dict:
 
 
 def observation_space(sizes: Sizes) -> spaces.Dict:
-    """Return the observation space of one instance. With one slot, it also describes that slot's placements."""
-    if sizes.slots > 1:
-        return state_space(sizes)
-    return spaces.Dict({**state_space(sizes), **_placement_spaces(sizes)})
+    """Return the observation space of one instance, if an action takes one step.
+
+    With one slot, the action is its placement, and the observation is that of the second stage of the two-step form.
+    """
+    return state_space(sizes) if sizes.slots > 1 else two_step_space(sizes)
 
 
 def action_space(sizes: Sizes) -> spaces.MultiDiscrete | spaces.Discrete:
@@ -48,7 +51,8 @@ def two_step_space(sizes: Sizes) -> spaces.Dict:
             **state_space(sizes),
             "stage": spaces.MultiBinary(1),
             "chosen": spaces.Box(-1, sizes.slots - 1, (1,), np.int32),
-            **_placement_spaces(sizes),
+            "placements": _feature_space(sizes.placements, sizes.placement_features),
+            "action_mask": spaces.MultiBinary(n_choices(sizes)),
         }
     )
 
@@ -56,13 +60,6 @@ def two_step_space(sizes: Sizes) -> spaces.Dict:
 def n_choices(sizes: Sizes) -> int:
     """Return the size of the two-step action space. Depending on the stage, the first S or N * V can be legal."""
     return max(sizes.slots, sizes.placements)
-
-
-def _placement_spaces(sizes: Sizes) -> dict[str, spaces.Space[Any]]:
-    return {
-        "placements": _feature_space(sizes.placements, sizes.placement_features),
-        "action_mask": spaces.MultiBinary(n_choices(sizes)),
-    }
 
 
 def _feature_space(*shape: int) -> spaces.Box:

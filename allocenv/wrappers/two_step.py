@@ -13,20 +13,14 @@ from allocenv.core import Array, BoolArray, FloatArray, Instance, IntArray, Outc
 from allocenv.core.batch import Batch
 from allocenv.utils.errors import UserError
 from allocenv.wrappers.conversion import ObsDict, as_dict
-from allocenv.wrappers.spaces import n_choices
-
-# The stages of an action: what is chosen next.
-SLOT = 0
-PLACEMENT = 1
+from allocenv.wrappers.spaces import PLACEMENT, SLOT, n_choices
 
 NO_CHOICE = -1  # nothing has been chosen yet, or the choice was out of range
 
 
 def is_two_step(problem: Problem, two_step: bool | None = None) -> bool:
-    """Return whether slot and placement are chosen in two steps. By default they are if there are several slots."""
-    if two_step is None:
-        return problem.sizes.slots > 1
-    return two_step
+    """Return whether slot and placement are chosen in two steps: by default, and if there is a slot to choose."""
+    return problem.sizes.slots > 1 and two_step is not False
 
 
 class TwoStepBatch:

@@ -185,7 +185,7 @@ def made_plan(cli):
 def test_list_names_problems_and_agents(cli):
     status, out, _ = cli("list")
     assert status == 0
-    assert "allocenv/VMRescheduling-v0" in out
+    assert "allocenv/VMRescheduling-v1" in out
     assert "two_stage" in out
 
 

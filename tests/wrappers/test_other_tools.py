@@ -29,7 +29,7 @@ SMALL = {  # parameters that keep episodes short and kernels few
 }
 IDS = sorted(name for name in gymnasium.registry if name.startswith("allocenv/"))
 TWO_STEP = [f"allocenv/{line.two_step_env_name}" for line in REGISTRY.values() if line.two_step]
-MASKED = [*TWO_STEP, "allocenv/HybridStorage-v0", "allocenv/Voting-v0"]
+MASKED = [*TWO_STEP, "allocenv/HybridStorage-v1", "allocenv/Voting-v1"]
 every = pytest.mark.parametrize("name", IDS)
 
 

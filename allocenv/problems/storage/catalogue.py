@@ -12,8 +12,8 @@ def _describe_device(device: Device) -> str:
 
 CATALOGUE = {
     "Further environments": {
-        "allocenv/StorageMigration-v0": "mode `migration`: choose the settings of migration in idle time",
-        "allocenv/StorageJoint-v0": "mode `joint`: place each request, and use the idle time after it",
+        "allocenv/StorageMigration-v1": "mode `migration`: choose the settings of migration in idle time",
+        "allocenv/StorageJoint-v1": "mode `joint`: place each request, and use the idle time after it",
         "allocenv.wrappers.multi_agent.MultiAgentEnv": (
             'PettingZoo, MultiAgentEnv("storage", mode="joint"): one agent places requests, and another uses '
             "the idle time; its docstring has an example"

@@ -82,9 +82,9 @@ class Storage(Problem[Episode, Window]):
     Action: in the default mode, `admission`, the device to which the next request's pages move. The last device
         leaves them where they are. An illegal action serves nothing, takes a step and is penalised.
 
-        In mode `migration` (`allocenv/StorageMigration-v0`), the action selects how much to read ahead and what to
+        In mode `migration` (`allocenv/StorageMigration-v1`), the action selects how much to read ahead and what to
         admit during the next `stride` requests, while demotion in idle time keeps space free. In mode `joint`
-        (`allocenv/StorageJoint-v0`), it is a device for the next request and a use for the idle time after it.
+        (`allocenv/StorageJoint-v1`), it is a device for the next request and a use for the idle time after it.
 
     Observation: the slot is the next request, and bins are the devices, fastest first. Expected uses and gains are
         estimated online from the earlier requests. For the other modes, see `problem.feature_names`.

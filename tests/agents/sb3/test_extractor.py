@@ -7,8 +7,7 @@ from torch.nn.functional import pad
 
 from allocenv.agents.sb3.extractor import FORBIDDEN, SetExtractor
 from allocenv.core import Sizes
-from allocenv.wrappers.spaces import observation_space, two_step_space
-from allocenv.wrappers.two_step import PLACEMENT, SLOT
+from allocenv.wrappers.spaces import PLACEMENT, SLOT, observation_space, two_step_space
 
 SIZES = Sizes(slots=5, bins=3, variants=2, slot_features=4, bin_features=3, context=2, placement_features=3)
 WIDTH = 8
