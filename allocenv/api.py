@@ -162,8 +162,8 @@ def evaluate(
         agents: a mapping from names to anything that `load` accepts. A list or a folder of runs is treated as several
             seeds of one agent, which share a row. If no names are given, runs are grouped by config.
         against: the baselines, as a list or a comma-separated string. Use `"all"` for all of them, or `[]` for none.
-        instances: `"test"` (sampled as in training, but with different seeds), a named set from
-            `allocenv list PROBLEM`, a file accepted by the problem's `source` parameter, or a list of instances.
+        instances: `"test"`, `"validation"` or another set from `allocenv list PROBLEM`,
+            a file accepted by the problem's `source` parameter, or a list of instances.
         seconds: the time limit per solver and instance, measured in work done rather than wall time.
         out: the output folder for results.json, rows.csv, table.md and a picture.
         limit: the maximum number of instances to use.
@@ -174,7 +174,7 @@ def evaluate(
         processes: the number of parallel processes on this machine.
         engine: `"local"` or `"ray"`.
         address: the Ray cluster's address; by default one is started on this machine.
-        params: problem parameters. On `"test"`, runs default to their training parameters, which these override.
+        params: problem parameters. The agents have no influence on them, so all agents get the same instances.
         more_params: further problem parameters as keyword arguments, such as `n_pms=10`.
 
     Raises:

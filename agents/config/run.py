@@ -39,7 +39,7 @@ from allocenv.utils.spelling import did_you_mean
 
 DEFAULT_AGENT = "maskable_ppo"  # works on every problem without extra settings
 DEFAULT_NAME = "default"
-MAX_SEED = 499_999  # evaluation instances use the seeds from 500,000; see `INSTANCE_SEEDS`
+MAX_SEED = 499_999  # evaluation instances use the seeds from 500,000; see `TEST_SEED`
 
 _FOLDER_NAME = re.compile(r"[A-Za-z0-9_][\w.-]{0,199}")
 

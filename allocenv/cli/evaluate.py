@@ -15,7 +15,7 @@ EPISODES_SUFFIX = "-episodes"
 
 def evaluate_episodes(
     context: typer.Context,
-    instances: options.Instances = None,
+    instances: options.Instances = "test",
     against: options.Against = "all",
     agent: options.Agents = None,
     seconds: options.Seconds = 1.0,
@@ -41,13 +41,12 @@ def evaluate_episodes(
     from allocenv.heuristics import HEURISTICS
 
     problem_name = (context.info_name or "").removesuffix(EPISODES_SUFFIX)
-    default_instances = "test" if agent or set_ else "default"
 
     results = allocenv.evaluate(
         problem_name,
         _parse_agents(agent) if agent else None,
         against=against,
-        instances=instances or default_instances,
+        instances=instances,
         seconds=seconds,
         out=out,
         limit=limit,

@@ -12,13 +12,6 @@ from allocenv.problems.registry import PROBLEMS, REGISTRY, solvers_of, spec_of
 from allocenv.utils.console import report_console
 from allocenv.wrappers.page import environment_page
 
-#: The instance sets of a problem that has none of its own.
-DEFAULT_INSTANCE_SETS = {
-    "default": "20 random instances",
-    "validation": "20 other instances; training uses the first 16 to select its best checkpoint",
-}
-TEST_SET_DESCRIPTION = "20 held-out instances, sampled as in training with the parameters from --set"
-
 
 def print_overview() -> None:
     """Print the problems, agents, pretrained weights and configs."""
@@ -47,15 +40,11 @@ def print_problem(name: str) -> None:
     solvers = [f"{solver_name} ({solver.role})" for solver_name, solver in solvers_of(problem).items()]
     configs = [f"{config_name} ({agent})" for config_name, agent in configs_for_problem(name).items()]
 
-    instance_sets = dict(spec.instance_sets or DEFAULT_INSTANCE_SETS)
-    if not problem.instances_share_data:
-        instance_sets["test"] = TEST_SET_DESCRIPTION
-
     console = report_console()
     console.print(page, soft_wrap=True, highlight=False)
     console.print(f"Solvers: {', '.join(solvers)}")
     console.print(f"Configs: {', '.join(configs) or 'none'}")
-    console.print(_description_table("Instance sets", instance_sets))
+    console.print(_description_table("Instance sets", spec.instance_sets))
     for title, descriptions in spec.catalogue.items():
         console.print(_description_table(title, descriptions))
 

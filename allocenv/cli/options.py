@@ -41,14 +41,8 @@ AGENTS_HELP = (
     "config share a row. NAME=AGENT names the row; agents with the same NAME are its seeds."
 )
 
-Agents = Annotated[list[str] | None, typer.Option("--agent", "--policies", help=AGENTS_HELP)]
-Instances = Annotated[
-    str | None,
-    typer.Option(
-        help="Instance set from `allocenv list PROBLEM`, or your own file (default: `default`; with --agent or --set, "
-        "`test`, which is sampled with their parameters)."
-    ),
-]
+Agents = Annotated[list[str] | None, typer.Option("--agent", help=AGENTS_HELP)]
+Instances = Annotated[str, typer.Option(help="An instance set from `allocenv list PROBLEM`, or your own file.")]
 InstanceLimit = Annotated[int | None, typer.Option(min=1, help="Use only the first N instances.")]
 Against = Annotated[str, typer.Option(help="Comma-separated solvers to compare, or `all`.")]
 Seconds = Annotated[

@@ -1,5 +1,6 @@
 """The command `allocenv train`."""
 
+import shlex
 from pathlib import Path
 from typing import Annotated
 
@@ -52,7 +53,6 @@ def train_command(
     run can switch engines. A run resumed on a cluster keeps its weights and optimiser state but starts fresh episodes.
     """
     from allocenv.agents.config import RunConfig  # deferred, so that `--help` stays fast
-    from allocenv.problems.registry import PROBLEMS
 
     run_seeds = [seed]
     if seeds is not None:
@@ -79,11 +79,28 @@ def train_command(
             raise typer.Exit(EXIT_INTERRUPTED) from None
         typer.echo(f"Finished: {run}")
 
-    run_config = RunConfig.load(run / "config.toml")
     agent_folder = run.parent if seeds else run  # evaluating the parent folder includes every seed
-    command = f"allocenv evaluate {run_config.problem} --agent {agent_folder}"
+    typer.echo(f"Compare it with the baselines: {_evaluate_command(run, agent_folder)}")
+
+
+def _evaluate_command(run: Path, agent_folder: Path) -> str:
+    """Return the command that evaluates a run on the problem that it was trained for."""
+    from allocenv.agents.config import RunConfig, format_assignments
+    from allocenv.problems.registry import PROBLEMS
+
+    config = RunConfig.load(run / "config.toml")
+    problem_class = PROBLEMS.find(config.problem)
+    arguments = ["allocenv", "evaluate", config.problem, "--agent", str(agent_folder)]
+
+    # The recommended config may train on smaller instances, but is meant for the problem as it is by default.
+    recommended_params = RunConfig.load(config.problem).params
+    params = {name: value for name, value in config.params.items() if recommended_params.get(name) != value}
 
     # Problems whose instances share data hold out a part of each file. The others train on all of it.
-    if run_config.source_paths and not PROBLEMS.find(run_config.problem).instances_share_data:
-        command += " --instances OTHER_DATA"
-    typer.echo(f"Compare it with the baselines: {command}")
+    if config.source_paths and not problem_class.instances_share_data:
+        arguments += ["--instances", "OTHER_DATA"]
+        del params["source"]
+
+    for assignment in format_assignments(params):
+        arguments += ["--set", assignment]
+    return shlex.join(arguments)

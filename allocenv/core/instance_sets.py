@@ -1,18 +1,58 @@
 """Names and versions of the fixed instance sets on which methods are evaluated.
 
-A set is named `t1`, or `t1-v1` to require a specific version. A problem increments its version whenever the content
-of a set changes, so that results from different versions are never confused.
+Every problem has the sets `validation` and `test`. A set is named `t1`, or `t1-v1` to require a specific version. A
+problem increments its version whenever the content of a set changes, so that results from different versions are never
+confused.
 """
 
 import re
+from collections.abc import Callable, Iterable, Iterator
 
+import numpy as np
+
+from allocenv.core.types import Instance
 from allocenv.utils.errors import UserError
+from allocenv.utils.hashing import fingerprint
+from allocenv.utils.spelling import did_you_mean
 
-# Default sets for problems that define none. Training uses smaller seeds, so it never sees these instances.
-INSTANCE_SEEDS = {"default": 500_000, "validation": 900_000}
+TEST = "test"  # held out: used for neither training, tuning nor the choice of a checkpoint
+VALIDATION = "validation"
+
+# Training uses smaller seeds, so it never sees these instances.
+TEST_SEED = 500_000
+VALIDATION_SEED = 900_000
 INSTANCES_PER_SET = 20
 
+#: The descriptions of the two sets, for problems that sample them as `Problem.instance_set` does.
+SAMPLED_SETS = {
+    TEST: f"{INSTANCES_PER_SET} held-out instances, sampled with the problem's parameters; or all those of `source`",
+    VALIDATION: f"{INSTANCES_PER_SET} others, for tuning; training chooses its best checkpoint on such instances",
+}
+
 _VERSIONED_NAME = re.compile(r"(?P<name>.+)-v(?P<version>\d+)")
+
+
+def sample_set(
+    name: str, sample: Callable[[np.random.Generator], Instance], seed: int, size: int = INSTANCES_PER_SET
+) -> Iterator[tuple[str, Instance]]:
+    """Yield the label and the instance of each member of a set whose i-th member has the seed `[seed, i]`."""
+    return label_distinct(name, (sample(np.random.default_rng([seed, index])) for index in range(size)))
+
+
+def label_distinct(name: str, instances: Iterable[Instance]) -> Iterator[tuple[str, Instance]]:
+    """Yield each instance with a label, but only once: duplicates would overstate the size of the sample."""
+    fingerprints = set()
+    for index, instance in enumerate(instances):
+        instance_fingerprint = fingerprint(instance)
+        if instance_fingerprint not in fingerprints:
+            fingerprints.add(instance_fingerprint)
+            yield f"{name}-{index}", instance
+
+
+def unknown_set(name: str, known: Iterable[str]) -> UserError:
+    """Return the error for a name that is neither a set nor a file."""
+    known = list(known)
+    return UserError(f"{name}: no such file or instance set{did_you_mean(name, known)}. The sets: {', '.join(known)}.")
 
 
 def bare_name(name: str, version: int) -> str:

@@ -13,10 +13,19 @@ import numpy as np
 from typing_extensions import Self, TypeVar
 
 from allocenv.core.immutable import Immutable
-from allocenv.core.instance_sets import INSTANCE_SEEDS, INSTANCES_PER_SET, bare_name
+from allocenv.core.instance_sets import (
+    INSTANCES_PER_SET,
+    SAMPLED_SETS,
+    TEST,
+    TEST_SEED,
+    VALIDATION,
+    VALIDATION_SEED,
+    label_distinct,
+    sample_set,
+    unknown_set,
+)
 from allocenv.core.observation import FeatureNames, Observation, Sizes
 from allocenv.core.types import Array, BoolArray, FloatArray, IntArray
-from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -204,34 +213,27 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         return self
 
     def instance_set(self, name: str) -> Iterator[tuple[str, InstanceT]]:
-        """Yield (label, instance) for each instance in a fixed evaluation set.
+        """Yield (label, instance) for each member of a fixed set. Every problem has `test` and `validation`.
+
+        What a set holds depends only on the problem's parameters.
 
         Raises:
             ValueError: there is no set with this name.
         """
-        set_name = bare_name(name, version=1)
-        if set_name not in INSTANCE_SEEDS:
-            raise UserError(f"Expected an instance set, one of {', '.join(INSTANCE_SEEDS)}; got {name!r}.")
-
-        for index in range(INSTANCES_PER_SET):
-            rng = np.random.default_rng([INSTANCE_SEEDS[set_name], index])
-            yield f"{set_name}-{index}", self.sample_instance(rng)
+        if name == TEST:
+            return sample_set(TEST, self.sample_instance, TEST_SEED)
+        if name == VALIDATION:
+            return label_distinct(VALIDATION, self.validation_instances(INSTANCES_PER_SET))
+        raise unknown_set(name, SAMPLED_SETS)
 
     def validation_instances(self, n_instances: int) -> list[InstanceT]:
         """Return at most `n_instances` fixed instances, on which training selects its best checkpoint."""
-        rngs = [np.random.default_rng([INSTANCE_SEEDS["validation"], index]) for index in range(n_instances)]
+        rngs = [np.random.default_rng([VALIDATION_SEED, index]) for index in range(n_instances)]
         return [self.sample_instance(rng) for rng in rngs]
 
     def excerpt(self, instance: InstanceT, /) -> InstanceT:
         """Return a short instance of the same kind. Evaluations compile methods and check them for leakage on it."""
         return instance
-
-    def source_instances(self) -> Sequence[tuple[str, InstanceT]]:
-        """Return (label, instance) for all instances of a finite source, such as a folder; otherwise nothing.
-
-        An evaluation on that source then uses each of them once, instead of sampling.
-        """
-        return ()
 
     def instance_notes(self, instances: Sequence[InstanceT], /) -> list[str]:
         """Return what a reader must know about these instances to interpret results. Evaluations print it."""

@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core.batch import ProblemT
 from allocenv.core.comparison import Picture
-from allocenv.core.instance_sets import bare_name
+from allocenv.core.instance_sets import SAMPLED_SETS
 from allocenv.core.results import Results
 from allocenv.core.rollout import Policy
 from allocenv.core.solver import SolverSpec
@@ -91,7 +91,7 @@ class ProblemSpec(Generic[ProblemT]):
             actions [n, 2] and rewards [n] of a good plan. The same `rng` must give the same plan.
         fitness: builds the `evolution` agent's `FitnessFunction` from a problem and `agent_params.fitness`.
         online_learners: by agent name, what builds an `OnlineLearner` from a problem, a seed and hyperparameters.
-        instance_sets: a description of each name that `Problem.instance_set` accepts; empty for the default sets.
+        instance_sets: a description of each name that `Problem.instance_set` accepts.
         instance_set_params: the problem parameters that go with a set, such as its objective. The user's override them.
         instance_set_version: the version of the sets; increment it whenever their content changes.
         catalogue: extra tables for `allocenv list PROBLEM`, as title -> name -> description.
@@ -103,7 +103,7 @@ class ProblemSpec(Generic[ProblemT]):
     expert: Expert[ProblemT] | None = None
     fitness: Callable[..., FitnessFunction] | None = None
     online_learners: Mapping[str, Callable[..., OnlineLearner]] = field(default_factory=dict)
-    instance_sets: Mapping[str, str] = field(default_factory=dict)
+    instance_sets: Mapping[str, str] = field(default_factory=SAMPLED_SETS.copy)
     instance_set_params: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
     instance_set_version: int = 1
     catalogue: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
@@ -111,5 +111,5 @@ class ProblemSpec(Generic[ProblemT]):
     solver_requirements: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
 
     def params_for(self, set_name: str) -> dict[str, object]:
-        """Return the problem parameters that go with an instance set, whose name may include its version."""
-        return dict(self.instance_set_params.get(bare_name(set_name, self.instance_set_version), {}))
+        """Return the problem parameters that go with an instance set."""
+        return dict(self.instance_set_params.get(set_name, {}))

@@ -1,6 +1,6 @@
-"""The instances of an evaluation: a named set, or new ones that are sampled as in training."""
+"""Fitting a problem to the instances of an evaluation, and refusing parameters that have no effect on them."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import fields, replace
 from typing import Any
 
@@ -8,42 +8,11 @@ import numpy as np
 
 from allocenv.core import Instance, Problem
 from allocenv.core.batch import Batch
+from allocenv.core.instance_sets import SAMPLED_SETS, TEST
 from allocenv.utils.errors import UserError
 from allocenv.utils.hashing import fingerprint
 
-#: The held-out set, sampled with the problem's parameters. It is used for neither training nor checkpoint selection.
-TEST_SET = "test"
-
 N_PROBES = 3  # the number of instances that are sampled to see whether a parameter has an effect
-
-
-def instances_of(problem: Problem, set_name: str) -> Iterator[tuple[str, Instance]]:
-    """Yield the label and the instance of each member of a set: one of the problem's own, or `test`.
-
-    Raises:
-        ValueError: there is no set of this name.
-    """
-    # If instances share data, newly sampled ones would overlap with the training instances.
-    if not is_test_set(set_name) or problem.instances_share_data:
-        yield from problem.instance_set(set_name)
-        return
-
-    if source_instances := problem.source_instances():
-        yield from source_instances
-        return
-
-    # A single-snapshot source yields the same instance every time. Duplicates would overstate the sample size.
-    fingerprints = set()
-    for index, (_, instance) in enumerate(Problem.instance_set(problem, "default")):
-        instance_fingerprint = fingerprint(instance)
-        if instance_fingerprint not in fingerprints:
-            fingerprints.add(instance_fingerprint)
-            yield f"{TEST_SET}-{index}", instance
-
-
-def is_test_set(set_name: str) -> bool:
-    """Return whether the name is `test`, with or without a version."""
-    return set_name.partition("-v")[0] == TEST_SET
 
 
 def with_room_for(problem: Problem, instances: Sequence[Instance]) -> Problem:
@@ -76,10 +45,10 @@ def validate_params_used(problem: Problem, params: Mapping[str, Any], set_name: 
         if name not in problem.sampling_params or value == set_name:
             continue
 
-        if not is_test_set(set_name):
+        if set_name not in SAMPLED_SETS:
             raise UserError(
                 f"{name}={value} has no effect on the fixed instances `{set_name}`. "
-                f"Leave it out, or use the instances `{TEST_SET}`, which are sampled with it."
+                f"Leave it out, or use the instances `{TEST}`, which are sampled with it."
             )
         if _is_ignored_by_source(problem, name, value):
             source = getattr(problem, "source", None)

@@ -1,4 +1,4 @@
-"""Resolving the problem and instances to evaluate on, from the user's arguments and the agents' training parameters."""
+"""Resolving the problem and instances to evaluate on, from the user's arguments. No agent has a say in them."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 from allocenv.agents.acting import Agent
 from allocenv.agents.config import build_problem
 from allocenv.core import Instance, Problem
-from allocenv.core.instance_sets import full_name
+from allocenv.core.instance_sets import TEST, bare_name, full_name
 from allocenv.core.interface import with_interface
-from allocenv.evaluation.instances import TEST_SET, instances_of, is_test_set, validate_params_used, with_room_for
+from allocenv.evaluation.instances import validate_params_used, with_room_for
 from allocenv.problems.registry import PROBLEMS, built_in, spec_of
 from allocenv.utils.errors import UserError, one_line
 from allocenv.wrappers.conversion import as_problem
@@ -24,7 +24,7 @@ class Setting(NamedTuple):
 
     problem_name: str
     problem: Problem  # resized to fit the instances
-    params: Mapping[str, Any]  # set by the user or inherited from the agents
+    params: Mapping[str, Any]  # set by the user, or by the instance set
     set_name: str  # includes the version suffix
     instances: list[tuple[str, Instance]]  # (label, instance) pairs
     notes: list[str]  # printed below the table
@@ -51,12 +51,12 @@ def choose_setting(
         if "source" in params:
             raise UserError(f"Expected either source={params['source']} or the instances {set_name}, got both.")
         params = {**params, "source": set_name}
-        set_name = TEST_SET
+        set_name = TEST
+    set_name = bare_name(set_name, spec_of(problem_class).instance_set_version)
 
     if isinstance(problem, str):
         problem_name = problem
-        all_params = _params_of_agents(agents, problem_class, set_name, params)
-        all_params |= spec_of(problem_class).params_for(set_name) | dict(params)
+        all_params = spec_of(problem_class).params_for(set_name) | dict(params)
         problem = build_problem(problem_name, all_params, source=problem_name)
     else:
         problem_name = built_in(problem_class) or problem_class.__name__
@@ -88,8 +88,12 @@ def choose_setting(
 
 
 def problem_for(agent: Agent, problem: Problem) -> Problem:
-    """Return the problem as the agent observes it and acts in it."""
-    return with_interface(problem, agent.interface(type(problem)))
+    """Return the problem as the agent observes it and acts in it. Raises ValueError if the problem rules that out."""
+    interface = agent.interface(type(problem))
+    try:
+        return with_interface(problem, interface)
+    except UserError as error:
+        raise UserError(f"{agent.name} acts with {_format_params(interface)}. {error}") from None
 
 
 def _load_instances(
@@ -97,13 +101,13 @@ def _load_instances(
 ) -> list[tuple[str, Instance]]:
     """Return the first `limit` (label, instance) pairs of the named set, or of the instances passed as objects."""
     if isinstance(instances, str | os.PathLike):
-        return list(islice(instances_of(problem, set_name), limit))
+        return list(islice(problem.instance_set(set_name), limit))
     return [(f"{GIVEN_SET}-{index}", instance) for index, instance in enumerate(islice(instances, limit))]
 
 
 def _is_user_file(name: str, problem_class: type[Problem]) -> bool:
     """Return whether `name` is a file that the problem accepts as its source, rather than an instance set."""
-    set_names = {GIVEN_SET, TEST_SET, *spec_of(problem_class).instance_sets}
+    set_names = {GIVEN_SET, TEST, *spec_of(problem_class).instance_sets}
     return "source" in problem_class.sampling_params and name not in set_names and os.path.exists(name)
 
 
@@ -120,33 +124,6 @@ def _resize(problem: Problem, instances: Sequence[Instance], set_name: str, has_
     if set_name == GIVEN_SET and not has_fixed_sizes:
         return problem.for_instances(instances)
     return with_room_for(problem, instances)
-
-
-def _params_of_agents(
-    agents: Sequence[Agent], problem_class: type[Problem], set_name: str, user_params: Mapping[str, Any]
-) -> dict[str, Any]:
-    """Return the agents' required parameters and, for the test set, their shared training parameters.
-
-    A named set keeps its own rules, such as T1's 50 moves, so that its results can be compared with published ones.
-    """
-    params = _shared_training_params(agents, problem_class) if is_test_set(set_name) else {}
-    if "source" in user_params:  # a user-supplied source overrides the sampling parameters used in training
-        params = {name: value for name, value in params.items() if name not in problem_class.sampling_params}
-
-    for agent in agents:
-        params = agent.required_params(problem_class) | params
-    return params
-
-
-def _shared_training_params(agents: Sequence[Agent], problem_class: type[Problem]) -> dict[str, Any]:
-    """Return the parameters that are the same for all agents that were trained on this problem."""
-    params_by_agent = [agent.training_params(problem_class) for agent in agents]
-    known_params = [params for params in params_by_agent if params is not None]
-    if not known_params:
-        return {}
-
-    first, *others = known_params
-    return {name: value for name, value in first.items() if all(other.get(name) == value for other in others)}
 
 
 def _non_default_params(problem: Any) -> dict[str, Any]:

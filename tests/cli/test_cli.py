@@ -206,7 +206,7 @@ def test_data_says_what_is_there(cli, monkeypatch, tmp_path):
 
 
 def test_evaluate_compares_and_writes_what_it_shows(cli, tmp_path):
-    arguments = ("evaluate", "vm", "--instances", "default", "--limit", "1", "--against", "greedy", "--out", "figures")
+    arguments = ("evaluate", "vm", "--instances", "test", "--limit", "1", "--against", "greedy", "--out", "figures")
     status, out, _ = cli(*arguments)
     assert status == 0
     assert "vm, default-v1: 1 instance; fragment rate, lower is better" in " ".join(out.split())

@@ -115,7 +115,7 @@ def test_training_on_the_evaluation_instances_is_caught():
 @pytest.mark.parametrize("name", PROBLEMS)
 def test_training_samples_no_instance_of_the_default_set(name):
     problem = PROBLEMS.find(name)()
-    assert not trained_on(problem, problem, [instance for _, instance in problem.instance_set("default")], seed=0)
+    assert not trained_on(problem, problem, [instance for _, instance in problem.instance_set("test")], seed=0)
 
 
 @pytest.mark.parametrize(
@@ -142,7 +142,7 @@ def test_evaluation_and_tuning_sets_are_disjoint(name, other):
 )
 def test_rules_that_know_only_the_present_pass_in_every_problem_with_a_future(name, params):
     problem = PROBLEMS.find(name)(**params)
-    chosen = [instance for _, instance in list(problem.instance_set("default"))[:1]]
+    chosen = [instance for _, instance in list(problem.instance_set("test"))[:1]]
     quick = {
         key: with_time_limit(entry.solver, 0.2)
         for key, entry in solvers_of(problem).items()
@@ -154,7 +154,7 @@ def test_rules_that_know_only_the_present_pass_in_every_problem_with_a_future(na
 @pytest.mark.parametrize("name", ["storage", "task", "budget", "voting"])
 def test_a_resampled_future_differs_but_starts_the_same(name):
     problem = PROBLEMS.find(name)()
-    instance = next(instance for _, instance in problem.instance_set("default"))
+    instance = next(instance for _, instance in problem.instance_set("test"))
     other = problem.resample_future(instance, np.random.default_rng(0))
     assert fingerprint(other) != fingerprint(instance)
     obs = [one_observation(problem, variant) for variant in (instance, other)]

@@ -79,7 +79,7 @@ def evaluate_command(
         Path | None,
         typer.Option(help="Your own run to replay: a history as for `plan budget`, or in the published run's format."),
     ] = None,
-    instances: options.Instances = None,
+    instances: options.Instances = "test",
     against: options.Against = "all",
     agent: options.Agents = None,
     seconds: options.Seconds = 1.0,

@@ -11,12 +11,13 @@ import numpy as np
 from typing_extensions import Self
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
+from allocenv.core.instance_sets import TEST, VALIDATION, sample_set
 from allocenv.core.resource_state import check_links
 from allocenv.core.size_ranges import Range, as_range
 from allocenv.problems.missions import model, observation
 from allocenv.problems.missions.instance import MissionInstance, Shape, largest_shape
 from allocenv.problems.missions.instances.generators import PRESETS, MissionGenerator
-from allocenv.problems.missions.instances.sets import instance_set
+from allocenv.problems.missions.instances.sets import HELD_OUT_SEED, named_set
 from allocenv.problems.missions.readers.folders import read_missions
 from allocenv.problems.missions.readers.values import parse_number, parse_time
 from allocenv.problems.missions.render import plot_schedule
@@ -147,11 +148,6 @@ class Missions(Problem[State, MissionInstance]):
             return self.missions[rng.integers(len(self.missions))]
         return self._generator.sample(rng)
 
-    def source_instances(self) -> Sequence[tuple[str, MissionInstance]]:
-        if not isinstance(self.source, str):
-            return ()  # their names need not be distinct
-        return [(mission.name, mission) for mission in self.missions]
-
     def validation_instances(self, n_instances: int) -> list[MissionInstance]:
         if not self.missions:
             return super().validation_instances(n_instances)
@@ -163,7 +159,13 @@ class Missions(Problem[State, MissionInstance]):
         return replace(self, source=tuple(instances))
 
     def instance_set(self, name: str) -> Iterator[tuple[str, MissionInstance]]:
-        return instance_set(name)
+        if name == VALIDATION:
+            return super().instance_set(name)
+        if name != TEST:
+            return named_set(name)
+        if isinstance(self.source, str) and self.missions:  # files have distinct names
+            return ((mission.name, mission) for mission in self.missions)
+        return sample_set(TEST, self.sample_instance, HELD_OUT_SEED)
 
     def published_objectives(self, instance: MissionInstance) -> Mapping[str, float]:
         return instance.published

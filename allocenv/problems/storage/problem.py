@@ -2,7 +2,7 @@
 
 import itertools
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -11,7 +11,7 @@ import numpy as np
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
 from allocenv.core.arrays import allocate_arrays, named_arrays
-from allocenv.core.instance_sets import bare_name
+from allocenv.core.instance_sets import TEST, VALIDATION, unknown_set
 from allocenv.core.types import Array
 from allocenv.jit import direct
 from allocenv.problems.storage.activity import allocate_activity
@@ -26,8 +26,6 @@ from allocenv.problems.storage.episode import (
 )
 from allocenv.problems.storage.instances.sets import (
     INSTANCE_SETS,
-    SEEDS,
-    VERSION,
     FirstHalves,
     FixedWindows,
     Window,
@@ -59,6 +57,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 MODES = {"admission": admission.MODE, "migration": migration.MODE, "joint": joint.MODE}
+DEFAULT_TRACE = "prxy_1"
 PARAMETER_RANGES = {"episode": (1, 10**9), "stride": (1, 10**9), "warm": (0, 10**9), "reserve": (0, 1)}
 
 # The defaults of the parameters that depend on whether the mode uses idle time
@@ -100,7 +99,8 @@ class Storage(Problem[Episode, Window]):
     Args:
         mode: `admission`, `migration` or `joint`; see `modes/`.
         source: comma-separated trace files or names from `allocenv list storage`, a `Trace`, or a `WindowSource`.
-            Training uses the first half of a trace, and the instance set `test` measures the second.
+            Training uses the first half of a trace, and the instance set `test` measures the second. Without a
+            source, episodes use a synthetic trace like prxy_1, and `test` holds other synthetic traces.
         devices: the device names, fastest first, such as `H,M` or `H,M,L`; see `devices.py`.
         shares: the capacity of each device but the last: fractions of the trace's pages, or text such as `64GiB`.
         accounting: who waits for page moves: the request that causes them (`charged`), later requests (`background`),
@@ -140,7 +140,7 @@ class Storage(Problem[Episode, Window]):
     interface_params = ("mode",)
 
     mode: str = "admission"
-    source: str | Trace | WindowSource = "prxy_1"
+    source: str | Trace | WindowSource | None = None
     devices: str = "H&M"
     shares: tuple[float, ...] | float | str | None = None
     accounting: str | None = None
@@ -212,7 +212,10 @@ class Storage(Problem[Episode, Window]):
     @cached_property
     def windows(self) -> WindowSource:
         """The source of the episodes' windows. The first access loads the traces."""
-        if isinstance(self.source, str):
+        groups: tuple[tuple[Trace, ...], ...]
+        if self.source is None:
+            groups = (self._read(DEFAULT_TRACE),)
+        elif isinstance(self.source, str):
             groups = tuple(self._read(name.strip()) for name in self.source.split(","))
         elif isinstance(self.source, Trace):
             groups = ((self.source,),)
@@ -270,18 +273,13 @@ class Storage(Problem[Episode, Window]):
         return replace(self, source=FixedWindows(tuple(instances)))
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Window]]:
-        name = bare_name(name, VERSION)
         if name not in INSTANCE_SETS:
-            raise UserError(
-                f"Expected a trace file or an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}."
-            )
+            raise unknown_set(name, INSTANCE_SETS)
+        if name == VALIDATION and self.source is not None:
+            yield from super().instance_set(name)
+            return
 
-        if name in SEEDS:
-            traces = (trace.head(self.max_requests) if self.max_requests else trace for trace in synthetic_traces(name))
-        else:
-            traces = (trace for trace in (self.windows.test_traces() if name == "test" else self._read(name)))
-
-        for trace in traces:
+        for trace in self._traces_of(name):
             self.system.rules(trace)  # fails now, rather than once for each method, if the trace has no clock
             yield trace.name, replay_of(trace)
 
@@ -407,6 +405,13 @@ class Storage(Problem[Episode, Window]):
 
     def _read(self, name: str) -> tuple[Trace, ...]:
         return TraceOptions(name, self.format, self.max_requests, self.skip_bad, self.sort, self.columns).read_group()
+
+    def _traces_of(self, set_name: str) -> Iterable[Trace]:
+        if set_name not in (TEST, VALIDATION):
+            return self._read(set_name)
+        if self.source is not None:
+            return self.windows.test_traces()
+        return (trace.head(self.max_requests) if self.max_requests else trace for trace in synthetic_traces(set_name))
 
     def _steps_for(self, n_requests: int) -> int:
         return math.ceil(n_requests / self.stride) if self.mode == "migration" else n_requests

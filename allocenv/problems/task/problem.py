@@ -9,10 +9,16 @@ import numpy as np
 
 from allocenv.core import Array, BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
 from allocenv.core.arrays import named_arrays
+from allocenv.core.instance_sets import (
+    TEST,
+    VALIDATION,
+    sample_set,
+    unknown_set,
+)
 from allocenv.core.resource_state import UNPLACED
 from allocenv.problems.task import invariants, model, proposals, render
 from allocenv.problems.task.bounds import task_bounds
-from allocenv.problems.task.instances.sets import instance_set
+from allocenv.problems.task.instances.sets import HELD_OUT_SEED, INSTANCE_SETS, N_HELD_OUT, PUBLISHED
 from allocenv.problems.task.instances.sources import FixedSource, Ranges, Source, make_source, preset_ranges
 from allocenv.problems.task.mission import Mission, shuffle_future_tasks
 from allocenv.problems.task.observation import entities as entity_observation
@@ -21,7 +27,7 @@ from allocenv.problems.task.observation import raw as raw_observation
 from allocenv.problems.task.observation import teams as team_observation
 from allocenv.problems.task.paper import adapter as paper_adapter
 from allocenv.problems.task.paper.dynamics import PaperState, empty_paper_state
-from allocenv.problems.task.paper.published import Constants, published_constants
+from allocenv.problems.task.paper.published import Constants, published_constants, published_mission
 from allocenv.problems.task.proposals import Proposals, empty_proposals
 from allocenv.problems.task.rules import EVENT_DRIVEN, Rules, preset_rules
 from allocenv.problems.task.state import (
@@ -114,6 +120,7 @@ class Task(Problem[Episode, Mission]):
     minimises = "minus the net value earned"
     has_snapshot = True
     sampling_params = ("source", "n_entities", "n_slots", "n_tasks", "n_abilities", "arrivals")
+    interface_params = ("action", "observation", "teacher_score")
 
     preset: str = "rbf"
     mode: str = "fixed"
@@ -228,7 +235,14 @@ class Task(Problem[Episode, Mission]):
         return replace(self, source=FixedSource(tuple(instances)))
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Mission]]:
-        return instance_set(name, self.preset, self.mode)
+        if name == TEST:
+            yield from sample_set(TEST, self.sample_instance, HELD_OUT_SEED, N_HELD_OUT)
+        elif name == VALIDATION:
+            yield from super().instance_set(name)
+        elif name == PUBLISHED:
+            yield f"{self.preset}-published", published_mission(self.preset, keep_quirks=self.mode == "paper")
+        else:
+            raise unknown_set(name, INSTANCE_SETS)
 
     def snapshot(self, instance: Mission, state: Episode, row: int) -> Mission:
         return replace(instance, saved={name: array[row].copy() for name, array in named_arrays(state)})

@@ -19,9 +19,10 @@ from allocenv.core import (
     Sizes,
     resource_state,
 )
+from allocenv.core.instance_sets import SAMPLED_SETS, TEST
 from allocenv.problems.vm import model, render
 from allocenv.problems.vm.cluster import MAX_COST, Cluster
-from allocenv.problems.vm.instances.sets import instance_set
+from allocenv.problems.vm.instances.sets import named_set
 from allocenv.problems.vm.instances.sources import FixedSource, Source, find_source
 from allocenv.problems.vm.objective import Objective, Rules, coefficients_of, compile_rules
 from allocenv.problems.vm.observation import ChunkObserver, FeatureCache
@@ -170,14 +171,12 @@ class VM(Problem[Episode, Cluster]):
     def for_instances(self, instances: Sequence[Cluster]) -> "VM":
         return replace(self, source=FixedSource(tuple(instances)))
 
-    def source_instances(self) -> Sequence[tuple[str, Cluster]]:
-        source = self.clusters
-        if not isinstance(source, FixedSource) or not source.names:
-            return ()
-        return list(zip(source.names, source.clusters, strict=True))
-
     def instance_set(self, name: str) -> Iterator[tuple[str, Cluster]]:
-        return instance_set(name, self.places_vms)
+        if name not in SAMPLED_SETS:
+            return named_set(name)
+        if name == TEST and isinstance(self.clusters, FixedSource) and self.clusters.names:
+            return zip(self.clusters.names, self.clusters.clusters, strict=True)
+        return super().instance_set(name)
 
     def snapshot(self, instance: Cluster, state: Episode, row: int) -> Cluster:
         alloc = state.model.alloc

@@ -1,5 +1,6 @@
 """The problem spec for VM rescheduling: its solvers, expert and instance sets."""
 
+from allocenv.core.instance_sets import SAMPLED_SETS
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.vm.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.vm.problem import VM
@@ -9,7 +10,7 @@ SPEC = ProblemSpec(
     VM,
     solvers=solvers_for,
     expert=expert,
-    instance_sets={name: instances.description for name, instances in INSTANCE_SETS.items()},
+    instance_sets=SAMPLED_SETS | {name: instances.description for name, instances in INSTANCE_SETS.items()},
     instance_set_params={name: instances.params for name, instances in INSTANCE_SETS.items()},
     instance_set_version=VERSION,
 )

@@ -11,7 +11,7 @@ import numpy as np
 from typing_extensions import Self
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation, Outcome, Problem, Sizes
-from allocenv.core.instance_sets import bare_name
+from allocenv.core.instance_sets import TEST, sample_set, unknown_set
 from allocenv.core.resource_state import check
 from allocenv.problems.voting import model, observation
 from allocenv.problems.voting.instances.generator import generate_recording
@@ -19,7 +19,6 @@ from allocenv.problems.voting.instances.sets import (
     BATCHES_PER_RECORDING,
     INSTANCES_PER_SET,
     SEEDS,
-    VERSION,
     split_questions,
 )
 from allocenv.problems.voting.model import SAMPLES, TOKENS, State
@@ -164,17 +163,15 @@ class Voting(Problem[State, Questions]):
         return self._draw(candidates[rng.integers(len(candidates))], rng)
 
     def instance_set(self, name: str) -> Iterator[tuple[str, Questions]]:
-        name = bare_name(name, VERSION)
         if name not in SEEDS:
-            raise UserError(f"Expected an instance set, one of {', '.join(SEEDS)}, or a file; got {name!r}.")
+            raise unknown_set(name, SEEDS)
 
         if name == "boinf":
             yield from self._recorded_set(load_recordings(name), SEEDS[name])
-        elif name == "test" and self.source != SYNTHETIC:
+        elif name == TEST and self.source != SYNTHETIC:
             yield from self._recorded_set(self._half_of_source(held_out=True), SEEDS[name])
         else:
-            for index in range(INSTANCES_PER_SET):
-                yield f"{name}-{index}", self._generate(np.random.default_rng([SEEDS[name], index]))
+            yield from sample_set(name, self.sample_instance, SEEDS[name], INSTANCES_PER_SET)
 
     def for_instances(self, instances: Sequence[Questions]) -> Self:
         n_questions, max_samples = np.max([instance.samples.answers.shape for instance in instances], axis=0).tolist()

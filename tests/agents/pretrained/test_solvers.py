@@ -24,7 +24,7 @@ def test_they_are_of_known_problems():
 def test_it_acts_legally_and_better_than_chance(name):
     card = OFFERED[name]
     problem = PROBLEMS.find(card["problem"])(**card["offer"]["params"])
-    chosen = [problem.excerpt(instance) for _, instance in list(problem.instance_set("default"))[:N]]
+    chosen = [problem.excerpt(instance) for _, instance in list(problem.instance_set("test"))[:N]]
     problem = problem.for_instances(chosen)
     agent = pretrained_solvers(problem)[_solver_name(name, card, problem)].solver
     found = []

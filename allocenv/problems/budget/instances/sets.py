@@ -6,17 +6,16 @@ from typing import NamedTuple
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.instance_sets import bare_name
+from allocenv.core.instance_sets import unknown_set
 from allocenv.problems.budget.simulator import Learner, sample_learner, sample_traits
-from allocenv.utils.errors import UserError
 
 VERSION = 1  # incremented whenever the content of a set changes
 LEARNERS_PER_SET = 16
-SEEDS = {"default": 500_000, "validation": 500_001}  # far from the small seeds used in training
+SEEDS = {"test": 500_000, "validation": 500_001}  # far from the small seeds used in training
 
 #: The description of each set, for `allocenv list budget`.
 INSTANCE_SETS = {
-    "default": f"{LEARNERS_PER_SET} simulated learners of all kinds, partway through training; needs no data",
+    "test": f"{LEARNERS_PER_SET} simulated learners of all kinds, partway through training; needs no data",
     "validation": "the same with different seeds, for tuning and model selection",
 }
 
@@ -36,10 +35,9 @@ def sample_instance(rng: np.random.Generator, n_prompts: int, max_warm_up: int) 
 
 
 def instance_set(name: str, n_prompts: int, max_warm_up: int) -> Iterator[tuple[str, Instance]]:
-    """Yield the (label, instance) pairs of a set. Raises ValueError for an unknown name or version."""
-    name = bare_name(name, VERSION)
+    """Yield the (label, instance) pairs of a set. Raises ValueError for an unknown name."""
     if name not in INSTANCE_SETS:
-        raise UserError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
+        raise unknown_set(name, INSTANCE_SETS)
 
     for index in range(LEARNERS_PER_SET):
         rng = np.random.default_rng([SEEDS[name], index])

@@ -25,7 +25,7 @@ VERSION = 2  # incremented whenever the content of a set changes
 SYNTHETIC_WORKLOADS = ("rsrch_0", "hm_1", "usr_0", "src1_0")
 N_PHASED_TRACES = 4
 SYNTHETIC_REQUESTS = 20_000
-SEEDS = {"default": 500_000, "validation": 500_001}  # training uses 0
+SEEDS = {"test": 500_000, "validation": 500_001}  # training uses 0
 
 MIN_REPLAY_REQUESTS = 100  # a shorter trace cannot be split into a half to learn from and a half to measure
 VALIDATION_EPISODES = 10  # a validation replay is at most as long as this many training windows
@@ -34,12 +34,11 @@ MAX_SHIFT_PAGES = 64  # how far `with_other_future` moves a request
 
 # The description of each set, for `allocenv list storage`
 INSTANCE_SETS = {
-    "default": (
+    "test": (
         f"synthetic traces of {SYNTHETIC_REQUESTS:,} requests, like {', '.join(SYNTHETIC_WORKLOADS)}, and "
-        f"{N_PHASED_TRACES} with phases; needs no data"
+        f"{N_PHASED_TRACES} with phases; or each trace of `source`, measured on its second half"
     ),
-    "validation": "the same with other seeds, for tuning",
-    "test": "each trace in `source`, measured on its second half; training uses the first half",
+    "validation": "the same with other seeds, for tuning; or replays within the first half of each trace of `source`",
     **REAL_TRACES,
 }
 
@@ -152,7 +151,7 @@ def windows_overlap(first: Window, second: Window) -> bool:
 
 
 def synthetic_traces(set_name: str) -> Iterator[Trace]:
-    """Yield the traces of the set `default` or `validation`."""
+    """Yield the traces of the set `test` or `validation`."""
     seed = SEEDS[set_name]
     for name in SYNTHETIC_WORKLOADS:
         yield generate(PRESETS[name].with_requests(SYNTHETIC_REQUESTS), np.random.default_rng(seed))

@@ -6,19 +6,17 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.core.instance_sets import bare_name
+from allocenv.core.instance_sets import SAMPLED_SETS, TEST_SEED, unknown_set
 from allocenv.problems.vm.cluster import Cluster
-from allocenv.problems.vm.instances.calibrated import calibrated_cluster, churned_cluster
+from allocenv.problems.vm.instances.calibrated import churned_cluster
 from allocenv.problems.vm.instances.families import ODD, PODS, family_cluster
 from allocenv.problems.vm.instances.overfull import OverfullSource
 from allocenv.problems.vm.instances.sources import openb_snapshot, real_snapshot
-from allocenv.utils.errors import UserError
 
 VERSION = 1  # raise this whenever the instances of a set change
 
-# The first part of each synthetic cluster's seed. The second is its index.
-TEST_SEED = 500_000
-VALIDATION_SEED = 700_000
+# The first part of each synthetic cluster's seed is this or TEST_SEED. The second is its index.
+TUNING_SEED = 700_000
 
 N_PMS = 100
 LARGE_N_PMS = 500
@@ -59,11 +57,6 @@ _odd_cluster = partial(family_cluster, ODD, N_PMS)
 _pods_cluster = partial(family_cluster, PODS, N_PMS)
 
 INSTANCE_SETS = {
-    "default": InstanceSet(
-        "20 synthetic clusters of 100 machines, calibrated to T1; needs no data",
-        _seeded(partial(calibrated_cluster, N_PMS), TEST_SEED),
-        range(20),
-    ),
     "t1": InstanceSet("T1: ByteDance's Medium snapshot after churn, seeds 0 to 19", _churned_medium, range(20)),
     "odd": InstanceSet(
         "20 synthetic clusters of 100 machines, with VMs of 1, 3, 5, 6, 7, 10 and 12 cores",
@@ -100,27 +93,22 @@ INSTANCE_SETS = {
     "large": InstanceSet(
         "ByteDance's Large snapshot: 1,176 machines, 4,546 VMs", lambda _: real_snapshot("large"), [0]
     ),
-    "validation": InstanceSet(
-        "like T1, with seeds 2000 to 2009; for model selection and tuning", _churned_medium, range(2000, 2010)
-    ),
-    "odd_validation": InstanceSet("like `odd`, for tuning", _seeded(_odd_cluster, VALIDATION_SEED), range(20)),
+    "t1_validation": InstanceSet("like T1, with seeds 2000 to 2009; for tuning", _churned_medium, range(2000, 2010)),
+    "odd_validation": InstanceSet("like `odd`, for tuning", _seeded(_odd_cluster, TUNING_SEED), range(20)),
     "pods_validation": InstanceSet(
-        "like `pods`, for tuning", _seeded(_pods_cluster, VALIDATION_SEED), range(20), params={"objective": "cpu:4"}
+        "like `pods`, for tuning", _seeded(_pods_cluster, TUNING_SEED), range(20), params={"objective": "cpu:4"}
     ),
 }
 
 
-def instance_set(name: str, places_vms: bool = False) -> Iterator[tuple[str, Cluster]]:
-    """Yield the label and the cluster of each member of a set. With `places_vms`, `default` means `pending`.
+def named_set(name: str) -> Iterator[tuple[str, Cluster]]:
+    """Yield the label and the cluster of each member of one of the INSTANCE_SETS.
 
     Raises:
-        ValueError: the name or version is unknown, or the real data is missing.
+        ValueError: the name is unknown, or the real data is missing.
     """
-    name = bare_name(name, VERSION)
-    if name == "default" and places_vms:
-        name = "pending"
     if name not in INSTANCE_SETS:
-        raise UserError(f"Expected an instance set, one of {', '.join(INSTANCE_SETS)}; got {name!r}.")
+        raise unknown_set(name, [*SAMPLED_SETS, *INSTANCE_SETS])
 
     _, make_cluster, indices, _ = INSTANCE_SETS[name]
     for index in indices:

@@ -10,10 +10,10 @@ VERSION = 1  # incremented whenever the content of a set changes
 INSTANCES_PER_SET = 100  # a batch has few questions, so its accuracy is noisy
 BATCHES_PER_RECORDING = 5
 
-SEEDS = {"default": 600_000, "validation": 600_001, "test": 600_002, "boinf": 600_003}  # training uses smaller seeds
+SEEDS = {"validation": 600_001, "test": 600_002, "boinf": 600_003}  # training uses smaller seeds
 INSTANCE_SETS = {
-    "default": f"{INSTANCES_PER_SET} batches of synthetic questions; needs no data",
-    "validation": "other synthetic batches, for tuning",
+    "test": f"{INSTANCES_PER_SET} batches of synthetic questions; or batches from the held-out half of `source`",
+    "validation": "other batches, for tuning; of a `source`, from its training half",
     "boinf": f"{BATCHES_PER_RECORDING} batches for each of 21 pairs of a benchmark and a real reasoning model",
 }
 

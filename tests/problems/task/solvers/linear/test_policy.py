@@ -131,7 +131,7 @@ def test_pretrained_weights_earn_what_their_card_says(preset):
 @pytest.mark.parametrize(("preset", "rule"), [("rbf", "patience"), ("material", "rate"), ("electric", "greedy")])
 def test_pretrained_weights_earn_more_than_the_best_rule(preset, rule):
     problem = Task(preset, action="entity")
-    missions = [mission for _, mission in problem.instance_set("default")]
+    missions = [mission for _, mission in problem.instance_set("test")]
     assert (
         net_values(problem, missions, pretrained_weights(preset)[None]).mean()
         > -play(problem, missions, RULES[rule]).mean()
@@ -140,7 +140,7 @@ def test_pretrained_weights_earn_more_than_the_best_rule(preset, rule):
 
 def test_the_price_of_slot_time_earns_a_sixth_more_than_the_rate_rule():
     problem = Task("material", action="entity")
-    missions = [mission for _, mission in problem.instance_set("default")]
+    missions = [mission for _, mission in problem.instance_set("test")]
     rate = -play(problem, missions, RULES["rate"]).mean()
     assert net_values(problem, missions, pretrained_weights("material")[None]).mean() > 7 / 6 * rate
 
