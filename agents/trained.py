@@ -61,7 +61,7 @@ class TrainedAgent(Agent):
         config = RunConfig.load(run / CONFIG_FILE)
         weights = read_checkpoint(find_checkpoint(run, which), part="weights")
 
-        name = config.label(run)
+        name = run.resolve().name
         if which != "best":
             name += f"@{which}"
         return cls(config, weights, name)

@@ -51,7 +51,8 @@ def train(
 
     Args:
         config: a problem name such as `"vm"` (which selects its recommended config), a built-in config such as
-            `"vm/maskable_ppo"`, a TOML file, or the equivalent dictionary.
+            `"vm/demo"`, a problem with any agent such as `"vm/stable_baselines3:DQN"`, a TOML file,
+            or the equivalent dictionary.
         seed: a random seed that overrides the config's (default: 0).
         init: weights to fine-tune: a pretrained name, a run, a checkpoint, a .safetensors or an SB3 .zip file.
         overrides: changes to the config, such as `{"train.total_steps": 10_000, "agent": MyPPO}`.

@@ -22,22 +22,20 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from allocenv.agents.config.catalog import find_config
 from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.overrides import apply_override, parse_assignments, to_plain
 from allocenv.agents.config.problem_params import build_problem, read_problem_params
+from allocenv.agents.config.resolving import ConfigTables, is_agent, resolve_config
 from allocenv.agents.config.search import SearchRange, read_search
 from allocenv.agents.config.tables import get_table, read_table, read_value, validate_keys
-from allocenv.agents.config.toml import format_toml, read_toml
+from allocenv.agents.config.toml import format_toml
 from allocenv.agents.config.train import TrainConfig
 from allocenv.agents.registry import AGENTS, agent_class
 from allocenv.agents.runs import without_seed
 from allocenv.core import Problem
-from allocenv.problems.registry import PROBLEMS, REGISTRY
-from allocenv.utils.imports import is_import_path
+from allocenv.problems.registry import PROBLEMS
 from allocenv.utils.spelling import did_you_mean
 
-DEFAULT_AGENT = "maskable_ppo"  # works on every problem without extra settings
 DEFAULT_NAME = "default"
 MAX_SEED = 499_999  # evaluation instances use the seeds from 500,000; see `TEST_SEED`
 
@@ -98,10 +96,15 @@ class RunConfig:
         Raises:
             InputError: there is no such config, or an entry is invalid.
         """
-        tables, source, short_name = _read_tables(config)
-
         if not isinstance(overrides, Mapping):
             overrides = parse_assignments(overrides)
+
+        if isinstance(config, Mapping):
+            tables, source, short_name = ConfigTables(to_plain(config), "config", "run")
+        else:
+            agent = str(to_plain(overrides["agent"])) if "agent" in overrides else None
+            tables, source, short_name = resolve_config(os.fspath(config), agent)
+
         for dotted_key, value in overrides.items():
             apply_override(tables, dotted_key, to_plain(value))
 
@@ -199,29 +202,9 @@ class RunConfig:
         tables = self.to_dict() | {"name": "", "seed": 0, "init": without_seed(self.init or "")}
         return json.dumps(tables, sort_keys=True, default=str)
 
-    def label(self, run: Path) -> str:
-        """Return the display name for the run in this folder, as used in comparisons."""
-        return f"{self.agent_name}:{run.resolve().name}"
-
     def folder(self, root: str | Path = "runs") -> Path:
         """Return the run's folder: `root/problem/agent/name`."""
         return Path(root) / self.problem.replace(":", ".") / self.agent_name / self.name
-
-
-def _read_tables(config: str | os.PathLike[str] | Mapping[str, Any]) -> tuple[dict[str, Any], str, str]:
-    """Return the unchecked tables of a config, its source for error messages, and a short name for its runs."""
-    if isinstance(config, Mapping):
-        return to_plain(config), "config", "run"
-
-    name = os.fspath(config)
-    is_problem_name = name in PROBLEMS and not Path(name).is_file()
-    if is_problem_name:
-        if name not in REGISTRY or not REGISTRY[name].config:
-            return {"problem": name, "agent": DEFAULT_AGENT}, name, DEFAULT_AGENT
-        name = REGISTRY[name].config
-
-    path = find_config(name)
-    return read_toml(path), str(path), path.stem
 
 
 def _read_problem_name(value: object, source: str) -> str:
@@ -239,7 +222,7 @@ def _read_problem_name(value: object, source: str) -> str:
 
 def _read_agent_name(value: object, source: str) -> str:
     name = str(value)
-    if name not in AGENTS and not is_import_path(name):
+    if not is_agent(name):
         choices = ", ".join(sorted(AGENTS))
         expected = f"one of {choices}, or an SB3 algorithm as module:Class{did_you_mean(name, AGENTS)}"
         raise ConfigError(source, "agent", value, expected)

@@ -16,7 +16,8 @@ def train_command(
     config: Annotated[
         str,
         typer.Argument(
-            help="A problem such as vm, for its recommended config; a config such as vm/demo; or a TOML file."
+            help="A problem such as vm, for its recommended config; a config such as vm/demo; a problem with any "
+            "agent, such as vm/ppo or vm/stable_baselines3:DQN; or a TOML file."
         ),
     ],
     overrides: Overrides = None,

@@ -56,7 +56,7 @@ def read_training(folder: Path) -> TrainingRun:
         minutes = (event.wall_time - events[0].wall_time) / 60
         objective = np.nan if event.step in invalid_steps else event.value
         evaluations.append(CurvePoint(event.step, minutes, objective))
-    return TrainingRun(config, config.label(folder), evaluations, read_baselines(folder), folder)
+    return TrainingRun(config, folder.resolve().name, evaluations, read_baselines(folder), folder)
 
 
 def learning_curves(runs: Sequence[TrainingRun]) -> list[LearningCurve]:

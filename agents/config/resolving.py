@@ -1,0 +1,84 @@
+"""From the name of a config to its tables.
+
+A config is a TOML file, a built-in config such as `vm/demo`, a problem for its recommended config, or `PROBLEM/AGENT`
+for any agent. An agent without a built-in config borrows the environment and the training length of one that has.
+"""
+
+from collections.abc import Mapping
+from dataclasses import fields
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from allocenv.agents.config.catalog import config_names, find_config
+from allocenv.agents.config.toml import read_toml
+from allocenv.agents.registry import AGENTS, agent_class
+from allocenv.problems.registry import PROBLEMS, REGISTRY
+from allocenv.utils.imports import is_import_path
+
+DEFAULT_AGENT = "maskable_ppo"  # works on every problem without extra settings
+
+
+class ConfigTables(NamedTuple):
+    """A config before it is checked."""
+
+    tables: dict[str, Any]
+    source: str  # for error messages
+    short_name: str  # for its runs
+
+
+def resolve_config(name: str, agent: str | None = None) -> ConfigTables:
+    """Return the tables of a named config.
+
+    Args:
+        name: a file, a built-in config, a problem, or `PROBLEM/AGENT`.
+        agent: an agent that takes the place of the config's own.
+
+    Raises:
+        InputError: there is no such config.
+    """
+    problem, _, named_agent = name.partition("/")
+    is_stored = Path(name).is_file() or name in config_names()
+    if is_stored or problem not in PROBLEMS or (named_agent and not is_agent(named_agent)):
+        return with_agent(_read(name), agent)
+
+    agent = agent or named_agent or None
+    if problem not in REGISTRY:
+        agent = agent or DEFAULT_AGENT
+        return ConfigTables({"problem": problem, "agent": agent}, name, _short_name(agent))
+    if agent is None:
+        return _read(REGISTRY[problem].config)
+
+    candidates = (f"{problem}/{agent}", f"{problem}/{DEFAULT_AGENT}", REGISTRY[problem].config)
+    closest = _read(next(candidate for candidate in candidates if candidate in config_names()))
+    return with_agent(closest, agent)._replace(short_name=_short_name(agent))
+
+
+def with_agent(config: ConfigTables, agent: str | None) -> ConfigTables:
+    """Return the config for another agent, which keeps the hyperparameters only if it has all of them.
+
+    A variant of PPO thus inherits PPO's. For DQN they would be harmful, even those with a name that it shares.
+    """
+    if agent is None or agent == config.tables.get("agent") or not is_agent(agent):
+        return config
+
+    tables = config.tables | {"agent": agent}
+    hyperparameters = tables.get("agent_params")
+    known_names = {field.name for field in fields(agent_class(agent).Params)}
+    if isinstance(hyperparameters, Mapping) and not known_names.issuperset(hyperparameters):
+        del tables["agent_params"]
+        tables.pop("search", None)
+    return config._replace(tables=tables)
+
+
+def is_agent(name: str) -> bool:
+    """Return whether the name is that of a built-in agent, or has the form `module:Class`."""
+    return name in AGENTS or is_import_path(name)
+
+
+def _read(name: str) -> ConfigTables:
+    path = find_config(name)
+    return ConfigTables(read_toml(path), str(path), path.stem)
+
+
+def _short_name(agent: str) -> str:
+    return agent.rpartition(":")[2]
