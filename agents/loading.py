@@ -9,6 +9,7 @@ from torch import nn
 
 from allocenv.agents.acting import Agent
 from allocenv.agents.callables import FunctionAgent, ModuleAgent, PredictorAgent
+from allocenv.agents.rules import load_rule, rule_problems
 from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.sources import AgentFiles, find_agent_files, source_hint
 from allocenv.agents.trained import TrainedAgent
@@ -26,16 +27,18 @@ def load(source: object) -> Agent:
 
 
 def _load_by_name(name: str) -> Agent:
-    """Load an agent from a path, a pretrained agent's name, or a `module:name` import path."""
+    """Load an agent from a path, the name of a pretrained agent or rule, or a `module:name` import path."""
     files = find_agent_files(name)
     if files is not None:
         return _load_files(files)
     if is_import_path(name):
         return _wrap_object(import_object(name), name)
+    if name in rule_problems():
+        return load_rule(name)
 
     raise UserError(
-        f"{name}: expected a run folder, a checkpoint in it, a .safetensors or SB3 .zip file, a pretrained agent or "
-        f"module:name{source_hint(name)}."
+        f"{name}: expected a run folder, a checkpoint in it, a .safetensors or SB3 .zip file, a pretrained agent, "
+        f"a rule ({', '.join(rule_problems())}) or module:name{source_hint(name)}."
     )
 
 

@@ -27,7 +27,7 @@ def sampling_solver(agent: Agent, problem: Problem) -> Solver | None:
     policy = agent.policy(problem)
     if not isinstance(policy, TwoStagePolicy):
         return None
-    return _SingleThreaded(TwoStageSolver(policy.network, name=agent.name))
+    return _SingleThreaded(TwoStageSolver(policy.network, name=agent.name, temperature=policy.temperature))
 
 
 def planning_solver(agent: Agent, problem: Problem) -> Solver:

@@ -115,6 +115,7 @@ def load(source: object) -> Agent:
     The source is one of:
 
     - the name of a pretrained agent, such as `"vm_two_stage"` (`allocenv list` shows them);
+    - the name of a rule that needs only the observation, such as `"nearest_chunk"`;
     - a run folder, for its best checkpoint; or `RUN/checkpoints/last`, or `RUN/checkpoints/step-N`;
     - a .safetensors file written by `allocenv export weights`;
     - a Stable-Baselines3 model, or its .zip file;
@@ -138,7 +139,7 @@ def evaluate(
     problem: str | Problem,
     agents: object = None,
     *,
-    against: str | Sequence[str] = "all",
+    against: str | Sequence[str] = "main",
     instances: PathLike | Sequence[Instance] = "test",
     seconds: float = 1.0,
     out: PathLike | None = None,
@@ -162,7 +163,8 @@ def evaluate(
         problem: a name such as `"vm"`, `"module:Class"`, or a `Problem`.
         agents: a mapping from names to anything that `load` accepts. A list or a folder of runs is treated as several
             seeds of one agent, which share a row. If no names are given, runs are grouped by config.
-        against: the baselines, as a list or a comma-separated string. Use `"all"` for all of them, or `[]` for none.
+        against: the baselines, as a list or a comma-separated string. `"main"` stands for the naive method, the best
+            rule, the best search and the pretrained agent. Use `"all"` for all of them, or `[]` for none.
         instances: `"test"`, `"validation"` or another set from `allocenv list PROBLEM`,
             a file accepted by the problem's `source` parameter, or a list of instances.
         seconds: the time limit per solver and instance, measured in work done rather than wall time.

@@ -2,11 +2,12 @@
 
 from collections.abc import Sequence
 from pathlib import Path
+from statistics import mean
 from typing import NamedTuple
 
 from allocenv.agents.model_cards import model_cards
-from allocenv.core.result_files import read_results
-from allocenv.core.results import Results
+from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.results import Results
 from allocenv.evaluation.summary import MethodSummary, summarize, values_by_instance
 
 ROOT = Path(__file__).parents[1]
@@ -34,7 +35,10 @@ class Headline(NamedTuple):
 
 HEADLINES = (
     Headline(
-        "VM rescheduling", "vm-instances", 4, best_of_many=("pop", "two_stage", "two_stage_guided", "two_stage_pruned")
+        "VM rescheduling",
+        "vm-instances",
+        4,
+        best_of_many=("pop", "two_stage_sampled", "two_stage_guided", "two_stage_pruned"),
     ),
     Headline("Hybrid storage", "storage-instances", 3, noop_method="slow_only"),
     Headline("Task allocation", "task-instances-teams", 2),
@@ -57,8 +61,7 @@ def _cells(row: Headline) -> list[str]:
     rule = _best(summarize(results), ["rule"], excluded=row.best_of_many)
 
     summaries = summarize(results, reference=rule.method)
-    search = _best(summaries, ["search", "exact", "oracle"])
-    agent = _best(summaries, ["agent"], excluded=row.best_of_many)
+    agent = _best(summaries, ["pretrained"], excluded=row.best_of_many)
 
     agent_cell = _method_cell(agent, row.digits)
     if agent.difference.low <= 0 <= agent.difference.high:
@@ -69,7 +72,7 @@ def _cells(row: Headline) -> list[str]:
         f"[{row.title}](allocenv/problems/{results.problem}/README.md): {metric}",
         _noop_cell(results, row, rule.method),
         _method_cell(rule, row.digits),
-        _method_cell(search, row.digits),
+        _search_cell(results, summaries, row.digits),
         agent_cell,
         _training_method(results.problem, agent.method),
     ]
@@ -83,6 +86,14 @@ def _best(summaries: Sequence[MethodSummary], kinds: Sequence[str], excluded: Se
 
 def _method_cell(summary: MethodSummary, digits: int) -> str:
     return f"{summary.objective.mean:.{digits}f}<br>`{summary.method}`, {1000 * summary.wall:,.0f}&nbsp;ms"
+
+
+def _search_cell(results: Results, summaries: Sequence[MethodSummary], digits: int) -> str:
+    """Return the best search or oracle or, if the problem has neither, its bound."""
+    search_kinds = ["search", "exact", "oracle"]
+    if any(summary.kind in search_kinds for summary in summaries):
+        return _method_cell(_best(summaries, search_kinds), digits)
+    return f"{mean(results.bounds.values()):.{digits}f}<br>a bound"
 
 
 def _noop_cell(results: Results, row: Headline, any_method: str) -> str:
@@ -102,5 +113,5 @@ def _training_method(problem_name: str, agent_name: str) -> str:
     if agent_name == "generalist":
         return "imitation, then PPO"
 
-    card = model_cards()[f"{problem_name}_{agent_name.removesuffix('_greedy')}"]
+    card = model_cards()[f"{problem_name}_{agent_name}"]
     return "imitation, then PPO" if card["config"]["agent_params"].get("imitation_rounds") else "PPO"

@@ -4,8 +4,8 @@ import numpy as np
 from matplotlib.axes import Axes
 
 from allocenv.core.charts import COLOURS, add_legend, panels
-from allocenv.core.result_files import read_results
-from allocenv.core.results import Results
+from allocenv.evaluation.result_files import read_results
+from allocenv.evaluation.results import Results
 from allocenv.utils.io import write_atomically
 from allocenv.utils.plotting import to_png
 from benchmarks.headline import ROOT, STORED
@@ -15,7 +15,7 @@ TITLES = {"vm-instances": "easy: T1, real VMs", "vm-pods": "hard: pods, with ant
 METHODS = {  # name -> label and marker
     "greedy": ("rule: greedy", "v"),
     "nearest_chunk": ("rule: nearest_chunk", "^"),
-    "two_stage_greedy": ("agent, one episode", "*"),
+    "two_stage": ("agent, one episode", "*"),
     "annealing": ("search: annealing", "s"),
     "exact": ("exact solver", "D"),
     "planner": ("planner", "o"),

@@ -15,7 +15,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from allocenv.core.result_files import read_results
+from allocenv.evaluation.result_files import read_results
 from allocenv.evaluation.tables import markdown_table
 from allocenv.utils.io import write_atomically
 from benchmarks import quality_over_time

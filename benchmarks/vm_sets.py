@@ -13,7 +13,7 @@ import numpy as np
 import allocenv
 from allocenv.agents.portfolio import default_portfolio
 from allocenv.agents.solvers import episode_solver
-from allocenv.core.results import Row
+from allocenv.core.rows import Row
 from allocenv.core.solver import BOUND_TOLERANCE
 from allocenv.evaluation.runner import Method, run_benchmark, with_time_limit
 from allocenv.evaluation.statistics import margin_of_error

@@ -19,8 +19,9 @@ from allocenv.agents.training.checkpoint import CheckpointError, Checkpoints, re
 from allocenv.agents.training.loop import train
 from allocenv.agents.training.run_dir import find_checkpoint
 from allocenv.cli.app import app
-from allocenv.core.result_files import read_results, write_results
-from allocenv.core.results import Results, Row
+from allocenv.core.rows import Row
+from allocenv.evaluation.result_files import read_results, write_results
+from allocenv.evaluation.results import Results
 from allocenv.tools.missions.current import read_current_plan
 from allocenv.tools.vm.files import read_plan, write_plan
 from allocenv.utils.checksums import read_verified, with_checksum

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from allocenv.cli.app import app
-from allocenv.core.result_files import read_results
+from allocenv.evaluation.result_files import read_results
 from allocenv.evaluation.tables import markdown_table
 from benchmarks.headline import ROOT, STORED, headline
 from benchmarks.storage_tables import TABLES as STORAGE_TABLES
@@ -24,13 +24,13 @@ PROBLEM_PAGES = "\n".join(page.read_text() for page in sorted(ROOT.glob("allocen
 #: not among them: its draws depend on the sizes of the arrays, which depend on the other instances.
 SAMPLE_OPTIONS = {
     "vm-instances": "--limit 1 --against greedy,nearest_chunk,vector_packing",
-    "vm-pods": "--limit 1 --against greedy,nearest_chunk,two_stage_greedy",
+    "vm-pods": "--limit 1 --against greedy,nearest_chunk,two_stage",
     "storage-instances": "--limit 1 --against slow_only,lru,frequency",
     "task-instances": "--limit 1 --against linear_cma,tuned_patience,greedy",
     "task-instances-teams": "--limit 1 --against linear_cma,tuned_patience,greedy",
-    "missions-dcmrta": "--limit 1 --against two_stage_greedy,linear,earliest_start,published_rl_lf",
-    "missions-heteromrta": "--limit 1 --against two_stage_greedy,linear,earliest_start,published_ctas_d",
-    "missions-technicians": "--limit 1 --against two_stage_greedy,linear,hardest_first",
+    "missions-dcmrta": "--limit 1 --against two_stage,linear,earliest_start,published_rl_lf",
+    "missions-heteromrta": "--limit 1 --against two_stage,linear,earliest_start,published_ctas_d",
+    "missions-technicians": "--limit 1 --against two_stage,linear,hardest_first",
     "budget-instances": "--limit 1 --against even,signal_index",
     "voting-instances": "--limit 1 --against self_consistency,index",
     "voting": "--seeds 1 --methods index",

@@ -26,11 +26,11 @@ def pretrained_solvers(problem: Problem) -> dict[str, SolverSpec]:
 
         # The two-stage solvers keep the best of several plans. With a hidden future, that would be hindsight.
         if card["agent"] == "two_stage" and problem.fully_observable:
-            specs = _two_stage_solvers(name, problem)
+            specs = _two_stage_solvers(name, card, problem)
         else:
             interface = _interface(problem, requirements)
             spec = SolverSpec(_LazySolver(name), role="none", learned=True, interface=interface)
-            specs = {_solver_name(name, card, problem): spec}
+            specs = {_solver_name(name, card): spec}
 
         trained_for = requirements.get("minimises", "")
         solvers |= {solver_name: spec._replace(trained_for=trained_for) for solver_name, spec in specs.items()}
@@ -41,7 +41,7 @@ def needed_params(agent: str, problem: Problem) -> dict[str, Any]:
     """Return the problem parameters that must change for this agent's pretrained weights to apply."""
     for name, card in model_cards().items():
         requirements = requirements_for(card, built_in(type(problem)))
-        if _solver_name(name, card, problem) == agent and requirements is not None:
+        if _solver_name(name, card) == agent and requirements is not None:
             return _unmet_params(problem, requirements)
     return {}
 
@@ -79,11 +79,9 @@ def load_two_stage_network(name: str, problem: str = "") -> FrozenNetwork:
     return FrozenNetwork.of(weights)
 
 
-def _solver_name(name: str, card: ModelCard, problem: Problem) -> str:
-    """Return a pretrained agent's name in tables. One algorithm can have weights for each interface of a problem."""
-    if problem.interface_params:
-        return name.removeprefix(f"{card['problem']}_")
-    return str(card["agent"])
+def _solver_name(name: str, card: ModelCard) -> str:
+    """Return a pretrained agent's name in tables, which leaves out the problem."""
+    return name.removeprefix(f"{card['problem']}_")
 
 
 def _interface(problem: Problem, requirements: Requirements) -> dict[str, Any]:
@@ -94,7 +92,10 @@ def _meets(problem: Problem, requirements: Requirements) -> bool:
     if _unmet_params(problem, requirements):
         return False
 
-    sizes = with_interface(problem, _interface(problem, requirements)).sizes
+    try:
+        sizes = with_interface(problem, _interface(problem, requirements)).sizes
+    except UserError:  # the problem's other parameters rule this interface out
+        return False
     return all(getattr(sizes, name) == size for name, size in requirements["sizes"].items())
 
 
@@ -106,22 +107,24 @@ def _unmet_params(problem: Problem, requirements: Requirements) -> dict[str, Any
     }
 
 
-def _two_stage_solvers(name: str, problem: Problem) -> dict[str, SolverSpec]:
+def _two_stage_solvers(name: str, card: ModelCard, problem: Problem) -> dict[str, SolverSpec]:
     """Return the ways to plan with a two-stage network.
 
-    - `two_stage_greedy` plays one greedy episode.
+    - `two_stage` plays one episode with the most likely actions.
     - `two_stage_pruned` also does, but never moves an item twice and stops at its best step. It seeds the planner.
-    - `two_stage` keeps the best of many episodes.
+    - `two_stage_sampled` keeps the best of many episodes.
     - `two_stage_guided` is the problem's own search, guided by the network.
     """
     network = load_two_stage_network(name)
-    greedy = PolicySolver(lambda problem, rng: TwoStagePolicy(network), "two_stage_greedy")
-    pruned_solver = TwoStageSolver(network, 1, "two_stage_pruned")
+    temperature = card["config"]["agent_params"].get("sampling_temperature", 1.0)
+    one_episode = PolicySolver(lambda problem, rng: TwoStagePolicy(network), "two_stage")
+    pruned = TwoStageSolver(network, trajectories=1, name="two_stage_pruned")
+    sampled = TwoStageSolver(network, name="two_stage_sampled", temperature=temperature)
 
     solvers = {
-        "two_stage_greedy": SolverSpec(greedy, role="none", learned=True),
-        "two_stage_pruned": SolverSpec(pruned_solver, role="start", learned=True),
-        "two_stage": SolverSpec(TwoStageSolver(network), role="none", learned=True),
+        "two_stage": SolverSpec(one_episode, role="none", learned=True),
+        "two_stage_pruned": SolverSpec(pruned, role="start", learned=True),
+        "two_stage_sampled": SolverSpec(sampled, role="none", learned=True),
     }
 
     searches = [spec.solver for spec in solvers_of(problem).values() if spec.role == "anytime"]

@@ -18,7 +18,7 @@ from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import BOUND_TOLERANCE, ORACLE, Solution, Solver, SolverOptions, SolverSpec
-from allocenv.problems.registry import solvers_of
+from allocenv.problems.registry import solvers_of, spec_of
 from allocenv.utils.hashing import fingerprint
 from allocenv.utils.pool import local_pool
 from allocenv.utils.process import Background
@@ -162,7 +162,8 @@ def _solve_instance(
     """Run all solvers on one validation instance."""
     objectives = {}
     unimproved = []
-    bound = -np.inf
+    lower_bound = spec_of(validation.problem).lower_bound
+    bound = lower_bound(validation.problem, validation.instances[index]) if lower_bound else -np.inf
     best_solution: Solution | None = None
     best_objective = np.inf
 

@@ -42,6 +42,7 @@ class TwoStageParams(PPOParams):
         macro_credit: whether to share a reward among the moves that led to it; see `TwoStageBuffer`.
         sequence_length: how many consecutive steps stay together in PPO's minibatches. If an action changes only a few
             bins, longer sequences are much faster to learn from; see `grouping.py`.
+        sampling_temperature: the softmax temperature at which the trained agent samples episodes to keep the best.
         imitation_variants: overrides of [params], each defining a kind of instance to imitate on. They are used in
             rotation. If there are none, imitation uses the problem itself.
 
@@ -58,6 +59,7 @@ class TwoStageParams(PPOParams):
     network_kwargs: dict[str, Any] = field(default_factory=dict)
     macro_credit: bool = True
     sequence_length: Size = 1
+    sampling_temperature: Annotated[float, Meta(gt=0)] = 1.0
     imitation_rounds: Annotated[int, Meta(ge=0)] = 0
     imitation_rows: Size = 32
     imitation_epochs: Size = 1
@@ -184,7 +186,7 @@ class TwoStageAgent(OnPolicyAgent):
             self.model.logger.record(f"loss/imitation_{name}", value)
 
     def policy(self) -> Policy:
-        return TwoStagePolicy(self.network.for_decoding())
+        return TwoStagePolicy(self.network.for_decoding(), temperature=self.config.agent_params.sampling_temperature)
 
     def actor(self) -> Agent:
         rng = np.random.default_rng(self.config.seed)

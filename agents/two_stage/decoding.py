@@ -124,7 +124,7 @@ class TwoStageActor(Agent):
             self._scorer = self.network.scorer(observation)
         slot_logits = self._scorer.slot_logits(observation)
 
-        n_rows, n_slots = slot_logits.shape
+        n_slots = slot_logits.shape[1]
         n_placements = obs["placements"].shape[1]
         is_placing = obs["stage"][:, 0] == PLACEMENT
         chosen_slots = obs["chosen"][:, 0].clip(0, n_slots - 1).astype(np.int32)

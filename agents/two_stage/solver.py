@@ -29,10 +29,13 @@ class Trajectory(NamedTuple):
 class TwoStageSolver:
     """A solver that decodes greedily once, then samples until the time is up or `trajectories` have been tried."""
 
-    def __init__(self, network: Decodable, trajectories: int | None = None, name: str = "two_stage") -> None:
+    def __init__(
+        self, network: Decodable, trajectories: int | None = None, name: str = "two_stage", temperature: float = 1.0
+    ) -> None:
         self.network = network
         self.trajectories = trajectories
         self.name = name
+        self.temperature = temperature
 
     def __call__(self, problem: Problem, instance: Instance, options: SolverOptions) -> Solution:
         start_time = perf_counter()
@@ -49,7 +52,7 @@ class TwoStageSolver:
         while not should_stop() and (self.trajectories is None or n_tried < self.trajectories):
             n_rows = BATCH_ROWS if self.trajectories is None else min(BATCH_ROWS, self.trajectories - n_tried)
             stop = partial(should_stop, n_rows)
-            candidate = best_trajectory(self.network, problem, instance, n_rows, options.rng, stop)
+            candidate = best_trajectory(self.network, problem, instance, n_rows, options.rng, stop, self.temperature)
             if candidate.objective < best.objective:
                 best = candidate
             n_tried += n_rows
@@ -83,6 +86,7 @@ def best_trajectory(
     n_rows: int,
     rng: np.random.Generator | None,
     stop: Callable[[], bool],
+    temperature: float = 1.0,
 ) -> Trajectory:
     """Decode several trajectories in one batch, and return the prefix that reaches the lowest objective.
 
@@ -95,12 +99,13 @@ def best_trajectory(
         n_rows: the number of trajectories. The first is greedy.
         rng: the generator for sampling the other trajectories; with None they are greedy too.
         stop: a function called before each step. Decoding ends once it returns True.
+        temperature: the softmax temperature for sampling.
     """
     batch = Batch(problem, n_rows)
     batch.load([instance] * n_rows)
 
     # The choice depends only on the state, so a policy that may act on an item twice could go in circles.
-    policy = TwoStagePolicy(network, rng, temperature=problem.sampling_temperature)
+    policy = TwoStagePolicy(network, rng, temperature=temperature)
     acted_on = np.zeros((n_rows, problem.sizes.slots), np.bool_)
     if problem.slots_persist and problem.may_stop:
         policy.excluded_slots = acted_on

@@ -16,7 +16,7 @@ EPISODES_SUFFIX = "-episodes"
 def evaluate_episodes(
     context: typer.Context,
     instances: options.Instances = "test",
-    against: options.Against = "all",
+    against: options.Against = "main",
     agent: options.Agents = None,
     seconds: options.Seconds = 1.0,
     limit: options.InstanceLimit = None,

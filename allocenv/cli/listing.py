@@ -8,6 +8,7 @@ from rich.table import Table
 from allocenv.agents.config import configs_for_problem
 from allocenv.agents.model_cards import model_cards
 from allocenv.agents.registry import AGENTS
+from allocenv.agents.rules import rule_problems
 from allocenv.problems.registry import PROBLEMS, REGISTRY, solvers_of, spec_of
 from allocenv.utils.console import report_console
 from allocenv.wrappers.page import environment_page
@@ -26,6 +27,7 @@ def print_overview() -> None:
     console.print(table)
     console.print(f"Agents: {', '.join(AGENTS)}")
     console.print(f"Pretrained weights: {', '.join(model_cards()) or 'none'}")
+    console.print(f"Rules that load as agents: {', '.join(rule_problems())}")
     console.print(f"Configs: {', '.join(config_names)}")
     console.print("More: allocenv list PROBLEM; allocenv train CONFIG")
 

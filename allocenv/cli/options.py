@@ -44,7 +44,13 @@ AGENTS_HELP = (
 Agents = Annotated[list[str] | None, typer.Option("--agent", help=AGENTS_HELP)]
 Instances = Annotated[str, typer.Option(help="An instance set from `allocenv list PROBLEM`, or your own file.")]
 InstanceLimit = Annotated[int | None, typer.Option(min=1, help="Use only the first N instances.")]
-Against = Annotated[str, typer.Option(help="Comma-separated solvers to compare, or `all`.")]
+Against = Annotated[
+    str,
+    typer.Option(
+        help="Comma-separated baselines from `allocenv list PROBLEM`, or `all`. `main` stands for the naive method, "
+        "the best rule, the best search and the pretrained agent."
+    ),
+]
 Seconds = Annotated[
     float, typer.Option(help="Time limit per solver and instance, in seconds of work on the reference machine.")
 ]

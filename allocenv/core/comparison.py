@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 import numpy as np
 
-from allocenv.core.results import Results, Row
+from allocenv.core.rows import Column, Row, methods_of
 from allocenv.core.solver import ORACLE
 
 if TYPE_CHECKING:
@@ -24,10 +24,10 @@ class MethodSpec(NamedTuple):
     trained_before: bool = False  # trained on the first half of the data, so evaluated only on the second
 
     def kind(self, name: str) -> str:
-        """Return the kind of the method that is registered under this name: `oracle`, `agent` or `rule`."""
+        """Return the kind of the method that is registered under this name: `oracle`, `learned` or `rule`."""
         if name.startswith(ORACLE):
             return "oracle"
-        return "agent" if self.learned else "rule"
+        return "learned" if self.learned else "rule"
 
 
 class Run(NamedTuple):
@@ -51,28 +51,42 @@ class Comparison:
     """A comparison of several methods on the same data, under the same rules.
 
     Args:
-        results: an empty `Results` template. Its `kinds` list the methods, and its `columns` define the table.
+        problem: the problem's name.
+        data: a description of the data, for the title of the table.
+        fingerprints: the name of the data, with a hash of its content.
+        objective: a short description of the objective.
+        kinds: the kind of each method by name, such as `rule`.
+        columns: the columns of the table.
+        note: an explanation of these columns.
+        details: the settings to store with the results, and under `notes` any sentences to print below the table.
         run: runs the named method with a seed, and reports its progress.
-        draw: returns the pictures for the finished results, keyed by file name.
+        draw: returns the pictures for the finished rows, keyed by file name.
         prepare: compiles the named method's kernels in advance, so that compilation is not timed.
         complete: returns the rows with cross-row metrics added.
         warn: returns a warning for each method whose results are not valid.
     """
 
-    results: Results
+    problem: str
+    data: str
+    fingerprints: Mapping[str, str]
+    objective: str
+    kinds: Mapping[str, str]
+    columns: tuple[Column, ...]
+    note: str
+    details: Mapping[str, Any]
     run: Callable[[str, int, Progress], Run]
-    draw: Callable[[Results], Mapping[str, Picture]] = lambda results: {}
+    draw: Callable[[Sequence[Row]], Mapping[str, Picture]] = lambda rows: {}
     prepare: Callable[[str], object] = lambda method: None
     complete: Callable[[Sequence[Row]], Sequence[Row]] = field(default=list)
     warn: Callable[[Sequence[Row]], Mapping[str, str]] = lambda rows: {}
 
 
-def leaders(results: Results, always: Sequence[str] = (), count: int = 8) -> list[str]:
+def leaders(rows: Sequence[Row], always: Sequence[str] = (), count: int = 8) -> list[str]:
     """Return at most `count` methods to plot: those in `always` that were run, then the best of the rest."""
 
     def mean_objective(method: str) -> float:
-        return float(np.mean([row.objective for row in results.rows if row.method == method]))
+        return float(np.mean([row.objective for row in rows if row.method == method]))
 
-    required = [method for method in always if method in results.methods]
-    others = [method for method in results.methods if method not in required]
+    required = [method for method in always if method in methods_of(rows)]
+    others = [method for method in methods_of(rows) if method not in required]
     return [*required, *sorted(others, key=mean_objective)][:count]

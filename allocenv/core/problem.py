@@ -6,7 +6,7 @@ An action is a pair (slot, placement). A slot is an item as the agent sees it, a
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, NamedTuple
 
 import numpy as np
@@ -79,8 +79,6 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     #: The parameters that change only how an agent observes and acts, and neither the instances nor the objective.
     #: Agents that differ in them can be compared in one table.
     interface_params: ClassVar[tuple[str, ...]] = ()
-    #: The softmax temperature at which a two-stage agent samples episodes to keep the best one.
-    sampling_temperature: ClassVar[float] = 1.0
 
     # Required members
 
@@ -231,18 +229,6 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
         rngs = [np.random.default_rng([VALIDATION_SEED, index]) for index in range(n_instances)]
         return [self.sample_instance(rng) for rng in rngs]
 
-    def excerpt(self, instance: InstanceT, /) -> InstanceT:
-        """Return a short instance of the same kind. Evaluations compile methods and check them for leakage on it."""
-        return instance
-
-    def instance_notes(self, instances: Sequence[InstanceT], /) -> list[str]:
-        """Return what a reader must know about these instances to interpret results. Evaluations print it."""
-        return []
-
-    def published_objectives(self, instance: InstanceT, /) -> Mapping[str, float]:
-        """Return the objectives that other authors report for the instance, by method. Evaluations list them."""
-        return {}
-
     def snapshot(self, instance: InstanceT, state: StateT, row: int, /) -> InstanceT:
         """Return the current state of a row, which started on `instance`, as a new instance. See `has_snapshot`."""
         raise self._not_defined("snapshot", "imitation")
@@ -268,10 +254,6 @@ class Problem(Immutable, ABC, Generic[StateT, InstanceT]):
     def metrics(self, state: StateT, row: int, /) -> dict[str, float]:
         """Return the row's metrics, which are logged at the end of an episode."""
         return {"objective": self.cost(state, row)}
-
-    def curves(self, state: StateT, row: int, /) -> Mapping[str, Sequence[float]]:
-        """Return series of numbers that describe the row's episode, for the charts of `ProblemSpec.report`."""
-        return {}
 
     def sort_key(self, costs: Array, rewards: FloatArray) -> tuple[float, ...]:
         """Return a plan's sort key (lower is better), given its costs [n + 1] and rewards [n]."""

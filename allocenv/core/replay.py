@@ -1,6 +1,5 @@
 """Replaying a plan in the environment, which is the sole authority on its legality and its objective."""
 
-from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -9,7 +8,7 @@ from allocenv.core.batch import Batch
 from allocenv.core.clock import perf_counter
 from allocenv.core.problem import Problem
 from allocenv.core.solver import Solution
-from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray
+from allocenv.core.types import Array, BoolArray, FloatArray, Instance, IntArray, State
 from allocenv.utils.errors import UserError
 
 
@@ -22,7 +21,7 @@ class Replay(NamedTuple):
     metrics: dict[str, float]  # final metrics
     refused: str = ""  # why the plan is invalid; empty if it is valid
     cut_off: bool = False  # `max_steps` ended an episode that had to be finished
-    curves: Mapping[str, Sequence[float]] = {}  # see `Problem.curves`
+    state: State = None  # the final state, with one row
 
 
 def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
@@ -66,8 +65,7 @@ def replay(problem: Problem, instance: Instance, actions: IntArray) -> Replay:
             refused = "the plan ends before the episode does"
 
     metrics = problem.metrics(batch.state, 0)
-    curves = problem.curves(batch.state, 0)
-    return Replay(costs, rewards, illegal, metrics, refused, cut_off=truncated and not complete, curves=curves)
+    return Replay(costs, rewards, illegal, metrics, refused, cut_off=truncated and not complete, state=batch.state)
 
 
 def best_solution(

@@ -16,7 +16,7 @@ class Measurement(NamedTuple):
     """The result of a policy that runs inside the problem's simulator, and therefore has no actions to replay."""
 
     metrics: dict[str, float]  # as `Problem.metrics`, including `objective`
-    curves: Mapping[str, Sequence[float]]  # as `Problem.curves`
+    curves: Mapping[str, Sequence[float]]  # as `Report.curves`
     past: Array  # what happened before the part of the instance that `Problem.resample_future` changes
 
 

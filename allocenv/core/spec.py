@@ -3,16 +3,15 @@
 These import the problem, so they cannot be attributes of the problem class.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Generic, NamedTuple, Protocol, TypeAlias
+from typing import Generic, NamedTuple, Protocol, TypeAlias
 
 import numpy as np
 
 from allocenv.core.batch import ProblemT
-from allocenv.core.comparison import Picture
 from allocenv.core.instance_sets import SAMPLED_SETS
-from allocenv.core.results import Results
+from allocenv.core.report import Report
 from allocenv.core.rollout import Policy
 from allocenv.core.solver import SolverSpec
 from allocenv.core.types import Array, FloatArray, Instance, IntArray
@@ -44,6 +43,16 @@ class FitnessFunction(Protocol):
         """Return the policy with the weights [n]."""
 
 
+class ObservationRule(Protocol):
+    """A rule that sees only what an agent sees. It takes the legal slot, then the legal placement, that score best."""
+
+    def score_slots(self, slots: FloatArray, /) -> FloatArray:
+        """Return the scores [B, S] of the slots, given their features [B, S, F]."""
+
+    def score_placements(self, slot: FloatArray, placements: FloatArray, /) -> FloatArray:
+        """Return the scores [B, N * V] of placements, given the features of the slot [B, F] and their own."""
+
+
 class OnlineEpisode(NamedTuple):
     """The result of one training episode of an `OnlineLearner`."""
 
@@ -70,15 +79,6 @@ class OnlineLearner(Protocol):
         """Return the policy that starts from the current weights, and leaves them unchanged."""
 
 
-class Report(NamedTuple):
-    """A problem's own table and charts, which take the place of the general ones in an evaluation."""
-
-    #: (problem, labelled instances, results) -> the results with their `columns`, `note` and any derived metrics
-    complete: Callable[[Any, Sequence[tuple[str, Instance]], Results], Results]
-    #: results -> the pictures by file name
-    draw: Callable[[Results], Mapping[str, Picture]]
-
-
 @dataclass(frozen=True)
 class ProblemSpec(Generic[ProblemT]):
     """A problem with its solvers and training aids. Pass one to `allocenv.register`; subclasses inherit it.
@@ -95,7 +95,9 @@ class ProblemSpec(Generic[ProblemT]):
         instance_set_params: the problem parameters that go with a set, such as its objective. The user's override them.
         instance_set_version: the version of the sets; increment it whenever their content changes.
         catalogue: extra tables for `allocenv list PROBLEM`, as title -> name -> description.
-        report: the problem's own table and charts for evaluations.
+        report: what the problem adds to its evaluations, such as its main baselines or a table of its own.
+        lower_bound: returns an objective that no plan for the instance can beat. Tables and curves show it.
+        observation_rules: by name, the rules that need only the observation, which `allocenv.load` turns into agents.
     """
 
     problem: type[ProblemT]
@@ -107,7 +109,9 @@ class ProblemSpec(Generic[ProblemT]):
     instance_set_params: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
     instance_set_version: int = 1
     catalogue: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    report: Report | None = None
+    report: Report = field(default_factory=Report)
+    lower_bound: Callable[[ProblemT, Instance], float] | None = None
+    observation_rules: Mapping[str, ObservationRule] = field(default_factory=dict)
     solver_requirements: Mapping[str, Mapping[str, object]] = field(default_factory=dict)
 
     def params_for(self, set_name: str) -> dict[str, object]:

@@ -1,8 +1,9 @@
-"""Evaluation of solvers and policies: paired on the same data, with confidence intervals.
+"""Evaluation of agents and solvers: paired on the same instances, with confidence intervals.
 
-`benchmark` runs methods on the instances of any problem. `runner` runs a problem's own `Comparison`, such as that of
-allocation rules on a recorded run. Both divide their work among a `pool`, and resume a killed run from a `cache`.
+`setting` chooses the problem and the instances, `baselines` the methods to compare with, and `job` describes the whole
+for other processes. `run` carries it out with the `runner`, checks for `leakage`, and returns `Results`. `comparisons`
+does the same for a problem's own comparison on recorded data.
 
 `summary` reduces the results to one record per method, with the intervals of `statistics`. `tables`, `charts` and
-`html` present these records.
+`html` present these records, and `compare` brings several folders together.
 """

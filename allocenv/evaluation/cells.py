@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from allocenv.core.results import Results
+from allocenv.evaluation.results import Results
 from allocenv.evaluation.statistics import Interval
 from allocenv.evaluation.summary import MethodSummary, choose_reference, gap_unit
 
@@ -25,10 +25,12 @@ class Cell(NamedTuple):
 
 
 def name_cell(summary: MethodSummary, warning: str | None) -> Cell:
-    """Return the method's name, annotated with its number of training seeds and any reason it is invalid."""
+    """Return the method's name, annotated with its number of training seeds and anything that went wrong."""
     remarks = []
     if summary.n_runs > 1:
         remarks.append(f"{summary.n_runs} seeds")
+    if summary.n_out_of_time:
+        remarks.append("out of time")
     if not summary.legal:
         remarks.append("ILLEGAL")
     if warning is not None:
@@ -81,7 +83,6 @@ def _comparison_cells(summary: MethodSummary, results: Results, reference: str) 
     iqm = summary.gap_iqm
     iqm_range = f"[{unit.number(iqm.low)}, {unit.number(iqm.high)}]"
     win_rate = summary.improvement.mean
-    n_plans = len(results.labels) * len(results.seeds) * summary.n_runs
 
     return [
         Cell("gap to best", unit.text(summary.gap), summary.gap),
@@ -89,7 +90,7 @@ def _comparison_cells(summary: MethodSummary, results: Results, reference: str) 
         _interval_cell(f"difference to {reference}", summary.difference, "+.4f"),
         Cell(f"win rate against {reference}", f"{100 * win_rate:.0f} %", win_rate, brief=False),
         Cell("best or tied", f"{100 * summary.best_fraction:.0f} %", summary.best_fraction),
-        Cell("proven optimal", f"{summary.n_proven}/{n_plans}", summary.n_proven),
+        Cell("proven optimal", f"{summary.n_proven}/{summary.n_plans}", summary.n_proven),
     ]
 
 

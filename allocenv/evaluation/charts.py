@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.results import Results
+from allocenv.evaluation.results import Results
 from allocenv.evaluation.statistics import margin_of_error, performance_profile
 from allocenv.evaluation.summary import PERCENT, MethodSummary, best_known, gap_scale, gap_unit, gaps
 

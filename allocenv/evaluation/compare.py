@@ -10,12 +10,12 @@ from rich.table import Table
 from allocenv.agents.runs import CONFIG_FILE
 from allocenv.agents.tuning.report import TRIALS_PLOT, TRIALS_TABLE, read_trials
 from allocenv.core import Array
-from allocenv.core.result_files import FILE as RESULTS_FILE
-from allocenv.core.result_files import read_results
 from allocenv.evaluation.charts import LearningCurve
 from allocenv.evaluation.curves import TrainingRun, learning_curves, read_training
 from allocenv.evaluation.html import SavedEvaluation, TuningTrials, render_report
 from allocenv.evaluation.merging import merge_comparable
+from allocenv.evaluation.result_files import FILE as RESULTS_FILE
+from allocenv.evaluation.result_files import read_results
 from allocenv.evaluation.statistics import margin_of_error
 from allocenv.evaluation.summary import validate_reference
 from allocenv.evaluation.tables import latex_table, markdown_table, print_table
@@ -137,6 +137,7 @@ def _training_table(curves: Sequence[LearningCurve]) -> Table:
         rows.append(
             (
                 curve.name,
+                curve.validation_set.partition(" ")[0],
                 _format_mean(best_by_seed, show_margin=len(best_by_seed) > 1),
                 _format_mean(last_by_seed, show_margin=False),
                 _format_best_baseline(curve),
@@ -144,7 +145,7 @@ def _training_table(curves: Sequence[LearningCurve]) -> Table:
             )
         )
 
-    headers = ("run", "best", "last", "best baseline", "minutes")
+    headers = ("run", "problem", "best", "last", "best baseline", "minutes")
     return summary_table("Training runs: validation objective, lower is better", headers, rows)
 
 

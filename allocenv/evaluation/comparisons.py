@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from allocenv.core.comparison import Comparison
-from allocenv.core.results import Results, Row
+from allocenv.core.rows import Row
+from allocenv.evaluation.results import Results
 from allocenv.evaluation.saving import PictureFile, save_results
 from allocenv.evaluation.tables import print_table
 from allocenv.utils.console import progress_bar, report_console
@@ -79,7 +80,7 @@ def compare(
         show_progress: a function called during and after each run.
         cache: a store of finished runs, which are not repeated.
     """
-    methods = list(comparison.results.kinds)
+    methods = list(comparison.kinds)
     for method in methods:
         show_progress(f"{method}: compiling", 0.0)
         comparison.prepare(method)
@@ -103,11 +104,18 @@ def compare(
     with local_pool(run_task, processes) as pool:
         rows = collect_rows(pool, tasks, progress_listener(show_progress, len(tasks)), cache)
 
-    return replace(
-        comparison.results,
+    return Results(
+        problem=comparison.problem,
+        instances=comparison.data,
+        objective=comparison.objective,
         rows=comparison.complete(rows),
+        kinds=comparison.kinds,
         warnings=comparison.warn(rows),
-        provenance={**provenance(), "seed": seed, **comparison.results.provenance},
+        fingerprints=comparison.fingerprints,
+        provenance={**provenance(), "seed": seed},
+        details=comparison.details,
+        columns=comparison.columns,
+        note=comparison.note,
     )
 
 
@@ -117,7 +125,8 @@ def run_comparison(comparison: Comparison, seed: int, seeds: int, processes: int
     cache = None
     if out is not None:
         validate_folder(out)
-        key = fingerprint((comparison.results, seed, seeds, code_fingerprint()))
+        setting = (comparison.data, comparison.fingerprints, comparison.kinds, comparison.details)
+        key = fingerprint((setting, seed, seeds, code_fingerprint()))
         cache = ResultCache(out / SHARDS_FOLDER, key, partial(console.print, soft_wrap=True))
 
     with progress_bar(console) as show_progress:
@@ -137,7 +146,7 @@ def _run_method(comparison: Comparison, method: str, seed: int, report_progress:
     with Usage() as usage:
         run = comparison.run(method, seed, report_progress)
 
-    (data_label,) = comparison.results.fingerprints  # all methods run on the same data, which counts as one instance
+    (data_label,) = comparison.fingerprints  # all methods run on the same data, which counts as one instance
     return Row(
         method=method,
         instance=data_label,
@@ -156,5 +165,5 @@ def _run_method(comparison: Comparison, method: str, seed: int, report_progress:
 
 
 def _draw_pictures(comparison: Comparison, results: Results) -> list[PictureFile]:
-    pictures = comparison.draw(results)
+    pictures = comparison.draw(results.rows)
     return [PictureFile(name, caption, to_png(figure)) for name, (caption, figure) in pictures.items()]

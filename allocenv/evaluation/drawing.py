@@ -8,7 +8,7 @@ import numpy as np
 
 from allocenv.core import Array, Instance, IntArray, Problem
 from allocenv.core.batch import Batch
-from allocenv.core.result_files import PICTURE
+from allocenv.evaluation.result_files import PICTURE
 from allocenv.utils.plotting import to_pixels, to_png
 
 ANIMATION = "episode.gif"

@@ -12,15 +12,14 @@ from typing import NamedTuple
 
 import jinja2
 
-from allocenv.core.results import Results
-from allocenv.evaluation import charts
-from allocenv.evaluation.cells import Cell, general_cells, metric_cells, name_cell
+from allocenv.evaluation import charts, kinds
+from allocenv.evaluation.cells import Cell, general_cells, metric_cells, name_cell, objective_cell
 from allocenv.evaluation.charts import LearningCurve
-from allocenv.evaluation.summary import MethodSummary, gap_unit, summarize
-from allocenv.evaluation.tables import describe_invalid_methods, table_title
+from allocenv.evaluation.results import Results
+from allocenv.evaluation.summary import MethodSummary, summarize
+from allocenv.evaluation.tables import describe_invalid_methods, footnotes, table_title
 
 TEMPLATE = "report.html.jinja"
-KIND_LABELS = {"agent": "learned", "exact": "exact solver", "planner": "portfolio", "oracle": "knows the future"}
 
 
 @dataclass(frozen=True)
@@ -65,8 +64,9 @@ class _Section(NamedTuple):
 
     title: str
     description: str
-    overview: list[Cell]  # its row in the table at the top of the page
+    overview: list[list[Cell]]  # its rows in the table at the top of the page
     warnings: list[str]
+    notes: list[str]
     rows: list[list[Cell]]
     charts: list[_Chart]
     pictures: list[_Picture]
@@ -113,7 +113,8 @@ def _section(evaluation: SavedEvaluation, reference: str | None) -> _Section:
     return _Section(
         title=evaluation.title,
         description=table_title(results),
-        overview=_overview_row(summaries, results),
+        overview=_overview_rows(results),
+        notes=[_explain_kinds(summaries), *footnotes(results), *results.details.get("notes", ())],
         warnings=describe_invalid_methods(results),
         rows=[_table_row(summary, results, reference) for summary in summaries],
         charts=_evaluation_charts(results, charts.methods_to_plot(summaries)),
@@ -123,30 +124,47 @@ def _section(evaluation: SavedEvaluation, reference: str | None) -> _Section:
     )
 
 
-def _overview_row(summaries: Sequence[MethodSummary], results: Results) -> list[Cell]:
-    """Return the overview cells for the best valid non-oracle method."""
-    best = min(summaries, key=lambda summary: (not summary.valid, summary.kind == "oracle", summary.objective.mean))
-    n_instances = len(results.labels)
+def _overview_rows(results: Results) -> list[list[Cell]]:
+    """Return a row for each of the user's agents, or else for the best method, beside the best of the other methods."""
+    ranking = [summary for summary in summarize(results) if summary.kind != kinds.ORACLE] or summarize(results)
+    subjects = [summary.method for summary in ranking if summary.kind == kinds.YOURS] or [ranking[0].method]
+    rival = next((summary for summary in ranking if summary.valid and summary.method not in subjects), None)
+
+    summaries = summarize(results, reference=rival.method if rival else None)
+    return [_overview_row(summary, rival) for summary in summaries if summary.method in subjects]
+
+
+def _overview_row(summary: MethodSummary, rival: MethodSummary | None) -> list[Cell]:
     return [
-        Cell("instances", str(n_instances), n_instances),
-        Cell("best method (without oracles)", f"{best.method} ({_kind_label(best)})"),
-        Cell("objective (95 %)", str(best.objective), best.objective.mean),
-        Cell("gap to best", gap_unit(results).text(best.gap), best.gap),
-        Cell("time (s)", f"{best.wall:.3g}", best.wall),
+        Cell("method", f"{summary.method} ({summary.kind})"),
+        objective_cell(summary),
+        Cell("best other method", f"{rival.method} ({rival.kind})" if rival else "none"),
+        objective_cell(rival)._replace(header="its objective") if rival else Cell("its objective", ""),
+        Cell("result", _verdict(summary) if rival else ""),
     ]
+
+
+def _verdict(summary: MethodSummary) -> str:
+    """Return how a method compares with the reference, by the 95 % interval of their paired difference."""
+    if not summary.valid:
+        return "not valid"
+    if summary.difference.high < 0:
+        return "ahead"
+    return "behind" if summary.difference.low > 0 else "a tie"
+
+
+def _explain_kinds(summaries: Sequence[MethodSummary]) -> str:
+    shown_kinds = {summary.kind for summary in summaries}
+    return " ".join(f"{kind.capitalize()}: {text}." for kind, text in kinds.DESCRIPTIONS.items() if kind in shown_kinds)
 
 
 def _table_row(summary: MethodSummary, results: Results, reference: str | None) -> list[Cell]:
     return [
         name_cell(summary, results.warnings.get(summary.method)),
-        Cell("kind", _kind_label(summary)),
+        Cell("kind", summary.kind),
         *general_cells(summary, results, reference),
         *metric_cells(summary, results),
     ]
-
-
-def _kind_label(summary: MethodSummary) -> str:
-    return KIND_LABELS.get(summary.kind, summary.kind)
 
 
 def _evaluation_charts(results: Results, methods: Sequence[str]) -> list[_Chart]:

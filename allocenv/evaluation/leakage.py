@@ -14,6 +14,7 @@ from allocenv.core.clock import counted
 from allocenv.core.solver import ORACLE, Solution
 from allocenv.evaluation.instances import with_room_for
 from allocenv.evaluation.runner import Solve
+from allocenv.problems.registry import spec_of
 
 # The warnings, as tables show them.
 READS_THE_FUTURE = "READS THE FUTURE"
@@ -27,7 +28,7 @@ def leakage_warnings(
     problem: Problem, instances: Sequence[Instance], methods: Mapping[str, Solve], seed: int = 0
 ) -> dict[str, str]:
     """Return a warning for each method that reads the future or cannot be checked. Oracles are exempt."""
-    instances = [problem.excerpt(instance) for instance in instances[:N_CHECKED_INSTANCES]]
+    instances = [spec_of(problem).report.excerpt(instance) for instance in instances[:N_CHECKED_INSTANCES]]
     has_hidden_future = problem.resample_future(instances[0], np.random.default_rng(seed)) is not None
     if not has_hidden_future:
         return {}

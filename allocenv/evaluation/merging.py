@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from allocenv.core.results import Row
+from allocenv.core.rows import Row
 from allocenv.evaluation.html import SavedEvaluation
 
 
@@ -49,8 +49,9 @@ def _merge(first: SavedEvaluation, second: SavedEvaluation) -> SavedEvaluation:
         if method in second.results.warnings:
             warnings[name] = second.results.warnings[method]
 
+    bounds = {**second.results.bounds, **first.results.bounds}
     provenance = {**first.results.provenance, "command": f"{first.results.command} && {second.results.command}"}
-    results = replace(first.results, rows=rows, kinds=kinds, warnings=warnings, provenance=provenance)
+    results = replace(first.results, rows=rows, kinds=kinds, warnings=warnings, bounds=bounds, provenance=provenance)
     return SavedEvaluation(results, first.folder)
 
 

@@ -1,15 +1,16 @@
 """Running an evaluation: leakage checks, the benchmark, and the output files."""
 
 import functools
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 
 from allocenv.agents.engines.options import EngineOptions
 from allocenv.core.clock import counted
-from allocenv.core.results import Results as BaseResults
-from allocenv.core.spec import Report
+from allocenv.core.comparison import Picture
+from allocenv.core.rows import Row
 from allocenv.evaluation.comparisons import progress_listener
 from allocenv.evaluation.drawing import draw_plan
 from allocenv.evaluation.job import SAMPLED_SUFFIX, EvaluationJob
@@ -17,6 +18,7 @@ from allocenv.evaluation.leakage import TRAINED_ON_THESE, leakage_warnings
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.runner import Benchmark
 from allocenv.evaluation.saving import PictureFile, save_results
+from allocenv.evaluation.setting import Setting
 from allocenv.evaluation.summary import validate_reference
 from allocenv.problems.registry import spec_of
 from allocenv.utils.console import progress_bar, report_console
@@ -32,7 +34,7 @@ def run_evaluation(
 ) -> Results:
     """Run a job and return its results. With `out`, save them there, and resume any interrupted evaluation."""
     report = spec_of(job.setting.problem).report
-    if report is not None and animate:
+    if report.draw is not None and animate:
         raise ArgumentError(f"`animate`: not available for {job.setting.problem_name}, which has charts instead.")
 
     console = report_console(force_jupyter=False)
@@ -63,16 +65,21 @@ def run_evaluation(
         rows=rows,
         kinds={name: method.kind for name, method in methods.items()},
         warnings=warnings,
+        bounds=_lower_bounds(setting, rows),
         fingerprints={label: fingerprint(instance) for label, instance in setting.instances},
         params={key: one_line(str(value)) for key, value in setting.params.items()},
         provenance={**provenance(), "seed": job.seed},
         details={"notes": notes, "reference": reference},
     )
 
+    if report.table is not None:
+        table = report.table(setting.problem, dict(setting.instances), rows)
+        details = {**results.details, "notes": [*notes, *table.notes]}
+        results = replace(results, rows=table.rows, columns=table.columns, note=table.caption, details=details)
+
     draw_fn = functools.partial(_draw_best_plan, benchmark=benchmark, animate=animate)
-    if report is not None:
-        results = Results(**vars(report.complete(setting.problem, setting.instances, results)))
-        draw_fn = functools.partial(_draw_report, report=report)
+    if report.draw is not None:
+        draw_fn = functools.partial(_draw_report, draw=functools.partial(report.draw, setting.problem))
 
     if out is not None:
         save_results(results, draw_fn, out)
@@ -104,17 +111,31 @@ def _check_leakage(job: EvaluationJob, benchmark: Benchmark) -> dict[str, str]:
     return warnings
 
 
-def _draw_report(results: BaseResults, report: Report) -> list[PictureFile]:
-    pictures = report.draw(results)
+def _lower_bounds(setting: Setting, rows: Sequence[Row]) -> dict[str, float]:
+    """Return the highest lower bound on each instance that has one, from the problem or from a solver."""
+    lower_bound = spec_of(setting.problem).lower_bound
+
+    bounds = {}
+    for label, instance in setting.instances:
+        bound = max(row.bound for row in rows if row.instance == label)
+        if lower_bound is not None:
+            bound = max(bound, lower_bound(setting.problem, instance))
+        if np.isfinite(bound):
+            bounds[label] = float(bound)
+    return bounds
+
+
+def _draw_report(results: Results, draw: Callable[[Sequence[Row]], Mapping[str, Picture]]) -> list[PictureFile]:
+    pictures = draw(results.rows)
     return [PictureFile(name, picture.caption, to_png(picture.figure)) for name, picture in pictures.items()]
 
 
-def _draw_best_plan(results: BaseResults, benchmark: Benchmark, animate: bool) -> list[PictureFile]:
+def _draw_best_plan(results: Results, benchmark: Benchmark, animate: bool) -> list[PictureFile]:
     """Draw the first instance after the best plan that any method found for it."""
     label, instance = benchmark.instances[0]
     legal_rows = [row for row in results.rows if row.instance == label and row.legal]
 
-    # A row that improves on the start without any action only reports a bound.
+    # A row that improves on the start without any action has no plan that could be drawn.
     rows_with_plan = [row for row in legal_rows if row.decisions > 0 or row.objective >= row.start]
     if not rows_with_plan:
         return []

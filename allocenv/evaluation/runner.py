@@ -15,10 +15,11 @@ import numpy as np
 from allocenv.core import Instance, Problem
 from allocenv.core.clock import counted
 from allocenv.core.replay import replay
-from allocenv.core.results import Row
-from allocenv.core.rollout import Policy, PolicySolver
+from allocenv.core.rows import Row
 from allocenv.core.solver import Solution, Solver, SolverOptions
+from allocenv.evaluation import kinds
 from allocenv.evaluation.comparisons import RowListener, collect_rows
+from allocenv.problems.registry import spec_of
 from allocenv.utils.errors import one_line
 from allocenv.utils.pool import Pool, Task, local_pool
 from allocenv.utils.profiling import Usage
@@ -39,25 +40,19 @@ def with_time_limit(solver: Solver, seconds: float) -> Solve:
     return solve
 
 
-def from_policy(make_policy: Callable[[np.random.Generator], Policy]) -> Solve:
-    """Return a solver that runs a policy to the end of the episode."""
-    return with_time_limit(PolicySolver(lambda problem, rng: make_policy(rng)), np.inf)
-
-
 @dataclass(frozen=True)
 class Method:
     """A solver or a policy in a benchmark."""
 
-    solve: Solve
-    kind: str = "rule"  # or "agent", "search", "exact", "planner", "oracle" or "published"
-    limit: float = np.inf  # the time limit that `solve` is bound to, in seconds
-    other_runs: Sequence[Solve] = ()  # the same agent, trained with other seeds
+    solvers: Sequence[Solver]  # one, or one for each training run of an agent
+    kind: str = kinds.RULE
+    limit: float = np.inf  # in seconds of the counted clock
     problem: Problem | None = None  # the problem with the method's own `interface_params`, if they differ
 
     @property
     def runs(self) -> list[Solve]:
-        """The solver of each training run."""
-        return [self.solve, *self.other_runs]
+        """The solver of each training run, bound to the time limit."""
+        return [with_time_limit(solver, self.limit) for solver in self.solvers]
 
 
 @dataclass(frozen=True)
@@ -116,7 +111,7 @@ class Benchmark:
 def run_benchmark(
     problem: Problem,
     instances: Iterable[tuple[str, Instance]],
-    methods: Mapping[str, Solve | Method],
+    methods: Mapping[str, Solver | Method],
     seed: int = 0,
     listener: RowListener | None = None,
     seeds: int = 1,
@@ -127,7 +122,7 @@ def run_benchmark(
     Raises:
         ValueError: several processes on a system that cannot fork.
     """
-    only_round = {name: method if isinstance(method, Method) else Method(method) for name, method in methods.items()}
+    only_round = {name: method if isinstance(method, Method) else Method([method]) for name, method in methods.items()}
     benchmark = Benchmark(problem, list(instances), [only_round])
 
     with local_pool(benchmark, processes) as pool:
@@ -152,13 +147,12 @@ def evaluate_method(
 
     replay_result = replay(problem, instance, solution.actions)
     reason_refused = failure or replay_result.refused
-    is_only_bound = len(solution.actions) == 0 and solution.objective == solution.bound
 
     row = Row(
         method=name,
         instance=label,
         start=float(replay_result.costs[0]),
-        objective=solution.bound if is_only_bound else float(replay_result.costs[-1]),
+        objective=float(replay_result.costs[-1]),
         bound=solution.bound,
         decisions=len(solution.actions),
         legal=not reason_refused,
@@ -167,7 +161,8 @@ def evaluate_method(
         peak_mb=usage.peak_mb,
         metrics=replay_result.metrics,
         refused=reason_refused,
-        curves=replay_result.curves,
+        curves=spec_of(problem).report.curves(replay_result.state, 0),
+        proven=solution.proven,
     )
     if solution.measurement is None:
         return row

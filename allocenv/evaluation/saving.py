@@ -5,8 +5,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from allocenv.core.result_files import write_results
-from allocenv.core.results import Results
+from allocenv.evaluation.result_files import write_results
+from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables import markdown_table
 from allocenv.utils.io import write_atomically
 

@@ -83,7 +83,7 @@ def choose_setting(
         params=all_params,
         set_name=set_name,
         instances=labelled_instances,
-        notes=[*_notes(problem, all_params, agent_groups), *problem.instance_notes(instance_list)],
+        notes=[*_notes(problem, all_params, agent_groups), *spec_of(problem).report.notes(problem, instance_list)],
     )
 
 

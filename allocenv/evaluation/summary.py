@@ -9,7 +9,9 @@ from typing import Literal, NamedTuple
 import numpy as np
 
 from allocenv.core import Array
-from allocenv.core.results import Column, Results, Row
+from allocenv.core.rows import Column, Row
+from allocenv.evaluation import kinds
+from allocenv.evaluation.results import Results
 from allocenv.evaluation.statistics import (
     Interval,
     iqm_interval,
@@ -50,12 +52,18 @@ class MethodSummary:
     improvement: Interval  # the probability of a lower objective than the reference method's
     best_fraction: float  # the fraction of instances on which no method was better
     n_proven: int  # the number of plans that the method has proven optimal
+    n_plans: int
 
     decisions: float  # the mean length of a plan
     wall: float  # mean seconds
     cpu: float  # mean seconds
     peak_mb: float
     metrics: tuple[MetricSummary, ...]  # one for each of `Results.columns`
+
+    @property
+    def n_out_of_time(self) -> int:
+        """The number of plans for which an exact solver has run out of time."""
+        return self.n_plans - self.n_proven if self.kind == kinds.EXACT else 0
 
 
 class GapUnit(NamedTuple):
@@ -109,7 +117,7 @@ def choose_reference(results: Results, requested: str | None = None) -> str:
         return str(results.details["reference"])
 
     def rank(method: str) -> tuple[bool, bool, float]:
-        is_oracle = results.kinds.get(method) == "oracle"
+        is_oracle = results.kinds.get(method) == kinds.ORACLE
         return not is_valid(results, method), is_oracle, values_by_instance(results, method).mean()
 
     return min(results.methods, key=rank)
@@ -202,7 +210,7 @@ def _summarize_method(results: Results, method: str, reference: str) -> MethodSu
 
     return MethodSummary(
         method=method,
-        kind=results.kinds.get(method, "rule"),
+        kind=results.kinds.get(method, kinds.RULE),
         n_runs=results.n_runs(method),
         legal=all(row.legal for row in rows),
         valid=is_valid(results, method),
@@ -212,7 +220,8 @@ def _summarize_method(results: Results, method: str, reference: str) -> MethodSu
         difference=difference,
         improvement=probability_of_improvement(objectives, reference_objectives),
         best_fraction=float(np.mean(method_gaps <= GAP_TOLERANCE)),
-        n_proven=sum(row.objective <= row.bound + GAP_TOLERANCE for row in rows),
+        n_proven=sum(row.proven for row in rows),
+        n_plans=len(rows),
         decisions=float(np.mean([row.decisions for row in rows])),
         wall=float(np.mean([row.wall for row in rows])),
         cpu=float(np.mean([row.cpu for row in rows])),

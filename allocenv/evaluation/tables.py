@@ -7,11 +7,12 @@ import math
 import re
 from collections.abc import Sequence
 
+import numpy as np
 from rich.console import Console
 from rich.table import Table
 
-from allocenv.core.results import Results
 from allocenv.evaluation.cells import NOT_RANKED, Cell, general_cells, metric_cells, name_cell, objective_cell
+from allocenv.evaluation.results import Results
 from allocenv.evaluation.statistics import Interval
 from allocenv.evaluation.summary import MethodSummary, choose_reference, gap_unit, summarize
 from allocenv.utils.console import report_console, summary_table
@@ -27,7 +28,7 @@ def print_table(results: Results, reference: str | None = None, console: Console
     console = console or report_console()
     console.print(terminal_table(results, reference))
 
-    for note in results.details.get("notes", ()):
+    for note in [*footnotes(results), *results.details.get("notes", ())]:
         console.print(note, soft_wrap=True)
     for warning in describe_invalid_methods(results):
         console.print(f"Warning: {warning}", soft_wrap=True)
@@ -58,7 +59,7 @@ def markdown_table(results: Results, reference: str | None = None) -> str:
     footer = f"`{results.command}`; {_describe_measurement(results)}; {machine_name}."
     if results.note:
         footer += f" {results.note}"
-    return f"{table}\n\n{footer}{_runs_note(results)}\n"
+    return f"{table}\n\n{' '.join([footer + _runs_note(results), *footnotes(results)])}\n"
 
 
 def latex_table(results: Results, reference: str | None = None) -> str:
@@ -67,6 +68,7 @@ def latex_table(results: Results, reference: str | None = None) -> str:
     alignments = "".join("l" if cell.number is None else "r" for cell in rows[0])
 
     lines = [
+        f"% {table_title(results)}",
         rf"\begin{{tabular}}{{{alignments}}}",
         r"\toprule",
         _latex_row(_headers(rows)),
@@ -84,6 +86,21 @@ def table_title(results: Results) -> str:
     if len(results.seeds) > 1:
         size += f", {len(results.seeds)} seeds"
     return f"{results.problem}, {results.instances}: {size}; {results.objective}"
+
+
+def footnotes(results: Results) -> list[str]:
+    """Return the sentences that belong under every table: the bound, and the solvers that ran out of time."""
+    sentences = []
+    if len(results.bounds) == len(results.labels):
+        sentences.append(f"Bound: no method can have a mean objective below {np.mean([*results.bounds.values()]):.4f}.")
+
+    for summary in summarize(results):
+        if summary.n_out_of_time:
+            sentences.append(
+                f"{summary.method} ran out of time in {summary.n_out_of_time} of {summary.n_plans} runs, and then "
+                "counts with the best plan that it had."
+            )
+    return sentences
 
 
 def describe_invalid_methods(results: Results) -> list[str]:
@@ -107,7 +124,7 @@ def _terminal_row(summary: MethodSummary, results: Results, reference: str) -> l
     name = name_cell(summary, "NOT RANKED" if summary.method in results.warnings else None)
     if results.columns:
         brief_cells = [cell for cell in metric_cells(summary, results) if cell.brief]
-        return [name, *brief_cells, *_difference_cells(summary, results, reference)]
+        return [name, Cell("kind", summary.kind), *brief_cells, *_difference_cells(summary, results, reference)]
 
     gap = gap_unit(results).text(summary.gap) if summary.valid else NOT_RANKED
     difference = ""
@@ -116,6 +133,7 @@ def _terminal_row(summary: MethodSummary, results: Results, reference: str) -> l
 
     return [
         name,
+        Cell("kind", summary.kind),
         Cell("objective", objective_cell(summary).text),
         Cell("gap to best", gap),
         Cell("difference (95 %)", difference),
@@ -150,7 +168,7 @@ def _document_rows(results: Results, reference: str | None) -> list[list[Cell]]:
         name = name_cell(summary, results.warnings.get(summary.method))
         if results.columns:
             differences = _difference_cells(summary, results, choose_reference(results.final(), reference))
-            rows.append([name, *metric_cells(summary, results), *differences])
+            rows.append([name, Cell("kind", summary.kind), *metric_cells(summary, results), *differences])
         else:
             brief_cells = [cell for cell in general_cells(summary, results, reference) if cell.brief]
             rows.append([name, Cell("kind", summary.kind), *brief_cells])

@@ -15,7 +15,7 @@ from allocenv.core.clock import perf_counter
 from allocenv.core.replay import replay
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
 from allocenv.evaluation.drawing import draw_plan
-from allocenv.evaluation.instances import instances_of, with_room_for
+from allocenv.evaluation.instances import with_room_for
 from allocenv.planner import PlanResult, run_portfolio
 from allocenv.problems.registry import PROBLEMS, solvers_of, spec_of
 from allocenv.utils.console import report_console
@@ -106,7 +106,7 @@ def best_episode(agent: Agent, problem: Problem, instance: Instance, seconds: fl
 
 def _instance_at(problem: Problem, set_name: str, index: int) -> tuple[str, Instance]:
     """Return the label and the instance at a position of a set."""
-    labelled_instance = next(islice(instances_of(problem, set_name), index, None), None)
+    labelled_instance = next(islice(problem.instance_set(set_name), index, None), None)
     if labelled_instance is None:
         raise UserError(f"--number: expected an instance of {set_name!r}, got {index}; it has fewer.")
     return labelled_instance

@@ -22,9 +22,9 @@ def first_problem(set_name, **params):
 
 @pytest.mark.parametrize("set_name", ["odd", "pods"])
 def test_one_episode_of_the_pretrained_agent_beats_the_rules(set_name):
-    results = allocenv.evaluate("vm", instances=set_name, against="two_stage_greedy,nearest_chunk,greedy", limit=8)
+    results = allocenv.evaluate("vm", instances=set_name, against="two_stage,nearest_chunk,greedy", limit=8)
     objectives = results.to_pandas().objective
-    assert objectives["two_stage_greedy"] < 0.9 * objectives["nearest_chunk"] < objectives["greedy"]
+    assert objectives["two_stage"] < 0.9 * objectives["nearest_chunk"] < objectives["greedy"]
 
 
 def test_the_planner_is_no_worse_than_its_starts_where_the_exact_model_is_too_large():
@@ -59,10 +59,10 @@ def test_the_planner_leaves_out_the_agent_on_objectives_that_it_does_not_cover(o
 @pytest.mark.parametrize(("objective", "is_covered"), [("cpu:8", True), ("empty", False)])
 def test_an_evaluation_says_when_an_agent_was_trained_for_another_objective(objective, is_covered):
     results = allocenv.evaluate(
-        "vm", {"mine": "vm_two_stage"}, against="two_stage_greedy", limit=1, seconds=0.01, n_pms=6, objective=objective
+        "vm", {"mine": "vm_two_stage"}, against="two_stage", limit=1, seconds=0.01, n_pms=6, objective=objective
     )
     notes = [note for note in results.details["notes"] if "another objective (fragment rate)" in note]
-    assert [note.partition(": ")[2] for note in notes] == ([] if is_covered else ["two_stage_greedy, mine."])
+    assert [note.partition(": ")[2] for note in notes] == ([] if is_covered else ["two_stage, mine."])
 
 
 def test_an_agent_that_does_not_fit_is_reported_and_left_out(caplog):

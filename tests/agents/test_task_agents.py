@@ -7,7 +7,7 @@ import pytest
 from allocenv.agents.config import RunConfig
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training.loop import train
-from allocenv.core.result_files import read_results
+from allocenv.evaluation.result_files import read_results
 from tests.support.paths import ROOT
 
 CONFIGS = ROOT / "configs" / "task"

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from allocenv import Allocator
-from allocenv.core.result_files import read_results
+from allocenv.evaluation.result_files import read_results
 
 RATES = np.array([0.0, 0.0, 0.1, 0.3, 0.5, 0.8, 1.0, 1.0])
 

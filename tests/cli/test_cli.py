@@ -12,7 +12,7 @@ import pytest
 import typer
 
 from allocenv.cli.app import app
-from allocenv.core.result_files import read_results
+from allocenv.evaluation.result_files import read_results
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.check import check_plan
 from allocenv.tools.vm.files import read_plan

@@ -3,8 +3,9 @@
 import numpy as np
 import pytest
 
-from allocenv.core.results import Results, Row
+from allocenv.core.rows import Row
 from allocenv.evaluation.charts import _time_and_gap_by_limit
+from allocenv.evaluation.results import Results
 
 
 def results_with(best, other):

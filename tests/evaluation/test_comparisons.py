@@ -3,8 +3,9 @@
 import pytest
 
 from allocenv.core.comparison import Comparison, Run
-from allocenv.core.results import Column, Results
+from allocenv.core.rows import Column
 from allocenv.evaluation.comparisons import compare
+from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables import markdown_table
 from allocenv.utils.task_cache import ResultCache
 

@@ -3,10 +3,11 @@
 import numpy as np
 import pytest
 
-from allocenv.core.result_files import PICTURE
-from allocenv.core.results import Results, Row
+from allocenv.core.rows import Row
 from allocenv.evaluation.charts import LearningCurve
 from allocenv.evaluation.html import SavedEvaluation, render_report
+from allocenv.evaluation.result_files import PICTURE
+from allocenv.evaluation.results import Results
 from tests.support.browser import browse
 
 METHODS = {

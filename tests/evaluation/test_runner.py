@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 
 from allocenv.core.clock import perf_counter
-from allocenv.core.results import methods_of
 from allocenv.core.rollout import PolicySolver
+from allocenv.core.rows import methods_of
 from allocenv.core.solver import Solution, SolverOptions
 from allocenv.evaluation.runner import (
     Benchmark,

@@ -4,7 +4,8 @@ import numpy as np
 import pytest
 from rich.console import Console
 
-from allocenv.core.results import Results, Row
+from allocenv.core.rows import Row
+from allocenv.evaluation.results import Results
 from allocenv.evaluation.summary import PERCENT, choose_reference, summarize
 from allocenv.evaluation.tables import markdown_table, terminal_table
 

@@ -38,4 +38,4 @@ def test_pretrained_agents_for_other_features_are_named():
             return sizes._replace(context=sizes.context + 1)
 
     with pytest.raises(ValueError, match=r"trained with other features: .*vm_two_stage"):
-        allocenv.evaluate(OneMoreFeature(n_pms=4), against="two_stage_greedy", limit=1)
+        allocenv.evaluate(OneMoreFeature(n_pms=4), against="two_stage", limit=1)

@@ -80,7 +80,7 @@ def evaluate_command(
         typer.Option(help="Your own run to replay: a history as for `plan budget`, or in the published run's format."),
     ] = None,
     instances: options.Instances = "test",
-    against: options.Against = "all",
+    against: options.Against = "main",
     agent: options.Agents = None,
     seconds: options.Seconds = 1.0,
     set_: options.Params = None,

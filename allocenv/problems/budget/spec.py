@@ -1,5 +1,6 @@
 """The solvers, expert and instance sets of the rollout budget environment, and the tables of `allocenv list budget`."""
 
+from allocenv.core.report import Baselines, Report
 from allocenv.core.spec import ProblemSpec
 from allocenv.problems.budget.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.budget.problem import Budget
@@ -14,12 +15,15 @@ VALUE_DESCRIPTIONS = {
     "variance": "the reduction in the variance of the gradient (VIP, 2602.01601)",
 }
 
+BASELINES = Baselines(naive="even", rule="signal_index", search="oracle_signal", pretrained="two_stage")
+
 SPEC = ProblemSpec(
     Budget,
     solvers=solvers_for,
     expert=expert,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
+    report=Report(baselines=lambda problem: BASELINES),
     catalogue={
         "Rules of `allocenv evaluate budget`": {name: rule.description for name, rule in RULES.items()},
         "Values of `Allocator` and `allocenv plan budget`": VALUE_DESCRIPTIONS,

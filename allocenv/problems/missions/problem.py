@@ -1,7 +1,7 @@
 """Mission scheduling as a `Problem`: its parameters, and the methods that connect the other modules of this package."""
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -80,7 +80,6 @@ class Missions(Problem[State, MissionInstance]):
 
     fully_observable = True
     has_snapshot = True
-    sampling_temperature = 2.5  # imitating a deterministic policy leaves too little variety at 1
     sampling_params = ("source", *GENERATOR_PARAMS, *FILE_PARAMS)
 
     minimises = "makespan plus penalties"
@@ -166,9 +165,6 @@ class Missions(Problem[State, MissionInstance]):
         if isinstance(self.source, str) and self.missions:  # files have distinct names
             return ((mission.name, mission) for mission in self.missions)
         return sample_set(TEST, self.sample_instance, HELD_OUT_SEED)
-
-    def published_objectives(self, instance: MissionInstance) -> Mapping[str, float]:
-        return instance.published
 
     def snapshot(self, instance: MissionInstance, state: State, row: int) -> MissionInstance:
         actions = state.schedule.actions[row, : state.schedule.n_served[row]]

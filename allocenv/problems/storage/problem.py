@@ -30,7 +30,6 @@ from allocenv.problems.storage.instances.sets import (
     FixedWindows,
     Window,
     WindowSource,
-    excerpt_of,
     replay_of,
     synthetic_traces,
     windows_overlap,
@@ -46,7 +45,7 @@ from allocenv.problems.storage.simulator.admission import next_uses
 from allocenv.problems.storage.simulator.devices import find_devices, idle_latency_us
 from allocenv.problems.storage.simulator.guard import UNGUARDED, allocate_guard
 from allocenv.problems.storage.simulator.idle import TUNED_SETTINGS, with_room_to_read_ahead
-from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, latency_curve, measured_metrics
+from allocenv.problems.storage.simulator.metrics import N_LEVELS, N_SEGMENTS, measured_metrics
 from allocenv.problems.storage.simulator.reuse import allocate_reuse_counts, reset_reuse_counts
 from allocenv.problems.storage.simulator.state import empty_state, reset_state
 from allocenv.problems.storage.simulator.system import FREE, Rules, System, parse_capacities
@@ -283,9 +282,6 @@ class Storage(Problem[Episode, Window]):
             self.system.rules(trace)  # fails now, rather than once for each method, if the trace has no clock
             yield trace.name, replay_of(trace)
 
-    def excerpt(self, instance: Window) -> Window:
-        return excerpt_of(instance)
-
     def snapshot(self, instance: Window, state: Episode, row: int) -> Window:
         saved_arrays = {name: array[row].copy() for name, array in named_arrays(state)}
         return replace(instance, saved=saved_arrays)
@@ -378,10 +374,6 @@ class Storage(Problem[Episode, Window]):
         latency_counts = state.progress.latency_counts[row]
         metrics = measured_metrics(trace, rules, state.model, row, _pages_written(state, row), latency_counts)
         return metrics | {"objective": self.cost(state, row)}
-
-    def curves(self, state: Episode, row: int) -> dict[str, list[float]]:
-        progress = state.progress
-        return latency_curve(progress.segment_latency[row], int(progress.end[row] - progress.measure_from[row]))
 
     def render_text(self, state: Episode, row: int) -> str:
         setup = self.setup_of(state, row)

@@ -1,17 +1,18 @@
 """The table and the charts of `allocenv evaluate storage`."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
 
 from allocenv.core.charts import add_legend, panels, plot_lines
 from allocenv.core.comparison import Picture, leaders
-from allocenv.core.results import Column, Results, Row
-from allocenv.core.spec import Report
-from allocenv.problems.storage.instances.sets import Window
+from allocenv.core.report import Baselines, OwnTable, Report
+from allocenv.core.rows import Column, Row, methods_of
+from allocenv.problems.storage.episode import Episode
+from allocenv.problems.storage.instances.sets import Window, excerpt_of
 from allocenv.problems.storage.problem import Storage
-from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE
+from allocenv.problems.storage.simulator.metrics import LATENCY_CURVE, latency_curve
 from allocenv.problems.storage.simulator.simulation import MIN_RELIABLE_REQUESTS
 from allocenv.problems.storage.simulator.system import ACCOUNTING_DESCRIPTIONS
 
@@ -19,36 +20,43 @@ MAX_LOAD = 1.05  # slightly above 1, to allow for work that is still queued at t
 ALWAYS_PLOTTED = ("slow_only",)
 
 
-def complete(problem: Storage, instances: Sequence[tuple[str, Window]], results: Results) -> Results:
-    """Return the results with storage's columns, and with notes on what was measured and how far it can be trusted."""
-    windows = dict(instances)
-    rows = [_with_decision_time(row, windows[row.instance]) for row in results.rows]
+def baselines(problem: Storage) -> Baselines:
+    """Return the main baselines. Idle time exists only in an open loop."""
+    if problem.loop == "open":
+        return Baselines(naive="slow_only", rule="idle_migration", search=None, pretrained="migration")
+    return Baselines(naive="slow_only", rule="frequency", search="oracle_cost_aware", pretrained="ppo")
 
+
+def episode_curves(state: Episode, row: int) -> dict[str, list[float]]:
+    """Return the mean latency over the measured requests of an episode."""
+    progress = state.progress
+    return latency_curve(progress.segment_latency[row], int(progress.end[row] - progress.measure_from[row]))
+
+
+def table(problem: Storage, windows: Mapping[str, Window], rows: Sequence[Row]) -> OwnTable:
+    """Return storage's table, with notes on what was measured and how far it can be trusted."""
     system = problem.system
-    note = f"{system.description}. Moves {system.accounting}: {ACCOUNTING_DESCRIPTIONS[system.accounting]}."
-    notes = [*results.details["notes"], *_trace_notes(problem, windows), *_overload_notes(rows)]
-    return replace(
-        results,
-        rows=rows,
+    return OwnTable(
+        rows=[_with_decision_time(row, windows[row.instance]) for row in rows],
         columns=_columns(problem, has_several_instances=len(windows) > 1),
-        note=note,
-        details={**results.details, "notes": notes},
+        caption=f"{system.description}. Moves {system.accounting}: {ACCOUNTING_DESCRIPTIONS[system.accounting]}.",
+        notes=[*_trace_notes(problem, windows), *_overload_notes(rows)],
     )
 
 
-def draw(results: Results) -> dict[str, Picture]:
+def draw(problem: Storage, rows: Sequence[Row]) -> dict[str, Picture]:
     """Return a chart of the best methods' latency over the first instance."""
     from matplotlib.ticker import LogLocator
 
-    label = results.labels[0]
-    rows = [row for row in results.rows if row.instance == label and row.seed == results.seeds[0] and row.run == 0]
-    stored_curves = {row.method: row.curves[LATENCY_CURVE] for row in rows if row.legal}
-    curves = {name: np.array(stored_curves[name]) for name in leaders(results, ALWAYS_PLOTTED) if name in stored_curves}
+    label = rows[0].instance
+    first_rows = [row for row in rows if row.instance == label and row.seed == rows[0].seed and row.run == 0]
+    stored_curves = {row.method: row.curves[LATENCY_CURVE] for row in first_rows if row.legal}
+    curves = {name: np.array(stored_curves[name]) for name in leaders(rows, ALWAYS_PLOTTED) if name in stored_curves}
     if not curves:
         return {}
 
     n_points = len(next(iter(curves.values())))
-    figure, (axes,) = panels(f"{label}: {results.note.partition('. ')[0]}")
+    figure, (axes,) = panels(f"{label}: {problem.system.description}")
     plot_lines(axes, 100 * (np.arange(n_points) + 0.5) / n_points, curves, baseline="slow_only")
 
     axes.set_xlabel("measured requests (%)")
@@ -59,7 +67,8 @@ def draw(results: Results) -> dict[str, Picture]:
     axes.yaxis.set_minor_formatter("{x:,.0f}")
     add_legend(axes)
 
-    return {"latency.png": Picture(f"Latency over {label}, {len(curves)} of {len(results.methods)} methods", figure)}
+    caption = f"Latency over {label}, {len(curves)} of {len(methods_of(rows))} methods"
+    return {"latency.png": Picture(caption, figure)}
 
 
 def _with_decision_time(row: Row, window: Window) -> Row:
@@ -83,7 +92,7 @@ def _columns(problem: Storage, has_several_instances: bool) -> tuple[Column, ...
     )
 
 
-def _trace_notes(problem: Storage, windows: dict[str, Window]) -> list[str]:
+def _trace_notes(problem: Storage, windows: Mapping[str, Window]) -> list[str]:
     notes = []
     for label, window in windows.items():
         n_measured = window.end - window.measure_from
@@ -110,4 +119,4 @@ def _overload_notes(rows: Sequence[Row]) -> list[str]:
     return notes
 
 
-REPORT = Report(complete, draw)
+REPORT = Report(baselines=baselines, excerpt=excerpt_of, curves=episode_curves, table=table, draw=draw)

@@ -5,6 +5,7 @@ from allocenv.problems.storage.catalogue import CATALOGUE
 from allocenv.problems.storage.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.storage.problem import Storage
 from allocenv.problems.storage.report import REPORT
+from allocenv.problems.storage.solvers.admission_rule import AdmissionRule
 from allocenv.problems.storage.solvers.online import ONLINE_LEARNERS
 from allocenv.problems.storage.solvers.registry import IDLE_MIGRATION, expert, solvers_for
 
@@ -18,4 +19,5 @@ SPEC = ProblemSpec(
     instance_set_version=VERSION,
     catalogue=CATALOGUE,
     report=REPORT,
+    observation_rules={"admission": AdmissionRule()},
 )

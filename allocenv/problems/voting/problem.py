@@ -190,18 +190,6 @@ class Voting(Problem[State, Questions]):
         """Return whether two instances have a question in common, even if different models answer it."""
         return not set(first.question_keys.tolist()).isdisjoint(second.question_keys.tolist())
 
-    def instance_notes(self, instances: Sequence[Questions]) -> list[str]:
-        keys = np.concatenate([instance.question_keys for instance in instances])
-        n_distinct = len(np.unique(keys))
-        if n_distinct == len(keys):
-            return []
-
-        half = "" if self.source == SYNTHETIC else " (of a source, only the held-out half is used)"
-        return [
-            f"Caution: these batches repeat {n_distinct:,} questions{half}. The intervals hold for these questions, "
-            "and would be wider for new ones."
-        ]
-
     @cached_property
     def _training_recordings(self) -> list[Recording]:
         return self._half_of_source(held_out=False)

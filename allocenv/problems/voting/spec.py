@@ -4,6 +4,7 @@ from allocenv.core.spec import ProblemSpec
 from allocenv.problems.voting.evaluation.curves import METHODS
 from allocenv.problems.voting.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.voting.problem import Voting
+from allocenv.problems.voting.report import REPORT
 from allocenv.problems.voting.solvers.network import NetworkFitness
 from allocenv.problems.voting.solvers.registry import expert, solvers_for
 
@@ -14,5 +15,6 @@ SPEC = ProblemSpec(
     fitness=NetworkFitness,
     instance_sets=INSTANCE_SETS,
     instance_set_version=VERSION,
+    report=REPORT,
     catalogue={"methods of `evaluate voting-curves`": {name: method.description for name, method in METHODS.items()}},
 )

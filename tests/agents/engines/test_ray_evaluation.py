@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from allocenv.core.result_files import read_results
+from allocenv.evaluation.result_files import read_results
 from tests.support.two_raylets import raylet_of, two_raylets, workers_of
 from tests.support.waiting import wait_until
 

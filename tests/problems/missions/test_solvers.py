@@ -104,20 +104,20 @@ def test_the_planners_search_is_a_valid_row_of_an_evaluation():
 
 @pytest.mark.data
 def test_the_pretrained_policies_beat_the_published_agent_on_dcmrta():
-    methods = "two_stage_greedy,linear,earliest_start,published_rl_lf"
+    methods = "two_stage,linear,earliest_start,published_rl_lf"
     table = allocenv.evaluate("missions", instances="dcmrta", against=methods).to_pandas()
 
     assert table.kind["published_rl_lf"] == "published"
     assert table.objective["published_rl_lf"] == pytest.approx(34.88, abs=0.01)
     assert table.objective["earliest_start"] == pytest.approx(34.41, abs=0.01)
-    assert table.objective["two_stage_greedy"] <= 32.8
+    assert table.objective["two_stage"] <= 32.8
     assert table.objective["linear"] <= 32.8
 
 
 @pytest.mark.data
 def test_the_pretrained_policies_beat_earliest_start_on_heteromrta():
-    methods = "two_stage_greedy,linear,earliest_start,published_ctas_d"
+    methods = "two_stage,linear,earliest_start,published_ctas_d"
     objective = allocenv.evaluate("missions", instances="heteromrta", against=methods).to_pandas().objective
 
     assert objective["published_ctas_d"] == pytest.approx(23.47, abs=0.01)
-    assert max(objective["two_stage_greedy"], objective["linear"]) < objective["earliest_start"]
+    assert max(objective["two_stage"], objective["linear"]) < objective["earliest_start"]

@@ -6,7 +6,7 @@ from functools import partial
 
 from allocenv.core import Array
 from allocenv.core.comparison import Comparison, Picture, Progress, Run, leaders
-from allocenv.core.results import Column, Results, Row
+from allocenv.core.rows import Column, Row
 from allocenv.problems.budget.evaluation.curves import Curves, plot_by_rate, plot_over_time
 from allocenv.problems.budget.evaluation.replay import DEFAULT_SETTINGS, ReplaySettings, ReplayStep, replay
 from allocenv.problems.budget.solvers.rules.base import MAX_ROLLOUTS, MIN_ROLLOUTS
@@ -63,22 +63,18 @@ def compare_rules(
 
     n_prompts, n_visits = rates.shape
     passes = f"{n_visits - settings.warm_up} passes after {settings.warm_up} of equal groups"
-    results = Results(
+    data = f"{data_name}: {n_prompts} prompts, {passes}, {settings.group} rollouts per prompt"
+    return Comparison(
         problem="budget",
-        instances=f"{data_name}: {n_prompts} prompts, {passes}, {settings.group} rollouts per prompt",
+        data=data,
         objective="published value of a prompt's group for equally many rollouts, negative, lower is better",
-        rows=(),
         kinds={name: RULES[name].kind(name) for name in (BASELINE_RULE, ORACLE_RULE, *rules)},
         fingerprints={data_name: fingerprint(rates)},
         details={"prompts": n_prompts, "visits": n_visits, "setting": settings._asdict()},
         columns=COLUMNS,
         note=NOTE,
-    )
-
-    return Comparison(
-        results,
         run=partial(_run_rule, rates, settings),
-        draw=partial(_draw_pictures, settings),
+        draw=partial(_draw_pictures, data, settings),
         complete=_add_gap_closed,
     )
 
@@ -121,12 +117,12 @@ def _add_gap_closed(rows: Sequence[Row]) -> list[Row]:
     return completed_rows
 
 
-def _draw_pictures(settings: ReplaySettings, results: Results) -> dict[str, Picture]:
-    stored_curves = {row.method: row.curves for row in results.rows if row.curves}
-    curves = {rule: Curves.from_lists(stored_curves[rule]) for rule in leaders(results, ALWAYS_PLOTTED_RULES)}
+def _draw_pictures(title: str, settings: ReplaySettings, rows: Sequence[Row]) -> dict[str, Picture]:
+    stored_curves = {row.method: row.curves for row in rows if row.curves}
+    curves = {rule: Curves.from_lists(stored_curves[rule]) for rule in leaders(rows, ALWAYS_PLOTTED_RULES)}
 
-    by_rate = plot_by_rate(curves, BASELINE_RULE, results.instances)
-    over_time = plot_over_time(curves, BASELINE_RULE, results.instances, settings.warm_up)
+    by_rate = plot_by_rate(curves, BASELINE_RULE, title)
+    over_time = plot_over_time(curves, BASELINE_RULE, title, settings.warm_up)
     return {
         "rollouts_by_rate.png": Picture("Where the rollouts went by success rate", by_rate),
         "rollouts_over_time.png": Picture("What the rollouts were worth over time", over_time),

@@ -5,7 +5,7 @@ The expectations are learned online, from the reuse of earlier requests; see `st
 
 import numpy as np
 
-from allocenv.core import Array, IntArray
+from allocenv.core import Array, FloatArray, IntArray
 from allocenv.core.batch import Batch
 from allocenv.jit import kernel
 from allocenv.problems.storage.episode import REQUEST_SLOT
@@ -43,15 +43,28 @@ class AdmissionReplayer:
         _replay(simulation.trace.requests, simulation.rules, simulation.state, 0, self._guard, self._counts, latencies)
 
 
+class AdmissionRule:
+    """The rule on the observation of mode `admission`, as an `ObservationRule`."""
+
+    def score_slots(self, slots: FloatArray) -> FloatArray:
+        """Return zeros, [B, 1]: the only slot is the request."""
+        return np.zeros(slots.shape[:2], np.float32)
+
+    def score_placements(self, slot: FloatArray, placements: FloatArray) -> FloatArray:
+        """Return 1 for each device to which the request may go and 0 for the others, [B, N]. Ties go to the fastest."""
+        gains = placements[:, :, GAIN].copy()
+        gains[:, 0] = slot[:, GAIN]
+
+        is_acceptable = gains > MIN_RELATIVE_GAIN
+        is_acceptable[:, -1] = True
+        return is_acceptable.astype(np.float32)
+
+
 def admission_policy(batch: Batch) -> IntArray:
     """Return the rule's actions in mode `admission`, [B, 2]."""
     slots = np.full(batch.n, REQUEST_SLOT, np.int32)
-    gains = batch.placement_features(slots)[:, :, GAIN]
-    gains[:, 0] = batch.observe().slots[:, REQUEST_SLOT, GAIN]
-
-    is_acceptable = gains > MIN_RELATIVE_GAIN
-    is_acceptable[:, -1] = True
-    return np.column_stack([slots, is_acceptable.argmax(axis=1)]).astype(np.int32)
+    scores = AdmissionRule().score_placements(batch.observe().slots[:, REQUEST_SLOT], batch.placement_features(slots))
+    return np.column_stack([slots, scores.argmax(axis=1)]).astype(np.int32)
 
 
 @kernel

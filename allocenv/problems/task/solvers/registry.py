@@ -11,9 +11,7 @@ from typing import Literal, TypeAlias
 import numpy as np
 
 from allocenv.core.rollout import Policy, PolicySolver
-from allocenv.core.solver import Solution, SolverOptions, SolverSpec
-from allocenv.problems.task.bounds import upper_bound
-from allocenv.problems.task.mission import Mission
+from allocenv.core.solver import SolverSpec
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.genetic import GeneticPolicy
 from allocenv.problems.task.solvers.heuristics import RULES, TeamPolicy, tuned_patience_rule
@@ -40,19 +38,12 @@ def _rule(name: str) -> Entry:
     return _policy(name, lambda problem, rng: TeamPolicy(RULES[name], rng))
 
 
-def _solve_bound(problem: Task, instance: Mission, options: SolverOptions) -> Solution:
-    """Return a lower bound on the objective, as both objective and bound, without a plan."""
-    bound = -upper_bound(problem.rules, instance)
-    return Solution(np.zeros((0, 2), np.int32), objective=bound, bound=bound, found_by="oracle_bound")
-
-
 # For `action="team"`, the default: policies that choose among the proposed teams.
 TEAM_SOLVERS: list[Entry] = [
     _policy("linear_cma", lambda problem, rng: BestProposal(pretrained_weights(problem.preset)), learned=True),
     _policy("patience", lambda problem, rng: BestProposal(patience_weights())),
     _policy("tuned_patience", lambda problem, rng: TunedPatience().policy()),
     _policy("greedy", lambda problem, rng: BestProposal(patience_weights(UNLIMITED_TOLERANCE))),
-    ("oracle_bound", SolverSpec(_solve_bound, "none")),
 ]
 
 # For `action="entity"`: policies that form their own teams.
@@ -61,7 +52,6 @@ ENTITY_SOLVERS: list[Entry] = [
     *(_rule(name) for name in RULES),
     _policy("tuned_patience", lambda problem, rng: TeamPolicy(tuned_patience_rule(problem.preset), rng), role="none"),
     _policy("round_genetic", lambda problem, rng: GeneticPolicy(rng), role="none"),
-    ("oracle_bound", SolverSpec(_solve_bound, "none")),
 ]
 
 

@@ -58,15 +58,16 @@ class NearestChunk:
     def __call__(self, batch: Batch) -> IntArray:
         """Return one action per row, [B, 2]."""
         obs = batch.observe()
-        vm_scores = self._score_vms(obs.slots)
+        vm_scores = self.score_slots(obs.slots)
         vms = np.where(obs.slot_mask, vm_scores, -np.inf).argmax(axis=1).astype(np.int32)
 
-        target_scores = self._score_targets(batch.placement_features(vms))
+        target_scores = self.score_placements(obs.slots[np.arange(batch.n), vms], batch.placement_features(vms))
         targets = np.where(batch.placement_mask(vms), target_scores, -np.inf).argmax(axis=1)
 
         return np.stack([vms, targets], axis=1, dtype=np.int32)
 
-    def _score_vms(self, slots: FloatArray) -> FloatArray:
+    def score_slots(self, slots: FloatArray) -> FloatArray:
+        """Return the score of each VM, [B, S]."""
         distance = np.where(slots[..., VM_LEAVE_GAIN] > 0, 0.0, slots[..., VM_DISTANCE])
         scores: FloatArray = -distance - self.size_weight * slots[..., VM_SIZE] - slots[..., VM_HAS_MIGRATED]
         scores += self.fit_weight * slots[..., VM_FITS_REMAINDER] + self.fill_weight * slots[..., VM_FILLS_REMAINDER]
@@ -76,7 +77,8 @@ class NearestChunk:
         scores -= PRIORITY * slots[..., IS_STOP_SLOT]
         return scores
 
-    def _score_targets(self, placements: FloatArray) -> FloatArray:
+    def score_placements(self, slot: FloatArray, placements: FloatArray) -> FloatArray:
+        """Return the score of each target of the chosen VM, [B, N * V]."""
         scores: FloatArray = (
             PRIORITY * placements[..., TOTAL_GAIN]
             + self.distance_weight * placements[..., TARGET_DISTANCE]

@@ -9,7 +9,7 @@ import numpy as np
 
 from allocenv.core.charts import COLOURS, GREY, add_legend, panels
 from allocenv.core.comparison import Comparison, Picture, Progress, Run
-from allocenv.core.results import Column, Results, Row
+from allocenv.core.rows import Column, Row, methods_of
 from allocenv.problems.voting.evaluation.curves import (
     BUDGETS,
     METHODS,
@@ -70,22 +70,24 @@ def compare_methods(source: str, names: str, agents: Mapping[str, Rule], selecti
 
     n_questions = len(np.unique(np.concatenate([recording.question_keys for recording in recordings])))
     n_models = len({recording.model for recording in recordings})
-    results = Results(
-        problem="voting",
-        instances=f"{source}: {n_questions} questions, {n_models} model(s), pass@{selection.pass_at}",
-        objective=f"error rate at {RANKING_BUDGET} mean samples per question",
-        rows=(),
-        kinds={name: "agent" if method.learned else "rule" for name, method in methods.items()},
-        fingerprints={source: fingerprint(recordings)},
-        details={"notes": _caveats(recordings), "selection": selection._asdict()},
-        columns=COLUMNS,
-        note=NOTE,
-    )
+    data = f"{source}: {n_questions} questions, {n_models} model(s), pass@{selection.pass_at}"
 
     def run(name: str, seed: int, progress: Progress) -> Run:
         return _run_method(recordings, methods[name], selection, seed, progress)
 
-    return Comparison(results, run, draw=partial(_draw_pictures, selection.pass_at), complete=_add_token_ratio)
+    return Comparison(
+        problem="voting",
+        data=data,
+        fingerprints={source: fingerprint(recordings)},
+        objective=f"error rate at {RANKING_BUDGET} mean samples per question",
+        kinds={name: "learned" if method.learned else "rule" for name, method in methods.items()},
+        columns=COLUMNS,
+        note=NOTE,
+        details={"notes": _caveats(recordings), "selection": selection._asdict()},
+        run=run,
+        draw=partial(_draw_pictures, data, selection.pass_at),
+        complete=_add_token_ratio,
+    )
 
 
 def _recordings_of(source: str) -> Sequence[Recording]:
@@ -154,15 +156,15 @@ def _add_token_ratio(rows: Sequence[Row]) -> list[Row]:
     ]
 
 
-def _draw_pictures(pass_at: int, results: Results) -> dict[str, Picture]:
-    figure, (axes,) = panels(results.instances)
+def _draw_pictures(title: str, pass_at: int, rows: Sequence[Row]) -> dict[str, Picture]:
+    figure, (axes,) = panels(title)
     colours = cycle(COLOURS)
-    names = results.methods
+    names = methods_of(rows)
     if len(names) > len(COLOURS):
         names = [name for name in names if name not in ABLATIONS]
 
     for name in names:
-        accuracy, tokens = np.mean([_curve_of(row) for row in results.rows if row.method == name], axis=0)
+        accuracy, tokens = np.mean([_curve_of(row) for row in rows if row.method == name], axis=0)
         colour, style = (GREY, ":") if name == BASELINE else (next(colours), "-")
         axes.plot(tokens, 100 * accuracy, color=colour, linestyle=style, marker="o", markersize=3, label=name)
 

@@ -12,7 +12,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-from allocenv.core.results import Results, Row
+from allocenv.core.rows import Row
+from allocenv.evaluation.results import Results
 from allocenv.utils.checksums import CHECKSUM, verify_checksum, with_checksum
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import read_json_object, write_atomically

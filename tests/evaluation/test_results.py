@@ -7,8 +7,9 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from allocenv.core.result_files import FILE, read_results, write_results
-from allocenv.core.results import Column, Results, Row
+from allocenv.core.rows import Column, Row
+from allocenv.evaluation.result_files import FILE, read_results, write_results
+from allocenv.evaluation.results import Results
 from allocenv.utils.errors import InputError
 
 ROW = Row("greedy", "i", 0.5, 0.4, -np.inf, 3, True, 0.25, 0.5, metrics={"placed": 2.0})

@@ -1,0 +1,64 @@
+"""Rules that need only the observation, as agents: for demonstrations, videos and comparisons in your own loop."""
+
+from typing import Any
+
+import numpy as np
+
+from allocenv.agents.acting import Agent, AgentState, Observations
+from allocenv.agents.shapes import describe_problem_shapes, describe_shapes, feature_counts, shape_mismatch
+from allocenv.core import Array, Problem
+from allocenv.core.spec import ObservationRule
+from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
+from allocenv.wrappers.single import AllocEnv
+from allocenv.wrappers.spaces import PLACEMENT, two_step_space
+
+
+class RuleAgent(Agent):
+    """A built-in rule that acts on the observations of its problem's default environment, at any size."""
+
+    def __init__(self, rule: ObservationRule, problem_name: str, name: str) -> None:
+        super().__init__(name)
+        self.rule = rule
+        self.problem_name = problem_name
+
+        problem = make_problem(problem_name)
+        self._feature_counts = feature_counts(two_step_space(problem.sizes).spaces)
+        self._shapes = describe_problem_shapes(problem)
+
+    def act(
+        self, obs: Observations, state: AgentState, episode_start: Array | None, deterministic: bool
+    ) -> tuple[Array, AgentState]:
+        if feature_counts(obs) != self._feature_counts:
+            advice = f"It is a rule for {self.problem_name}."
+            raise shape_mismatch(self.name, self._shapes, describe_shapes(obs, batched=True), advice)
+
+        slots = obs["slots"]
+        chosen_slot = slots[np.arange(len(slots)), obs["chosen"][:, 0]]
+        best_slots = _best_legal(self.rule.score_slots(slots), obs["action_mask"])
+        best_placements = _best_legal(self.rule.score_placements(chosen_slot, obs["placements"]), obs["action_mask"])
+        return np.where(obs["stage"][:, 0] == PLACEMENT, best_placements, best_slots), None
+
+    def make_env(self, problem: str | Problem | None = None, **params: Any) -> AllocEnv:
+        return super().make_env(problem or self.problem_name, **params)
+
+
+def rule_problems() -> dict[str, str]:
+    """Return the problem of each rule that can be loaded, by the rule's name."""
+    return {name: problem_name for problem_name in PROBLEMS for name in _rules_of(problem_name)}
+
+
+def load_rule(name: str) -> RuleAgent:
+    """Return one of `rule_problems` as an agent."""
+    problem_name = rule_problems()[name]
+    return RuleAgent(_rules_of(problem_name)[name], problem_name, name)
+
+
+def _rules_of(problem_name: str) -> dict[str, ObservationRule]:
+    return dict(spec_of(PROBLEMS[problem_name]).observation_rules)
+
+
+def _best_legal(scores: Array, action_mask: Array) -> Array:
+    """Return the legal choice with the highest score in each row. The mask may be longer than the scores."""
+    is_legal = action_mask[:, : scores.shape[1]].astype(bool)
+    choices: Array = np.where(is_legal, scores, -np.inf).argmax(axis=1)
+    return choices

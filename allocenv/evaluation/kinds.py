@@ -1,0 +1,28 @@
+"""The kinds of method that a table tells apart."""
+
+YOURS = "yours"
+NAIVE = "naive"
+RULE = "rule"
+SEARCH = "search"
+EXACT = "exact"
+PLANNER = "planner"
+ORACLE = "oracle"
+PRETRAINED = "pretrained"
+LEARNED = "learned"
+PUBLISHED = "published"
+
+DESCRIPTIONS = {
+    YOURS: "your agent",
+    NAIVE: "what one would do without thinking about it",
+    RULE: "written by hand",
+    SEARCH: "tries many plans within the time limit",
+    EXACT: "proves the optimum if it has the time",
+    PLANNER: "all solvers together",
+    ORACLE: "knows the future",
+    PRETRAINED: "an agent that comes with allocenv",
+    LEARNED: "learns from the data as it goes",
+    PUBLISHED: "as reported by its authors",
+}
+
+#: These use all the time that they get.
+ANYTIME = (SEARCH, EXACT, PLANNER)
