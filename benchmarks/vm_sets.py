@@ -15,13 +15,13 @@ from allocenv.agents.portfolio import default_portfolio
 from allocenv.agents.solvers import episode_solver
 from allocenv.core.rows import Row
 from allocenv.core.solver import BOUND_TOLERANCE
-from allocenv.evaluation.runner import Method, run_benchmark, with_time_limit
+from allocenv.evaluation.runner import Method, run_benchmark
 from allocenv.evaluation.statistics import margin_of_error
 from allocenv.planner import as_solver
 from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.problem import VM
 
-SETS = ("t1", "default", "medium", "large", "odd", "pods", "pods_large", "openb")
+SETS = ("t1", "medium", "large", "odd", "pods", "pods_large", "openb")
 SOLVERS = ("greedy", "nearest_chunk", "annealing", "exact")
 SECONDS = 1.0
 
@@ -31,13 +31,12 @@ def evaluate_set(name: str, agents: list[allocenv.Agent], with_solvers: bool) ->
     instances = list(VM().instance_set(name))
     problem = VM(**spec_of(VM).params_for(name)).for_instances([cluster for _, cluster in instances])
 
-    first_run, *other_runs = [with_time_limit(episode_solver(agent), np.inf) for agent in agents]
-    methods = {"agent": Method(first_run, other_runs=other_runs)}
+    methods = {"agent": Method([episode_solver(agent) for agent in agents])}
 
     if with_solvers:
         portfolio = default_portfolio(problem)
         solvers = {solver: portfolio[solver].solver for solver in SOLVERS} | {"planner": as_solver(portfolio)}
-        methods |= {solver: Method(with_time_limit(solve, SECONDS)) for solver, solve in solvers.items()}
+        methods |= {solver: Method([solve], limit=SECONDS) for solver, solve in solvers.items()}
 
     rows = run_benchmark(problem, instances, methods)
     assert all(row.legal for row in rows)

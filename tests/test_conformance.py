@@ -1,0 +1,293 @@
+"""What holds for every problem, so that whoever knows one of them knows them all."""
+
+import json
+import subprocess
+import sys
+from itertools import islice
+
+import gymnasium
+import numpy as np
+import pytest
+import typer
+
+import allocenv
+from allocenv.agents.config import RunConfig
+from allocenv.cli.app import app
+from allocenv.core.batch import Batch
+from allocenv.core.resource_state import ResourceState
+from allocenv.evaluation import kinds
+from allocenv.evaluation.result_files import read_results
+from allocenv.problems.registry import REGISTRY, spec_of
+from allocenv.utils.hashing import fingerprint
+
+every_problem = pytest.mark.parametrize("name", REGISTRY)
+
+PLANNING_PROBLEMS = ("vm", "storage", "missions", "budget")
+OBSERVATION_KEYS = {"slots", "bins", "context", "slot_mask", "slot_bin", "stage", "chosen", "placements", "action_mask"}
+
+#: Options of `data generate` that keep the files small.
+SMALL_FILE = {"vm": ("--machines", 12), "storage": ("--requests", 2_000)}
+SHORT_TRAINING = {
+    "train.total_steps": 32,
+    "train.n_envs": 2,
+    "train.n_eval_episodes": 2,
+    "train.figures": False,
+    "agent_params.n_steps": 16,
+    "agent_params.batch_size": 32,
+}
+
+
+def first_legal(obs):
+    return obs["action_mask"].argmax()
+
+
+def commands_below(command, path=()):
+    """Yield the words and the Click command of every command that has no subcommands."""
+    if not hasattr(command, "list_commands"):
+        yield path, command
+        return
+
+    for word in command.list_commands(None):
+        yield from commands_below(command.get_command(None, word), (*path, word))
+
+
+def resource_states(state):
+    """Return every `ResourceState` within a problem's state."""
+    if isinstance(state, ResourceState):
+        return [state]
+    return [found for field in state if isinstance(field, tuple) for found in resource_states(field)]
+
+
+@pytest.fixture
+def generated_file(name, cli):
+    """The name of a file that `data generate` has written into the test's folder."""
+    status, _, err = cli("data", "generate", name, "--out", "data.json", *SMALL_FILE.get(name, ()))
+    assert status == 0, err
+    return "data.json"
+
+
+# The environment
+
+
+@every_problem
+def test_the_gymnasium_id_is_the_environment_of_make(name):
+    registered = gymnasium.make(f"allocenv/{REGISTRY[name].env_name}")
+    made = allocenv.make(name)
+
+    assert isinstance(registered.action_space, gymnasium.spaces.Discrete)
+    assert registered.action_space == made.action_space
+    assert registered.observation_space == made.observation_space
+    assert set(made.observation_space) == OBSERVATION_KEYS
+    np.testing.assert_equal(registered.reset(seed=0)[0], made.reset(seed=0)[0])
+
+
+@every_problem
+def test_the_vector_form_of_the_id_has_the_same_spaces(name):
+    envs = gymnasium.make_vec(f"allocenv/{REGISTRY[name].env_name}", num_envs=2)
+    env = allocenv.make(name)
+
+    assert envs.single_action_space == env.action_space
+    assert envs.single_observation_space == env.observation_space
+
+
+@every_problem
+def test_an_action_is_legal_exactly_if_the_mask_allows_it(name):
+    env = allocenv.make(name)
+    rng = np.random.default_rng(0)
+    obs, _ = env.reset(seed=0)
+
+    for _ in range(200):
+        is_placing = obs["stage"][0] == 1
+        action = rng.choice(np.flatnonzero(obs["action_mask"]))
+        if is_placing and rng.random() < 0.3:
+            action = rng.integers(env.action_space.n)
+        is_allowed = bool(obs["action_mask"][action])
+
+        obs, _, terminated, truncated, info = env.step(action)
+        assert bool(info["illegal"]) != is_allowed
+        if terminated or truncated:
+            obs, _ = env.reset()
+
+
+@every_problem
+def test_the_assignment_is_kept_in_a_resource_state(name):
+    assert len(resource_states(Batch(allocenv.make_problem(name), 1).state)) == 1
+
+
+@every_problem
+def test_the_environment_imports_no_solver_and_opens_no_file_of_an_agent(name):
+    script = f"""
+import json, sys
+opened = []
+sys.addaudithook(lambda event, arguments: opened.append(str(arguments[0])) if event == "open" else None)
+import allocenv
+allocenv.make({name!r}).reset(seed=0)
+print(json.dumps([*sys.modules, *opened]))
+"""
+    output = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout
+
+    forbidden = (f"allocenv.problems.{name}.solvers", "allocenv.agents", "agents/pretrained")
+    assert [item for item in json.loads(output) if any(part in item for part in forbidden)] == []
+
+
+# Training
+
+
+@every_problem
+@pytest.mark.parametrize("agent", ["two_stage", "maskable_ppo", "ppo", "stable_baselines3:DQN"])
+def test_any_agent_can_be_named_without_writing_a_config(name, agent):
+    config = RunConfig.load(f"{name}/{agent}")
+
+    assert (config.problem, config.agent) == (name, agent)
+    assert RunConfig.load(name, {"agent": agent}) == config
+
+
+@every_problem
+def test_a_problem_alone_names_its_recommended_config(name):
+    assert RunConfig.load(name) == RunConfig.load(REGISTRY[name].config)
+
+
+# Instances
+
+
+@every_problem
+def test_the_sets_test_and_validation_exist_and_differ(name):
+    problem = allocenv.make_problem(name)
+    test, validation = (
+        {fingerprint(instance) for _, instance in islice(problem.instance_set(set_name), 3)}
+        for set_name in ("test", "validation")
+    )
+
+    assert {"test", "validation"} <= set(spec_of(problem).instance_sets)
+    assert len(test) == len(validation) == 3
+    assert test.isdisjoint(validation)
+
+
+@every_problem
+def test_a_loop_over_the_test_set_agrees_with_evaluate(name):
+    params = {"max_requests": 400} if name == "storage" else {}
+    problem = allocenv.make_problem(name, **params)
+    _, instance = next(problem.instance_set("test"))
+
+    env = allocenv.make(problem.for_instances([instance]))
+    obs, info = env.reset(options={"instance": instance})
+    terminated = truncated = False
+    while not (terminated or truncated):
+        obs, _, terminated, truncated, info = env.step(first_legal(obs))
+
+    results = allocenv.evaluate(name, {"mine": first_legal}, against=[], limit=1, **params)
+    assert results.to_pandas().objective["mine"] == pytest.approx(info["metrics/objective"])
+
+
+# From a file to a table and a plan
+
+
+@pytest.mark.slow
+@every_problem
+def test_a_generated_file_trains_and_the_agent_has_no_say_in_the_test_set(name, generated_file):
+    overrides = SHORT_TRAINING | {"params.source": generated_file}
+    run = allocenv.train(f"{name}/maskable_ppo", overrides=overrides, progress=False)
+    params = {"max_requests": 400} if name == "storage" else {}
+
+    with_agent = allocenv.evaluate(name, {"mine": run}, against=[], limit=1, **params)
+    without_agent = allocenv.evaluate(name, against="random", limit=1, **params)
+
+    assert with_agent.fingerprints == without_agent.fingerprints
+    assert with_agent.params == without_agent.params
+    assert with_agent.kinds == {"mine": kinds.YOURS}
+
+
+@pytest.mark.slow
+@every_problem
+def test_evaluate_plays_the_main_baselines_on_a_generated_file(name, generated_file, cli, tmp_path):
+    options = ("--instances", generated_file, "--limit", 1, "--seconds", 0.05, "--out", "results")
+    status, out, err = cli("evaluate", name, *options)
+    assert status == 0, err
+
+    problem = allocenv.make_problem(name)
+    baselines = spec_of(problem).report.baselines(problem)
+    assert set(read_results(tmp_path / "results").methods) == set(baselines) - {None}
+    assert max(len(line) for line in out.splitlines() if "─" in line) <= 100
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", PLANNING_PROBLEMS)
+def test_the_function_plan_writes_what_the_command_writes(name, generated_file, cli, tmp_path):
+    status, _, err = cli("plan", name, "--input", generated_file, "--out", "by_command")
+    assert status == 0, err
+    allocenv.plan(name, generated_file, out="by_function")
+
+    by_command, by_function = (
+        sorted(path.name for path in (tmp_path / folder).iterdir()) for folder in ("by_command", "by_function")
+    )
+    assert by_function == by_command != []
+
+
+@pytest.mark.parametrize("name", sorted(set(REGISTRY) - set(PLANNING_PROBLEMS)))
+def test_a_problem_that_cannot_plan_has_no_such_command(name):
+    assert ("plan", name) not in dict(commands_below(typer.main.get_command(app)))
+    with pytest.raises(ValueError, match="missions"):
+        allocenv.plan(name, "data.json")
+
+
+def test_an_option_has_one_name_everywhere():
+    commands = dict(commands_below(typer.main.get_command(app)))
+    options = [parameter.opts for command in commands.values() for parameter in command.params]
+
+    assert [names for names in options if len(names) > 1] == []
+    assert ["--time"] not in options
+
+    evaluate_options = {tuple(option.name for option in commands["evaluate", name].params) for name in REGISTRY}
+    assert len(evaluate_options) == 1
+
+
+# Tables
+
+
+def test_a_row_is_one_episode_and_its_sampled_twin_the_best_of_many():
+    results = allocenv.evaluate(
+        "vm", {"mine": "vm_two_stage"}, against="two_stage,two_stage_sampled", limit=2, seconds=0.2, n_pms=10
+    )
+    objectives = results.to_pandas().objective
+
+    assert objectives["mine"] == pytest.approx(objectives["two_stage"])
+    assert objectives["mine_sampled"] == pytest.approx(objectives["two_stage_sampled"])
+    assert objectives["two_stage_sampled"] <= objectives["two_stage"]
+
+
+def test_a_bound_is_printed_under_the_table_and_not_ranked():
+    results = allocenv.evaluate("task", against="greedy", limit=2)
+
+    assert results.methods == ["greedy"]
+    assert all(results.bounds[row.instance] < row.objective for row in results.rows)
+    assert f"below {np.mean([*results.bounds.values()]):.4f}" in str(results)
+
+
+def test_an_exact_solver_says_when_it_has_run_out_of_time():
+    hurried = allocenv.evaluate("vm", against="exact", instances="pods", limit=1, seconds=0.001)
+    unhurried = allocenv.evaluate("vm", against="exact", limit=1, seconds=5, n_pms=6)
+
+    assert "exact ran out of time in 1 of 1 runs" in str(hurried)
+    assert "out of time" not in str(unhurried)
+
+
+@pytest.mark.parametrize(("name", "rule"), [("vm", "nearest_chunk"), ("storage", "admission")])
+def test_a_rule_that_needs_only_the_observation_loads_as_an_agent(name, rule):
+    params = {"vm": {"n_pms": 10, "max_moves": 4}, "storage": {"max_requests": 2_000}}[name]
+    results = allocenv.evaluate(name, {"loaded": rule}, against=[rule], limit=2, **params)
+
+    objectives = results.to_pandas().objective
+    assert objectives["loaded"] == pytest.approx(objectives[rule])
+
+
+def test_a_rule_refuses_the_observations_of_another_problem():
+    obs, _ = allocenv.make("voting").reset(seed=0)
+    with pytest.raises(ValueError, match="It is a rule for vm"):
+        allocenv.load("nearest_chunk").predict(obs)
+
+
+def test_evaluating_rules_loads_no_torch():
+    script = "import sys, allocenv; allocenv.evaluate('vm', against='greedy', limit=1); print('torch' in sys.modules)"
+    assert (
+        subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "False\n"
+    )
