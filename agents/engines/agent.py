@@ -59,19 +59,16 @@ class RayAgent(Trainable):
         model = self.local.model
         params = self.config.agent_params
 
-        end_step = model.num_timesteps + params.n_steps * self.config.train.n_envs
-        model._update_current_progress_remaining(end_step, self.config.train.total_steps)
-        learning_rate = model.lr_schedule(model._current_progress_remaining)
+        result = self._iterate_with_retries()
 
-        result = self._iterate_with_retries(learning_rate)
-
-        model.num_timesteps = end_step
+        model.num_timesteps += result.n_steps
+        model._update_current_progress_remaining(model.num_timesteps, self.config.train.total_steps)
         model._n_updates += params.n_epochs
         self.local.recent_episodes.extend(result.episodes)
 
         for name, value in result.metrics.items():
             self.logger.record(f"train/{name}", value)
-        self.logger.record("train/learning_rate", learning_rate)
+        self.logger.record("train/learning_rate", model.lr_schedule(model._current_progress_remaining))
         self.local.log_episodes()
 
     def metrics(self) -> dict[str, float]:
@@ -107,24 +104,29 @@ class RayAgent(Trainable):
             return 0.0
         return self._algorithm.cpu_seconds()
 
-    def _iterate_with_retries(self, learning_rate: float) -> IterationResult:
+    def _learning_rate_after(self, n_steps: int) -> float:
+        """Return the learning rate for the update that follows a rollout of this many steps."""
+        model = self.local.model
+        return model.lr_schedule(1.0 - (model.num_timesteps + n_steps) / self.config.train.total_steps)
+
+    def _iterate_with_retries(self) -> IterationResult:
         """Run one iteration on the cluster. If a learner is lost, repeat it from the local agent's state."""
         n_failures = 0
         while True:
             try:
-                return self._iterate(learning_rate)
+                return self._iterate()
             except RayError:
                 self._stop_algorithm()
                 n_failures += 1
                 if n_failures == MAX_ATTEMPTS:
                     raise
 
-    def _iterate(self, learning_rate: float) -> IterationResult:
+    def _iterate(self) -> IterationResult:
         if self._algorithm is None:
             self._algorithm = self._start_algorithm()
 
         policy = self.local.model.policy
-        result = self._algorithm.iterate(policy.state_dict(), learning_rate)
+        result = self._algorithm.iterate(policy.state_dict(), self._learning_rate_after)
 
         weights, optimizer_state = self._algorithm.policy_state()
         policy.load_state_dict(weights)
@@ -157,6 +159,11 @@ def validate_distribution(config: RunConfig, n_runners: int, n_learners: int) ->
         raise ArgumentError(f"`env_runners`: expected a divisor of train.n_envs, {n_envs}, got {n_runners}.")
 
     params = config.agent_params
+    n_groups = n_envs // getattr(params, "group_size", 1)
+    if n_groups % n_runners != 0:
+        expected = f"a divisor of the number of groups, train.n_envs / agent_params.group_size = {n_groups}"
+        raise ArgumentError(f"`env_runners`: expected {expected}, got {n_runners}.")
+
     shared_sizes = {"n_steps * n_envs": params.n_steps * n_envs, "batch_size": params.batch_size}
     for name, size in shared_sizes.items():
         if n_learners > 1 and size % n_learners != 0:

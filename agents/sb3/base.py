@@ -22,7 +22,7 @@ from allocenv.agents.sb3.params import algorithm_parameters
 from allocenv.agents.sb3.policy_choice import choose_policy
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
-from allocenv.wrappers.sb3 import make_sb3
+from allocenv.wrappers.sb3 import AllocVecEnv, make_sb3
 
 AlgorithmT = TypeVar("AlgorithmT", bound=BaseAlgorithm)
 
@@ -52,7 +52,7 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
         super().__init__(config, problem, logger)
 
         set_random_seed(config.seed)  # SB3 seeds too, but only after `choose_policy`, which may create networks
-        self.env = make_sb3(problem, config.train.n_envs, config.seed, self.two_step, config.train.env_threads)
+        self.env = self.make_env()
         self.model = self._build_model()
 
         # The setup that `learn` performs before its loop.
@@ -61,6 +61,11 @@ class SB3Agent(Trainable, Generic[AlgorithmT]):
         self._callback.on_training_start({}, {})
 
         self._initial_scalars = self._model_scalars()
+
+    def make_env(self) -> AllocVecEnv:
+        """Return the training environments."""
+        train = self.config.train
+        return make_sb3(self.problem, train.n_envs, self.config.seed, self.two_step, train.env_threads)
 
     def choose_policy(self) -> tuple[type[BasePolicy], dict[str, Any]]:
         """Return the policy class and its `policy_kwargs`."""

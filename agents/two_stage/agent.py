@@ -22,13 +22,16 @@ from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams, Width
 from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths
 from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy
+from allocenv.agents.two_stage.episode_groups import GroupBuffer, GroupVecEnv, collect_groups
 from allocenv.agents.two_stage.imitation import Imitation, Imitator
 from allocenv.agents.two_stage.network import DEFAULT_N_QUERIES, DEFAULT_WIDTH, TwoStageNetwork
 from allocenv.agents.two_stage.ppo import StepInputs, TwoStageActorCritic, TwoStageBuffer
 from allocenv.core import Problem
 from allocenv.core.rollout import Policy
 from allocenv.problems.registry import spec_of
+from allocenv.utils.errors import FieldError
 from allocenv.utils.imports import import_subclass
+from allocenv.wrappers.sb3 import AllocVecEnv
 
 
 @dataclass(frozen=True)
@@ -39,6 +42,10 @@ class TwoStageParams(PPOParams):
         n_queries: the number of learned queries that summarise the bins.
         network: a subclass of `allocenv.BaseTwoStageNetwork` as `module:Class`, in place of the built-in one. It is
             built with `network_kwargs`, and with `width` and `n_queries` if it has such arguments.
+        group_size: how many of the `train.n_envs` environments play the same instance, as each other's baseline; see
+            `episode_groups.py`. With groups, a rollout ends early once all its episodes have ended.
+        critic: whether to learn a value function. Without one, `group_size` must be above 1 and `n_steps` should cover
+            a whole episode. `gae_lambda` is then 1 and `vf_coef` is 0, whatever the config says.
         macro_credit: whether to share a reward among the moves that led to it; see `TwoStageBuffer`.
         sequence_length: how many consecutive steps stay together in PPO's minibatches. If an action changes only a few
             bins, longer sequences are much faster to learn from; see `grouping.py`.
@@ -57,6 +64,8 @@ class TwoStageParams(PPOParams):
     n_queries: Size = DEFAULT_N_QUERIES
     network: str | None = None
     network_kwargs: dict[str, Any] = field(default_factory=dict)
+    group_size: Size = 1
+    critic: bool = True
     macro_credit: bool = True
     sequence_length: Size = 1
     sampling_temperature: Annotated[float, Meta(gt=0)] = 1.0
@@ -68,6 +77,15 @@ class TwoStageParams(PPOParams):
     imitation_learning_rate: float = 1e-3
     imitation_value_weight: float = 0.005
     imitation_variants: tuple[dict[str, Any], ...] = ()
+
+    def __post_init__(self) -> None:
+        if self.critic:
+            return
+        if self.group_size == 1:
+            raise FieldError("group_size", "at least 2 without a critic: an episode needs a baseline")
+
+        object.__setattr__(self, "gae_lambda", 1.0)
+        object.__setattr__(self, "vf_coef", 0.0)
 
     @property
     def imitation(self) -> Imitation:
@@ -157,21 +175,44 @@ class TwoStageAgent(OnPolicyAgent):
             raise ConfigError(self.config.name, key, changes, "as many features as with [params]")
         return variant
 
+    def make_env(self) -> AllocVecEnv:
+        train = self.config.train
+        group_size = self.config.agent_params.group_size
+        if group_size == 1:
+            return super().make_env()
+        return GroupVecEnv(self.problem, train.n_envs, group_size, self.config.seed, train.env_threads)
+
     def choose_policy(self) -> tuple[Any, dict[str, Any]]:
         return TwoStageActorCritic, {"inputs": self.inputs, "network": self.network}
 
     def algorithm_kwargs(self) -> dict[str, Any]:
         params = self.config.agent_params
-        buffer = {
+        buffer_class = TwoStageBuffer
+        buffer_kwargs = {
             "inputs": self.inputs,
             "macro_credit": params.macro_credit,
             "sequence_length": params.sequence_length,
         }
-        return super().algorithm_kwargs() | {"rollout_buffer_class": TwoStageBuffer, "rollout_buffer_kwargs": buffer}
+        if params.group_size > 1:
+            buffer_class = GroupBuffer
+            buffer_kwargs |= {"group_size": params.group_size, "critic": params.critic}
+
+        buffer = {"rollout_buffer_class": buffer_class, "rollout_buffer_kwargs": buffer_kwargs}
+        return super().algorithm_kwargs() | buffer
+
+    def collect_rollout(self) -> None:
+        buffer = self.model.rollout_buffer
+        if isinstance(self.env, GroupVecEnv) and isinstance(buffer, GroupBuffer):
+            collect_groups(self.model, self.env, buffer)
+        else:
+            super().collect_rollout()
 
     @property
     def phases(self) -> tuple[Phase, ...]:
         params = self.config.agent_params
+        if self.config.train.n_envs % params.group_size != 0:
+            raise self._config_error("group_size", f"a divisor of train.n_envs, {self.config.train.n_envs}")
+
         steps_per_round = params.imitation_rows * self.imitator.problems[0].max_steps  # an upper bound
         total_steps = params.imitation_rounds * steps_per_round
         if total_steps == 0:

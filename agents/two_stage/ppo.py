@@ -8,6 +8,7 @@ Rollouts are collected with the network's fast inference path. Only the update r
 Shapes: B instances, S slots, L placements, P features of a placement.
 """
 
+import math
 from collections.abc import Generator
 from typing import Any
 
@@ -157,6 +158,9 @@ class TwoStageBuffer(DictRolloutBuffer):
 
     Minibatches consist of runs of `sequence_length` consecutive steps. These have most of their trees in common, which
     the network then encodes only once.
+
+    Attributes:
+        is_played: the entries that hold a step to learn from, [T, B]. Here all do, but see `GroupBuffer`.
     """
 
     def __init__(
@@ -175,19 +179,23 @@ class TwoStageBuffer(DictRolloutBuffer):
         stored_space = spaces.Dict({**observation_space.spaces, **inputs.spaces()})
         super().__init__(buffer_size, stored_space, *args, **kwargs)
 
+    def reset(self) -> None:
+        super().reset()
+        self.is_played: BoolArray = np.ones((self.buffer_size, self.n_envs), np.bool_)
+
     def add(self, obs: dict[str, Array], *args: Any, **kwargs: Any) -> None:  # type: ignore[override]
         super().add(obs | self.inputs.as_dict(), *args, **kwargs)
 
     def get(self, batch_size: int | None = None) -> Generator[DictRolloutBufferSamples, None, None]:  # type: ignore[override]
-        n_samples = self.buffer_size * self.n_envs
-        batch_size = batch_size or n_samples
-
         # Samples are numbered environment by environment, so neighbours are consecutive steps.
-        sequences = np.split(np.arange(n_samples), range(self.sequence_length, n_samples, self.sequence_length))
+        samples = np.flatnonzero(self.is_played.T)
+        sequences = np.split(samples, range(self.sequence_length, len(samples), self.sequence_length))
         order = np.concatenate([sequences[index] for index in torch.randperm(len(sequences)).tolist()])
 
-        for start in range(0, n_samples, batch_size):
-            rows, steps = np.divmod(order[start : start + batch_size], self.buffer_size)
+        # The minibatches are equally large, since a small remainder would give a noisy gradient.
+        n_minibatches = math.ceil(len(samples) / batch_size) if batch_size else 1
+        for minibatch in np.array_split(order, n_minibatches):
+            rows, steps = np.divmod(minibatch, self.buffer_size)
             yield DictRolloutBufferSamples(
                 observations={name: self._take(array, steps, rows) for name, array in self.observations.items()},
                 actions=self._take(self.actions, steps, rows),

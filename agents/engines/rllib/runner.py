@@ -36,7 +36,7 @@ COLUMN_NAMES = {
     ACTION_MASKS: ACTION_MASKS,
 }
 
-#: A rollout by column name. Each array is [n_steps * n_envs, ...]; the observations are a dictionary of such arrays.
+#: A rollout by column name. Each array has a row for each step; the observations are a dictionary of such arrays.
 Rollout: TypeAlias = dict[str, Array | dict[str, Array]]
 
 
@@ -61,7 +61,7 @@ class RolloutRunner(EnvRunner):  # type: ignore[misc]
         self.agent = build_worker_agent(run_config, config.num_envs_per_env_runner, seed)
 
     def sample(self, weights: Weights | None = None, **kwargs: Any) -> tuple[Rollout, list[EpisodeInfo]]:
-        """Return a rollout of `n_steps` steps with these weights, and the episodes that ended in it."""
+        """Return a rollout with these weights, and the episodes that ended in it."""
         if weights is not None:
             self.agent.model.policy.load_state_dict(weights)
 

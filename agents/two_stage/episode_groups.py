@@ -1,0 +1,144 @@
+"""Training on groups of episodes that share an instance, and serve as each other's baseline.
+
+Where instances differ much more than policies do, a return says little about the actions. Comparing it with other
+returns on the same instance removes that noise, and makes a critic optional.
+
+Shapes: B rows, T steps. Consecutive rows form a group.
+
+Sources: Kwon et al., "POMO", NeurIPS 2020, section 4.2; Kool et al., "Buy 4 REINFORCE samples, get a baseline for
+free!", ICLR workshop 2019.
+"""
+
+from typing import Any
+
+import numpy as np
+import torch
+from stable_baselines3.common.on_policy_algorithm import OnPolicyAlgorithm
+from stable_baselines3.common.utils import obs_as_tensor
+from torch import Tensor
+
+from allocenv.agents.two_stage.ppo import TwoStageBuffer
+from allocenv.core import Array, BoolArray, Outcome, Problem
+from allocenv.wrappers.conversion import ObsDict, as_pairs
+from allocenv.wrappers.sb3 import AllocVecEnv
+
+
+class GroupVecEnv(AllocVecEnv):
+    """A VecEnv in which each group of rows plays the same instance, hidden future included.
+
+    A row whose episode has ended ignores its actions and gets rewards of zero, until `restart_ended_groups` gives its
+    group a new instance. So the rows of a group are always at the same step. The arguments besides `group_size` are
+    those of `AllocVecEnv`.
+
+    Attributes:
+        is_running: whether each row's episode goes on, [B].
+    """
+
+    def __init__(self, problem: Problem, n_envs: int, group_size: int, seed: int = 0, threads: int = 1) -> None:
+        super().__init__(problem, n_envs, seed, threads)
+        self.group_size = group_size
+        self.is_running: BoolArray = np.zeros(n_envs, np.bool_)
+
+    def restart_ended_groups(self) -> ObsDict:
+        """Start each group in which no episode is running on a new instance, and return the observation."""
+        for first_row in range(0, self.num_envs, self.group_size):
+            rows = slice(first_row, first_row + self.group_size)
+            if self.is_running[rows].any():
+                continue
+
+            instance = self.problem.sample_instance(self.batch.rngs[first_row])
+            for row in range(self.num_envs)[rows]:
+                self.problem.reset_row(self.batch.state, row, instance)
+
+            self.is_running[rows] = True
+            self._episode_lengths[rows] = 0
+
+        return self.observe()
+
+    def state_dict(self) -> dict[str, Any]:
+        return super().state_dict() | {"is_running": self.is_running.copy()}
+
+    def load_state_dict(self, saved: dict[str, Any]) -> None:
+        self.is_running[:] = saved["is_running"]
+        super().load_state_dict(saved)
+
+    def _reset_batch(self, seed: int | None) -> None:
+        if seed is not None:
+            self.batch.seed(seed)
+
+        self.is_running[:] = False
+        self.restart_ended_groups()
+
+    def _restart(self, rows: list[int]) -> None:
+        self.is_running[rows] = False
+
+    def _apply(self, actions: Array) -> Outcome:
+        pairs = as_pairs(actions, self.num_envs, self.problem.sizes)
+        return self.batch.step_rows(pairs, np.flatnonzero(self.is_running))
+
+
+class GroupBuffer(TwoStageBuffer):
+    """A rollout buffer that measures each advantage against those of the group's other episodes at the same step.
+
+    It is filled by `collect_groups`. Without a critic, all values count as zero, so with a `gae_lambda` of 1 an
+    episode's reward-to-go is compared with the others' mean reward-to-go.
+    """
+
+    def __init__(self, *args: Any, group_size: int, critic: bool, **kwargs: Any) -> None:
+        self.group_size = group_size
+        self.critic = critic
+        super().__init__(*args, **kwargs)
+
+    def reset(self) -> None:
+        super().reset()
+        self.is_played[:] = False
+
+    def compute_returns_and_advantage(self, last_values: Tensor, dones: Array) -> None:
+        # Each step after the end of an episode counts as an episode of its own, which is worth nothing.
+        self.episode_starts[:] = ~self.is_played
+        self.values *= self.is_played & self.critic
+        super().compute_returns_and_advantage(last_values * self.critic, dones)
+
+        self.advantages -= mean_of_others(self.advantages, self.group_size)
+
+
+def mean_of_others(values: Array, group_size: int) -> Array:
+    """Return for each entry of `values`, [T, B], the mean over the other rows of its group at the same step."""
+    groups = values.reshape(len(values), -1, group_size)
+    means: Array = (groups.sum(axis=2, keepdims=True) - groups) / (group_size - 1)
+    return means.reshape(values.shape)
+
+
+@torch.no_grad()
+def collect_groups(model: OnPolicyAlgorithm, env: GroupVecEnv, buffer: GroupBuffer) -> None:
+    """Play until every episode has ended or the buffer is full. This takes the place of SB3's `collect_rollouts`.
+
+    Groups that are cut off continue in the next rollout. Only the steps that were played count as training steps.
+    """
+    policy = model.policy
+    policy.set_training_mode(False)
+    buffer.reset()
+    obs = env.restart_ended_groups()
+
+    while env.is_running.any() and not buffer.full:
+        buffer.is_played[buffer.pos] = env.is_running
+        model.num_timesteps += int(env.is_running.sum())
+
+        action_tensor, values, log_probs = policy(obs_as_tensor(obs, model.device))
+        actions = action_tensor.cpu().numpy()
+        env.step_async(actions)
+        next_obs, rewards, dones, infos = env.step_wait()
+        assert isinstance(next_obs, dict)
+        model._update_info_buffer(infos, dones)
+
+        # A truncated episode would have gone on. Its row still shows the last observation.
+        is_truncated = np.array([info.get("TimeLimit.truncated", False) for info in infos])
+        if buffer.critic and is_truncated.any():
+            final_values = policy.predict_values(obs_as_tensor(next_obs, model.device))
+            rewards += model.gamma * is_truncated * final_values.cpu().numpy()
+
+        buffer.add(obs, actions, rewards, np.zeros_like(dones), values, log_probs)
+        obs = next_obs
+
+    last_values = policy.predict_values(obs_as_tensor(obs, model.device))
+    buffer.compute_returns_and_advantage(last_values, dones=~env.is_running)
