@@ -20,7 +20,7 @@ from allocenv.agents.config import ConfigError, RunConfig
 from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
 from allocenv.agents.sb3.on_policy import OnPolicyAgent
 from allocenv.agents.sb3.params import PPOParams, Width
-from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths
+from allocenv.agents.two_stage.base_network import BaseTwoStageNetwork, Widths, initialise_orthogonally
 from allocenv.agents.two_stage.decoding import TwoStageActor, TwoStagePolicy
 from allocenv.agents.two_stage.episode_groups import GroupBuffer, GroupVecEnv, collect_groups
 from allocenv.agents.two_stage.imitation import Imitation, Imitator
@@ -42,6 +42,7 @@ class TwoStageParams(PPOParams):
         n_queries: the number of learned queries that summarise the bins.
         network: a subclass of `allocenv.BaseTwoStageNetwork` as `module:Class`, in place of the built-in one. It is
             built with `network_kwargs`, and with `width` and `n_queries` if it has such arguments.
+        ortho_init: whether the linear layers start with orthogonal weights, in place of the network's own.
         group_size: how many of the `train.n_envs` environments play the same instance, as each other's baseline; see
             `episode_groups.py`. With groups, a rollout ends early once all its episodes have ended.
         critic: whether to learn a value function. Without one, `group_size` must be above 1 and `n_steps` should cover
@@ -64,6 +65,7 @@ class TwoStageParams(PPOParams):
     n_queries: Size = DEFAULT_N_QUERIES
     network: str | None = None
     network_kwargs: dict[str, Any] = field(default_factory=dict)
+    ortho_init: bool = False
     group_size: Size = 1
     critic: bool = True
     macro_credit: bool = True
@@ -136,10 +138,14 @@ class TwoStageAgent(OnPolicyAgent):
                 raise self._config_error(name, expected)
 
         try:
-            return network_class(Widths.of(self.problem.sizes), **(arguments | params.network_kwargs))
+            network = network_class(Widths.of(self.problem.sizes), **(arguments | params.network_kwargs))
         except TypeError as error:
             expected = f"a network that can be built from `widths` and agent_params.network_kwargs ({error})"
             raise ConfigError(self.config.name, "agent_params.network", network_class.__name__, expected) from error
+
+        if params.ortho_init:
+            initialise_orthogonally(network)
+        return network
 
     @cached_property
     def inputs(self) -> StepInputs:

@@ -13,6 +13,8 @@ from allocenv.agents.two_stage.kernels import FORBIDDEN
 from allocenv.core import BoolArray, FloatArray, IntArray, Observation, Sizes
 from allocenv.utils.errors import UserError
 
+OUTPUT_GAIN = 0.01  # as in Stable-Baselines3, so that the first policy is almost uniform
+
 
 class Widths(NamedTuple):
     """A problem's feature counts, which determine the shapes of the weights."""
@@ -77,6 +79,20 @@ class BaseTwoStageNetwork(nn.Module, ABC):
     def for_rollouts(self) -> Decodable:
         """Return the network that collects a rollout of PPO. Unlike `for_decoding`, it stays on its device."""
         return _TorchNetwork(self)
+
+
+def initialise_orthogonally(network: nn.Module) -> None:
+    """Give all linear layers orthogonal weights and no bias. Layers with a single output start near zero.
+
+    Torch's default weights shrink a signal in every layer, so that a deep network is slow to begin learning.
+
+    Source: Saxe et al., "Exact solutions to the nonlinear dynamics of learning in deep linear neural networks", 2014.
+    """
+    for layer in network.modules():
+        if isinstance(layer, nn.Linear):
+            nn.init.orthogonal_(layer.weight, gain=OUTPUT_GAIN if layer.out_features == 1 else 1.0)
+            if layer.bias is not None:
+                nn.init.zeros_(layer.bias)
 
 
 class ForwardPass:

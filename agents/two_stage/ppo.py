@@ -189,8 +189,10 @@ class TwoStageBuffer(DictRolloutBuffer):
     def get(self, batch_size: int | None = None) -> Generator[DictRolloutBufferSamples, None, None]:  # type: ignore[override]
         # Samples are numbered environment by environment, so neighbours are consecutive steps.
         samples = np.flatnonzero(self.is_played.T)
-        sequences = np.split(samples, range(self.sequence_length, len(samples), self.sequence_length))
-        order = np.concatenate([sequences[index] for index in torch.randperm(len(sequences)).tolist()])
+        sequence_of_sample = np.arange(len(samples)) // self.sequence_length
+        shuffled_sequences = torch.randperm(sequence_of_sample[-1] + 1).numpy()
+        position_of_sequence = np.argsort(shuffled_sequences)
+        order = samples[np.argsort(position_of_sequence[sequence_of_sample], kind="stable")]
 
         # The minibatches are equally large, since a small remainder would give a noisy gradient.
         n_minibatches = math.ceil(len(samples) / batch_size) if batch_size else 1
