@@ -4,6 +4,9 @@ Times are measured in half the mission's mean time per task, which is its mean w
 counts x are then squashed to x / (1 + |x| / 4). So the features depend neither on the unit of time nor on the size of
 the mission. Tasks that are served, or that no team can serve in time, have rows of zeros.
 
+A team is also described by what it leaves behind: whether other entities could serve its task later at little cost,
+whether others will be free nearby when it finishes, and what else its members could do now.
+
 Axes: B rows, M entities, V proposed teams, P features of a team.
 """
 
@@ -32,6 +35,10 @@ TIME_UNIT = 0.5  # as a fraction of the mean time per task
 LONG_TIME = 4.0  # times that span much of a mission are divided by this as well
 TYPICAL_TEAM = 3.0  # sums over a team are divided by this
 MIN_TEAM_TIME = 0.1  # keeps a value per time finite
+NEARBY = 2.0 / 3.0  # the travel time at which an entity stops counting as near a task
+IN_STEP = 1.4  # the travel time plus difference in time at which an entity stops counting as in step with a team
+START_WEIGHT = 0.3  # how much a later start adds to a team's waste
+MAX_REGRET = 2.0
 
 # The features of a team. They describe the earliest team of each task, and each proposed team of the chosen task.
 _team = FeatureTable()
@@ -49,6 +56,9 @@ AT_RISK = _team.add("that tightness times the task's relative value, per time th
 PRICE = _team.add("cost of the members, converted into time as in the objective")
 SURPLUS = _team.add("fraction of the members' abilities that the task does not need")
 FREED_TOGETHER = _team.add("number of other entities that become free near the task's end, / 3")
+NEAREST_SUBSTITUTE = _team.add("travel time of the nearest substitute: another entity with a skill that the task needs")
+SUBSTITUTES_NEARBY = _team.add("number of substitutes near the task, per member")
+OTHERS_IN_STEP = _team.add("number of other entities that become free near the task in both place and time, / 2")
 
 _task = FeatureTable()
 _task.add(*(f"earliest team: {description}" for description in _team.descriptions))
@@ -64,6 +74,9 @@ SECOND_NEAREST_TASK = _task.add("travel time to the second nearest one")
 NEAREST_SAME_SIZE = _task.add("travel time to the nearest one with a team of the same size")
 MEAN_DISTANCE = _task.add("mean travel time to the other tasks that are ready")
 PROGRESS = _task.add("fraction of the mission's tasks that are served, mapped to [-1, 1]")
+RELATIVE_WORK = _task.add("work / that of the longest task that is ready")
+REGRET = _task.add("mean over the members of: waste in their best other team - waste in this one (-2 to 2)")
+MEMBER_DEMAND = _task.add("mean fraction of the ready tasks whose earliest team a member is in, x 3")
 
 _placement = FeatureTable()
 _placement.add(*_team.descriptions)
@@ -137,6 +150,7 @@ def observe(state: State, out: Observation, lo: int, hi: int) -> None:
 
         end = expected_end(state, row)
         max_load = _update_skill_loads(state, row)
+        longest_work = _update_uses(state, row)
         for task in range(state.mission.n_tasks[row]):
             features = out.slots[row, task]
             if is_ready(state, row, task):
@@ -145,6 +159,7 @@ def observe(state: State, out: Observation, lo: int, hi: int) -> None:
                 _describe_team(
                     state, row, task, proposals.members[row, task], proposals.start[row, task], end, features
                 )
+                _describe_other_uses(state, row, task, longest_work, features)
             elif is_blocked(state, row, task):
                 features[IS_BLOCKED] = 1.0
             else:
@@ -209,15 +224,11 @@ def _describe_team(
 
     price = 0.0
     total_ability = 0
-    n_freed_together = 0.0
     for entity in range(mission.n_entities[row]):
         if is_member[entity]:
             price += mission.price[row, entity]
             for skill in range(mission.n_skills[row]):
                 total_ability += mission.ability[row, entity, skill]
-        else:
-            gap = abs(state.schedule.free_at[row, entity] - start - work) / unit
-            n_freed_together += max(0.0, 1.0 - gap)
 
     total_need = 0
     for skill in range(mission.n_skills[row]):
@@ -225,7 +236,108 @@ def _describe_team(
 
     features[PRICE] = squash(price / unit)
     features[SURPLUS] = 1.0 - total_need / total_ability
+    _describe_others(state, row, task, is_member, size, start + work, features)
+
+
+@inlined
+def _describe_others(
+    state: State, row: int, task: int, is_member: BoolArray, size: int, task_end: float, features: FloatArray
+) -> None:
+    """Write how near the entities outside a team, [M], are to its task. Those further off count for less."""
+    mission = state.mission
+    unit = time_unit(state, row)
+    n_freed_together = 0.0
+    n_in_step = 0.0
+    n_substitutes_nearby = 0.0
+    nearest_substitute = np.inf
+
+    for entity in range(mission.n_entities[row]):
+        if is_member[entity]:
+            continue
+
+        travel = mission.travel[row, state.alloc.bin_of[row, entity], task] / unit
+        gap = abs(state.schedule.free_at[row, entity] - task_end) / unit
+        n_freed_together += max(0.0, 1.0 - gap)
+        n_in_step += max(0.0, 1.0 - (travel + gap) / IN_STEP)
+
+        if _has_needed_skill(state, row, entity, task):
+            n_substitutes_nearby += max(0.0, 1.0 - travel / NEARBY)
+            nearest_substitute = min(nearest_substitute, travel)
+
     features[FREED_TOGETHER] = squash(n_freed_together / TYPICAL_TEAM)
+    features[OTHERS_IN_STEP] = squash(n_in_step / 2.0)
+    features[SUBSTITUTES_NEARBY] = squash(n_substitutes_nearby / size)
+    features[NEAREST_SUBSTITUTE] = squash(nearest_substitute)
+
+
+@inlined
+def _has_needed_skill(state: State, row: int, entity: int, task: int) -> bool:
+    has_skill = False
+    for skill in range(state.mission.n_skills[row]):
+        has_skill |= state.mission.ability[row, entity, skill] * state.mission.need[row, task, skill] > 0
+    return has_skill
+
+
+@inlined
+def _waste(state: State, row: int, task: int) -> float:
+    """Return the mean waiting and travel time of a ready task's earliest team, plus a part of its start time."""
+    proposals = state.proposals
+    idle_time = (proposals.waiting[row, task] + proposals.travel[row, task]) / proposals.size[row, task]
+    waste: float = (idle_time + START_WEIGHT * proposals.start[row, task]) / time_unit(state, row)
+    return waste
+
+
+@merged
+def _update_uses(state: State, row: int) -> float:
+    """Write the uses of each entity to `scratch`, and return the longest work of a task that is ready."""
+    scratch = state.scratch
+    n_entities = state.mission.n_entities[row]
+    for entity in range(n_entities):
+        scratch.n_uses[row, entity] = 0
+        scratch.least_waste[row, entity] = np.inf
+        scratch.second_least_waste[row, entity] = np.inf
+
+    longest_work = 0.0
+    for task in range(state.mission.n_tasks[row]):
+        if not is_ready(state, row, task):
+            continue
+
+        longest_work = max(longest_work, state.mission.duration[row, task])
+        waste = _waste(state, row, task)
+        for entity in range(n_entities):
+            if not state.proposals.members[row, task, entity]:
+                continue
+
+            scratch.n_uses[row, entity] += 1
+            if waste < scratch.least_waste[row, entity]:
+                scratch.second_least_waste[row, entity] = scratch.least_waste[row, entity]
+                scratch.least_waste[row, entity] = waste
+                scratch.best_use[row, entity] = task
+            else:
+                scratch.second_least_waste[row, entity] = min(scratch.second_least_waste[row, entity], waste)
+    return longest_work
+
+
+@merged
+def _describe_other_uses(state: State, row: int, task: int, longest_work: float, features: FloatArray) -> None:
+    """Write how a ready task compares with the others that its earliest team's members could serve instead."""
+    scratch = state.scratch
+    waste = _waste(state, row, task)
+    total_regret = 0.0
+    total_uses = 0
+
+    for entity in range(state.mission.n_entities[row]):
+        if state.proposals.members[row, task, entity]:
+            is_best_use = scratch.best_use[row, entity] == task
+            other_waste = scratch.second_least_waste[row, entity] if is_best_use else scratch.least_waste[row, entity]
+            total_regret += min(max(other_waste - waste, -MAX_REGRET), MAX_REGRET)
+            total_uses += scratch.n_uses[row, entity]
+
+    size = state.proposals.size[row, task]
+    features[REGRET] = total_regret / size
+    features[MEMBER_DEMAND] = TYPICAL_TEAM * total_uses / (size * state.proposals.n_ready[row])
+    if longest_work > 0.0:
+        features[RELATIVE_WORK] = state.mission.duration[row, task] / longest_work
 
 
 @merged

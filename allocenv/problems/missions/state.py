@@ -106,6 +106,12 @@ class Scratch(NamedTuple):
 
     skill_load: Annotated[Array, "B K"]  # the remaining work per unit of the skill in the fleet
 
+    # The tasks whose earliest team an entity is in
+    n_uses: Annotated[LongArray, "B M"]
+    best_use: Annotated[LongArray, "B M"]  # the one that wastes least; see `observation._waste`
+    least_waste: Annotated[Array, "B M"]
+    second_least_waste: Annotated[Array, "B M"]
+
 
 class State(NamedTuple):
     """The state of B episodes."""
