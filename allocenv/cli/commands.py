@@ -52,7 +52,7 @@ def _storage_commands() -> CommandsByGroup:
 
 
 def _task_commands() -> CommandsByGroup:
-    from allocenv.cli.problems.task import generate_command, plan_command
+    from allocenv.cli.problems.missions import generate_command, plan_command
 
     return {"plan": {"task": plan_command}, "generate": {"task": generate_command}}
 

@@ -54,7 +54,7 @@ def plan_command(
     ] = Path("out/budget-plan"),
 ) -> None:
     """Allocate the next rollouts to prompts based on their history, and report the gain over equal groups."""
-    from allocenv.tools.budget.plan.command import run_plan
+    from allocenv.tools.budget.plan.pipeline import run_plan
     from allocenv.tools.budget.plan.planner import PlanOptions
 
     validate_folder(out)

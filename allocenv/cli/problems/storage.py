@@ -69,7 +69,7 @@ def plan_command(
     Settings are chosen on each half of the trace and compared with "off" and the default on the other half.
     """
     from allocenv.problems.storage.instances.sources import TraceOptions
-    from allocenv.tools.storage.plan.command import run_plan
+    from allocenv.tools.storage.plan.pipeline import run_plan
 
     source = TraceOptions(trace, format, limit, skip_bad, sort, columns)
     run_plan(source, devices, fast, loop, stack, out)

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from allocenv.problems.budget.readers.history import read_history
-from allocenv.tools.budget.plan.command import run_plan
+from allocenv.tools.budget.plan.pipeline import run_plan
 from allocenv.tools.budget.plan.planner import PlanOptions
 from allocenv.utils.errors import InputError
 from tests.support.paths import DATA
