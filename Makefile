@@ -40,7 +40,7 @@ test: setup  ## run the tests; ARGS='-m data' only those that need real data
 
 kernels: setup  ## the dynamics tests with bounds checks, and a plan on the fallback for other versions of numba
 	NUMBA_BOUNDSCHECK=1 $(BIN)/python -m pytest -q tests/core/test_resource_state.py tests/problems/*/test_dynamics.py
-	.ci/fallback task
+	.ci/fallback missions
 
 check: setup  ## ruff, mypy, import contracts
 	$(BIN)/ruff check .

@@ -1,7 +1,7 @@
 """Allocation problems as environments, with agents and planners.
 
 `make` creates a Gymnasium environment, `train` trains an agent, `load` reads one, `evaluate` compares it with the
-baselines, and `plan` solves one instance.
+baselines, and `plan` turns an operator's file into a plan.
 """
 
 from typing import TYPE_CHECKING

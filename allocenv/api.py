@@ -15,20 +15,18 @@ from allocenv.agents.acting import Agent
 from allocenv.agents.config import RunConfig
 from allocenv.agents.engines.builders import agent_builder
 from allocenv.agents.engines.options import EngineOptions
-from allocenv.agents.portfolio import default_portfolio
 from allocenv.core import Instance, Problem
-from allocenv.core.solver import SolverSpec
+from allocenv.core.clock import validate_seconds
 from allocenv.evaluation.job import EvaluationJob
 from allocenv.evaluation.results import Results
 from allocenv.evaluation.run import run_evaluation
 from allocenv.evaluation.setting import choose_setting
-from allocenv.planner import Listener, PlanResult, run_portfolio
+from allocenv.tools.registry import find_planner
 from allocenv.utils.errors import ArgumentError, UserError
 from allocenv.utils.hashing import checksum
 from allocenv.utils.io import validate_folder
 
 PathLike: TypeAlias = str | os.PathLike[str]
-MAX_SECONDS = 1e6
 
 _log = logging.getLogger(__name__)
 
@@ -211,40 +209,36 @@ def evaluate(
 
 
 def plan(
-    problem: Problem,
-    instance: Instance,
-    seconds: float = 5.0,
-    seed: int = 0,
-    workers: int | None = None,
-    solvers: Mapping[str, SolverSpec] | None = None,
-    listener: Listener | None = None,
-) -> PlanResult:
-    """Return the best plan that a portfolio of solvers finds for one instance within a time limit.
+    problem: str, input: PathLike, *, seconds: float | None = None, out: PathLike | None = None, **options: Any
+) -> Any:
+    """Make a plan from a file, as `allocenv plan PROBLEM --input FILE` does. Nothing is printed.
 
-    A solver that fails, or returns a plan that the environment rejects, is logged in one line; the others continue.
+    To run solvers on an instance in memory, of any problem, call `allocenv.planner.run_portfolio` instead.
 
     Args:
-        problem: the problem to plan for.
-        instance: the instance to solve.
-        seconds: the wall-time limit. A proof of optimality ends the run early.
-        seed: the seed of all solvers. Under a time limit, results still depend on the machine's speed.
-        workers: the number of threads; by default one per core.
-        solvers: the portfolio by name; by default the problem's solvers and, where it helps them, a pretrained agent.
-            Quick solvers run in this order.
-        listener: a function called on every improvement with the elapsed seconds, solver name and objective.
+        problem: `"vm"`, `"storage"`, `"missions"` or `"budget"`.
+        input: a cluster snapshot, a block trace, a mission or a rollout history.
+        seconds: the wall-time limit for `vm` and `missions` (default: 5). The other two have none.
+        out: the folder for the plan's files. Without it, nothing is written.
+        options: the other options of `allocenv plan PROBLEM --help`, such as `max_moves=20` for `--max-moves 20`. A
+            repeatable option takes a list.
+
+    Returns:
+        A `VMPlan`, `StoragePlan`, `MissionPlan` or `BudgetPlan`. Its `str()` is the report that the command prints.
 
     Raises:
-        ValueError: `seconds` is not positive, no solver finished, or some solvers failed and the rest neither found a
-            plan nor proved that doing nothing is optimal.
+        ValueError: the problem cannot plan, an option is unknown or invalid, or the file is missing or invalid.
     """
-    portfolio = default_portfolio(problem) if solvers is None else solvers
-    return run_portfolio(problem, instance, portfolio, seconds, seed, workers, listener)
+    if seconds is not None:
+        options["seconds"] = seconds
+
+    planner = find_planner(problem, options)
+    return planner(input, out=out, **options)
 
 
 def _validate_limits(seconds: float, **counts: int | None) -> None:
     """Raise ValueError if the time limit is out of range, or a count is neither None nor positive."""
-    if not 0 < seconds <= MAX_SECONDS:
-        raise ArgumentError(f"`seconds`: expected a positive number up to {MAX_SECONDS:,.0f}, got {seconds}.")
+    validate_seconds(seconds)
 
     for name, count in counts.items():
         if count is not None and count < 1:

@@ -77,7 +77,24 @@ def run_portfolio(
     workers: int | None = None,
     listener: Listener | None = None,
 ) -> PlanResult:
-    """Return the best plan that the solvers find in time. `allocenv.plan` describes the arguments and errors."""
+    """Return the best plan that a portfolio of solvers finds for one instance within a time limit.
+
+    A solver that fails, or returns a plan that the environment rejects, is logged in one line; the others continue.
+
+    Args:
+        problem: the problem to plan for.
+        instance: the instance to solve.
+        solvers: the portfolio by name, such as `allocenv.problems.registry.solvers_of(problem)`. Quick solvers run in
+            this order.
+        seconds: the wall-time limit. A proof of optimality ends the run early.
+        seed: the seed of all solvers. Under a time limit, results still depend on the machine's speed.
+        workers: the number of threads; by default one per core.
+        listener: a function called on every improvement with the elapsed seconds, solver name and objective.
+
+    Raises:
+        ValueError: `seconds` is not positive, no solver finished, or some solvers failed and the rest neither found a
+            plan nor proved that doing nothing is optimal.
+    """
     if not seconds > 0:
         raise UserError(f"Expected a positive time limit, got {seconds} s.")
     if all(spec.role in ("none", "external") for spec in solvers.values()):

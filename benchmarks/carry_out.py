@@ -3,7 +3,7 @@
 python -m benchmarks.carry_out FIRST LAST [FOLDER]     (half a minute a cluster; see `control_plane.py`)
 
 Kubernetes' own controllers make the pods and its scheduler places them. A plan has succeeded if the script succeeds,
-every node holds the pods planned for it, and `plan vm --check` agrees.
+every node holds the pods planned for it, and `check vm` agrees.
 """
 
 import json
@@ -19,6 +19,7 @@ from tests.support.kubernetes_clusters import HOST, ZONE, claim, disk, node, vol
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 PLAN = (sys.executable, "-m", "allocenv", "plan", "vm")
+CHECK = (sys.executable, "-m", "allocenv", "check", "vm")
 
 
 def random_app(rng: random.Random, index: int, replicas: int, millicores: int) -> list[Json]:
@@ -89,7 +90,7 @@ def count_pods(plane: ControlPlane) -> Counter[tuple[str, str]]:
 
 def carry_out(plane: ControlPlane, seed: int, folder: Path, count: Counter[str]) -> str:
     """Return what went wrong with the plan for a cluster; empty if nothing did."""
-    options = [*fill(plane, seed), "--max-moves", "6", "--time", "1s", "--export", "kubectl", "--out", folder]
+    options = [*fill(plane, seed), "--max-moves", "6", "--seconds", "1", "--export", "kubectl", "--out", folder]
     expected = count_pods(plane)
     before = plane.snapshot(folder / "before.json")
 
@@ -116,7 +117,7 @@ def carry_out(plane: ControlPlane, seed: int, folder: Path, count: Counter[str])
     if missing := +expected - count_pods(plane):
         return f"pods are not where the plan has them: {dict(missing)}"
 
-    checked = subprocess.run([*PLAN, "--check", folder, "--input", after], capture_output=True, text=True)
+    checked = subprocess.run([*CHECK, "--plan", folder, "--input", after], capture_output=True, text=True)
     (folder / "check.txt").write_text(checked.stdout + checked.stderr)
     return checked.stdout + checked.stderr if checked.returncode not in (0, planned.returncode) else ""
 

@@ -133,8 +133,8 @@ def vm_plan(folder: Path) -> Written:
 
 
 def task_plan(folder: Path) -> Written:
-    command("data", "generate", "task", "--out", folder / "mission.json")
-    command("plan", "task", "--input", folder / "mission.json", "--time", "100ms", "--out", folder)
+    command("data", "generate", "missions", "--out", folder / "mission.json")
+    command("plan", "missions", "--input", folder / "mission.json", "--seconds", "0.1", "--out", folder)
     return [folder / "plan.json"], lambda: read_current_plan(folder / "plan.json")
 
 

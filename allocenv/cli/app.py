@@ -10,7 +10,7 @@ import typer
 from allocenv.cli.compare import compare_command
 from allocenv.cli.data import data_command, get_command
 from allocenv.cli.export import export_weights
-from allocenv.cli.groups import ProblemGroup
+from allocenv.cli.groups import PlanGroup, ProblemGroup
 from allocenv.cli.list import list_command
 from allocenv.cli.train import train_command
 from allocenv.cli.tune import tune_command
@@ -23,7 +23,8 @@ MAX_ERROR_LENGTH = 1000
 
 #: A keyword argument in the message of an `ArgumentError`, such as `out` or `engine='ray'`.
 _KEYWORD_ARGUMENT = re.compile(
-    r"`(?P<name>address|against|animate|engine|env_runners|learners|limit|out|processes|reference|rule|seconds|seeds)"
+    r"`(?P<name>address|against|animate|engine|env_runners|export|learners|limit|out|processes|reference|rule|"
+    r"seconds|seeds)"
     r"(?:='(?P<value>\w+)')?`"
 )
 
@@ -37,9 +38,9 @@ app = typer.Typer(
 )
 
 
-def _add_group(parent: typer.Typer, name: str, summary: str) -> typer.Typer:
+def _add_group(parent: typer.Typer, name: str, summary: str, cls: type[ProblemGroup] = ProblemGroup) -> typer.Typer:
     """Add a group whose commands come from the table in `commands.py`."""
-    group = typer.Typer(cls=ProblemGroup, help=summary, no_args_is_help=True, rich_markup_mode=None)
+    group = typer.Typer(cls=cls, help=summary, no_args_is_help=True, rich_markup_mode=None)
     parent.add_typer(group, name=name)
     return group
 
@@ -72,8 +73,11 @@ app.command("vote")(vote_command)
 
 _add_group(app, "evaluate", "Compare agents and solvers on the same data, with confidence intervals.")
 
-plan = _add_group(app, "plan", "Compute a feasible plan for real data, with an optimality bound where known.")
+plan = _add_group(app, "plan", "Compute a feasible plan from a file, with an optimality bound where known.", PlanGroup)
 plan.callback()(_end_search_on_interrupt)
+
+check = _add_group(app, "check", "Check whether a plan still holds on newer data.")
+check.callback()(_end_search_on_interrupt)
 
 export = _add_group(app, "export", "Export trained policies as weights or as C.")
 export.command("weights")(export_weights)
@@ -81,7 +85,7 @@ export.command("weights")(export_weights)
 data = typer.Typer(cls=ProblemGroup, invoke_without_command=True, rich_markup_mode=None)
 data.callback()(data_command)
 data.command("get")(get_command)
-_add_group(data, "generate", "Generate synthetic data in a format that `plan` reads.")
+_add_group(data, "generate", "Write a synthetic input file for a problem's `train`, `evaluate` and `plan`.")
 app.add_typer(data, name="data")
 
 

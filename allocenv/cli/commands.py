@@ -1,4 +1,4 @@
-"""The table of the commands that each problem adds to `evaluate`, `plan`, `export`, `data` and `data generate`.
+"""The commands that each problem adds to `evaluate`, `plan`, `check`, `export`, `data` and `data generate`.
 
 The table holds functions, so that a problem's module is imported only when one of its commands is needed.
 """
@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping
 from typing import TypeAlias
 
 from allocenv.cli.evaluate import EPISODES_SUFFIX, evaluate_episodes
-from allocenv.cli.plan import plan_instance
 
 Command: TypeAlias = Callable[..., None]
 CommandsByGroup: TypeAlias = Mapping[str, Mapping[str, Command]]  # group -> command name -> function
@@ -16,21 +15,18 @@ CommandsByGroup: TypeAlias = Mapping[str, Mapping[str, Command]]  # group -> com
 def commands_of(problem_name: str, group: str) -> Mapping[str, Command]:
     """Return the commands that a problem adds to a group, by name.
 
-    Every problem can be evaluated and planned, including a user's own `module:Class`.
+    Every problem can be evaluated, including a user's own `module:Class`.
     """
-    commands: CommandsByGroup = {
-        "evaluate": {problem_name: evaluate_episodes},
-        "plan": {problem_name: plan_instance},
-    }
+    commands: CommandsByGroup = {"evaluate": {problem_name: evaluate_episodes}}
     if problem_name in PROBLEM_COMMANDS:
         commands = {**commands, **PROBLEM_COMMANDS[problem_name]()}
     return commands.get(group, {})
 
 
 def _vm_commands() -> CommandsByGroup:
-    from allocenv.cli.problems.vm import generate_command, plan_command
+    from allocenv.cli.problems.vm import check_command, generate_command, plan_command
 
-    return {"plan": {"vm": plan_command}, "generate": {"vm": generate_command}}
+    return {"plan": {"vm": plan_command}, "check": {"vm": check_command}, "generate": {"vm": generate_command}}
 
 
 def _storage_commands() -> CommandsByGroup:
@@ -51,10 +47,10 @@ def _storage_commands() -> CommandsByGroup:
     }
 
 
-def _task_commands() -> CommandsByGroup:
+def _missions_commands() -> CommandsByGroup:
     from allocenv.cli.problems.missions import generate_command, plan_command
 
-    return {"plan": {"task": plan_command}, "generate": {"task": generate_command}}
+    return {"plan": {"missions": plan_command}, "generate": {"missions": generate_command}}
 
 
 def _budget_commands() -> CommandsByGroup:
@@ -75,7 +71,7 @@ def _voting_commands() -> CommandsByGroup:
 PROBLEM_COMMANDS: Mapping[str, Callable[[], CommandsByGroup]] = {
     "vm": _vm_commands,
     "storage": _storage_commands,
-    "task": _task_commands,
+    "missions": _missions_commands,
     "budget": _budget_commands,
     "voting": _voting_commands,
 }

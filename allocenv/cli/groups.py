@@ -8,6 +8,7 @@ import typer.core
 from allocenv.cli.commands import Command, commands_of
 from allocenv.cli.evaluate import EPISODES_SUFFIX
 from allocenv.problems.registry import PROBLEMS, REGISTRY
+from allocenv.tools.registry import validate_can_plan
 
 
 class ProblemGroup(typer.core.TyperGroup):
@@ -37,6 +38,15 @@ class ProblemGroup(typer.core.TyperGroup):
         for name, function in commands_of(problem_name, self.name or "").items():
             if name not in self.commands:
                 self.commands[name] = _to_click_command(name, function)
+
+
+class PlanGroup(ProblemGroup):
+    """The group `plan`. Given a problem that cannot plan, it names those that can."""
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        if args[0] in PROBLEMS and not ctx.resilient_parsing:
+            validate_can_plan(args[0])
+        return super().resolve_command(ctx, args)
 
 
 def _to_click_command(name: str, function: Command) -> Any:

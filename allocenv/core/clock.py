@@ -8,7 +8,6 @@ Both clocks pause while kernels are being compiled, which happens once per machi
 """
 
 import os
-import re
 import signal
 import threading
 import time
@@ -16,16 +15,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
+from numbers import Real
 from types import FrameType
 
-from allocenv.utils.errors import UserError
+from allocenv.utils.errors import ArgumentError
 from allocenv.utils.pause import paused
 
 SECONDS_PER_CHECK = 1e-4  # how far a check advances the counted clock by default
 FOREVER = 1e6  # seconds; no time limit is longer
-
-_DURATION = re.compile(r"(?P<number>\d+\.?\d*|\.\d+)(?P<unit>ms|s|m|)")
-_SECONDS_PER_UNIT = {"ms": 1e-3, "s": 1.0, "m": 60.0, "": 1.0}
 
 
 @dataclass
@@ -106,14 +103,7 @@ def on_interrupt(callback: Callable[[], None]) -> Iterator[None]:
         _interrupt_callbacks.discard(callback)
 
 
-def parse_seconds(text: str) -> float:
-    """Parse a command-line time limit: `5s`, `500ms`, `2m` or a plain number of seconds.
-
-    Raises:
-        ValueError: the text is not a valid positive duration.
-    """
-    match = _DURATION.fullmatch(text)
-    seconds = float(match["number"]) * _SECONDS_PER_UNIT[match["unit"]] if match else 0.0
-    if not 0 < seconds < FOREVER:
-        raise UserError(f"--time: expected a time such as 5s, 500ms or 2m, got {text!r}.")
-    return seconds
+def validate_seconds(seconds: float) -> None:
+    """Raise ArgumentError unless the time limit is a positive number of at most `FOREVER`."""
+    if not (isinstance(seconds, Real) and 0 < seconds <= FOREVER):
+        raise ArgumentError(f"`seconds`: expected a positive number up to {FOREVER:,.0f}, got {seconds!r}.")

@@ -1,1 +1,4 @@
-"""Tools for operators: a file in, a checked plan out. This package imports nothing, so that each tool stays light."""
+"""Tools for operators: a file in, a checked plan out. `registry.py` lists the function of each problem that plans.
+
+This package imports nothing, so that each tool stays light.
+"""

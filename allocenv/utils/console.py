@@ -3,6 +3,7 @@
 `rich` reads [brackets] as markup and :words: as emoji; names of machines, pods and files may contain both.
 """
 
+import io
 import os
 import sys
 import textwrap
@@ -13,10 +14,8 @@ from typing import Any
 
 from rich import box
 from rich.console import Console
-from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn, TimeRemainingColumn
-from rich.status import Status
+from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn, TimeRemainingColumn
 from rich.table import Table
-from rich.text import Text
 
 WIDTH = 100  # table width when writing to a file or pipe
 LINE_SECONDS = 20.0  # the interval between progress lines in a log
@@ -24,10 +23,28 @@ LINE_SECONDS = 20.0  # the interval between progress lines in a log
 
 def report_console(**options: Any) -> Console:
     """Return a console as wide as the terminal, $COLUMNS or `WIDTH`. `options` are passed on to rich's `Console`."""
-    console = _PlainConsole(markup=False, emoji=False, **options)
+    console = Console(markup=False, emoji=False, **options)
     if not console.is_terminal and "COLUMNS" not in os.environ and "width" not in options:
         console.width = WIDTH
     return console
+
+
+def printed_text(print_to: Callable[[Console], None]) -> str:
+    """Return what a function prints to a console, as plain text of `WIDTH` columns without the last line break."""
+    buffer = io.StringIO()
+    print_to(report_console(file=buffer, width=WIDTH, color_system=None, force_jupyter=False))
+    return buffer.getvalue().removesuffix("\n")
+
+
+def print_lines(console: Console, lines: Iterable[str]) -> None:
+    """Print each line verbatim, without wrapping or highlighting it."""
+    for line in lines:
+        console.print(line, markup=False, highlight=False, soft_wrap=True)
+
+
+def written_lines(files: Sequence[os.PathLike[str]]) -> list[str]:
+    """Return the last line of a report, which names the files that were written; no line if there are none."""
+    return [f"Written: {', '.join(map(os.fspath, files))}"] if files else []
 
 
 def summary_table(
@@ -55,12 +72,21 @@ def summary_table(
 
 
 @contextmanager
+def spinner(console: Console) -> Iterator[Callable[[str], None]]:
+    """Show a spinner with the elapsed time, and yield a function that sets its text. Only a terminal shows it."""
+    columns = (SpinnerColumn(), TextColumn("{task.description}", markup=False), TimeElapsedColumn())
+    with Progress(*columns, console=console, transient=True, disable=not _can_erase(console)) as progress:
+        task = progress.add_task("")
+        yield lambda text: progress.update(task, description=text)
+
+
+@contextmanager
 def progress_bar(console: Console) -> Iterator[Callable[[str, float], None]]:
     """Show a progress bar, and yield a function that updates it with a description and the completed fraction.
 
     If the output is a file or a pipe, a line is written to stderr every `LINE_SECONDS` instead.
     """
-    if not (console.is_terminal and console.file.isatty()):  # Jupyter sets FORCE_COLOR, but cannot erase a bar
+    if not _can_erase(console):
         yield _progress_lines()
         return
 
@@ -68,6 +94,10 @@ def progress_bar(console: Console) -> Iterator[Callable[[str, float], None]]:
     with Progress(*columns, console=console, transient=True) as progress:
         task = progress.add_task("", total=1.0)
         yield lambda text, fraction: progress.update(task, description=text, completed=fraction)
+
+
+def _can_erase(console: Console) -> bool:
+    return console.is_terminal and console.file.isatty()  # Jupyter sets FORCE_COLOR, but cannot erase a line
 
 
 def _progress_lines() -> Callable[[str, float], None]:
@@ -80,17 +110,3 @@ def _progress_lines() -> Callable[[str, float], None]:
             print(f"{fraction:4.0%}  {text}", file=sys.stderr, flush=True)
 
     return show
-
-
-class _PlainConsole(Console):
-    def status(self, status: Any, **options: Any) -> Status:
-        """Return a status without markup. `rich` would parse markup here even when the console has it disabled."""
-        return _PlainStatus(status, console=self, **options)
-
-
-class _PlainStatus(Status):
-    def __init__(self, status: Any, **options: Any) -> None:
-        super().__init__(Text(status) if isinstance(status, str) else status, **options)
-
-    def update(self, status: Any = None, **options: Any) -> None:
-        super().update(Text(status) if isinstance(status, str) else status, **options)

@@ -13,6 +13,8 @@ from allocenv.agents.training.validation import Validation, validation_score
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import SolverSpec
+from allocenv.planner import run_portfolio
+from allocenv.problems.registry import solvers_of
 from allocenv.utils.hashing import fingerprint
 from tests.support.paths import DOCS
 
@@ -68,12 +70,21 @@ def test_it_has_the_whole_command_line(packing, cli, tmp_path):
     assert out.count("bins used, lower is better") == 1
     methods = re.findall(r"^ +(\w+) +\d", out, re.M)
     assert sorted(methods) == ["best_fit", "first_fit", "greedy", "oracle_planner", "random"]
-    status, out, _ = cli("plan", NAME, *small, "--time", 0.2)
-    assert status == 0
-    assert "bins used 8.0000 -> " in out
-    status, out, err = cli("plan", NAME, "--set", "n_bins=6", "--time", 0.5, "--agent", run)  # n_items=8 as trained
-    assert status == 0, err
-    assert "bins used 8.0000 -> " in out
+
+
+def test_the_portfolio_plans_an_instance_as_the_page_shows(packing):
+    (code,) = re.findall(r"```python\n(import allocenv\n.*?)```", README, re.S)
+    variables = {}
+    exec(code, variables)
+
+    result = variables["result"]
+    assert result.solution.objective < result.start == 30
+    assert len(result.solution.actions) == 30
+
+
+def plan_late(module):
+    problem = allocenv.make_problem(f"{module}:Late")
+    return run_portfolio(problem, problem.sample_instance(np.random.default_rng(0)), solvers_of(problem), seconds=0.2)
 
 
 @pytest.mark.wall_clock
@@ -86,13 +97,13 @@ def test_a_solver_of_ones_own_joins_the_general_heuristics(packing, cli, tmp_pat
     assert all(name in out for name in ("best_fit", "greedy", "first_fit", "oracle_planner"))
 
 
-def test_a_plan_that_leaves_the_episode_unfinished_is_none(cli, monkeypatch, tmp_path):
+def test_a_plan_that_leaves_the_episode_unfinished_is_none(monkeypatch, tmp_path):
     """Late work costs nothing until it is assigned: doing nothing would be the best plan."""
     (tmp_path / "late.py").write_text(LATE)
     monkeypatch.syspath_prepend(str(tmp_path))
-    status, out, err = cli("plan", "late:Late", "--time", 0.2)
-    assert status == 0, err
-    assert "cost 0.0000 -> 3.0000, 3 actions" in out
+    result = plan_late("late")
+    assert (result.start, result.solution.objective, len(result.solution.actions)) == (0, 3, 3)
+    assert not result.cut_off
 
 
 def test_who_does_not_finish_is_never_the_best_agent_nor_a_reference(monkeypatch, tmp_path):
@@ -110,25 +121,31 @@ def test_who_does_not_finish_is_never_the_best_agent_nor_a_reference(monkeypatch
 
 
 @pytest.mark.parametrize(
-    ("right", "wrong", "message"),
-    [
-        ("max_steps = 5", "max_steps = 2", "cut off after 2 actions"),
-        ("state.done[b] == 3", "False", "cut off after 5 actions"),
-        ("float(state.done[b])", "float('nan')", "Late.cost: expected a number, got nan"),
-    ],
+    ("module", "right", "wrong", "n_actions"),
+    [("too_few_steps", "max_steps = 5", "max_steps = 2", 2), ("never_over", "state.done[b] == 3", "False", 5)],
 )
-def test_a_plan_is_refused_where_the_episode_cannot_be_finished(fails, monkeypatch, tmp_path, right, wrong, message):
-    name = f"wrong{abs(hash(wrong))}"  # a module is imported once
-    (tmp_path / f"{name}.py").write_text(LATE.replace(right, wrong))
+def test_a_plan_is_marked_if_the_episode_cannot_be_finished(monkeypatch, tmp_path, module, right, wrong, n_actions):
+    (tmp_path / f"{module}.py").write_text(LATE.replace(right, wrong))
     monkeypatch.syspath_prepend(str(tmp_path))
-    assert message in fails("plan", f"{name}:Late", "--time", 0.2)
+
+    result = plan_late(module)
+    assert result.cut_off
+    assert len(result.solution.actions) == n_actions
+
+
+def test_a_cost_that_is_not_a_number_is_refused(monkeypatch, tmp_path):
+    (tmp_path / "nan_cost.py").write_text(LATE.replace("float(state.done[b])", "float('nan')"))
+    monkeypatch.syspath_prepend(str(tmp_path))
+
+    with pytest.raises(ValueError, match=r"Late\.cost: expected a number, got nan"):
+        plan_late("nan_cost")
 
 
 def test_a_state_that_does_not_count_its_steps_is_refused_at_the_start(fails, monkeypatch, tmp_path):
     code = LATE.replace("    steps: np.ndarray\n", "").replace("State(np.zeros(n, int), ", "State(")
     (tmp_path / "uncounted.py").write_text(code)
     monkeypatch.syspath_prepend(str(tmp_path))
-    assert "Late.allocate_state: the state needs a field `steps`" in fails("plan", "uncounted:Late", "--time", 0.2)
+    assert "Late.allocate_state: the state needs a field `steps`" in fails("evaluate", "uncounted:Late")
 
 
 LATE = """

@@ -11,6 +11,7 @@ from allocenv.agents.portfolio import default_portfolio, portfolio_with
 from allocenv.cli.app import app
 from allocenv.core.clock import counted
 from allocenv.core.solver import SolverOptions
+from allocenv.planner import run_portfolio
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.readers.bytedance import write_bytedance
 
@@ -34,7 +35,7 @@ def test_the_planner_is_no_worse_than_its_starts_where_the_exact_model_is_too_la
 
     with counted():
         alone = {name: portfolio[name].solver(problem, cluster, options) for name in portfolio if name != "annealing"}
-        result = allocenv.plan(problem, cluster, seconds=0.5)
+        result = run_portfolio(problem, cluster, portfolio, seconds=0.5)
 
     assert result.solution.objective <= min(alone["two_stage_pruned"].objective, alone["nearest_chunk"].objective)
     assert result.solution.objective < 0.5 * alone["greedy"].objective
@@ -45,7 +46,7 @@ def test_the_planner_is_no_worse_than_its_starts_where_the_exact_model_is_too_la
 def test_a_quick_proof_makes_the_starts_unnecessary():
     problem, cluster = first_problem("default")
     with counted():
-        result = allocenv.plan(problem, cluster)
+        result = run_portfolio(problem, cluster, default_portfolio(problem), seconds=5.0)
 
     assert result.proven
     assert [name for _, name, _ in result.history] == ["greedy", "exact"]
@@ -74,7 +75,7 @@ def test_plan_vm_starts_from_the_given_agent(tmp_path, monkeypatch):
     _, cluster = first_problem("default")
     snapshot = tmp_path / "cluster.json"
     snapshot.write_text(write_bytedance(cluster))
-    arguments = f"plan vm --input {snapshot} --out {tmp_path} --max-moves 20 --time 0.3s --agent vm_two_stage"
+    arguments = f"plan vm --input {snapshot} --out {tmp_path} --max-moves 20 --seconds 0.3 --agent vm_two_stage"
 
     # Without other solvers, any plan is the agent's.
     monkeypatch.setattr("allocenv.agents.portfolio.default_portfolio", lambda problem: {})

@@ -34,7 +34,7 @@ def test_a_run_from_the_shipped_config_goes_on_exactly_where_it_stopped(agent, t
 def test_a_run_is_judged_beside_the_opponents(cli, tmp_path):
     train(small("maskable_ppo", 16), tmp_path / "run", progress=False)
     against = ("--against", "greedy", "--limit", "1", "--out", tmp_path / "out")
-    status, _, err = cli("evaluate", "task", "--policies", tmp_path / "run", *against)
+    status, _, err = cli("evaluate", "task", "--agent", tmp_path / "run", *against)
     assert (status, err) == (0, "")
     table = (tmp_path / "out" / "table.md").read_text()
     assert "| maskable_ppo:run | " in table
@@ -65,7 +65,7 @@ def test_the_run_of_another_problem_and_no_run_are_refused(cli, tiny, tmp_path):
 def test_a_long_list_of_tasks_that_are_not_served_ends_in_their_number(cli, tmp_path):
     tasks = [{"id": f"far {i}", "x": 100, "deadline": 1} for i in range(40)]
     (tmp_path / "day.json").write_text(json.dumps({"entities": [{"id": "Ana"}], "tasks": tasks}))
-    status, out, err = cli("plan", "task", "--input", "day.json", "--time", 0.1)
+    status, out, err = cli("plan", "missions", "--input", "day.json", "--seconds", 0.1)
     assert status == 0, err
     assert out.count("  not served: far ") == 30
     assert "and 10 more that are not served: see plan.json" in out

@@ -45,7 +45,7 @@ def run(tmp_path):
 
 
 def planned(cli, tmp_path, history, *arguments):
-    status, out, err = cli("plan", "budget", "--history", history, "--out", "plan", *arguments)
+    status, out, err = cli("plan", "budget", "--input", history, "--out", "plan", *arguments)
     assert (status, err) == (0, "")
     with open(tmp_path / "plan" / "allocation.csv", newline="") as file:
         rows = list(csv.DictReader(file))
@@ -173,15 +173,15 @@ def test_the_sources_of_data_are_listed(cli):
     ],
 )
 def test_a_plan_that_cannot_be_is_refused_in_one_line(fails, history, arguments, message):
-    assert message in fails("plan", "budget", "--history", history, *arguments)
+    assert message in fails("plan", "budget", "--input", history, *arguments)
 
 
 def test_a_bad_history_is_named_with_its_line(fails, history, tmp_path):
     history.write_text(history.read_text().replace("set/3,", "set/3,9", 1))
-    assert "history.csv: line" in fails("plan", "budget", "--history", history, "--total", 64)
-    assert "nowhere.csv" in fails("plan", "budget", "--history", "nowhere.csv", "--total", 64)
+    assert "history.csv: line" in fails("plan", "budget", "--input", history, "--total", 64)
+    assert "nowhere.csv" in fails("plan", "budget", "--input", "nowhere.csv", "--total", 64)
     (tmp_path / "plain.csv").write_text("prompt_id,correct,rollouts\nx,1,8\n")
-    assert "--costs" in fails("plan", "budget", "--history", "plain.csv", "--total", 8, "--costs")
+    assert "--costs" in fails("plan", "budget", "--input", "plain.csv", "--total", 8, "--costs")
 
 
 @pytest.mark.parametrize(
@@ -201,6 +201,6 @@ def test_an_evaluation_that_cannot_be_is_refused_in_one_line(fails, run, argumen
 
 def test_a_gain_over_equal_groups_that_are_worth_nothing_is_told_as_a_difference(cli, tmp_path):
     (tmp_path / "two.csv").write_text("prompt_id,correct,rollouts\na,4,8\nb,4,8\n")
-    status, out, _ = cli("plan", "budget", "--history", tmp_path / "two.csv", "--total", 2, "--low", 0)
+    status, out, _ = cli("plan", "budget", "--input", tmp_path / "two.csv", "--total", 2, "--low", 0)
     assert status == 0
     assert "Gain over equal groups: +0.02578 value per prompt" in out

@@ -20,7 +20,7 @@ from tests.support.paths import DATA
 
 SAMPLES = DATA / "vm"
 SAMPLES = {"bytedance": "bytedance.json", "kubernetes": "kubernetes.json", "openb": "openb", "table": "table"}
-QUICK = ("--time", "100ms")
+QUICK = ("--seconds", "0.1")
 
 
 @pytest.mark.parametrize("name", SAMPLES)
@@ -92,9 +92,9 @@ def test_a_goal_is_reached_with_as_few_moves(cli):
         (("--input", SAMPLES / "bytedance.json", "--objective", "gpu:1"), "one of cpu, memory, got 'gpu'"),
         (("--input", SAMPLES / "bytedance.json", "--objective", "cpu:0"), "chunk"),
         (("--input", SAMPLES / "bytedance.json", "--objective", "9" * 500), "Expected an objective such as"),
-        (("--input", SAMPLES / "bytedance.json", "--time", "0s"), "--time: expected a time such as 5s"),
-        (("--input", SAMPLES / "bytedance.json", "--time", "soon"), "--time: expected a time such as 5s"),
-        (("--input", SAMPLES / "bytedance.json", "--time", "nan"), "--time: expected a time such as 5s"),
+        (("--input", SAMPLES / "bytedance.json", "--seconds", "0"), "--seconds: expected a time such as 5s"),
+        (("--input", SAMPLES / "bytedance.json", "--seconds", "soon"), "--seconds: expected a time such as 5s"),
+        (("--input", SAMPLES / "bytedance.json", "--seconds", "nan"), "--seconds: expected a time such as 5s"),
         (("--input", SAMPLES / "bytedance.json", "--goal", "nan"), "Expected a finite goal"),
         (("--input", SAMPLES / "bytedance.json", "--max-moves", 10**12), "max_moves from 1 to"),
         (("--input", SAMPLES / "bytedance.json", "--export", "ssh"), "--export: expected one of kubectl"),
@@ -135,7 +135,7 @@ def test_wrong_usage_is_told_apart_from_wrong_data(cli, tmp_path, arguments):
 
 
 def test_a_plan_still_holds_on_the_snapshot_it_was_made_on(cli):
-    status, out, _ = cli("plan", "vm", "--check", *made_plan(cli), "--input", SAMPLES / "bytedance.json")
+    status, out, _ = cli("check", "vm", "--plan", *made_plan(cli), "--input", SAMPLES / "bytedance.json")
     assert status == 0
     assert out == "1 of 1 moves still hold; with those cpu:16 0.2558 -> 0.1070.\n"
 
@@ -149,7 +149,7 @@ def test_on_a_changed_snapshot_a_plan_is_checked_and_repaired(cli, tmp_path):
         cluster["other_requirement"]["deployment_set"] = []
     newer = tmp_path / "newer.json"
     newer.write_text(json.dumps(document))
-    status, out, _ = cli("plan", "vm", "--check", plan_file, "--input", newer, "--repair", "repaired")
+    status, out, _ = cli("check", "vm", "--plan", plan_file, "--input", newer, "--repair", "repaired")
     assert status == 0
     assert f"move 1: no longer needed: {moved} is not in {newer}" in out
     assert "0 of 0 moves still hold" in out
@@ -160,7 +160,7 @@ def test_on_a_changed_snapshot_a_plan_is_checked_and_repaired(cli, tmp_path):
 def test_a_plan_that_cannot_be_read_is_one_line(fails, tmp_path, content):
     if content is not None:
         (tmp_path / "plan.json").write_text(content)
-    message = fails("plan", "vm", "--check", tmp_path / "plan.json", "--input", SAMPLES / "bytedance.json")
+    message = fails("check", "vm", "--plan", tmp_path / "plan.json", "--input", SAMPLES / "bytedance.json")
     assert "plan.json: " in message
 
 

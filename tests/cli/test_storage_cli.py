@@ -69,7 +69,7 @@ def test_a_trace_that_overloads_the_devices_says_so(cli, trace):
 
 def test_advice_is_a_setting_of_each_stack_with_its_commands(cli, tmp_path):
     trace = written(tmp_path / "t.csv", 1000)
-    status, out, err = cli("plan", "storage", "--trace", trace, "--fast", 0.2, "--out", "advice")
+    status, out, err = cli("plan", "storage", "--input", trace, "--fast", 0.2, "--out", "advice")
     assert (status, err) == (0, "")
     plan = json.loads((tmp_path / "advice" / "plan.json").read_text())
     assert list(plan["stacks"]) == ["opencas", "bcache", "lvm"]
@@ -86,7 +86,7 @@ def test_advice_is_a_setting_of_each_stack_with_its_commands(cli, tmp_path):
 def test_a_capacity_may_be_a_size(cli, trace, tmp_path):
     assert "H 100 GB, M" in evaluated(cli, trace, "--set", "shares=100GB")
     assert read_results(tmp_path / "figures").rows[1].metrics["on_fastest"] == 1  # lru has room for all ten pages
-    status, out, _ = cli("plan", "storage", "--trace", trace, "--stack", "lvm", "--fast", "8KiB", "--out", "advice")
+    status, out, _ = cli("plan", "storage", "--input", trace, "--stack", "lvm", "--fast", "8KiB", "--out", "advice")
     assert status == 0
     assert "caches 20 % of the touched data (8 KiB)" in " ".join(out.split())
 
@@ -116,7 +116,7 @@ def test_a_cache_that_fills_up_is_not_advised_and_a_larger_one_with_a_caution(cl
         ("1GB", "as created", "Caution: M alone cannot keep up"),
     ):
         options = ("--stack", "lvm", "--loop", "open", "--fast", size, "--out", "advice")
-        status, out, _ = cli("plan", "storage", "--trace", tmp_path / "w.csv", *options)
+        status, out, _ = cli("plan", "storage", "--input", tmp_path / "w.csv", *options)
         told = json.loads((tmp_path / "advice" / "plan.json").read_text())["stacks"]["lvm"]
         assert (status, told["setting"], bool(told["commands"])) == (0, setting, setting is not None)
         assert text in " ".join(out.split())
@@ -132,7 +132,7 @@ def test_limits_of_the_devices_are_named_where_they_are_exceeded(cli, tmp_path):
         )
         write_trace(writes, tmp_path / "w.csv", "msr")
         options = ("--stack", "lvm", "--loop", "closed", "--fast", size, "--out", "advice")
-        out = " ".join(cli("plan", "storage", "--trace", "w.csv", *options)[1].split())
+        out = " ".join(cli("plan", "storage", "--input", "w.csv", *options)[1].split())
         sentences = json.loads((tmp_path / "advice" / "plan.json").read_text())["exceeded_limits"]
         assert all(sentence in out for sentence in sentences)
         return sentences
@@ -145,7 +145,7 @@ def test_limits_of_the_devices_are_named_where_they_are_exceeded(cli, tmp_path):
 
 
 def test_a_short_trace_gives_figures_but_no_advice(cli, trace, tmp_path):
-    status, out, _ = cli("plan", "storage", "--trace", trace, "--stack", "lvm", "--out", "advice")
+    status, out, _ = cli("plan", "storage", "--input", trace, "--stack", "lvm", "--out", "advice")
     told = json.loads((tmp_path / "advice" / "plan.json").read_text())["stacks"]["lvm"]
     assert (status, told["setting"], told["commands"]) == (0, None, [])
     assert f"{told['off']['usual']:.1f}" in out
@@ -154,7 +154,7 @@ def test_a_short_trace_gives_figures_but_no_advice(cli, trace, tmp_path):
 
 
 def test_advice_may_be_asked_for_one_stack(cli, trace, tmp_path):
-    status, out, _ = cli("plan", "storage", "--trace", trace, "--stack", "bcache", "--out", "advice")
+    status, out, _ = cli("plan", "storage", "--input", trace, "--stack", "bcache", "--out", "advice")
     assert status == 0
     assert "Open CAS" not in out
     assert list(json.loads((tmp_path / "advice" / "plan.json").read_text())["stacks"]) == ["bcache"]
@@ -251,8 +251,8 @@ def test_an_evaluation_that_cannot_be_made_is_one_line_and_no_file(fails, trace,
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        (("plan", "storage", "--trace", "t.csv", "--stack", "magic"), "--stack: expected names among opencas"),
-        (("plan", "storage", "--trace", "t.csv", "--out", "t.csv"), "--out: expected a folder"),
+        (("plan", "storage", "--input", "t.csv", "--stack", "magic"), "--stack: expected names among opencas"),
+        (("plan", "storage", "--input", "t.csv", "--out", "t.csv"), "--out: expected a folder"),
         (("data", "generate", "storage", "--out", "x", "--like", "magic"), "--like: expected one of hm_1"),
         (("data", "generate", "storage", "--out", "x", "--format", "odd"), "--format: expected one of"),
         (("data", "convert", "t.csv", "x", "--to", "odd"), "--to: expected one of"),

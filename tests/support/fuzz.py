@@ -23,10 +23,11 @@ from typing import Any
 
 import numpy as np
 
-from allocenv import plan as run_portfolio
 from allocenv.agents.config import RunConfig
+from allocenv.agents.portfolio import default_portfolio
 from allocenv.core.batch import Batch
 from allocenv.core.solver import Solution, SolverOptions
+from allocenv.planner import run_portfolio
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.readers.registry import FORMATS, read_cluster
@@ -205,7 +206,8 @@ def _solutions(problem: VM, cluster: Cluster, i: int) -> Iterator[tuple[str, Sol
     rng = np.random.default_rng(i)
     yield "greedy", SOLVERS["greedy"].solver(problem, cluster, SolverOptions(1.0, rng))
     if i % PORTFOLIO_EVERY == 0:
-        yield "portfolio", run_portfolio(problem, cluster, 0.02 + 0.03 * rng.random(), workers=1).solution
+        seconds = 0.02 + 0.03 * rng.random()
+        yield "portfolio", run_portfolio(problem, cluster, default_portfolio(problem), seconds, workers=1).solution
     if i % BASELINES_EVERY == 0:
         for name, entry in SOLVERS.items():
             if entry.role == "none":

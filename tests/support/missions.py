@@ -17,7 +17,6 @@ from itertools import combinations
 from pathlib import Path
 
 import numpy as np
-from rich.console import Console
 
 EPS = 1e-6
 SECONDS = 0.1
@@ -293,14 +292,13 @@ def most_value(mission):
 def examine(seed, number, folder, seconds=SECONDS):
     """Plan a mission as the command does; returns its faults, tasks left out that fit, seconds, how many are served."""
     from allocenv.tools.missions.document import plan_json
-    from allocenv.tools.missions.options import PlanOptions
-    from allocenv.tools.missions.planner import plan_mission
+    from allocenv.tools.missions.pipeline import plan_missions
 
     mission = drawn_mission(np.random.default_rng([seed, number]))
     path = Path(folder) / "mission.json"
     path.write_text(json.dumps(mission))
     began = time.perf_counter()
-    document, *_ = plan_mission(Console(quiet=True), path, PlanOptions(seconds=seconds))
+    document = plan_missions(path, seconds=seconds).document
     took = time.perf_counter() - began
     plan, judge = json.loads(plan_json(document)), Judge(mission)
     faults = judge.faults(plan)

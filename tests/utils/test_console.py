@@ -7,10 +7,15 @@ from pathlib import Path
 import pytest
 
 from allocenv.utils import console as console_module
-from allocenv.utils.console import WIDTH, progress_bar, report_console, summary_table
+from allocenv.utils.console import WIDTH, progress_bar, report_console, spinner, summary_table
 
 ODD = ("[prod] web-1", "[/b] x", ":smile:", "[link=x]y")
 SOURCES = [*Path(__file__).parents[2].glob("allocenv/**/*.py"), *Path(__file__).parents[2].glob("agents/**/*.py")]
+
+
+class Terminal(io.StringIO):
+    def isatty(self):
+        return True
 
 
 def shown(what, width=None):
@@ -23,8 +28,11 @@ def shown(what, width=None):
 def test_names_are_printed_as_they_are(name):
     assert name in shown(name)
     assert name in shown(summary_table(name, ("name", "figure"), [(name, "1")]))
-    with report_console(file=io.StringIO()).status(name) as status:
-        status.update(name)
+
+    terminal = Terminal()
+    with spinner(report_console(file=terminal, force_terminal=True)) as show:
+        show(name)
+    assert name in terminal.getvalue()
 
 
 @pytest.mark.parametrize("width", [80, 100])

@@ -10,7 +10,6 @@ import typer
 
 from allocenv.cli import options
 from allocenv.cli.evaluate import evaluate_episodes
-from allocenv.utils.io import validate_folder
 from allocenv.utils.spelling import parse_names
 
 #: The parameters of `evaluate budget` that apply only when replaying a run.
@@ -18,11 +17,9 @@ REPLAY_OPTIONS = ("rules", "part", "group", "batch", "warm_up", "run")
 
 
 def plan_command(
-    history: Annotated[
+    input: Annotated[
         Path,
         typer.Option(
-            "--history",
-            "--input",
             help="Rollout history as CSV, JSON or Parquet: prompt_id, correct (or pass_rate) and rollouts for each "
             "visit, or prompt_id, reward, step for each rollout; or a TRL or verl rollout log folder.",
         ),
@@ -54,12 +51,25 @@ def plan_command(
     ] = Path("out/budget-plan"),
 ) -> None:
     """Allocate the next rollouts to prompts based on their history, and report the gain over equal groups."""
-    from allocenv.tools.budget.plan.pipeline import run_plan
-    from allocenv.tools.budget.plan.planner import PlanOptions
+    from allocenv.tools.budget.plan.pipeline import plan_budget
+    from allocenv.utils.console import report_console, spinner
 
-    validate_folder(out)
-    plan_options = PlanOptions(total=total, rule=rule, value=value, low=low, up=up, costs=costs, forget=forget)
-    run_plan(history, plan_options, out, columns)
+    console = report_console()
+    with spinner(console) as show_progress:
+        plan = plan_budget(
+            input,
+            total=total,
+            rule=rule,
+            value=value,
+            low=low,
+            up=up,
+            costs=costs,
+            forget=forget,
+            columns=columns,
+            out=out,
+            on_progress=show_progress,
+        )
+    plan.print_report(console)
 
 
 def evaluate_command(

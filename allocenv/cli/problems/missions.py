@@ -1,19 +1,21 @@
-"""Options and help of `allocenv plan task` and `allocenv data generate task`; see `problems/task/plan/`."""
+"""Options and help of `allocenv plan missions` and `allocenv data generate missions`.
 
+The functions import the implementation themselves, to keep `--help` fast.
+"""
+
+import json
 from collections.abc import Mapping
-from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
+import numpy as np
 import typer
 
 from allocenv.cli.options import AGENT_SOURCES
 from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS, Field
-from allocenv.problems.missions.readers.values import parse_time
-from allocenv.utils.errors import UserError
+from allocenv.utils.io import write_atomically
 
-if TYPE_CHECKING:
-    from allocenv.tools.missions.options import PlanningAgent
+DEFAULT_OUT = Path("out/missions-plan")
 
 Seed = Annotated[int, typer.Option(min=0, help="Random seed.")]
 
@@ -28,7 +30,7 @@ PLAN_HELP = f"""Assign and schedule the tasks of a mission, and explain which ta
 
 Objectives, in order: serve as much value as possible; then finish early, with valuable tasks first, short routes and
 cheap teams (or, with --objective travel, minimise travel). Times and distances may be in any consistent units, such as
-minutes and kilometres. `allocenv data generate task` writes an example to edit. The JSON fields are:
+minutes and kilometres. `allocenv data generate missions` writes an example to edit. The JSON fields are:
 
 {_describe_fields("Mission", MISSION_FIELDS)}
 
@@ -65,12 +67,9 @@ def plan_command(
     carry: Annotated[
         str, typer.Option(help="Comma-separated fields that are not constraints; task fields go into plan.csv.")
     ] = "",
-    time: Annotated[
-        str,
-        typer.Option(
-            "--time", "--seconds", help="Planning time limit, such as 5s or 2m; stops early if the search stalls."
-        ),
-    ] = "5s",
+    seconds: Annotated[
+        float, typer.Option(help="Time limit for reading and planning, in seconds; stops early if the search stalls.")
+    ] = 5.0,
     current: Annotated[
         Path | None,
         typer.Option(help="With --now: the plan.json to update with minimal changes; started work is kept."),
@@ -79,7 +78,7 @@ def plan_command(
     absent: Annotated[
         list[str] | None, typer.Option(help="With --current: an entity that takes no more tasks. Repeatable.")
     ] = None,
-    out: Annotated[Path, typer.Option(help="Folder for plan.json, plan.csv and plan.png.")] = Path("out/task-plan"),
+    out: Annotated[Path, typer.Option(help="Folder for plan.json, plan.csv and plan.png.")] = DEFAULT_OUT,
     seed: Seed = 0,
     table: Annotated[bool, typer.Option(help="Print the assignment.")] = True,
     preset: Annotated[
@@ -92,55 +91,45 @@ def plan_command(
     ] = None,
 ) -> None:
     """Assign and schedule the tasks of a mission."""
-    from allocenv.core.clock import parse_seconds
-    from allocenv.tools.missions.current import ReplanRequest
-    from allocenv.tools.missions.options import PlanOptions
-    from allocenv.tools.missions.planner import run_plan
+    from allocenv.tools.missions.pipeline import plan_missions
+    from allocenv.utils.console import report_console, spinner
 
-    replan_request = None
-    if current is not None and now is not None:
-        replan_request = ReplanRequest(current, parse_time("options", "--now", now), absent or ())
-    elif current is not None or now is not None or absent:
-        raise UserError("--current, --now: both are required to replan the rest of a day.")
-
-    options = PlanOptions(
-        tasks=tasks,
-        horizon=None if horizon is None else parse_time("options", "--horizon", horizon),
-        speed=speed,
-        seconds=parse_seconds(time),
-        seed=seed,
-        table=table,
-        preset=preset,
-        return_home=return_home,
-        current=replan_request,
-        objective=objective,
-        carry=tuple(name.strip() for name in carry.split(",") if name.strip()),
-        agent=None if agent is None else _load_agent(agent, seed),
-    )
-    run_plan(input, out, options)
+    console = report_console()
+    with spinner(console) as show_progress:
+        plan = plan_missions(
+            input,
+            tasks=tasks,
+            horizon=horizon,
+            speed=speed,
+            return_home=return_home,
+            objective=objective,
+            carry=carry,
+            seconds=seconds,
+            current=current,
+            now=now,
+            absent=absent,
+            out=out,
+            seed=seed,
+            table=table,
+            preset=preset,
+            agent=agent,
+            on_progress=show_progress,
+        )
+    plan.print_report(console)
 
 
 plan_command.__doc__ = PLAN_HELP
 
 
-def _load_agent(source: str, seed: int) -> "PlanningAgent":
-    import allocenv
-    from allocenv.tools.any_problem import best_episode
-    from allocenv.tools.missions.agent_schedule import schedule_with
-    from allocenv.tools.missions.options import PlanningAgent
-
-    agent = allocenv.load(source)
-    solve = partial(best_episode, agent, seed=seed)
-    return PlanningAgent(agent.name, partial(schedule_with, solve))
-
-
 def generate_command(
-    out: Annotated[Path, typer.Option(help="Output file.")] = Path("mission.json"),
+    out: Annotated[Path, typer.Option(help="Output file, in JSON.")],
     entities: Annotated[int, typer.Option(min=1, max=1000, help="Number of technicians.")] = 5,
     tasks: Annotated[int, typer.Option(min=1, max=10_000, help="Number of tasks.")] = 12,
     seed: Seed = 0,
 ) -> None:
     """Write an example mission to edit: technicians with shifts, appointments, skill levels and precedences."""
-    from allocenv.problems.missions.instances.example import run_generate
+    from allocenv.problems.missions.instances.example import example_mission
 
-    run_generate(out, entities, tasks, seed)
+    content = example_mission(np.random.default_rng(seed), entities, tasks)
+    write_atomically(out, json.dumps(content, indent=1, ensure_ascii=False) + "\n")
+    typer.echo(f"Written: {out}. Edit it, then: allocenv plan missions --input {out}")

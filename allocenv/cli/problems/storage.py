@@ -1,18 +1,22 @@
 """Command-line definitions of `allocenv plan|export storage` and `allocenv data ...`.
 
-The implementations are in `allocenv.problems.storage`. Each command imports its own, so that `--help` stays fast.
+The implementations are in `allocenv.tools.storage`. Each command imports its own, so that `--help` stays fast.
 """
 
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from allocenv.utils.errors import UserError
 
+if TYPE_CHECKING:
+    from allocenv.problems.storage.instances.sources import TraceOptions
+    from allocenv.problems.storage.readers.registry import ReadResult
+
 TraceName = Annotated[
     str,
-    typer.Option("--trace", "--input", help="Trace file or name from `allocenv list storage`, such as cloudphysics."),
+    typer.Option(help="Trace file or name from `allocenv list storage`, such as cloudphysics."),
 ]
 Format = Annotated[
     str | None,
@@ -41,7 +45,7 @@ Seed = Annotated[int, typer.Option(min=0, help="Random seed.")]
 
 
 def plan_command(
-    trace: TraceName,
+    input: TraceName,
     stack: Annotated[str, typer.Option(help="Comma-separated caches: opencas, bcache, lvm, zfs; or all.")] = "all",
     devices: Annotated[
         str,
@@ -68,15 +72,30 @@ def plan_command(
 
     Settings are chosen on each half of the trace and compared with "off" and the default on the other half.
     """
-    from allocenv.problems.storage.instances.sources import TraceOptions
-    from allocenv.tools.storage.plan.pipeline import run_plan
+    from allocenv.tools.storage.plan.pipeline import plan_storage
+    from allocenv.utils.console import progress_bar, report_console
 
-    source = TraceOptions(trace, format, limit, skip_bad, sort, columns)
-    run_plan(source, devices, fast, loop, stack, out)
+    console = report_console()
+    with progress_bar(console) as show_progress:
+        plan = plan_storage(
+            input,
+            stack=stack,
+            devices=devices,
+            fast=fast,
+            loop=loop,
+            out=out,
+            format=format,
+            columns=columns,
+            limit=limit,
+            skip_bad=skip_bad,
+            sort=sort,
+            on_progress=show_progress,
+        )
+    plan.print_report(console)
 
 
 def export_command(
-    trace: TraceName,
+    input: TraceName,
     devices: Annotated[str, typer.Option(help="Comma-separated, fastest first, such as H,M or H,M,L_SSD.")] = "H,M",
     fast: Fast = None,
     idle_time: Annotated[
@@ -112,7 +131,8 @@ def export_command(
 
     mode = "migration" if idle_time else "admission"
     problem = Storage(mode=mode, devices=devices, shares=parse_capacities(fast), wear_price=wear_price)
-    run_export(problem, TraceOptions(trace, format, limit, skip_bad, sort, columns).read().trace, out, name, force)
+    result = _read_trace(TraceOptions(input, format, limit, skip_bad, sort, columns))
+    run_export(problem, result.trace, out, name, force)
 
 
 def generate_command(
@@ -194,7 +214,7 @@ def convert_command(
     from allocenv.problems.storage.readers.write import validate_format, write_trace
 
     validate_format(to, "--to")
-    result = TraceOptions(input, format, limit, skip_bad, sort, columns).read()
+    result = _read_trace(TraceOptions(input, format, limit, skip_bad, sort, columns))
     losses = write_trace(result.trace, output, to)
 
     typer.echo(f"Written: {output} ({len(result.trace)} requests as {to}, from {result.format})")
@@ -203,7 +223,7 @@ def convert_command(
 
 
 def statistics_command(
-    trace: Annotated[
+    input: Annotated[
         str, typer.Argument(help="Trace file or name from `allocenv list storage`, such as cloudphysics.")
     ],
     format: Format = None,
@@ -216,5 +236,15 @@ def statistics_command(
     from allocenv.problems.storage.instances.sources import TraceOptions
     from allocenv.tools.storage.trace_statistics import print_statistics
 
-    result = TraceOptions(trace, format, limit, skip_bad, sort, columns).read()
+    result = _read_trace(TraceOptions(input, format, limit, skip_bad, sort, columns))
     print_statistics(result.trace, result.format)
+
+
+def _read_trace(options: "TraceOptions") -> "ReadResult":
+    """Read a trace, and print its format and what was skipped."""
+    from allocenv.problems.storage.instances.sources import reading_notes
+
+    result = options.read()
+    for line in reading_notes(result):
+        typer.echo(line)
+    return result

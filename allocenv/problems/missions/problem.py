@@ -41,7 +41,7 @@ class Missions(Problem[State, MissionInstance]):
     """Schedule a mission: choose the next task, and then the team that travels there.
 
     Entities with skills form teams for tasks, under time windows, shifts and precedences. Every file that
-    `allocenv plan task` reads is an instance, and every episode gives a plan that satisfies all its constraints.
+    `allocenv plan missions` reads is an instance, and every episode gives a plan that satisfies all its constraints.
 
     Action: a task, and one of up to four proposed teams: the one that can start first, one that balances start and
         travel, the nearest, and the cheapest. The task is appended to the members' routes, and starts as early as
@@ -52,7 +52,7 @@ class Missions(Problem[State, MissionInstance]):
 
     Rewards: the decrease in a forecast of the objective, which grows when a team waits, travels far or is
         paid, and when a task can no longer be served. The return is a constant minus the objective, in units of the
-        mean time per task or, if the mission has deadlines, of five days. The objective is that of `plan task` (for
+        mean time per task or, if the mission has deadlines, of five days. The objective is that of `plan missions` (for
         the benchmarks, the makespan), plus the length of a day for each task of mean value that is left out.
 
     Start: no task is scheduled, and each entity is at its depot.
@@ -61,7 +61,7 @@ class Missions(Problem[State, MissionInstance]):
         steps as there are slots.
 
     Args:
-        source: `generated`, a file that `plan task` reads, a folder of such files, or a tuple of missions.
+        source: `generated`, a file that `plan missions` reads, a folder of such files, or a tuple of missions.
         preset: the kind of generated missions: `dcmrta`, `heteromrta`, `technicians`, or `mixed` for all three.
         n_entities: the number of entities in generated missions, or a (low, high) range; None: the kind's default.
         n_tasks: the number of tasks in generated missions, or a range; None: the kind's default.

@@ -1,1 +1,1 @@
-"""The planner for mission files, behind `allocenv plan task`. Start reading at `planner.py`."""
+"""Schedules for mission files. Start with `pipeline.py`, which leads from a file to a plan."""

@@ -1,4 +1,4 @@
-"""What `allocenv plan task` prints: a table of the visits, and a summary."""
+"""What `allocenv plan missions` prints: a table of the visits, and a summary."""
 
 from rich import box
 from rich.table import Table

@@ -133,7 +133,7 @@ def _emptied_machines(final: Placement) -> tuple[str, ...]:
 
 
 def _pods_by_controller(cluster: Cluster, moves: Sequence[Move]) -> dict[str, tuple[str, ...]]:
-    """Return the pods of each controller with a moving pod. `--check` treats any unlisted pod as a replacement."""
+    """Return the pods of each controller with a moving pod. `check vm` treats any unlisted pod as a replacement."""
     pods: dict[str, list[str]] = {cluster.owner_of[move.vm]: [] for move in moves if move.vm in cluster.owner_of}
     for pod, controller in cluster.owner_of.items():
         if controller in pods:

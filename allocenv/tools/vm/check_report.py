@@ -1,7 +1,8 @@
-"""`allocenv plan vm --check`: the report on a plan that is replayed on a newer snapshot."""
+"""`allocenv check vm`: the report on a plan that is replayed on a newer snapshot."""
 
+import os
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from allocenv.problems.vm.cluster import Cluster
@@ -13,73 +14,88 @@ from allocenv.tools.vm.document import Plan
 from allocenv.tools.vm.export import commands_file_name, export_commands, validate_style
 from allocenv.tools.vm.files import read_plan, write_plan
 from allocenv.tools.vm.phrases import vm_noun
-from allocenv.tools.vm.report import EXIT_INCOMPLETE, EXIT_MOVE_FAILS, print_lines, remarks, violation_lines
+from allocenv.tools.vm.report import remarks, violation_lines
 from allocenv.tools.vm.scenarios import avoid_machines, request_room
-from allocenv.utils.console import report_console
-from allocenv.utils.errors import InputError, UserError
-from allocenv.utils.io import write_atomically
+from allocenv.utils.console import written_lines
+from allocenv.utils.errors import ArgumentError, InputError
+from allocenv.utils.io import validate_folder, write_atomically
+from allocenv.utils.options import repeated_option
 
 REPLANNING_SECONDS = 5.0  # for the moves of VMs that the plan leaves on machines to drain
 MAX_EXAMPLE_NAMES = 3  # machines named in an error message
 
 
-def run_check(
-    plan_file: Path,
-    snapshot_path: Path,
-    repair_folder: Path | None = None,
-    format: str | None = None,
-    allow: tuple[str, ...] = (),
-    overcommit: float | None = None,
+@dataclass(frozen=True, repr=False)
+class CheckReport:
+    """The result of replaying a plan on a newer snapshot. Its `str()` is the report of `allocenv check vm`."""
+
+    checks: Sequence[MoveCheck]  # one for each move of the plan
+    remainder: Plan  # the moves that are still to be made
+    is_complete: bool  # whether the moves that hold still empty their machines and make the requested room
+    lines: Sequence[str]
+
+    @property
+    def has_failed_move(self) -> bool:
+        """Whether a move that is neither done nor unnecessary has become illegal."""
+        return any(_has_failed(check) for check in self.checks)
+
+    def __str__(self) -> str:
+        return "\n".join(self.lines)
+
+
+def check_vm(
+    plan: str | os.PathLike[str],
+    input: str | os.PathLike[str],
+    *,
+    out: str | os.PathLike[str] | None = None,
     export: str | None = None,
-) -> int:
-    """Replay a plan on a snapshot, print a report, and return the exit status.
+    allow: str | Sequence[str] | None = None,
+    overcommit: float | None = None,
+    format: str | None = None,
+) -> CheckReport:
+    """Replay a plan on a snapshot, as `allocenv check vm` does. Nothing is printed.
 
     Args:
-        plan_file: `plan.json` or its folder.
-        snapshot_path: the newer snapshot. `format`, `allow` and `overcommit` are passed to `read_cluster`; the options
-            that the plan was made with still apply.
-        repair_folder: where to write the rest of the plan, with extra moves for VMs left on drained machines.
-        export: the style of migration commands to write to `repair_folder`, if any.
+        plan: `plan.json` or its folder.
+        input: the newer snapshot. `format`, `allow` and `overcommit` are passed to `read_cluster`; the options that the
+            plan was made with still apply.
+        out: the folder for the rest of the plan, with extra moves for VMs left on drained machines.
+        export: the style of migration commands to write to `out`, if any.
 
-    Returns:
-        1 if a move fails; 3 if a machine to empty keeps VMs, or the requested room is not there; otherwise 0.
+    Raises:
+        ValueError: an option is invalid, or (InputError) a file is invalid or describes another cluster.
     """
-    if export is not None and repair_folder is None:
-        raise UserError("--export with --check: expected --repair beside it.")
+    if out is not None:
+        validate_folder(Path(out))
+    elif export is not None:
+        raise ArgumentError("`export`: requires `out`, the folder for the repaired plan and its commands.")
 
-    plan = read_plan(plan_file)
-    plan = replace(plan, allow=tuple(dict.fromkeys((*plan.allow, *allow))))
-    snapshot = _read_snapshot(plan, snapshot_path, format, overcommit)
+    document = read_plan(plan)
+    document = replace(document, allow=tuple(dict.fromkeys((*document.allow, *repeated_option(allow)))))
+    snapshot = _read_snapshot(document, Path(input), format, overcommit)
     if export is not None:
         validate_style(export, snapshot.format)
-    _validate_same_cluster(plan, snapshot)
+    _validate_same_cluster(document, snapshot)
 
-    checks, remainder = check_plan(plan, snapshot)
+    checks, remainder = check_plan(document, snapshot)
     checks = _mark_unneeded(checks, remainder)
-    stranded_vms = remainder.drain or _remaining_on_emptied(plan, remainder, snapshot)
+    stranded_vms = remainder.drain or _remaining_on_emptied(document, remainder, snapshot)
     remark_lines = _remarks(remainder, checks, stranded_vms)
     terminating_notes = [note for note in snapshot.notes if note.startswith(TERMINATING_NOTE)]
 
-    console = report_console()
-    print_lines(console, violation_lines(remainder))
-    print_lines(console, _move_lines(checks))
-    print_lines(console, [_summary(plan, remainder, checks, snapshot), *remark_lines, *terminating_notes])
+    lines = [*violation_lines(remainder), *_move_lines(checks)]
+    lines += [_summary(document, remainder, checks, snapshot), *remark_lines, *terminating_notes]
 
-    if repair_folder is not None:
-        has_stranded_vms = any(remainder.drain.values())
-        if has_stranded_vms:
-            _, extended_plan = check_plan(plan, snapshot, REPLANNING_SECONDS)
-            print_lines(console, _extension_lines(remainder, extended_plan, remark_lines))
+    if out is not None:
+        if any(remainder.drain.values()):  # VMs are left on machines to drain
+            _, extended_plan = check_plan(document, snapshot, REPLANNING_SECONDS)
+            lines += _extension_lines(remainder, extended_plan, remark_lines)
             remainder = extended_plan
-        paths = _write_remainder(remainder, repair_folder, export)
-        print_lines(console, [f"Written: {', '.join(str(path) for path in paths)}"])
+        lines += written_lines(_write_remainder(remainder, Path(out), export))
 
-    if any(_has_failed(check) for check in checks):
-        return EXIT_MOVE_FAILS
-    lacks_room = bool(plan.room) and remainder.n_placed < len(remainder.pending)
-    has_occupied_machines = any(stranded_vms.values())
-    has_terminating_pods = bool(terminating_notes)
-    return EXIT_INCOMPLETE if has_occupied_machines or lacks_room or has_terminating_pods else 0
+    lacks_room = bool(document.room) and remainder.n_placed < len(remainder.pending)
+    is_complete = not (lacks_room or any(stranded_vms.values()) or terminating_notes)
+    return CheckReport(checks, remainder, is_complete, lines)
 
 
 def _read_snapshot(plan: Plan, path: Path, format: str | None, overcommit: float | None) -> Cluster:

@@ -23,7 +23,7 @@ The JSON document, version 1:
 | `violations` | rules that are broken now: `description`, `vms`, and whether the plan has them `repaired` |
 | `tightened` | planning constraints that are stricter than the cluster's own rules; with any, there is no `bound` |
 | `overcommit`, `allow` | the vCPU ratio (per cluster if inferred) and `--allow` switches used to read the snapshot |
-| `known` | all pods of each controller whose pods move, by which `plan vm --check` recognises their replacements |
+| `known` | all pods of each controller whose pods move, by which `check vm` recognises their replacements |
 | `checksum` | a checksum of the other fields, to detect damage; delete it if you edit the plan |
 
 A move has `order` (from 1), `wave` (from 1; moves of a wave may run at once), `vm`, `from` and `to` (each with `pm`

@@ -261,7 +261,7 @@ place() {  # namespace pod node name=amount...: let a pending pod onto its node
 }
 stop_gone() {
   echo "STOPPED: a pod of the plan is gone, and its replacement may be anywhere or missing. Take a new snapshot, then" \
-    "make a new plan, or: allocenv plan vm --check plan.json --input SNAPSHOT --repair FOLDER --export kubectl" >&2
+    "make a new plan, or: allocenv check vm --plan plan.json --input SNAPSHOT --out FOLDER --export kubectl" >&2
   exit 2
 }
 finish() {

@@ -1,19 +1,20 @@
 """From a snapshot to a plan: choose an objective, repair broken rules, search for moves, and assemble the document."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 import numpy as np
 
+from allocenv.agents.acting import Agent
 from allocenv.core import BoolArray
 from allocenv.core.clock import perf_counter
+from allocenv.core.solver import SolverSpec
 from allocenv.planner import PlanResult
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.pending import placeholder_mask
 from allocenv.problems.vm.problem import VM, planning_problem
 from allocenv.problems.vm.solvers.bounds import lower_bound
-from allocenv.problems.vm.solvers.registry import solvers_for as default_solvers
 from allocenv.problems.vm.solvers.savings import SavingsPlan
 from allocenv.problems.vm.text import count_of, resolve_machine_names
 from allocenv.tools.vm.assembly import make_plan
@@ -30,7 +31,6 @@ from allocenv.tools.vm.search import (
     PortfolioSearch,
     ProgressListener,
     SearchOutcome,
-    SolverFactory,
     solution_without_actions,
     without_proofs,
 )
@@ -71,7 +71,8 @@ def plan_snapshot(
     wave_cap: int = WAVE_CAP,
     host_cap: int = HOST_CAP,
     min_savings_ratio: float = 0.5,
-    solvers_for: SolverFactory = default_solvers,
+    agent: Agent | None = None,
+    solvers: Mapping[str, SolverSpec] | None = None,
     listener: ProgressListener | None = None,
 ) -> SnapshotPlan:
     """Return the best plan for a snapshot found within `seconds`. Its first moves repair rules that are broken now.
@@ -87,8 +88,8 @@ def plan_snapshot(
         host_cap: the maximum number of concurrent moves into and out of one host.
         min_savings_ratio: if machines have prices, the minimum ratio of savings to disruption, each measured as a
             fraction of its cluster-wide total.
-        solvers_for: a function that returns the solvers to run for a problem. Pass
-            `allocenv.agents.portfolio.default_portfolio` to include the pretrained agent, as the command does.
+        agent: an agent whose plan the search may start from, besides the pretrained one.
+        solvers: the solvers to run by name, in place of the problem's own and all agents.
         listener: a function called with the problem and the objective value at every improvement.
 
     Raises:
@@ -124,7 +125,7 @@ def plan_snapshot(
     if is_hopeless:
         attempt = _Attempt(repairs, cluster, _empty_outcome())
     else:
-        search = PortfolioSearch(solvers_for, listener)
+        search = PortfolioSearch(agent, solvers, listener)
         request = _Request(cluster, objective, max_moves, goal, drain_pms, min_savings_ratio, seed, search)
         attempt = request.solve(repairs, seconds)
 

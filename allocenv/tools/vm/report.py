@@ -2,10 +2,9 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from rich.box import SIMPLE_HEAD
-from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
@@ -15,20 +14,10 @@ from allocenv.problems.vm.text import cells_text, short_list, singular
 from allocenv.tools.vm.document import DRAIN_PREFIX, Move, Plan
 from allocenv.tools.vm.phrases import vm_noun
 
-# Exit statuses of `allocenv plan vm`.
-EXIT_MOVE_FAILS = 1
-EXIT_INCOMPLETE = 3
-
 MAX_ROWS = 40  # rows printed per table or list
 MAX_MACHINE_NAMES = 5  # machines named in one line of advice
 
 _SERVER_UUID = re.compile(r" \([0-9a-f-]{36}\)")
-
-
-def print_lines(console: Console, lines: Iterable[str]) -> None:
-    """Print lines verbatim, since VM names may look like Rich markup."""
-    for line in lines:
-        console.print(line, markup=False, highlight=False, soft_wrap=True)
 
 
 def without_uuid(text: str) -> str:

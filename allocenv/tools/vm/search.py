@@ -1,12 +1,14 @@
 """The search for moves: run the solver portfolio, then look for cheaper moves that reach the same objective."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple
 
 import numpy as np
 
+from allocenv.agents.acting import Agent
+from allocenv.agents.portfolio import default_portfolio, portfolio_with
 from allocenv.core import IntArray
 from allocenv.core.clock import perf_counter
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
@@ -37,7 +39,6 @@ MIN_EXACT_SHORTENING_FRACTION = 0.1  # minimum fraction of the time limit for th
 MAX_SHORTENING_PLACES = 5_000  # the most (VM kind, machine) pairs that the exact search can handle
 EXACT_VMS_PER_SECOND = 6_000  # the rate at which the exact solver processes VMs in its first round
 
-SolverFactory = Callable[[VM], Mapping[str, SolverSpec]]  # returns the solvers for a problem, by name
 ProgressListener = Callable[[VM, float], None]  # called with the problem and the objective at every improvement
 
 
@@ -53,8 +54,10 @@ class SearchOutcome(NamedTuple):
 class PortfolioSearch:
     """Runs `allocenv.planner.run_portfolio` on a cluster, and tidies the plan that it returns."""
 
-    solvers_for: SolverFactory
+    agent: Agent | None = None  # its plan is one of the starts of the search
+    solvers: Mapping[str, SolverSpec] | None = None  # replaces the problem's portfolio, and the agent
     listener: ProgressListener | None = None
+    _portfolios: dict[VM, Mapping[str, SolverSpec]] = field(default_factory=dict, init=False, repr=False)
 
     def run(self, problem: VM, cluster: Cluster, max_moves: int, seconds: float, seed: int) -> SearchOutcome:
         """Return the best transfers found in time, with useless ones dropped and pending VMs placed last.
@@ -63,7 +66,7 @@ class PortfolioSearch:
             max_moves: the move limit for running VMs. `problem.max_moves` also includes one step per pending VM.
         """
         start_time = perf_counter()
-        shorten_exactly = "exact" in self.solvers_for(problem) and _can_shorten_exactly(cluster, problem)
+        shorten_exactly = "exact" in self._portfolio(problem) and _can_shorten_exactly(cluster, problem)
 
         was_truncated = False
         while True:
@@ -87,6 +90,16 @@ class PortfolioSearch:
 
         return SearchOutcome(replace(result, seconds=perf_counter() - start_time), transfers)
 
+    def _portfolio(self, problem: VM) -> Mapping[str, SolverSpec]:
+        if self.solvers is not None:
+            return self.solvers
+        if self.agent is None:
+            return default_portfolio(problem)
+
+        if problem not in self._portfolios:  # so that an agent that does not fit is reported only once
+            self._portfolios[problem] = portfolio_with(self.agent, problem)
+        return self._portfolios[problem]
+
     def _run_once(
         self, problem: VM, cluster: Cluster, seconds: float, seed: int, shorten_exactly: bool
     ) -> tuple[PlanResult, list[Transfer]]:
@@ -107,7 +120,7 @@ class PortfolioSearch:
     def _choose_solvers(
         self, problem: VM, cluster: Cluster, seconds: float, shorten_exactly: bool
     ) -> dict[str, SolverSpec]:
-        solvers = dict(self.solvers_for(problem))
+        solvers = dict(self._portfolio(problem))
         if cluster.n_vms > EXACT_VMS_PER_SECOND * seconds:
             solvers.pop("exact", None)  # its first round alone would take longer than the limit
         elif "exact" in solvers and is_small(cluster, problem.rules):

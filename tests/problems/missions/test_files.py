@@ -1,4 +1,4 @@
-"""A user's mission files in `train`, `evaluate` and `plan task --agent`."""
+"""A user's mission files in `train`, `evaluate` and `plan missions --agent`."""
 
 import json
 import shutil
@@ -127,13 +127,13 @@ def test_a_damaged_benchmark_file_is_reported(tmp_path, monkeypatch):
 
 
 def plan(tmp_path, *options):
-    arguments = ["plan", "task", "--input", tmp_path / "day.json", "--time", "0.1", "--out", tmp_path, *options]
+    arguments = ["plan", "missions", "--input", tmp_path / "day.json", "--seconds", "0.1", "--out", tmp_path, *options]
     return CliRunner().invoke(app, list(map(str, arguments)))
 
 
 @pytest.mark.parametrize("agent", ["missions_two_stage", "missions_linear"])
 def test_an_agent_makes_the_first_schedule_of_a_plan(agent, tmp_path, monkeypatch):
-    monkeypatch.setattr("allocenv.tools.missions.planner.to_png", lambda figure: b"")  # saves time
+    monkeypatch.setattr("allocenv.tools.missions.pipeline.to_png", lambda figure: b"")  # saves time
     content = write_example(tmp_path / "day.json")
     result = plan(tmp_path, "--agent", agent)
 
@@ -150,7 +150,7 @@ def last_action(obs):
     ("options", "message"),
     [
         (["--agent", "task_two_stage"], "found 'task', expected 'missions'"),
-        (["--agent", "missions_linear", "--preset", "rbf"], "--agent: not supported with --preset rbf"),
+        (["--agent", "missions_linear", "--preset", "rbf"], "--preset: expected one of dcmrta, heteromrta"),
         (["--agent", "missions_linear", "--current", "plan.json", "--now", "9"], "cannot be combined with --current"),
         (["--agent", "tests.problems.missions.test_files:last_action"], "expected a valid plan, but action 1"),
     ],

@@ -3,11 +3,12 @@
 import numpy as np
 import pytest
 
-from allocenv import plan
+from allocenv.agents.portfolio import default_portfolio
 from allocenv.core.batch import Batch
 from allocenv.core.clock import counted
 from allocenv.core.replay import replay
 from allocenv.core.solver import Solution, SolverOptions, SolverSpec
+from allocenv.planner import run_portfolio
 from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM
@@ -26,6 +27,10 @@ OBJECTIVES = ["cpu:4", "cpu:4x2", "0.7*cpu:4 + 0.3*memory:3", "empty", "cpu:3 + 
 def solve(name, problem, cluster, start=None, seconds=None):
     limit = seconds or SECONDS.get(name, 5.0)
     return SOLVERS[name].solver(problem, cluster, SolverOptions(limit, np.random.default_rng(0), start))
+
+
+def plan(problem, cluster, seconds):
+    return run_portfolio(problem, cluster, default_portfolio(problem), seconds)
 
 
 def outcomes(problem, cluster):
@@ -162,6 +167,6 @@ def test_planning_goes_on_until_no_cheaper_moves_empty_as_many_machines(first):
 
     solvers = {"first": SolverSpec(move(first), "quick"), "second": SolverSpec(move(1 - first), "anytime")}
     with counted():
-        found = plan_snapshot(cluster, "empty", max_moves=1, seconds=1.0, solvers_for=lambda _: solvers)
+        found = plan_snapshot(cluster, "empty", max_moves=1, seconds=1.0, solvers=solvers)
     assert [move.vm for move in found.document.moves] == ["on-a"]
     assert tried == ([0] if first == 0 else [1, 0])

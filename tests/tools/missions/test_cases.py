@@ -72,8 +72,8 @@ def test_descriptions_empty_fields_and_those_asked_for_are_carried(tmp_path):
 
 
 def test_the_command_carries_fields_and_takes_an_objective(tmp_path):
-    options = ["--carry", "capacity,delivery", "--objective", "travel", "--time", "0.1", "--out", str(tmp_path)]
-    result = CliRunner().invoke(app, ["plan", "task", "--input", str(CASES / "load.json"), *options])
+    options = ["--carry", "capacity,delivery", "--objective", "travel", "--seconds", "0.1", "--out", str(tmp_path)]
+    result = CliRunner().invoke(app, ["plan", "missions", "--input", str(CASES / "load.json"), *options])
     assert result.exit_code == 0, result.output
     assert "not used to plan: capacity, delivery" in result.output
 

@@ -1,4 +1,4 @@
-"""`allocenv plan task` on real missions: every rule that a file states is kept, and what is not served has a reason."""
+"""`allocenv plan missions` on real missions: every rule that a file states is kept, and what is not served has a reason."""
 
 import json
 
@@ -392,7 +392,7 @@ def test_names_are_printed_as_they_are_within_a_hundred_columns(tmp_path):
     jobs = [{"id": name, "after": []} for name in names] + [{"id": "[bold]late", "deadline": 0}]
     (tmp_path / "m.json").write_text(json.dumps({"entities": [{"id": "[red]Tom"}], "tasks": jobs}))
     done = CliRunner().invoke(
-        app, ["plan", "task", "--input", str(tmp_path / "m.json"), "--seconds", "0.1", "--out", str(tmp_path)]
+        app, ["plan", "missions", "--input", str(tmp_path / "m.json"), "--seconds", "0.1", "--out", str(tmp_path)]
     )
     assert done.exit_code == 0, done.output
     for name in (*names[:3], "[red]Tom", "[bold]late"):
@@ -422,7 +422,7 @@ def test_no_plan_of_a_tiny_mission_is_worth_more(tmp_path_factory, seed):
 
 def test_help_and_manual_describe_every_field():
     manual = (DOCS / "plan_missions.md").read_text()
-    told = CliRunner().invoke(app, ["plan", "task", "--help"]).output
+    told = CliRunner().invoke(app, ["plan", "missions", "--help"]).output
     for fields in (MISSION_FIELDS, ENTITY_FIELDS, TASK_FIELDS):
         for name, spec in fields.items():
             assert f"| `{name}` | {spec.description} |" in manual

@@ -25,9 +25,7 @@ from tests.support.vm_examples import random_cluster
 
 def drained(cluster: Cluster, *machines: str, max_moves: int = 50) -> Plan:
     exact = {"exact": SOLVERS["exact"]}
-    return plan_snapshot(
-        cluster, drain_pms=machines, max_moves=max_moves, seconds=20.0, solvers_for=lambda _: exact
-    ).document
+    return plan_snapshot(cluster, drain_pms=machines, max_moves=max_moves, seconds=20.0, solvers=exact).document
 
 
 def pm(name: str, cores: int, **more) -> PM:
@@ -216,7 +214,7 @@ def test_where_only_those_move_that_have_to_leave_no_fewer_moves_are_possible():
     """The search proves nothing, and need not."""
     cluster = build_cluster("x", [pm("a", 8), pm("b", 8)], [vm("v", "a", 2), vm("w", "a", 2)])
     search = {"room": PENDING_SOLVERS["room"]}
-    planned = plan_snapshot(cluster, drain_pms=["a"], seconds=0.2, solvers_for=lambda _: search)
+    planned = plan_snapshot(cluster, drain_pms=["a"], seconds=0.2, solvers=search)
     assert len(planned.document.moves) == 2
     planned = planned._replace(result=replace(planned.result, bound=-np.inf))
     assert "1 of 1 machines to drain emptied by 2 moves; no fewer moves are possible" in summary_line(planned)

@@ -35,9 +35,7 @@ def plan_for(
 ) -> Plan:
     """The exact plan for the objects, judged step by step."""
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(*items)), allow)
-    plan = plan_snapshot(
-        snapshot, seconds=seconds, solvers_for=lambda _: {"exact": solvers["exact"]}, **options
-    ).document
+    plan = plan_snapshot(snapshot, seconds=seconds, solvers={"exact": solvers["exact"]}, **options).document
     reference = ReferenceScheduler(cluster(*items), allow)
     assert [reference.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves] == [None] * len(plan.moves)
     assert not any(reference.place(one.vm, one.pm) for one in plan.pending if one.pm is not None)
@@ -310,9 +308,7 @@ def test_memory_that_fits_to_the_last_byte_fits(offered: str, asked: tuple[str, 
 def test_a_goal_is_a_share_or_number_of_machines_to_empty(goal: float, emptied: int, told: str) -> None:
     pods = [pod("x-1", "a"), pod("y-1", "b"), pod("z-1", "c")]
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, B, C, *pods)))
-    planned = plan_snapshot(
-        snapshot, "empty", seconds=60.0, goal=goal, solvers_for=lambda _: {"exact": SOLVERS["exact"]}
-    )
+    planned = plan_snapshot(snapshot, "empty", seconds=60.0, goal=goal, solvers={"exact": SOLVERS["exact"]})
     assert len(planned.document.emptied) == len(planned.moves) == emptied
     assert told in missed_goal_text(planned)
     assert bool(told) == bool(missed_goal_text(planned))
@@ -338,7 +334,7 @@ def test_the_figure_shows_what_is_scarce_for_a_pod_that_waits() -> None:
     driver = {"kind": "CSINode", "metadata": {"name": "a"}, "spec": limits}
     stored = pod("big-1", None, "3", "1G", spec={"volumes": [disk("data")]})
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, driver, claim("data", "v"), volume("v"), stored)))
-    planned = plan_snapshot(snapshot, seconds=60.0, solvers_for=lambda _: {"exact": SOLVERS["exact"]})
+    planned = plan_snapshot(snapshot, seconds=60.0, solvers={"exact": SOLVERS["exact"]})
     title = draw_overview(snapshot, planned.problem.rules, planned.moves).get_suptitle()
     assert title.startswith("3-core fragment rate")
 
@@ -427,7 +423,7 @@ CASES = DATA / "cases" / "vm"  # clusters after public questions
 )
 def test_cases_from_the_field(file: str, n_moves: int, emptied: int, placed: int) -> None:
     snapshot = read_cluster(CASES / file)
-    plan = plan_snapshot(snapshot, seconds=60.0, solvers_for=lambda _: {"exact": SOLVERS["exact"]}).document
+    plan = plan_snapshot(snapshot, seconds=60.0, solvers={"exact": SOLVERS["exact"]}).document
     assert len(plan.moves) == n_moves
     assert sum(one.pm is not None for one in plan.pending) == placed
     if plan.objective == "empty":

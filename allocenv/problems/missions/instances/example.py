@@ -1,13 +1,8 @@
-"""The implementation of `allocenv data generate task`: an example mission of technicians, in minutes and kilometres."""
+"""The example of `allocenv data generate missions`: a day of technicians, in minutes and kilometres."""
 
-import json
-from pathlib import Path
 from typing import Any
 
 import numpy as np
-
-from allocenv.utils.console import report_console
-from allocenv.utils.io import write_atomically
 
 PEOPLE = ("Ana", "Ben", "Cleo", "Dan", "Eve", "Finn", "Gil", "Hana", "Ida", "Jon")
 SITES = ("bakery", "school", "clinic", "office", "shop", "hotel", "library", "garage", "farm", "museum", "pool", "mill")
@@ -18,15 +13,6 @@ DAY = 480
 HALF_DAY = DAY // 2
 SPEED = 0.5
 TOWN_RADIUS = 5.0  # the standard deviation of the task coordinates
-
-
-def run_generate(out: Path, n_entities: int, n_tasks: int, seed: int) -> None:
-    """Write an example mission to the file `out`."""
-    content = example_mission(np.random.default_rng(seed), n_entities, n_tasks)
-    write_atomically(out, json.dumps(content, indent=1, ensure_ascii=False) + "\n")
-
-    console = report_console(highlight=False)
-    console.print(f"Written: {out}. Edit it, then: allocenv plan task --input {out}", soft_wrap=True)
 
 
 def example_mission(rng: np.random.Generator, n_entities: int = 5, n_tasks: int = 12) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Reads a user's missions: the files of `allocenv plan task`, or a folder of them."""
+"""Reads a user's missions: the files of `allocenv plan missions`, or a folder of them."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from allocenv.problems.missions.instance import MissionInstance
 from allocenv.problems.missions.readers.mission import read_mission_file
-from allocenv.problems.missions.readers.tables import TABLE_SUFFIXES
+from allocenv.problems.missions.readers.tables import TABLE_SUFFIXES, is_table
 from allocenv.problems.missions.readers.to_routing import to_routing_mission
 from allocenv.utils.errors import InputError
 from allocenv.utils.io import visible_entries
@@ -37,7 +37,7 @@ def read_missions(
     Raises:
         InputError: a file is missing or invalid, or the folder holds no mission.
     """
-    if task_table is not None and not _is_table(source):
+    if task_table is not None and not is_table(source):
         raise InputError(str(source), "task_table", str(task_table), "none, unless the source is a table of entities")
 
     all_paths = _list_folder(source) if source.is_dir() else [_with_task_table(source, task_table)]
@@ -50,14 +50,10 @@ def read_missions(
     return tuple(missions)
 
 
-def _is_table(path: Path) -> bool:
-    return path.suffix.lower() in TABLE_SUFFIXES
-
-
 def _list_folder(folder: Path) -> list[MissionPaths]:
     """Return the missions in a folder. A table without a partner is an error, so that none is left out unnoticed."""
     files = [path for path in visible_entries(folder) if path.is_file()]
-    tables = [path for path in files if _is_table(path)]
+    tables = [path for path in files if path.suffix.lower() in TABLE_SUFFIXES]
 
     missions = [MissionPaths(path) for path in files if path.suffix.lower() == ".json"]
     missions += [_with_task_table(path, None) for path in tables if ENTITIES_WORD in path.name]
@@ -75,7 +71,7 @@ def _list_folder(folder: Path) -> list[MissionPaths]:
 
 def _with_task_table(path: Path, task_table: Path | None) -> MissionPaths:
     """Return the files of the mission that starts with `path`."""
-    if task_table is not None or not _is_table(path):
+    if task_table is not None or not is_table(path):
         return MissionPaths(path, task_table)
 
     if ENTITIES_WORD not in path.name:

@@ -6,11 +6,13 @@ Lists are separated by semicolons (`0;240`). Amounts are in the columns `ability
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, LONLAT_ALIASES, TASK_FIELDS, Field
 from allocenv.problems.missions.readers.values import parse_amount, parse_amounts, parse_names, parse_text, parse_window
 from allocenv.utils.errors import InputError
+from allocenv.utils.io import read_text
 from allocenv.utils.tables import read_cells, read_records, separator_of, with_decimal_point
 
 MAX_RECORDS = 100_000
@@ -32,6 +34,13 @@ class TableKind(NamedTuple):
 
 ENTITY_TABLE = TableKind(ENTITY_FIELDS, amount_field="abilities", empty_amount_is_zero=True)
 TASK_TABLE = TableKind(TASK_FIELDS, amount_field="needs", empty_amount_is_zero=False)
+
+
+def is_table(path: Path) -> bool:
+    """Return whether a file has the suffix of a table, and does not hold a JSON mission all the same."""
+    if path.suffix.lower() not in TABLE_SUFFIXES:
+        return False
+    return not (path.is_file() and read_text(path).lstrip().startswith("{"))
 
 
 def read_table(source: str, text: str, kind: TableKind) -> dict[str, dict[str, Any]]:

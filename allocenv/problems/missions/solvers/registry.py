@@ -40,7 +40,7 @@ def _one_episode(name: str, weights: Array, learned: bool = False) -> SolverSpec
 
 
 def solve_by_annealing(problem: Missions, instance: MissionInstance, options: SolverOptions) -> Solution:
-    """Return the objective that the search of `plan task` reaches.
+    """Return the objective that the search of `plan missions` reaches.
 
     It may form any team, not only the proposed ones, so its schedule cannot be written as actions.
     """

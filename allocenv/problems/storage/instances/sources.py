@@ -2,7 +2,7 @@
 
 import logging
 from dataclasses import dataclass
-from functools import cache, partial
+from functools import cache
 from pathlib import Path
 
 import numpy as np
@@ -13,7 +13,6 @@ from allocenv.problems.storage.instances.phased import generate_phased
 from allocenv.problems.storage.instances.workloads import PRESETS
 from allocenv.problems.storage.readers.registry import ReadResult, read_requests, read_trace
 from allocenv.problems.storage.simulator.trace import Trace
-from allocenv.utils.console import report_console
 from allocenv.utils.errors import UserError, one_line
 from allocenv.utils.paths import data_file
 
@@ -75,29 +74,23 @@ class TraceOptions:
     sort: bool = False
     columns: str | None = None
 
-    def read(self) -> ReadResult:
-        """Read the trace. For a file, print its format and what was skipped.
-
-        Raises:
-            ValueError: the name is neither a file nor a known trace.
-            InputError: the file is invalid.
-        """
-        result = self._read_silently()
-        if result.format != NAMED:
-            _print_report(result)
-        return result
-
     def read_group(self) -> tuple[Trace, ...]:
         """Read the traces that the name stands for, and log what was skipped. Raises as `read` does."""
         if self.name == PHASED:
             return tuple(self._read_known_trace(seed).trace for seed in range(N_PHASED_TRACES))
 
-        result = self._read_silently()
+        result = self.read()
         if result.n_skipped:
             _log.warning("%s", _describe_skipped(result))
         return (result.trace,)
 
-    def _read_silently(self) -> ReadResult:
+    def read(self) -> ReadResult:
+        """Read the trace. `reading_notes` describes the result.
+
+        Raises:
+            ValueError: the name is neither a file nor a known trace.
+            InputError: the file is invalid.
+        """
         if not Path(self.name).exists():
             return self._read_known_trace()
 
@@ -121,20 +114,23 @@ class TraceOptions:
         return ReadResult(trace, format=NAMED)
 
 
-def _print_report(result: ReadResult) -> None:
-    print_line = partial(report_console().print, soft_wrap=True, markup=False, highlight=False)
+def reading_notes(result: ReadResult) -> list[str]:
+    """Return lines that name a file's format and what was skipped; none for a built-in trace."""
+    if result.format == NAMED:
+        return []
 
-    print_line(f"Read {len(result.trace):,} requests as {result.format}.")
+    lines = [f"Read {len(result.trace):,} requests as {result.format}."]
     if result.note:
-        print_line(result.note)
+        lines.append(result.note)
     if result.n_skipped:
-        print_line(_describe_skipped(result))
+        lines.append(_describe_skipped(result))
 
     if result.n_non_requests:
         description = "lines or records that are neither reads nor writes"
         if result.format in ("blkparse", "blktrace"):
             description = "other lines or records: later steps of the same requests, flushes, discards"
-        print_line(f"Skipped {result.n_non_requests:,} {description}.")
+        lines.append(f"Skipped {result.n_non_requests:,} {description}.")
+    return lines
 
 
 def _describe_skipped(result: ReadResult) -> str:

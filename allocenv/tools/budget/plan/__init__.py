@@ -1,1 +1,1 @@
-"""`allocenv plan budget`: allocate the next rollouts based on a log. Start reading at `command`."""
+"""The next rollouts for the prompts in a log. Start with `pipeline.py`, which leads from a file to a plan."""

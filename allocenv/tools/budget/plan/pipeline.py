@@ -1,10 +1,11 @@
-"""The steps of `allocenv plan budget`: read the history, allocate, write the files and print the report."""
+"""From a rollout history to an allocation: `allocenv.plan("budget", ...)` and `allocenv plan budget`."""
 
-from dataclasses import asdict
+import os
+from collections.abc import Callable
+from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from rich.console import Console
-from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
 from allocenv.problems.budget.allocator.serialization import STATE_FILE
 from allocenv.problems.budget.readers.history import History, read_history
@@ -12,53 +13,79 @@ from allocenv.tools.budget.plan import report
 from allocenv.tools.budget.plan.files import plan_to_csv, plan_to_json
 from allocenv.tools.budget.plan.planner import Plan, PlanOptions, make_plan
 from allocenv.tools.budget.plan.plot import plot_plan
-from allocenv.utils.console import report_console
-from allocenv.utils.io import write_atomically
+from allocenv.utils.console import print_lines, printed_text, written_lines
+from allocenv.utils.io import validate_folder, write_atomically
+from allocenv.utils.options import validate_range
 from allocenv.utils.plotting import to_png
 
 
-def run_plan(log: Path, options: PlanOptions, out: Path, columns: str | None = None) -> None:
-    """Plan the next rollouts for the prompts in a log.
+@dataclass(frozen=True, repr=False)
+class BudgetPlan:
+    """The next rollouts of each prompt in a history. Its `str()` is the report of `allocenv plan budget`."""
+
+    planned: Plan  # the allocation, with each prompt's estimates and the gain over equal groups
+    source: Path
+    history: History
+    options: PlanOptions
+    files: tuple[Path, ...]  # the files that were written
+
+    @property
+    def rollouts(self) -> dict[str, int]:
+        """The number of rollouts for each prompt id."""
+        return dict(zip(self.planned.ids, self.planned.rollouts.tolist(), strict=True))
+
+    def print_report(self, console: Console) -> None:
+        """Print how the history was read, the expected gain, and the rollouts by success rate."""
+        print_lines(console, self.history.notes)
+
+        title = report.summary_title(self.source.name, self.history, self.options)
+        console.print(report.summary_table(self.planned, title))
+        console.print(report.rates_table(self.planned))
+
+        print_lines(console, [*report.remarks(self.history, self.planned, self.options), *written_lines(self.files)])
+
+    def __str__(self) -> str:
+        return printed_text(self.print_report)
+
+
+def plan_budget(
+    input: str | os.PathLike[str],
+    *,
+    total: int,
+    rule: str = "posterior",
+    value: str = "grpo",
+    low: int = 2,
+    up: int = 128,
+    costs: bool = False,
+    forget: float | None = None,
+    columns: str | None = None,
+    out: str | os.PathLike[str] | None = None,
+    on_progress: Callable[[str], None] = lambda description: None,
+) -> BudgetPlan:
+    """Allocate the next rollouts to the prompts in a history. `allocenv plan budget --help` describes the options.
 
     Args:
-        log: the rollout history file or folder.
-        options: the budget and how to allocate it.
-        out: the output folder.
-        columns: a mapping from fields to the log's column names; see `read_history`.
+        out: the folder for the allocation, its plot and the allocator's state. Without it, nothing is written.
+        on_progress: a function that is called with a line of text before each step.
 
     Raises:
-        ValueError: an option is invalid.
-        InputError: the log is invalid.
+        ValueError: an option is invalid, or (InputError) the history is missing or invalid.
     """
+    source = Path(input)
+    options = PlanOptions(total=total, rule=rule, value=value, low=low, up=up, costs=costs, forget=forget)
+
+    validate_range("--total", total, 1)
     options.make_allocator()  # rejects invalid options before a long log is read
-    console = report_console()
+    if out is not None:
+        validate_folder(Path(out))
 
-    with _spinner(console) as progress:
-        task = progress.add_task(f"reading {log}")
-        history = read_history(log, columns)
-        progress.update(task, description=f"learning from {len(history.prompt):,} visits")
-        plan = make_plan(history, options)
+    on_progress(f"reading {source}")
+    history = read_history(source, columns)
+    on_progress(f"learning from {len(history.prompt):,} visits")
+    planned = make_plan(history, options)
 
-    written_files = _write_files(log, history, options, plan, out)
-
-    for note in history.notes:
-        console.print(note, soft_wrap=True, highlight=False)
-    console.print(report.summary_table(plan, report.summary_title(log.name, history, options)))
-    console.print(report.rates_table(plan))
-    for remark in report.remarks(history, plan, options):
-        console.print(remark, soft_wrap=True, highlight=False)
-    console.print(f"Written: {', '.join(map(str, written_files))}", soft_wrap=True)
-
-
-def _spinner(console: Console) -> Progress:
-    return Progress(
-        SpinnerColumn(),
-        TextColumn("{task.description}", markup=False),
-        TimeElapsedColumn(),
-        console=console,
-        transient=True,
-        disable=not console.is_terminal,
-    )
+    files = [] if out is None else _write_files(source, history, options, planned, Path(out))
+    return BudgetPlan(planned, source, history, options, tuple(files))
 
 
 def _write_files(log: Path, history: History, options: PlanOptions, plan: Plan, out: Path) -> list[Path]:

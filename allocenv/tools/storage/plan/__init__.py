@@ -1,1 +1,1 @@
-"""Recommendation of cache settings for a block trace: `allocenv plan storage`."""
+"""Cache settings for a block trace. Start with `pipeline.py`, which leads from a file to a plan."""

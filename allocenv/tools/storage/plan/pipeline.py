@@ -1,62 +1,106 @@
-"""The command `allocenv plan storage`."""
+"""From a block trace to cache settings: `allocenv.plan("storage", ...)` and `allocenv plan storage`."""
 
 import json
-from dataclasses import replace
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 import numpy as np
+from rich.console import Console
 
-from allocenv.problems.storage.instances.sources import TraceOptions
+from allocenv.problems.storage.instances.sources import TraceOptions, reading_notes
 from allocenv.problems.storage.simulator.system import System, parse_capacities
 from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.tools.storage.plan.planner import advise
 from allocenv.tools.storage.plan.report import Plan, print_plan, to_document
 from allocenv.tools.storage.plan.stacks import NOT_SIMULATED, STACK_NAMES, STACKS
-from allocenv.utils.console import progress_bar, report_console
+from allocenv.utils.console import print_lines, printed_text, written_lines
 from allocenv.utils.errors import UserError
 from allocenv.utils.io import validate_folder, write_atomically
+from allocenv.utils.options import comma_separated, validate_range
 from allocenv.utils.spelling import parse_names
 
 
-def run_plan(source: TraceOptions, devices: str, fast: str | None, loop: str | None, stacks: str, out: Path) -> None:
-    """Choose the settings, write plan.json into the folder `out`, and print the latencies and the commands.
+@dataclass(frozen=True, repr=False)
+class StoragePlan:
+    """The recommended cache settings for a trace. Its `str()` is the report of `allocenv plan storage`."""
+
+    planned: Plan  # the trace, the devices, and the advice on each stack
+    notes: tuple[str, ...]  # how the file was read
+    files: tuple[Path, ...]  # the files that were written
+
+    @property
+    def document(self) -> dict[str, Any]:
+        """The content of plan.json. Its `stacks` hold each cache's setting, commands and latencies in µs."""
+        return to_document(self.planned)
+
+    def print_report(self, console: Console) -> None:
+        """Print how the trace was read, the latencies, the commands for each stack, and the recommendation."""
+        print_lines(console, self.notes)
+        print_plan(console, self.planned)
+        print_lines(console, written_lines(self.files))
+
+    def __str__(self) -> str:
+        return printed_text(self.print_report)
+
+
+def plan_storage(
+    input: str | os.PathLike[str],
+    *,
+    stack: str | Sequence[str] = "all",
+    devices: str | Sequence[str] = "H,M",
+    fast: float | str | None = None,
+    loop: str | None = None,
+    out: str | os.PathLike[str] | None = None,
+    format: str | None = None,
+    columns: str | None = None,
+    limit: int | None = None,
+    skip_bad: bool = False,
+    sort: bool = False,
+    on_progress: Callable[[str, float], None] = lambda description, fraction: None,
+) -> StoragePlan:
+    """Recommend settings for storage caches on a trace. `allocenv plan storage --help` describes the options.
 
     Args:
-        source: the trace and how to read it.
-        devices: the names of the cache device and the backing device.
-        fast: the cache capacity, as a fraction or a size; None for the default.
-        loop: `open` or `closed`; None to use an open loop if the trace's timestamps are fine-grained enough.
-        stacks: comma-separated stack names, or `all`.
-        out: the output folder.
+        out: the folder for plan.json. Without it, nothing is written.
+        on_progress: a function that is called before each stack with a line of text and the fraction that is done.
 
     Raises:
-        ValueError: a stack is unknown, there are not exactly two devices, or the trace is too short.
+        ValueError: an option is invalid, or the trace is missing, invalid or too short.
     """
-    stack_names = parse_names(stacks, STACK_NAMES, "--stack")
-    validate_folder(out)
-    system = System.from_names(devices, parse_capacities(fast), loop=loop or "closed", kind="cache")
+    stack_names = parse_names(comma_separated(stack), STACK_NAMES, "--stack")
+    capacities = parse_capacities(None if fast is None else str(fast))
+    system = System.from_names(comma_separated(devices), capacities, loop=loop or "closed", kind="cache")
+    validate_range("--limit", limit, 1)
+    if out is not None:
+        validate_folder(Path(out))
 
-    trace = source.read().trace
+    reading = TraceOptions(os.fspath(input), format, limit, skip_bad, sort, columns).read()
+    trace = reading.trace
     if len(trace) < 2:
         raise UserError("Expected a trace of at least 2 requests: one half to tune on, and one to evaluate on.")
     if loop is None and _has_fine_grained_timestamps(trace):
         system = replace(system, loop="open")
 
-    console = report_console()
     advice = {}
     not_simulated = {}
-    with progress_bar(console) as show_progress:
-        for index, name in enumerate(stack_names):
-            not_simulated.update(NOT_SIMULATED.get(name, {}))
-            if name in STACKS:
-                show_progress(f"simulating {STACKS[name].title}", index / len(stack_names))
-                advice[name] = advise(trace, system, STACKS[name])
-    plan = Plan(trace, system, advice, not_simulated)
+    for index, name in enumerate(stack_names):
+        not_simulated.update(NOT_SIMULATED.get(name, {}))
+        if name in STACKS:
+            on_progress(f"simulating {STACKS[name].title}", index / len(stack_names))
+            advice[name] = advise(trace, system, STACKS[name])
+    planned = Plan(trace, system, advice, not_simulated)
 
-    path = out / "plan.json"
-    write_atomically(path, json.dumps(to_document(plan), indent=1) + "\n")
-    print_plan(console, plan)
-    console.print(f"Written: {path}", soft_wrap=True, markup=False)
+    files = () if out is None else (_write_document(planned, Path(out)),)
+    return StoragePlan(planned, tuple(reading_notes(reading)), files)
+
+
+def _write_document(planned: Plan, folder: Path) -> Path:
+    path = folder / "plan.json"
+    write_atomically(path, json.dumps(to_document(planned), indent=1) + "\n")
+    return path
 
 
 def _has_fine_grained_timestamps(trace: Trace) -> bool:

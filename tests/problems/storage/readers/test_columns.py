@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from allocenv.problems.storage.instances.sources import TraceOptions
+from allocenv.problems.storage.instances.sources import TraceOptions, reading_notes
 from allocenv.problems.storage.readers import read_requests
 from allocenv.utils.errors import InputError
 
@@ -157,10 +157,10 @@ def test_a_request_that_a_stacked_device_hands_on_is_read_once(tmp_path):
     assert len(read_requests(tmp_path / "t").trace) == 2
 
 
-def test_later_steps_of_the_requests_are_not_called_other_operations(tmp_path, capsys):
+def test_later_steps_of_the_requests_are_not_called_other_operations(tmp_path):
     (tmp_path / "t").write_text(issued("Q", "R", 8, 1) + issued("D", "R", 8, 2) + issued("C", "R", 8, 3))
-    TraceOptions(str(tmp_path / "t")).read()
-    assert "Skipped 2 other lines or records: later steps of the same requests" in capsys.readouterr().out
+    notes = reading_notes(TraceOptions(str(tmp_path / "t")).read())
+    assert "Skipped 2 other lines or records: later steps of the same requests" in notes[-1]
 
 
 def test_blank_lines_are_neither_requests_nor_left_out(tmp_path):

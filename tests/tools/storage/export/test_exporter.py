@@ -63,7 +63,7 @@ def test_the_first_half_chooses_the_policy():
 
 
 def test_the_command_writes_a_header_that_gains(cli, tmp_path):
-    status, out, _ = cli("export", "storage", "--trace", "usr_0", "--name", "cache", "--out", "made")
+    status, out, _ = cli("export", "storage", "--input", "usr_0", "--name", "cache", "--out", "made")
     assert status == 0
     assert "compiled" in out
     assert "plus 16 for each page" in " ".join(out.split())
@@ -71,22 +71,22 @@ def test_the_command_writes_a_header_that_gains(cli, tmp_path):
 
 
 def test_a_header_for_three_devices_says_that_it_manages_only_the_first(cli, tmp_path):
-    _, out, _ = cli("export", "storage", "--trace", "usr_0", "--devices", "H,M,L_SSD", "--out", "made")
+    _, out, _ = cli("export", "storage", "--input", "usr_0", "--devices", "H,M,L_SSD", "--out", "made")
     assert "only decides which pages are on H" in out
     assert "Caution" in (tmp_path / "made" / "tier.h").read_text()
 
 
 def test_a_header_that_gains_nothing_is_withheld(cli, tmp_path):
     write_trace(trace_of(2 * np.arange(400), time_us=np.arange(400)), tmp_path / "scan.csv", "msr")
-    status, _, err = cli("export", "storage", "--trace", "scan.csv", "--out", "made")
+    status, _, err = cli("export", "storage", "--input", "scan.csv", "--out", "made")
     assert status != 0
     assert "Nothing was written" in err
     assert not (tmp_path / "made" / "tier.h").exists()
 
 
 def test_bad_input_is_one_line(fails, monkeypatch):
-    assert "begins with a letter" in fails("export", "storage", "--trace", "usr_0", "--name", "1st")
-    assert "expected 2 devices" in fails("export", "storage", "--trace", "usr_0", "--idle-time", "--devices", "H,M,L")
+    assert "begins with a letter" in fails("export", "storage", "--input", "usr_0", "--name", "1st")
+    assert "expected 2 devices" in fails("export", "storage", "--input", "usr_0", "--idle-time", "--devices", "H,M,L")
 
     monkeypatch.setenv("CC", "no-such-compiler")
-    assert "Expected a C compiler" in fails("export", "storage", "--trace", "usr_0")
+    assert "Expected a C compiler" in fails("export", "storage", "--input", "usr_0")

@@ -59,7 +59,7 @@ NODE_NOT_READY = "run on a node that is not ready"
 NODE_PROTECTED = "run on a node that is marked to stay, or of the control plane"
 RESIZE_PENDING = "wait for a resize that their node cannot grant"
 
-# `plan vm --check` looks for a note with this prefix.
+# `check vm` looks for a note with this prefix.
 TERMINATING_NOTE = "Pods on nodes to drain are still terminating"
 
 

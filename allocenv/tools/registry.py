@@ -1,0 +1,49 @@
+"""The problems that can plan, and the function that does it for each. Importing this module loads none of them."""
+
+import inspect
+from collections.abc import Callable, Collection
+from pkgutil import resolve_name
+from typing import Any
+
+from allocenv.utils.errors import UserError
+from allocenv.utils.spelling import did_you_mean
+
+#: Each function takes a file, and the options of `allocenv plan PROBLEM` as keyword arguments.
+PLANNERS = {
+    "vm": "allocenv.tools.vm.pipeline:plan_vm",
+    "storage": "allocenv.tools.storage.plan.pipeline:plan_storage",
+    "missions": "allocenv.tools.missions.pipeline:plan_missions",
+    "budget": "allocenv.tools.budget.plan.pipeline:plan_budget",
+}
+
+
+def validate_can_plan(problem: object) -> None:
+    """Raise UserError unless this is the name of a problem that can plan."""
+    expected = f"Expected a problem that plans from a file, one of {', '.join(PLANNERS)}"
+    if not isinstance(problem, str):
+        remedy = "For an instance in memory, call `allocenv.planner.run_portfolio`."
+        raise UserError(f"{expected}; got an object of the class {type(problem).__name__}. {remedy}")
+    if problem not in PLANNERS:
+        raise UserError(f"{expected}; got {problem!r}. Use `evaluate` to run the solvers of any other problem.")
+
+
+def find_planner(problem: str, option_names: Collection[str]) -> Callable[..., Any]:
+    """Return the function that plans for a problem.
+
+    Raises:
+        UserError: the problem cannot plan, an option is unknown, or a required one is missing.
+    """
+    validate_can_plan(problem)
+    planner: Callable[..., Any] = resolve_name(PLANNERS[problem])
+
+    parameters = inspect.signature(planner).parameters
+    options = {name: option for name, option in parameters.items() if option.kind is option.KEYWORD_ONLY}
+    for name in option_names:
+        if name not in options:
+            hint = did_you_mean(name, options)
+            raise UserError(f"`plan {problem}` has no option `{name}`{hint}. Its options are {', '.join(options)}.")
+
+    for name, option in options.items():
+        if option.default is option.empty and name not in option_names:
+            raise UserError(f"`plan {problem}` needs the option `{name}`.")
+    return planner

@@ -1,0 +1,169 @@
+"""From a snapshot file to a migration plan: `allocenv.plan("vm", ...)` and `allocenv plan vm`.
+
+The planner is imported only after reading has begun, so that the import overlaps with the reading of a large file.
+"""
+
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
+from importlib import import_module
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from allocenv.core.clock import perf_counter, validate_seconds
+from allocenv.problems.vm.cluster import Cluster
+from allocenv.problems.vm.readers.registry import read_cluster
+from allocenv.tools.vm.document import HOST_CAP, WAVE_CAP
+from allocenv.tools.vm.export import validate_style
+from allocenv.utils.errors import ArgumentError, UserError
+from allocenv.utils.io import validate_folder
+from allocenv.utils.options import repeated_option, validate_range
+from allocenv.utils.plotting import prepare_drawing
+from allocenv.utils.process import Background
+
+if TYPE_CHECKING:
+    from allocenv.agents.acting import Agent
+    from allocenv.tools.vm.result import VMPlan
+
+MIN_SEARCH_FRACTION = 0.3  # the search gets at least this fraction of the time limit, however long reading takes
+LARGE_SNAPSHOT_BYTES = 30_000_000
+MAX_OVERCOMMIT = 1000
+
+
+def plan_vm(
+    input: str | os.PathLike[str],
+    *,
+    max_moves: int = 50,
+    seconds: float = 5.0,
+    objective: str | None = None,
+    goal: float | None = None,
+    room: str | Sequence[str] | None = None,
+    drain: str | Sequence[str] | None = None,
+    avoid: str | Sequence[str] | None = None,
+    allow: str | Sequence[str] | None = None,
+    prices: str | os.PathLike[str] | None = None,
+    worth: float = 0.5,
+    overcommit: float | None = None,
+    out: str | os.PathLike[str] | None = None,
+    wave_cap: int = WAVE_CAP,
+    host_cap: int = HOST_CAP,
+    export: str | None = None,
+    format: str | None = None,
+    agent: object = None,
+    seed: int = 0,
+    table: bool = True,
+    on_progress: Callable[[str], None] = lambda description: None,
+) -> "VMPlan":
+    """Plan migrations for a cluster snapshot. `allocenv plan vm --help` describes the options.
+
+    Args:
+        seconds: the wall-time limit for reading and searching together.
+        out: the folder for the plan's files. Without it, nothing is written.
+        agent: anything that `allocenv.load` accepts.
+        on_progress: a function that is called with a line of text when the search starts and whenever it improves.
+
+    Raises:
+        ValueError: an option is invalid, or (InputError) the snapshot is missing or invalid.
+    """
+    folder = None if out is None else Path(out)
+    room = repeated_option(room)
+    drain = repeated_option(drain)
+    allow = repeated_option(allow)
+
+    validate_seconds(seconds)
+    validate_range("--worth", worth, 0)
+    validate_range("--overcommit", overcommit, 1, MAX_OVERCOMMIT)
+    validate_range("--seed", seed, 0)
+    _validate_one_objective(drain, room, objective, goal)
+    _validate_output(folder, export)
+    own_agent = _load_agent(agent)
+
+    start_time = perf_counter()
+    price_file = None if prices is None else Path(prices)
+    snapshot = _read_snapshot(input, partial(read_cluster, input, format, allow, price_file, overcommit, drain))
+    if export is not None:
+        validate_style(export, snapshot.format)
+    reading_seconds = perf_counter() - start_time
+
+    from allocenv.tools.vm.outputs import write_outputs
+    from allocenv.tools.vm.planner import plan_snapshot
+    from allocenv.tools.vm.result import VMPlan
+    from allocenv.tools.vm.summary import agent_line
+
+    search_seconds = max(seconds - reading_seconds, MIN_SEARCH_FRACTION * seconds)
+    on_progress(f"{snapshot.n_pms} machines, {snapshot.n_vms} VMs: planning, at most {search_seconds:g} s")
+    if folder is not None:
+        prepare_drawing()
+
+    planned = plan_snapshot(
+        snapshot,
+        objective,
+        max_moves,
+        search_seconds,
+        seed,
+        drain_pms=drain,
+        room=room,
+        avoid=repeated_option(avoid),
+        goal=goal,
+        wave_cap=wave_cap,
+        host_cap=host_cap,
+        min_savings_ratio=worth,
+        agent=own_agent,
+        listener=lambda problem, value: on_progress(f"{problem.objective} {value:.4f}"),
+    )
+    planned = planned._replace(document=replace(planned.document, allow=allow))
+
+    files, warnings = ([], []) if folder is None else write_outputs(planned, folder, export)
+    if planned.document.tightened:
+        rules = "; ".join(planned.document.tightened)
+        warnings.append(f"Planned more strictly than the cluster's own rules demand: {rules}.")
+    if reading_seconds > (1 - MIN_SEARCH_FRACTION) * seconds:
+        warnings.append(
+            f"Reading took {reading_seconds:.1f} s, so the search had only {search_seconds:.1f} s: "
+            "more --seconds may find more."
+        )
+    if own_agent is not None:
+        warnings.append(agent_line(planned, own_agent.name))
+
+    return VMPlan(planned, tuple(warnings), tuple(files), show_table=table)
+
+
+def _validate_one_objective(
+    drain: tuple[str, ...], room: tuple[str, ...], objective: str | None, goal: float | None
+) -> None:
+    """Raise UserError if --drain or --room is combined with another option that sets the objective."""
+    objectives = {"--drain": drain, "--room": room, "--objective": objective, "--goal": goal}
+    given_flags = [name for name, value in objectives.items() if value not in (None, ())]
+    if (drain or room) and len(given_flags) > 1:
+        raise UserError(f"{given_flags[0]} is an objective of its own: leave out {' and '.join(given_flags[1:])}.")
+
+
+def _validate_output(folder: Path | None, export: str | None) -> None:
+    if export is not None:
+        validate_style(export)
+
+    if folder is not None:
+        validate_folder(folder)
+    elif export is not None:
+        raise ArgumentError("`export`: requires `out`, the folder for the commands.")
+
+
+def _load_agent(source: object) -> "Agent | None":
+    if source is None:
+        return None
+
+    from allocenv.agents.loading import load  # imports torch
+
+    return load(source)
+
+
+def _read_snapshot(path: str | os.PathLike[str], read: Callable[[], Cluster]) -> Cluster:
+    """Read a snapshot. A large one is read in the background while the planning and drawing modules are imported."""
+    if not os.path.isfile(path) or os.path.getsize(path) < LARGE_SNAPSHOT_BYTES:
+        return read()
+
+    with Background(read) as reading:
+        import_module("matplotlib.backends.backend_agg")
+        import_module("allocenv.tools.vm.result")
+        return reading.result()
