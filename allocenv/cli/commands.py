@@ -47,6 +47,12 @@ def _storage_commands() -> CommandsByGroup:
     }
 
 
+def _task_commands() -> CommandsByGroup:
+    from allocenv.cli.problems.task import generate_command
+
+    return {"generate": {"task": generate_command}}
+
+
 def _missions_commands() -> CommandsByGroup:
     from allocenv.cli.problems.missions import generate_command, plan_command
 
@@ -63,14 +69,18 @@ def _budget_commands() -> CommandsByGroup:
 
 
 def _voting_commands() -> CommandsByGroup:
-    from allocenv.cli.problems.voting import curves_command
+    from allocenv.cli.problems.voting import curves_command, generate_command
 
-    return {"evaluate": {"voting": evaluate_episodes, "voting-curves": curves_command}}
+    return {
+        "evaluate": {"voting": evaluate_episodes, "voting-curves": curves_command},
+        "generate": {"voting": generate_command},
+    }
 
 
 PROBLEM_COMMANDS: Mapping[str, Callable[[], CommandsByGroup]] = {
     "vm": _vm_commands,
     "storage": _storage_commands,
+    "task": _task_commands,
     "missions": _missions_commands,
     "budget": _budget_commands,
     "voting": _voting_commands,

@@ -1,12 +1,15 @@
-"""Options and help texts for `allocenv evaluate voting-curves`."""
+"""Options and help texts for `allocenv evaluate voting-curves` and `allocenv data generate voting`."""
 
 from collections.abc import Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
+import numpy as np
 import typer
 
 from allocenv.cli import options
 from allocenv.utils.errors import UserError
+from allocenv.utils.io import write_atomically
 
 if TYPE_CHECKING:
     from allocenv.problems.voting.solvers.rules import Rule
@@ -46,6 +49,21 @@ def curves_command(
     selection = Selection(pass_at=pass_at, min_frequency=min_frequency)
     comparison = compare_methods(source, methods, _load_rules(agent or [], source), selection)
     run_comparison(comparison, seed, seeds, processes or 1, out)
+
+
+def generate_command(
+    out: Annotated[Path, typer.Option(help="Output file, a table with one line for each sample.")],
+    questions: Annotated[int, typer.Option(min=2, max=100_000, help="Number of questions.")] = 200,
+    max_samples: Annotated[int, typer.Option(min=1, max=1000, help="Number of samples of each question.")] = 40,
+    seed: Annotated[int, typer.Option(min=0, help="Random seed.")] = 0,
+) -> None:
+    """Write synthetic samples that resemble those of a reasoning model, with their tokens, labels and scores."""
+    from allocenv.problems.voting.instances.generator import generate_recording
+    from allocenv.problems.voting.readers.write import recording_csv
+
+    recording = generate_recording(np.random.default_rng(seed), questions, max_samples)
+    write_atomically(out, recording_csv(recording))
+    typer.echo(f"Written: {out} ({questions} questions with {max_samples} samples each)")
 
 
 def _load_rules(agent_sources: Sequence[str], samples: str) -> "dict[str, Rule]":

@@ -1,4 +1,6 @@
-"""Converts mission files for the environment `task`, which follows the rules of published benchmarks."""
+"""Reads and writes mission files for the environment `task`, which follows the rules of published benchmarks."""
+
+import json
 
 from allocenv.problems.missions.readers.mission import read_mission_file
 from allocenv.problems.missions.readers.records import MissionFile
@@ -41,6 +43,47 @@ def read_mission(path: str) -> Mission:
         task_names=tuple(task["id"] for task in tasks),
         name=file.settings["name"],
     )
+
+
+def mission_json(mission: Mission) -> str:
+    """Return the text of a file from which `read_mission` reads this mission. The rules of a preset are not in it."""
+    content = {
+        "name": mission.name,
+        "slots": mission.slots,
+        "entities": [_entity_fields(mission, entity) for entity in range(mission.n_entities)],
+        "tasks": [_task_fields(mission, task) for task in range(mission.n_tasks)],
+    }
+    return json.dumps(content, indent=1, ensure_ascii=False) + "\n"
+
+
+def _entity_fields(mission: Mission, entity: int) -> dict[str, object]:
+    x, y = mission.xy[entity].tolist()
+    return {
+        "id": mission.entity_name(entity),
+        "abilities": mission.ability[entity].tolist(),
+        "cost": float(mission.cost[entity]),
+        "x": x,
+        "y": y,
+        "rate": float(mission.rate[entity]),
+    }
+
+
+def _task_fields(mission: Mission, task: int) -> dict[str, object]:
+    x, y = mission.task_xy[task].tolist()
+    fields = {
+        "id": mission.task_name(task),
+        "needs": mission.need[task].tolist(),
+        "value": float(mission.value[task]),
+        "x": x,
+        "y": y,
+        "work": float(mission.work[task]),
+        "arrival": float(mission.arrival[task]),
+        "rate": float(mission.task_rate[task]),
+    }
+
+    if mission.owner[task] != NO_OWNER:
+        fields["owner"] = mission.entity_name(int(mission.owner[task]))
+    return fields
 
 
 def _validate_supported(file: MissionFile) -> None:

@@ -1,1 +1,1 @@
-"""Readers of recorded samples."""
+"""Reading and writing files of recorded samples."""

@@ -1,0 +1,31 @@
+"""Options and help of `allocenv data generate task`."""
+
+from pathlib import Path
+from typing import Annotated
+
+import numpy as np
+import typer
+
+from allocenv.utils.io import write_atomically
+
+DEFAULT_PRESET = "rbf"
+
+
+def generate_command(
+    out: Annotated[Path, typer.Option(help="Output file, in JSON.")],
+    preset: Annotated[str, typer.Option(help="Kind of mission: rbf, material, electric or almighty.")] = DEFAULT_PRESET,
+    entities: Annotated[int | None, typer.Option(min=1, help="Number of entities (default: the preset's).")] = None,
+    tasks: Annotated[int | None, typer.Option(min=1, help="Number of tasks (default: the preset's).")] = None,
+    seed: Annotated[int, typer.Option(min=0, help="Random seed.")] = 0,
+) -> None:
+    """Write a random mission with the statistics of a published benchmark."""
+    from allocenv.problems.task.instances.files import mission_json
+    from allocenv.problems.task.problem import Task
+
+    problem = Task(preset=preset, n_entities=entities, n_tasks=tasks)
+    mission = problem.sample_instance(np.random.default_rng(seed))
+    write_atomically(out, mission_json(mission))
+
+    typer.echo(f"Written: {out} ({mission.n_entities} entities, {mission.n_tasks} tasks)")
+    if preset != DEFAULT_PRESET:
+        typer.echo(f"The file holds no rules, such as the decay of values: use it with the parameter preset={preset}.")

@@ -1,0 +1,23 @@
+"""A mission that is written to a file is read back unchanged."""
+
+import numpy as np
+import pytest
+
+from allocenv.problems.task.instances.files import mission_json, read_mission
+from allocenv.problems.task.instances.generators import GENERATORS
+from allocenv.problems.task.problem import Task
+
+FIELDS = ("cost", "ability", "xy", "rate", "value", "need", "task_xy", "work", "arrival", "task_rate", "owner", "slots")
+
+
+@pytest.mark.parametrize("arrivals", [0.0, 0.5])
+@pytest.mark.parametrize("preset", GENERATORS)
+def test_a_generated_mission_survives_its_file(preset, arrivals, tmp_path):
+    mission = Task(preset=preset, arrivals=arrivals).sample_instance(np.random.default_rng(0))
+    path = tmp_path / "mission.json"
+    path.write_text(mission_json(mission))
+
+    read_back = read_mission(str(path))
+
+    for name in FIELDS:
+        np.testing.assert_array_equal(getattr(read_back, name), getattr(mission, name), err_msg=name)
