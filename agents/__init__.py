@@ -1,4 +1,4 @@
-"""Learning agents. See README.md in this folder for the training guide."""
+"""Learning agents. The training guide is docs/agents.md."""
 
 # In a checkout, this folder can also be imported as `agents`. That would load every module a second time, and its
 # classes would differ from those in `allocenv.agents`.

@@ -1,1 +1,1 @@
-"""The parts of a hyperparameter search. `agents/tuning/run.py` puts them together."""
+"""Hyperparameter search, on this machine or on Ray. Start with `run.py`."""

@@ -1,1 +1,1 @@
-"""The registry of problems. README.md says what goes where."""
+"""The problems, one folder each, with the environment at its top. `registry.py` lists them."""

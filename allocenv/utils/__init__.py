@@ -1,1 +1,1 @@
-"""General-purpose helpers for files, errors, hashes and the console."""
+"""General-purpose helpers for files, errors, options, hashes and the console."""

@@ -44,7 +44,6 @@ def test_it_is_an_environment(packing):
 
 
 def test_it_has_the_whole_command_line(packing, cli, tmp_path):
-    small = ("--set", "n_items=8", "--set", "n_bins=6")
     assert "as few bins as possible" in cli("list", NAME)[1]
     brief = ("--set", "train.total_steps=64", "--set", "train.n_envs=2", "--set", "agent_params.n_steps=32")
     status, out, err = cli("train", NAME, *brief, "--set", "params.n_items=8", "--no-progress")

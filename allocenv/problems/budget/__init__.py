@@ -1,1 +1,1 @@
-"""Reasoning budget: allocation of rollouts to prompts, at training and at test time."""
+"""Rollout budget: allocation of rollouts to prompts while a language model is trained."""
