@@ -14,8 +14,8 @@ import tempfile
 from collections import Counter
 from pathlib import Path
 
-from tests.support.control_plane import ControlPlane, Json, control_plane, disruption_budget, workload
-from tests.support.kubernetes_clusters import HOST, ZONE, claim, disk, node, volume
+from benchmarks.control_plane import ControlPlane, Json, control_plane, disruption_budget, workload
+from benchmarks.kubernetes_objects import HOST, ZONE, claim, disk, node, volume
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 PLAN = (sys.executable, "-m", "allocenv", "plan", "vm")

@@ -33,7 +33,7 @@ from allocenv.problems.vm.problem import VM
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.solvers.actions import moves_of
 from allocenv.tools.vm.planner import SnapshotPlan, plan_snapshot
-from tests.support.priority_matters import Cell, Scheduled, scheduled, snapshot
+from benchmarks.priority_matters import Cell, Scheduled, scheduled, snapshot
 
 NODE_COUNTS = (4, 8, 16, 32)
 CELLS = [Cell(*cell) for cell in product(NODE_COUNTS, (4, 8), (1, 2, 4), (0.9, 0.95, 1.0, 1.05))]

@@ -13,7 +13,7 @@ import numpy as np
 from allocenv.core.clock import counted
 from allocenv.problems.vm.problem import planning_problem
 from allocenv.problems.vm.solvers.savings import maximise_savings
-from tests.support.karpenter import balanced, priced_cluster
+from benchmarks.karpenter import balanced, priced_cluster
 
 METHODS = (  # name, and the arguments `by_score` and `best_fit` of `balanced`
     ("Karpenter", False, False),

@@ -18,8 +18,9 @@ from allocenv.tools.vm.files import read_plan
 from allocenv.tools.vm.picture import draw_small_plan
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.report import remarks
+from benchmarks.kubernetes_objects import HOST, cluster, node, pod
 from tests.reference.kubernetes_scheduler import ReferenceScheduler
-from tests.support.kubernetes_clusters import HOST, cluster, node, pod, random_cluster
+from tests.support.kubernetes_clusters import random_cluster
 from tests.support.paths import DATA
 from tests.support.troubled_clusters import WRITERS, Guest, Machine, draw, kubernetes, proxmox, table, total, write_json
 

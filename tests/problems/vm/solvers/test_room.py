@@ -27,9 +27,10 @@ from allocenv.tools.vm.check import check_plan
 from allocenv.tools.vm.export import export_commands
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.scenarios import request_room
-from tests.support.kubernetes_clusters import cluster as listed
-from tests.support.kubernetes_clusters import node, pod, random_cluster
-from tests.support.priority_matters import Cell, Scheduled, drawn, scheduled, snapshot
+from benchmarks.kubernetes_objects import cluster as listed
+from benchmarks.kubernetes_objects import node, pod
+from benchmarks.priority_matters import Cell, Scheduled, drawn, scheduled, snapshot
+from tests.support.kubernetes_clusters import random_cluster
 from tests.support.small_clusters import random_cluster as random_hosts
 
 

@@ -15,8 +15,8 @@ from allocenv.problems.vm.readers.table import read_table
 from allocenv.problems.vm.solvers.savings import disruption_of, maximise_savings
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.utils.errors import InputError
-from tests.support.karpenter import balanced, priced_cluster
-from tests.support.kubernetes_clusters import cluster, node, pod
+from benchmarks.karpenter import balanced, priced_cluster
+from benchmarks.kubernetes_objects import cluster, node, pod
 from tests.support.vm_examples import random_cluster
 
 TYPE = "node.kubernetes.io/instance-type"

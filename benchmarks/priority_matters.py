@@ -11,7 +11,7 @@ import random
 from collections import Counter
 from typing import Any, NamedTuple
 
-from tests.support.kubernetes_clusters import cluster, node, pod
+from benchmarks.kubernetes_objects import cluster, node, pod
 
 Json = dict[str, Any]
 
