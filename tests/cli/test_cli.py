@@ -19,14 +19,15 @@ from allocenv.tools.vm.files import read_plan
 from tests.support.paths import DATA
 
 SAMPLES = DATA / "vm"
-SAMPLES = {"bytedance": "bytedance.json", "kubernetes": "kubernetes.json", "openb": "openb", "table": "table"}
+BYTEDANCE = SAMPLES / "bytedance.json"
+SAMPLE_FILES = {"bytedance": "bytedance.json", "kubernetes": "kubernetes.json", "openb": "openb", "table": "table"}
 QUICK = ("--seconds", "0.1")
 
 
-@pytest.mark.parametrize("name", SAMPLES)
+@pytest.mark.parametrize("name", SAMPLE_FILES)
 @pytest.mark.parametrize("named", [False, True])
 def test_a_plan_is_made_of_every_format(cli, tmp_path, name, named):
-    source = SAMPLES / SAMPLES[name]
+    source = SAMPLES / SAMPLE_FILES[name]
     chosen = ("--format", name) if named else ()
     status, out, err = cli("plan", "vm", "--input", source, "--out", "here", *QUICK, *chosen)
     assert (status, err) == (3 if name == "kubernetes" else 0, "")  # its pending pod finds no room
@@ -51,7 +52,7 @@ def test_a_plan_is_made_of_every_format(cli, tmp_path, name, named):
 
 
 def test_a_plan_says_what_it_does_and_why(cli):
-    _, out, _ = cli("plan", "vm", "--input", SAMPLES / "bytedance.json", *QUICK)
+    _, out, _ = cli("plan", "vm", "--input", BYTEDANCE, *QUICK)
     # Free on the active machines: 30, 34 and 43.5 cores, 5 chunks; then 34, 34 and 39.5, 6: 1 - 96 / 107.5.
     assert "0.2558 -> 0.1070 by 1 move;" in out
     assert "completes a free 16-core chunk" in out
@@ -64,19 +65,19 @@ def test_a_plan_is_exported_for_the_system_that_its_snapshot_is_of(cli, fails):
     assert "--export openstack: expected a snapshot of format openstack, got one of format kubernetes" in told
     told = fails("plan", "vm", "--input", SAMPLES / "table", "--export", "kubectl")
     assert "--export kubectl: expected a snapshot of format kubernetes, got one of format table" in told
-    cli(
-        "plan", "vm", "--input", SAMPLES / "table", "--export", "openstack", *QUICK
-    )  # which knows servers by their names
+
+    # OpenStack's commands need only names, which a table has.
+    cli("plan", "vm", "--input", SAMPLES / "table", "--export", "openstack", *QUICK)
     assert "start migrate" in Path("out/plan/commands.openstack.txt").read_text()
 
 
 def test_the_table_can_be_left_out(cli):
-    _, out, _ = cli("plan", "vm", "--input", SAMPLES / "bytedance.json", "--no-table", *QUICK)
+    _, out, _ = cli("plan", "vm", "--input", BYTEDANCE, "--no-table", *QUICK)
     assert "chunk" not in out
 
 
 def test_a_goal_is_reached_with_as_few_moves(cli):
-    _, out, _ = cli("plan", "vm", "--input", SAMPLES / "bytedance.json", "--goal", "0.9", *QUICK)
+    _, out, _ = cli("plan", "vm", "--input", BYTEDANCE, "--goal", "0.9", *QUICK)
     assert "Nothing to be gained: cpu:16 stays 0.2558" in out
 
 
@@ -86,19 +87,19 @@ def test_a_goal_is_reached_with_as_few_moves(cli):
         (("--input", "missing.json"), "missing.json: file: found 'No such file"),
         (("--input", "."), "content: found 'a folder without such files'"),
         (("--input", SAMPLES / "plan.json"), "content: found 'other JSON'"),
-        (("--input", SAMPLES / "bytedance.json", "--format", "yaml"), "format: found 'yaml'"),
-        (("--input", SAMPLES / "bytedance.json", "--format", "kubernetes"), "document.items"),
-        (("--input", SAMPLES / "bytedance.json", "--objective", "cpu"), "Expected an objective such as"),
-        (("--input", SAMPLES / "bytedance.json", "--objective", "gpu:1"), "one of cpu, memory, got 'gpu'"),
-        (("--input", SAMPLES / "bytedance.json", "--objective", "cpu:0"), "chunk"),
-        (("--input", SAMPLES / "bytedance.json", "--objective", "9" * 500), "Expected an objective such as"),
-        (("--input", SAMPLES / "bytedance.json", "--seconds", "0"), "--seconds: expected a time such as 5s"),
-        (("--input", SAMPLES / "bytedance.json", "--seconds", "soon"), "--seconds: expected a time such as 5s"),
-        (("--input", SAMPLES / "bytedance.json", "--seconds", "nan"), "--seconds: expected a time such as 5s"),
-        (("--input", SAMPLES / "bytedance.json", "--goal", "nan"), "Expected a finite goal"),
-        (("--input", SAMPLES / "bytedance.json", "--max-moves", 10**12), "max_moves from 1 to"),
-        (("--input", SAMPLES / "bytedance.json", "--export", "ssh"), "--export: expected one of kubectl"),
-        (("--input", SAMPLES / "bytedance.json", "--out", __file__), "--out: expected a folder"),
+        (("--input", BYTEDANCE, "--format", "yaml"), "format: found 'yaml'"),
+        (("--input", BYTEDANCE, "--format", "kubernetes"), "document.items"),
+        (("--input", BYTEDANCE, "--objective", "cpu"), "Expected an objective such as"),
+        (("--input", BYTEDANCE, "--objective", "gpu:1"), "one of cpu, memory, got 'gpu'"),
+        (("--input", BYTEDANCE, "--objective", "cpu:0"), "chunk"),
+        (("--input", BYTEDANCE, "--objective", "9" * 500), "Expected an objective such as"),
+        (("--input", BYTEDANCE, "--seconds", "0"), "--seconds: expected a positive number"),
+        (("--input", BYTEDANCE, "--seconds", "-1"), "--seconds: expected a positive number"),
+        (("--input", BYTEDANCE, "--seconds", "nan"), "--seconds: expected a positive number"),
+        (("--input", BYTEDANCE, "--goal", "nan"), "Expected a finite goal"),
+        (("--input", BYTEDANCE, "--max-moves", 10**12), "max_moves from 1 to"),
+        (("--input", BYTEDANCE, "--export", "ssh"), "--export: expected one of kubectl"),
+        (("--input", BYTEDANCE, "--out", __file__), "--out: expected a folder"),
     ],
 )
 def test_a_plan_that_cannot_be_made_is_one_line_and_no_file(fails, arguments, message):
@@ -106,7 +107,7 @@ def test_a_plan_that_cannot_be_made_is_one_line_and_no_file(fails, arguments, me
 
 
 def test_a_broken_snapshot_is_one_line_that_names_the_place(fails, tmp_path):
-    document = json.loads((SAMPLES / "bytedance.json").read_text())
+    document = json.loads((BYTEDANCE).read_text())
     document["cluster_list"][0]["vm_instance"][1]["numa"][0]["cpu"] = -3
     broken = tmp_path / "broken.json"
     broken.write_text(json.dumps(document))
@@ -121,6 +122,7 @@ def test_a_broken_snapshot_is_one_line_that_names_the_place(fails, tmp_path):
         ("plan", "vm"),
         ("plan", "vm", "--input", "x", "--max-moves", 0),
         ("plan", "vm", "--input", "x", "--seed", -1),
+        ("plan", "vm", "--input", "x", "--seconds", "5s"),
         ("plan", "pods"),
         ("evaluate", "vm", "--limit", 0),
         ("evaluate", "mv"),
@@ -132,54 +134,6 @@ def test_wrong_usage_is_told_apart_from_wrong_data(cli, tmp_path, arguments):
     assert status == 2
     assert "Usage: " in err
     assert list(tmp_path.iterdir()) == []
-
-
-def test_a_plan_still_holds_on_the_snapshot_it_was_made_on(cli):
-    status, out, _ = cli("check", "vm", "--plan", *made_plan(cli), "--input", SAMPLES / "bytedance.json")
-    assert status == 0
-    assert out == "1 of 1 moves still hold; with those cpu:16 0.2558 -> 0.1070.\n"
-
-
-def test_on_a_changed_snapshot_a_plan_is_checked_and_repaired(cli, tmp_path):
-    (plan_file,) = made_plan(cli)
-    moved = read_plan(plan_file).moves[0].vm
-    document = json.loads((SAMPLES / "bytedance.json").read_text())
-    for cluster in document["cluster_list"]:
-        cluster["vm_instance"] = [vm for vm in cluster["vm_instance"] if vm["instance_id"] != moved]
-        cluster["other_requirement"]["deployment_set"] = []
-    newer = tmp_path / "newer.json"
-    newer.write_text(json.dumps(document))
-    status, out, _ = cli("check", "vm", "--plan", plan_file, "--input", newer, "--repair", "repaired")
-    assert status == 0
-    assert f"move 1: no longer needed: {moved} is not in {newer}" in out
-    assert "0 of 0 moves still hold" in out
-    assert read_plan(tmp_path / "repaired").moves == ()
-
-
-@pytest.mark.parametrize("content", [None, "", "{}", '{"allocenv_plan": 2}', "[[["])
-def test_a_plan_that_cannot_be_read_is_one_line(fails, tmp_path, content):
-    if content is not None:
-        (tmp_path / "plan.json").write_text(content)
-    message = fails("check", "vm", "--plan", tmp_path / "plan.json", "--input", SAMPLES / "bytedance.json")
-    assert "plan.json: " in message
-
-
-@pytest.mark.parametrize(
-    ("arguments", "message"),
-    [
-        (("--check", "plan.json", "--max-moves", 5), "--max-moves makes a new plan"),
-        (("--repair", "repaired"), "--repair: expected --check"),
-    ],
-)
-def test_options_of_planning_and_of_checking_are_not_mixed(fails, arguments, message):
-    assert message in fails("plan", "vm", "--input", SAMPLES / "bytedance.json", *arguments)
-
-
-def made_plan(cli):
-    """The arguments that name a fresh plan."""
-    status, _, _ = cli("plan", "vm", "--input", SAMPLES / "bytedance.json", "--out", "made", *QUICK)
-    assert status == 0
-    return (Path("made/plan.json"),)
 
 
 def test_list_names_problems_and_agents(cli):
@@ -335,6 +289,16 @@ def commands(command, path=()):
 
 
 SLOW_TO_LOAD = {"matplotlib", "numba", "optuna", "ortools", "pandas", "ray", "scipy", "stable_baselines3", "torch"}
+
+
+def test_no_option_has_two_names():
+    for words in commands(typer.main.get_command(app)):
+        command = typer.main.get_command(app)
+        for word in words:
+            command = command.get_command(None, word)
+
+        for option in command.params:
+            assert len(option.opts) == 1, (words, option.opts)
 
 
 def test_help_loads_nothing_slow():

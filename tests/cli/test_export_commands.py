@@ -1,19 +1,15 @@
 """`allocenv export`: what can be exported, and what it needs."""
 
-import pytest
-from typer.testing import CliRunner
-
-from allocenv.cli.app import app
+import re
 
 
-def test_the_command_tells_what_can_be_exported():
-    told = CliRunner().invoke(app, ["export", "--help"])
-    assert told.exit_code == 0
-    assert "weights" in told.output
+def test_the_help_lists_what_can_be_exported(cli):
+    status, out, _ = cli("export", "--help")
+
+    assert status == 0
+    assert "weights" in out
 
 
-def test_a_folder_that_is_no_run_is_a_clear_error(tmp_path):
-    told = CliRunner().invoke(app, ["export", "weights", str(tmp_path), "--name", "a"])
-    assert isinstance(told.exception, ValueError | FileNotFoundError)
-    with pytest.raises(type(told.exception), match=r"config\.toml|run"):
-        raise told.exception
+def test_a_folder_without_a_run_gives_one_line(fails, tmp_path):
+    (tmp_path / "empty").mkdir()
+    assert re.search(r"config\.toml|run", fails("export", "weights", "empty", "--name", "a"))

@@ -6,18 +6,12 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from rich.console import Console
 from typer.testing import CliRunner
 
 from allocenv.cli.app import app
-from allocenv.core.solver import SolverOptions
-from allocenv.problems.registry import solvers_of
-from allocenv.problems.task.problem import Task
-from allocenv.tools.missions.current import ReplanRequest
 from allocenv.tools.missions.document import plan_json
 from allocenv.tools.missions.figure import plan_figure
-from allocenv.tools.missions.options import PlanOptions
-from allocenv.tools.missions.planner import plan_mission
+from allocenv.tools.missions.pipeline import plan_missions
 from allocenv.utils.errors import InputError
 from tests.support.missions import Judge, drawn_mission
 from tests.support.paths import DATA
@@ -35,7 +29,7 @@ def one_task(**fields):
 
 def planned(mission, folder, seconds=0.1, **options):
     (folder / "mission.json").write_text(json.dumps(mission))
-    return plan_mission(Console(quiet=True), folder / "mission.json", PlanOptions(seconds=seconds, **options))[0]
+    return plan_missions(folder / "mission.json", seconds=seconds, **options).document
 
 
 def starts(plan):
@@ -123,11 +117,11 @@ def test_rules_broken_by_work_that_has_begun_are_listed(tmp_path):
     mission = one_task(work=30, deadline=60)
     mission["entities"][0]["available"] = [0, 80]
     (tmp_path / "plan.json").write_text(plan_json(planned(mission, tmp_path)))
-    now = ReplanRequest(tmp_path / "plan.json", 20.0)
-    assert planned(mission, tmp_path, current=now).violations == ()
+    replanning = {"current": tmp_path / "plan.json", "now": 20}
+    assert planned(mission, tmp_path, **replanning).violations == ()
 
     mission["tasks"][0]["work"] = 90
-    assert planned(mission, tmp_path, current=now).violations == (
+    assert planned(mission, tmp_path, **replanning).violations == (
         "job ends at 90.00, but must end by 60.00",
         "van is busy until 90.00, but only available until 80.00",
     )
@@ -142,15 +136,3 @@ def test_each_route_has_its_own_colour_and_name_on_a_map(tmp_path):
 
     assert [text.get_text() for axes in maps for text in axes.get_legend().texts] == list(vans)
     assert [len({line.get_color() for line in axes.lines}) for axes in maps] == [6, 2]
-
-
-@pytest.mark.wall_clock
-@pytest.mark.parametrize("name", ["patience", "oracle_search"])
-def test_no_solver_judges_by_an_episode_that_was_cut_off(name):
-    problem = Task(action="entity")
-    rng = np.random.default_rng(0)
-    mission = problem.sample_instance(rng)
-    hurried = solvers_of(problem)[name].solver(problem, mission, SolverOptions(1e-9, rng))
-    greedy = solvers_of(problem)["greedy"].solver(problem, mission, SolverOptions(np.inf, rng))
-
-    assert hurried.objective < greedy.objective

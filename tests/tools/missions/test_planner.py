@@ -1,4 +1,4 @@
-"""`allocenv plan missions` on real missions: every rule that a file states is kept, and what is not served has a reason."""
+"""Plans for mission files keep every rule of the file, and give a reason for each task that is not served."""
 
 import json
 
@@ -6,18 +6,15 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from rich.console import Console
 from typer.testing import CliRunner
 
 from allocenv.cli.app import app
 from allocenv.problems.missions.instances.example import example_mission
 from allocenv.problems.missions.readers.fields import ENTITY_FIELDS, MISSION_FIELDS, TASK_FIELDS
 from allocenv.problems.missions.readers.mission import read_mission_file
-from allocenv.tools.missions.current import ReplanRequest
 from allocenv.tools.missions.document import plan_json
 from allocenv.tools.missions.figure import plan_figure
-from allocenv.tools.missions.options import PlanOptions
-from allocenv.tools.missions.planner import plan_mission, run_plan
+from allocenv.tools.missions.pipeline import plan_missions
 from allocenv.utils.errors import InputError
 from tests.support.missions import Judge, drawn_mission, most_value
 from tests.support.paths import DOCS
@@ -50,15 +47,16 @@ def one_person(tasks, **mission):
 
 
 def planned(mission, folder, seconds=0.3, **options):
-    """The plan as a document, which the judge of `missions.py` finds legal and complete; and notes."""
+    """Return the content of plan.json and the notes, after checking that the plan is legal and complete."""
     path = folder / "mission.json"
     path.write_text(json.dumps(mission))
-    document, notes, _ = plan_mission(Console(quiet=True), path, PlanOptions(seconds=seconds, **options))
-    plan = json.loads(plan_json(document))
+    result = plan_missions(path, seconds=seconds, **options)
+    plan = json.loads(plan_json(result.document))
+
     judge = Judge(mission)
     assert judge.faults(plan) == []
     assert [one["task"] for one in plan["unserved"] if judge.fits(plan, one["task"])] == []
-    return plan, notes
+    return plan, result.notes
 
 
 def teams(plan):
@@ -98,11 +96,11 @@ def test_windows_deadlines_shifts_and_the_day_are_kept_and_the_rest_has_a_reason
     assert "188.60 at the earliest" in reasons(plan)["rewire"]
 
 
-def test_journeys_home_are_in_every_output_and_a_far_task_does_not_squash_the_map(tmp_path, capsys):
+def test_journeys_home_are_in_every_output_and_a_far_task_does_not_squash_the_map(tmp_path):
     jobs = [{"id": "near", "x": 3, "y": 4, "work": 10}, {"id": "far", "x": 9000, "y": 0}]
     (tmp_path / "m.json").write_text(json.dumps(one_person(jobs, return_home=True, horizon=50)))
-    document = run_plan(tmp_path / "m.json", tmp_path, PlanOptions(seconds=0.1))
-    told = capsys.readouterr().out
+    result = plan_missions(tmp_path / "m.json", out=tmp_path, seconds=0.1)
+    told = str(result)
     assert "the last ends at 15.00; all are home at 20.00" in told
     assert "on the way home" in told
     assert json.loads((tmp_path / "plan.json").read_text())["returns"] == [
@@ -113,23 +111,33 @@ def test_journeys_home_are_in_every_output_and_a_far_task_does_not_squash_the_ma
         "Tom,start,near,0,5,5,5,15,",
         "Tom,near,home,15,5,20,,,",
     ]
-    when, where = plan_figure(document, {"Tom": (0, 0)}, {"near": (3, 4), "far": (9000, 0)}).axes
+    when, where = plan_figure(result.document, {"Tom": (0, 0)}, {"near": (3, 4), "far": (9000, 0)}).axes
     assert when.get_xlim()[1] >= 20
     assert where.get_xlim()[1] < 10
     assert {text.get_text() for text in where.texts} == {"near", "far"}
 
 
-def test_a_kilometre_of_longitude_is_a_kilometre(tmp_path):
-    van, stop = {"id": "van", "x": 18.42, "y": -33.93}, {"id": "Stellenbosch", "x": 18.86, "y": -33.93, "work": 30}
+def test_longitudes_and_latitudes_give_distances_in_kilometres(tmp_path):
+    van = {"id": "van", "x": 18.42, "y": -33.93}
+    stop = {"id": "Stellenbosch", "x": 18.86, "y": -33.93, "work": 30}
     plan, notes = planned({"entities": [van], "tasks": [stop], "coordinates": "lonlat", "speed": 1}, tmp_path)
-    assert plan["travel"] == pytest.approx(1.3 * 40.6, abs=0.1)
+    assert plan["travel"] == pytest.approx(1.3 * 40.6, abs=0.1)  # the road factor times the straight line
     assert notes == ()
-    named = [{{"x": "lon", "y": "lat"}.get(key, key): value for key, value in row.items()} for row in (van, stop)]
-    for rows, remark in ((named, ()), ((van, stop), ("x and y look like longitudes and latitudes",))):
-        (tmp_path / "mission.json").write_text(json.dumps({"entities": rows[:1], "tasks": rows[1:], "speed": 1}))
-        document, notes, _ = plan_mission(Console(quiet=True), tmp_path / "mission.json", PlanOptions(seconds=0.1))
-        assert document.travel == pytest.approx(plan["travel"])
-        assert tuple(note[: len(remark[0])] for note in notes) == remark
+
+    # Without `coordinates`, they are recognised by their values, with a note.
+    path = tmp_path / "mission.json"
+    text = json.dumps({"entities": [van], "tasks": [stop], "speed": 1})
+    path.write_text(text)
+    result = plan_missions(path, seconds=0.1)
+    (note,) = result.notes
+    assert result.document.travel == pytest.approx(plan["travel"])
+    assert note.startswith("x and y look like longitudes and latitudes")
+
+    # The field names `lon` and `lat` need no note.
+    path.write_text(text.replace('"x"', '"lon"').replace('"y"', '"lat"'))
+    result = plan_missions(path, seconds=0.1)
+    assert result.document.travel == pytest.approx(plan["travel"])
+    assert result.notes == ()
 
 
 def test_a_travel_matrix_is_used_and_one_of_the_wrong_size_refused(tmp_path):
@@ -195,7 +203,7 @@ def test_names_of_abilities_mean_one_of_each(tmp_path):
 )
 def test_what_a_plan_assumes_is_told_with_it(mission, remark, tmp_path):
     (tmp_path / "mission.json").write_text(json.dumps(mission))
-    _, notes, _ = plan_mission(Console(quiet=True), tmp_path / "mission.json", PlanOptions(seconds=0.05))
+    notes = plan_missions(tmp_path / "mission.json", seconds=0.05).notes
     assert remark in " ".join(notes)
     assert bool(notes) == bool(remark)
 
@@ -237,7 +245,7 @@ def test_the_rest_of_a_day_is_planned_anew_with_few_changes(tmp_path):
     (tmp_path / "plan.json").write_text(json.dumps(before))
     sick = next(name for one in before["tasks"] if one["starts"] > 100 for name in teams(before)[one["task"]])
     mission["tasks"].append({"id": "urgent", "needs": [0, 1], "x": 1, "y": 1, "work": 30, "latest_start": 200})
-    after, notes = planned(mission, tmp_path, 1.0, current=ReplanRequest(tmp_path / "plan.json", 100.0, [sick]))
+    after, notes = planned(mission, tmp_path, 1.0, current=tmp_path / "plan.json", now=100, absent=[sick])
     assert "urgent" in teams(after)
     assert "previously planned tasks" in notes[-1]
     now = {one["task"]: one for one in after["tasks"]}
@@ -248,20 +256,20 @@ def test_the_rest_of_a_day_is_planned_anew_with_few_changes(tmp_path):
         elif one["task"] in now:
             assert min(member["leaves"] for member in now[one["task"]]["team"]) >= 100
             assert sick not in teams(after)[one["task"]]
-    unchanged, _ = planned(town(return_home=True), tmp_path, 0.5, current=ReplanRequest(tmp_path / "plan.json", 100.0))
+    unchanged, _ = planned(town(return_home=True), tmp_path, 0.5, current=tmp_path / "plan.json", now=100)
     assert teams(unchanged) == teams(before)
     assert [one["starts"] for one in unchanged["tasks"]] == pytest.approx([one["starts"] for one in before["tasks"]])
 
 
-def again(mission, folder, time, absent=()):
-    """The plan in the folder, planned anew at this time and put in its place; and notes."""
+def replan(mission, folder, now, absent=()):
+    """Replace the plan in the folder by one made at the time `now`. Return each task's start, and the notes."""
     (folder / "mission.json").write_text(json.dumps(mission))
-    options = PlanOptions(seconds=0.3, current=ReplanRequest(folder / "plan.json", time, absent))
-    document, notes, _ = plan_mission(Console(quiet=True), folder / "mission.json", options)
-    (folder / "plan.json").write_text(plan_json(document))
-    plan = json.loads(plan_json(document))
+    result = plan_missions(folder / "mission.json", seconds=0.3, current=folder / "plan.json", now=now, absent=absent)
+    (folder / "plan.json").write_text(plan_json(result.document))
+
+    plan = json.loads(plan_json(result.document))
     assert Judge(mission).faults(plan) == []
-    return {one["task"]: one["starts"] for one in plan["tasks"]}, notes
+    return {task["task"]: task["starts"] for task in plan["tasks"]}, result.notes
 
 
 def test_who_has_gone_home_starts_from_there(tmp_path):
@@ -270,7 +278,7 @@ def test_who_has_gone_home_starts_from_there(tmp_path):
     (tmp_path / "plan.json").write_text(json.dumps(plan))
     tasks.append({"id": "urgent", "x": 31, "work": 30})
     for now in 70, 200, 205:  # on the way home, at home, and on the way to the urgent task
-        starts, _ = again(one_person(tasks, return_home=True), tmp_path, now)
+        starts, _ = replan(one_person(tasks, return_home=True), tmp_path, now)
         assert starts == {"far": 30, "urgent": pytest.approx(max(90, min(now, 200)) + 31)}
         if now == 70:
             (tmp_path / "plan.json").write_text(json.dumps(plan))
@@ -282,11 +290,11 @@ def test_who_is_on_the_way_to_a_task_given_up_gets_there_first_and_the_absent_st
     plan, _ = planned(mission, tmp_path)
     (tmp_path / "plan.json").write_text(json.dumps(plan))
     mission["tasks"].append({"id": "office", "needs": [1]})
-    starts, notes = again(mission, tmp_path, 50, ["Ben"])
+    starts, notes = replan(mission, tmp_path, 50, ["Ben"])
     assert starts == {"office": 120}
     assert "left out: both" in notes[-1]
     mission["tasks"].append({"id": "urgent", "needs": [1], "value": 9})
-    starts, notes = again(mission, tmp_path, 55)
+    starts, notes = replan(mission, tmp_path, 55)
     assert min(starts.values()) == 120
     assert "still absent" in notes[-1]
     assert "Ben" in notes[-1]
@@ -300,7 +308,7 @@ def test_one_late_visit_changes_one_other(tmp_path):
     tasks[0]["work"] = 60
     for task in tasks[1:]:
         del task["entity"]
-    starts, notes = again({"entities": people, "tasks": tasks}, tmp_path, 20)
+    starts, notes = replan({"entities": people, "tasks": tasks}, tmp_path, 20)
     assert starts == {"0": 0, "1": 40, "2": 80, "3": 120}
     assert "0 start at a different time; with a different team: 1 (Ben)" in notes[-1]
 
@@ -316,18 +324,22 @@ def test_who_takes_over_from_the_absent_keeps_the_times(tmp_path):
     (tmp_path / "plan.json").write_text(json.dumps(plan))
     for task in tasks[1:]:
         del task["entity"]
-    assert again({"entities": people, "tasks": tasks}, tmp_path, 20, ["Ana"])[0] == {"0": 0, "1": 40, "2": 87, "3": 120}
+    assert replan({"entities": people, "tasks": tasks}, tmp_path, 20, ["Ana"])[0] == {
+        "0": 0,
+        "1": 40,
+        "2": 87,
+        "3": 120,
+    }
 
 
 def test_abilities_of_tables_match_by_name(tmp_path):
     (tmp_path / "e.csv").write_text("id,ability_electric,ability_plumbing\nelectrician,1,0\nplumber,0,1\n")
     (tmp_path / "t.csv").write_text("id,value,need_plumbing,need_electric,time_window\nburst pipe,10,1,0,5;9\n")
-    out = tmp_path / "out"
-    plan = run_plan(tmp_path / "e.csv", out, PlanOptions(tmp_path / "t.csv", seconds=0.1))
+    plan = plan_missions(tmp_path / "e.csv", tasks=tmp_path / "t.csv", seconds=0.1).document
     assert [(one.starts, one.team[0].entity) for one in plan.services] == [(5.0, "plumber")]
     (tmp_path / "t.csv").write_text("id,need_plumming\nburst pipe,1\n")
     with pytest.raises(InputError, match=r"found 'plumming'.* did you mean 'plumbing'"):
-        run_plan(tmp_path / "e.csv", out, PlanOptions(tmp_path / "t.csv"))
+        plan_missions(tmp_path / "e.csv", tasks=tmp_path / "t.csv")
 
 
 EXCEL = (
@@ -340,8 +352,8 @@ EXCEL = (
 def test_tables_of_a_german_excel_become_sheets_for_it(tmp_path):
     (tmp_path / "e.csv").write_bytes(EXCEL[0].encode("cp1252"))
     (tmp_path / "t.csv").write_bytes(EXCEL[1].encode("utf-16"))
-    options = PlanOptions(tmp_path / "t.csv", seconds=0.1, return_home=True, carry=("Kunde", "Preis"))
-    run_plan(tmp_path / "e.csv", tmp_path, options)
+    options = {"seconds": 0.1, "return_home": True, "carry": ["Kunde", "Preis"]}
+    plan_missions(tmp_path / "e.csv", tasks=tmp_path / "t.csv", out=tmp_path, **options)
     assert (tmp_path / "plan.csv").read_text("utf-8-sig").splitlines() == [
         "entity;from;to;leaves;way;arrives;starts;done;with;Kunde;Preis",
         "Müller, Jörg;start;2;07:00;0;07:00;07:00;07:30;;Büro;",
@@ -430,5 +442,5 @@ def test_help_and_manual_describe_every_field():
 
 
 def test_too_large_a_time_limit_is_rejected_with_the_maximum(tmp_path):
-    with pytest.raises(ValueError, match="--seconds: expected a positive number below 1,000,000"):
-        run_plan(tmp_path / "mission.json", tmp_path, PlanOptions(seconds=1e7))
+    with pytest.raises(ValueError, match="`seconds`: expected a positive number up to 1,000,000"):
+        plan_missions(tmp_path / "mission.json", seconds=1e7)

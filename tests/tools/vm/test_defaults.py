@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from allocenv.cli.problems.vm import run_plan
 from allocenv.core.clock import counted
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.tools.vm.check import check_plan
-from allocenv.tools.vm.check_report import run_check
+from allocenv.tools.vm.check_report import check_vm
 from allocenv.tools.vm.document import Plan
 from allocenv.tools.vm.files import read_plan
 from allocenv.tools.vm.picture import draw_small_plan
+from allocenv.tools.vm.pipeline import plan_vm
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.report import remarks
 from benchmarks.kubernetes_objects import HOST, cluster, node, pod
@@ -176,15 +176,18 @@ def test_nothing_moves_where_no_node_can_be_emptied(tmp_path):
         ("pve_anti_broken.json", "qemu/100 (vm0), qemu/101 (vm1) on pve1", ["pve1>pve3"]),
     ],
 )
-def test_broken_rules_are_listed_first_and_repaired(tmp_path, capsys, case, rule, expected):
-    assert run_plan(CASES / case, tmp_path / "plan", "300ms", objective="balance")
-    report = capsys.readouterr().out
+def test_broken_rules_are_listed_first_and_repaired(tmp_path, case, rule, expected):
+    result = plan_vm(CASES / case, out=tmp_path / "plan", seconds=0.3, objective="balance")
+    report = str(result)
+    assert result.is_complete
     assert rule in report.strip().splitlines()[1]
     assert "no bound known" in report
     plan = read_plan(tmp_path / "plan")
     assert (routes(plan), repaired(plan)) == (expected, [True])
 
-    assert run_check(tmp_path / "plan", CASES / case, tmp_path / "rest", None, (), None, None) == 0
+    check = check_vm(tmp_path / "plan", CASES / case, out=tmp_path / "rest")
+    assert check.is_complete
+    assert not check.has_failed_move
     assert read_plan(tmp_path / "rest").moves == plan.moves
 
 
@@ -226,10 +229,14 @@ def test_balance_goes_by_measured_load_where_requests_are_even(tmp_path):
     assert routes(plan_for(proxmox(tmp_path, [A, B], guests), objective="balance")) == ["a>b", "b>a"]
 
 
-def test_the_report_counts_empty_machines_and_a_pod_left_waiting_is_a_shortfall(tmp_path, capsys):
-    assert run_plan(CASES / "pve_indented.json", tmp_path, "300ms")
-    assert "2 of 3 machines are empty already" in capsys.readouterr().out
-    assert not run_plan(CASES / "02c_gpu_gang.json", tmp_path, "300ms")
+def test_the_report_counts_machines_that_are_already_empty():
+    result = plan_vm(CASES / "pve_indented.json", seconds=0.3)
+    assert result.is_complete
+    assert "2 of 3 machines are empty already" in str(result)
+
+
+def test_a_plan_that_leaves_a_pod_pending_is_incomplete():
+    assert not plan_vm(CASES / "02c_gpu_gang.json", seconds=0.3).is_complete
 
 
 def test_the_cheap_vm_moves():

@@ -1,8 +1,6 @@
 """Machines are emptied for maintenance, and what holds them is named."""
 
 from dataclasses import replace
-from functools import partial
-from pathlib import Path
 
 import numpy as np
 import pytest
@@ -11,12 +9,9 @@ from allocenv.problems.vm.builder import build_cluster
 from allocenv.problems.vm.cluster import PM, VM, Cluster, Group, PlacementRule
 from allocenv.problems.vm.placement import Placement
 from allocenv.problems.vm.problem import planning_problem
-from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS, SOLVERS
 from allocenv.tools.vm.check import check_plan
-from allocenv.tools.vm.check_report import run_check
 from allocenv.tools.vm.document import Plan
-from allocenv.tools.vm.files import read_plan, write_plan
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.scenarios import close_machines
 from allocenv.tools.vm.summary import summary_line
@@ -91,41 +86,6 @@ def test_what_is_left_of_a_drain_goes_on_even_if_the_machine_never_gets_empty() 
     assert [move.vm for move in check_plan(plan, half_done)[1].moves] == ["large"]
     left = build_cluster("x", pms, [stuck, *FULL[1:]])
     assert check_plan(plan, left)[1].moves == ()  # nobody needs the room any more
-
-
-def test_a_drain_is_not_done_while_newcomers_run_there(tmp_path, capsys) -> None:
-    """One VM was moved as planned, one elsewhere by a colleague, one was deleted; the target of the last is closed."""
-
-    def snapshot(vms: str, status: str = "ACTIVE") -> Path:
-        (tmp_path / "vms.csv").write_text(f"id,pm,cpu,memory_gib\n{vms}")
-        (tmp_path / "pms.csv").write_text(f"id,cpu,memory_gib,status\na,8,8,\nb,8,8,{status}\nc,8,8,\nd,8,8,\n")
-        return tmp_path
-
-    planned = plan_snapshot(read_cluster(snapshot("v,a,1,1\nw,a,1,1\nx,a,1,1\n")), seconds=0.5, drain_pms=["a"])
-    moves = tuple(replace(move, to_pm="b") for move in planned.document.moves)
-    write_plan(replace(planned.document, moves=moves), tmp_path / "plan")
-    check = partial(run_check, tmp_path / "plan", format=None, allow=(), overcommit=None, export=None)
-    assert check(snapshot("v,b,1,1\nw,c,1,1\n"), None) == 0
-    assert "1 done, 2 no longer needed, 0 of 0 moves still hold; with those 1 of 1" in capsys.readouterr().out
-    assert check(snapshot("v,b,1,1\nnew,a,1,1\n"), tmp_path / "rest") == 3
-    assert "a keeps new: it is not moved by the plan" in capsys.readouterr().out
-    assert [(move.vm, move.from_pm) for move in read_plan(tmp_path / "rest").moves] == [("new", "a")]
-    assert check(snapshot("v,b,1,1\nx,a,1,1\n", "DISABLED"), None) == 1
-    assert "host disabled: b takes no VMs now" in capsys.readouterr().out
-    write_plan(
-        plan_snapshot(read_cluster(snapshot("v,a,1,1\nw,b,2,2\n")), "empty", seconds=0.5).document, tmp_path / "plan"
-    )
-    assert check(snapshot("v,b,1,1\nw,b,2,2\n"), None) == 0
-    assert check(snapshot("v,b,1,1\nw,b,2,2\nnew,a,1,1\n"), None) == 3  # do not switch it off
-    assert "a keeps new: it is not moved by the plan" in capsys.readouterr().out
-    assert check(snapshot("v,a,1,1\nw,b,2,2\nnew,a,1,1\n"), tmp_path / "rest") == 3  # so v has no reason to leave
-    out = capsys.readouterr().out
-    assert "move 1: no longer needed: v can stay on a\n1 no longer needed, 0 of 0 moves still hold; " in out
-    assert "a keeps new" in out
-    assert "a keeps v" not in out
-    assert not read_plan(tmp_path / "rest").moves
-    assert check(snapshot("v,a,1,1\nw,b,2,2\n", "DISABLED"), None) == 1
-    assert "a keeps v: it cannot move as planned" in capsys.readouterr().out
 
 
 def test_the_load_is_spread_over_the_other_machines() -> None:

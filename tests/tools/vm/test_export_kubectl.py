@@ -64,7 +64,7 @@ def test_every_pod_lands_where_the_plan_wants_it_and_all_nodes_are_open_again(tm
     again = run(server, PLAN, tmp_path)
     assert (again.returncode, "All moves are made" in again.stdout) == (2, False)
     assert "a pod of the plan is gone" in again.stderr
-    assert "check vm" in again.stderr
+    assert "allocenv check vm --plan" in again.stderr
 
 
 def test_nothing_changes_where_a_budget_forbids_it_or_on_a_trial(tmp_path: Path) -> None:

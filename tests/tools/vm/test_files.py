@@ -15,7 +15,6 @@ from allocenv.problems.vm.cluster import PM, VM, Cluster
 from allocenv.problems.vm.objective import Objective, Rules, compile_rules
 from allocenv.tools.vm.assembly import make_plan
 from allocenv.tools.vm.document import Plan
-from allocenv.tools.vm.export import STYLES
 from allocenv.tools.vm.files import plan_csv, plan_json, read_plan, write_plan
 from allocenv.tools.vm.report import plan_table
 from allocenv.utils.checksums import with_checksum
@@ -126,7 +125,6 @@ def test_what_belongs_to_a_former_plan_leaves_the_folder(tmp_path: Path) -> None
         (tmp_path / name).write_text("old")
     write_plan(plan_of(two_hosts(), "cpu:16", []), tmp_path)
     assert {path.name for path in tmp_path.iterdir()} == {"plan.json", "plan.csv", "commands.mine.txt"}
-    assert set(STYLES) == set(STYLES)
 
 
 def test_a_plan_without_moves_survives_too(tmp_path: Path) -> None:

@@ -8,16 +8,16 @@ from typing import Any
 
 import pytest
 
-from allocenv.cli.problems import vm as commands
-from allocenv.cli.problems.vm import run_plan
 from allocenv.problems.vm.readers.kubernetes.reader import read_kubernetes
 from allocenv.problems.vm.readers.registry import read_cluster
 from allocenv.problems.vm.solvers.registry import PENDING_SOLVERS, SOLVERS
+from allocenv.tools.vm import pipeline
 from allocenv.tools.vm.check import DONE, VM_ELSEWHERE, VM_GONE, check_plan
-from allocenv.tools.vm.check_report import run_check
+from allocenv.tools.vm.check_report import check_vm
 from allocenv.tools.vm.document import Plan
 from allocenv.tools.vm.files import read_plan
 from allocenv.tools.vm.overview import draw_overview
+from allocenv.tools.vm.pipeline import plan_vm
 from allocenv.tools.vm.planner import plan_snapshot
 from allocenv.tools.vm.report import snapshot_lines
 from allocenv.tools.vm.summary import missed_goal_text
@@ -28,6 +28,22 @@ from tests.support.fuzz_kubernetes import refused_steps
 from tests.support.paths import DATA
 
 Json = dict[str, Any]
+
+CASES = DATA / "cases" / "vm"  # clusters after public questions
+CASES_WITH_PINNED_PODS = {
+    "02b_gpu_pending_shm.json",
+    "02c_gpu_gang.json",
+    "04_pdb.json",
+    "05_do_not_disrupt.json",
+    "07_zonal_disk_readme.json",
+    "07b_zonal_disk_pv.json",
+    "19_mesh_emptydir.json",
+    "20_pending_needs_cores_too.json",
+    "kubernetes/05_budget_of_none.json",
+    "kubernetes/06_spread_over_zones.json",
+    "kubernetes/07_disks_have_zones.json",
+    "kubernetes/07b_disks_not_in_the_file.json",
+}
 
 
 def plan_for(
@@ -163,10 +179,12 @@ def test_what_the_operator_allows_may_move(volumes: Json, switch: str) -> None:
 def test_a_plan_is_checked_with_what_the_operator_allowed_for_it(tmp_path: Path) -> None:
     volume = {"volumes": [{"name": "v", "emptyDir": {}}]}
     (tmp_path / "x.json").write_text(json.dumps(cluster(A, B, pod("x-1", "a", spec=volume))))
-    run_plan(tmp_path / "x.json", tmp_path / "plan", "1s", allow=("local-volumes",), drain_pms=["a"])
+    plan_vm(tmp_path / "x.json", out=tmp_path / "plan", seconds=1.0, allow=("local-volumes",), drain=["a"])
     plan = read_plan(tmp_path / "plan")
     assert moves(plan) == {"x-1 -> b"}
-    assert run_check(tmp_path / "plan", tmp_path / "x.json", tmp_path / "rest", None, (), None, None) == 0
+    check = check_vm(tmp_path / "plan", tmp_path / "x.json", out=tmp_path / "rest")
+    assert check.is_complete
+    assert not check.has_failed_move
     rest = read_plan(tmp_path / "rest")
     assert (rest.moves, rest.allow) == (plan.moves, ("local-volumes",))
 
@@ -192,10 +210,12 @@ def test_a_plan_for_another_cluster_is_not_checked(tmp_path: Path) -> None:
     (tmp_path / "x.json").write_text(json.dumps(cluster(A, B, pod("x-1", "a"))))
     (tmp_path / "other.json").write_text(json.dumps(cluster(C, pod("z-1", "c"))))
     (tmp_path / "emptied.json").write_text(json.dumps(cluster(B, pod("x-2", "b"))))
-    run_plan(tmp_path / "x.json", tmp_path / "plan", "1s", drain_pms=["a"])
+    plan_vm(tmp_path / "x.json", out=tmp_path / "plan", seconds=1.0, drain=["a"])
     with pytest.raises(InputError, match="none of the plan's"):
-        run_check(tmp_path / "plan", tmp_path / "other.json", None, None, (), None, None)
-    assert run_check(tmp_path / "plan", tmp_path / "emptied.json", None, None, (), None, None) == 0
+        check_vm(tmp_path / "plan", tmp_path / "other.json")
+    check = check_vm(tmp_path / "plan", tmp_path / "emptied.json")
+    assert check.is_complete
+    assert not check.has_failed_move
 
 
 def test_a_budget_is_kept_in_total_and_in_each_wave() -> None:
@@ -325,8 +345,8 @@ def test_the_limit_of_moves_is_named_where_it_leaves_a_pod_waiting() -> None:
 def test_a_plan_that_falls_short_has_an_exit_status_of_its_own(tmp_path: Path) -> None:
     held = pod("x-1", "a", owner=None)
     (tmp_path / "k.json").write_text(json.dumps(cluster(A, B, held, pod("y-1", "b"))))
-    assert not run_plan(tmp_path / "k.json", tmp_path / "out", "1s", drain_pms=["a"])
-    assert run_plan(tmp_path / "k.json", tmp_path / "out", "1s", drain_pms=["b"])
+    assert not plan_vm(tmp_path / "k.json", out=tmp_path / "out", seconds=1.0, drain=["a"]).is_complete
+    assert plan_vm(tmp_path / "k.json", out=tmp_path / "out", seconds=1.0, drain=["b"]).is_complete
 
 
 def test_the_figure_shows_what_is_scarce_for_a_pod_that_waits() -> None:
@@ -377,16 +397,13 @@ def test_a_pending_pod_that_no_taint_holds_back_is_named_if_others_wait() -> Non
 def test_a_large_snapshot_is_read_by_another_process_to_the_same_plan(tmp_path: Path, monkeypatch: Any) -> None:
     file = tmp_path / "cluster.json"
     file.write_text(json.dumps(cluster(A, B, pod("web-1", "a", "2"), pod("db-1", "b", "2"), BIG)))
-    run_plan(file, tmp_path / "small", "1s")
-    monkeypatch.setattr(commands, "LARGE_SNAPSHOT_BYTES", 0)
-    run_plan(file, tmp_path / "large", "1s")
+    plan_vm(file, out=tmp_path / "small", seconds=1.0)
+    monkeypatch.setattr(pipeline, "LARGE_SNAPSHOT_BYTES", 0)
+    plan_vm(file, out=tmp_path / "large", seconds=1.0)
     assert read_plan(tmp_path / "large") == read_plan(tmp_path / "small")
     file.write_text(json.dumps(cluster(A, pod("web-1", "a", "two"))))
     with pytest.raises(InputError, match=r"web-1.*two"):
-        run_plan(file, tmp_path / "large", "1s")
-
-
-CASES = DATA / "cases" / "vm"  # clusters after public questions
+        plan_vm(file, out=tmp_path / "large", seconds=1.0)
 
 
 @pytest.mark.parametrize(
@@ -428,23 +445,7 @@ def test_cases_from_the_field(file: str, n_moves: int, emptied: int, placed: int
     assert sum(one.pm is not None for one in plan.pending) == placed
     if plan.objective == "empty":
         assert len(plan.emptied) == emptied
-    assert bool(plan.pinned) == (file in PINNED)
-
-
-PINNED = {
-    "02b_gpu_pending_shm.json",
-    "02c_gpu_gang.json",
-    "04_pdb.json",
-    "05_do_not_disrupt.json",
-    "07_zonal_disk_readme.json",
-    "07b_zonal_disk_pv.json",
-    "19_mesh_emptydir.json",
-    "20_pending_needs_cores_too.json",
-    "kubernetes/05_budget_of_none.json",
-    "kubernetes/06_spread_over_zones.json",
-    "kubernetes/07_disks_have_zones.json",
-    "kubernetes/07b_disks_not_in_the_file.json",
-}
+    assert bool(plan.pinned) == (file in CASES_WITH_PINNED_PODS)
 
 
 def test_pods_leave_a_cordoned_node_and_daemons_stay() -> None:

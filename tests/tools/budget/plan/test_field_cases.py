@@ -5,17 +5,17 @@ import json
 import pytest
 
 from allocenv.problems.budget.readers.history import read_history
-from allocenv.tools.budget.plan.pipeline import run_plan
-from allocenv.tools.budget.plan.planner import PlanOptions
+from allocenv.tools.budget.plan.pipeline import plan_budget
 from allocenv.utils.errors import InputError
 from tests.support.paths import DATA
 
 CASES = DATA / "cases" / "budget"
 
 
-def planned_prompts(case, total, folder):
-    run_plan(CASES / case, PlanOptions(total), folder)
-    return json.loads((folder / "allocation.json").read_text())["prompts"]
+def plan_case(case, total, folder):
+    """Return the rows of allocation.json, and the report."""
+    plan = plan_budget(CASES / case, total=total, out=folder)
+    return json.loads((folder / "allocation.json").read_text())["prompts"], str(plan)
 
 
 def renamed(case, old, new, folder, count=-1):
@@ -24,13 +24,13 @@ def renamed(case, old, new, folder, count=-1):
     return path
 
 
-def test_questions_with_the_same_text_are_told_apart_by_their_answers(tmp_path, capsys):
-    prompts = planned_prompts("same_text_other_picture.jsonl", 48, tmp_path)
+def test_questions_with_the_same_text_are_told_apart_by_their_answers(tmp_path):
+    prompts, report = plan_case("same_text_other_picture.jsonl", 48, tmp_path)
     same_text = [prompt for prompt in prompts if "marked side" in prompt["prompt_id"]]
 
     assert (len(prompts), len(same_text)) == (6, 4)
     assert all(prompt["seen_correct"] in (0, prompt["seen_rollouts"]) for prompt in same_text)
-    assert "told apart by gts" in capsys.readouterr().out
+    assert "told apart by gts" in report
 
 
 def test_merged_groups_are_reported_where_no_column_tells_them_apart(tmp_path):
@@ -38,11 +38,11 @@ def test_merged_groups_are_reported_where_no_column_tells_them_apart(tmp_path):
     assert "If different questions share a text" in note
 
 
-def test_length_penalties_are_not_taken_for_success(tmp_path, capsys):
-    prompts = planned_prompts("overlong_penalty.jsonl", 72, tmp_path)
+def test_length_penalties_are_not_taken_for_success(tmp_path):
+    prompts, report = plan_case("overlong_penalty.jsonl", 72, tmp_path)
 
     assert max(prompt["expected_rate"] for prompt in prompts if prompt["prompt_id"].startswith("long")) < 0.02
-    assert "read from the column acc" in capsys.readouterr().out
+    assert "read from the column acc" in report
     assert len(read_history(CASES / "overlong_penalty.jsonl", "reward=score").distinct_rewards) > 2
 
 

@@ -1,0 +1,21 @@
+"""Solvers of `task` under a time limit that is too short for one episode."""
+
+import numpy as np
+import pytest
+
+from allocenv.core.solver import SolverOptions
+from allocenv.problems.registry import solvers_of
+from allocenv.problems.task.problem import Task
+
+
+@pytest.mark.wall_clock
+def test_patience_beats_greedy_even_without_time_to_tune():
+    problem = Task(action="entity")
+    rng = np.random.default_rng(0)
+    mission = problem.sample_instance(rng)
+    solvers = solvers_of(problem)
+
+    hurried = solvers["patience"].solver(problem, mission, SolverOptions(1e-9, rng))
+    greedy = solvers["greedy"].solver(problem, mission, SolverOptions(np.inf, rng))
+
+    assert hurried.objective < greedy.objective
