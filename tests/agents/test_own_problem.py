@@ -183,6 +183,6 @@ class Late(Problem):
 
 def test_what_is_no_problem_is_refused(packing, fails, tmp_path):
     (tmp_path / "plain.py").write_text(LATE.replace("@dataclass(frozen=True)", ""))
-    assert "write @dataclass(frozen=True) above class Late" in fails("plan", "plain:Late")
+    assert "write @dataclass(frozen=True) above class Late" in fails("evaluate", "plain:Late")
     assert "expected a subclass of allocenv.Problem" in fails("list", "packing:State")
     assert "No module named 'pecking'" in fails("list", "pecking:Packing")

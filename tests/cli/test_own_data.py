@@ -26,10 +26,12 @@ def test_each_snapshot_of_a_folder_is_evaluated_once(cli, tmp_path):
 def test_a_folder_of_snapshots_that_do_not_fit_together_is_refused(cli, fails, tmp_path):
     write_snapshots(cli, "days", [0])
     command = ("evaluate", "vm", "--instances", "days", "--against", "greedy")
+
     assert "a single snapshot" in fails(*command, "--set", "objective=pending")
 
     shutil.copy(DATA / "vm" / "kubernetes.json", tmp_path / "days")
     error = fails(*command)
+
     assert "kubernetes.json: resources" in error
     assert "as in 0.json" in error
 
@@ -57,7 +59,7 @@ def test_a_plan_says_what_the_users_agent_reached(cli):
     assert "Without search, the agent vm_two_stage reaches" in out
 
 
-def test_equal_timestamps_are_no_clock(fails, tmp_path):
+def test_a_trace_with_equal_timestamps_has_no_clock(fails, tmp_path):
     rows = [f"0,R,{4096 * page},4096" for page in range(5000)]
     (tmp_path / "zero.csv").write_text("\n".join(["ts_ns,op,offset_bytes,size_bytes", *rows]))
 

@@ -19,7 +19,7 @@ from tests.support.paths import DATA
 CASES = DATA / "cases" / "task"
 
 
-def case(name):
+def read_case(name):
     return json.loads((CASES / f"{name}.json").read_text())
 
 
@@ -27,7 +27,7 @@ def one_task(**fields):
     return {"entities": [{"id": "van"}], "tasks": [{"id": "job", **fields}]}
 
 
-def planned(mission, folder, seconds=0.1, **options):
+def make_plan(mission, folder, seconds=0.1, **options):
     (folder / "mission.json").write_text(json.dumps(mission))
     return plan_missions(folder / "mission.json", seconds=seconds, **options).document
 
@@ -39,10 +39,10 @@ def starts(plan):
 @pytest.mark.parametrize(
     ("mission", "message"),
     [
-        (case("load"), r"entities\[0\], capacity: found '10'.* --carry capacity,delivery"),
-        (case("allowed"), "allowed_vehicles: .* use abilities and needs"),
-        (case("delay"), "min_delay: found '120'"),
-        (case("night"), "30:00 here, .* 25:00 for 01:00"),
+        (read_case("load"), r"entities\[0\], capacity: found '10'.* --carry capacity,delivery"),
+        (read_case("allowed"), "allowed_vehicles: .* use abilities and needs"),
+        (read_case("delay"), "min_delay: found '120'"),
+        (read_case("night"), "30:00 here, .* 25:00 for 01:00"),
         (one_task(zone="north"), "--carry zone"),
         (one_task(customer_rank=1), "--carry customer_rank"),
         (one_task(optional=False), "--carry optional"),
@@ -53,14 +53,15 @@ def starts(plan):
         ({**one_task(), "objective": "fuel"}, "expected `finish` or `travel`"),
     ],
 )
-def test_what_could_be_a_constraint_is_never_dropped(mission, message, tmp_path):
+def test_a_field_that_could_be_a_constraint_is_never_ignored(mission, message, tmp_path):
     with pytest.raises(InputError, match=message):
-        planned(mission, tmp_path)
+        make_plan(mission, tmp_path)
 
 
-def test_descriptions_empty_fields_and_those_asked_for_are_carried(tmp_path):
+def test_descriptions_empty_fields_and_listed_fields_are_carried(tmp_path):
     mission = one_task(CustomerName="Ada", zip_code=8001, breaks=[], priority="A", time_window=[[5, 9]])
-    plan = planned({**mission, "carry": ["priority"]}, tmp_path)
+    plan = make_plan({**mission, "carry": ["priority"]}, tmp_path)
+
     assert plan.carried_fields["job"] == {"CustomerName": "Ada", "zip_code": "8001", "breaks": "", "priority": "A"}
     assert starts(plan) == {"job": 5}
 
@@ -68,45 +69,48 @@ def test_descriptions_empty_fields_and_those_asked_for_are_carried(tmp_path):
 def test_the_command_carries_fields_and_takes_an_objective(tmp_path):
     options = ["--carry", "capacity,delivery", "--objective", "travel", "--seconds", "0.1", "--out", str(tmp_path)]
     result = CliRunner().invoke(app, ["plan", "missions", "--input", str(CASES / "load.json"), *options])
+
     assert result.exit_code == 0, result.output
     assert "not used to plan: capacity, delivery" in result.output
 
 
 def test_a_night_is_planned_when_written_as_the_error_suggests(tmp_path):
-    text = json.dumps(case("night")).replace("06:00", "30:00").replace("01:00-03:00", "25:00-27:00")
-    assert starts(planned(json.loads(text), tmp_path)) == {"a": 23 * 60, "b": 25 * 60}
+    text = json.dumps(read_case("night")).replace("06:00", "30:00").replace("01:00-03:00", "25:00-27:00")
+    assert starts(make_plan(json.loads(text), tmp_path)) == {"a": 23 * 60, "b": 25 * 60}
 
 
 @pytest.mark.parametrize("team", [1, 2])
 def test_least_travel_sends_one_team_down_the_street(team, tmp_path):
-    mission = case("one_trip")
+    mission = read_case("one_trip")
     for task in mission["tasks"]:
         task["needs"] = [team]
-    plan = planned(mission, tmp_path)
+
+    plan = make_plan(mission, tmp_path)
 
     assert not plan.unserved
     assert plan.travel < 82 * team
-    assert planned(mission, tmp_path, objective="finish").makespan < plan.makespan
+    assert make_plan(mission, tmp_path, objective="finish").makespan < plan.makespan
 
 
-def test_null_in_a_matrix_means_no_way(tmp_path):
-    mission = case("islands")
-    assert starts(planned(mission, tmp_path)) == {"a": 3, "b": 4}
+def test_null_in_a_travel_matrix_means_no_route(tmp_path):
+    mission = read_case("islands")
+    assert starts(make_plan(mission, tmp_path)) == {"a": 3, "b": 4}
 
     mission["tasks"][1]["entity"] = "left"
-    (unserved,) = planned(mission, tmp_path).unserved
+    (unserved,) = make_plan(mission, tmp_path).unserved
+
     assert "travel_times has no direct route there" in unserved.reason
 
 
 @settings(max_examples=30)
 @given(st.integers(0, 2**32), st.sampled_from(["finish", "travel"]), st.sampled_from([0.0, 0.2, 0.7]))
-def test_plans_are_legal_with_missing_ways_and_either_objective(tmp_path_factory, seed, objective, missing):
+def test_plans_are_legal_with_missing_routes_and_either_objective(tmp_path_factory, seed, objective, missing):
     rng = np.random.default_rng(seed)
     mission = drawn_mission(rng, 6, 12)
     size = max(len(mission["entities"]) + len(mission["tasks"]), 5 * ("place" in mission["tasks"][0]))
     times = rng.integers(1, 90, (size, size))
     mission["travel_times"] = np.where(rng.random(times.shape) < missing, None, times).tolist()
-    plan = planned(mission, tmp_path_factory.mktemp("m"), 0.02, objective=objective)
+    plan = make_plan(mission, tmp_path_factory.mktemp("m"), 0.02, objective=objective)
 
     assert Judge(mission).faults(json.loads(plan_json(plan))) == []
     assert np.isfinite(plan.travel)
@@ -116,12 +120,13 @@ def test_plans_are_legal_with_missing_ways_and_either_objective(tmp_path_factory
 def test_rules_broken_by_work_that_has_begun_are_listed(tmp_path):
     mission = one_task(work=30, deadline=60)
     mission["entities"][0]["available"] = [0, 80]
-    (tmp_path / "plan.json").write_text(plan_json(planned(mission, tmp_path)))
+    (tmp_path / "plan.json").write_text(plan_json(make_plan(mission, tmp_path)))
     replanning = {"current": tmp_path / "plan.json", "now": 20}
-    assert planned(mission, tmp_path, **replanning).violations == ()
+
+    assert make_plan(mission, tmp_path, **replanning).violations == ()
 
     mission["tasks"][0]["work"] = 90
-    assert planned(mission, tmp_path, **replanning).violations == (
+    assert make_plan(mission, tmp_path, **replanning).violations == (
         "job ends at 90.00, but must end by 60.00",
         "van is busy until 90.00, but only available until 80.00",
     )
@@ -131,7 +136,7 @@ def test_each_route_has_its_own_colour_and_name_on_a_map(tmp_path):
     vans = {f"van{i}": (i, 0) for i in range(8)}
     jobs = {f"job{i}": (i, 5) for i in range(8)}
     tasks = [{"id": job, "entity": van} for job, van in zip(jobs, vans, strict=True)]
-    plan = planned({"entities": [{"id": van} for van in vans], "tasks": tasks}, tmp_path)
+    plan = make_plan({"entities": [{"id": van} for van in vans], "tasks": tasks}, tmp_path)
     _, *maps = plan_figure(plan, vans, jobs).axes
 
     assert [text.get_text() for axes in maps for text in axes.get_legend().texts] == list(vans)

@@ -41,13 +41,13 @@ def plan_of(cluster: Cluster, moves: list[tuple[int, int, int]], text: str = "cp
 
 
 PMS = [PM(name, ({"cpu": 32000},) * 2, rack="r") for name in "abc"]
-V = VM("v", "a", (0,), {"cpu": 2000})
-REST = [VM("w", "a", (0,), {"cpu": 4000}), VM("x", "b", (0, 1), {"cpu": 8000})]
-VMS = [V, *REST]
+MOVED_VM = VM("v", "a", (0,), {"cpu": 2000})
+OTHER_VMS = [VM("w", "a", (0,), {"cpu": 4000}), VM("x", "b", (0, 1), {"cpu": 8000})]
+VMS = [MOVED_VM, *OTHER_VMS]
 
 
 def verdict_on(pms=PMS, vms=VMS, groups=()):
-    """What becomes of moving v from a to b node 1, planned on PMS and VMS, on the given cluster."""
+    """Plan to move v from a to NUMA node 1 of b, and return the verdict on that move in the given cluster."""
     plan = plan_of(build_cluster("old", PMS, VMS), [(0, 1, 1)])
     return check_plan(plan, build_cluster("new", pms, vms, groups))[0][0]
 
@@ -56,22 +56,22 @@ def verdict_on(pms=PMS, vms=VMS, groups=()):
     ("changes", "status", "detail"),
     [
         ({}, LEGAL, ""),
-        ({"vms": REST}, NOT_NEEDED, "v is not in new"),
-        ({"vms": [replace(V, pm="c"), *REST]}, VM_ELSEWHERE, "v is on c 0, the plan found it on a"),
+        ({"vms": OTHER_VMS}, NOT_NEEDED, "v is not in new"),
+        ({"vms": [replace(MOVED_VM, pm="c"), *OTHER_VMS]}, VM_ELSEWHERE, "v is on c 0, the plan found it on a"),
         (
-            {"vms": [replace(V, cells=(1,)), *REST]},
+            {"vms": [replace(MOVED_VM, cells=(1,)), *OTHER_VMS]},
             VM_ELSEWHERE,
             "v is on a 1, the plan found it on a",
         ),
-        ({"vms": [replace(V, pm="b", cells=(1,)), *REST]}, ALREADY_THERE, "v is on b already"),
+        ({"vms": [replace(MOVED_VM, pm="b", cells=(1,)), *OTHER_VMS]}, ALREADY_THERE, "v is on b already"),
         (
-            {"vms": [replace(V, cells=(0, 1)), *REST]},
+            {"vms": [replace(MOVED_VM, cells=(0, 1)), *OTHER_VMS]},
             VM_CHANGED,
             "v takes 2 cells, the plan gives it 1",
         ),
-        ({"vms": [replace(V, movable=False), *REST]}, NOT_MOVABLE, "v may not be moved"),
+        ({"vms": [replace(MOVED_VM, movable=False), *OTHER_VMS]}, NOT_MOVABLE, "v may not be moved"),
         (
-            {"vms": [replace(V, may_run_on=frozenset("a")), *REST]},
+            {"vms": [replace(MOVED_VM, may_run_on=frozenset("a")), *OTHER_VMS]},
             NOT_PERMITTED,
             "v may not run on b",
         ),
@@ -86,7 +86,7 @@ def verdict_on(pms=PMS, vms=VMS, groups=()):
         ({"groups": [Group(("v", "w", "x"), "rack", 2)]}, ANTI_AFFINITY, "the rack of b holds 2 of its"),
     ],
 )
-def test_each_change_of_the_cluster_has_its_verdict(changes: dict, status: str, detail: str) -> None:
+def test_each_change_to_the_cluster_gives_its_verdict(changes: dict, status: str, detail: str) -> None:
     verdict = verdict_on(**changes)
     assert verdict.status == status
     assert verdict.detail.startswith(detail)
@@ -95,15 +95,17 @@ def test_each_change_of_the_cluster_has_its_verdict(changes: dict, status: str, 
 
 def test_a_plan_holds_on_the_snapshot_it_was_made_on() -> None:
     for seed in range(4):
-        cluster, text = random_cluster(seed), "cpu:16 + 0.5*empty"
-        moves, rules = random_moves(cluster, seed, 10), rules_for(cluster, text)
+        cluster = random_cluster(seed)
+        text = "cpu:16 + 0.5*empty"
+        moves = random_moves(cluster, seed, 10)
+        rules = rules_for(cluster, text)
         plan = plan_of(cluster, drop_useless(cluster, rules, moves), text)
-        verdicts, rest = check_plan(plan, cluster)
+        verdicts, remainder = check_plan(plan, cluster)
         assert all(verdict.legal for verdict in verdicts)
-        assert rest == plan
+        assert remainder == plan
 
 
-def test_what_depends_on_a_skipped_move_is_skipped_too_and_the_rest_goes_on() -> None:
+def test_moves_that_depend_on_a_failed_move_fail_too() -> None:
     pms = [PM(name, ({"cpu": 8000},)) for name in "abcd"]
     vms = [
         VM("v", "a", (0,), {"cpu": 8000}),
@@ -114,24 +116,29 @@ def test_what_depends_on_a_skipped_move_is_skipped_too_and_the_rest_goes_on() ->
     # v to c makes room for w on a; then x to b, y to b.
     plan = plan_of(build_cluster("old", pms, vms), [(0, 2, 0), (1, 0, 0), (2, 1, 0), (3, 1, 0)], "cpu:4")
     # Now c is disabled, so v stays, w has no room on a, b stays full: x and y have no room either.
-    off = [*pms[:2], PM("c", ({"cpu": 8000},), active=False), pms[3]]
-    verdicts, _ = check_plan(plan, build_cluster("new", off, vms))
+    with_c_disabled = [*pms[:2], PM("c", ({"cpu": 8000},), active=False), pms[3]]
+    verdicts, _ = check_plan(plan, build_cluster("new", with_c_disabled, vms))
+
     assert [verdict.status for verdict in verdicts] == [HOST_DISABLED, NO_ROOM, NO_ROOM, NO_ROOM]
     assert verdicts[1].detail == "a lacks 8 cores"
+
     # w is deleted instead: x and y still fit.
     verdicts, _ = check_plan(plan, build_cluster("new", pms, [vms[0], *vms[2:]]))
     assert [verdict.status for verdict in verdicts] == [LEGAL, NOT_NEEDED, LEGAL, LEGAL]
 
 
-def test_a_repaired_plan_leaves_out_what_only_helped_a_move_that_is_gone() -> None:
+def test_a_repaired_plan_drops_moves_that_no_longer_gain() -> None:
     pms = [PM("a", ({"cpu": 4000},)), PM("b", ({"cpu": 4000},)), PM("c", ({"cpu": 2000},))]
     vms = [VM("v", "a", (0,), {"cpu": 1000}), VM("w", "a", (0,), {"cpu": 1000}), VM("x", "b", (0,), {"cpu": 2000})]
     plan = plan_of(build_cluster("old", pms, vms), [(0, 2, 0), (1, 2, 0)], "cpu:4")
+
     assert plan.after < plan.before
+
     newer = build_cluster("new", pms, [*vms, VM("y", "a", (0,), {"cpu": 1000}, movable=False)])
-    verdicts, rest = check_plan(plan, newer)  # both moves are legal, but `a` is never free again
+    verdicts, remainder = check_plan(plan, newer)  # both moves are legal, but `a` is never free again
+
     assert all(verdict.legal for verdict in verdicts)
-    assert rest.moves == ()
+    assert remainder.moves == ()
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -139,23 +146,29 @@ def test_the_repaired_plan_is_legal_and_its_curve_right(seed: int) -> None:
     cluster = random_cluster(seed, n_vms=30)
     plan = plan_of(cluster, random_moves(cluster, seed, 12))
     newer = cluster
+
     for step in random_moves(cluster, seed + 100, 6):
         newer = reference.moved(newer, *step)
-    verdicts, fixed = check_plan(plan, newer)
+
+    verdicts, repaired = check_plan(plan, newer)
     assert not all(verdict.legal for verdict in verdicts)
-    again, same = check_plan(fixed, newer)
-    assert all(verdict.legal for verdict in again)
-    assert same == fixed
+
+    second_verdicts, repaired_again = check_plan(repaired, newer)
+    assert all(verdict.legal for verdict in second_verdicts)
+    assert repaired_again == repaired
+
     vm = {name: i for i, name in enumerate(newer.vm_ids)}
     pm = {name: i for i, name in enumerate(newer.pm_ids)}
     curve = [reference.value(newer, rules_for(newer))]
-    for move in fixed.moves:
+
+    for move in repaired.moves:
         index = vm[move.vm]
         choices = newer.variants[newer.shape_nodes[newer.shape_of[index]]]
         newer = reference.moved(newer, index, pm[move.to_pm], choices.index(move.to_cells))
         curve.append(reference.value(newer, rules_for(newer)))
-    assert fixed.curve == pytest.approx(curve, abs=1e-12)
-    assert fixed.bound == -np.inf
+
+    assert repaired.curve == pytest.approx(curve, abs=1e-12)
+    assert repaired.bound == -np.inf
 
 
 def test_an_empty_plan_stays_empty() -> None:
@@ -164,8 +177,9 @@ def test_an_empty_plan_stays_empty() -> None:
 
 
 @pytest.mark.parametrize("objective", ["gpu:1", "cpu:0.0001", "cpu:99999999999"])
-def test_an_objective_without_meaning_here_is_bad_input(objective: str) -> None:
+def test_an_objective_that_does_not_fit_the_cluster_is_refused(objective: str) -> None:
     cluster = build_cluster("old", PMS, VMS)
     plan = replace(plan_of(cluster, [(0, 1, 1)]), objective=objective)
+
     with pytest.raises(InputError, match="objective of the plan"):
         check_plan(plan, cluster)

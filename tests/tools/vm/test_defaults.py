@@ -25,7 +25,9 @@ from tests.support.paths import DATA
 from tests.support.troubled_clusters import WRITERS, Guest, Machine, draw, kubernetes, proxmox, table, total, write_json
 
 CASES = DATA / "cases" / "vm"
-MEASURED = ("proxmox", "rvtools")
+MEASURED = ("proxmox", "rvtools")  # the formats that include the CPU load
+OVERLOAD_FRACTION = 0.9
+TARGET_LOAD_FRACTION = 0.8
 A, B, C = (Machine(name, zone=name) for name in "abc")
 
 
@@ -49,7 +51,7 @@ def broken_rules(format: str, machines: list[Machine], guests: list[Guest]) -> s
     for machine in machines:
         if total(guests, machine, "gib") > machine.gib:
             broken.add((machine.name, "memory"))
-        if format in MEASURED and total(guests, machine, "load") > 0.9 * machine.cores:
+        if format in MEASURED and total(guests, machine, "load") > OVERLOAD_FRACTION * machine.cores:
             broken.add((machine.name, "measured"))
         if format not in MEASURED and total(guests, machine, "cores") > machine.cores:
             broken.add((machine.name, "cores"))
@@ -75,14 +77,18 @@ def judge_default_plan(folder: Path, format: str, seed: int, **options) -> Plan:
         target = next(machine for machine in machines if machine.name == move.to_pm)
         assert total(after, target, "gib") <= target.gib
         if format in MEASURED:
-            assert total(after, target, "load") <= max(0.8 * target.cores, total(before, target, "load"))
+            assert total(after, target, "load") <= max(
+                TARGET_LOAD_FRACTION * target.cores, total(before, target, "load")
+            )
         else:
             assert total(after, target, "cores") <= target.cores
 
     broken = broken_rules(format, machines, before)
     still_broken = broken_rules(format, machines, after)
+
     assert still_broken <= broken
     assert len(plan.violations) == len(broken)
+
     for start, part in broken:
         (violation,) = (v for v in plan.violations if v.description.startswith(start) and part in v.description)
         assert violation.repaired == ((start, part) not in still_broken)
@@ -90,6 +96,7 @@ def judge_default_plan(folder: Path, format: str, seed: int, **options) -> Plan:
     for app in {guest.app for guest in before} if format == "kubernetes" else ():
         nodes = [len({guest.host for guest in guests if guest.app == app}) for guests in (before, after)]
         assert (nodes[0] > nodes[1] == 1) == (f"default/{app} on more than one node" in " ".join(remarks(plan)))
+
     return plan
 
 
@@ -105,9 +112,11 @@ def judge_shuffled_cluster(folder: Path, seed: int) -> Plan:
     rng = random.Random(seed)
     document = random_cluster(seed, waiting=0.15 * (seed % 2))
     nodes = [item["metadata"]["name"] for item in document["items"] if item["kind"] == "Node"]
+
     for item in document["items"]:
         if item["kind"] == "Pod" and "nodeName" in item["spec"] and rng.random() < 1 / 3:
             item["spec"]["nodeName"] = rng.choice(nodes)
+
     options = rng.choice(({}, {"objective": "balance"}, {"drain_pms": nodes[:1]}, {"max_moves": 1}))
     file = write_json(folder / "cluster.json", document)
     plan = plan_for(file, seconds=0.05, **options)
@@ -116,8 +125,10 @@ def judge_shuffled_cluster(folder: Path, seed: int) -> Plan:
     assert [reference.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves] == [None] * len(plan.moves)
     assert not any(reference.place(pending.vm, pending.pm) for pending in plan.pending if pending.pm)
     assert len(plan.moves) <= options.get("max_moves", 50)
+
     verdicts, _ = check_plan(plan, read_cluster(file, drain=plan.drain))
     assert all(verdict.legal for verdict in verdicts)
+
     return plan
 
 
@@ -129,6 +140,7 @@ def test_each_cluster_of_hosts_has_its_own_ratio_which_only_a_drain_raises():
     plan = plan_for(CASES / "rv_two_clusters")
     assert plan.overcommit == {"dc/db": 1, "dc/desks": 6}
     assert plan.moves == ()
+
     plan = plan_for(CASES / "rv_two_clusters", drain_pms=["db1"])
     assert plan.overcommit == {"dc/db": 1.5, "dc/desks": 6}
     assert plan.emptied == ("db1",)
@@ -141,7 +153,10 @@ def test_measured_load_limits_a_plan_whatever_the_ratio():
 
 def test_replicas_stay_on_two_nodes_unless_allowed_together():
     plan = plan_for(CASES / "replicas_one_node.json")
-    assert (plan.emptied, plan.breaks, plan.bound) == (("n3",), {}, -float("inf"))
+    assert plan.emptied == ("n3",)
+    assert plan.breaks == {}
+    assert plan.bound == -float("inf")
+
     plan = plan_for(CASES / "replicas_one_node.json", allow=("replicas-together",))
     assert len(plan.emptied) == 2
     assert "ReplicaSet kube-system/coredns on more than one node" in plan.breaks
@@ -179,11 +194,14 @@ def test_nothing_moves_where_no_node_can_be_emptied(tmp_path):
 def test_broken_rules_are_listed_first_and_repaired(tmp_path, case, rule, expected):
     result = plan_vm(CASES / case, out=tmp_path / "plan", seconds=0.3, objective="balance")
     report = str(result)
+
     assert result.is_complete
     assert rule in report.strip().splitlines()[1]
     assert "no bound known" in report
+
     plan = read_plan(tmp_path / "plan")
-    assert (routes(plan), repaired(plan)) == (expected, [True])
+    assert routes(plan) == expected
+    assert repaired(plan) == [True]
 
     check = check_vm(tmp_path / "plan", CASES / case, out=tmp_path / "rest")
     assert check.is_complete
@@ -194,9 +212,11 @@ def test_broken_rules_are_listed_first_and_repaired(tmp_path, case, rule, expect
 def test_a_spread_is_repaired_one_pod_at_a_time_beside_a_second_one(tmp_path):
     file = kubernetes(tmp_path, [A, B, C], [Guest(f"spread-{i}", "a", app="spread") for i in range(6)])
     document = json.loads(file.read_text())
+
     for item in document["items"][3:]:
         spreads = item["spec"]["topologySpreadConstraints"]
         spreads.append({**spreads[0], "topologyKey": HOST, "maxSkew": 6})
+
     plan = plan_for(write_json(file, document))
     assert Counter(routes(plan)) == {"a>b": 2, "a>c": 2}
     assert [move.wave for move in plan.moves] == [1, 2, 3, 4]
@@ -205,19 +225,25 @@ def test_a_spread_is_repaired_one_pod_at_a_time_beside_a_second_one(tmp_path):
 def test_another_vm_makes_room_for_a_repair(tmp_path):
     pair = [Guest(name, "a", 6, app="apart") for name in "xy"]
     plan = plan_for(table(tmp_path, [A, B], [*pair, Guest("large", "b", 9), Guest("small", "b", 4)]))
-    assert (routes(plan), repaired(plan)) == (["a>b", "b>a"], [True])
+
+    assert routes(plan) == ["a>b", "b>a"]
+    assert repaired(plan) == [True]
 
 
 def test_a_repair_does_not_take_the_room_that_a_drain_needs(tmp_path):
     pair = [Guest(name, "a", 8, app="apart") for name in "xy"]
     plan = plan_for(table(tmp_path, [A, B, C], [*pair, Guest("large", "c", 12)]), drain_pms=["c"])
-    assert (routes(plan), repaired(plan)) == (["c>b"], [False])
+
+    assert routes(plan) == ["c>b"]
+    assert repaired(plan) == [False]
 
 
 def test_an_inferred_ratio_does_not_keep_a_hot_host_from_being_relieved(tmp_path):
     guests = [Guest(f"{host}{i}", host, 4, load=load) for host, load in (("a", 1.9), ("b", 0.1)) for i in range(8)]
     plan = plan_for(proxmox(tmp_path, [A, B], guests))
-    assert (routes(plan), repaired(plan)) == (["a>b"], [True])
+
+    assert routes(plan) == ["a>b"]
+    assert repaired(plan) == [True]
 
 
 def test_a_slightly_smaller_machine_is_not_worth_a_move(tmp_path):
@@ -248,8 +274,11 @@ def test_the_cheap_vm_moves():
 def test_the_picture_of_a_small_plan_names_machines_and_moves():
     planned = plan_snapshot(read_cluster(CASES / "02_gpu_pending.json"))
     before, _, legend = draw_small_plan(planned.cluster, planned.moves, planned.document, "title").axes
+
     assert [label.get_text() for label in before.get_yticklabels()] == ["gpu-1", "gpu-2", "gpu-3"]
+
     captions = [text.get_text() for text in legend.texts]
     first = planned.document.moves[0]
+
     assert f"{first.vm}: {first.from_pm} → {first.to_pm}" in captions
     assert captions[-1].startswith("default/train-big-0: starts on")

@@ -1,4 +1,4 @@
-"""Machines are emptied for maintenance, and what holds them is named."""
+"""Draining machines for maintenance, and the reasons given for VMs that stay."""
 
 from dataclasses import replace
 
@@ -18,88 +18,98 @@ from allocenv.tools.vm.summary import summary_line
 from tests.support.vm_examples import random_cluster
 
 
-def drained(cluster: Cluster, *machines: str, max_moves: int = 50) -> Plan:
+def plan_drain(cluster: Cluster, *machines: str, max_moves: int = 50) -> Plan:
     exact = {"exact": SOLVERS["exact"]}
     return plan_snapshot(cluster, drain_pms=machines, max_moves=max_moves, seconds=20.0, solvers=exact).document
 
 
-def pm(name: str, cores: int, **more) -> PM:
-    return PM(name, ({"cpu": 1000 * cores},), **more)
+def pm(name: str, cores: int, **fields) -> PM:
+    return PM(name, ({"cpu": 1000 * cores},), **fields)
 
 
-def vm(name: str, on: str, cores: int, **more) -> VM:
-    return VM(name, on, (0,), {"cpu": 1000 * cores}, **more)
+def vm(name: str, on: str, cores: int, **fields) -> VM:
+    return VM(name, on, (0,), {"cpu": 1000 * cores}, **fields)
 
 
-ROOM = [pm("a", 8), pm("b", 8), pm("c", 4)]
-FULL = [vm("large", "a", 6), vm("small", "b", 3), vm("x", "c", 1)]  # b has 5 free: large fits once small is on c
+MACHINES = [pm("a", 8), pm("b", 8), pm("c", 4)]
+VMS = [vm("large", "a", 6), vm("small", "b", 3), vm("x", "c", 1)]  # b has 5 free: large fits once small is on c
 
 
-def test_others_make_room_by_as_few_moves_as_possible() -> None:
-    plan = drained(build_cluster("x", ROOM, FULL), "a")
+def test_other_vms_make_room_with_as_few_moves_as_possible() -> None:
+    plan = plan_drain(build_cluster("x", MACHINES, VMS), "a")
     assert [(move.vm, move.to_pm) for move in plan.moves] == [("small", "c"), ("large", "b")]
     assert plan.emptied == ("a",)
     assert plan.drain == {"a": {}}
-    assert drained(build_cluster("x", ROOM, FULL), "a", max_moves=1).moves == plan.moves  # large itself does not count
+    assert (
+        plan_drain(build_cluster("x", MACHINES, VMS), "a", max_moves=1).moves == plan.moves
+    )  # large itself does not count
 
 
 @pytest.mark.parametrize(
-    ("change", "why"),
+    ("change", "reason"),
     [
         ({"movable": False, "pin_reason": "have a tag"}, "has a tag"),
         ({"may_run_on": frozenset("a")}, "may run on no other machine"),
         ({"per_cell": {"cpu": 9000}}, "finds no room elsewhere: no machine open to it has 9 cores free"),
     ],
 )
-def test_what_holds_the_machine_is_named_and_the_others_leave(change: dict, why: str) -> None:
+def test_a_vm_that_cannot_leave_is_named_and_the_others_leave(change: dict, reason: str) -> None:
     stuck = VM(**{**vars(vm("stuck", "a", 1)), **change})
-    plan = drained(build_cluster("x", [pm("a", 16), *ROOM[1:]], [stuck, *FULL]), "a")
-    assert plan.drain == {"a": {"stuck": why}}
+    plan = plan_drain(build_cluster("x", [pm("a", 16), *MACHINES[1:]], [stuck, *VMS]), "a")
+
+    assert plan.drain == {"a": {"stuck": reason}}
     assert "large" in {move.vm for move in plan.moves}
     assert plan.emptied == ()
 
 
 @pytest.mark.parametrize(
-    ("changes", "groups", "why"),
+    ("changes", "groups", "reason"),
     [
         ({}, [Group(("v", "w"), id="host port 80")], "may not join others on the machines with room (host port 80)"),
         ({"active": False}, [], "has room only on machines that take no VMs now"),
     ],
 )
-def test_the_rule_that_alone_closes_all_machines_with_room_is_named(changes: dict, groups: list, why: str) -> None:
+def test_the_rule_that_blocks_every_machine_with_room_is_named(changes: dict, groups: list, reason: str) -> None:
     vms = [vm("v", "a", 2), vm("w", "b", 2, movable=False), vm("x", "c", 4, movable=False)]
     cluster = build_cluster("x", [pm("a", 8), pm("b", 8, **changes), pm("c", 4)], vms, groups)
-    assert drained(cluster, "a").drain == {"a": {"v": why}}
+    assert plan_drain(cluster, "a").drain == {"a": {"v": reason}}
 
 
-def test_what_is_left_of_a_drain_goes_on_even_if_the_machine_never_gets_empty() -> None:
+def test_a_drain_continues_even_if_the_machine_cannot_become_empty() -> None:
     stuck = vm("stuck", "a", 1, movable=False)
-    pms = [pm("a", 16), *ROOM[1:]]
-    cluster = build_cluster("x", pms, [stuck, *FULL])
-    plan = drained(cluster, "a")
+    pms = [pm("a", 16), *MACHINES[1:]]
+    cluster = build_cluster("x", pms, [stuck, *VMS])
+    plan = plan_drain(cluster, "a")
+
     assert [move.vm for move in plan.moves] == ["small", "large"]
+
     verdicts, rest = check_plan(plan, cluster)
     assert all(verdict.legal for verdict in verdicts)
     assert rest.moves == plan.moves  # also the move that makes room
     assert rest.drain == plan.drain == {"a": {"stuck": "is marked as not movable"}}
-    half_done = build_cluster("x", pms, [stuck, FULL[0], replace(FULL[1], pm="c"), FULL[2]])
+
+    half_done = build_cluster("x", pms, [stuck, VMS[0], replace(VMS[1], pm="c"), VMS[2]])
     assert [move.vm for move in check_plan(plan, half_done)[1].moves] == ["large"]
-    left = build_cluster("x", pms, [stuck, *FULL[1:]])
-    assert check_plan(plan, left)[1].moves == ()  # nobody needs the room any more
+
+    left = build_cluster("x", pms, [stuck, *VMS[1:]])
+    assert check_plan(plan, left)[1].moves == ()  # the room is no longer needed
 
 
 def test_the_load_is_spread_over_the_other_machines() -> None:
     pms = [pm("a", 8), *(pm(name, 8) for name in "bcd")]
     vms = [*(vm(f"v{i}", "a", 2) for i in range(4)), vm("x", "b", 4), vm("y", "c", 2)]
-    targets = [move.to_pm for move in drained(build_cluster("x", pms, vms), "a").moves]
+    targets = [move.to_pm for move in plan_drain(build_cluster("x", pms, vms), "a").moves]
+
     assert sorted(held + 2 * targets.count(name) for name, held in (("b", 4), ("c", 2), ("d", 0))) == [4, 4, 6]
+
     apart = build_cluster("x", pms, vms, [Group(("v0", "v1", "v2"), id="apart")])
-    plan = drained(apart, "a")
+    plan = plan_drain(apart, "a")
+
     assert len({move.to_pm for move in plan.moves if move.vm in ("v0", "v1", "v2")}) == 3
 
 
-def test_nothing_moves_where_nothing_may_leave() -> None:
-    plan = drained(build_cluster("x", ROOM, [vm("v", "a", 1, movable=False), *FULL[1:]]), "a")
+def test_nothing_moves_if_no_vm_may_leave() -> None:
+    plan = plan_drain(build_cluster("x", MACHINES, [vm("v", "a", 1, movable=False), *VMS[1:]]), "a")
     assert plan.moves == ()
     assert plan.drain == {"a": {"v": "is marked as not movable"}}
 
@@ -109,6 +119,7 @@ def test_a_closed_machine_may_be_emptied_but_takes_nothing() -> None:
     pms = [pm("a", 16, active=False), pm("b", 8), pm("c", 8)]
     vms = [vm("v", "a", 1), vm("w", "b", 2), vm("x", "c", 2)]
     plan = plan_snapshot(build_cluster("x", pms, vms), "empty", seconds=1.0).document
+
     assert len(plan.emptied) == 2
     assert "a" in plan.emptied
     assert not any(move.to_pm == "a" for move in plan.moves)
@@ -118,19 +129,22 @@ def test_a_closed_machine_may_be_emptied_but_takes_nothing() -> None:
 def test_every_step_is_legal_on_machines_of_any_kind(seed: int) -> None:
     """NUMA nodes, racks, groups, pins: a machine is emptied by moves that are legal one after the other."""
     cluster = random_cluster(np.random.default_rng(seed), 4, 8, 1 + seed % 2)
-    plan = drained(cluster, "pm1")
-    shut = close_machines(cluster, ["pm1"])
-    now = Placement(shut, planning_problem(shut, "empty", 1).rules)
+    plan = plan_drain(cluster, "pm1")
+    closed = close_machines(cluster, ["pm1"])
+    placement = Placement(closed, planning_problem(closed, "empty", 1).rules)
+
     for move in plan.moves:
-        vm, pm = cluster.vm_ids.index(move.vm), cluster.pm_ids.index(move.to_pm)
+        vm = cluster.vm_ids.index(move.vm)
+        pm = cluster.pm_ids.index(move.to_pm)
         place = (vm, pm, cluster.variants[len(move.to_cells)].index(move.to_cells))
-        assert now.obstacle(*place) is None
-        now.move(*place)
-    left = {cluster.vm_ids[vm] for vm in np.flatnonzero(now.bin_of == 1)}
+        assert placement.obstacle(*place) is None
+        placement.move(*place)
+
+    left = {cluster.vm_ids[vm] for vm in np.flatnonzero(placement.bin_of == 1)}
     assert left == plan.drain["pm1"].keys()
 
 
-def test_preferences_are_kept_where_that_costs_nothing_and_else_told() -> None:
+def test_preferences_are_kept_if_possible_and_otherwise_reported() -> None:
     where = {name: name for name in "abc"}
     apart = PlacementRule("apart", ("v", "w"), where, ("v", "w"), max_neighbours=0)
     vms = [vm("v", "a", 2), vm("w", "b", 2)]
@@ -138,10 +152,10 @@ def test_preferences_are_kept_where_that_costs_nothing_and_else_told() -> None:
     def broken(*pms: PM) -> dict:
         cluster = build_cluster("x", pms, vms)
         object.__setattr__(cluster, "preferences", (apart,))
-        return dict(drained(cluster, "a").breaks)
+        return dict(plan_drain(cluster, "a").breaks)
 
-    assert broken(*ROOM) == {}  # v goes to c
-    assert broken(*ROOM[:2]) == {"apart": ("v", "w")}
+    assert broken(*MACHINES) == {}  # v goes to c
+    assert broken(*MACHINES[:2]) == {"apart": ("v", "w")}
 
 
 @pytest.mark.parametrize(
@@ -149,32 +163,33 @@ def test_preferences_are_kept_where_that_costs_nothing_and_else_told() -> None:
     [
         ({"max_neighbours": 0}, {"z"}),
         ({"min_neighbours": 1}, {"x", "y"}),
-        (
-            {"max_neighbours": 0, "n_spread_domains": 2},
-            {"x", "y", "z"},
-        ),  # two and one: one more than in the emptiest part
+        ({"max_neighbours": 0, "n_spread_domains": 2}, {"x", "y", "z"}),  # two VMs against one is an even spread
     ],
 )
 def test_a_preference_holds_for_some_vms(rule: dict, kept: set[str]) -> None:
     vms = ("x", "y", "z")
-    found = PlacementRule("p", vms, {"a": "1", "b": "1", "c": "2"}, vms, **rule)
-    assert found.satisfied_vms({"x": "a", "y": "b", "z": "c"}) == kept
-    assert found.satisfied_vms(dict.fromkeys(vms, "a")) == (set() if "max_neighbours" in rule else set(vms))
+    preference = PlacementRule("p", vms, {"a": "1", "b": "1", "c": "2"}, vms, **rule)
+
+    assert preference.satisfied_vms({"x": "a", "y": "b", "z": "c"}) == kept
+    assert preference.satisfied_vms(dict.fromkeys(vms, "a")) == (set() if "max_neighbours" in rule else set(vms))
     assert PlacementRule("near", vms, {"a": ""}).satisfied_vms({"x": "a", "y": "b", "z": "c"}) == {"x"}
 
 
 def test_groups_hold_while_their_members_leave() -> None:
     pms = [pm("a", 8, rack="1"), pm("b", 8, rack="1"), pm("c", 8, rack="2"), pm("d", 1, rack="3")]
     vms = [vm("v", "a", 2), vm("w", "c", 2)]
-    plan = drained(build_cluster("x", pms, vms, [Group(("v", "w"), "rack")]), "a")
+    plan = plan_drain(build_cluster("x", pms, vms, [Group(("v", "w"), "rack")]), "a")
+
     assert [(move.vm, move.to_pm) for move in plan.moves] == [("v", "b")]
 
 
-def test_where_only_those_move_that_have_to_leave_no_fewer_moves_are_possible():
+def test_moving_only_the_drained_vms_is_reported_as_minimal():
     """The search proves nothing, and need not."""
     cluster = build_cluster("x", [pm("a", 8), pm("b", 8)], [vm("v", "a", 2), vm("w", "a", 2)])
     search = {"room": PENDING_SOLVERS["room"]}
     planned = plan_snapshot(cluster, drain_pms=["a"], seconds=0.2, solvers=search)
+
     assert len(planned.document.moves) == 2
+
     planned = planned._replace(result=replace(planned.result, bound=-np.inf))
     assert "1 of 1 machines to drain emptied by 2 moves; no fewer moves are possible" in summary_line(planned)

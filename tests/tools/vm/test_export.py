@@ -23,9 +23,11 @@ def test_pods_become_migration_jobs_that_wait_for_their_wave() -> None:
     text = export_commands(PLAN, "koordinator")
     first, second = text.split("---\n")[1:]
     job, later = (json.loads(part[part.index("{") : part.rindex("}") + 1]) for part in (first, second))
+
     assert job["kind"] == "PodMigrationJob"
     assert job["spec"]["podRef"] == {"namespace": "shop", "name": "web-1"}
-    assert (job["spec"]["paused"], later["spec"]["paused"]) == (False, True)
+    assert job["spec"]["paused"] == False
+    assert later["spec"]["paused"]
     assert later["metadata"]["labels"] == {"allocenv/wave": "2"}
     assert text.endswith("# move 3: shop/web-2 stays on n2, cell 0 -> 1: no command for that\n")
 
@@ -35,6 +37,7 @@ def test_the_manifests_are_yaml() -> None:
     jobs = list(yaml.safe_load_all(export_commands(PLAN, "koordinator")))
     pod = jobs[0]["spec"]["reservationOptions"]["template"]["spec"]["template"]["spec"]
     affinity = pod["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+
     assert affinity == {
         "nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n2"]}]}]
     }
@@ -52,6 +55,7 @@ def test_virtual_machines_migrate_to_a_named_node() -> None:
 def test_servers_migrate_wave_by_wave() -> None:
     text = export_commands(PLAN, "openstack")
     lines = text[text.index("# wave 1") :].splitlines()
+
     assert lines[1].startswith("start migrate shop/web-1 n2  # ")
     assert lines[2] == "finish"
     assert lines[4].startswith("start migrate vms/virt-launcher-my-vm-x7k2p 'n 3'  # ")
@@ -62,13 +66,15 @@ def test_servers_migrate_wave_by_wave() -> None:
 def test_names_cannot_break_out_of_a_line(style: str) -> None:
     evil = Move(1, "a/b'; rm -rf / #", "n1", (0,), 'n"2\\', (0,), {"x:y": 1}, 0.0, "why\nnot", 1)
     text = export_commands(Plan("x", "cpu:16", (0.0, 0.0), (evil,)), style)
+
     assert not any(line.startswith("not") for line in text.splitlines())
+
     if style == "koordinator":
         assert '"name": " #"' in text  # what follows the last slash is the name of the pod
 
 
 @pytest.mark.parametrize("style", STYLES)
-def test_every_export_says_at_its_top_what_it_needs(style: str) -> None:
+def test_every_export_begins_with_its_requirements(style: str) -> None:
     assert "# NEEDS " in "\n".join(export_commands(PLAN, style).splitlines()[:4])
 
 

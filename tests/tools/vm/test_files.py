@@ -1,4 +1,4 @@
-"""A plan tells what it does, why, and when, and survives its file."""
+"""A plan's curve, its reasons, its table and its files."""
 
 import csv
 import io
@@ -55,11 +55,15 @@ def test_the_curve_is_the_objective_after_each_move(text: str) -> None:
     moves = random_moves(cluster, 3, 10)
     plan = plan_of(cluster, text, moves)
     expected = [reference.value(cluster, rules_of(cluster, text))]
+
     for step in moves:
         cluster = reference.moved(cluster, *step)
         expected.append(reference.value(cluster, rules_of(cluster, text)))
+
     assert plan.curve == pytest.approx(expected, abs=1e-12)
-    assert (plan.before, plan.after) == (plan.curve[0], plan.curve[-1])
+    assert plan.before == plan.curve[0]
+    assert plan.after == plan.curve[-1]
+
     gains = [move.gain for move in plan.moves]
     assert gains == pytest.approx((-np.diff(expected)).tolist(), abs=1e-12)
     assert [move.order for move in plan.moves] == list(range(1, len(moves) + 1))
@@ -78,20 +82,24 @@ def test_reasons_name_the_chunk_and_the_move_that_completes_it() -> None:
     assert plan.curve == pytest.approx([1 - 16 * n / 60 for n in (2, 3, 2, 3)])
 
 
-def test_reasons_name_who_needs_the_room_and_which_host_empties() -> None:
+def test_reasons_name_the_vm_that_needs_the_room_and_the_emptied_host() -> None:
     pms = [PM(name, ({"cpu": 8000},)) for name in "abc"]
     vms = [VM("v", "a", (0,), {"cpu": 8000}), VM("w", "b", (0,), {"cpu": 7000})]
     cluster = build_cluster("x", pms, vms)
     # v leaves a for c so that w fits there.
     plan = plan_of(cluster, "cpu:8", [(0, 2, 0), (1, 0, 0)])
+
     assert [move.reason for move in plan.moves] == [
         "makes room on a for w (move 2)",
         "completes a free 8-core chunk on b (1 -> 8 free), gives up 1 elsewhere",
     ]
+
     vms = [replace(vms[0], per_cell={"cpu": 1000}), *vms[1:]]
     assert plan_of(build_cluster("x", pms, vms), "empty", [(1, 0, 0)]).moves[0].reason == "empties b"
+
     vms.append(VM("y", "b", (0,), {"cpu": 1000}))
     plan = plan_of(build_cluster("x", pms, vms), "empty", [(1, 2, 0), (2, 0, 0)])
+
     assert [move.reason for move in plan.moves] == ["helps to empty b (move 2)", "empties b"]
 
 
@@ -114,15 +122,17 @@ def test_a_plan_survives_its_file(tmp_path: Path, bound: float) -> None:
     cluster = random_cluster(1)
     plan = plan_of(cluster, "cpu:16", random_moves(cluster, 1, 6), bound=bound, found_by="hand", wave_cap=3)
     written = write_plan(plan, tmp_path / "plans" / "one")
+
     assert [path.name for path in written] == ["plan.json", "plan.csv"]
     assert read_plan(tmp_path / "plans" / "one") == plan
     assert read_plan(written[0]) == plan
     assert json.loads(written[0].read_text())["allocenv_plan"] == 1
 
 
-def test_what_belongs_to_a_former_plan_leaves_the_folder(tmp_path: Path) -> None:
+def test_writing_a_plan_removes_the_files_of_the_previous_one(tmp_path: Path) -> None:
     for name in ("commands.kubectl.txt", "curve.csv", "before_after.png", "commands.mine.txt"):
         (tmp_path / name).write_text("old")
+
     write_plan(plan_of(two_hosts(), "cpu:16", []), tmp_path)
     assert {path.name for path in tmp_path.iterdir()} == {"plan.json", "plan.csv", "commands.mine.txt"}
 
@@ -133,27 +143,31 @@ def test_a_plan_without_moves_survives_too(tmp_path: Path) -> None:
     assert plan.before == plan.after
 
 
-def test_the_csv_has_a_line_a_move() -> None:
+def test_the_csv_has_one_line_per_move() -> None:
     rows = list(csv.DictReader(io.StringIO(plan_csv(plan_of(two_hosts(), "cpu:16", [(1, 1, 0)])))))
     assert rows[0]["vm"] == "a2"
     assert rows[0]["takes"] == "2 cores"
-    assert (rows[0]["from_pm"], rows[0]["from_cells"], rows[0]["to_pm"]) == ("a", "0", "b")
+    assert rows[0]["from_pm"] == "a"
+    assert rows[0]["from_cells"] == "0"
+    assert rows[0]["to_pm"] == "b"
 
 
 def test_the_table_shows_every_move() -> None:
     console = Console(width=100, file=io.StringIO())
     console.print(plan_table(plan_of(two_hosts(), "cpu:16", [(1, 1, 0)], bound=0.2)))
     text = console.file.getvalue()
+
     assert "completes a free 16-core chunk" in text
 
 
-def test_names_are_shown_as_they_are_and_long_plans_in_part() -> None:
+def test_the_table_shows_names_verbatim_and_shortens_long_plans() -> None:
     pms = [PM(name, ({"cpu": 32000},)) for name in ("[rack1] a", "b")]
     cluster = build_cluster("x", pms, [VM("[/b] x", "[rack1] a", (0,), {"cpu": 1000})])
     plan = plan_of(cluster, "cpu:16", [(0, i % 2, 0) for i in range(1, 6)])
     console = Console(width=100, file=io.StringIO())
     console.print(plan_table(plan, max_rows=3))
     text = console.file.getvalue()
+
     assert text.count("[/b] x") == 3
     assert "[rack1] a" in text
     assert "and 2 more: see plan.csv" in text
@@ -177,6 +191,7 @@ def test_names_are_shown_as_they_are_and_long_plans_in_part() -> None:
 def test_a_broken_plan_file_names_the_field(tmp_path: Path, change: dict, field: str) -> None:
     path = tmp_path / "plan.json"
     path.write_text(json.dumps({**json.loads(SAMPLE.read_text()), **change}))
+
     with pytest.raises(InputError, match=field):
         read_plan(path)
 

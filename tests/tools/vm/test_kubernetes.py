@@ -1,4 +1,4 @@
-"""Plans for Kubernetes clusters: a rule of the scheduler or the operator each, and random clusters with all of them."""
+"""Plans for Kubernetes clusters: one test for each rule of the scheduler, and random clusters with all rules."""
 
 import json
 from collections import Counter
@@ -29,7 +29,7 @@ from tests.support.paths import DATA
 
 Json = dict[str, Any]
 
-CASES = DATA / "cases" / "vm"  # clusters after public questions
+CASES = DATA / "cases" / "vm"  # clusters modelled on questions from users
 CASES_WITH_PINNED_PODS = {
     "02b_gpu_pending_shm.json",
     "02c_gpu_gang.json",
@@ -39,7 +39,7 @@ CASES_WITH_PINNED_PODS = {
     "07b_zonal_disk_pv.json",
     "19_mesh_emptydir.json",
     "20_pending_needs_cores_too.json",
-    "kubernetes/05_budget_of_none.json",
+    "kubernetes/05_budget_of_blocked.json",
     "kubernetes/06_spread_over_zones.json",
     "kubernetes/07_disks_have_zones.json",
     "kubernetes/07b_disks_not_in_the_file.json",
@@ -49,13 +49,15 @@ CASES_WITH_PINNED_PODS = {
 def plan_for(
     *items: Json, allow: tuple[str, ...] = (), seconds: float = 60.0, solvers: Any = SOLVERS, **options: Any
 ) -> Plan:
-    """The exact plan for the objects, judged step by step."""
+    """Return the exact solver's plan for the objects, after the reference scheduler has accepted each step."""
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(*items)), allow)
     plan = plan_snapshot(snapshot, seconds=seconds, solvers={"exact": solvers["exact"]}, **options).document
     reference = ReferenceScheduler(cluster(*items), allow)
+
     assert [reference.move(move.vm, move.from_pm, move.to_pm) for move in plan.moves] == [None] * len(plan.moves)
-    assert not any(reference.place(one.vm, one.pm) for one in plan.pending if one.pm is not None)
+    assert not any(reference.place(pending.vm, pending.pm) for pending in plan.pending if pending.pm is not None)
     assert not any(reference.holds(name) for name in plan.emptied)
+
     return plan
 
 
@@ -63,22 +65,25 @@ def moves(plan: Plan) -> set[str]:
     return {f"{move.vm.partition('/')[2]} -> {move.to_pm}" for move in plan.moves}
 
 
-def waits(plan: Plan) -> dict[str, str | None]:
-    return {one.vm.partition("/")[2]: one.pm for one in plan.pending}
+def pending_targets(plan: Plan) -> dict[str, str | None]:
+    return {pending.vm.partition("/")[2]: pending.pm for pending in plan.pending}
 
 
-A, B, C = node("a"), node("b"), node("c")
+A = node("a")
+B = node("b")
+C = node("c")
 BIG = pod("big-1", None, "3")
 
 
-def anti(key: str, **labels: str) -> Json:
+def anti_affinity(key: str, **labels: str) -> Json:
     term = {"labelSelector": {"matchLabels": labels}, "topologyKey": key}
     return {"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}}
 
 
-def test_daemons_do_not_hold_a_node_and_emptying_is_what_a_small_cluster_can_gain() -> None:
+def test_small_clusters_are_consolidated_and_daemons_do_not_prevent_it() -> None:
     daemons = [pod(f"proxy-{name}", name, "100m", owner="DaemonSet") for name in "abc"]
     plan = plan_for(A, B, C, *daemons, pod("x-1", "a"), pod("y-1", "b"), pod("z-1", "c"))
+
     assert plan.objective == "empty"
     assert len(plan.emptied) == 2
     assert len(plan.moves) == 2
@@ -88,17 +93,17 @@ def test_daemons_do_not_hold_a_node_and_emptying_is_what_a_small_cluster_can_gai
         plan_for(A, B, pod("x-1", "a"), objective="cpu:16")
 
 
-def test_a_waiting_pod_gets_room_by_the_fewest_moves() -> None:
+def test_a_pending_pod_gets_room_with_the_fewest_moves() -> None:
     plan = plan_for(A, B, pod("x-1", "a", "2"), pod("y-1", "b", "2"), pod("z-1", "b", "500m"), BIG)
     assert plan.objective == "pending"
-    assert moves(plan) == {"x-1 -> b"} or (len(plan.moves) == 1 and waits(plan)["big-1"])
+    assert moves(plan) == {"x-1 -> b"} or (len(plan.moves) == 1 and pending_targets(plan)["big-1"])
     assert "makes room on" in plan.moves[0].reason
 
 
 def test_the_higher_priority_is_placed_even_where_more_of_the_lower_would_fit() -> None:
     small = [pod(f"small-{i}", None, "2", spec={"priority": 0}) for i in range(2)]
     large = pod("large-1", None, "4", spec={"priority": 10})
-    assert waits(plan_for(A, *small, large)) == {"large-1": "a", "small-0": None, "small-1": None}
+    assert pending_targets(plan_for(A, *small, large)) == {"large-1": "a", "small-0": None, "small-1": None}
 
 
 @pytest.mark.parametrize(
@@ -127,29 +132,33 @@ def test_the_higher_priority_is_placed_even_where_more_of_the_lower_would_fit() 
 def test_a_pod_that_may_not_be_moved_stays_and_the_reason_is_counted(change: Json, reason: str) -> None:
     items = [A, B, pod("x-1", "a", "2", **change), pod("y-1", "b", "3", owner=None), BIG]
     plan = plan_for(*items)
+
     assert plan.moves == ()
-    assert waits(plan) == {"big-1": None}
+    assert pending_targets(plan) == {"big-1": None}
     assert any(reason in text for text in plan.pinned)
     assert sum(plan.pinned.values()) == 2
 
 
 def test_a_pod_that_is_not_ready_only_moves_if_it_must() -> None:
-    ill = pod("x-1", "a", "2")
-    ill["status"]["conditions"] = [{"type": "Ready", "status": "False", "reason": "ContainersNotReady"}]
-    plan = plan_for(A, B, ill, pod("y-1", "b", "2", owner=None), BIG)
+    unready = pod("x-1", "a", "2")
+    unready["status"]["conditions"] = [{"type": "Ready", "status": "False", "reason": "ContainersNotReady"}]
+    plan = plan_for(A, B, unready, pod("y-1", "b", "2", owner=None), BIG)
+
     assert plan.moves == ()
     assert plan.pinned["are not ready, and may not become ready elsewhere either"] == 1
-    snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, B, ill)), drain=["a"])
+
+    snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, B, unready)), drain=["a"])
     assert moves(plan_snapshot(snapshot, drain_pms=["a"]).document) == {"x-1 -> b"}
 
 
-@pytest.mark.parametrize(("other", "is_said"), [("1", True), ("2", False)])
-def test_room_that_comes_free_by_itself_is_said(other: str, is_said: bool) -> None:
+@pytest.mark.parametrize(("other", "is_reported"), [("1", True), ("2", False)])
+def test_room_that_a_terminating_pod_will_free_is_reported(other: str, is_reported: bool) -> None:
     ending = pod("x-1", "a", "2")
     ending["metadata"]["deletionTimestamp"] = "2026-12-18T18:00:00Z"
     items = [A, B, ending, pod("z-1", "a", other, owner=None), pod("y-1", "b", "4", owner=None), BIG]
     notes = read_kubernetes(Path("x"), json.dumps(cluster(*items))).notes
-    assert any("leave room for default/big-1 (on a)" in note for note in notes) == is_said
+
+    assert any("leave room for default/big-1 (on a)" in note for note in notes) == is_reported
 
 
 @pytest.mark.parametrize("owner", ["ReplicaSet", "StatefulSet", "ReplicationController", "CloneSet"])
@@ -162,7 +171,7 @@ def test_pods_that_their_controller_replaces_may_move(owner: str) -> None:
     ("volumes", "switch"),
     [({"emptyDir": {"medium": "Memory"}}, "memory-volumes"), ({"hostPath": {"path": "/x"}}, "local-volumes")],
 )
-def test_what_the_operator_allows_may_move(volumes: Json, switch: str) -> None:
+def test_allow_lets_pods_with_local_volumes_move(volumes: Json, switch: str) -> None:
     items = [
         A,
         B,
@@ -170,38 +179,46 @@ def test_what_the_operator_allows_may_move(volumes: Json, switch: str) -> None:
         pod("y-1", "b"),
     ]
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(*items)))
+
     assert snapshot_lines(snapshot)[0].startswith("1 of 3 pods may move: 2 hold an emptyDir")
     assert f"--allow {switch}" in snapshot_lines(snapshot)[0]
     assert plan_for(*items).emptied == ("b",)
     assert len(plan_for(*items, allow=(switch,)).emptied) == 1
 
 
-def test_a_plan_is_checked_with_what_the_operator_allowed_for_it(tmp_path: Path) -> None:
+def test_a_check_uses_the_allow_options_of_the_plan(tmp_path: Path) -> None:
     volume = {"volumes": [{"name": "v", "emptyDir": {}}]}
     (tmp_path / "x.json").write_text(json.dumps(cluster(A, B, pod("x-1", "a", spec=volume))))
     plan_vm(tmp_path / "x.json", out=tmp_path / "plan", seconds=1.0, allow=("local-volumes",), drain=["a"])
     plan = read_plan(tmp_path / "plan")
+
     assert moves(plan) == {"x-1 -> b"}
+
     check = check_vm(tmp_path / "plan", tmp_path / "x.json", out=tmp_path / "rest")
     assert check.is_complete
     assert not check.has_failed_move
+
     rest = read_plan(tmp_path / "rest")
-    assert (rest.moves, rest.allow) == (plan.moves, ("local-volumes",))
+    assert rest.moves == plan.moves
+    assert rest.allow == ("local-volumes",)
 
 
 def test_a_move_is_done_only_if_a_new_pod_of_the_same_controller_is_on_its_target() -> None:
     before = [A, B, pod("x-1", "a", "2", owner=None), pod("y-1", "b", "2"), pod("y-2", "b", "500m")]
     old = plan_for(*before, pod("big-1", None, "3500m"))
+
     assert moves(old) == {"y-1 -> a"}
 
     def verdict(*now: Json, plan: Plan = old) -> tuple[str, str]:
-        (found,), _ = check_plan(plan, read_kubernetes(Path("now"), json.dumps(cluster(*before[:3], before[4], *now))))
-        return found.status, found.detail
+        (check,), _ = check_plan(plan, read_kubernetes(Path("now"), json.dumps(cluster(*before[:3], before[4], *now))))
+        return check.status, check.detail
 
     assert verdict(pod("y-3", "a", "2")) == (DONE, "default/y-3 is on a instead of default/y-1")
     assert verdict(pod("y-3", "a", "2"), plan=replace(old, known={"a": ("default/x-1",)}))[0] == VM_GONE  # older plans
+
     status, detail = verdict(pod("z-1", "a", "2"), pod("y-3", None, "2"))  # of the same size and namespace
-    assert (status, detail.partition(", and ")[2]) == (VM_GONE, "its replacement default/y-3 is pending")
+    assert status == VM_GONE
+    assert detail.partition(", and ")[2] == "its replacement default/y-3 is pending"
     assert verdict(pod("y-3", "b", "2"))[1].endswith("its replacement default/y-3 is on b, not on a")
     assert verdict(pod("y-1", None, "2"))[0] == VM_ELSEWHERE  # pods of a StatefulSet keep their names
 
@@ -211,8 +228,10 @@ def test_a_plan_for_another_cluster_is_not_checked(tmp_path: Path) -> None:
     (tmp_path / "other.json").write_text(json.dumps(cluster(C, pod("z-1", "c"))))
     (tmp_path / "emptied.json").write_text(json.dumps(cluster(B, pod("x-2", "b"))))
     plan_vm(tmp_path / "x.json", out=tmp_path / "plan", seconds=1.0, drain=["a"])
+
     with pytest.raises(InputError, match="none of the plan's"):
         check_vm(tmp_path / "plan", tmp_path / "other.json")
+
     check = check_vm(tmp_path / "plan", tmp_path / "emptied.json")
     assert check.is_complete
     assert not check.has_failed_move
@@ -229,26 +248,31 @@ def test_a_budget_is_kept_in_total_and_in_each_wave() -> None:
         pod("x-2", "c", "4"),
         pod("big-1", None, "4"),
     ]
-    none = plan_for(*items, budget("shop", "shop", 0))
-    assert none.moves == ()
-    assert none.pinned == {"are protected by budget shop, which allows no disruption now": 2}
-    one = plan_for(*items, budget("shop", "shop", 1))
-    assert [move.wave for move in one.moves] == [1, 2]
-    assert waits(one) == {"big-1": "a"}
+    blocked = plan_for(*items, budget("shop", "shop", 0))
+
+    assert blocked.moves == ()
+    assert blocked.pinned == {"are protected by budget shop, which allows no disruption now": 2}
+
+    serial = plan_for(*items, budget("shop", "shop", 1))
+    assert [move.wave for move in serial.moves] == [1, 2]
+    assert pending_targets(serial) == {"big-1": "a"}
     assert plan_for(*items, budget("shop", "shop", 1), budget("also", "shop", 1)).moves == ()
 
 
 def test_users_of_one_host_port_never_share_a_node() -> None:
     port = [{"containerPort": 80, "hostPort": 80}]
     users = [pod(f"web-{name}", name, "1", ports=port) for name in "ab"]
+
     assert plan_for(A, B, *users).moves == ()
+
     udp = [{"containerPort": 80, "hostPort": 80, "protocol": "UDP"}]
     assert len(plan_for(A, B, users[0], pod("dns-1", "b", ports=udp)).emptied) == 1
 
 
-def test_a_rule_on_the_other_pod_holds_as_well() -> None:
-    hermit = pod("hermit-1", "b", "1", spec=anti("kubernetes.io/hostname", app="web"))
+def test_the_anti_affinity_of_the_pod_on_the_target_holds_too() -> None:
+    hermit = pod("hermit-1", "b", "1", spec=anti_affinity("kubernetes.io/hostname", app="web"))
     web = pod("web-1", "a", "1", labels={"app": "web"})
+
     assert plan_for(A, B, hermit, web).moves == ()
     assert plan_for(A, B, pod("hermit-1", "b"), web).moves != ()
 
@@ -258,6 +282,7 @@ def test_disks_stay_in_their_zone() -> None:
     data = [claim("data", "pv"), volume("pv", "b")]
     db = pod("db-1", "b1", owner="StatefulSet", spec={"volumes": [disk("data")]})
     plan = plan_for(*nodes, *data, db, pod("x-1", "a1"), pod("y-1", "a2"))
+
     assert len(plan.emptied) == 2
     assert all(move.to_pm == "b1" for move in plan.moves)
 
@@ -274,27 +299,30 @@ def test_spread_over_zones_holds_for_a_waiting_pod() -> None:
     # Zone a has room, but holds one of `web` already.
     items = [*nodes, pod("web-1", "a", "2", **web), pod("x-1", "b", "3"), pod("web-2", None, "2", **web)]
     plan = plan_for(*items)
+
     assert moves(plan) == {"x-1 -> a"}
-    assert waits(plan) == {"web-2": "b"}
+    assert pending_targets(plan) == {"web-2": "b"}
 
 
-def test_a_replacement_takes_what_its_template_asks_for() -> None:
+def test_the_replacement_of_a_resized_pod_needs_only_its_original_request() -> None:
     resized = pod("x-1", "a", "1")
     given = {"cpu": "2", "memory": "1Gi"}
     resized["status"]["containerStatuses"] = [
         {"name": "main", "resources": {"requests": given}, "allocatedResources": given}
     ]
     plan = plan_for(A, B, resized, pod("y-1", "b", "3"), pod("z-1", "a", owner=None), pod("w-1", None, "2"))
+
     assert moves(plan) == {"x-1 -> b"}
 
 
-def test_what_no_move_can_help_says_why() -> None:
+def test_a_pod_that_no_move_can_help_has_a_reason() -> None:
     waiting = [
         pod("gated-1", None, spec={"schedulingGates": [{"name": "quota"}]}),
         pod("nvme-1", None, spec={"nodeSelector": {"disk": "nvme"}}),
         pod("giant-1", None, "6"),
     ]
-    reasons = {one.vm: one.reason for one in plan_for(A, B, *waiting, pod("x-1", "a")).pending}
+    reasons = {pending.vm: pending.reason for pending in plan_for(A, B, *waiting, pod("x-1", "a")).pending}
+
     assert "gate quota" in reasons["default/gated-1"]
     assert reasons["default/nvme-1"] == "no node has disk=nvme"
     assert reasons["default/giant-1"] == "it asks for 6 cores, the largest node has 4 cores"
@@ -318,63 +346,68 @@ def test_memory_that_fits_to_the_last_byte_fits(offered: str, asked: tuple[str, 
     plan = plan_for(
         node("a", memory=offered), node("b", memory=large, taints=taints), *running, pod("w-1", None, "1", asked[-1])
     )
-    assert waits(plan) == {"w-1": "a" if fits else None}
+
+    assert pending_targets(plan) == {"w-1": "a" if fits else None}
 
 
 @pytest.mark.parametrize(
-    ("goal", "emptied", "told"),
+    ("goal", "emptied", "message"),
     [(0.3, 1, ""), (2, 2, ""), (0.9, 2, "the plan empties 2 machines, not 3"), (3, 2, "2 machines, not 3")],
 )
-def test_a_goal_is_a_share_or_number_of_machines_to_empty(goal: float, emptied: int, told: str) -> None:
+def test_a_goal_is_a_share_or_number_of_machines_to_empty(goal: float, emptied: int, message: str) -> None:
     pods = [pod("x-1", "a"), pod("y-1", "b"), pod("z-1", "c")]
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, B, C, *pods)))
     planned = plan_snapshot(snapshot, "empty", seconds=60.0, goal=goal, solvers={"exact": SOLVERS["exact"]})
+
     assert len(planned.document.emptied) == len(planned.moves) == emptied
-    assert told in missed_goal_text(planned)
-    assert bool(told) == bool(missed_goal_text(planned))
+    assert message in missed_goal_text(planned)
+    assert bool(message) == bool(missed_goal_text(planned))
 
 
 def test_the_limit_of_moves_is_named_where_it_leaves_a_pod_waiting() -> None:
     """Room on one node needs two moves."""
     items = [A, B, *(pod(f"x-{i}", name) for i, name in enumerate("aabb")), pod("w-1", None, "4")]
-    waits_for = [plan_for(*items, max_moves=limit, solvers=PENDING_SOLVERS).pending[0] for limit in (1, 2)]
-    assert waits_for[0].reason.startswith("no plan of at most 1 move makes room for it")
-    assert waits_for[1].pm is not None
+    pending_pods = [plan_for(*items, max_moves=limit, solvers=PENDING_SOLVERS).pending[0] for limit in (1, 2)]
+
+    assert pending_pods[0].reason.startswith("no plan of at most 1 move makes room for it")
+    assert pending_pods[1].pm is not None
 
 
-def test_a_plan_that_falls_short_has_an_exit_status_of_its_own(tmp_path: Path) -> None:
+def test_a_drain_that_leaves_a_pod_is_incomplete(tmp_path: Path) -> None:
     held = pod("x-1", "a", owner=None)
     (tmp_path / "k.json").write_text(json.dumps(cluster(A, B, held, pod("y-1", "b"))))
+
     assert not plan_vm(tmp_path / "k.json", out=tmp_path / "out", seconds=1.0, drain=["a"]).is_complete
     assert plan_vm(tmp_path / "k.json", out=tmp_path / "out", seconds=1.0, drain=["b"]).is_complete
 
 
-def test_the_figure_shows_what_is_scarce_for_a_pod_that_waits() -> None:
+def test_the_figure_shows_the_resource_that_a_pending_pod_lacks() -> None:
     limits = {"drivers": [{"name": DRIVER, "nodeID": "a", "topologyKeys": [], "allocatable": {"count": 2}}]}
     driver = {"kind": "CSINode", "metadata": {"name": "a"}, "spec": limits}
     stored = pod("big-1", None, "3", "1G", spec={"volumes": [disk("data")]})
     snapshot = read_kubernetes(Path("x"), json.dumps(cluster(A, driver, claim("data", "v"), volume("v"), stored)))
     planned = plan_snapshot(snapshot, seconds=60.0, solvers={"exact": SOLVERS["exact"]})
     title = draw_overview(snapshot, planned.problem.rules, planned.moves).get_suptitle()
+
     assert title.startswith("3-core fragment rate")
 
 
-def test_the_judge_accepts_every_step_on_random_clusters() -> None:
+def test_the_reference_scheduler_accepts_every_step_on_random_clusters() -> None:
     count: Counter[str] = Counter()
-    assert [wrong for seed in range(40) for wrong in refused_steps(seed, count)] == []
+    assert [step for seed in range(40) for step in refused_steps(seed, count)] == []
     assert count["random steps"] > 100
 
 
 def test_a_mutated_snapshot_gets_legal_steps_or_one_line() -> None:
     count: Counter[str] = Counter()
-    assert [wrong for seed in range(60) for wrong in refused_steps(seed, count, mutated=True)] == []
+    assert [step for seed in range(60) for step in refused_steps(seed, count, mutated=True)] == []
     assert min(count["errors"], count["random steps"]) > 10
 
 
-def test_a_node_that_names_no_number_of_pods_takes_none_and_lifts_no_limit() -> None:
+def test_a_node_without_a_pod_capacity_takes_no_pods() -> None:
     silent = node("c")
     del silent["status"]["allocatable"]["pods"]
-    assert waits(plan_for(node("a", pods=1), silent, pod("web-1", "a"), BIG)) == {"big-1": None}
+    assert pending_targets(plan_for(node("a", pods=1), silent, pod("web-1", "a"), BIG)) == {"big-1": None}
 
 
 def test_the_broken_volume_of_a_pending_pod_is_named() -> None:
@@ -389,9 +422,9 @@ def test_pods_behind_a_pending_one_of_their_stateful_set_stay() -> None:
 
 
 def test_a_pending_pod_that_no_taint_holds_back_is_named_if_others_wait() -> None:
-    bold = pod("bold-1", None, spec={"tolerations": [{"operator": "Exists"}]})
-    notes = [read_kubernetes("x", json.dumps(cluster(A, bold, *more))).notes for more in ((), (BIG,))]
-    assert ["bold-1" in " ".join(each) for each in notes] == [False, True]
+    tolerant = pod("bold-1", None, spec={"tolerations": [{"operator": "Exists"}]})
+    notes = [read_kubernetes("x", json.dumps(cluster(A, tolerant, *more))).notes for more in ((), (BIG,))]
+    assert ["bold-1" in " ".join(file_notes) for file_notes in notes] == [False, True]
 
 
 def test_a_large_snapshot_is_read_by_another_process_to_the_same_plan(tmp_path: Path, monkeypatch: Any) -> None:
@@ -400,7 +433,9 @@ def test_a_large_snapshot_is_read_by_another_process_to_the_same_plan(tmp_path: 
     plan_vm(file, out=tmp_path / "small", seconds=1.0)
     monkeypatch.setattr(pipeline, "LARGE_SNAPSHOT_BYTES", 0)
     plan_vm(file, out=tmp_path / "large", seconds=1.0)
+
     assert read_plan(tmp_path / "large") == read_plan(tmp_path / "small")
+
     file.write_text(json.dumps(cluster(A, pod("web-1", "a", "two"))))
     with pytest.raises(InputError, match=r"web-1.*two"):
         plan_vm(file, out=tmp_path / "large", seconds=1.0)
@@ -428,7 +463,7 @@ def test_a_large_snapshot_is_read_by_another_process_to_the_same_plan(tmp_path: 
         ("kubernetes/02_priority_first.json", 2, 0, 1),
         ("kubernetes/03_host_port.json", 1, 0, 1),
         ("kubernetes/04_rule_on_the_other_pod.json", 1, 0, 1),
-        ("kubernetes/05_budget_of_none.json", 0, 0, 0),
+        ("kubernetes/05_budget_of_blocked.json", 0, 0, 0),
         ("kubernetes/05b_budget_of_one.json", 2, 0, 1),
         ("kubernetes/06_spread_over_zones.json", 1, 0, 1),
         ("kubernetes/07_disks_have_zones.json", 1, 1, 0),
@@ -441,8 +476,10 @@ def test_a_large_snapshot_is_read_by_another_process_to_the_same_plan(tmp_path: 
 def test_cases_from_the_field(file: str, n_moves: int, emptied: int, placed: int) -> None:
     snapshot = read_cluster(CASES / file)
     plan = plan_snapshot(snapshot, seconds=60.0, solvers={"exact": SOLVERS["exact"]}).document
+
     assert len(plan.moves) == n_moves
-    assert sum(one.pm is not None for one in plan.pending) == placed
+    assert sum(pending.pm is not None for pending in plan.pending) == placed
+
     if plan.objective == "empty":
         assert len(plan.emptied) == emptied
     assert bool(plan.pinned) == (file in CASES_WITH_PINNED_PODS)
@@ -452,9 +489,11 @@ def test_pods_leave_a_cordoned_node_and_daemons_stay() -> None:
     items = [node("a", unschedulable=True), B, C, pod("x-1", "a"), pod("proxy-a", "a", owner="DaemonSet")]
     assert plan_for(*items, pod("y-1", "b")).emptied == ("a",)
     assert plan_for(*items, pod("y-1", "b"), drain_pms=["a"]).emptied == ("a",)
-    sick = node("a")
-    sick["status"]["conditions"] = [{"type": "Ready", "status": "Unknown"}]
-    plan = plan_for(sick, *items[1:], drain_pms=["a"])
+
+    unready_node = node("a")
+    unready_node["status"]["conditions"] = [{"type": "Ready", "status": "Unknown"}]
+    plan = plan_for(unready_node, *items[1:], drain_pms=["a"])
+
     assert plan.drain == {"a": {"default/x-1": "runs on a node that is not ready"}}
 
 
@@ -462,7 +501,9 @@ def test_the_control_plane_is_emptied_only_on_demand() -> None:
     taint = {"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}
     dns = pod("dns-1", "a", "100m", namespace="kube-system", spec={"tolerations": [taint | {"operator": "Exists"}]})
     items = json.dumps(cluster(node("a", taints=[taint]), B, dns, pod("x-1", "b", owner=None)))
+
     assert plan_snapshot(read_kubernetes(Path("x"), items), "empty", seconds=0.5).document.moves == ()
+
     snapshot = read_kubernetes(Path("x"), items, drain=["a.x.net"])
     assert plan_snapshot(snapshot, seconds=0.5, drain_pms=["a.x.net"]).document.emptied == ("a",)
 
@@ -484,7 +525,7 @@ SSD = {"matchExpressions": [{"key": "disk", "operator": "In", "values": ["ssd"]}
 
 
 @pytest.mark.parametrize(
-    ("spec", "told"),
+    ("spec", "message"),
     [
         (
             preferred("podAntiAffinity", {"podAffinityTerm": WEB}),
@@ -494,27 +535,32 @@ SSD = {"matchExpressions": [{"key": "disk", "operator": "In", "values": ["ssd"]}
         (preferred("nodeAffinity", {"preference": SSD}), "preferred nodeAffinity"),
     ],
 )
-def test_preferences_of_pods_that_a_plan_breaks_are_told(spec: Json, told: str) -> None:
+def test_broken_preferences_are_reported(spec: Json, message: str) -> None:
     ssd = {"disk": "ssd"}
     pods = [pod(f"web-{on}", on, "1", labels={"app": "web"}, spec=spec) for on in "ab"]
     plan = plan_for(node("a", labels=ssd), node("b"), pods[0], pod("y-1", "b", owner=None), drain_pms=["a"])
-    assert bool(plan.breaks) == ("node" in told)  # alone, web-a only misses its disk
+
+    assert bool(plan.breaks) == ("node" in message)  # alone, web-a only misses its disk
+
     plan = plan_for(node("a", labels=ssd), node("b"), node("c", "0"), *pods, drain_pms=["a"])
     rule, replicas = plan.breaks
+
     assert replicas == "ReplicaSet default/web on more than one node"
-    assert rule.startswith(told)
+    assert rule.startswith(message)
     assert "default/web-a" in plan.breaks[rule]
 
 
 def test_lists_within_a_list_are_read() -> None:
-    bare = [{key: value for key, value in one.items() if key != "kind"} for one in (A, B)]
+    bare = [{key: value for key, value in pending.items() if key != "kind"} for pending in (A, B)]
     nested = cluster({"kind": "NodeList", "items": bare}, cluster(pod("x-1", "a"), pod("y-1", "b")))
     assert read_kubernetes(Path("x"), json.dumps(nested)).n_vms == 2
 
 
-def test_no_more_pods_move_than_allowed_where_others_go_on_waiting() -> None:
+def test_the_move_limit_holds_if_some_pods_stay_pending() -> None:
     small = [pod(f"x-{i}", "a", "1") for i in range(3)]
     items = [A, B, *small, pod("big-1", None, "4"), pod("big-2", None, "4"), pod("y-1", "b", "1", owner=None)]
+
     assert plan_for(*items, max_moves=2, seconds=2.0).moves == ()
-    placed = waits(plan_for(*items, max_moves=3, seconds=2.0))
+
+    placed = pending_targets(plan_for(*items, max_moves=3, seconds=2.0))
     assert placed["big-1"] or placed["big-2"]

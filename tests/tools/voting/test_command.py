@@ -38,7 +38,7 @@ def read_lines(path):
     return [json.loads(line) for line in path.read_text().splitlines()]
 
 
-def test_it_sends_the_settings_and_writes_the_answers(cli, tmp_path):
+def test_the_command_sends_the_settings_and_writes_the_answers(cli, tmp_path):
     requests = []
 
     def respond(request, authorization):
@@ -114,7 +114,8 @@ def test_an_unusable_server_gives_one_line(cli, response, message):
     with chat_server(lambda request, authorization: response) as url:
         status, _, err = cli(*command(url))
 
-    assert (status, err.count("\n")) == (2, 1)
+    assert status == 2
+    assert err.count("\n") == 1
     assert message in err
     assert API_KEY not in err
 

@@ -54,6 +54,7 @@ def url(tmp_path_factory):
 
     output = tmp_path_factory.mktemp("server") / "output.txt"
     options = ["--host", "127.0.0.1", "--port", str(port), "--device", "cpu", "--dtype", "float32"]
+
     with output.open("w") as file:
         server = subprocess.Popen(
             [sys.executable, "-m", "transformers.cli.transformers", "serve", MODEL, *options],

@@ -54,7 +54,7 @@ def log(tmp_path):
 
 @pytest.mark.filterwarnings("ignore:.* had no answer")
 @pytest.mark.parametrize("rule", ["index", "self_consistency", "adaptive_consistency", "esc", "ttspm"])
-def test_it_allocates_and_answers_as_the_environment_does(rule):
+def test_vote_allocates_and_answers_as_the_environment_does(rule):
     problem = Voting(questions=12, budget=5.0, price=0.0)
     instance = problem.sample_instance(np.random.default_rng(1))
     samples = instance.samples
@@ -112,7 +112,8 @@ def test_a_killed_run_resumes_without_requesting_a_logged_sample(log, ending):
     assert model.requests == []
 
     extended = allocenv.vote(QUESTIONS[::-1], model, 1000, log)
-    assert (model.generated, extended.tokens) == (400, 1000)
+    assert model.generated == 400
+    assert extended.tokens == 1000
     assert log.read_text().startswith(complete_log)
     assert sum(json.loads(line)["tokens"] for line in log.read_text().splitlines()) == 1000
 
@@ -128,7 +129,7 @@ def test_an_interrupt_keeps_the_samples_of_open_requests(log):
     assert len(log.read_text().splitlines()) == len(model.requests) == 4
 
 
-def test_a_log_of_something_else_is_refused_and_left_alone(log):
+def test_the_log_of_another_run_is_refused_and_left_unchanged(log):
     question = Question("old text", id="q")
     allocenv.vote([question], Model(), 100, log, model="small", settings="hot")
     content = log.read_bytes()
@@ -139,6 +140,7 @@ def test_a_log_of_something_else_is_refused_and_left_alone(log):
         allocenv.vote([question], Model(), 200, log, model="small", settings="cold")
     with pytest.raises(ValueError, match="the same text and settings for question q"):
         allocenv.vote([question._replace(text="new text")], Model(), 200, log, model="small", settings="hot")
+
     with SampleLog(log, "", "").locked(), pytest.raises(ValueError, match="another run is writing"):
         allocenv.vote([question], Model(), 200, log, model="small", settings="hot")
     assert log.read_bytes() == content
@@ -183,7 +185,8 @@ def test_errors_are_retried_and_then_reported():
 
     assert [attempts[text] for text in (QUESTIONS[0], QUESTIONS[2])] == [3, 1]
     assert [answer is not None for answer in result.answers[:3]] == [False, True, False]
-    assert (len(result.failures), result.tokens) == (5, 600)
+    assert len(result.failures) == 5
+    assert result.tokens == 600
 
 
 def test_a_model_that_stays_down_ends_the_run(log):
@@ -276,4 +279,5 @@ def test_the_example_of_the_page_runs_in_the_light_installation(tmp_path):
 
     code = f"import sys; sys.modules.update(dict.fromkeys({absent}))\n{example}"
     process = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True, check=True)
+
     assert process.stdout.startswith("['4', '3")

@@ -9,7 +9,7 @@ from allocenv.problems.voting.samples import NO_ANSWER
 
 
 def write_and_read(seed, folder):
-    recording = generate_recording(np.random.default_rng(seed), n_questions=50, n_samples=8)
+    recording = generate_recording(np.random.default_rng(seed), n_questions=200, n_samples=40)
     path = folder / f"{seed}.csv"
     path.write_text(recording_csv(recording))
 

@@ -24,16 +24,17 @@ def renamed(case, old, new, folder, count=-1):
     return path
 
 
-def test_questions_with_the_same_text_are_told_apart_by_their_answers(tmp_path):
+def test_questions_with_the_same_text_are_distinguished_by_their_answers(tmp_path):
     prompts, report = plan_case("same_text_other_picture.jsonl", 48, tmp_path)
     same_text = [prompt for prompt in prompts if "marked side" in prompt["prompt_id"]]
 
-    assert (len(prompts), len(same_text)) == (6, 4)
+    assert len(prompts) == 6
+    assert len(same_text) == 4
     assert all(prompt["seen_correct"] in (0, prompt["seen_rollouts"]) for prompt in same_text)
     assert "told apart by gts" in report
 
 
-def test_merged_groups_are_reported_where_no_column_tells_them_apart(tmp_path):
+def test_merged_groups_are_reported_if_no_column_distinguishes_them(tmp_path):
     (note,) = read_history(renamed("same_text_other_picture.jsonl", "gts", "other", tmp_path)).notes
     assert "If different questions share a text" in note
 

@@ -41,6 +41,7 @@ def test_integer_arithmetic_comes_close_to_the_simulated_policy(policy, devices)
 
     compiled = measure_second_half(trace, system, CompiledHeader(policy, trace, system))
     simulated = measure_second_half(trace, system, registry.POLICIES[policy].make(trace, system, 0))
+
     assert compiled.mean == pytest.approx(simulated.mean, rel=0.05)
 
 
@@ -48,9 +49,11 @@ def test_the_idle_header_gives_the_latencies_of_the_rule():
     trace = with_room_to_read_ahead(random_trace(2000, np.random.default_rng(0), n_addresses=3000))
     system = Storage(mode="migration", devices="H,L_SSD").system
 
-    compiled, simulated = Simulation(trace, system), Simulation(trace, system)
+    compiled = Simulation(trace, system)
+    simulated = Simulation(trace, system)
     compiled.run(CompiledHeader("idle_migration", trace, system))
     simulated.run(IdleMigration())
+
     assert compiled.summary().mean == pytest.approx(simulated.summary().mean, rel=0.005)
     assert compiled.summary().promoted == pytest.approx(simulated.summary().promoted, rel=0.005)
 
@@ -79,6 +82,7 @@ def test_a_header_for_three_devices_says_that_it_manages_only_the_first(cli, tmp
 def test_a_header_that_gains_nothing_is_withheld(cli, tmp_path):
     write_trace(trace_of(2 * np.arange(400), time_us=np.arange(400)), tmp_path / "scan.csv", "msr")
     status, _, err = cli("export", "storage", "--input", "scan.csv", "--out", "made")
+
     assert status != 0
     assert "Nothing was written" in err
     assert not (tmp_path / "made" / "tier.h").exists()

@@ -1,4 +1,4 @@
-"""Hybrid storage from the command line: traces in, tables, plots and advice out; one clear line for bad input."""
+"""The commands for hybrid storage: `evaluate`, `plan` and `data`."""
 
 import json
 
@@ -14,35 +14,49 @@ from tests.support.fio_output import fio_json
 from tests.support.storage_traces import trace_of
 
 FLASH = Device("flash", 80, 25, 7.3, 8.0, read_sigma=0.3, write_sigma=0.6)
+M_WRITE_NS = 37_000
 QUICK = ("--against", "slow_only,lru,lru_p05")
 
 
-def written(path, n):
-    """A file of n requests of one page: ten pages, the first of them half of the time."""
+def write_skewed_trace(path, n_requests):
+    """Write requests of one page each, to ten pages. Half of the requests are for the first page."""
     rng = np.random.default_rng(0)
-    page = np.where(rng.random(n) < 0.5, 0, rng.integers(1, 10, n))
+    pages = np.where(rng.random(n_requests) < 0.5, 0, rng.integers(1, 10, n_requests))
+    is_write = rng.random(n_requests) < 0.5
+
+    times_ns = np.arange(n_requests) * 10**6
     write_trace(
-        Trace.from_bytes("t", np.arange(n) * 10**6, page * PAGE_BYTES, np.full(n, PAGE_BYTES), rng.random(n) < 0.5),
-        path,
-        "msr",
+        Trace.from_bytes("t", times_ns, pages * PAGE_BYTES, np.full(n_requests, PAGE_BYTES), is_write), path, "msr"
     )
     return path
 
 
+def write_overloading_trace(path, n_requests):
+    """Write distinct pages twice as fast as the device M can, even if the pages are moved there later."""
+    pages = np.random.default_rng(0).permutation(n_requests)
+    times_ns = np.arange(n_requests) * (M_WRITE_NS // 2)
+
+    sizes = np.full(n_requests, PAGE_BYTES)
+    write_trace(
+        Trace.from_bytes("t", times_ns, 2 * pages * PAGE_BYTES, sizes, np.ones(n_requests, np.bool_)), path, "msr"
+    )
+
+
 @pytest.fixture
 def trace(tmp_path):
-    return written(tmp_path / "t.csv", 400)
+    return write_skewed_trace(tmp_path / "t.csv", 400)
 
 
-def evaluated(cli, trace, *arguments):
+def run_evaluation(cli, trace, *arguments):
     """Return the output of a successful evaluation, with single spaces."""
     status, out, err = cli("evaluate", "storage", "--instances", trace, "--out", "figures", *QUICK, *arguments)
     assert status == 0, err
+
     return " ".join((out + err).split())
 
 
 def test_an_evaluation_names_its_rules_and_writes_what_it_shows(cli, trace, tmp_path):
-    out = evaluated(cli, trace, "--seeds", 2)
+    out = run_evaluation(cli, trace, "--seeds", 2)
     assert "H 10 %, M, moves charged, closed loop" in out
     assert "a request that causes moves waits for them" in out
     assert "Measured: the last 200 of 400 requests of t." in out
@@ -53,30 +67,37 @@ def test_an_evaluation_names_its_rules_and_writes_what_it_shows(cli, trace, tmp_
     assert "moves charged" in (folder / "table.md").read_text()
 
     slow_only = read_results(folder).rows[0]
-    assert (slow_only.metrics["mean_latency_us"], slow_only.metrics["promoted"], slow_only.objective) == (37, 0, 3.7)
+    assert slow_only.metrics["mean_latency_us"] == 37
+    assert slow_only.metrics["promoted"] == 0
+    assert slow_only.objective == 3.7
 
     assert cli("compare", "figures", "--html", "page.html")[0] == 0
+
     page = (tmp_path / "page.html").read_text()
     assert "Latency over t" in page
     assert "data:image/png;base64," in page
 
 
 def test_a_trace_that_overloads_the_devices_says_so(cli, trace):
-    assert "overloads a device" not in evaluated(cli, trace, "--set", "loop=open")
+    assert "overloads a device" not in run_evaluation(cli, trace, "--set", "loop=open")
     write_trace(trace_of(np.arange(400), time_us=10 * np.arange(400)), trace, "msr")
-    assert "t overloads a device under slow_only" in evaluated(cli, trace, "--set", "loop=open")
+    assert "t overloads a device under slow_only" in run_evaluation(cli, trace, "--set", "loop=open")
 
 
-def test_advice_is_a_setting_of_each_stack_with_its_commands(cli, tmp_path):
-    trace = written(tmp_path / "t.csv", 1000)
+def test_the_plan_has_a_setting_and_commands_for_each_stack(cli, tmp_path):
+    trace = write_skewed_trace(tmp_path / "t.csv", 1000)
     status, out, err = cli("plan", "storage", "--input", trace, "--fast", 0.2, "--out", "advice")
-    assert (status, err) == (0, "")
+
+    assert status == 0
+    assert err == ""
+
     plan = json.loads((tmp_path / "advice" / "plan.json").read_text())
     assert list(plan["stacks"]) == ["opencas", "bcache", "lvm"]
-    for told in plan["stacks"].values():
-        assert told["latency"]["usual"] <= min(told["off"]["usual"], told["default"]["usual"])
-        assert told["commands"]
-        assert all(command in out for command in told["commands"])
+    for advice in plan["stacks"].values():
+        assert advice["latency"]["usual"] <= min(advice["off"]["usual"], advice["default"]["usual"])
+        assert advice["commands"]
+        assert all(command in out for command in advice["commands"])
+
     assert "ZFS L2ARC: not simulated" in out
     assert out.splitlines()[-2].startswith("Recommended: ")
     assert "H, 10 us a page, caches 20 % of the touched data (8 KiB); slow device M, 37 us." in " ".join(out.split())
@@ -84,41 +105,35 @@ def test_advice_is_a_setting_of_each_stack_with_its_commands(cli, tmp_path):
 
 
 def test_a_capacity_may_be_a_size(cli, trace, tmp_path):
-    assert "H 100 GB, M" in evaluated(cli, trace, "--set", "shares=100GB")
+    assert "H 100 GB, M" in run_evaluation(cli, trace, "--set", "shares=100GB")
     assert read_results(tmp_path / "figures").rows[1].metrics["on_fastest"] == 1  # lru has room for all ten pages
+
     status, out, _ = cli("plan", "storage", "--input", trace, "--stack", "lvm", "--fast", "8KiB", "--out", "advice")
     assert status == 0
     assert "caches 20 % of the touched data (8 KiB)" in " ".join(out.split())
 
 
 def test_a_policy_that_moves_more_than_the_devices_can_do_is_named(cli, tmp_path):
-    """Writes to distinct pages every 18.5 us: M needs 37 us for each, also if it is moved there later."""
-    n = 600
-    pages = np.random.default_rng(0).permutation(n)
-    writes = Trace.from_bytes(
-        "t", np.arange(n) * 18_500, 2 * pages * PAGE_BYTES, np.full(n, PAGE_BYTES), np.ones(n, np.bool_)
-    )
-    write_trace(writes, tmp_path / "w.csv", "msr")
+    write_overloading_trace(tmp_path / "w.csv", 600)
+
     for moves in ("charged", "background"):
-        out = evaluated(cli, tmp_path / "w.csv", "--set", "loop=open", "--set", f"accounting={moves}")
+        out = run_evaluation(cli, tmp_path / "w.csv", "--set", "loop=open", "--set", f"accounting={moves}")
         assert "w overloads a device under slow_only, lru, lru_p05: it needs up to 2.0 times" in out
 
 
-def test_a_cache_that_fills_up_is_not_advised_and_a_larger_one_with_a_caution(cli, tmp_path):
-    n = 1000
-    pages = np.random.default_rng(0).permutation(n)
-    writes = Trace.from_bytes(
-        "t", np.arange(n) * 18_500, 2 * pages * PAGE_BYTES, np.full(n, PAGE_BYTES), np.ones(n, np.bool_)
-    )
-    write_trace(writes, tmp_path / "w.csv", "msr")
+def test_under_overload_only_a_large_cache_is_advised_and_with_a_caution(cli, tmp_path):
+    write_overloading_trace(tmp_path / "w.csv", 1000)
+
     for size, setting, text in (
         ("0.1", None, "M needs 2.0 times as long for the requests as they take to arrive"),
         ("1GB", "as created", "Caution: M alone cannot keep up"),
     ):
         options = ("--stack", "lvm", "--loop", "open", "--fast", size, "--out", "advice")
         status, out, _ = cli("plan", "storage", "--input", tmp_path / "w.csv", *options)
-        told = json.loads((tmp_path / "advice" / "plan.json").read_text())["stacks"]["lvm"]
-        assert (status, told["setting"], bool(told["commands"])) == (0, setting, setting is not None)
+        advice = json.loads((tmp_path / "advice" / "plan.json").read_text())["stacks"]["lvm"]
+        assert status == 0
+        assert advice["setting"] == setting
+        assert bool(advice["commands"]) == (setting is not None)
         assert text in " ".join(out.split())
 
 
@@ -134,10 +149,13 @@ def test_limits_of_the_devices_are_named_where_they_are_exceeded(cli, tmp_path):
         options = ("--stack", "lvm", "--loop", "closed", "--fast", size, "--out", "advice")
         out = " ".join(cli("plan", "storage", "--input", "w.csv", *options)[1].split())
         sentences = json.loads((tmp_path / "advice" / "plan.json").read_text())["exceeded_limits"]
+
         assert all(sentence in out for sentence in sentences)
+
         return sentences
 
     assert limits(2_000_000, "100GB") == []
+
     size, load, wear = limits(200_000, "500GB")
     assert "500 GB does not fit on H (375 GB)" in size
     assert "M alone needs 1.4 times" in load
@@ -146,9 +164,12 @@ def test_limits_of_the_devices_are_named_where_they_are_exceeded(cli, tmp_path):
 
 def test_a_short_trace_gives_figures_but_no_advice(cli, trace, tmp_path):
     status, out, _ = cli("plan", "storage", "--input", trace, "--stack", "lvm", "--out", "advice")
-    told = json.loads((tmp_path / "advice" / "plan.json").read_text())["stacks"]["lvm"]
-    assert (status, told["setting"], told["commands"]) == (0, None, [])
-    assert f"{told['off']['usual']:.1f}" in out
+    advice = json.loads((tmp_path / "advice" / "plan.json").read_text())["stacks"]["lvm"]
+
+    assert status == 0
+    assert advice["setting"] is None
+    assert advice["commands"] == []
+    assert f"{advice['off']['usual']:.1f}" in out
     assert "No recommendation: 400 requests are too few" in out
     assert "lvconvert" not in out
 
@@ -163,24 +184,27 @@ def test_advice_may_be_asked_for_one_stack(cli, trace, tmp_path):
 def test_any_columns_can_be_named(cli, fails, tmp_path):
     (tmp_path / "t.csv").write_text(",time_s,op,lba,len\n0,0.5,R,8,16\n1,1.5,W,24,8\n")
     assert "--columns -,time:s,op,offset:512,size:512" in fails("data", "statistics", "t.csv")
+
     status, out, _ = cli("data", "statistics", "t.csv", "--columns", "-,time:s,op,offset:512,size:512")
     assert status == 0
     assert "Read 2 requests as columns" in out
 
 
-def test_a_device_far_from_its_measurements_is_written_only_when_told_to(cli, fails, tmp_path):
+def test_a_badly_fitting_device_is_written_only_with_force(cli, fails, tmp_path):
     data = json.loads(fio_json(FLASH, n=100))
     data["jobs"].append(json.loads(json.dumps(data["jobs"][0])))
     data["jobs"][-1]["read"]["clat_ns"]["mean"] *= 50
     (tmp_path / "fio.json").write_text(json.dumps(data))
+
     assert "d.json was not written" in fails("data", "fit-device", "fio.json", "--out", "d.json")
     assert cli("data", "fit-device", "fio.json", "--out", "d.json", "--force")[0] == 0
     assert (tmp_path / "d.json").exists()
 
 
-def test_a_job_file_is_offered_where_measurements_do_not_do(cli, tmp_path):
+def test_a_fio_job_file_is_printed_if_the_measurements_are_unusable(cli, tmp_path):
     (tmp_path / "fio.json").write_text(fio_json(FLASH, modes=("randrw",), n=100))
     status, out, err = cli("data", "fit-device", "fio.json", "--out", "d.json")
+
     assert status == 2
     assert "mixes reads and writes" in err
     assert "[read-4k]\nrw=randread\nbs=4k\n" in out
@@ -189,43 +213,39 @@ def test_a_job_file_is_offered_where_measurements_do_not_do(cli, tmp_path):
 def test_a_fitted_device_can_be_evaluated_on(cli, trace, tmp_path):
     (tmp_path / "fio.json").write_text(fio_json(FLASH, sizes=(4, 64), n=2000))
     status, out, err = cli("data", "fit-device", "fio.json", "--out", "flash.json", "--dwpd", 1)
-    assert (status, err) == (0, "")
+
+    assert status == 0
+    assert err == ""
     assert "Largest error: mean" in out
-    out = evaluated(cli, trace, "--set", "devices=H,flash.json")
+
+    out = run_evaluation(cli, trace, "--set", "devices=H,flash.json")
     assert "H 10 %, flash" in " ".join(out.split())
 
 
-def test_a_made_up_trace_is_converted_and_described(cli, tmp_path):
-    made = (
-        "data",
-        "generate",
-        "storage",
-        "--like",
-        "prxy_0",
-        "--requests",
-        300,
-        "--out",
-        "made.csv.gz",
-        "--format",
-        "msr",
-    )
-    assert cli(*made)[0] == 0
+def test_a_synthetic_trace_is_converted_and_described(cli, tmp_path):
+    options = ("--like", "prxy_0", "--requests", 300, "--format", "msr")
+    assert cli("data", "generate", "storage", "--out", "made.csv.gz", *options)[0] == 0
+
     status, out, err = cli("data", "convert", "made.csv.gz", "made.oracleGeneral", "--to", "oracle_general")
-    assert (status, err) == (0, "")
+    assert status == 0
+    assert err == ""
     assert "cannot hold it: times below 1 s, writes" in out
-    before, after = read_trace(tmp_path / "made.csv.gz"), read_trace(tmp_path / "made.oracleGeneral")
+
+    before = read_trace(tmp_path / "made.csv.gz")
+    after = read_trace(tmp_path / "made.oracleGeneral")
     np.testing.assert_array_equal(before.requests.first_page, after.requests.first_page)
     status, out, _ = cli("data", "statistics", "made.oracleGeneral")
+
     assert status == 0
     assert f"{len(before)}" in out
 
 
-def test_bad_lines_are_left_out_only_when_asked_for_and_counted(cli, fails, trace, caplog):
+def test_invalid_lines_are_skipped_only_on_request_and_are_counted(cli, fails, trace, caplog):
     trace.write_text(trace.read_text().replace("Read", "Raed", 1))
     assert "t.csv: line" in fails("evaluate", "storage", "--instances", trace, *QUICK)
     assert (
         "Skipped 1 invalid line or record; first error: "
-        in evaluated(cli, trace, "--set", "skip_bad=true") + caplog.text
+        in run_evaluation(cli, trace, "--set", "skip_bad=true") + caplog.text
     )
 
 
@@ -261,7 +281,7 @@ def test_an_evaluation_that_cannot_be_made_is_one_line_and_no_file(fails, trace,
         (("data", "fit-device", "t.csv", "--out", "x"), "--out: expected a .json file"),
     ],
 )
-def test_what_cannot_be_done_is_one_line_and_no_file(fails, trace, words, message):
+def test_invalid_options_give_one_line_and_no_file(fails, trace, words, message):
     assert message in fails(*words)
 
 

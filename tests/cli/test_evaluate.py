@@ -1,0 +1,101 @@
+"""`allocenv evaluate` and `allocenv compare`: their files, their tables, and one line for invalid input."""
+
+import csv
+import re
+from dataclasses import replace
+
+import pytest
+
+from allocenv.evaluation.result_files import read_results
+
+
+def test_evaluate_compares_and_writes_what_it_shows(cli, tmp_path):
+    arguments = ("evaluate", "vm", "--instances", "test", "--limit", "1", "--against", "greedy", "--out", "figures")
+    status, out, _ = cli(*arguments)
+
+    assert status == 0
+    assert "vm, default-v1: 1 instance; fragment rate, lower is better" in " ".join(out.split())
+
+    table = (tmp_path / "figures" / "table.md").read_text()
+    assert f"`allocenv {' '.join(arguments)}`; 1 instance, 95 %" in table
+
+    with open(tmp_path / "figures" / "rows.csv", newline="") as file:
+        (row,) = csv.DictReader(file)
+    assert row["method"] == "greedy"
+    assert row["legal"] == "True"
+    assert 0 < float(row["objective"]) < float(row["start"])
+
+
+def test_an_evaluation_repeats_exactly_with_any_number_of_processes(cli, tmp_path):
+    arguments = ("evaluate", "vm", "--limit", 2, "--set", "n_pms=12", "--set", "max_moves=5", "--seconds", 0.1)
+    for out, others in (("one", ()), ("again", ()), ("two", ("--processes", 2))):
+        assert cli(*arguments, "--out", out, *others)[0] == 0
+
+    results = [read_results(tmp_path / out) for out in ("one", "again", "two")]
+    rows_without_times = [[replace(row, wall=0, cpu=0, peak_mb=0) for row in result.rows] for result in results]
+
+    assert rows_without_times[0] == rows_without_times[1] == rows_without_times[2]
+    assert results[0].fingerprints == results[1].fingerprints == results[2].fingerprints
+    assert sorted({row.limit for row in results[0].rows}) == pytest.approx([0.001, 0.01, 0.1])
+    assert results[0].instances == "test-v1"  # whose clusters have 12 machines, unlike those of the default set
+
+
+def test_compare_shows_what_evaluations_wrote(cli, fails, tmp_path):
+    quick = ("evaluate", "vm", "--limit", 1, "--set", "n_pms=12", "--set", "max_moves=3", "--against", "greedy,random")
+    cli(*quick, "--out", "found")
+    status, out, _ = cli("compare", "found", "--markdown", "all.md", "--reference", "random")
+
+    assert status == 0
+    assert "differences to random" in " ".join(out.split())
+    assert "greedy" in (tmp_path / "out" / "report.html").read_text()
+
+    table = (tmp_path / "found" / "table.md").read_text()
+    assert "## vm: test" in (tmp_path / "all.md").read_text()
+    assert "difference to random" in (tmp_path / "all.md").read_text()
+    assert "difference to greedy" in table
+    assert "--reference: expected one of greedy, random" in fails("compare", "found", "--reference", "who")
+    assert "results.json" in fails("compare", "nowhere")
+
+
+def test_storage_and_budget_take_the_common_options_of_evaluate(cli):
+    for problem in ("storage", "budget"):
+        status, out, _ = cli("evaluate", problem, "--against", "random", "--limit", 1)
+        assert status == 0
+        assert re.search(rf"{problem}, default-v\d+: 1 instance", out)
+
+
+def test_the_help_of_an_evaluation_shows_every_option_that_it_takes(cli):
+    for problem, replay_option in (("budget", "--rules"),):
+        _, out, _ = cli("evaluate", problem, "--help")
+        assert all(f"\n  {option}" in out for option in (replay_option, "--agent", "--against", "--seeds"))
+
+
+def test_an_evaluation_animates_its_best_plan(cli, tmp_path):
+    from PIL import Image
+
+    small = ("--set", "n_pms=12", "--set", "max_moves=5", "--limit", 1, "--against", "greedy")
+    assert cli("evaluate", "vm", *small, "--animate", "--out", "here")[0] == 0
+
+    with Image.open(tmp_path / "here" / "episode.gif") as animation:
+        assert 2 <= animation.n_frames <= 6
+        assert min(animation.size) > 100
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (("vm", "--instances", "nonsense"), "Expected an instance set, one of default"),
+        (("vm", "--against", "nonsense", "--limit", 1), "--against: expected names among "),
+        (("vm", "--against", ",", "--limit", 1), "or all; got none"),
+        (("vm", "--agent", "nowhere", "--limit", 1), "nowhere: expected a run folder"),
+        (("vm", "--set", "foo=1"), "vm: params.foo: found 1, expected a key in [params] among"),
+        (("vm", "--set", "n_pms=many"), "vm: params.n_pms: found 'many', expected a whole number"),
+        (("vm", "--set", "n_pms"), "key=value"),
+        (("vm", "--set", "source=3"), "vm: params.source: found 3"),
+        (("vm", "--set", "objective=cpu"), "Expected an objective such as"),
+        (("vm", "--seconds", 0), "--seconds: expected a positive number"),
+        (("vm", "--seconds", "nan"), "--seconds: expected a positive number"),
+    ],
+)
+def test_an_evaluation_that_cannot_be_made_is_one_line(fails, arguments, message):
+    assert message in fails("evaluate", *arguments)
