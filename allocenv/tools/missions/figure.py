@@ -4,7 +4,7 @@ import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 import numpy as np
 
@@ -37,13 +37,6 @@ MAX_TASK_LABELS = 30  # per map
 MAP_SURROUNDINGS = 0.5  # how far a map may extend to include unserved tasks, relative to the routes' extent
 MAP_PADDING_FACTOR = 1.15
 LANE_WIDTH = 0.006  # the spacing between routes on the same leg, relative to the map size
-
-
-class Positions(NamedTuple):
-    """The entities' start positions and the task positions, by id."""
-
-    starts: Mapping[str, Point]
-    places: Mapping[str, Point]
 
 
 def plan_figure(plan: Plan, starts: Mapping[str, Point], places: Mapping[str, Point]) -> "Figure":

@@ -40,9 +40,9 @@ def test_other_vms_make_room_with_as_few_moves_as_possible() -> None:
     assert [(move.vm, move.to_pm) for move in plan.moves] == [("small", "c"), ("large", "b")]
     assert plan.emptied == ("a",)
     assert plan.drain == {"a": {}}
-    assert (
-        plan_drain(build_cluster("x", MACHINES, VMS), "a", max_moves=1).moves == plan.moves
-    )  # large itself does not count
+
+    # The VM on the drained machine does not count towards the limit.
+    assert plan_drain(build_cluster("x", MACHINES, VMS), "a", max_moves=1).moves == plan.moves
 
 
 @pytest.mark.parametrize(

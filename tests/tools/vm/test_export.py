@@ -26,8 +26,8 @@ def test_pods_become_migration_jobs_that_wait_for_their_wave() -> None:
 
     assert job["kind"] == "PodMigrationJob"
     assert job["spec"]["podRef"] == {"namespace": "shop", "name": "web-1"}
-    assert job["spec"]["paused"] == False
-    assert later["spec"]["paused"]
+    assert job["spec"]["paused"] is False
+    assert later["spec"]["paused"] is True
     assert later["metadata"]["labels"] == {"allocenv/wave": "2"}
     assert text.endswith("# move 3: shop/web-2 stays on n2, cell 0 -> 1: no command for that\n")
 
