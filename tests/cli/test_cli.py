@@ -43,7 +43,7 @@ def test_list_of_a_problem_names_its_solvers_and_instance_sets(cli):
     status, out, _ = cli("list", "vm")
     assert status == 0
     assert "greedy (quick), annealing (anytime), exact (exact)" in out
-    assert "default" in out
+    assert "validation" in out
 
 
 def test_data_lists_the_data_sets_and_their_folder(cli, monkeypatch, tmp_path):

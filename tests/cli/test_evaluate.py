@@ -14,7 +14,7 @@ def test_evaluate_compares_and_writes_what_it_shows(cli, tmp_path):
     status, out, _ = cli(*arguments)
 
     assert status == 0
-    assert "vm, default-v1: 1 instance; fragment rate, lower is better" in " ".join(out.split())
+    assert "vm, test-v1: 1 instance; fragment rate, lower is better" in " ".join(out.split())
 
     table = (tmp_path / "figures" / "table.md").read_text()
     assert f"`allocenv {' '.join(arguments)}`; 1 instance, 95 %" in table
@@ -37,7 +37,7 @@ def test_an_evaluation_repeats_exactly_with_any_number_of_processes(cli, tmp_pat
     assert rows_without_times[0] == rows_without_times[1] == rows_without_times[2]
     assert results[0].fingerprints == results[1].fingerprints == results[2].fingerprints
     assert sorted({row.limit for row in results[0].rows}) == pytest.approx([0.001, 0.01, 0.1])
-    assert results[0].instances == "test-v1"  # whose clusters have 12 machines, unlike those of the default set
+    assert results[0].instances == "test-v1"
 
 
 def test_compare_shows_what_evaluations_wrote(cli, fails, tmp_path):
@@ -61,7 +61,7 @@ def test_storage_and_budget_take_the_common_options_of_evaluate(cli):
     for problem in ("storage", "budget"):
         status, out, _ = cli("evaluate", problem, "--against", "random", "--limit", 1)
         assert status == 0
-        assert re.search(rf"{problem}, default-v\d+: 1 instance", out)
+        assert re.search(rf"{problem}, test-v\d+: 1 instance", out)
 
 
 def test_the_help_of_an_evaluation_shows_every_option_that_it_takes(cli):
@@ -84,7 +84,7 @@ def test_an_evaluation_animates_its_best_plan(cli, tmp_path):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (("vm", "--instances", "nonsense"), "Expected an instance set, one of default"),
+        (("vm", "--instances", "nonsense"), "no such file or instance set"),
         (("vm", "--against", "nonsense", "--limit", 1), "--against: expected names among "),
         (("vm", "--against", ",", "--limit", 1), "or all; got none"),
         (("vm", "--agent", "nowhere", "--limit", 1), "nowhere: expected a run folder"),

@@ -24,7 +24,7 @@ def test_every_snapshot_format_can_be_planned(cli, tmp_path, name, named):
     chosen = ("--format", name) if named else ()
     status, out, err = cli("plan", "vm", "--input", source, "--out", "here", *QUICK, *chosen)
 
-    assert status == 3 if name == "kubernetes" else 0
+    assert status == (3 if name == "kubernetes" else 0)  # its pending pod finds no room
     assert err == ""
     assert sorted(path.name for path in (tmp_path / "here").iterdir()) == [
         "before_after.png",

@@ -252,7 +252,7 @@ def test_invalid_lines_are_skipped_only_on_request_and_are_counted(cli, fails, t
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (("--instances", "nowhere"), "Expected a trace file or an instance set"),
+        (("--instances", "nowhere"), "nowhere: no such file or instance set"),
         (("--instances", "."), "found 'Is a directory'"),
         (("--against", "lruu"), "did you mean `lru`?"),
         (("--against", "idle_migration"), "idle_migration needs the problem parameters loop="),
