@@ -70,7 +70,7 @@ def check_vm(
     elif export is not None:
         raise ArgumentError("`export`: requires `out`, the folder for the repaired plan and its commands.")
 
-    document = read_plan(plan)
+    document = read_plan(Path(plan))
     document = replace(document, allow=tuple(dict.fromkeys((*document.allow, *repeated_option(allow)))))
     snapshot = _read_snapshot(document, Path(input), format, overcommit)
     if export is not None:

@@ -81,7 +81,7 @@ def plan_vm(
 
     start_time = perf_counter()
     price_file = None if prices is None else Path(prices)
-    snapshot = _read_snapshot(input, partial(read_cluster, input, format, allow, price_file, overcommit, drain))
+    snapshot = _read_snapshot(input, partial(read_cluster, Path(input), format, allow, price_file, overcommit, drain))
     if export is not None:
         validate_style(export, snapshot.format)
     reading_seconds = perf_counter() - start_time

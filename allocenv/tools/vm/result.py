@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from pathlib import Path
 
+import numpy as np
 from rich.console import Console
 
 from allocenv.core.solver import Solution
@@ -37,7 +38,7 @@ class VMPlan:
     def solution(self) -> Solution:
         """The moves as (slot, placement) pairs of `planned.cluster`, with the objective after them and its bound."""
         document = self.document
-        actions = actions_of(self.planned.problem, self.planned.moves)
+        actions = actions_of(self.planned.problem, np.array(self.planned.moves, np.int32))
         return Solution(actions, document.after, document.bound, document.found_by, self.planned.result.seconds)
 
     @property
