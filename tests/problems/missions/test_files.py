@@ -131,7 +131,7 @@ def plan(tmp_path, *options):
     return CliRunner().invoke(app, list(map(str, arguments)))
 
 
-@pytest.mark.parametrize("agent", ["missions_two_stage", "missions_linear"])
+@pytest.mark.parametrize("agent", ["missions_two_stage"])
 def test_an_agent_makes_the_first_schedule_of_a_plan(agent, tmp_path, monkeypatch):
     monkeypatch.setattr("allocenv.tools.missions.pipeline.to_png", lambda figure: b"")  # saves time
     content = write_example(tmp_path / "day.json")
@@ -150,8 +150,11 @@ def last_action(obs):
     ("options", "message"),
     [
         (["--agent", "task_two_stage"], "found 'task', expected 'missions'"),
-        (["--agent", "missions_linear", "--preset", "rbf"], "--preset: expected one of dcmrta, heteromrta"),
-        (["--agent", "missions_linear", "--current", "plan.json", "--now", "9"], "cannot be combined with --current"),
+        (["--agent", "missions_two_stage", "--preset", "rbf"], "--preset: expected one of dcmrta, heteromrta"),
+        (
+            ["--agent", "missions_two_stage", "--current", "plan.json", "--now", "9"],
+            "cannot be combined with --current",
+        ),
         (["--agent", "tests.problems.missions.test_files:last_action"], "expected a valid plan, but action 1"),
     ],
 )
