@@ -11,6 +11,7 @@ from functools import cache, partial
 from itertools import product, starmap
 from statistics import fmean, geometric_mean
 
+from allocenv.core.instance_sets import sample_set
 from allocenv.core.replay import replay
 from allocenv.core.rollout import rollout
 from allocenv.problems.registry import spec_of
@@ -20,6 +21,7 @@ from allocenv.problems.storage.simulator.idle import IdleSettings, with_room_to_
 from allocenv.problems.storage.simulator.simulation import measure, measure_second_half
 from allocenv.problems.storage.solvers.frequency import FrequencyReplayer, Settings
 from allocenv.problems.storage.solvers.idle_migration import IdleMigration
+from allocenv.problems.task.instances.sets import TUNING_SEED
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.tuned_patience import TunedPatience
 from allocenv.problems.vm.problem import VM
@@ -106,7 +108,7 @@ def tune_idle_migration():
 
 def tune_task():
     problem = Task()
-    missions = [mission for _, mission in problem.instance_set("training")]
+    missions = [mission for _, mission in sample_set("tuning", problem.sample_instance, TUNING_SEED)]
 
     def cost(rule):
         return fmean(episode.cost for episode in rollout(problem, missions, rule.policy()))

@@ -15,9 +15,11 @@ from numpy.typing import NDArray
 
 from allocenv.core import Array, IntArray
 from allocenv.core.batch import Batch
+from allocenv.core.instance_sets import sample_set
 from allocenv.core.rollout import rollout
 from allocenv.jit import inlined, kernel, merged
 from allocenv.jit.indices import as_index
+from allocenv.problems.task.instances.sets import TUNING_SEED
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.model import contributes, is_free, service_cost, travel_time, value_at
 from allocenv.problems.task.problem import Task
@@ -141,9 +143,10 @@ def tune_patience(problem: Task, missions: Sequence[Mission]) -> Rule:
 
 @cache
 def tuned_patience_rule(preset: str) -> Rule:
-    """Return the patience rule that does best on the preset's `training` set."""
+    """Return the patience rule that does best on generated missions of the preset that are in no instance set."""
     problem = Task(preset, action="entity")
-    return tune_patience(problem, [mission for _, mission in problem.instance_set("training")])
+    missions = sample_set("tuning", problem.sample_instance, TUNING_SEED)
+    return tune_patience(problem, [mission for _, mission in missions])
 
 
 @kernel
