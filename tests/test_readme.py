@@ -33,8 +33,8 @@ SAMPLE_OPTIONS = {
     "missions-technicians": "--limit 1 --against two_stage,linear,hardest_first",
     "budget-instances": "--limit 1 --against even,signal_index",
     "voting-instances": "--limit 1 --against self_consistency,index",
-    "voting": "--seeds 1 --methods index",
-    "voting-scores": "--seeds 1 --methods best_of_majority",
+    "voting": "--seeds 1 --against index",
+    "voting-scores": "--seeds 1 --against best_of_majority",
     "budget": "--seeds 1 --rules uniform,knapsack_rl",
 }
 TABLES_OF_REAL_DATA = (

@@ -16,13 +16,13 @@ if TYPE_CHECKING:
 
 
 def curves_command(
-    samples: Annotated[
+    instances: Annotated[
         str | None,
         typer.Option(
             help="boinf, math, synthetic, or a file of samples (default: boinf if downloaded, else synthetic)."
         ),
     ] = None,
-    methods: Annotated[
+    against: Annotated[
         str, typer.Option(help="Comma-separated methods from `allocenv list voting`, or `all`.")
     ] = "all",
     agent: Annotated[list[str] | None, typer.Option(help="A run of `evolution`, or its weights. Repeatable.")] = None,
@@ -45,9 +45,9 @@ def curves_command(
     from allocenv.problems.voting.readers.recordings import default_source
     from allocenv.problems.voting.selection import Selection
 
-    source = samples or default_source()
+    source = instances or default_source()
     selection = Selection(pass_at=pass_at, min_frequency=min_frequency)
-    comparison = compare_methods(source, methods, _load_rules(agent or [], source), selection)
+    comparison = compare_methods(source, against, _load_rules(agent or [], source), selection)
     run_comparison(comparison, seed, seeds, processes or 1, out)
 
 

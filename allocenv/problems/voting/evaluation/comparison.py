@@ -103,11 +103,11 @@ def _choose_methods(source: str, names: str, recordings: Sequence[Recording]) ->
     has_scores = all(recording.has_scores for recording in recordings)
 
     chosen = []
-    for name in parse_names(names, METHODS, "--methods"):
+    for name in parse_names(names, METHODS, "--against"):
         if has_scores or METHODS[name].selection not in METHODS_WITH_SCORES:
             chosen.append(name)
         elif names != "all":
-            raise UserError(f"--methods: {name} needs a `score` for each sample, but {source} has none.")
+            raise UserError(f"--against: {name} needs a `score` for each sample, but {source} has none.")
     return chosen
 
 

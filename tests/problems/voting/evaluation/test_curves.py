@@ -37,9 +37,9 @@ def test_the_command_on_a_file_without_scores(cli, fails, tmp_path, monkeypatch)
     monkeypatch.setattr("allocenv.problems.voting.evaluation.curves.QUESTIONS_PER_RECORDING", 20)
     lines = [f"{question},{answer},10" for question in range(4) for answer in "aaabbc"]
     (tmp_path / "samples.csv").write_text("\n".join(["question,answer,tokens", *lines]))
-    command = ("evaluate", "voting-curves", "--samples", "samples.csv")
+    command = ("evaluate", "voting-curves", "--instances", "samples.csv")
 
-    assert "best_of_majority needs a `score`" in fails(*command, "--methods", "best_of_majority")
+    assert "best_of_majority needs a `score`" in fails(*command, "--against", "best_of_majority")
 
     status, out, _ = cli(*command, "--agent", "voting_evolution", "--out", "out")
     assert status == 0
