@@ -1,18 +1,14 @@
-"""Loading any kind of agent: the implementation of `allocenv.load`."""
+"""Loading any kind of agent: the implementation of `allocenv.load`.
+
+Torch takes seconds to import, so only the functions that need it import it.
+"""
 
 import os
 from typing import Any
 
-from stable_baselines3.common.base_class import BaseAlgorithm
-from stable_baselines3.common.policies import BasePolicy
-from torch import nn
-
 from allocenv.agents.acting import Agent
-from allocenv.agents.callables import FunctionAgent, ModuleAgent, PredictorAgent
 from allocenv.agents.rules import load_rule, rule_problems
-from allocenv.agents.sb3.model import SB3Model
 from allocenv.agents.sources import AgentFiles, find_agent_files, source_hint
-from allocenv.agents.trained import TrainedAgent
 from allocenv.utils.errors import UserError
 from allocenv.utils.imports import import_object, is_import_path
 
@@ -43,6 +39,9 @@ def _load_by_name(name: str) -> Agent:
 
 
 def _load_files(files: AgentFiles) -> Agent:
+    from allocenv.agents.sb3.model import SB3Model
+    from allocenv.agents.trained import TrainedAgent
+
     if files.kind == "run":
         return TrainedAgent.from_run(files.path, files.checkpoint)
     if files.kind == "safetensors":
@@ -52,6 +51,13 @@ def _load_files(files: AgentFiles) -> Agent:
 
 def _wrap_object(source: Any, name: str) -> Agent:
     """Return a user's model, policy, predictor, torch module or function as an agent."""
+    from stable_baselines3.common.base_class import BaseAlgorithm
+    from stable_baselines3.common.policies import BasePolicy
+    from torch import nn
+
+    from allocenv.agents.callables import FunctionAgent, ModuleAgent, PredictorAgent
+    from allocenv.agents.sb3.model import SB3Model
+
     if isinstance(source, type):
         raise UserError(f"{name}: expected an object with its weights, got a class. Create it, and name that object.")
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from allocenv.agents.acting import Agent
+from allocenv.agents.loading import load
 from allocenv.core.clock import perf_counter, validate_seconds
 from allocenv.problems.missions.readers.mission import read_mission_file
 from allocenv.problems.missions.readers.records import MissionFile
@@ -95,7 +95,7 @@ def plan_missions(
         validate_folder(Path(out))
     if agent is not None and replan_request is not None:
         raise UserError("--agent: cannot be combined with --current, since an agent plans the whole day anew.")
-    own_agent = _load_agent(agent)
+    own_agent = None if agent is None else load(agent)
 
     start_time = perf_counter()
     file = read_mission_file(source, tasks, carried_names)
@@ -134,15 +134,6 @@ def _validate_tables(path: Path, has_task_table: bool) -> None:
         raise UserError(f"--tasks: expected a table of tasks to go with the entities in {path}.")
     if path.suffix.lower() == ".json" and has_task_table:
         raise UserError("--tasks: only valid with a table of entities, not with JSON.")
-
-
-def _load_agent(source: object) -> Agent | None:
-    if source is None:
-        return None
-
-    from allocenv.agents.loading import load  # imports torch
-
-    return load(source)
 
 
 def _override_settings(file: MissionFile, preset: str | None, objective: str | None, return_home: bool | None) -> None:

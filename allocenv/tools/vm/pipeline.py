@@ -11,6 +11,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from allocenv.agents.loading import load
 from allocenv.core.clock import perf_counter, validate_seconds
 from allocenv.problems.vm.cluster import Cluster
 from allocenv.problems.vm.readers.registry import read_cluster
@@ -23,7 +24,6 @@ from allocenv.utils.plotting import prepare_drawing
 from allocenv.utils.process import Background
 
 if TYPE_CHECKING:
-    from allocenv.agents.acting import Agent
     from allocenv.tools.vm.result import VMPlan
 
 MIN_SEARCH_FRACTION = 0.3  # the search gets at least this fraction of the time limit, however long reading takes
@@ -77,7 +77,7 @@ def plan_vm(
     validate_range("--seed", seed, 0)
     _validate_one_objective(drain, room, objective, goal)
     _validate_output(folder, export)
-    own_agent = _load_agent(agent)
+    own_agent = None if agent is None else load(agent)
 
     start_time = perf_counter()
     price_file = None if prices is None else Path(prices)
@@ -147,15 +147,6 @@ def _validate_output(folder: Path | None, export: str | None) -> None:
         validate_folder(folder)
     elif export is not None:
         raise ArgumentError("`export`: requires `out`, the folder for the commands.")
-
-
-def _load_agent(source: object) -> "Agent | None":
-    if source is None:
-        return None
-
-    from allocenv.agents.loading import load  # imports torch
-
-    return load(source)
 
 
 def _read_snapshot(path: str | os.PathLike[str], read: Callable[[], Cluster]) -> Cluster:
