@@ -1,0 +1,59 @@
+"""Every command in the README's table of papers runs, so that no founding paper's method is lost unnoticed."""
+
+import re
+import shlex
+
+import pytest
+
+from allocenv.cli.app import app
+from tests.support.paths import DATA, ROOT
+
+TABLE = (ROOT / "README.md").read_text().partition("| paper |")[2].partition("\n\n")[0]
+COMMANDS = re.findall(r"`((?:train|evaluate|plan) [^`]+)`", TABLE)
+PENDING_POD = DATA / "cases" / "vm" / "kubernetes" / "01_one_move.json"
+
+SHORT_TRAINING = "--no-progress --set train.total_steps=1 --set train.n_eval_episodes=1 --set train.figures=false"
+
+#: Options that shorten a command, by its first two words. The methods that it runs stay the same.
+SHORTER = {
+    "train vm/two_stage": f"{SHORT_TRAINING} --set params.n_pms=10",
+    "train task/preassign": SHORT_TRAINING,
+    "plan vm": "--seconds 0.5",
+    "evaluate storage": "--set max_requests=3000",
+    "evaluate missions": "--limit 1 --seconds 0.05",
+    "evaluate budget": "--limit 1",
+    "evaluate voting-curves": "",
+}
+REAL_DATA = ("cloudphysics", "dcmrta", "heteromrta", "boinf", "math")
+
+
+def with_marks(command):
+    needs_data = any(name in command.split() for name in REAL_DATA)
+    return pytest.param(command, marks=[pytest.mark.data] if needs_data else [])
+
+
+def test_the_table_names_every_founding_method():
+    methods = (
+        "VMR2L",
+        "Priority Matters",
+        "Sibyl",
+        "Harmonia",
+        "2407.00496",
+        "Knapsack RL",
+        "GVM",
+        "Best-of-Majority",
+        "TTSPM",
+    )
+
+    assert [method for method in methods if method not in TABLE] == []
+    assert len(COMMANDS) >= TABLE.count("\n") - 1  # at least one in each row below the header
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", map(with_marks, COMMANDS))
+def test_a_command_of_the_table_runs(command, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    arguments = [str(PENDING_POD) if word == "FILE" else word for word in shlex.split(command)]
+
+    status = app([*arguments, *SHORTER[" ".join(arguments[:2])].split()], standalone_mode=False)
+    assert not status
