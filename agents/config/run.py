@@ -142,7 +142,7 @@ class RunConfig:
             problem=problem,
             agent=agent,
             seed=_read_seed(tables.get("seed", 0), source),
-            name=_read_run_name(tables.get("name", DEFAULT_NAME), params, source),
+            name=_read_run_name(tables.get("name", DEFAULT_NAME), source),
             params=params,
             train=train,
             agent_params=agent_params,
@@ -234,13 +234,8 @@ def _read_agent_name(value: object, source: str) -> str:
     return name
 
 
-def _read_run_name(value: object, problem_params: Mapping[str, Any], source: str) -> str:
+def _read_run_name(value: object, source: str) -> str:
     name = read_value(value, str, source, "name")
-
-    # The name appears in tables and curves, so it must reveal that a run had access to a teacher.
-    if problem_params.get("teacher_score") and "teacher_score" not in name:
-        name = f"teacher_score-{name}"
-
     if not _FOLDER_NAME.fullmatch(name):
         raise ConfigError(source, "name", name, "letters, digits, `.`, `_`, `-`: it names a folder")
     return name

@@ -1,8 +1,8 @@
 """The task allocation paper's agent: entities are pre-assigned to tasks, then each task selects its team.
 
 Source: Gong et al., "A two-stage reinforcement learning-based approach for multi-entity task allocation", 2024
-(arXiv 2407.00496), without the errors of its public code. Training plays whole episodes on fresh instances, with an
-update after each decision.
+(arXiv 2407.00496). This is a rebuild, not a reproduction: the page of the problem `task` lists the differences from the
+authors' code. Training plays whole episodes on fresh instances.
 """
 
 from collections.abc import Mapping
@@ -16,7 +16,7 @@ from stable_baselines3.common.utils import set_random_seed
 
 from allocenv.agents.base import Phase, Trainable
 from allocenv.agents.config import ConfigError, RunConfig
-from allocenv.agents.config.bounds import Coefficient, Size, UnitInterval
+from allocenv.agents.config.bounds import Coefficient, Size, Threshold, UnitInterval
 from allocenv.agents.preassign.actor import PreassignActor
 from allocenv.agents.preassign.learner import Learner
 from allocenv.agents.preassign.network import PreassignNetwork
@@ -35,9 +35,7 @@ SEED_STRIDE = 1_000_003  # seed offset per iteration; larger than any evaluation
 
 @dataclass(frozen=True)
 class PreassignParams:
-    """Hyperparameters, with the same names and defaults as the published code (except for the learning rate).
-
-    Training steps are counted in episodes.
+    """Hyperparameters. Training steps are counted in episodes.
 
     Args:
         width: the number of units per hidden layer.
@@ -46,7 +44,9 @@ class PreassignParams:
         learning_starts: the number of rounds to collect before the first update.
         batch_rounds: the stage-one minibatch size.
         batch_draws: the stage-two minibatch size.
-        updates: the number of gradient steps per stage after each batched decision.
+        updates_per_round: the number of gradient steps per stage for each round played, in whichever environment.
+        assign_rate_factor: the learning rate of stage one's actor, relative to `train.learning_rate`. An actor that is
+            as fast as its critic follows the critic's early errors, and stops trying what would correct them.
         entropy: the entropy coefficient.
         tau: the soft update coefficient of the target network.
         tries: the number of pre-assignments tried per round during evaluation; the best is used.
@@ -58,7 +58,8 @@ class PreassignParams:
     learning_starts: Size = 100
     batch_rounds: Size = 32
     batch_draws: Size = 128
-    updates: Size = 1
+    updates_per_round: Threshold = 1.0
+    assign_rate_factor: Threshold = 0.1
     entropy: Coefficient = 0.01
     tau: UnitInterval = 0.005
     tries: Size = 1
@@ -87,7 +88,9 @@ class PreassignAgent(Trainable):
         set_random_seed(config.seed)
         self.batch = Batch(problem, config.train.n_envs, config.seed)
         self.network = PreassignNetwork(problem.sizes.slot_features - N_EXTRA_COLUMNS, params.width)
-        self.learner = Learner(self.network, config.train.learning_rate, params.entropy, params.tau)
+        learning_rate = config.train.learning_rate
+        assign_learning_rate = params.assign_rate_factor * learning_rate
+        self.learner = Learner(self.network, learning_rate, assign_learning_rate, params.entropy, params.tau)
 
         self.round_buffer = ReplayBuffer(params.replay_rounds)
         self.draw_buffer = ReplayBuffer(params.replay_draws)
@@ -111,7 +114,7 @@ class PreassignAgent(Trainable):
 
         def decide_and_learn(rows: LongArray, rounds: Rounds) -> LongArray:
             assignment = self._decide(rounds)
-            losses.extend(self._learn())
+            losses.extend(self._learn(n_new_rounds=len(rows)))
             return assignment
 
         obs = RawObservation(as_dict(batch.observe()))
@@ -142,14 +145,17 @@ class PreassignAgent(Trainable):
             self.draw_buffer.add({"entities": rounds.entities[teams.round_of[draw.pair]]} | draw._asdict())
         return teams.assignment.numpy()
 
-    def _learn(self) -> list[dict[str, float]]:
+    def _learn(self, n_new_rounds: int) -> list[dict[str, float]]:
         """Update both stages from the replay buffers, and return the losses of each update."""
         params = self.config.agent_params
         if self.round_buffer.count < params.learning_starts or len(self.draw_buffer) == 0:
             return []
 
+        updates_before = int((self.round_buffer.count - n_new_rounds) * params.updates_per_round)
+        updates_after = int(self.round_buffer.count * params.updates_per_round)
+
         losses = []
-        for _ in range(params.updates):
+        for _ in range(updates_after - updates_before):
             assignment_losses = self.learner.update_assignment(self.round_buffer.sample(params.batch_rounds))
             selection_losses = self.learner.update_selection(self.draw_buffer.sample(params.batch_draws))
             losses.append(assignment_losses | selection_losses)

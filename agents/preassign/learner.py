@@ -1,8 +1,7 @@
 """Gradient updates for both stages.
 
-The updates are those of discrete soft actor-critic (Christodoulou, arXiv 1910.07207). Differences from the published
-code: targets are detached and come from the target network, the entropy is that of each choice (a sum of products),
-stage two learns from a replay buffer, and features are in natural units.
+The updates are those of discrete soft actor-critic (Christodoulou, arXiv 1910.07207). The page of the problem `task`
+lists how they differ from the published code.
 """
 
 import torch
@@ -18,20 +17,27 @@ class Learner:
 
     Args:
         network: the network to train in place.
-        learning_rate: the learning rate of both optimisers.
+        learning_rate: the learning rate of the critics and of stage two's actor.
+        assign_learning_rate: the learning rate of stage one's actor.
         ent_coef: the entropy coefficient, in the same units as the values.
         tau: the update rate of the target network.
     """
 
-    def __init__(self, network: PreassignNetwork, learning_rate: float, ent_coef: float, tau: float) -> None:
+    def __init__(
+        self, network: PreassignNetwork, learning_rate: float, assign_learning_rate: float, ent_coef: float, tau: float
+    ) -> None:
         self.network = network
         self.ent_coef = ent_coef
         self.tau = tau
 
-        stage_one = nn.ModuleList([network.assign, network.assign_value, network.mixing])
+        assign_critic = nn.ModuleList([network.assign_value, network.mixing])
+        stage_one = [
+            {"params": assign_critic.parameters()},
+            {"params": network.assign.parameters(), "lr": assign_learning_rate},
+        ]
         stage_two = nn.ModuleList([network.select, network.select_value])
-        self.assign_optimizer = torch.optim.Adam(stage_one.parameters(), learning_rate)
-        self.select_optimizer = torch.optim.Adam(stage_two.parameters(), learning_rate)
+        self.assign_optimizer = torch.optim.Adam(stage_one, learning_rate, fused=True)
+        self.select_optimizer = torch.optim.Adam(stage_two.parameters(), learning_rate, fused=True)
 
     @property
     def optimizers(self) -> tuple[torch.optim.Optimizer, ...]:
@@ -95,5 +101,6 @@ class Learner:
 def _gradient_step(optimizer: torch.optim.Optimizer, loss: Tensor) -> None:
     optimizer.zero_grad()
     loss.backward()  # type: ignore[no-untyped-call]
-    nn.utils.clip_grad_norm_(optimizer.param_groups[0]["params"], MAX_GRAD_NORM)
+    for group in optimizer.param_groups:
+        nn.utils.clip_grad_norm_(group["params"], MAX_GRAD_NORM)
     optimizer.step()

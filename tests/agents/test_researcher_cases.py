@@ -119,7 +119,7 @@ def test_a_missing_gpu_is_an_error(fails, monkeypatch):
         ("train tiny.toml --init budget_maskable_ppo", "has shape (32,), expected (16,)"),
         ("train dqn_small.toml --set agent=stable_baselines3:SAC", "only supports"),
         ("train task/preassign --set train.device=cuda", "preassign does not use it"),
-        ("train task/teams_rbf --set train.learning_rate=0.1", "evolution does not use it"),
+        ("train task/linear --set train.learning_rate=0.1", "evolution does not use it"),
         ("evaluate vm --animate", "--animate: requires --out"),
         ("evaluate vm --instances test --set n_pms=10", "n_pms=10 has no effect"),
         ("evaluate task --instances test --set n_tasks=4", "n_tasks=4 has no effect"),

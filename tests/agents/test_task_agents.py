@@ -1,6 +1,4 @@
-"""SB3's agents on task allocation from the shipped configs: trained, gone on with, judged among its baselines."""
-
-import json
+"""Stable-Baselines3's agents on `task`, from the built-in config: training, resuming and evaluation."""
 
 import pytest
 
@@ -8,64 +6,71 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training.loop import train
 from allocenv.evaluation.result_files import read_results
-from tests.support.paths import ROOT
 
-CONFIGS = ROOT / "configs" / "task"
-SMALL = ("params.n_entities=6", "params.n_slots=2", "params.n_tasks=3", "train.n_envs=2", "agent_params.n_steps=8")
-SMALLER = (*SMALL, "agent_params.batch_size=16", "agent_params.width=8", "train.checkpoint_every=16", "name=run")
+ALMIGHTY_OPTIMUM = 35
+SMALL_RUN = {
+    "name": "run",
+    "params.n_entities": 6,
+    "params.n_slots": 2,
+    "params.n_tasks": 3,
+    "train.n_envs": 2,
+    "train.checkpoint_every": 16,
+    "train.learning_rate_decay": False,  # or the rate would depend on the length of the run
+    "agent_params.n_steps": 8,
+    "agent_params.batch_size": 16,
+    "agent_params.width": 8,
+}
 
 
-def small(agent, total_steps):
-    """The shipped config, small enough for a test; the rate decays to the same end."""
-    overrides = (*SMALLER, "train.learning_rate_decay=false", f"train.total_steps={total_steps}")
-    return RunConfig.load(CONFIGS / "maskable_ppo.toml", (*overrides, f"agent={agent}"))
+def small_config(agent, total_steps):
+    return RunConfig.load("task/maskable_ppo", SMALL_RUN | {"agent": agent, "train.total_steps": total_steps})
 
 
 @pytest.mark.parametrize("agent", ["ppo", "maskable_ppo"])
-def test_a_run_from_the_shipped_config_goes_on_exactly_where_it_stopped(agent, tmp_path):
-    train(small(agent, 64), tmp_path / "once", progress=False)
-    train(small(agent, 32), tmp_path / "twice", progress=False)
-    result = train(small(agent, 64), tmp_path / "twice", progress=False)
-    assert (result.step, result.finished) == (64, True)
-    once, twice = (TrainedAgent.from_run(tmp_path / name, "last").weights for name in ("once", "twice"))
-    assert all((once[key] == twice[key]).all() for key in once)
+def test_a_resumed_run_ends_with_the_same_weights(agent, tmp_path):
+    train(small_config(agent, 64), tmp_path / "whole", progress=False)
+    train(small_config(agent, 32), tmp_path / "resumed", progress=False)
+    result = train(small_config(agent, 64), tmp_path / "resumed", progress=False)
+
+    assert result.step == 64
+    assert result.finished
+
+    whole = TrainedAgent.from_run(tmp_path / "whole", "last").weights
+    resumed = TrainedAgent.from_run(tmp_path / "resumed", "last").weights
+    assert all(whole[name].equal(resumed[name]) for name in whole)
 
 
-def test_a_run_is_judged_beside_the_opponents(cli, tmp_path):
-    train(small("maskable_ppo", 16), tmp_path / "run", progress=False)
-    against = ("--against", "greedy", "--limit", "1", "--out", tmp_path / "out")
-    status, _, err = cli("evaluate", "task", "--agent", tmp_path / "run", *against)
-    assert (status, err) == (0, "")
+def test_a_run_is_evaluated_beside_a_baseline(cli, tmp_path):
+    train(small_config("maskable_ppo", 16), tmp_path / "run", progress=False)
+
+    options = ("--agent", tmp_path / "run", "--against", "greedy", "--limit", 1, "--out", tmp_path / "out")
+    status, _, err = cli("evaluate", "task", *options)
+    assert status == 0
+    assert err == ""
+
     table = (tmp_path / "out" / "table.md").read_text()
     assert "| maskable_ppo:run | " in table
     assert "| greedy | " in table
     assert "ILLEGAL" not in table
 
 
-def test_the_bound_is_a_line_of_the_comparison(cli, tmp_path):
-    what = ("--set", "preset=almighty", "--instances", "published", "--against", "greedy,oracle_bound")
-    status, _, err = cli("evaluate", "task", *what, "--out", tmp_path)
-    assert (status, err) == (0, "")
+def test_greedy_meets_the_bound_on_almighty(cli, tmp_path):
+    options = ("--set", "preset=almighty", "--instances", "published", "--against", "greedy", "--out", tmp_path)
+    status, _, err = cli("evaluate", "task", *options)
+    assert status == 0
+    assert err == ""
+
     results = read_results(tmp_path)
-    assert [(row.method, row.objective) for row in results.rows] == [
-        ("greedy", pytest.approx(-35)),
-        ("oracle_bound", pytest.approx(-35)),
-    ]
-    assert results.kinds["oracle_bound"] == "oracle"
+    (row,) = results.rows
+    assert row.objective == pytest.approx(-ALMIGHTY_OPTIMUM)
+    assert results.bounds[row.instance] == pytest.approx(-ALMIGHTY_OPTIMUM)
 
 
-def test_the_run_of_another_problem_and_no_run_are_refused(cli, tiny, tmp_path):
+@pytest.mark.parametrize(("folder", "message"), [("vm", "expected 'task'"), ("missing", "a run folder")])
+def test_the_run_of_another_problem_and_a_missing_run_are_refused(folder, message, cli, tiny, tmp_path):
     train(tiny(total_steps=16), tmp_path / "vm", progress=False)
-    for folder, told in ((tmp_path / "vm", "expected 'task'"), (tmp_path / "none", "a run folder")):
-        status, _, err = cli("evaluate", "task", "--agent", folder, "--limit", "1")
-        assert status == 2
-        assert told in err
 
+    status, _, err = cli("evaluate", "task", "--agent", tmp_path / folder, "--limit", 1)
 
-def test_a_long_list_of_tasks_that_are_not_served_ends_in_their_number(cli, tmp_path):
-    tasks = [{"id": f"far {i}", "x": 100, "deadline": 1} for i in range(40)]
-    (tmp_path / "day.json").write_text(json.dumps({"entities": [{"id": "Ana"}], "tasks": tasks}))
-    status, out, err = cli("plan", "missions", "--input", "day.json", "--seconds", 0.1)
-    assert status == 0, err
-    assert out.count("  not served: far ") == 30
-    assert "and 10 more that are not served: see plan.json" in out
+    assert status == 2
+    assert message in err

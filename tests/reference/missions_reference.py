@@ -207,7 +207,13 @@ class Observer:
         waiting, travel, way_home, tightness, at_risk = self.measure(task, team)
         size = len(team.members)
         end = team.start + twin.routing.duration[task]
-        gaps = [abs(twin.free_at(entity) - end) / twin.unit for entity in twin.entities if entity not in team.members]
+
+        others = [entity for entity in twin.entities if entity not in team.members]
+        gaps = {entity: abs(twin.free_at(entity) - end) / twin.unit for entity in others}
+        legs = {entity: twin.leg(entity, task) / twin.unit for entity in others}
+        needed_skills = twin.routing.need[task] > 0
+        substitute_legs = [legs[entity] for entity in others if twin.routing.ability[entity, needed_skills].any()]
+        origins = {twin.place(entity) for entity in team.members}
 
         return [
             squash((team.start - self.first_start) / twin.unit),
@@ -219,7 +225,12 @@ class Observer:
             squash(at_risk),
             squash(sum(twin.price[entity] for entity in team.members) / twin.unit),
             1 - twin.routing.need[task].sum() / twin.routing.ability[sorted(team.members)].sum(),
-            squash(sum(max(0.0, 1 - gap) for gap in gaps) / 3),
+            squash(sum(max(0.0, 1 - gap) for gap in gaps.values()) / 3),
+            squash(min(substitute_legs, default=math.inf)),
+            squash(sum(max(0.0, 1 - 1.5 * leg) for leg in substitute_legs) / size),
+            squash(sum(max(0.0, 1 - (legs[entity] + gaps[entity]) / 1.4) for entity in others) / 2),
+            squash(len(origins) / 2),
+            squash(sum(twin.place(entity) in origins for entity in others) / 3),
         ]
 
     def placement_features(self, task, team_index):
@@ -234,6 +245,26 @@ class Observer:
         kinds = [index == team_index for index in range(len(TEAM_WEIGHTS))]
         return [*self.team_features(task, team), *map(squash, extras), squash(extra_cost), *kinds]
 
+    def waste(self, task):
+        team = self.ready[task]
+        waiting, travel, *_ = self.measure(task, team)
+        return (waiting + travel) / len(team.members) + 0.3 * team.start / self.twin.unit
+
+    def other_use_features(self, task):
+        """Return the relative work of a ready task, and the regret of and the demand for its team's members."""
+        durations = self.twin.routing.duration
+        longest_work = max(durations[other] for other in self.ready)
+
+        regrets = []
+        demands = []
+        for member in self.ready[task].members:
+            uses = [other for other, team in self.ready.items() if member in team.members]
+            other_waste = min((self.waste(other) for other in uses if other != task), default=math.inf)
+            regrets.append(min(max(other_waste - self.waste(task), -2.0), 2.0))
+            demands.append(len(uses) / len(self.ready))
+
+        return [durations[task] / longest_work if longest_work else 0.0, mean(regrets), 3 * mean(demands)]
+
     def ready_task_features(self, task):
         twin = self.twin
         routing = twin.routing
@@ -246,6 +277,11 @@ class Observer:
         legs = {other: routing.travel_times[task, other] / twin.unit for other in self.ready if other != task}
         finite_legs = sorted(leg for leg in legs.values() if leg < math.inf)
         same_size = [leg for other, leg in legs.items() if len(self.ready[other].members) == len(team.members)]
+
+        sizes = {other: len(self.ready[other].members) for other in legs}
+        demand_nearby = sum(sizes[other] * max(0.0, 1 - legs[other]) for other in legs)
+        n_spare = {other: len(team.members) - sizes[other] for other in legs}
+        next_tasks = [legs[other] + abs(spare) * (0.15 if spare > 0 else 0.4) for other, spare in n_spare.items()]
 
         return [
             *self.team_features(task, team),
@@ -260,6 +296,9 @@ class Observer:
             squash(min(same_size, default=math.inf)),
             squash(mean(finite_legs or [0.0])),
             2 * len(twin.ends) / len(twin.tasks) - 1,
+            *self.other_use_features(task),
+            squash(demand_nearby / 5),
+            squash(min(next_tasks, default=math.inf)),
         ]
 
     def fleet_features(self):

@@ -1,110 +1,169 @@
-"""The published steps of RBF, Material and Electric (arXiv 2407.00496) in plain Python."""
+"""The published steps of RBF, Material and Electric (arXiv 2407.00496) in plain Python, with all their quirks.
+
+A step takes each entity's task slot, or -1. A task's row is its value, followed by its needs.
+"""
 
 import math
+from typing import NamedTuple
+
+N_SLOTS = 5
+ROW_LENGTH = 4
+REFILL_INTERVAL = 5
+DECAY_AGE = -10  # ages count down
+RBF_START = (3, 3)
+RBF_DECAY = 0.99
+ELECTRIC_DECAY = 0.9
+ELECTRIC_BREAKING_SLOT = 2  # the published loop breaks at this slot if it is empty
+
+
+class Step(NamedTuple):
+    reward: float
+    value: float
+    done: bool
+
+
+def sign(number):
+    return (number > 0) - (number < 0)
 
 
 class GridTwin:
-    """RBF (material=False) or Material: lists of rows, dictionaries of slots."""
+    """RBF or Material. An entity's row is its cost, followed by its abilities."""
 
-    def __init__(self, preset, material=False):
-        self.material = material
-        self.agents = [row[:4] for row in preset["agents"]]
-        self.pos = [list(row[4:6]) if material else [3, 3] for row in preset["agents"]]
-        cells = [row[4:6] for row in preset["tasks"]] if material else preset["task_cells"]
-        self.queue = [(list(row[:4]), list(cell)) for row, cell in zip(preset["tasks"], cells, strict=True)]
+    def __init__(self, preset, is_material=False):
+        self.is_material = is_material
         self.horizon = preset["horizon"]
-        self.slots = [self.queue.pop(0) for _ in range(5)]
-        self.age = [-1] * 5
-        self.epoch = 0
+        self.entities = [row[:ROW_LENGTH] for row in preset["agents"]]
+        self.positions = [list(row[ROW_LENGTH:] if is_material else RBF_START) for row in preset["agents"]]
 
-    def empty(self, t):
-        return sum(self.slots[t][0]) == 0
+        cells = [row[ROW_LENGTH:] for row in preset["tasks"]] if is_material else preset["task_cells"]
+        self.queue = [(list(row[:ROW_LENGTH]), list(cell)) for row, cell in zip(preset["tasks"], cells, strict=True)]
+        self.tasks = [None] * N_SLOTS
+        self.cells = [None] * N_SLOTS
+        for slot in range(N_SLOTS):
+            self.open_task(slot)
 
-    def walk(self, i, t):
-        """Where the controller sends entity i: True where it works."""
-        cell = self.slots[t][1]
-        if all(c <= 0 for c in cell):
+        self.ages = [-1] * N_SLOTS
+        self.time = 0
+
+    def open_task(self, slot):
+        self.tasks[slot], self.cells[slot] = self.queue.pop(0)
+
+    def is_empty(self, slot):
+        return sum(self.tasks[slot]) == 0
+
+    def walk_or_work(self, entity, slot):
+        """Move the entity one cell towards the slot's task. Return whether it was there already, and so works."""
+        cell = self.cells[slot]
+        if all(coordinate <= 0 for coordinate in cell):
             return False
-        error = [cell[0] - self.pos[i][0], cell[1] - self.pos[i][1]]
-        if error == [0, 0]:
+        if cell == self.positions[entity]:
             return True
-        sign = [(e > 0) - (e < 0) for e in error]
-        if not self.material and error[1] != 0:
-            sign[0] = 0
-        self.pos[i] = [p + d for p, d in zip(self.pos[i], sign, strict=True)]
+
+        x, y = self.positions[entity]
+        dx = sign(cell[0] - x)
+        dy = sign(cell[1] - y)
+        if dy != 0 and not self.is_material:
+            dx = 0
+        self.positions[entity] = [x + dx, y + dy]
         return False
 
-    def step(self, target):
-        """Returns reward, value, done."""
-        self.epoch += 1
-        workers = [i for i, t in enumerate(target) if t >= 0 and self.walk(i, t)]
-        sums = [[0.0] * 4 for _ in range(5)]
-        for i in workers:
-            matching = [t for t in range(5) if list(self.slots[t][1]) == self.pos[i]]
-            for t in matching[:1] if self.material else matching:
-                sums[t] = [a + b for a, b in zip(sums[t], self.agents[i], strict=True)]
-        reward = value = 0.0
-        for t in range(5):
-            row, cell = self.slots[t]
-            if not self.empty(t) and all(s >= need for s, need in zip(sums[t][1:], row[1:], strict=True)):
-                reward += row[0] - sums[t][0]
-                value += row[0]
-                self.slots[t] = ([0.0] * 4, [0, 0] if self.material else [-c for c in cell])
-                self.age[t] = 1
-        if not self.material:
-            for t in range(5):
-                if self.age[t] <= -10:
-                    self.slots[t] = ([v * 0.99 for v in self.slots[t][0]], self.slots[t][1])
-        done = (not self.queue and all(self.empty(t) for t in range(5))) or self.epoch >= self.horizon
-        self.age = [a - 1 for a in self.age]
-        if self.epoch % 5 == 0:
-            for t in range(5):
-                if self.empty(t) and self.queue:
-                    self.slots[t] = self.queue.pop(0)
-        return reward, value, done
+    def team_rows(self, workers):
+        """Return the summed rows of the workers on each slot's cell. In RBF, they work for all tasks on that cell."""
+        totals = [[0.0] * ROW_LENGTH for _ in range(N_SLOTS)]
+        for entity in workers:
+            slots_here = [slot for slot in range(N_SLOTS) if self.cells[slot] == self.positions[entity]]
+            for slot in slots_here[:1] if self.is_material else slots_here:
+                totals[slot] = [total + own for total, own in zip(totals[slot], self.entities[entity], strict=True)]
+        return totals
+
+    def step(self, targets):
+        self.time += 1
+        workers = [entity for entity, slot in enumerate(targets) if slot >= 0 and self.walk_or_work(entity, slot)]
+
+        reward = 0.0
+        total_value = 0.0
+        for slot, (cost, *abilities) in enumerate(self.team_rows(workers)):
+            value, *needs = self.tasks[slot]
+            is_covered = all(ability >= need for ability, need in zip(abilities, needs, strict=True))
+            if is_covered and not self.is_empty(slot):
+                reward += value - cost
+                total_value += value
+                self.tasks[slot] = [0.0] * ROW_LENGTH
+                self.cells[slot] = [0, 0] if self.is_material else [-coordinate for coordinate in self.cells[slot]]
+                self.ages[slot] = 1
+
+        for slot in range(N_SLOTS):
+            if self.ages[slot] <= DECAY_AGE and not self.is_material:
+                self.tasks[slot] = [amount * RBF_DECAY for amount in self.tasks[slot]]
+            self.ages[slot] -= 1
+
+        is_all_done = not self.queue and all(map(self.is_empty, range(N_SLOTS)))
+        if self.time % REFILL_INTERVAL == 0:
+            for slot in range(N_SLOTS):
+                if self.is_empty(slot) and self.queue:
+                    self.open_task(slot)
+
+        return Step(reward, total_value, is_all_done or self.time >= self.horizon)
 
 
 class ElectricTwin:
-    """Areas that lend power; every quirk of the published code kept."""
+    """Areas that lend each other power. The rows of areas and of tasks are value, power, x and y."""
 
     def __init__(self, preset):
-        self.areas, self.rate = preset["areas"], preset["convey_cost"]
-        self.queue = list(preset["request_order"])
         self.horizon = preset["horizon"]
-        self.idle = [True] * len(self.areas)
-        self.slots = [self.take() for _ in range(5)]
-        self.age = [-1] * 5
-        self.epoch = 0
+        self.areas = preset["areas"]
+        self.rates = preset["convey_cost"]
+        self.is_idle = [True] * len(self.areas)
 
-    def take(self):
+        self.queue = list(preset["request_order"])
+        self.tasks = [self.next_request() for _ in range(N_SLOTS)]
+        self.ages = [-1] * N_SLOTS
+        self.time = 0
+
+    def next_request(self):
         area = self.queue.pop(0)
-        self.idle[area] = False
-        return [2 * v for v in self.areas[area]]
+        self.is_idle[area] = False
+        return [2 * number for number in self.areas[area]]  # doubles the position too
 
-    def cost(self, i, t):
-        distance = math.dist(self.areas[i][2:], self.slots[t][2:])
-        return (self.rate[i] + self.rate[t]) / 2 * distance
+    def is_empty(self, slot):
+        return sum(self.tasks[slot]) == 0
 
-    def step(self, target):
-        self.epoch += 1
-        reward = value = 0.0
-        costs = [sum(self.cost(i, t) for i, to in enumerate(target) if to == t) for t in range(5)]
-        for t in range(5):
-            power = sum(self.areas[i][1] for i, to in enumerate(target) if to == t)
-            if sum(self.slots[t]) > 0 and power >= self.slots[t][1]:
-                reward += self.slots[t][0] - costs[t]
-                value += self.slots[t][0]
-                same = [sum(a == b for a, b in zip(area[2:], self.slots[t][2:], strict=True)) for area in self.areas]
-                self.idle[same.index(max(same))] = True
-                self.slots[t] = [0.0] * 4
-                self.age[t] = 1
-        self.slots = [[v * 0.9 for v in row] if a <= -10 else row for row, a in zip(self.slots, self.age, strict=True)]
-        done = (not self.queue and all(sum(row) == 0 for row in self.slots)) or self.epoch >= self.horizon
-        self.age = [a - 1 for a in self.age]
-        if self.epoch % 5 == 0:
-            for t in [t for t in range(5) if sum(self.slots[t]) == 0]:
-                if t == 2:
+    def cost(self, area, slot):
+        distance = math.dist(self.areas[area][2:], self.tasks[slot][2:])
+        return (self.rates[area] + self.rates[slot]) / 2 * distance  # takes the slot's number for an area's
+
+    def most_similar_area(self, slot):
+        """Return the first of the areas that share the most coordinates with the slot's task."""
+        _, _, task_x, task_y = self.tasks[slot]
+        n_shared = [(x == task_x) + (y == task_y) for _, _, x, y in self.areas]
+        return n_shared.index(max(n_shared))
+
+    def step(self, targets):
+        self.time += 1
+
+        reward = 0.0
+        total_value = 0.0
+        for slot in range(N_SLOTS):
+            value, need, *_ = self.tasks[slot]
+            team = [area for area, target in enumerate(targets) if target == slot]
+            if not self.is_empty(slot) and sum(self.areas[area][1] for area in team) >= need:
+                reward += value - sum(self.cost(area, slot) for area in team)
+                total_value += value
+                self.is_idle[self.most_similar_area(slot)] = True
+                self.tasks[slot] = [0.0] * ROW_LENGTH
+                self.ages[slot] = 1
+
+        for slot in range(N_SLOTS):
+            if self.ages[slot] <= DECAY_AGE:
+                self.tasks[slot] = [number * ELECTRIC_DECAY for number in self.tasks[slot]]
+            self.ages[slot] -= 1
+
+        is_all_done = not self.queue and all(map(self.is_empty, range(N_SLOTS)))
+        if self.time % REFILL_INTERVAL == 0:
+            for slot in filter(self.is_empty, range(N_SLOTS)):
+                if slot == ELECTRIC_BREAKING_SLOT:
                     break
                 if self.queue:
-                    self.slots[t] = self.take()
-        return reward, value, done
+                    self.tasks[slot] = self.next_request()
+
+        return Step(reward, total_value, is_all_done or self.time >= self.horizon)

@@ -1,45 +1,99 @@
-"""What `Task(action="team")` observes of proposed teams and of tasks, by whole arrays instead of kernels."""
+"""The observation and the forecast of `Task(action="team")`, by whole arrays instead of kernels. Only row 0 is read."""
 
 import numpy as np
 
 from allocenv.problems.task.rules import CHEBYSHEV, MANHATTAN, NO_TRAVEL
 from allocenv.problems.task.state import CLOSED, EMPTY, OPEN
 
+NORMS = {MANHATTAN: 1, CHEBYSHEV: np.inf}
+N_TASK_FEATURES = 10
+ROUNDING = 1e-9
 
-def features(rules, state):
-    """Return the features [T, 4] that teams have beyond those of `linear_cma`, and those of tasks [T, 10], in row 0."""
-    s, d, proposed = state.model, state.teams, state.proposals.is_legal[0]
-    phase, places, unit, tenth = s.phase[0], s.slot_xy[0], s.reward_scale[0], rules.horizon / 10
-    left, busy_at = (s.finish_time[0] - s.now[0]) / tenth, s.alloc.bin_of[0]
 
-    def travel(origins, t):
-        distance = np.linalg.norm(origins - places[t], {MANHATTAN: 1, CHEBYSHEV: np.inf}.get(rules.metric), axis=1)
-        return distance * (rules.metric != NO_TRAVEL) / rules.speed / tenth
+def travel_times(rules, origins, destination):
+    """Return the travel time from each origin [n, 2] to one destination."""
+    distances = np.linalg.norm(origins - destination, NORMS.get(rules.metric), axis=1)
+    return distances * (rules.metric != NO_TRAVEL) / rules.speed
 
-    teams, tasks = np.zeros((len(phase), 4)), np.zeros((len(phase), 10))
-    tasks[:, :3] = phase[:, None] == [OPEN, CLOSED, EMPTY]
-    for t in np.flatnonzero(phase != EMPTY):
-        others, is_open, ways = np.arange(len(phase)) != t, phase[t] == OPEN, travel(places, t)
-        to_open = ways[others & (phase == OPEN)]
-        arrival = np.where(busy_at < 0, travel(s.xy[0], t), (left + ways)[busy_at])
-        has_cover = is_open and np.isfinite(d.cover_cost[0, t]) and d.saving[0, t].sum() > 1e-9  # more than rounding
-        tasks[t, 3:] = (
-            min(s.slot_value[0, t] / unit, 4),
-            min((d.cover_cost if is_open else s.team_cost)[0, t] / unit, 4),
-            np.clip((s.decay_start[0, t] - s.now[0]) / tenth, -1, 1) if rules.decay < 1 else 1,
-            0 if is_open else min(left[t], 3),
-            min(to_open.mean(), 3) if len(to_open) else 0,
-            ways[others & (phase == CLOSED)].min(initial=3),
-            min(np.average(arrival, weights=d.saving[0, t]), 3) if has_cover else 0,
+
+def team_features(state):
+    """Return the extra cost and the overlap of each slot's proposed team, [T, 2]."""
+    model = state.model
+    teams = state.teams.team[0]
+    is_proposed = state.proposals.is_legal[0]
+    features = np.zeros((len(teams), 2))
+
+    for slot in np.flatnonzero(is_proposed):
+        distances = np.linalg.norm(model.xy[0] - model.slot_xy[0, slot], axis=1)
+        costs = (model.cost[0] + (model.rate[0] + model.slot_rate[0, slot]) / 2 * distances) * teams[slot]
+        extra_cost = (costs.sum() - state.teams.cover_cost[0, slot]) / model.reward_scale[0]
+
+        is_rival = is_proposed & (np.arange(len(teams)) != slot)
+        overlap = (teams[is_rival] @ costs).sum() / max(costs.sum(), ROUNDING)
+        features[slot] = (np.clip(8 * extra_cost, 0, 4), min(overlap, 4))
+    return features
+
+
+def task_features(rules, state):
+    """Return the features of each task slot, [T, 10]."""
+    model = state.model
+    phase = model.phase[0]
+    time_unit = rules.horizon / 10
+    time_to_finish = (model.finish_time[0] - model.now[0]) / time_unit
+    slot_of_entity = model.alloc.bin_of[0]
+
+    features = np.zeros((len(phase), N_TASK_FEATURES))
+    features[:, :3] = phase[:, None] == [OPEN, CLOSED, EMPTY]
+
+    for slot in np.flatnonzero(phase != EMPTY):
+        is_open = phase[slot] == OPEN
+        is_other = np.arange(len(phase)) != slot
+        from_slots = travel_times(rules, model.slot_xy[0], model.slot_xy[0, slot]) / time_unit
+        from_open_slots = from_slots[is_other & (phase == OPEN)]
+
+        from_entities = travel_times(rules, model.xy[0], model.slot_xy[0, slot]) / time_unit
+        arrivals = np.where(slot_of_entity < 0, from_entities, (time_to_finish + from_slots)[slot_of_entity])
+        savings = state.teams.saving[0, slot]
+        has_cover = is_open and np.isfinite(state.teams.cover_cost[0, slot]) and savings.sum() > ROUNDING
+
+        cost = state.teams.cover_cost[0, slot] if is_open else model.team_cost[0, slot]
+        grace_left = (model.decay_start[0, slot] - model.now[0]) / time_unit
+        features[slot, 3:] = (
+            min(model.slot_value[0, slot] / model.reward_scale[0], 4),
+            min(cost / model.reward_scale[0], 4),
+            np.clip(grace_left, -1, 1) if rules.decay < 1 else 1,
+            0 if is_open else min(time_to_finish[slot], 3),
+            min(from_open_slots.mean(), 3) if len(from_open_slots) else 0,
+            from_slots[is_other & (phase == CLOSED)].min(initial=3),
+            min(np.average(arrivals, weights=savings), 3) if has_cover else 0,
         )
-        if proposed[t]:
-            on_the_way = (s.rate[0] + s.slot_rate[0, t]) / 2 * np.linalg.norm(s.xy[0] - places[t], axis=1)
-            costs, rivals = (s.cost[0] + on_the_way) * d.team[0, t], others & proposed
-            shares = d.team[0] @ costs / max(costs.sum(), 1e-9)
-            teams[t] = (
-                np.clip(4 * d.score[0, t], -2, 2),
-                np.clip(8 * (costs.sum() - d.cover_cost[0, t]) / unit, 0, 4),
-                min(shares[rivals].sum(), 4),
-                min(shares[rivals & (d.score[0] > d.score[0, t])].sum(), 4),
-            )
-    return teams, tasks
+    return features
+
+
+def net_value_on_the_way(rules, state):
+    """Return what the teams that have left will earn when they finish."""
+    model = state.model
+    decay_time = (model.finish_time[0] - np.maximum(model.decay_start[0], model.now[0])).clip(min=0)
+    net_values = model.slot_value[0] * rules.decay**decay_time - model.team_cost[0]
+    return net_values[model.phase[0] == CLOSED].sum()
+
+
+def forecast(rules, state, mission):
+    """Return what the tasks without a team are expected to earn."""
+    model = state.model
+    phase = model.phase[0, : mission.slots]
+    bounds = state.proposals.task_bound[0]
+
+    current_bounds = list(bounds[model.next_task[0] : mission.n_tasks])
+    for slot in np.flatnonzero(phase == OPEN):
+        task = model.slot_task[0, slot]
+        current_bounds.append(bounds[task] * model.slot_value[0, slot] / mission.value[task])
+    if model.is_over[0] or not current_bounds:
+        return 0.0
+
+    free_at = np.where(phase == CLOSED, model.finish_time[0, : mission.slots], model.now[0])
+    time_per_task = min((rules.horizon - free_at).sum() / len(current_bounds), rules.horizon - model.now[0])
+
+    travel = np.mean([travel_times(rules, mission.task_xy, place) for place in mission.task_xy])
+    service_time = travel + mission.work.mean() + rules.refill_interval / 2
+    return sum(current_bounds) * (1 - np.exp(-time_per_task / service_time))

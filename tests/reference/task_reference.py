@@ -1,38 +1,44 @@
-"""Task allocation in plain Python: objects, lists and fractions of nothing, written from the rules' words.
+"""Task allocation in plain Python, with objects and lists, written from the description of the rules.
 
-An entity is free, committed to a task, or kept by its own task; time passes only when one waits.
+An entity is free, committed to a task, or kept back by a task that it owns. Time passes only when the agent waits.
 """
 
 import math
 from dataclasses import dataclass, field
 
-FAR = math.inf
+from allocenv.problems.task.rules import CHEBYSHEV, EUCLIDEAN, MANHATTAN, NO_TRAVEL
+
+NEVER = math.inf
+TOLERANCE = 1e-9
 
 
 @dataclass
 class Entity:
     cost: float
     ability: list
-    xy: tuple
+    xy: list
     rate: float
-    task: "Job | None" = None
-    arrives: float = 0.0
+    is_committed: bool = False
 
 
 @dataclass
 class Job:
-    index: int
     value: float
     need: list
-    xy: tuple
+    xy: list
     work: float
     arrival: float
     rate: float
     owner: int
-    opened: float = FAR
+    opened_at: float = NEVER
     team: list = field(default_factory=list)
-    ready: float = FAR  # once its team is complete
-    frozen: list | None = None  # the need of a complete team
+    finish_time: float = NEVER  # known once its team is complete
+
+
+def records(record_class, *columns):
+    """Return one record for each row of the arrays."""
+    rows = zip(*(column.tolist() for column in columns), strict=True)
+    return [record_class(*row) for row in rows]
 
 
 class Twin:
@@ -40,137 +46,129 @@ class Twin:
 
     def __init__(self, mission, rules):
         self.rules = rules
-        self.entities = [
-            Entity(float(c), [int(v) for v in a], tuple(map(float, p)), float(r))
-            for c, a, p, r in zip(mission.cost, mission.ability, mission.xy, mission.rate, strict=True)
-        ]
-        self.queue = [
-            Job(
-                i,
-                float(mission.value[i]),
-                [int(v) for v in mission.need[i]],
-                tuple(map(float, mission.task_xy[i])),
-                float(mission.work[i]),
-                float(mission.arrival[i]),
-                float(mission.task_rate[i]),
-                int(mission.owner[i]),
-            )
-            for i in range(mission.n_tasks)
-        ]
-        self.total = mission.n_tasks
+        self.entities = records(Entity, mission.cost, mission.ability, mission.xy, mission.rate)
+        task_columns = (mission.value, mission.need, mission.task_xy, mission.work, mission.arrival, mission.task_rate)
+        self.queue = records(Job, *task_columns, mission.owner)
         self.slots = [None] * mission.slots
-        self.now, self.net, self.done, self.over = 0.0, 0.0, 0, False
+
+        self.no_entity = len(self.entities)
+        self.wait_placement = len(self.slots)
+
+        self.now = 0.0
+        self.net_value = 0.0
+        self.is_over = False
         self.refill()
 
-    def refill(self):
-        for t, job in enumerate(self.slots):
-            if job is None and self.queue and self.queue[0].arrival <= self.now + 1e-9:
-                self.slots[t] = self.queue.pop(0)
-                self.slots[t].opened = self.now
+    # Travel, cost and decay
 
-    def distance(self, a, b):
-        dx, dy = abs(a[0] - b[0]), abs(a[1] - b[1])
-        return {0: 0.0, 1: dx + dy, 2: max(dx, dy), 3: math.hypot(dx, dy)}[self.rules.metric]
-
-    def travel(self, entity, job):
-        return self.distance(entity.xy, job.xy) / self.rules.speed
+    def travel_time(self, entity, job):
+        dx = abs(entity.xy[0] - job.xy[0])
+        dy = abs(entity.xy[1] - job.xy[1])
+        distances = {NO_TRAVEL: 0.0, MANHATTAN: dx + dy, CHEBYSHEV: max(dx, dy), EUCLIDEAN: math.hypot(dx, dy)}
+        return distances[self.rules.metric] / self.rules.speed
 
     def cost(self, entity, job):
         return entity.cost + (entity.rate + job.rate) / 2 * math.dist(entity.xy, job.xy)
 
-    def factor(self, job):
-        return self.rules.decay ** max(0.0, self.now - job.opened - self.rules.grace)
+    def decay_factor(self, job):
+        return self.rules.decay ** max(0.0, self.now - job.opened_at - self.rules.grace)
 
-    def need(self, job):
-        if job.frozen is not None:
-            return job.frozen
-        if not self.rules.decay_needs:
-            return job.need
-        return [math.ceil(v * self.factor(job) - 1e-9) for v in job.need]
+    def lacking(self, job):
+        """Return how much of each ability the forming team still lacks."""
+        factor = self.decay_factor(job) if self.rules.decay_needs else 1.0
+        needs = [math.ceil(need * factor - TOLERANCE) for need in job.need]
+        return [need - sum(member.ability[index] for member in job.team) for index, need in enumerate(needs)]
 
-    def lacks(self, job):
-        return [n - sum(e.ability[r] for e in job.team) for r, n in enumerate(self.need(job))]
+    # Actions
 
-    def kept(self, i):
-        return any(job is not None and job.owner == i for job in self.slots)
+    def is_legal(self, entity_index, placement):
+        if placement == self.wait_placement:
+            return entity_index == self.no_entity
 
-    def legal(self, slot, placement):
-        n, t = len(self.entities), len(self.slots)
-        if slot == n and placement == t:
-            return True
-        if not (0 <= slot <= n and 0 <= placement < t) or self.slots[placement] is None:
-            return False
         job = self.slots[placement]
-        if job.ready < FAR:
+        if job is None or job.finish_time < NEVER:
             return False
-        if slot == n:
+        if entity_index == self.no_entity:
             return bool(job.team)
-        entity = self.entities[slot]
-        useful = any(a > 0 and lack > 0 for a, lack in zip(entity.ability, self.lacks(job), strict=True))
-        return entity.task is None and not self.kept(slot) and useful
 
-    def step(self, slot, placement):
-        """The change of value less cost, not scaled."""
-        if slot == len(self.entities):
-            if placement == len(self.slots):
-                return 0.0 if self.over else self.wait()
-            for entity in self.slots[placement].team:
-                entity.task = None
-            self.slots[placement].team = []
-            return 0.0
-        entity, job = self.entities[slot], self.slots[placement]
-        entity.task = job
+        entity = self.entities[entity_index]
+        owns_a_task = any(other.owner == entity_index for other in self.slots if other)
+        helps = any(has > 0 and lacks > 0 for has, lacks in zip(entity.ability, self.lacking(job), strict=True))
+        return helps and not entity.is_committed and not owns_a_task
+
+    def step(self, entity_index, placement):
+        """Apply a legal action, and return the net value that it has earned."""
+        net_before = self.net_value
+
+        if entity_index != self.no_entity:
+            self.commit(self.entities[entity_index], self.slots[placement])
+        elif placement != self.wait_placement:
+            self.disband(self.slots[placement])
+        elif not self.is_over:
+            self.wait()
+
+        return self.net_value - net_before
+
+    def commit(self, entity, job):
+        entity.is_committed = True
         job.team.append(entity)
-        self.close_if_complete(job)
-        return 0.0
+        self.leave_if_complete(job)
 
-    def close_if_complete(self, job):
-        if max(self.lacks(job)) > 0:
-            return
-        for entity in job.team:
-            entity.arrives = self.now + self.travel(entity, job)
-        job.frozen = self.need(job)
-        job.ready = max([self.now, *(e.arrives for e in job.team)]) + job.work
+    def disband(self, job):
+        for member in job.team:
+            member.is_committed = False
+        job.team = []
+
+    def leave_if_complete(self, job):
+        if max(self.lacking(job)) <= 0:
+            longest_travel = max((self.travel_time(member, job) for member in job.team), default=0.0)
+            job.finish_time = self.now + longest_travel + job.work
+
+    # Time
 
     def next_event(self):
-        rules, events = self.rules, [self.rules.horizon]
+        rules = self.rules
+        events = [rules.horizon, *(job.finish_time for job in self.slots if job)]
         if rules.period:
-            events.append((math.floor(self.now / rules.period + 1e-9) + 1) * rules.period)
-        for job in filter(None, self.slots):
-            events.append(job.ready)
+            events.append((math.floor(self.now / rules.period + TOLERANCE) + 1) * rules.period)
+
         if None in self.slots and self.queue:
-            comes = max(self.now, self.queue[0].arrival)
+            opening = max(self.now, self.queue[0].arrival)
             if rules.refill_interval:
-                k = math.ceil(comes / rules.refill_interval - 1e-9)
-                comes = k * rules.refill_interval
-                comes += rules.refill_interval if comes <= self.now + 1e-9 else 0
-            events.append(comes)
+                opening = math.ceil(opening / rules.refill_interval - TOLERANCE) * rules.refill_interval
+                if opening <= self.now + TOLERANCE:
+                    opening += rules.refill_interval
+            events.append(opening)
+
         return max(self.now, min(events))
 
     def wait(self):
-        net = self.net
         self.now = self.next_event()
-        for t, job in enumerate(self.slots):
-            if job is None:
-                continue
-            if job.ready <= self.now + 1e-9:
-                self.net += job.value * self.factor(job) - sum(self.cost(e, job) for e in job.team)
-                for entity in job.team:
-                    self.let_go(entity, job)
-                self.slots[t] = None
-                self.done += 1
-            elif job.ready == FAR:
-                self.close_if_complete(job)
-        every = self.rules.refill_interval
-        if not every or abs(self.now / every - round(self.now / every)) < 1e-9:
+
+        for slot, job in enumerate(self.slots):
+            if job and job.finish_time <= self.now + TOLERANCE:
+                self.finish(job)
+                self.slots[slot] = None
+            elif job and job.finish_time == NEVER:
+                self.leave_if_complete(job)
+
+        interval = self.rules.refill_interval
+        if not interval or abs(self.now / interval - round(self.now / interval)) < TOLERANCE:
             self.refill()
-        self.over = self.done == self.total or self.now >= self.rules.horizon - 1e-9
-        return self.net - net
 
-    def let_go(self, entity, job):
-        entity.task = None
-        if self.rules.metric:
-            entity.xy = job.xy
+        is_all_done = not self.queue and not any(self.slots)
+        self.is_over = is_all_done or self.now >= self.rules.horizon - TOLERANCE
 
-    def objective(self):
-        return -self.net
+    def finish(self, job):
+        self.net_value += job.value * self.decay_factor(job) - sum(self.cost(member, job) for member in job.team)
+
+        if self.rules.metric != NO_TRAVEL:
+            for member in job.team:
+                member.xy = job.xy
+        self.disband(job)
+
+    def refill(self):
+        for slot, job in enumerate(self.slots):
+            if job is None and self.queue and self.queue[0].arrival <= self.now + TOLERANCE:
+                self.slots[slot] = self.queue.pop(0)
+                self.slots[slot].opened_at = self.now

@@ -15,7 +15,8 @@ from allocenv.problems.missions.readers.mission import parse_mission
 from allocenv.problems.missions.readers.to_routing import to_routing_mission
 from allocenv.problems.missions.solvers.linear import LinearPolicy
 from allocenv.problems.missions.solvers.weights import pretrained_weights
-from tests.support.missions import Judge, drawn_mission
+from tests.reference.mission_judge import Judge
+from tests.support.random_missions import drawn_mission
 
 MISSING_ROUTE_PROBABILITY = 0.1
 TRAVEL_OBJECTIVE_PROBABILITY = 0.25
@@ -34,7 +35,7 @@ def random_file(rng, max_entities=40, max_tasks=100):
     return content
 
 
-def to_mission(content):
+def parse_content(content):
     return to_routing_mission(parse_mission("mission.json", content))
 
 
@@ -53,7 +54,7 @@ def play(routing, policy):
 
 def episode_faults(content, policy):
     """Play the mission, and return the rules that its plan breaks and the number of tasks served."""
-    mission = to_mission(content)
+    mission = parse_content(content)
     batch = play(mission.problem, policy)
     schedule = batch.problem.schedule(batch.state, 0)
     judge = Judge(content)
@@ -63,7 +64,7 @@ def episode_faults(content, policy):
         place = entity["id"]
         for task in route:
             start = schedule.start[task]
-            leaves = start - judge.way(place, mission.tasks[task]["id"])
+            leaves = start - judge.travel_time(place, mission.tasks[task]["id"])
             teams[task].append({"entity": entity["id"], "leaves": leaves, "arrives": start})
             place = mission.tasks[task]["id"]
 

@@ -14,6 +14,7 @@ import numpy as np
 
 from allocenv.core import BoolArray, FeatureNames, FloatArray, IntArray, Observation
 from allocenv.core.observation import FeatureTable
+from allocenv.core.resource_state import NO_ITEM
 from allocenv.jit import inlined, kernel, merged
 from allocenv.jit.indices import as_index
 from allocenv.problems.missions.model import (
@@ -39,6 +40,8 @@ NEARBY = 2.0 / 3.0  # the travel time at which an entity stops counting as near 
 IN_STEP = 1.4  # the travel time plus difference in time at which an entity stops counting as in step with a team
 START_WEIGHT = 0.3  # how much a later start adds to a team's waste
 MAX_REGRET = 2.0
+SPARE_MEMBER_PENALTY = 0.15  # as a travel time, for each member that a team's next task does not need
+MISSING_MEMBER_PENALTY = 0.4  # and for each further one that it needs
 
 # The features of a team. They describe the earliest team of each task, and each proposed team of the chosen task.
 _team = FeatureTable()
@@ -59,6 +62,8 @@ FREED_TOGETHER = _team.add("number of other entities that become free near the t
 NEAREST_SUBSTITUTE = _team.add("travel time of the nearest substitute: another entity with a skill that the task needs")
 SUBSTITUTES_NEARBY = _team.add("number of substitutes near the task, per member")
 OTHERS_IN_STEP = _team.add("number of other entities that become free near the task in both place and time, / 2")
+N_ORIGINS = _team.add("number of places that the members come from, / 2")
+LEFT_BEHIND = _team.add("number of other entities that stay behind at these places, / 3")
 
 _task = FeatureTable()
 _task.add(*(f"earliest team: {description}" for description in _team.descriptions))
@@ -77,6 +82,8 @@ PROGRESS = _task.add("fraction of the mission's tasks that are served, mapped to
 RELATIVE_WORK = _task.add("work / that of the longest task that is ready")
 REGRET = _task.add("mean over the members of: waste in their best other team - waste in this one (-2 to 2)")
 MEMBER_DEMAND = _task.add("mean fraction of the ready tasks whose earliest team a member is in, x 3")
+DEMAND_NEARBY = _task.add("number of entities that the ready tasks near it need, / 5")
+NEXT_TASK = _task.add("travel time to the best next task for its team, plus a penalty for splitting or needing more")
 
 _placement = FeatureTable()
 _placement.add(*_team.descriptions)
@@ -237,6 +244,33 @@ def _describe_team(
     features[PRICE] = squash(price / unit)
     features[SURPLUS] = 1.0 - total_need / total_ability
     _describe_others(state, row, task, is_member, size, start + work, features)
+    _describe_origins(state, row, is_member, features)
+
+
+@inlined
+def _describe_origins(state: State, row: int, is_member: BoolArray, features: FloatArray) -> None:
+    """Write how many groups of entities a team, [M], merges, and how much of them it leaves behind."""
+    alloc = state.alloc
+    n_origins = 0.0
+    n_left_behind = 0.0
+
+    for entity in range(state.mission.n_entities[row]):
+        if not is_member[entity]:
+            continue
+
+        place = alloc.bin_of[row, entity]
+        n_leaving = 0
+        neighbour = as_index(alloc.first_held[row, place])
+        while neighbour != NO_ITEM:
+            n_leaving += is_member[neighbour]
+            neighbour = as_index(alloc.next_held[row, neighbour])
+
+        # The members that leave a place share it, so that it counts once.
+        n_origins += 1.0 / n_leaving
+        n_left_behind += (alloc.n_held[row, place] - n_leaving) / n_leaving
+
+    features[N_ORIGINS] = squash(n_origins / 2.0)
+    features[LEFT_BEHIND] = squash(n_left_behind / TYPICAL_TEAM)
 
 
 @inlined
@@ -245,7 +279,7 @@ def _describe_others(
 ) -> None:
     """Write how near the entities outside a team, [M], are to its task. Those further off count for less."""
     mission = state.mission
-    unit = time_unit(state, row)
+    per_time_unit = 1.0 / time_unit(state, row)
     n_freed_together = 0.0
     n_in_step = 0.0
     n_substitutes_nearby = 0.0
@@ -255,8 +289,8 @@ def _describe_others(
         if is_member[entity]:
             continue
 
-        travel = mission.travel[row, state.alloc.bin_of[row, entity], task] / unit
-        gap = abs(state.schedule.free_at[row, entity] - task_end) / unit
+        travel = mission.travel[row, state.alloc.bin_of[row, entity], task] * per_time_unit
+        gap = abs(state.schedule.free_at[row, entity] - task_end) * per_time_unit
         n_freed_together += max(0.0, 1.0 - gap)
         n_in_step += max(0.0, 1.0 - (travel + gap) / IN_STEP)
 
@@ -379,29 +413,38 @@ def _describe_task(state: State, row: int, task: int, max_load: float, features:
 
 @merged
 def _describe_surroundings(state: State, row: int, task: int, features: FloatArray) -> None:
-    """Write how far the team would have to travel to its next task."""
+    """Write how far the team would have to travel to its next task, and how well it would suit that task."""
+    proposals = state.proposals
+    per_time_unit = 1.0 / time_unit(state, row)
     nearest = np.inf
     second_nearest = np.inf
     nearest_same_size = np.inf
+    best_next = np.inf
+    demand_nearby = 0.0
     total_travel = 0.0
     n_reachable = 0
 
     for other in range(state.mission.n_tasks[row]):
-        travel = state.mission.travel[row, task, other]
-        if other == task or travel == np.inf or state.proposals.start[row, other] == np.inf:
+        travel = state.mission.travel[row, task, other] * per_time_unit
+        if other == task or travel == np.inf or proposals.start[row, other] == np.inf:
             continue
+
         second_nearest = min(second_nearest, max(nearest, travel))
         nearest = min(nearest, travel)
-        if state.proposals.size[row, other] == state.proposals.size[row, task]:
-            nearest_same_size = min(nearest_same_size, travel)
         total_travel += travel
         n_reachable += 1
 
-    unit = time_unit(state, row)
-    features[NEAREST_TASK] = squash(nearest / unit)
-    features[SECOND_NEAREST_TASK] = squash(second_nearest / unit)
-    features[NEAREST_SAME_SIZE] = squash(nearest_same_size / unit)
-    features[MEAN_DISTANCE] = squash(total_travel / (max(n_reachable, 1) * unit))
+        n_spare = proposals.size[row, task] - proposals.size[row, other]
+        nearest_same_size = min(nearest_same_size, travel if n_spare == 0 else np.inf)
+        best_next = min(best_next, travel + max(SPARE_MEMBER_PENALTY * n_spare, -MISSING_MEMBER_PENALTY * n_spare))
+        demand_nearby += proposals.size[row, other] * max(0.0, 1.0 - travel)
+
+    features[NEAREST_TASK] = squash(nearest)
+    features[SECOND_NEAREST_TASK] = squash(second_nearest)
+    features[NEAREST_SAME_SIZE] = squash(nearest_same_size)
+    features[MEAN_DISTANCE] = squash(total_travel / max(n_reachable, 1))
+    features[NEXT_TASK] = squash(best_next)
+    features[DEMAND_NEARBY] = squash(demand_nearby / 5.0)
 
 
 @merged

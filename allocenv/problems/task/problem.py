@@ -18,6 +18,7 @@ from allocenv.core.instance_sets import (
 from allocenv.core.resource_state import UNPLACED
 from allocenv.problems.task import invariants, model, proposals, render
 from allocenv.problems.task.bounds import task_bounds
+from allocenv.problems.task.forecast import service_time
 from allocenv.problems.task.instances.sets import HELD_OUT_SEED, INSTANCE_SETS, N_HELD_OUT, PUBLISHED
 from allocenv.problems.task.instances.sources import FixedSource, Ranges, Source, make_source, preset_ranges
 from allocenv.problems.task.mission import Mission, shuffle_future_tasks
@@ -41,9 +42,9 @@ from allocenv.problems.task.state import (
     start_episode,
 )
 from allocenv.problems.task.teams.features import N_FEATURES
+from allocenv.problems.task.teams.prices import PRESET_COEFFICIENTS
 from allocenv.problems.task.teams.scratch import Scratch, empty_scratch
 from allocenv.problems.task.teams.simplex import Workspace, empty_workspace
-from allocenv.problems.task.teams.weights import pretrained_weights
 from allocenv.utils.errors import UserError
 
 if TYPE_CHECKING:
@@ -78,8 +79,9 @@ class Task(Problem[Episode, Mission]):
         and values are normalised by the mission's mean task value. A task's "cover cost" is a lower bound on the cost
         of any team from the whole fleet. `action="entity"` uses different features: see `problem.feature_names`.
 
-    Rewards: negative regret, normalised by the mission's mean task value. The regret of a team is how much less it
-        earns than the task's cheapest cover would. The last step also subtracts the potential of all unserved tasks.
+    Rewards: the net value of the team that is sent, plus the change in a forecast of what the other tasks will earn,
+        normalised by the mission's mean task value. Waiting lowers the forecast, because values decay and time runs
+        out. The return is the net value minus a constant.
 
         With `action="entity"` it is value minus cost when a task is done.
 
@@ -107,8 +109,6 @@ class Task(Problem[Episode, Mission]):
         observation: `derived`: ratios and cover costs, with the same number of features for any mission. `raw`: costs,
             abilities, needs and positions, as required by the `preassign` agent (see `observation/raw.py`); it implies
             `action="entity"`.
-        teacher_score: with team actions, also observe the `linear_cma` policy's score for each team. An agent can then
-            copy that policy without learning anything, so such runs are labelled `teacher_score`.
         gamma_per_time: rewards earned at time t are multiplied by `gamma_per_time ** t` (semi-Markov discounting).
         step_limit: maximum number of actions in an episode.
 
@@ -120,7 +120,7 @@ class Task(Problem[Episode, Mission]):
     minimises = "minus the net value earned"
     has_snapshot = True
     sampling_params = ("source", "n_entities", "n_slots", "n_tasks", "n_abilities", "arrivals")
-    interface_params = ("action", "observation", "teacher_score")
+    interface_params = ("action", "observation")
 
     preset: str = "rbf"
     mode: str = "fixed"
@@ -137,7 +137,6 @@ class Task(Problem[Episode, Mission]):
     gamma_per_time: float = 1.0
     step_limit: int = 3000
     action: str | None = None
-    teacher_score: bool = False
     observation: str = "derived"
 
     def __post_init__(self) -> None:
@@ -214,8 +213,8 @@ class Task(Problem[Episode, Mission]):
         return None if self.rules.step_function == EVENT_DRIVEN else published_constants(self.preset)
 
     @cached_property
-    def _team_weights(self) -> Array:
-        return pretrained_weights(self.preset)
+    def _price_coefficients(self) -> Array:
+        return np.array(PRESET_COEFFICIENTS[self.preset])
 
     def _size_ranges(self) -> Ranges:
         sizes = {
@@ -274,15 +273,16 @@ class Task(Problem[Episode, Mission]):
         elif self.sends_teams:
             state.teams.solved_task[row] = NO_TASK  # the cover costs belong to an earlier episode
             state.proposals.task_bound[row, : instance.n_tasks] = task_bounds(rules._replace(decay=1.0), instance)
+            state.proposals.service_time[row] = service_time(rules, instance)
             proposals.propose(
-                rules, state.model, state.lp, state.teams, state.proposals, self._team_weights, row, NO_SLOT
+                rules, state.model, state.lp, state.teams, state.proposals, self._price_coefficients, row, NO_SLOT
             )
 
     def step(self, state: Episode, actions: IntArray, out: Outcome, lo: int, hi: int) -> None:
         if self.sends_teams:
-            weights = self._team_weights
+            coefficients = self._price_coefficients
             proposals.step(
-                self.rules, state.model, state.lp, state.teams, state.proposals, weights, actions, out, lo, hi
+                self.rules, state.model, state.lp, state.teams, state.proposals, coefficients, actions, out, lo, hi
             )
         elif self._paper_constants is not None:
             paper_adapter.step(self._paper_constants, self.rules, state.model, state.paper, actions, out, lo, hi)
@@ -300,7 +300,7 @@ class Task(Problem[Episode, Mission]):
     @property
     def feature_names(self) -> FeatureNames:
         if self.sends_teams:
-            return team_observation.feature_names(self.teacher_score)
+            return team_observation.FEATURE_NAMES
         if self.observation == "raw":
             return raw_observation.feature_names(self.shape.abilities)
         return entity_observation.FEATURE_NAMES
@@ -403,8 +403,6 @@ class Task(Problem[Episode, Mission]):
         if self.sends_teams and conflicts:
             name = conflicts[0]
             raise UserError(f"Expected action 'entity' with {name}={getattr(self, name)!r}, got action 'team'.")
-        if self.teacher_score and not self.sends_teams:
-            raise UserError("Expected action 'team' with teacher_score=true, got action 'entity'.")
 
     def _validate_paper_mode(self) -> None:
         changed = [name for name in FIXED_IN_PAPER_MODE if getattr(self, name) is not None]

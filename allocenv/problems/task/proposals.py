@@ -1,8 +1,8 @@
 """The dynamics with whole teams as actions (`action="team"`): send the team proposed for an open task, or wait.
 
 Finding the cheapest team is a covering problem, which branch and bound solves better than a network does. The agent
-only has to learn which team to send first, and when a cheaper one is worth waiting for. Teams are built in the same way
-as in the `linear_cma` policy (`teams/scoring.py`).
+only has to learn which team to send first, and when a cheaper one is worth waiting for. `teams/rounds.py` builds
+the teams, at the constant prices of `teams/prices.py`.
 
 The action (t, t) sends the team for task slot t. If t is the index after the last slot, the action waits.
 """
@@ -14,11 +14,13 @@ from allocenv.core.arrays import allocate_arrays
 from allocenv.core.problem import ILLEGAL_REWARD
 from allocenv.jit import kernel, merged
 from allocenv.jit.indices import as_index
+from allocenv.problems.task.forecast import forecast
 from allocenv.problems.task.model import advance, commit, value_at
 from allocenv.problems.task.rules import Rules
-from allocenv.problems.task.state import NEVER, NO_SLOT, OPEN, Shape, State
+from allocenv.problems.task.state import NO_SLOT, OPEN, Shape, State
 from allocenv.problems.task.teams.features import N_FEATURES
-from allocenv.problems.task.teams.scoring import begin_round, build_and_score, reserve_team, round_prices
+from allocenv.problems.task.teams.prices import round_prices
+from allocenv.problems.task.teams.rounds import begin_round, prepare_team, reserve_team
 from allocenv.problems.task.teams.scratch import Scratch
 from allocenv.problems.task.teams.simplex import Workspace
 
@@ -29,6 +31,7 @@ class Proposals(NamedTuple):
     is_legal: Annotated[BoolArray, "B T"]  # a team is proposed: it is profitable and finishes within the horizon
     features: Annotated[FloatArray, "B T F"]  # see `teams/features.py`; 0 where no team is proposed
     task_bound: Annotated[Array, "B Q"]  # the most that each task can earn before it decays
+    service_time: Annotated[Array, "B"]  # see `forecast.py`
 
 
 def empty_proposals(n_rows: int, shape: Shape) -> Proposals:
@@ -43,25 +46,25 @@ def propose(
     lp: Workspace,
     scratch: Scratch,
     proposals: Proposals,
-    weights: Array,
+    coefficients: Array,
     row: int,
     sent_slot: int,
 ) -> bool:
     """Propose a team for each open task, and return whether at least one was proposed.
 
-    `weights` [N_WEIGHTS] determine the prices and scores. `sent_slot` is the slot whose team has just left, or NO_SLOT
+    `coefficients` [N_COEFFICIENTS] determine the prices. `sent_slot` is the slot whose team has just left, or NO_SLOT
     to begin a new round. The prices and the round features stay fixed within a round.
     """
     if sent_slot == NO_SLOT:
         begin_round(rules, state, lp, scratch, row)
     else:
         reserve_team(state, scratch, row, sent_slot)
-    prices = round_prices(rules, state, scratch, weights, row)
+    prices = round_prices(rules, state, scratch, coefficients, row)
 
     any_proposed = False
     for slot in range(proposals.is_legal.shape[1]):
         is_undecided = slot < state.n_slots[row] and not scratch.is_decided[row, slot] and not state.is_over[row]
-        is_proposed = is_undecided and build_and_score(rules, state, lp, scratch, weights, row, slot, prices)
+        is_proposed = is_undecided and prepare_team(rules, state, lp, scratch, row, slot, prices)
         any_proposed = any_proposed or is_proposed
 
         scratch.is_decided[row, slot] = not is_proposed
@@ -78,7 +81,7 @@ def step(
     lp: Workspace,
     scratch: Scratch,
     proposals: Proposals,
-    weights: Array,
+    coefficients: Array,
     actions: IntArray,
     out: Outcome,
     lo: int,
@@ -86,9 +89,7 @@ def step(
 ) -> None:
     """Apply one action in each row, then advance time until a team can be proposed. See `Problem.step`.
 
-    The reward is the team's net value minus its task's upper bound. The last step also subtracts the bounds of the
-    unserved tasks. The return therefore equals the net value minus a per-mission constant, and hardly depends on how
-    valuable the tasks are.
+    The reward is the net value of the team that is sent, plus the change in the forecast of `forecast.py`.
     """
     wait = proposals.is_legal.shape[1]
     for row in range(lo, hi):
@@ -99,23 +100,18 @@ def step(
 
         # Wait, or send the proposed team.
         if is_legal and not state.is_over[row]:
+            reward -= forecast(rules, state, proposals.task_bound, proposals.service_time[row], row)
             if slot == wait:
                 slot = as_index(NO_SLOT)
                 advance(rules, state, row)
             else:
-                net = _send_team(rules, state, scratch, row, slot)
-                reward = net - proposals.task_bound[row, state.slot_task[row, slot]]
+                reward += _send_team(rules, state, scratch, row, slot)
 
             # Skip ahead to the next decision.
-            while not propose(rules, state, lp, scratch, proposals, weights, row, slot) and not state.is_over[row]:
+            while not propose(rules, state, lp, scratch, proposals, coefficients, row, slot) and not state.is_over[row]:
                 slot = as_index(NO_SLOT)
                 advance(rules, state, row)
-
-            # At the end of the episode, subtract the bounds of the unserved tasks.
-            if state.is_over[row]:
-                for task in range(state.n_tasks[row]):
-                    if state.done_at[row, task] == NEVER:
-                        reward -= proposals.task_bound[row, task]
+            reward += forecast(rules, state, proposals.task_bound, proposals.service_time[row], row)
 
         state.steps_left[row] -= 1
         state.n_illegal[row] += not is_legal

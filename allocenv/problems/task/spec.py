@@ -7,13 +7,14 @@ from allocenv.problems.task.instances.sets import INSTANCE_SETS, VERSION
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.expert import expert
 from allocenv.problems.task.solvers.linear.training import TeamFitness
-from allocenv.problems.task.solvers.registry import solvers_for
+from allocenv.problems.task.solvers.registry import SOLVER_REQUIREMENTS, solvers_for
 
 BASELINES = Baselines(naive="greedy", rule="tuned_patience", search=None, pretrained="two_stage")
 
 SPEC = ProblemSpec(
     Task,
     solvers=solvers_for,
+    solver_requirements=SOLVER_REQUIREMENTS,
     expert=expert,
     fitness=TeamFitness,
     instance_sets=INSTANCE_SETS,

@@ -13,22 +13,20 @@ from allocenv.problems.missions.instances.example import example_mission
 from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.readers.benchmarks import BENCHMARK_FILES, benchmark_missions
 from allocenv.utils.errors import InputError
-from tests.support.missions import Judge
+from tests.reference.mission_judge import Judge
 from tests.support.paths import DATA
 
 CASES = DATA / "cases" / "task"
 N_EXAMPLES = 22  # more than a sampled test set has
 
 SHORT_TRAINING = {
-    "missions": {
+    "two_stage": {
         "train.total_steps": 64,
-        "train.n_envs": 4,
+        "train.n_envs": 8,
         "agent_params.n_steps": 16,
         "agent_params.batch_size": 32,
-        "agent_params.imitation_rounds": 1,
-        "agent_params.imitation_rows": 4,
     },
-    "missions_linear": {"train.total_steps": 1, "agent_params.fitness.n_instances": 2},
+    "linear": {"train.total_steps": 1, "agent_params.fitness.n_instances": 2},
 }
 
 
@@ -57,7 +55,7 @@ def folder(tmp_path):
 @pytest.mark.parametrize("config", SHORT_TRAINING)
 def test_a_folder_trains_and_each_of_its_missions_is_evaluated_once(config, folder, tmp_path):
     overrides = SHORT_TRAINING[config] | {"params.source": str(folder), "train.n_eval_episodes": 1}
-    run = allocenv.train(f"task/{config}", overrides=overrides, out=tmp_path / "runs", progress=False)
+    run = allocenv.train(f"missions/{config}", overrides=overrides, out=tmp_path / "runs", progress=False)
     results = allocenv.evaluate("missions", {"mine": run}, against="linear_sampled", instances=folder, seconds=1e-3)
 
     labels = [row.instance for row in results.rows if row.method == "mine"]
@@ -131,15 +129,24 @@ def plan(tmp_path, *options):
     return CliRunner().invoke(app, list(map(str, arguments)))
 
 
-@pytest.mark.parametrize("agent", ["missions_two_stage"])
-def test_an_agent_makes_the_first_schedule_of_a_plan(agent, tmp_path, monkeypatch):
+def test_an_agent_makes_the_first_schedule_of_a_plan(tmp_path, monkeypatch):
     monkeypatch.setattr("allocenv.tools.missions.pipeline.to_png", lambda figure: b"")  # saves time
     content = write_example(tmp_path / "day.json")
-    result = plan(tmp_path, "--agent", agent)
+    result = plan(tmp_path, "--agent", "missions_two_stage")
 
     assert result.exit_code == 0, result.output
-    assert agent in result.output
+    assert "missions_two_stage" in result.output
     assert Judge(content).faults(json.loads((tmp_path / "plan.json").read_text())) == []
+
+
+def test_a_long_list_of_unserved_tasks_ends_with_their_number(tmp_path):
+    tasks = [{"id": f"far {index}", "x": 100, "deadline": 1} for index in range(40)]
+    (tmp_path / "day.json").write_text(json.dumps({"entities": [{"id": "Ana"}], "tasks": tasks}))
+    result = plan(tmp_path)
+
+    assert result.exit_code == 0, result.output
+    assert result.output.count("  not served: far ") == 30
+    assert "and 10 more that are not served: see plan.json" in result.output
 
 
 def last_action(obs):

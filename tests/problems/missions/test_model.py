@@ -20,7 +20,7 @@ from allocenv.problems.missions.problem import Missions
 from allocenv.problems.missions.routing.model import Routing
 from allocenv.problems.missions.solvers.linear import WEIGHTS_SHAPE, LinearPolicy
 from tests.reference.missions_reference import Observer, Twin
-from tests.support.mission_episodes import check_episodes, random_file, to_mission
+from tests.support.mission_episodes import check_episodes, parse_content, random_file
 
 SEEDS = st.integers(0, 2**32)
 
@@ -29,7 +29,7 @@ def small_routing(rng):
     """Return a mission from a random file, or from one of the generators."""
     if rng.random() < 0.3:
         return MissionGenerator("mixed", entities=(1, 6), tasks=(1, 8)).sample(rng).routing
-    return to_mission(random_file(rng, max_entities=6, max_tasks=8)).problem
+    return parse_content(random_file(rng, max_entities=6, max_tasks=8)).problem
 
 
 def start(routing, padding=()):
@@ -154,7 +154,10 @@ def test_a_mission_in_which_nothing_can_be_served_ends_with_one_legal_step():
         assert np.flatnonzero(obs["action_mask"]).tolist() == [0]
         obs, reward, terminated, _, info = env.step(0)
 
-    assert (reward, terminated, info["illegal"], info["metrics/unserved"]) == (0.0, True, False, 2.0)
+    assert reward == 0.0
+    assert terminated
+    assert not info["illegal"]
+    assert info["metrics/unserved"] == 2.0
 
 
 @pytest.mark.parametrize(
@@ -176,7 +179,8 @@ def test_observations_and_rewards_do_not_depend_on_the_unit_of_time():
     in_days = technicians(np.random.default_rng(3), n_entities=5, n_tasks=12)
     time_fields = ("shift", "duration", "earliest_start", "latest_end", "travel_times")
     in_minutes = replace(in_days, **{name: 480 * getattr(in_days, name) for name in time_fields})
-    first, second = start(in_days), start(in_minutes)
+    first = start(in_days)
+    second = start(in_minutes)
 
     for _ in range(5):
         for first_array, second_array in zip(first.observe(), second.observe(), strict=True):

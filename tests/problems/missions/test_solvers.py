@@ -16,7 +16,7 @@ from allocenv.problems.missions.solvers.linear import WEIGHTS_SHAPE
 from allocenv.problems.missions.solvers.registry import planner_objective
 from allocenv.problems.missions.solvers.training import LinearFitness
 from allocenv.problems.registry import solvers_of
-from tests.support.mission_episodes import play, random_file, to_mission
+from tests.support.mission_episodes import parse_content, play, random_file
 
 
 def solve(name, problem, instance, seconds=1.0):
@@ -27,7 +27,7 @@ def test_the_search_scores_an_episode_as_the_environment_does_and_never_makes_it
     n_unchanged = 0
     for seed in range(80):
         rng = np.random.default_rng(seed)
-        routing = to_mission(random_file(rng, max_entities=4, max_tasks=5)).problem
+        routing = parse_content(random_file(rng, max_entities=4, max_tasks=5)).problem
         batch = play(routing, random_legal(rng))
         schedule = batch.problem.schedule(batch.state, 0)
 
@@ -58,17 +58,17 @@ def test_sampling_improves_on_one_episode_and_reports_the_objective_of_its_actio
     assert replay(problem, instance, sampled.actions).costs[-1] == sampled.objective
 
 
-def test_the_network_samples_at_the_temperature_of_the_problem(monkeypatch):
+def test_sampling_improves_on_the_networks_episode_unless_the_temperature_is_near_zero():
     problem = Missions(preset="heteromrta")
     instance = problem.sample_instance(np.random.default_rng(0))
     network = load_two_stage_network("missions_two_stage")
 
-    def best_of(n_rows):
-        return best_trajectory(network, problem, instance, n_rows, np.random.default_rng(0), never).objective
+    def best_of(n_rows, temperature=1.0):
+        rng = np.random.default_rng(0)
+        return best_trajectory(network, problem, instance, n_rows, rng, never, temperature).objective
 
     assert best_of(24) < best_of(1)
-    monkeypatch.setattr(Missions, "sampling_temperature", 1e-6)
-    assert best_of(24) == pytest.approx(best_of(1))
+    assert best_of(24, temperature=1e-6) == pytest.approx(best_of(1))
 
 
 def test_sampling_continues_a_snapshot():
@@ -110,7 +110,7 @@ def test_the_pretrained_policies_beat_the_published_agent_on_dcmrta():
     assert table.kind["published_rl_lf"] == "published"
     assert table.objective["published_rl_lf"] == pytest.approx(34.88, abs=0.01)
     assert table.objective["earliest_start"] == pytest.approx(34.41, abs=0.01)
-    assert table.objective["two_stage"] <= 32.8
+    assert table.objective["two_stage"] <= 32.0
     assert table.objective["linear"] <= 32.8
 
 

@@ -1,4 +1,4 @@
-"""Paper mode against its plain-Python twin, on made-up constants of the published kind: equal at every step."""
+"""The mode `paper` against a plain-Python twin of the published step, on invented constants of the published kind."""
 
 import numpy as np
 import pytest
@@ -8,135 +8,148 @@ from allocenv.problems.task.paper import published
 from allocenv.problems.task.paper.dynamics import empty_paper_state, published_reset, published_step
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.heuristics import RULES, TeamPolicy
-from tests.reference.task_paper_reference import ElectricTwin, GridTwin
-from tests.support.task_rules import play
+from allocenv.problems.task.state import CLOSED, NO_SLOT
+from tests.reference.task_paper_reference import N_SLOTS, ElectricTwin, GridTwin
+from tests.support.task_rules import earned_by_rule, sample_missions
+
+N_TASKS = 30
+N_AREAS = 20
+NEED_RANGES = ((10, 80),) * 3
 
 
 @pytest.fixture
 def presets(monkeypatch):
-    """Constants within the ranges of the published ones, read in place of the data file."""
+    """Constants within the ranges of the published ones, which take the place of the data file."""
     rng = np.random.default_rng(0)
 
-    def table(rows, *ranges):
-        return np.column_stack([rng.integers(low, high, rows, endpoint=True) for low, high in ranges])
+    def table(n_rows, *column_ranges):
+        return np.column_stack([rng.integers(low, high, n_rows, endpoint=True) for low, high in column_ranges])
 
-    needs = ((10, 80), (10, 80), (10, 80))
-    rbf_agents = table(60, (1, 8), (1, 16), (1, 16), (1, 16)) * [0.1, 1, 1, 1]
-    rule = {"horizon": 100, "slots": 5}
-    made_up = {
-        "rbf": {
-            **rule,
-            "grid": 7,
-            "agents": rbf_agents.tolist(),
-            "tasks": table(30, (2, 15), *needs).astype(float).tolist(),
-            "task_cells": table(30, (0, 6), (0, 6)).tolist(),
-        },
-        "material": {
-            **rule,
-            "horizon": 150,
-            "agents": table(100, (1, 14), (1, 50), (1, 40), (3, 37), (0, 99), (0, 99)).tolist(),
-            "tasks": table(30, (20, 150), *needs, (0, 60), (0, 60)).astype(float).tolist(),
-        },
-        "electric": {
-            **rule,
-            "areas": table(20, (2, 10), (12, 80), (16, 74), (18, 98)).astype(float).tolist(),
-            "convey_cost": (table(20, (2, 5))[:, 0] / 100).tolist(),
-            "request_order": [*range(20), *rng.integers(20, size=10).tolist()],
-        },
+    rbf = {
+        "horizon": 100,
+        "slots": N_SLOTS,
+        "grid": 7,
+        "agents": (table(60, (1, 8), (1, 16), (1, 16), (1, 16)) * [0.1, 1, 1, 1]).tolist(),
+        "tasks": table(N_TASKS, (2, 15), *NEED_RANGES).astype(float).tolist(),
+        "task_cells": table(N_TASKS, (0, 6), (0, 6)).tolist(),
     }
-    monkeypatch.setattr(published, "read_presets", lambda: made_up)
-    return made_up
+    material = {
+        "horizon": 150,
+        "slots": N_SLOTS,
+        "agents": table(100, (1, 14), (1, 50), (1, 40), (3, 37), (0, 99), (0, 99)).tolist(),
+        "tasks": table(N_TASKS, (20, 150), *NEED_RANGES, (0, 60), (0, 60)).astype(float).tolist(),
+    }
+    electric = {
+        "horizon": 100,
+        "slots": N_SLOTS,
+        "areas": table(N_AREAS, (2, 10), (12, 80), (16, 74), (18, 98)).astype(float).tolist(),
+        "convey_cost": (table(N_AREAS, (2, 5))[:, 0] / 100).tolist(),
+        "request_order": [*range(N_AREAS), *rng.integers(N_AREAS, size=N_TASKS - N_AREAS).tolist()],
+    }
+
+    invented = {"rbf": rbf, "material": material, "electric": electric}
+    monkeypatch.setattr(published, "read_presets", lambda: invented)
+    return invented
 
 
-def environment(name):
+def make_twin(presets, name):
+    if name == "electric":
+        return ElectricTwin(presets[name])
+    return GridTwin(presets[name], is_material=name == "material")
+
+
+def step_both(constants, state, twin, targets):
+    """Step the kernel and the twin, check that they pay and end alike, and return the twin's step."""
+    state.target[0] = targets
+    published_step(constants, state, 0)
+    step = twin.step(targets.tolist())
+
+    assert state.reward[0] == pytest.approx(step.reward, abs=1e-12)
+    assert state.value[0] == pytest.approx(step.value, abs=1e-12)
+    assert state.done[0] == step.done
+    return step
+
+
+@pytest.mark.parametrize(("name", "steps_per_target"), [("rbf", 10), ("rbf", 3), ("material", 60), ("material", 12)])
+def test_a_grid_step_is_the_published_one(presets, name, steps_per_target):
     constants = published.published_constants(name)
-    paper = empty_paper_state(1, constants, 5)
-    return constants, paper
+    state = empty_paper_state(1, constants, N_SLOTS)
 
-
-def step(constants, paper, target):
-    paper.target[0] = target
-    published_step(constants, paper, 0)
-
-
-def random_targets(rng, m):
-    """Everybody to a slot, some nowhere."""
-    return rng.integers(-1, 5, m).astype(np.int32)
-
-
-@pytest.mark.parametrize(("name", "hold"), [("rbf", 10), ("rbf", 3), ("material", 60), ("material", 12)])
-def test_a_grid_step_is_the_published_one(presets, name, hold):
-    constants, paper = environment(name)
     for seed in range(4):
         rng = np.random.default_rng(seed)
-        published_reset(constants, paper, 0)
-        twin = GridTwin(presets[name], name == "material")
-        done, paid = False, 0
-        while not done:
-            if twin.epoch % hold == 0:
-                target = random_targets(rng, len(constants.start))
-            reward, value, done = twin.step(target.tolist())
-            step(constants, paper, target)
-            assert paper.reward[0] == pytest.approx(reward, abs=1e-12)
-            assert paper.value[0] == pytest.approx(value, abs=1e-12)
-            assert paper.done[0] == done
-            assert paper.position[0].tolist() == twin.pos
-            np.testing.assert_array_equal(paper.demand[0], [row for row, _ in twin.slots])
-            paid += value > 0
-        assert paid > 0
+        published_reset(constants, state, 0)
+        twin = make_twin(presets, name)
+        steps = []
+
+        while not steps or not steps[-1].done:
+            if twin.time % steps_per_target == 0:
+                targets = rng.integers(NO_SLOT, N_SLOTS, len(twin.entities))
+            steps.append(step_both(constants, state, twin, targets))
+
+            assert state.position[0].tolist() == twin.positions
+            np.testing.assert_array_equal(state.demand[0], twin.tasks)
+
+        assert any(step.value > 0 for step in steps)
 
 
 def test_an_electric_step_is_the_published_one(presets):
-    constants, paper = environment("electric")
+    constants = published.published_constants("electric")
+    state = empty_paper_state(1, constants, N_SLOTS)
+
     for seed in range(6):
         rng = np.random.default_rng(seed)
-        published_reset(constants, paper, 0)
-        twin = ElectricTwin(presets["electric"])
+        published_reset(constants, state, 0)
+        twin = make_twin(presets, "electric")
         done = False
+
         while not done:
-            target = random_targets(rng, 20)
-            reward, value, done = twin.step(target.tolist())
-            step(constants, paper, target)
-            assert paper.reward[0] == pytest.approx(reward, abs=1e-9)
-            assert paper.value[0] == pytest.approx(value, abs=1e-9)
-            assert paper.done[0] == done
-            assert paper.is_idle[0].tolist() == twin.idle
-            np.testing.assert_allclose(paper.demand[0], twin.slots)
+            done = step_both(constants, state, twin, rng.integers(NO_SLOT, N_SLOTS, N_AREAS)).done
+
+            assert state.is_idle[0].tolist() == twin.is_idle
+            np.testing.assert_allclose(state.demand[0], twin.tasks)
 
 
 @pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
-def test_teams_of_the_model_earn_what_the_published_step_pays(presets, preset):
-    """The rule's teams are read off the model at each wait and sent to the twin until time moves on."""
+def test_the_teams_of_the_model_earn_what_the_published_step_pays(presets, preset):
     problem = Task(preset=preset, mode="paper", period=1.0)
     batch = Batch(problem, 1)
     batch.reset(seed=0)
-    twin = ElectricTwin(presets[preset]) if preset == "electric" else GridTwin(presets[preset], preset == "material")
-    act, model, net = TeamPolicy(RULES["greedy"], np.random.default_rng(0)), batch.state.model, 0.0
-    while not model.is_over[0]:
-        action = act(batch)
+    state = batch.state.model
+    policy = TeamPolicy(RULES["greedy"], np.random.default_rng(0))
+    twin = make_twin(presets, preset)
+    twin_net_value = 0.0
+
+    while not state.is_over[0]:
+        action = policy(batch)
+
+        # Whenever the rule waits, the twin takes a step with the teams that have left.
         if tuple(action[0]) == problem.noop_action:
-            held = model.alloc.bin_of[0]
-            closed = np.append(model.phase[0] == 2, False)
-            net += twin.step(np.where(closed[held], held, -1).tolist())[0]
+            slots = state.alloc.bin_of[0]
+            has_left = (slots != NO_SLOT) & (state.phase[0, slots] == CLOSED)
+            twin_net_value += twin.step(np.where(has_left, slots, NO_SLOT).tolist()).reward
+
         batch.step(action)
         problem.check(batch.state, 0)
-        assert model.net_value[0] == pytest.approx(net, abs=1e-9)
-    assert net > 20
+        assert state.net_value[0] == pytest.approx(twin_net_value, abs=1e-9)
+
+    assert twin_net_value > 20
 
 
 @pytest.mark.data
-def test_the_heuristics_reach_their_known_levels_on_the_published_rbf():
-    """Known: random 27.7, greedy 56.9, patience 68.0, with another team builder."""
+def test_the_rules_reach_their_known_levels_on_the_published_rbf():
+    """With another team builder, on the authors' own code, the three rules earn 27.7, 56.9 and 68.0."""
     problem = Task(preset="rbf", mode="paper")
-    mission = problem.sample_instance(np.random.default_rng(0))
-    assert -play(problem, [mission] * 8, RULES["random_teams"]).mean() == pytest.approx(27.7, abs=4)
-    assert -play(problem, [mission], RULES["greedy"])[0] == pytest.approx(56.9, abs=3)
-    assert -play(problem, [mission], RULES["patience"])[0] > 62
+    missions = sample_missions(problem, 1)
+
+    assert earned_by_rule(problem, missions * 8, RULES["random_teams"]).mean() == pytest.approx(27.7, abs=4)
+    assert earned_by_rule(problem, missions, RULES["greedy"])[0] == pytest.approx(56.9, abs=3)
+    assert earned_by_rule(problem, missions, RULES["patience"])[0] > 62
 
 
 @pytest.mark.usefixtures("presets")
-def test_paper_mode_takes_no_other_rules():
-    with pytest.raises(ValueError, match="without horizon"):
-        Task(mode="paper", horizon=50.0)
-    with pytest.raises(ValueError, match="source 'published'"):
-        Task(mode="paper", source="somewhere.json")
+@pytest.mark.parametrize(
+    ("params", "message"), [({"horizon": 50.0}, "without horizon"), ({"source": "day.json"}, "source 'published'")]
+)
+def test_the_mode_paper_takes_no_other_rules(params, message):
+    with pytest.raises(ValueError, match=message):
+        Task(mode="paper", **params)

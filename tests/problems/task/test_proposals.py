@@ -1,120 +1,144 @@
-"""Whole teams as actions, against the same teams sent entity by entity."""
+"""Whole teams as actions: the dynamics against teams sent entity by entity, the observation, and the rewards."""
 
 from dataclasses import replace
 
 import numpy as np
 import pytest
 
-from allocenv.agents.config import RunConfig
-from allocenv.agents.pretrained.solvers import pretrained_solvers
+import allocenv
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import rollout
 from allocenv.core.solver import SolverOptions
 from allocenv.heuristics import random_legal
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
-from allocenv.problems.task.observation.teams import EXTRA_COST, HIGHER_SCORE_OVERLAP, SCORE, TEAM_OVERLAP
+from allocenv.problems.task.observation.teams import EXTRA_COST, TEAM_OVERLAP
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.linear.policy import BestProposal, net_values
-from allocenv.problems.task.teams.features import N_FEATURES
-from allocenv.problems.task.teams.weights import patience_weights, pretrained_weights
-from tests.reference.task_proposal_features import features
+from allocenv.problems.task.solvers.linear.weights import greedy_weights, patience_weights, pretrained_weights
+from tests.reference import task_proposal_features as reference
+from tests.support.task_rules import earned_by_policy, sample_missions
+
+TIMED_PRESETS = ("rbf", "material", "electric")
+VARIED_SIZES = {"n_entities": (8, 30), "n_slots": (2, 6), "n_tasks": (5, 40)}
+PATIENT = patience_weights(0.3)
+IMPATIENT = patience_weights(9.0)
 
 
-@pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
+def started_batch(problem, mission):
+    batch = Batch(problem, 1)
+    batch.load([mission])
+    return batch
+
+
+def one_cheap_entity_for_two_tasks():
+    return build_mission(cost=[1, 8], ability=[[4], [4]], value=[10, 10], need=[[4], [4]], slots=2, work=[1, 1])
+
+
+@pytest.mark.parametrize("preset", TIMED_PRESETS)
 @pytest.mark.parametrize("seed", range(3))
 def test_a_random_episode_earns_what_its_teams_earn_entity_by_entity(preset, seed):
-    problem = Task(preset, n_entities=(8, 30), n_slots=(2, 6), n_tasks=(5, 40), arrivals=seed / 4, action="team")
+    problem = Task(preset, **VARIED_SIZES, arrivals=seed / 4)
     rng = np.random.default_rng(seed)
-    teams, entities, mission = (
-        Batch(problem, 1),
-        Batch(replace(problem, action="entity"), 1),
-        problem.sample_instance(rng),
-    )
-    teams.load([mission])
-    entities.load([mission])
-    ours, theirs, total = teams.state.model, entities.state.model, 0.0
-    while not ours.is_over[0]:
-        action = random_legal(rng)(teams)
+    mission = problem.sample_instance(rng)
+    by_teams = started_batch(problem, mission)
+    by_entities = started_batch(replace(problem, action="entity"), mission)
+    team_state = by_teams.state.model
+    entity_state = by_entities.state.model
+
+    while not team_state.is_over[0]:
+        action = random_legal(rng)(by_teams)
         slot = action[0, 0]
-        for member in np.flatnonzero(teams.state.teams.team[0, slot]) if slot < problem.shape.slots else ():
-            assert not entities.step(np.array([[member, slot]])).illegal[0]
-        total += float(teams.step(action).rewards[0])
-        while theirs.now[0] < ours.now[0] or theirs.n_done[0] < ours.n_done[0]:
-            entities.step(np.array([entities.problem.noop_action]))
-        np.testing.assert_array_equal(ours.alloc.bin_of, theirs.alloc.bin_of)
-    assert ours.net_value[0] == theirs.net_value[0] > 0
-    assert total * ours.reward_scale[0] == pytest.approx(
-        ours.net_value[0] - teams.state.proposals.task_bound.sum(), rel=1e-4
-    )
+        if slot < problem.shape.slots:
+            for member in np.flatnonzero(by_teams.state.teams.team[0, slot]):
+                assert not by_entities.step(np.array([[member, slot]])).illegal[0]
+
+        by_teams.step(action)
+        while entity_state.now[0] < team_state.now[0] or entity_state.n_done[0] < team_state.n_done[0]:
+            by_entities.step(np.array([by_entities.problem.noop_action]))
+        np.testing.assert_array_equal(team_state.alloc.bin_of, entity_state.alloc.bin_of)
+
+    assert team_state.net_value[0] == entity_state.net_value[0] > 0
 
 
-@pytest.mark.parametrize("preset", ["rbf", "material", "electric"])
+@pytest.mark.parametrize("preset", TIMED_PRESETS)
 def test_along_a_random_episode_the_features_are_those_of_the_reference(preset):
-    batch = Batch(Task(preset, n_entities=30, n_slots=5, n_tasks=30, action="team", teacher_score=True), 1)
+    batch = Batch(Task(preset, n_entities=30, n_slots=5, n_tasks=30), 1)
     batch.reset(1)
     policy = random_legal(np.random.default_rng(0))
+
     while not batch.state.model.is_over[0]:
-        obs, (teams, tasks) = batch.observe(), features(batch.problem.rules, batch.state)
+        obs = batch.observe()
+        team_features = obs.slots[0, :-1][:, [EXTRA_COST, TEAM_OVERLAP]]
+        np.testing.assert_allclose(team_features, reference.team_features(batch.state), atol=1e-5)
         np.testing.assert_allclose(
-            obs.slots[0, :-1][:, [SCORE, EXTRA_COST, TEAM_OVERLAP, HIGHER_SCORE_OVERLAP]], teams, atol=1e-5
+            obs.bins[0, :-1], reference.task_features(batch.problem.rules, batch.state), atol=1e-5
         )
-        np.testing.assert_allclose(obs.bins[0, :-1], tasks, atol=1e-5)
         batch.step(policy(batch))
 
 
-@pytest.mark.parametrize("teacher_score", [False, True])
-def test_the_observation_depends_on_the_teachers_score_only_on_request(teacher_score, monkeypatch):
-    def observe_episode(weights):
-        monkeypatch.setattr("allocenv.problems.task.problem.pretrained_weights", lambda preset: weights)
-        batch = Batch(Task(action="team", teacher_score=teacher_score), 1)
-        batch.reset(0)
-        policy = random_legal(np.random.default_rng(0))
-        arrays = []
-        while not batch.state.model.is_over[0]:
-            arrays.extend(array.ravel() for array in batch.observe())
-            batch.step(policy(batch))
-        return np.concatenate(arrays)
+@pytest.mark.parametrize("preset", TIMED_PRESETS)
+@pytest.mark.parametrize("seed", range(3))
+def test_the_rewards_so_far_are_the_net_value_sent_plus_the_change_in_the_forecast(preset, seed):
+    problem = Task(preset, **VARIED_SIZES, arrivals=seed / 4)
+    rng = np.random.default_rng(seed)
+    mission = problem.sample_instance(rng)
+    batch = started_batch(problem, mission)
+    state = batch.state.model
+    first_forecast = reference.forecast(problem.rules, batch.state, mission)
+    total_reward = 0.0
 
-    opposite = pretrained_weights("rbf")
-    opposite[:N_FEATURES] *= -1
+    while not state.is_over[0]:
+        total_reward += batch.step(random_legal(rng)(batch)).rewards[0] * state.reward_scale[0]
 
-    assert np.array_equal(observe_episode(pretrained_weights("rbf")), observe_episode(opposite)) != teacher_score
+        on_the_way = reference.net_value_on_the_way(problem.rules, batch.state)
+        forecast = reference.forecast(problem.rules, batch.state, mission)
+        expected = state.net_value[0] + on_the_way + forecast - first_forecast
+        assert total_reward == pytest.approx(expected, rel=1e-4, abs=1e-3)
 
-
-def test_a_run_that_observes_the_teachers_score_is_labelled():
-    config = RunConfig.load("task/two_stage", ["params.teacher_score=true"], seed=1)
-
-    assert config.name == "teacher_score-two_stage-seed1"
-    assert RunConfig.from_dict(config.to_dict()) == config
-    assert RunConfig.load("task/two_stage", seed=1).name == "two_stage-seed1"
+    assert total_reward == pytest.approx(state.net_value[0] - first_forecast, rel=1e-4, abs=1e-3)
 
 
 def test_waiting_for_the_cheap_entity_loses_nothing_and_sending_the_other_its_extra_cost():
-    mission = build_mission([1, 8], [[4], [4]], [10, 10], [[4], [4]], slots=2, work=[1, 1])
-    problem = Task.on(mission, action="team")
-    patient, greedy = (rollout(problem, [mission], BestProposal(patience_weights(amount)))[0] for amount in (0.3, 9.0))
-    assert (patient.cost, patient.rewards.sum()) == pytest.approx((-18.0, 0.0))
-    assert (greedy.cost, greedy.rewards.sum()) == pytest.approx((-11.0, -0.7))  # 8 - 1, in mean values
-    batch = Batch(problem, 1)
-    batch.load([mission])
-    assert batch.observe().slots[0, :, TEAM_OVERLAP].tolist() == [1.0, 1.0, 0.0]  # both teams have the cheap one
+    mission = one_cheap_entity_for_two_tasks()
+    (patient,) = rollout(Task.on(mission), [mission], BestProposal(PATIENT))
+    (impatient,) = rollout(Task.on(mission), [mission], BestProposal(IMPATIENT))
+
+    assert patient.cost == pytest.approx(-18.0)
+    assert patient.rewards.sum() == pytest.approx(0.0, abs=1e-6)
+    assert impatient.cost == pytest.approx(-11.0)
+    assert impatient.rewards.sum() == pytest.approx(-(8 - 1) / 10)
+
+
+def test_two_teams_with_the_same_member_overlap():
+    mission = one_cheap_entity_for_two_tasks()
+    obs = started_batch(Task.on(mission), mission).observe()
+
+    assert obs.slots[0, :, TEAM_OVERLAP].tolist() == [1.0, 1.0, 0.0]
+
+
+def test_every_wait_costs_something_while_tasks_are_open():
+    problem = Task()
+    (episode,) = rollout(problem, sample_missions(problem, 1), lambda batch: np.array([problem.noop_action]))
+
+    assert len(episode.rewards) > 50
+    assert (episode.rewards < 0).all()
 
 
 @pytest.mark.parametrize("params", [{"gamma_per_time": 0.9}, {"mode": "paper"}])
 def test_teams_are_refused_where_only_entity_actions_are_supported(params):
     with pytest.raises(ValueError, match="action 'team'"):
         Task(action="team", **params)
+
     assert Task(**params).action == "entity"
 
 
-@pytest.mark.parametrize("preset", ["rbf", "material", "electric", "almighty"])
-def test_teams_are_the_default_where_they_leave_together(preset):
+@pytest.mark.parametrize("preset", [*TIMED_PRESETS, "almighty"])
+def test_teams_are_the_default_action(preset):
     problem = Task(preset)
-    mission = problem.sample_instance(np.random.default_rng(0))
 
     assert problem == Task(preset, action="team")
-    assert rollout(problem, [mission], BestProposal(pretrained_weights(preset)))[0].cost < 0
+    assert earned_by_policy(problem, sample_missions(problem, 1), BestProposal(greedy_weights(preset)))[0] > 0
 
 
 @pytest.mark.parametrize("name", ["linear_cma", "greedy", "round_genetic"])
@@ -126,19 +150,18 @@ def test_policies_that_form_their_own_teams_refuse_team_actions(name):
         solver(Task(), Task().sample_instance(rng), SolverOptions(1.0, rng))
 
 
-def test_the_pretrained_networks_beat_the_best_rule():
-    problem, options = Task(action="team"), SolverOptions(1.0, np.random.default_rng(0))
-    missions = [mission for _, mission in problem.instance_set("training")][:6]
-    solvers = {**solvers_of(problem), **pretrained_solvers(problem)}
-    two_stage, generalist, rule = (
-        sum(solvers[name].solver(problem, mission, options).objective for mission in missions)
-        for name in ("two_stage", "generalist", "patience")
-    )
-    assert max(two_stage, generalist) < rule
+def test_the_pretrained_networks_beat_the_patience_rule():
+    results = allocenv.evaluate("task", instances="validation", against="two_stage,generalist,patience", limit=6)
+    objectives = results.to_pandas().objective
+
+    assert max(objectives["two_stage"], objectives["generalist"]) < objectives["patience"]
 
 
-def test_the_learned_weights_earn_as_much_by_teams_as_by_entities_on_small_fleets():
-    problem = Task(n_entities=20, n_slots=3, action="team")
-    missions = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(100)]
-    by_teams = -np.mean([each.cost for each in rollout(problem, missions, BestProposal(pretrained_weights("rbf")))])
-    assert by_teams == pytest.approx(net_values(Task(), missions, pretrained_weights("rbf")[None]).mean(), rel=0.01)
+def test_the_linear_policy_earns_as_much_by_teams_as_by_entities_on_small_fleets():
+    problem = Task(n_entities=20, n_slots=3)
+    missions = sample_missions(problem, 100)
+    weights = pretrained_weights()
+
+    by_teams = earned_by_policy(problem, missions, BestProposal(weights))
+    by_entities = net_values(problem, missions, weights[None])
+    assert by_teams.mean() == pytest.approx(by_entities.mean(), rel=0.01)

@@ -13,8 +13,9 @@ from allocenv.tools.missions.document import plan_json
 from allocenv.tools.missions.figure import plan_figure
 from allocenv.tools.missions.pipeline import plan_missions
 from allocenv.utils.errors import InputError
-from tests.support.missions import Judge, drawn_mission
+from tests.reference.mission_judge import Judge
 from tests.support.paths import DATA
+from tests.support.random_missions import drawn_mission
 
 CASES = DATA / "cases" / "task"
 

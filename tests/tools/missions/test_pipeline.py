@@ -16,8 +16,9 @@ from allocenv.tools.missions.document import plan_json
 from allocenv.tools.missions.figure import plan_figure
 from allocenv.tools.missions.pipeline import plan_missions
 from allocenv.utils.errors import InputError
-from tests.support.missions import Judge, drawn_mission, most_value
+from tests.reference.mission_judge import Judge, most_value
 from tests.support.paths import DOCS
+from tests.support.random_missions import drawn_mission
 
 PEOPLE = {"Ana": (1, 0), "Ben": (1, 0), "Cleo": (0, 1), "Dan": (0, 1), "Eve": (1, 1)}
 JOBS = {  # electricians, plumbers, x, y, minutes

@@ -3,9 +3,6 @@
 In the `Observation`, `slots` describes the team proposed for each task slot, followed by one entry for waiting, and
 `bins` describes the task slots. Times are in tenths of the horizon. Costs and values are in units of the mission's mean
 task value.
-
-Teams are described by the features of the `linear_cma` policy, which is the teacher in imitation learning. The
-teacher's score would reveal its choice, so it is observed only with `teacher_score`.
 """
 
 import numpy as np
@@ -28,10 +25,6 @@ EXTRA_COST = _team.add("team cost - cover cost, x 8 (up to 4)")
 TEAM_OVERLAP = _team.add("other proposed teams that a member is in, mean weighted by cost (up to 4)")
 IS_WAITING = _team.add("is the action that waits")
 
-_teacher = Columns(_team.descriptions)
-SCORE = _teacher.add("score of the policy `linear_cma`, x 4 (-2 to 2)")
-HIGHER_SCORE_OVERLAP = _teacher.add("teams with a higher score that a member is in, mean weighted by cost (up to 4)")
-
 _task = Columns()
 IS_OPEN = _task.add("is open")
 IS_CLOSED = _task.add("its team has left")
@@ -47,15 +40,12 @@ COVER_ARRIVAL = _task.add("time until the entities of its cheapest cover can arr
 _context = Columns(ROUND_FEATURES)
 TIME_TO_REFILL = _context.add("time until slots are refilled (up to 1), x 2")
 
-
-def feature_names(teacher_score: bool) -> FeatureNames:
-    """Return the column descriptions."""
-    return FeatureNames(
-        slots=_teacher.descriptions if teacher_score else _team.descriptions,
-        bins=_task.descriptions,
-        context=_context.descriptions,
-        placements=("always 0: a team has only one placement",),
-    )
+FEATURE_NAMES = FeatureNames(
+    slots=_team.descriptions,
+    bins=_task.descriptions,
+    context=_context.descriptions,
+    placements=("always 0: a team has only one placement",),
+)
 
 
 @kernel
@@ -94,7 +84,6 @@ def _describe_team(
 
     team_cost = 0.0
     shared_cost = 0.0
-    outranked_cost = 0.0
     for entity in range(state.n_entities[row]):
         if not scratch.team[row, slot, entity]:
             continue
@@ -103,16 +92,9 @@ def _describe_team(
         for other in range(state.n_slots[row]):
             if other != slot and proposals.is_legal[row, other] and scratch.team[row, other, entity]:
                 shared_cost += cost
-                if scratch.score[row, other] > scratch.score[row, slot]:
-                    outranked_cost += cost
 
     features[EXTRA_COST] = clip(8.0 * (team_cost - scratch.cover_cost[row, slot]) / state.reward_scale[row], 0.0, 4.0)
     features[TEAM_OVERLAP] = min(shared_cost / max(team_cost, EPSILON), 4.0)
-
-    has_teacher_columns = len(features) > SCORE
-    if has_teacher_columns:
-        features[SCORE] = clip(4.0 * scratch.score[row, slot], -2.0, 2.0)
-        features[HIGHER_SCORE_OVERLAP] = min(outranked_cost / max(team_cost, EPSILON), 4.0)
 
 
 @merged

@@ -1,4 +1,4 @@
-"""The expert that the two-stage agent imitates."""
+"""The expert that the two-stage agent can imitate."""
 
 import numpy as np
 
@@ -7,12 +7,12 @@ from allocenv.core.rollout import Policy, rollout
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.linear.policy import BestProposal, LinearPolicy
-from allocenv.problems.task.teams.weights import pretrained_weights
+from allocenv.problems.task.solvers.linear.weights import PRETRAINED_PRESET, greedy_weights, pretrained_weights
 
 
 def expert(problem: Task, mission: Mission, max_steps: int, rng: np.random.Generator) -> tuple[IntArray, FloatArray]:
-    """Return the first actions [n, 2] of the policy `linear_cma` on the mission, and their rewards [n]."""
-    weights = pretrained_weights(problem.preset)
+    """Return the first actions [n, 2] and rewards [n] of `linear_cma` or, on other presets, of never waiting."""
+    weights = pretrained_weights() if problem.preset == PRETRAINED_PRESET else greedy_weights(problem.preset)
     policy: Policy = BestProposal(weights) if problem.sends_teams else LinearPolicy(weights)
 
     (episode,) = rollout(problem, [mission], policy)

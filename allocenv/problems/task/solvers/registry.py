@@ -16,12 +16,18 @@ from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.genetic import GeneticPolicy
 from allocenv.problems.task.solvers.heuristics import RULES, TeamPolicy, tuned_patience_rule
 from allocenv.problems.task.solvers.linear.policy import BestProposal, LinearPolicy
+from allocenv.problems.task.solvers.linear.weights import (
+    PRETRAINED_PRESET,
+    greedy_weights,
+    patience_weights,
+    pretrained_weights,
+)
 from allocenv.problems.task.solvers.tuned_patience import TunedPatience
-from allocenv.problems.task.teams.weights import patience_weights, pretrained_weights
 
 Entry: TypeAlias = tuple[str, SolverSpec]
 
-UNLIMITED_TOLERANCE = 1e3  # a tolerance so high that the patience rule never waits
+#: The parameters that a solver needs, for those that `solvers_for` leaves out otherwise.
+SOLVER_REQUIREMENTS = {"linear_cma": {"preset": PRETRAINED_PRESET}}
 
 
 def _policy(
@@ -40,15 +46,15 @@ def _rule(name: str) -> Entry:
 
 # For `action="team"`, the default: policies that choose among the proposed teams.
 TEAM_SOLVERS: list[Entry] = [
-    _policy("linear_cma", lambda problem, rng: BestProposal(pretrained_weights(problem.preset)), learned=True),
+    _policy("linear_cma", lambda problem, rng: BestProposal(pretrained_weights()), learned=True),
     _policy("patience", lambda problem, rng: BestProposal(patience_weights())),
     _policy("tuned_patience", lambda problem, rng: TunedPatience().policy()),
-    _policy("greedy", lambda problem, rng: BestProposal(patience_weights(UNLIMITED_TOLERANCE))),
+    _policy("greedy", lambda problem, rng: BestProposal(greedy_weights(problem.preset))),
 ]
 
 # For `action="entity"`: policies that form their own teams.
 ENTITY_SOLVERS: list[Entry] = [
-    _policy("linear_cma", lambda problem, rng: LinearPolicy(pretrained_weights(problem.preset)), learned=True),
+    _policy("linear_cma", lambda problem, rng: LinearPolicy(pretrained_weights()), learned=True),
     *(_rule(name) for name in RULES),
     _policy("tuned_patience", lambda problem, rng: TeamPolicy(tuned_patience_rule(problem.preset), rng), role="none"),
     _policy("round_genetic", lambda problem, rng: GeneticPolicy(rng), role="none"),
@@ -57,4 +63,7 @@ ENTITY_SOLVERS: list[Entry] = [
 
 def solvers_for(problem: Task) -> dict[str, SolverSpec]:
     """Return the solvers that suit the problem, by name."""
-    return dict(TEAM_SOLVERS if problem.sends_teams else ENTITY_SOLVERS)
+    solvers = dict(TEAM_SOLVERS if problem.sends_teams else ENTITY_SOLVERS)
+    if problem.preset != PRETRAINED_PRESET:
+        del solvers["linear_cma"]
+    return solvers

@@ -3,8 +3,8 @@
 from typing import NamedTuple
 
 from allocenv.problems.task.solvers.linear.policy import BestProposal
+from allocenv.problems.task.solvers.linear.weights import patience_weights
 from allocenv.problems.task.teams.features import DURATION, PRESSURE
-from allocenv.problems.task.teams.weights import patience_weights
 
 
 class TunedPatience(NamedTuple):

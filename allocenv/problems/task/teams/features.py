@@ -1,7 +1,7 @@
-"""The features used to score a team. Their number does not depend on the size of the mission.
+"""The features of a team, which agents observe and the policy `linear_cma` scores.
 
-Times are in tenths of the horizon. A team's cost is compared with the cover cost of its task (`cover.py`), and an
-entity's "saving" is how much it lowers that cover cost (`duals.py`).
+Their number does not depend on the size of the mission. Times are in tenths of the horizon. A team's cost is compared
+with the cover cost of its task (`cover.py`), and an entity's "saving" is how much it lowers that cost (`duals.py`).
 """
 
 import numpy as np

@@ -1,4 +1,4 @@
-"""What the rules send, on missions whose answer is known."""
+"""The rules that form their own teams, on missions whose answer is known."""
 
 import numpy as np
 import pytest
@@ -8,92 +8,101 @@ from allocenv.core.solver import Solution, SolverOptions
 from allocenv.problems.registry import solvers_of
 from allocenv.problems.task.mission import build_mission
 from allocenv.problems.task.problem import Task
-from allocenv.problems.task.solvers.heuristics import RULES, TOLERANCES, Rule, TeamPolicy, tune_patience
-from tests.support.task_rules import play
+from allocenv.problems.task.solvers.heuristics import PATIENCE, RULES, TOLERANCES, Rule, TeamPolicy, tune_patience
+from tests.support.task_rules import earned_by_rule, sample_missions
 
 
-def earned(mission, name, preset="rbf"):
-    return -play(Task(preset, action="entity"), [mission], RULES[name])[0]
+def earned(mission, rule_name, preset="rbf"):
+    return earned_by_rule(Task(preset, action="entity"), [mission], RULES[rule_name])[0]
 
 
-def test_the_rules_find_the_optimum_of_the_almighty_trap():
-    """The generalist alone on the task of 20, a specialist on each of eight of 3: 20 + 24 - 9."""
-    mission = Task("almighty").sample_instance(np.random.default_rng(0))
-    for name in ("greedy", "rate"):
-        assert earned(mission, name, "almighty") == 35.0
+@pytest.mark.parametrize("rule_name", ["greedy", "rate"])
+def test_a_rule_keeps_the_generalist_of_almighty_for_the_large_task(rule_name):
+    (mission,) = sample_missions(Task("almighty"), 1)
+
+    assert earned(mission, rule_name, "almighty") == (20 - 1) + 8 * (3 - 1)
 
 
-def test_patience_waits_for_the_cheap_entity_and_greed_does_not():
-    """Both tasks need 4. The cheap one (cost 1) serves the first until time 1, then the second: 2 * (10 - 1). Greedy
-    sends the dear one (cost 8) to the second at once: 10 - 1 + 10 - 8."""
-    mission = build_mission([1, 8], [[4], [4]], [10, 10], [[4], [4]], slots=2)
-    assert earned(mission, "greedy") == pytest.approx(11.0)
-    assert earned(mission, "patience") == pytest.approx(18.0)
+def test_patience_waits_for_the_cheap_entity_and_greedy_does_not():
+    mission = build_mission(cost=[1, 8], ability=[[4], [4]], value=[10, 10], need=[[4], [4]], slots=2)
+
+    assert earned(mission, "greedy") == pytest.approx((10 - 1) + (10 - 8))
+    assert earned(mission, "patience") == pytest.approx(2 * (10 - 1))
 
 
-def test_a_team_sends_home_whom_it_can_spare():
-    """By ability per cost: 2 for 1, then 4 for 2.1, which alone is enough for 4."""
-    mission = build_mission([1, 2.1], [[2], [4]], [10], [[4]], slots=1)
-    assert earned(mission, "greedy") == pytest.approx(7.9)
+def test_a_team_drops_its_redundant_members():
+    """The first entity has more ability per cost and joins first, but the second is enough on its own."""
+    mission = build_mission(cost=[1, 2.1], ability=[[2], [4]], value=[10], need=[[4]], slots=1)
+
+    assert earned(mission, "greedy") == pytest.approx(10 - 2.1)
 
 
-def test_a_loss_is_not_sent():
-    assert earned(build_mission([5], [[4]], [3], [[4]], slots=1), "greedy") == 0.0
+def test_a_team_that_costs_more_than_it_earns_is_not_sent():
+    mission = build_mission(cost=[5], ability=[[4]], value=[3], need=[[4]], slots=1)
+
+    assert earned(mission, "greedy") == 0.0
 
 
-def test_random_teams_differ_by_seed_and_agree_for_one():
-    problem = Task("rbf", n_tasks=6, action="entity")
-    missions = [problem.sample_instance(np.random.default_rng(0))] * 6
-    first, again = (play(problem, missions, RULES["random_teams"], seed=1) for _ in range(2))
-    np.testing.assert_array_equal(first, again)
+def test_random_teams_differ_between_rows_and_repeat_with_the_seed():
+    problem = Task(n_tasks=6, action="entity")
+    missions = sample_missions(problem, 1) * 6
+
+    first = earned_by_rule(problem, missions, RULES["random_teams"], seed=1)
+    second = earned_by_rule(problem, missions, RULES["random_teams"], seed=1)
+
+    np.testing.assert_array_equal(first, second)
     assert len(set(first)) > 1
 
 
-def test_every_rule_acts_legally_at_any_batch_size_alike():
-    problem = Task("rbf", n_entities=(5, 30), n_slots=(1, 6), n_tasks=(3, 8), n_abilities=(1, 5), action="entity")
-    rng = np.random.default_rng(0)
-    missions = [problem.sample_instance(rng) for _ in range(4)]
-    for name, rule in RULES.items():
-        together = play(problem, missions, rule)
-        if name != "random_teams":
-            alone = [play(problem, [mission], rule)[0] for mission in missions]
-            np.testing.assert_allclose(together, alone)
-    batch = Batch(problem, 4)
-    batch.load(missions)
-    act = TeamPolicy(RULES["patience"], rng)
+@pytest.mark.parametrize("rule_name", RULES)
+def test_a_rule_acts_legally_and_alike_at_any_batch_size(rule_name):
+    problem = Task(n_entities=(5, 30), n_slots=(1, 6), n_tasks=(3, 8), n_abilities=(1, 5), action="entity")
+    missions = sample_missions(problem, 4)
+
+    together = earned_by_rule(problem, missions, RULES[rule_name])
+    alone = [earned_by_rule(problem, [mission], RULES[rule_name])[0] for mission in missions]
+
+    if rule_name != "random_teams":
+        np.testing.assert_allclose(together, alone)
+
+
+def test_a_rule_stays_legal_in_rows_whose_episode_has_ended():
+    batch = Batch(Task(n_entities=(5, 30), n_tasks=(1, 8), action="entity"), 4)
+    batch.reset(0)
+    policy = TeamPolicy(RULES["patience"], np.random.default_rng(0))
+
     for _ in range(100):
-        assert not batch.step(act(batch)).illegal.any()
+        assert not batch.step(policy(batch)).illegal.any()
+
+    assert batch.state.model.is_over.any()
 
 
-def test_tuning_takes_the_patience_that_earns_most():
-    problem = Task("rbf", n_entities=20, n_tasks=8, action="entity")
-    missions = [problem.sample_instance(np.random.default_rng(i)) for i in range(3)]
-    best = tune_patience(problem, missions)
-    nets = {d: -play(problem, missions, Rule(RULES["patience"].kind, d)).mean() for d in TOLERANCES}
-    assert nets[best.threshold] == max(nets.values())
+def test_tuning_takes_the_tolerance_that_earns_most():
+    problem = Task(n_entities=20, n_tasks=8, action="entity")
+    missions = sample_missions(problem, 3)
+    means = {each: earned_by_rule(problem, missions, Rule(PATIENCE, each)).mean() for each in TOLERANCES}
+
+    assert means[tune_patience(problem, missions).threshold] == max(means.values())
 
 
-def test_solvers_return_what_they_were_given_where_it_is_no_worse():
-    problem = Task("rbf", n_entities=10, n_tasks=4, action="entity")
-    mission = problem.sample_instance(np.random.default_rng(0))
-    here = problem.for_instances([mission])
-    found = [
-        entry.solver(here, mission, SolverOptions(0.05, np.random.default_rng(0)))
-        for entry in solvers_of(here).values()
-        if entry.role != "none"
-    ]
-    best = min((one for one in found if len(one.actions)), key=lambda solution: solution.objective)
+def test_a_solver_returns_its_start_if_that_is_no_worse():
+    (mission,) = sample_missions(Task(n_entities=10, n_tasks=4), 1)
+    problem = Task.on(mission, action="entity")
+    solvers = {name: spec.solver for name, spec in solvers_of(problem).items() if spec.role != "none"}
+    rng = np.random.default_rng(0)
+
+    solutions = [solver(problem, mission, SolverOptions(0.05, rng)) for solver in solvers.values()]
+    best = min(solutions, key=lambda solution: solution.objective)
     start = Solution(best.actions, best.objective, found_by="start")
-    assert (
-        solvers_of(problem)["random_teams"].solver(here, mission, SolverOptions(10.0, np.random.default_rng(0), start))
-        is start
-    )
+
+    assert solvers["random_teams"](problem, mission, SolverOptions(10.0, rng, start)) is start
 
 
-def test_a_team_that_nobody_completes_is_given_up():
-    """Somebody else has committed an entity to a task that takes more than there is."""
-    mission = build_mission([1], [[1]], [10], [[4]], slots=1)
+def test_a_team_that_another_policy_began_and_that_cannot_be_completed_is_disbanded():
+    mission = build_mission(cost=[1], ability=[[1]], value=[10], need=[[4]], slots=1)
     batch = Batch(Task.on(mission, action="entity"), 1)
     batch.reset(seed=0)
-    batch.step(np.array([[0, 0]], np.int32))
-    assert TeamPolicy(RULES["greedy"], np.random.default_rng(0))(batch).tolist() == [[1, 0]]
+    batch.step(np.array([[0, 0]]))
+
+    no_entity, _ = batch.problem.noop_action
+    assert TeamPolicy(RULES["greedy"], np.random.default_rng(0))(batch).tolist() == [[no_entity, 0]]

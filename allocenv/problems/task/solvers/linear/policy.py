@@ -16,7 +16,8 @@ from allocenv.problems.task.rules import EVENT_DRIVEN, Rules
 from allocenv.problems.task.solvers.execution import next_action
 from allocenv.problems.task.state import NO_SLOT, NO_TASK, OPEN, State
 from allocenv.problems.task.teams.features import N_FEATURES
-from allocenv.problems.task.teams.scoring import begin_round, build_and_score, reserve_team, round_prices
+from allocenv.problems.task.teams.prices import round_prices
+from allocenv.problems.task.teams.rounds import begin_round, prepare_team, reserve_team
 from allocenv.problems.task.teams.scratch import Scratch, empty_scratch
 from allocenv.problems.task.teams.simplex import Workspace
 from allocenv.utils.errors import UserError
@@ -44,7 +45,7 @@ class LinearPolicy:
     """The linear policy for `action="entity"`. It builds its own teams.
 
     Args:
-        weights: the weight vector, [N_WEIGHTS]; see `teams/weights.py`.
+        weights: the weight vector, [N_WEIGHTS]; see `weights.py`.
     """
 
     def __init__(self, weights: Array) -> None:
@@ -76,7 +77,7 @@ def net_values(problem: Task, missions: Sequence[Mission], population: Array) ->
     if problem.rules.step_function != EVENT_DRIVEN:
         raise UserError(f"Expected mode 'fixed', got {problem.mode!r}.")
 
-    problem = replace(problem, action="entity", teacher_score=False).for_instances(missions)
+    problem = replace(problem, action="entity").for_instances(missions)
     n_rows = len(population) * len(missions)
     episode = problem.allocate_state(n_rows)
     for row in range(n_rows):
@@ -127,7 +128,7 @@ def _run_episodes(
 def _plan_round(rules: Rules, state: State, lp: Workspace, scratch: Scratch, weights: Array, row: int) -> None:
     """Write the slot that each free entity joins now."""
     begin_round(rules, state, lp, scratch, row)
-    prices = round_prices(rules, state, scratch, weights, row)
+    prices = round_prices(rules, state, scratch, weights[N_FEATURES:], row)
 
     while True:
         best_slot = as_index(NO_SLOT)
@@ -135,11 +136,16 @@ def _plan_round(rules: Rules, state: State, lp: Workspace, scratch: Scratch, wei
         for slot in range(state.n_slots[row]):
             if scratch.is_decided[row, slot]:
                 continue
-            if not build_and_score(rules, state, lp, scratch, weights, row, slot, prices):
+            if not prepare_team(rules, state, lp, scratch, row, slot, prices):
                 scratch.is_decided[row, slot] = True
-            elif scratch.score[row, slot] > best_score:
+                continue
+
+            score = 0.0
+            for i in range(N_FEATURES):
+                score += weights[i] * scratch.features[row, i]
+            if score > best_score:
                 best_slot = slot
-                best_score = scratch.score[row, slot]
+                best_score = score
 
         if best_slot == NO_SLOT:
             return

@@ -10,7 +10,7 @@ from allocenv.problems.task.instances.generators import limit_needs
 from allocenv.problems.task.mission import Mission
 from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.linear.policy import LinearPolicy, net_values
-from allocenv.problems.task.teams.weights import from_tensors, patience_weights, pretrained_weights, to_tensors
+from allocenv.problems.task.solvers.linear.weights import from_tensors, patience_weights, pretrained_weights, to_tensors
 from allocenv.utils.errors import UserError
 
 # Varied missions sample these quantities log-uniformly.
@@ -67,7 +67,7 @@ class TeamFitness:
     def start(self) -> Array:
         """Return the initial weights, [N_WEIGHTS]."""
         if self.start_at == "pretrained":
-            return pretrained_weights(self.problem.preset)
+            return pretrained_weights()
         return patience_weights(self.patience, self.travel_weight, self.slot_time)
 
     def returns(self, population: Array, rng: np.random.Generator) -> Array:

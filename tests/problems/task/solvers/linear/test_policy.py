@@ -1,10 +1,7 @@
-"""The linear policy: the teams that it sends, its weights and its fitness function."""
-
-import json
+"""The linear policy: the teams that it sends, what its pretrained weights earn, and its fitness function."""
 
 import numpy as np
 import pytest
-from safetensors.numpy import save
 
 from allocenv.core.batch import Batch
 from allocenv.core.solver import SolverOptions
@@ -14,197 +11,165 @@ from allocenv.problems.task.problem import Task
 from allocenv.problems.task.solvers.heuristics import RULES
 from allocenv.problems.task.solvers.linear.policy import LinearPolicy, net_values
 from allocenv.problems.task.solvers.linear.training import TeamFitness
+from allocenv.problems.task.solvers.linear.weights import greedy_weights, patience_weights, pretrained_weights
 from allocenv.problems.task.teams.features import SAVING_NEXT
-from allocenv.problems.task.teams.weights import (
-    TENSOR_SIZES,
-    from_tensors,
-    patience_weights,
-    pretrained_path,
-    pretrained_weights,
-    read_weights,
-    to_tensors,
-)
-from allocenv.utils.errors import InputError
-from tests.support.task_rules import play
+from tests.support.task_rules import earned_by_policy, earned_by_rule, sample_missions
 
-PRESETS = ("rbf", "material", "electric", "almighty")
+NEVER_WAITS = 9.0  # a tolerance
+HIGH_PRICE = 10.0
+NEGLIGIBLE_PRICE = 1e-9
 
 
-def acted(problem, missions, weights):
-    """The nets of missions that the policy acts on, choice by choice."""
-    batch = Batch(problem.for_instances(missions), len(missions))
-    batch.load(missions)
-    policy = LinearPolicy(weights)
-    while not batch.state.model.is_over.all():
-        outcome = batch.step(policy(batch))
-        assert not outcome.illegal[~batch.state.model.is_over].any()
-    return -batch.costs()
+def earned(mission, weights, problem=None):
+    return net_values(problem or Task(), [mission], weights[None])[0, 0]
 
 
-def test_weights_that_say_patience_wait_for_the_cheap_entity():
-    """As the rule does: the cheap one (cost 1) serves both tasks, one after the other: 2 * (10 - 1)."""
-    mission = build_mission([1, 8], [[4], [4]], [10, 10], [[4], [4]], slots=2)
-    assert net_values(Task(), [mission], patience_weights()[None])[0, 0] == pytest.approx(18.0)
-
-
-def test_branch_and_bound_finds_the_cheaper_team():
-    """Need 10. By ability per cost 6 for 1 comes first, then 5 for 0.9: 1.9. Instead of both 10 for 1.7 will do."""
-    mission = build_mission([1.0, 0.9, 1.7], [[6], [5], [10]], [10], [[10]], slots=1)
-    assert net_values(Task(), [mission], patience_weights(3.0)[None])[0, 0] == pytest.approx(8.3)
+def earned_by_pretrained(problem, missions):
+    return net_values(problem, missions, pretrained_weights()[None])[0]
 
 
 def far_and_near():
-    """A cheap entity (1) is 40 away, a dear one (5) where three tasks of value 10 come up, one after the other."""
-    return build_mission(
-        [1, 5], [[4], [4]], [10] * 3, [[4]] * 3, slots=1, xy=[[40, 0], [0, 0]], task_xy=np.zeros((3, 2))
-    )
+    """Return a mission with three tasks in turn. A cheap entity is 40 away from them, and an expensive one is there."""
+    entities = {"cost": [1, 5], "ability": [[4], [4]], "xy": [[40, 0], [0, 0]]}
+    return build_mission(**entities, value=[10] * 3, need=[[4]] * 3, task_xy=np.zeros((3, 2)), slots=1)
 
 
-def test_a_price_of_slot_time_sends_the_near_while_tasks_queue():
-    """A tenth of the horizon costs ten mean values: the dear one serves two. None queues then: the cheap one comes.
-    (10 - 5) * 2 + (10 - 1)."""
-    problem = Task("material", action="entity")
-    assert net_values(problem, [far_and_near()], patience_weights(9.0, 0.0, 10.0)[None])[0, 0] == pytest.approx(19.0)
-    assert net_values(problem, [far_and_near()], patience_weights(9.0, 0.0, 1e-9)[None])[0, 0] == pytest.approx(27.0)
+def test_the_weights_of_the_patience_rule_wait_for_the_cheap_entity():
+    mission = build_mission(cost=[1, 8], ability=[[4], [4]], value=[10, 10], need=[[4], [4]], slots=2)
+
+    assert earned(mission, patience_weights()) == pytest.approx(2 * (10 - 1))
 
 
-def test_who_would_come_too_late_is_left_out_of_the_team():
-    """The cheap one takes 40 of 30; without a price of slot time its team is the only one that is looked at."""
-    problem = Task("material", horizon=30, action="entity")
-    assert net_values(problem, [far_and_near()], patience_weights(9.0, 0.0, 1e-9)[None])[0, 0] == pytest.approx(15.0)
-    assert net_values(problem, [far_and_near()], patience_weights(9.0)[None])[0, 0] == 0.0
+def test_branch_and_bound_improves_on_the_greedy_team():
+    """By ability per cost, the first two entities would be sent, for 1.9."""
+    mission = build_mission(cost=[1.0, 0.9, 1.7], ability=[[6], [5], [10]], value=[10], need=[[10]], slots=1)
+
+    assert earned(mission, patience_weights(3.0)) == pytest.approx(10 - 1.7)
 
 
-def test_files_of_before_slot_time_had_a_price_mean_none():
-    parts = to_tensors(patience_weights(0.2, 0.4))
-    del parts["slot_time"]
-    np.testing.assert_array_equal(from_tensors(parts), patience_weights(0.2, 0.4))
+@pytest.mark.parametrize(
+    ("price", "expected"), [(HIGH_PRICE, 2 * (10 - 5) + (10 - 1)), (NEGLIGIBLE_PRICE, 3 * (10 - 1))]
+)
+def test_a_price_of_slot_time_sends_the_near_entity_while_tasks_queue(price, expected):
+    weights = patience_weights(NEVER_WAITS, slot_time=price)
+
+    assert earned(far_and_near(), weights, Task("material")) == pytest.approx(expected)
 
 
-def test_files_of_before_a_feature_was_known_do_not_weigh_it():
-    parts = to_tensors(patience_weights(0.2))
-    np.testing.assert_array_equal(from_tensors(parts | {"score": parts["score"][:26]}), patience_weights(0.2))
+@pytest.mark.parametrize(("price", "expected"), [(NEGLIGIBLE_PRICE, 3 * (10 - 5)), (0.0, 0.0)])
+def test_only_with_a_price_of_slot_time_is_an_entity_that_would_be_late_replaced(price, expected):
+    weights = patience_weights(NEVER_WAITS, slot_time=price)
+
+    assert earned(far_and_near(), weights, Task("material", horizon=30)) == pytest.approx(expected)
 
 
-def test_a_policy_can_wait_for_the_cheap_who_are_about_to_return():
-    """Each task needs the cheap one (1) and one of the dear (8), or two of these. The second task opens at 5, the cheap
-    one is back at 7. Two dear ones earn 30 - 16 there, those who wait for it 30 - 9."""
-    mission = build_mission([1, 8, 8, 8], [[4]] * 4, [30, 30], [[5], [5]], slots=2, work=[7, 1], arrival=[0, 1])
+def test_a_policy_can_wait_for_a_cheap_entity_that_is_about_to_return():
+    """Each task needs two entities. The second task opens at time 5, and the cheap entity is back at 7."""
+    entities = {"cost": [1, 8, 8, 8], "ability": [[4]] * 4}
+    mission = build_mission(**entities, value=[30, 30], need=[[5], [5]], work=[7, 1], arrival=[0, 1], slots=2)
     weights = patience_weights(10.0)
-    assert net_values(Task(), [mission], weights[None])[0, 0] == pytest.approx(35.0)
+    assert earned(mission, weights) == pytest.approx((30 - 9) + (30 - 16))
+
     weights[SAVING_NEXT] = -100.0
-    assert net_values(Task(), [mission], weights[None])[0, 0] == pytest.approx(42.0)
+    assert earned(mission, weights) == pytest.approx(2 * (30 - 9))
 
 
-def test_acting_choice_by_choice_earns_what_playing_in_one_go_does():
+def test_a_task_that_the_fleet_cannot_cover_is_left_alone():
+    mission = build_mission(cost=[1, 1], ability=[[4], [4]], value=[10, 10], need=[[40], [4]], slots=2)
+
+    assert earned(mission, patience_weights()) == pytest.approx(10 - 1)
+
+
+def test_acting_step_by_step_earns_what_one_kernel_does():
     problem = Task(n_entities=(10, 40), n_slots=(2, 6), n_tasks=(5, 12), n_abilities=(1, 4), action="entity")
-    missions = [problem.sample_instance(np.random.default_rng(i)) for i in range(4)]
-    weights = pretrained_weights("rbf")
-    together = net_values(problem, missions, weights[None])[0]
-    np.testing.assert_allclose(acted(problem, missions, weights), together)
-    np.testing.assert_allclose([net_values(problem, [m], weights[None])[0, 0] for m in missions], together)
+    missions = sample_missions(problem, 4)
+    weights = pretrained_weights()
+    together = earned_by_pretrained(problem, missions)
+
+    np.testing.assert_allclose(earned_by_policy(problem, missions, LinearPolicy(weights)), together)
+    np.testing.assert_allclose([earned(mission, weights, problem) for mission in missions], together)
 
 
-def test_a_second_episode_of_the_same_row_starts_afresh():
+def test_a_second_episode_in_the_same_row_starts_afresh():
     problem = Task(n_tasks=6, action="entity")
-    missions = [problem.sample_instance(np.random.default_rng(i)) for i in range(2)]
-    batch = Batch(problem.for_instances(missions), 1)
-    policy = LinearPolicy(pretrained_weights("rbf"))
-    found = []
-    for mission in missions:
+    missions = sample_missions(problem, 2)
+    batch = Batch(problem, 1)
+    policy = LinearPolicy(pretrained_weights())
+
+    for mission, expected in zip(missions, earned_by_pretrained(problem, missions), strict=True):
         batch.load([mission])
-        while not batch.state.model.is_over.all():
+        while not batch.state.model.is_over[0]:
             batch.step(policy(batch))
-        found.append(-batch.costs()[0])
-    np.testing.assert_allclose(found, net_values(problem, missions, pretrained_weights("rbf")[None])[0])
+        assert -batch.costs()[0] == pytest.approx(expected)
 
 
-@pytest.mark.parametrize("preset", PRESETS)
-def test_pretrained_weights_earn_what_their_card_says(preset):
-    """On the first three validation instances of the card."""
-    card = json.loads(pretrained_path(preset).with_suffix(".json").read_text())
-    problem = Task(preset, action="entity")
-    missions = [problem.sample_instance(np.random.default_rng([900_000, i])) for i in range(3)]
-    np.testing.assert_allclose(-net_values(problem, missions, pretrained_weights(preset)[None])[0], card["reproduce"])
+def test_the_solver_reports_what_the_policy_earns():
+    problem = Task(n_tasks=6, action="entity")
+    (mission,) = sample_missions(problem, 1)
+    solver = solvers_of(problem)["linear_cma"].solver
+
+    solution = solver(problem, mission, SolverOptions(10.0, np.random.default_rng(0)))
+
+    assert -solution.objective == pytest.approx(earned_by_pretrained(problem, [mission])[0])
 
 
-@pytest.mark.parametrize(("preset", "rule"), [("rbf", "patience"), ("material", "rate"), ("electric", "greedy")])
-def test_pretrained_weights_earn_more_than_the_best_rule(preset, rule):
+@pytest.mark.parametrize(
+    ("preset", "weights", "rule_name", "factor"),
+    [
+        ("rbf", pretrained_weights(), "patience", 1.0),
+        ("material", greedy_weights("material"), "rate", 7 / 6),
+        ("electric", greedy_weights("electric"), "greedy", 1.0),
+    ],
+)
+def test_teams_built_at_the_presets_prices_earn_more_than_the_best_rule(preset, weights, rule_name, factor):
     problem = Task(preset, action="entity")
     missions = [mission for _, mission in problem.instance_set("test")]
-    assert (
-        net_values(problem, missions, pretrained_weights(preset)[None]).mean()
-        > -play(problem, missions, RULES[rule]).mean()
-    )
 
-
-def test_the_price_of_slot_time_earns_a_sixth_more_than_the_rate_rule():
-    problem = Task("material", action="entity")
-    missions = [mission for _, mission in problem.instance_set("test")]
-    rate = -play(problem, missions, RULES["rate"]).mean()
-    assert net_values(problem, missions, pretrained_weights("material")[None]).mean() > 7 / 6 * rate
+    by_rule = earned_by_rule(problem, missions, RULES[rule_name])
+    assert net_values(problem, missions, weights[None]).mean() > factor * by_rule.mean()
 
 
 @pytest.mark.data
-def test_the_published_material_preset_is_played_well_in_both_modes():
-    """Rate greedy: 462; the best of its variants: 485."""
-    for mode in ("paper", "fixed"):
-        problem = Task("material", mode, "published", action="entity")
-        missions = [mission for _, mission in problem.instance_set("published")]
-        assert acted(problem, missions, pretrained_weights("material"))[0] >= 485
+@pytest.mark.parametrize("mode", ["paper", "fixed"])
+def test_the_prices_of_material_beat_the_best_rule_on_its_published_mission(mode):
+    best_by_a_rule = 485
+    problem = Task("material", mode, "published", action="entity")
+    missions = [mission for _, mission in problem.instance_set("published")]
+
+    assert earned_by_policy(problem, missions, LinearPolicy(greedy_weights("material")))[0] >= best_by_a_rule
 
 
-def test_the_trap_of_the_generalist_is_avoided_whatever_the_seed():
-    problem = Task("almighty", action="entity")
-    missions = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(10)]
-    assert (net_values(problem, missions, pretrained_weights("almighty")[None]) == 35.0).all()
+def test_the_prices_of_almighty_reach_its_optimum():
+    problem = Task("almighty")
+    (mission,) = sample_missions(problem, 1)
+
+    assert earned(mission, greedy_weights("almighty"), problem) == 35.0
 
 
-def test_a_task_that_nobody_can_cover_is_left_alone():
-    mission = build_mission([1, 1], [[4], [4]], [10, 10], [[40], [4]], slots=2)
-    assert net_values(Task(), [mission], patience_weights()[None])[0, 0] == pytest.approx(9.0)
+def test_the_pretrained_weights_are_offered_only_for_their_preset():
+    assert "linear_cma" in solvers_of(Task("rbf"))
+    assert "linear_cma" not in solvers_of(Task("material"))
 
 
-def test_the_solver_plans_what_the_policy_earns():
-    problem = Task(n_tasks=6, action="entity")
-    mission = problem.sample_instance(np.random.default_rng(0))
-    found = solvers_of(problem)["linear_cma"].solver(
-        problem.for_instances([mission]), mission, SolverOptions(10.0, np.random.default_rng(0))
-    )
-    assert found.objective == pytest.approx(-net_values(problem, [mission], pretrained_weights("rbf")[None])[0, 0])
+def test_training_starts_from_the_patience_rule_or_the_pretrained_weights():
+    problem = Task(action="entity")
+
+    np.testing.assert_array_equal(TeamFitness(problem).start(), patience_weights())
+    np.testing.assert_array_equal(TeamFitness(problem, start_at="pretrained").start(), pretrained_weights())
 
 
-def test_weights_survive_a_file(tmp_path):
-    weights = np.arange(sum(TENSOR_SIZES.values()), dtype=float)
-    (tmp_path / "x.safetensors").write_bytes(save(to_tensors(weights)))
-    np.testing.assert_array_equal(read_weights(tmp_path / "x.safetensors"), weights)
-
-
-def test_a_wrong_file_is_named(tmp_path):
-    path = tmp_path / "x.safetensors"
-    with pytest.raises(InputError, match=r"x\.safetensors.*the file"):
-        read_weights(path)
-    path.write_bytes(b"nothing")
-    with pytest.raises(InputError, match=r"x\.safetensors.*safetensors"):
-        read_weights(path)
-    with pytest.raises(InputError, match="tensors"):
-        from_tensors({"score": np.zeros(3)})
-    with pytest.raises(InputError, match="shape of prices"):
-        from_tensors(to_tensors(patience_weights()) | {"prices": np.zeros(3)})
-    with pytest.raises(InputError, match="not finite"):
-        from_tensors(to_tensors(patience_weights()) | {"prices": np.full(TENSOR_SIZES["prices"], np.nan)})
-
-
-def test_training_starts_at_patience_and_varies_sizes_and_load():
+def test_equal_weights_are_equally_fit():
     fitness = TeamFitness(Task(n_tasks=4, action="entity"), n_instances=4, varied=0.5)
-    np.testing.assert_array_equal(fitness.start(), patience_weights())
-    np.testing.assert_array_equal(
-        TeamFitness(Task(n_tasks=4, action="entity"), start_at="pretrained").start(), pretrained_weights("rbf")
-    )
-    shares = fitness.returns(np.stack([fitness.start()] * 2), np.random.default_rng(0))
-    assert shares.shape == (2, 4)
-    np.testing.assert_array_equal(shares[0], shares[1])
-    varied = fitness.sample_varied_mission(np.random.default_rng(0))
-    assert (varied.n_entities, varied.slots) != (60, 5)
-    assert varied.n_abilities == 3
-    assert len(varied.impossible_tasks) == 0
+
+    returns = fitness.returns(np.stack([fitness.start()] * 2), np.random.default_rng(0))
+
+    assert returns.shape == (2, 4)
+    np.testing.assert_array_equal(returns[0], returns[1])
+
+
+def test_a_varied_mission_has_other_sizes_and_no_impossible_task():
+    mission = TeamFitness(Task(n_tasks=4, action="entity")).sample_varied_mission(np.random.default_rng(0))
+
+    assert (mission.n_entities, mission.slots) != (60, 5)
+    assert mission.n_abilities == 3
+    assert len(mission.impossible_tasks) == 0

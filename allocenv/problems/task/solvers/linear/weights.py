@@ -1,7 +1,7 @@
-"""The weight vector used to build and score teams, and its file format.
+"""The weight vector of the linear policy, and its file format.
 
-The vector starts with one scoring weight per feature (`features.py`). The coefficients of three prices follow; each
-price is a linear function of the round features (`scoring.py`).
+The vector starts with one scoring weight per feature (`teams/features.py`). The coefficients of the prices with which
+the policy builds its teams follow (`teams/prices.py`).
 """
 
 from collections.abc import Mapping
@@ -12,28 +12,16 @@ from safetensors import SafetensorError
 from safetensors.numpy import load
 
 from allocenv.core import Array
-from allocenv.problems.task.columns import Columns
-from allocenv.problems.task.teams.features import BIAS, EXCESS, FEATURES, N_FEATURES
+from allocenv.problems.task.teams.features import BIAS, EXCESS, N_FEATURES
+from allocenv.problems.task.teams.prices import N_COEFFICIENTS, PRESET_COEFFICIENTS, SLOT_TIME_PRICE, TRAVEL_PRICE
 from allocenv.utils.errors import InputError
 
-_columns = Columns(FEATURES)
+N_WEIGHTS = N_FEATURES + N_COEFFICIENTS
+TENSOR_SIZES = {"score": N_FEATURES, "prices": SLOT_TIME_PRICE, "slot_time": N_COEFFICIENTS - SLOT_TIME_PRICE}
+PRETRAINED_FILE = Path(__file__).with_name("weights.safetensors")
+PRETRAINED_PRESET = "rbf"  # on the others, the pretrained weights wait too long
 
-TRAVEL_PRICE = _columns.add("price of travelling a tenth of the horizon, in mean entity costs")
-TRAVEL_PRICE_X_PRESSURE = _columns.add("the same x pressure")
-TRAVEL_PRICE_X_LOAD = _columns.add("the same x load")
-
-OPPORTUNITY_PRICE = _columns.add("price of an entity's savings for other tasks, divided by the number of open slots")
-OPPORTUNITY_PRICE_X_PRESSURE = _columns.add("the same x pressure")
-OPPORTUNITY_PRICE_X_LOAD = _columns.add("the same x load")
-
-SLOT_TIME_PRICE = _columns.add("price of occupying a slot for a tenth of the horizon while tasks queue, in mean values")
-SLOT_TIME_PRICE_X_PRESSURE = _columns.add("the same x pressure")
-SLOT_TIME_PRICE_X_LOAD = _columns.add("the same x load")
-SLOT_TIME_PRICE_X_QUEUE = _columns.add("the same x unopened tasks per slot")
-
-N_WEIGHTS = len(_columns.descriptions)
-
-TENSOR_SIZES = {"score": N_FEATURES, "prices": SLOT_TIME_PRICE - TRAVEL_PRICE, "slot_time": N_WEIGHTS - SLOT_TIME_PRICE}
+UNLIMITED_TOLERANCE = 1e3  # a tolerance so high that the patience rule never waits
 
 
 def patience_weights(tolerance: float = 0.3, travel_weight: float = 0.0, slot_time: float = 0.0) -> Array:
@@ -41,14 +29,21 @@ def patience_weights(tolerance: float = 0.3, travel_weight: float = 0.0, slot_ti
 
     Args:
         tolerance: a team is sent if it costs less than (1 + tolerance) times the cover cost of its task.
-        travel_weight: the value of the TRAVEL_PRICE weight.
-        slot_time: the value of the SLOT_TIME_PRICE weight.
+        travel_weight: the value of the TRAVEL_PRICE coefficient.
+        slot_time: the value of the SLOT_TIME_PRICE coefficient.
     """
     weights = np.zeros(N_WEIGHTS)
     weights[BIAS] = tolerance
     weights[EXCESS] = -1.0
-    weights[TRAVEL_PRICE] = travel_weight
-    weights[SLOT_TIME_PRICE] = slot_time
+    weights[N_FEATURES + TRAVEL_PRICE] = travel_weight
+    weights[N_FEATURES + SLOT_TIME_PRICE] = slot_time
+    return weights
+
+
+def greedy_weights(preset: str) -> Array:
+    """Return the weights [N_WEIGHTS] of the rule that never waits, and builds its teams at the preset's prices."""
+    weights = patience_weights(UNLIMITED_TOLERANCE)
+    weights[N_FEATURES:] = PRESET_COEFFICIENTS[preset]
     return weights
 
 
@@ -88,11 +83,6 @@ def read_weights(path: Path) -> Array:
     return from_tensors(tensors, str(path))
 
 
-def pretrained_path(preset: str) -> Path:
-    """Return the file with the weights that `allocenv train task/teams_PRESET` has found."""
-    return Path(__file__).with_name(f"{preset}.safetensors")
-
-
-def pretrained_weights(preset: str) -> Array:
-    """Return a preset's pretrained weights [N_WEIGHTS]."""
-    return read_weights(pretrained_path(preset))
+def pretrained_weights() -> Array:
+    """Return the weights [N_WEIGHTS] of `linear_cma`, which `allocenv train task/linear` has found for its preset."""
+    return read_weights(PRETRAINED_FILE)
