@@ -1,61 +1,62 @@
-"""A training run small enough for a test."""
+"""Configs that are small enough to train in a test."""
 
 import pytest
 
 from allocenv.agents.config import RunConfig
 
-PARAMS = {
-    "ppo": {"n_steps": 8, "batch_size": 16, "n_epochs": 2, "width": 8},
-    "maskable_ppo": {"n_steps": 8, "batch_size": 16, "n_epochs": 2, "width": 8},
-    "two_stage": {
-        "n_steps": 8,
-        "batch_size": 16,
-        "n_epochs": 2,
-        "width": 8,
-        "imitation_rounds": 3,
-        "imitation_rows": 2,
-        "imitation_epochs": 2,
-    },
+# With two environments, an iteration of any of these agents takes 16 steps.
+TRAIN = {"n_envs": 2, "total_steps": 80, "checkpoint_every": 32, "eval_every": 32, "figures": False}
+PPO_PARAMS = {"n_steps": 8, "batch_size": 16, "n_epochs": 2, "width": 8}
+DQN_PARAMS = {"learning_starts": 8, "buffer_size": 64, "batch_size": 8, "steps_per_iteration": 16, "width": 8}
+
+AGENT_PARAMS = {
+    "ppo": PPO_PARAMS,
+    "maskable_ppo": PPO_PARAMS,
+    "two_stage": PPO_PARAMS | {"imitation_rounds": 3, "imitation_rows": 2, "imitation_epochs": 2},
     "sb3_contrib:TRPO": {"n_steps": 8, "batch_size": 16, "width": 8},
     "sb3_contrib:RecurrentPPO": {"n_steps": 8, "batch_size": 16, "policy_kwargs": {"lstm_hidden_size": 4}},
     "stable_baselines3:A2C": {"n_steps": 8, "width": 8},
-    "stable_baselines3:DQN": {
-        "learning_starts": 8,
-        "buffer_size": 64,
-        "batch_size": 8,
-        "steps_per_iteration": 16,
-        "width": 8,
-    },
-    "sb3_contrib:QRDQN": {
-        "learning_starts": 8,
-        "buffer_size": 64,
-        "batch_size": 8,
-        "steps_per_iteration": 16,
-        "width": 8,
-    },
+    "stable_baselines3:DQN": DQN_PARAMS,
+    "sb3_contrib:QRDQN": DQN_PARAMS,
 }
 
 
 @pytest.fixture
 def tiny():
-    """A config for an agent; keyword arguments are entries of [train]."""
+    """A function that returns an agent's config for a cluster of three machines. Its keywords go into [train]."""
 
-    def make(agent="ppo", **train):
-        return RunConfig.from_dict(
-            {
-                "problem": "vm",
-                "agent": agent,
-                "params": {"n_pms": 3, "max_moves": 4},
-                "train": {
-                    "n_envs": 2,
-                    "total_steps": 80,
-                    "checkpoint_every": 32,
-                    "eval_every": 32,
-                    "figures": False,
-                    **train,
-                },
-                "agent_params": PARAMS[agent],
-            }
-        )
+    def make_config(agent="ppo", **train):
+        tables = {
+            "problem": "vm",
+            "agent": agent,
+            "params": {"n_pms": 3, "max_moves": 4},
+            "train": TRAIN | train,
+            "agent_params": AGENT_PARAMS[agent],
+        }
+        return RunConfig.from_dict(tables)
 
-    return make
+    return make_config
+
+
+@pytest.fixture
+def tiny_file(tiny, tmp_path):
+    """A function that writes a `tiny` config, followed by any further TOML, and returns the file's path."""
+
+    def write_config(agent="ppo", more_toml="", **train):
+        path = tmp_path / "small.toml"
+        path.write_text(f"{tiny(agent, **train).to_toml()}\n{more_toml}")
+        return path
+
+    return write_config
+
+
+@pytest.fixture
+def succeeds(cli):
+    """A function that runs a command, asserts that it succeeds, and returns its standard output."""
+
+    def run(*arguments):
+        status, out, err = cli(*arguments)
+        assert status == 0, out + err
+        return out
+
+    return run

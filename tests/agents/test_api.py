@@ -1,4 +1,4 @@
-"""Train, load and evaluate, by public names only."""
+"""Training, loading and evaluating through the public API."""
 
 import pickle
 from dataclasses import replace
@@ -15,21 +15,12 @@ from allocenv.agents.config import RunConfig
 from allocenv.agents.export import export_run
 from allocenv.agents.model_cards import model_cards
 from tests.support.paths import DATA
+from tests.support.training import SMALL_PARAMS
 
-SMALL = {
-    "vm": {"n_pms": 4, "max_moves": 3},
-    "storage": {"episode": 60, "warm": 200, "max_requests": 400},
-    "task": {"n_entities": 8, "n_tasks": 3, "step_limit": 30},
-    "missions": {"n_entities": 6, "n_tasks": 8},
-    "budget": {"updates": 1},
-    "voting": {"questions": 4, "budget": 2},
-}
-NEURAL = [
-    (name, problem)
-    for name, card in model_cards().items()
-    if card["agent"] != "evolution"
-    for problem in card.get("adapters", [card["problem"]])
+PRETRAINED_AGENTS_AND_PROBLEMS = [
+    (name, problem) for name, card in model_cards().items() for problem in card.get("adapters", [card["problem"]])
 ]
+SHORTER_EPISODES = {"storage": {"episode": 300}, "budget": {"updates": 2}}
 
 
 def play(agent, env, instance):
@@ -52,10 +43,10 @@ def small_model(env, algorithm=MaskablePPO, policy=allocenv.SetPolicy):
     return algorithm(policy, env, n_steps=8, batch_size=8, n_epochs=1, seed=0).learn(16)
 
 
-@pytest.mark.parametrize(("name", "problem"), NEURAL)
+@pytest.mark.parametrize(("name", "problem"), PRETRAINED_AGENTS_AND_PROBLEMS)
 def test_a_pretrained_agent_scores_in_gymnasium_as_in_evaluate(name, problem):
     agent = allocenv.load(name)
-    env = agent.make_env(problem, **{"storage": {"episode": 300}, "budget": {"updates": 2}}.get(problem, {}))
+    env = agent.make_env(problem, **SHORTER_EPISODES.get(problem, {}))
     instances = [env.problem.sample_instance(np.random.default_rng([777, index])) for index in range(2)]
 
     results = allocenv.evaluate(env.problem, {"agent": name}, against=[], instances=instances, seconds=0.01)
@@ -63,12 +54,12 @@ def test_a_pretrained_agent_scores_in_gymnasium_as_in_evaluate(name, problem):
 
 
 @pytest.mark.parametrize("problem", allocenv.PROBLEMS)
-def test_an_sb3_model_is_trained_saved_loaded_and_compared_with_all(problem, tmp_path):
-    model = small_model(allocenv.make_sb3(problem, 2, **SMALL[problem]))
+def test_an_sb3_model_is_trained_saved_loaded_and_compared_with_all_baselines(problem, tmp_path):
+    model = small_model(allocenv.make_sb3(problem, 2, **SMALL_PARAMS[problem]))
     model.save(tmp_path / "model.zip")
 
     agents = {"maskable_ppo": model, "loaded": allocenv.load(tmp_path / "model.zip")}
-    results = allocenv.evaluate(problem, agents, seconds=0.01, limit=1, **SMALL[problem])
+    results = allocenv.evaluate(problem, agents, against="all", seconds=0.01, limit=1, **SMALL_PARAMS[problem])
 
     assert objectives(results, "loaded") == objectives(results, "maskable_ppo")
     assert results.to_pandas().valid.all()
@@ -78,7 +69,7 @@ def test_an_sb3_model_is_trained_saved_loaded_and_compared_with_all(problem, tmp
 
 @pytest.mark.data
 def test_a_model_from_small_clusters_acts_on_the_real_one():
-    model = small_model(allocenv.make("vm", **SMALL["vm"]), PPO)
+    model = small_model(allocenv.make("vm", **SMALL_PARAMS["vm"]), PPO)
     table = allocenv.evaluate("vm", {"ppo": model}, against="greedy", instances="medium", max_moves=3).to_pandas()
     assert table.valid["ppo"]
 
@@ -97,25 +88,26 @@ def test_a_module_a_function_and_a_predictor_make_the_same_choices():
             assert (state or 0) % 2 == obs["stage"]
             return function(obs), (state or 0) + 1
 
-    results = allocenv.evaluate("vm", [Scores(), function, Predictor()], against=[], **SMALL["vm"])
+    results = allocenv.evaluate("vm", [Scores(), function, Predictor()], against=[], **SMALL_PARAMS["vm"])
     assert objectives(results, "Scores") == objectives(results, "function") == objectives(results, "Predictor")
     assert results.to_pandas().valid.all()
 
 
-def test_an_illegal_agent_does_not_count():
-    results = allocenv.evaluate("vm", {"lost": lambda obs: 10**6}, against="greedy", limit=2, **SMALL["vm"])
-    assert results.to_pandas().valid.to_dict() == {"greedy": True, "lost": False}
+def test_an_agent_that_acts_illegally_is_not_valid():
+    results = allocenv.evaluate("vm", {"illegal": lambda obs: 10**6}, against="greedy", limit=2, **SMALL_PARAMS["vm"])
+    assert results.to_pandas().valid.to_dict() == {"greedy": True, "illegal": False}
 
 
-def test_an_agent_that_fails_later_costs_only_its_own_row():
-    calls = iter(range(20))
+def test_an_agent_that_crashes_after_its_warm_up_invalidates_only_its_own_row():
+    remaining_calls = iter(range(20))
 
-    def tiring(obs):
-        next(calls)
+    def crashing(obs):
+        next(remaining_calls)
         return obs["action_mask"].argmax()
 
-    results = allocenv.evaluate("vm", tiring, against="greedy", **SMALL["vm"])
-    assert results.to_pandas().valid.to_dict() == {"greedy": True, "tiring": False}
+    results = allocenv.evaluate("vm", crashing, against="greedy", **SMALL_PARAMS["vm"])
+
+    assert results.to_pandas().valid.to_dict() == {"greedy": True, "crashing": False}
     assert "StopIteration" in str(results)
 
 
@@ -128,13 +120,13 @@ def test_predict_takes_a_batch_whose_rows_are_at_different_stages():
     actions, _ = agent.predict({key: np.stack([first[key], second[key]]) for key in first})
     assert actions.tolist() == [agent.predict(first)[0], agent.predict(second)[0]]
 
-    with pytest.raises(ValueError, match="-TwoStep"):
+    with pytest.raises(ValueError, match="without two_step=False"):
         agent.predict(allocenv.make("vm", n_pms=6, two_step=False).reset()[0])
 
 
 def test_normalised_observations_are_normalised_again_or_refused(tmp_path):
     keys = ["slots", "bins", "context", "placements"]
-    envs = VecNormalize(allocenv.make_sb3("vm", 16, **SMALL["vm"]), norm_obs_keys=keys)
+    envs = VecNormalize(allocenv.make_sb3("vm", 16, **SMALL_PARAMS["vm"]), norm_obs_keys=keys)
     model = small_model(envs)
     expected, _ = model.predict(envs.reset(), deterministic=True)
     np.testing.assert_array_equal(allocenv.load(model).predict(envs.get_original_obs())[0], expected)
@@ -152,7 +144,7 @@ def test_a_run_its_checkpoint_its_export_and_its_pickle_are_the_same_agent(tiny,
         "export": export_run(run, "best", "exported", tmp_path),
         "pickle": pickle.loads(pickle.dumps(allocenv.load(run))),  # as Ray sends it
     }
-    results = allocenv.evaluate("vm", agents, against=[])
+    results = allocenv.evaluate("vm", agents, against=[], n_pms=3, max_moves=4)
 
     assert results.params == {"n_pms": "3", "max_moves": "4"}
     assert all(objectives(results, name) == objectives(results, "run") for name in agents)
@@ -172,19 +164,29 @@ def test_fine_tuning_starts_from_the_weights_and_resumes_without_them(tiny, tmp_
     assert allocenv.train(config, **options) == run
 
 
+def test_an_evaluation_ignores_the_training_parameters_but_mentions_them(tiny, tmp_path):
+    run = allocenv.train(tiny(total_steps=16, n_eval_episodes=1).to_dict(), out=tmp_path, progress=False)
+
+    results = allocenv.evaluate("vm", run, against=[], limit=1, max_moves=4)
+
+    assert results.methods == [run.name]
+    assert results.params == {"max_moves": "4"}
+    assert f"{run.name} was trained with n_pms=3." in str(results)
+
+
 def test_a_file_is_evaluated_once_and_leakage_is_flagged(tiny, tmp_path):
     snapshot = DATA / "vm" / "bytedance.json"
     config = tiny(total_steps=16, n_eval_episodes=1).to_dict() | {"params": {"source": snapshot, "max_moves": 2}}
-    results = allocenv.evaluate(
-        "vm", {"own": allocenv.train(config, out=tmp_path)}, against="greedy", instances=snapshot
-    )
+    run = allocenv.train(config, out=tmp_path)
+
+    results = allocenv.evaluate("vm", {"own": run}, against="greedy", instances=snapshot, max_moves=2)
 
     assert len(results.labels) == 1
     assert results.warnings == {"own": "TRAINED ON THESE INSTANCES"}
 
 
 def test_storage_is_evaluated_on_the_source_that_was_named():
-    results = allocenv.evaluate("storage", against="lru", source="hm_1", **SMALL["storage"])
+    results = allocenv.evaluate("storage", against="lru", source="hm_1", **SMALL_PARAMS["storage"])
     assert {label.split("-")[0] for label in results.labels} == {"hm_1"}
 
 

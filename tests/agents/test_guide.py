@@ -1,4 +1,4 @@
-"""The files that docs/agents.md tells its reader to write."""
+"""The example files of docs/agents.md work as the guide says."""
 
 import re
 from dataclasses import fields
@@ -16,11 +16,11 @@ from allocenv.core.rollout import rollout
 from tests.support.paths import DOCS
 
 GUIDE = (DOCS / "agents.md").read_text()
-SHORT = {"train.total_steps": 64, "train.n_envs": 4, "train.n_eval_episodes": 1, "train.figures": False}
+SHORT_TRAINING = {"train.total_steps": 64, "train.n_envs": 4, "train.n_eval_episodes": 1, "train.figures": False}
 
 
 @pytest.fixture(autouse=True)
-def _files(tmp_path, monkeypatch):
+def _example_files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for name, content in re.findall(r"```\w+\n# (\w+\.\w+)\n(.*?)```", GUIDE, re.S):
         Path(name).write_text(content)
@@ -30,40 +30,45 @@ def test_every_training_setting_is_explained():
     assert [field.name for field in fields(TrainConfig) if f"`{field.name}`" not in GUIDE] == []
 
 
-def test_an_own_network_imitates_learns_and_acts_on_other_sizes():
-    own = {"network": "my_network:Local", "imitation_rounds": 1, "imitation_rows": 2}
-    run = allocenv.train("small.toml", overrides=SHORT | {"agent_params": own})
+def test_a_custom_network_imitates_learns_and_acts_on_other_sizes():
+    agent_params = {"network": "my_network:Local", "imitation_rounds": 1, "imitation_rows": 2}
+    run = allocenv.train("small.toml", overrides=SHORT_TRAINING | {"agent_params": agent_params})
 
-    first, last = (allocenv.load(run / "checkpoints" / name).weights for name in ("step-0000000000", "last"))
+    initial_weights = allocenv.load(run / "checkpoints" / "step-0000000000").weights
+    final_weights = allocenv.load(run / "checkpoints" / "last").weights
     for head in ("slot_head", "placement_head", "value_head"):
-        assert not torch.equal(first[f"{head}.0.weight"], last[f"{head}.0.weight"])
+        assert not torch.equal(initial_weights[f"{head}.0.weight"], final_weights[f"{head}.0.weight"])
 
-    table = allocenv.evaluate("vm", {"own": run}, against=[], n_pms=14, limit=2, seconds=0.01).to_pandas()
-    assert table.valid.to_dict() == {"own": True, "own_sampled": True}
+    results = allocenv.evaluate("vm", {"mine": run}, against=[], n_pms=14, max_moves=4, limit=2, seconds=0.01)
+    assert results.to_pandas().valid.to_dict() == {"mine": True, "mine_sampled": True}
 
 
-def test_a_subclass_of_the_built_in_network_acts_by_its_own_code():
-    class Same(allocenv.TwoStageNetwork):
+def test_a_subclass_of_the_built_in_network_acts_with_its_own_code():
+    class Unchanged(allocenv.TwoStageNetwork):
         pass
 
-    class Contrary(allocenv.TwoStageNetwork):
+    class WorstSlotFirst(allocenv.TwoStageNetwork):
         def slot_logits(self, encoding):
             return -super().slot_logits(encoding)
 
     problem = allocenv.make_problem("vm", n_pms=10, max_moves=4)
-    costs = []
-    for network_class in (allocenv.TwoStageNetwork, Same, Contrary):
+    instance = problem.sample_instance(np.random.default_rng(0))
+
+    def objective_of(network_class):
         network = network_class(Widths.of(problem.sizes))
         network.load_state_dict(allocenv.load("vm_two_stage").weights)
-        (episode,) = rollout(
-            problem, [problem.sample_instance(np.random.default_rng(0))], TwoStagePolicy(network.for_decoding())
-        )
-        costs.append(episode.cost)
+        (episode,) = rollout(problem, [instance], TwoStagePolicy(network.for_decoding()))
+        return episode.cost
 
-    assert costs[0] == costs[1] < costs[2]
+    assert objective_of(allocenv.TwoStageNetwork) == objective_of(Unchanged) < objective_of(WorstSlotFirst)
 
 
-def test_an_own_algorithm_gets_its_own_and_its_inherited_arguments():
-    own = {"agent": "my_algorithm:Cooling", "agent_params.initial_bonus": 0.02}
-    model = allocenv.load(allocenv.train("vm/maskable_ppo", overrides=SHORT | own)).build().model
-    assert (model.initial_bonus, model.gamma, model.n_epochs) == (0.02, 1.0, 4)
+def test_a_custom_algorithm_gets_its_own_and_its_inherited_arguments():
+    overrides = SHORT_TRAINING | {"agent_params.initial_bonus": 0.02}
+    run = allocenv.train("vm/my_algorithm:Cooling", overrides=overrides)
+
+    model = allocenv.load(run).build().model
+
+    assert model.initial_bonus == 0.02
+    assert model.gamma == 1.0  # from vm/maskable_ppo
+    assert model.n_epochs == 4  # allocenv's default for PPO

@@ -1,7 +1,8 @@
-"""A problem of one's own: the file that the README shows has environments, training and the whole command line."""
+"""A user's own problem, such as the one in docs/problems.md, gets environments, training and all commands."""
 
 import json
 import re
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -16,122 +17,18 @@ from allocenv.core.solver import SolverSpec
 from allocenv.utils.hashing import fingerprint
 from tests.support.paths import DOCS
 
-README = (DOCS / "problems.md").read_text()
-NAME = "packing:Packing"
+GUIDE = (DOCS / "problems.md").read_text()
+(PACKING_CODE,) = re.findall(r"```python\n(from dataclasses.*?)```", GUIDE, re.S)
+(FITTING_CODE,) = re.findall(r"```python\n(import numpy.*?)```", GUIDE, re.S)
+(REPORTING_CODE,) = re.findall(r"```python\n(import math.*?)```", GUIDE, re.S)
 
+PACKING = "packing:Packing"
+FIT_PACKING = "fitting:FitPacking"  # a subclass with a solver of its own
+EIGHT_ITEMS = ("--set", "n_items=8")
+SHORT_TRAINING = ("--set", "train.total_steps=64", "--set", "train.n_envs=2", "--set", "agent_params.n_steps=32")
 
-@pytest.fixture
-def packing(tmp_path, monkeypatch):
-    """The README's file in the working folder."""
-    (code,) = re.findall(r"```python\n(from dataclasses.*?)```", README, re.S)
-    (tmp_path / "packing.py").write_text(code)
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.syspath_prepend(str(tmp_path))
-    return allocenv.make_problem(NAME, n_items=8, n_bins=6)
-
-
-def test_it_is_an_environment(packing):
-    check_env(allocenv.make(packing), skip_render_check=True)
-    batch = Batch(packing, 2)
-    batch.load([np.full(8, 0.5)] * 2)
-    outcome = batch.step(np.array([[0, 0], [0, 6]]))
-    assert outcome.illegal.tolist() == [False, True]
-    assert outcome.rewards.tolist() == [0, -1]  # a bin for an item
-    assert batch.step(np.array([[0, 0], [0, 0]])).rewards.tolist() == [1, 0]  # the second item needs no bin
-    assert batch.placement_mask(np.zeros(2)).tolist() == [[False] + [True] * 5, [True] * 6]
-
-
-def test_it_has_the_whole_command_line(packing, cli, tmp_path):
-    small = ("--set", "n_items=8", "--set", "n_bins=6")
-    assert "as few bins as possible" in cli("list", NAME)[1]
-    brief = ("--set", "train.total_steps=64", "--set", "train.n_envs=2", "--set", "agent_params.n_steps=32")
-    status, out, err = cli("train", NAME, *brief, "--set", "params.n_items=8", "--no-progress")
-    assert status == 0, err
-    run = re.search(r"Finished: (\S+)", out)[1]
-    status, out, _ = cli("evaluate", NAME, "--agent", run, "--limit", 2, "--out", "here")
-    assert status == 0
-    assert "bins used, lower is better" in out
-    judged = json.loads((tmp_path / "here" / "results.json").read_text())["fingerprints"]
-    chosen_by = {fingerprint(each) for each in Validation(packing).instances}
-    assert judged
-    assert not chosen_by & set(judged.values())
-    (code,) = re.findall(r"```python\n(import numpy.*?)```", README, re.S)
-    (tmp_path / "fitting.py").write_text(code)  # extends the problem, so the agent fits, and the results are joined
-    one = ("evaluate", "fitting:FitPacking", "--agent", run, "--against", "best_fit", "--limit", 2)
-    status, out, err = cli(*one, "--instances", "test")
-    assert status == 0, err
-    assert "test-v1: 2 instances" in out
-    assert cli(*one, "--out", "there")[0] == 0
-    status, out, _ = cli("compare", "here", "there", run, "--latex", "table.tex")
-    assert status == 0
-    assert "\noracle\\_planner & oracle & " in (tmp_path / "table.tex").read_text()
-    assert out.count("bins used, lower is better") == 1
-    methods = re.findall(r"^ +(\w+) +\d", out, re.M)
-    assert sorted(methods) == ["best_fit", "first_fit", "greedy", "oracle_planner", "random"]
-    status, out, _ = cli("plan", NAME, *small, "--time", 0.2)
-    assert status == 0
-    assert "bins used 8.0000 -> " in out
-    status, out, err = cli("plan", NAME, "--set", "n_bins=6", "--time", 0.5, "--agent", run)  # n_items=8 as trained
-    assert status == 0, err
-    assert "bins used 8.0000 -> " in out
-
-
-@pytest.mark.wall_clock
-def test_a_solver_of_ones_own_joins_the_general_heuristics(packing, cli, tmp_path, caplog):
-    (code,) = re.findall(r"```python\n(import numpy.*?)```", README, re.S)
-    (tmp_path / "fitting.py").write_text(code)
-    status, out, err = cli("evaluate", "fitting:FitPacking", "--limit", 1, "--seconds", 0.05)
-    assert status == 0, err
-    assert not caplog.messages  # such as that a solver failed, when it only had too little time to warm up
-    assert all(name in out for name in ("best_fit", "greedy", "first_fit", "oracle_planner"))
-
-
-def test_a_plan_that_leaves_the_episode_unfinished_is_none(cli, monkeypatch, tmp_path):
-    """Late work costs nothing until it is assigned: doing nothing would be the best plan."""
-    (tmp_path / "late.py").write_text(LATE)
-    monkeypatch.syspath_prepend(str(tmp_path))
-    status, out, err = cli("plan", "late:Late", "--time", 0.2)
-    assert status == 0, err
-    assert "cost 0.0000 -> 3.0000, 3 actions" in out
-
-
-def test_who_does_not_finish_is_never_the_best_agent_nor_a_reference(monkeypatch, tmp_path):
-    (tmp_path / "idler.py").write_text(LATE)
-    monkeypatch.syspath_prepend(str(tmp_path))
-    validation = Validation(allocenv.make_problem("idler:Late"), 2)
-    idle, legal = (validation(lambda batch, slot=slot: np.full((batch.n, 2), slot)) for slot in (9, 0))
-    assert idle["objective"] < legal["objective"]
-    assert validation_score(legal) < validation_score(idle)
-    idle_solver = SolverSpec(PolicySolver(lambda *_: lambda batch: np.full((batch.n, 2), 9)), "quick")
-    kind = type("Idle", (type(validation.problem),), {})
-    allocenv.register(allocenv.ProblemSpec(kind, solvers=lambda problem: {"idle": idle_solver}))
-    *_, lines = start_baselines(Validation(kind(), 2))
-    assert [line["objective"] for line in lines.values()] == [3.0]
-
-
-@pytest.mark.parametrize(
-    ("right", "wrong", "message"),
-    [
-        ("max_steps = 5", "max_steps = 2", "cut off after 2 actions"),
-        ("state.done[b] == 3", "False", "cut off after 5 actions"),
-        ("float(state.done[b])", "float('nan')", "Late.cost: expected a number, got nan"),
-    ],
-)
-def test_a_plan_is_refused_where_the_episode_cannot_be_finished(fails, monkeypatch, tmp_path, right, wrong, message):
-    name = f"wrong{abs(hash(wrong))}"  # a module is imported once
-    (tmp_path / f"{name}.py").write_text(LATE.replace(right, wrong))
-    monkeypatch.syspath_prepend(str(tmp_path))
-    assert message in fails("plan", f"{name}:Late", "--time", 0.2)
-
-
-def test_a_state_that_does_not_count_its_steps_is_refused_at_the_start(fails, monkeypatch, tmp_path):
-    code = LATE.replace("    steps: np.ndarray\n", "").replace("State(np.zeros(n, int), ", "State(")
-    (tmp_path / "uncounted.py").write_text(code)
-    monkeypatch.syspath_prepend(str(tmp_path))
-    assert "Late.allocate_state: the state needs a field `steps`" in fails("plan", "uncounted:Late", "--time", 0.2)
-
-
-LATE = """
+# Three jobs must be done, and each adds 1 to the cost. An unfinished episode thus looks better than any plan.
+LATE_CODE = """
 from dataclasses import dataclass
 from typing import NamedTuple
 import numpy as np
@@ -148,25 +45,176 @@ class Late(Problem):
     max_steps = 5
     sample_instance = lambda self, rng: 3
     allocate_state = lambda self, n: State(np.zeros(n, int), np.zeros(n, int))
-    is_over = lambda self, state, b: state.done[b] == 3
-    cost = lambda self, state, b: float(state.done[b])
+    is_over = lambda self, state, row: state.done[row] == 3
+    cost = lambda self, state, row: float(state.done[row])
 
-    def reset_row(self, state, b, instance):
-        state.done[b] = state.steps[b] = 0
+    def reset_row(self, state, row, instance):
+        state.done[row] = state.steps[row] = 0
 
     def placement_mask(self, state, slots, out, lo, hi):
         out[lo:hi] = True
 
-    def act(self, state, b, slot, placement):
-        state.done[b] += 1
+    def act(self, state, row, slot, placement):
+        state.done[row] += 1
 
     def observe(self, state, out, lo, hi):
         out.slot_mask[lo:hi] = True
 """
 
 
-def test_what_is_no_problem_is_refused(packing, fails, tmp_path):
-    (tmp_path / "plain.py").write_text(LATE.replace("@dataclass(frozen=True)", ""))
-    assert "write @dataclass(frozen=True) above class Late" in fails("plan", "plain:Late")
+@pytest.fixture(autouse=True)
+def _example_files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(str(tmp_path))
+    monkeypatch.setattr("sys.dont_write_bytecode", True)  # `fails` checks that no file is written
+
+    Path("packing.py").write_text(PACKING_CODE)
+    Path("fitting.py").write_text(FITTING_CODE)
+    Path("reporting.py").write_text(REPORTING_CODE)
+    Path("late.py").write_text(LATE_CODE)
+
+
+@pytest.fixture
+def packing():
+    return allocenv.make_problem(PACKING, n_items=8, n_bins=6)
+
+
+@pytest.fixture
+def run(succeeds):
+    """The folder of a short training run on eight items."""
+    out = succeeds("train", PACKING, *SHORT_TRAINING, "--set", "params.n_items=8", "--no-progress")
+    return re.search(r"Finished: (\S+)", out)[1]
+
+
+def illegal_policy(batch):
+    return np.full((batch.n, 2), 9)
+
+
+def legal_policy(batch):
+    return np.zeros((batch.n, 2), int)
+
+
+def test_the_problem_is_a_gymnasium_environment(packing):
+    check_env(allocenv.make(packing), skip_render_check=True)
+
+
+def test_the_default_step_checks_the_mask_and_rewards_the_decrease_in_cost(packing):
+    batch = Batch(packing, 2)
+    batch.load([np.full(8, 0.5)] * 2)
+
+    first_step = batch.step(np.array([[0, 0], [0, 6]]))
+    assert first_step.illegal.tolist() == [False, True]
+    assert first_step.rewards.tolist() == [0, -1]  # one item less is waiting, but one more bin is used
+
+    second_step = batch.step(np.array([[0, 0], [0, 0]]))
+    assert second_step.rewards.tolist() == [1, 0]  # row 0's second item needs no new bin
+    assert batch.placement_mask(np.zeros(2)).tolist() == [[False] + [True] * 5, [True] * 6]
+
+
+def test_list_shows_the_problems_docstring(succeeds):
+    assert "as few bins as possible" in succeeds("list", PACKING)
+
+
+def test_a_run_is_evaluated_and_compared_on_the_problem_and_its_subclass(run, packing, succeeds):
+    evaluation = ("--agent", run, *EIGHT_ITEMS, "--limit", 2)
+    assert "bins used, lower is better" in succeeds("evaluate", PACKING, *evaluation, "--out", "base")
+
+    test_fingerprints = set(json.loads(Path("base/results.json").read_text())["fingerprints"].values())
+    assert test_fingerprints
+    assert test_fingerprints.isdisjoint(map(fingerprint, Validation(packing).instances))
+
+    out = succeeds("evaluate", FIT_PACKING, *evaluation, "--against", "best_fit", "--out", "subclass")
+    assert "test-v1: 2 instances" in out
+
+    # Both evaluations have the same instances, so they share a table.
+    out = succeeds("compare", "base", "subclass", run, "--latex", "table.tex")
+    methods = re.findall(r"^ +(\w+) +(?:naive|rule|oracle) +\d", out, re.M)
+    assert sorted(methods) == ["best_fit", "first_fit", "greedy", "oracle_planner", "random"]
+    assert out.count("bins used, lower is better") == 1
+
+    latex = Path("table.tex").read_text()
+    assert latex.startswith(f"% {PACKING}, test-v1: 2 instances")
+    assert "\noracle\\_planner & oracle & " in latex
+
+
+@pytest.mark.wall_clock
+def test_a_custom_solver_joins_the_general_heuristics(succeeds, caplog):
+    out = succeeds("evaluate", FIT_PACKING, "--limit", 1, "--seconds", 0.05)
+
+    assert all(name in out for name in ("best_fit", "greedy", "first_fit", "oracle_planner"))
+    assert not caplog.messages  # no solver is reported as failed because its warm-up was short
+
+
+def test_a_report_chooses_the_main_baselines_and_a_bound_is_printed():
+    results = allocenv.evaluate("reporting:ReportedPacking", limit=2)
+
+    assert results.kinds == {"first_fit": "naive", "best_fit": "rule"}
+    assert all(0 < results.bounds[row.instance] <= row.objective for row in results.rows)
+    assert "Bound: no method can have a mean objective below" in str(results)
+
+
+def test_an_unfinished_episode_is_never_the_best_checkpoint():
+    validation = Validation(allocenv.make_problem("late:Late"), 2)
+
+    unfinished = validation(illegal_policy)
+    finished = validation(legal_policy)
+
+    assert unfinished["objective"] < finished["objective"]
+    assert validation_score(finished) < validation_score(unfinished)
+
+
+def test_a_solver_that_leaves_episodes_unfinished_is_no_training_baseline():
+    class LateWithSolver(allocenv.PROBLEMS["late:Late"]):
+        pass
+
+    idle_solver = SolverSpec(PolicySolver(lambda problem, rng: illegal_policy), "quick")
+    allocenv.register(allocenv.ProblemSpec(LateWithSolver, solvers=lambda problem: {"idle": idle_solver}))
+
+    *_, baselines = start_baselines(Validation(LateWithSolver(), 2))
+
+    assert [metrics["objective"] for metrics in baselines.values()] == [3.0]
+
+
+def test_a_name_that_is_not_a_problem_is_refused(fails):
+    Path("plain.py").write_text(LATE_CODE.replace("@dataclass(frozen=True)", ""))
+
+    assert "write @dataclass(frozen=True) above class Late" in fails("list", "plain:Late")
     assert "expected a subclass of allocenv.Problem" in fails("list", "packing:State")
     assert "No module named 'pecking'" in fails("list", "pecking:Packing")
+
+
+# Planning
+
+TIME_LIMIT = ("--time", 0.5)
+
+
+def test_the_problem_is_planned_with_and_without_an_agent(run, succeeds):
+    command = ("plan", PACKING, "--set", "n_bins=6", *TIME_LIMIT)
+
+    assert "bins used 8.0000 -> " in succeeds(*command, *EIGHT_ITEMS)
+    assert "bins used 8.0000 -> " in succeeds(*command, "--agent", run)  # eight items, as in its training
+
+
+def test_a_plan_must_finish_the_episode(succeeds):
+    assert "cost 0.0000 -> 3.0000, 3 actions" in succeeds("plan", "late:Late", *TIME_LIMIT)
+
+
+@pytest.mark.parametrize(
+    ("module", "correct_code", "wrong_code", "message"),
+    [
+        ("too_short", "max_steps = 5", "max_steps = 2", "cut off after 2 actions"),
+        ("never_over", "state.done[row] == 3", "False", "cut off after 5 actions"),
+        ("nan_cost", "float(state.done[row])", "float('nan')", "Late.cost: expected a number, got nan"),
+    ],
+)
+def test_planning_is_refused_if_the_episode_cannot_be_finished(fails, module, correct_code, wrong_code, message):
+    Path(f"{module}.py").write_text(LATE_CODE.replace(correct_code, wrong_code))
+
+    assert message in fails("plan", f"{module}:Late", *TIME_LIMIT)
+
+
+def test_a_state_that_does_not_count_its_steps_is_refused_at_the_start(fails):
+    code = LATE_CODE.replace("    steps: np.ndarray\n", "").replace("State(np.zeros(n, int), ", "State(")
+    Path("uncounted.py").write_text(code)
+
+    assert "Late.allocate_state: the state needs a field `steps`" in fails("plan", "uncounted:Late", *TIME_LIMIT)

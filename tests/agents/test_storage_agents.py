@@ -1,4 +1,4 @@
-"""Storage agents on the common path: train on the first half of a file, and compare on its second half."""
+"""Storage agents train on the first half of a trace, and are compared on its second half."""
 
 import numpy as np
 import pytest
@@ -8,13 +8,15 @@ import allocenv
 from allocenv.problems.storage.instances.sources import find_trace
 from allocenv.problems.storage.readers.write import write_trace
 
+N_REQUESTS = 2400
+OPEN_LOOP = {"loop": "open", "accounting": "background"}  # as in the configs of the agents that migrate
 PPO_SETTINGS = {"train.total_steps": 64, "train.n_envs": 2, "agent_params.n_steps": 32, "agent_params.batch_size": 32}
 
 
 @pytest.fixture(scope="module")
 def trace_file(tmp_path_factory):
     path = tmp_path_factory.mktemp("trace") / "mine.csv"
-    write_trace(find_trace("phased").head(2400), path, "msr")
+    write_trace(find_trace("phased").head(N_REQUESTS), path, "msr")
     return str(path)
 
 
@@ -24,7 +26,7 @@ def train(config, trace_file, out, **overrides):
 
 @pytest.mark.parametrize("name", ["sibyl", "harmonia"])
 def test_a_papers_agent_trains_with_curves_and_keeps_what_it_has_learned(name, trace_file, tmp_path):
-    settings = {"train.total_steps": 4800, "train.eval_every": 2400, "agent_params.learning_rate": 0.05}
+    settings = {"train.total_steps": 2 * N_REQUESTS, "train.eval_every": N_REQUESTS, "agent_params.learning_rate": 0.05}
     run = train(f"storage/{name}", trace_file, tmp_path, **settings)
 
     events = EventAccumulator(str(next(run.rglob("events.*")).parent)).Reload()
@@ -34,7 +36,7 @@ def test_a_papers_agent_trains_with_curves_and_keeps_what_it_has_learned(name, t
     untrained = trained.build().learner.make_agent(find_trace("phased"), trained.build().problem.system, 0, {})
     assert not np.allclose(trained.weights["placement"], untrained.q_networks["placement"].network.training_weights)
 
-    table = allocenv.evaluate("storage", {"mine": trained}, against="slow_only").to_pandas()
+    table = allocenv.evaluate("storage", {"mine": trained}, against="slow_only", instances=trace_file).to_pandas()
     assert table.valid.all()
 
 
@@ -44,9 +46,9 @@ def test_agents_of_different_modes_share_a_table_on_the_users_file(trace_file, t
         for mode in ("migration", "joint")
     }
     agents = {f"my_{mode}": run for mode, run in runs.items()}
-    results = allocenv.evaluate("storage", agents, against="idle_migration,lru")
+    results = allocenv.evaluate("storage", agents, against="idle_migration,lru", instances=trace_file, **OPEN_LOOP)
 
     assert results.labels == ["mine"]
     assert results.to_pandas().valid.all()
     assert "moves background, open loop" in results.note
-    assert {row.method: row.decisions for row in results.rows}["my_migration"] == 2400 // 50
+    assert {row.method: row.decisions for row in results.rows}["my_migration"] == N_REQUESTS // 50

@@ -14,7 +14,7 @@ def results_with(best, other):
         Row(method, "i", start=1.0, objective=objective, bound=-np.inf, decisions=1, legal=True, wall=0.5, cpu=0.5)
         for method, objective in {"best": best, "other": other}.items()
     ]
-    return Results("vm", "default", "fragment rate", rows, kinds={})
+    return Results("vm", "test", "fragment rate", rows, kinds={})
 
 
 @pytest.mark.parametrize(
@@ -24,5 +24,6 @@ def results_with(best, other):
 )
 def test_the_gap_over_time_has_the_unit_of_the_table(best, other, expected_gap):
     seconds, gaps = _time_and_gap_by_limit(results_with(best, other), "other")
+
     assert seconds == [0.5]
     assert gaps == [pytest.approx(expected_gap)]

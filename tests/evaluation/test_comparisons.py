@@ -1,36 +1,41 @@
-"""A problem's own comparison: every method with every seed, in any number of processes, after any interruption."""
+"""A problem's own comparison runs every method with every seed, in any number of processes, and can be resumed."""
+
+from dataclasses import replace
 
 import pytest
 
 from allocenv.core.comparison import Comparison, Run
 from allocenv.core.rows import Column
 from allocenv.evaluation.comparisons import compare
-from allocenv.evaluation.results import Results
 from allocenv.evaluation.tables import markdown_table
 from allocenv.utils.task_cache import ResultCache
 
-RESULTS = Results(
-    "toy",
-    "a trace",
-    "cost",
-    (),
-    {"good": "rule", "bad": "rule"},
+COST_AT_SEED_0 = {"good": 1.0, "bad": 3.0}
+
+
+def run_method(name, seed, progress):
+    progress(1.0)
+    cost = COST_AT_SEED_0[name] + seed
+    return Run(objective=cost, decisions=5, metrics={"cost": cost, "share": 0.5}, curves={"costs": [cost, cost]})
+
+
+COMPARISON = Comparison(
+    problem="toy",
+    data="a trace",
     fingerprints={"trace": "ab12"},
-    provenance={"command": "allocenv evaluate toy", "machine": "a machine"},
-    columns=(Column("cost", "cost", 1), Column("share %", "share", 0, scale=100, interval=False)),
+    objective="cost",
+    kinds={"good": "rule", "bad": "naive"},
+    columns=(Column("cost", "cost", digits=1), Column("share %", "share", digits=0, scale=100, interval=False)),
     note="Cheap is good.",
+    details={},
+    run=run_method,
 )
 
 
-def run(name, seed, progress):
-    progress(1.0)
-    cost = {"good": 1.0, "bad": 3.0}[name] + seed
-    return Run(cost, 5, {"cost": cost, "share": 0.5}, {"costs": [cost, cost]})
-
-
 @pytest.mark.parametrize("processes", [1, 2])
-def test_all_run_with_all_seeds_and_curves_are_kept_once(processes):
-    rows = compare(Comparison(RESULTS, run), seed=3, seeds=2, processes=processes).rows
+def test_every_method_runs_with_every_seed_and_only_the_first_keeps_its_curves(processes):
+    rows = compare(COMPARISON, seed=3, seeds=2, processes=processes).rows
+
     assert [(row.method, row.seed, row.objective) for row in rows] == [
         ("good", 3, 4.0),
         ("good", 4, 5.0),
@@ -40,29 +45,35 @@ def test_all_run_with_all_seeds_and_curves_are_kept_once(processes):
     assert [row.curves for row in rows] == [{"costs": [4.0, 4.0]}, {}, {"costs": [6.0, 6.0]}, {}]
 
 
-def test_the_table_has_the_problems_columns_and_the_best_first():
-    table = markdown_table(compare(Comparison(RESULTS, run), seeds=2))
-    assert table.splitlines() == [
-        "| method | cost | share % |",
-        "| --- | ---: | ---: |",
-        "| good | 1.5 ± 6.4 | 50 |",  # 12.706 / 2, by Student's t with one degree of freedom
-        "| bad | 3.5 ± 6.4 | 50 |",
+def test_the_table_has_the_problems_columns_and_the_best_method_first():
+    results = compare(COMPARISON, seeds=2)
+    results = replace(results, provenance={"command": "allocenv evaluate toy", "machine": "a machine"})
+
+    assert markdown_table(results).splitlines() == [
+        "| method | kind | cost | share % |",
+        "| --- | --- | ---: | ---: |",
+        "| good | rule | 1.5 ± 6.4 | 50 |",  # 12.706 / 2, by Student's t with one degree of freedom
+        "| bad | naive | 3.5 ± 6.4 | 50 |",
         "",
         "`allocenv evaluate toy`; a trace; 2 seeds, ± is half the 95 % interval; a machine. Cheap is good.",
     ]
 
 
-def test_a_comparison_resumes_where_it_was_killed(tmp_path):
-    begun = []
+def test_an_interrupted_comparison_repeats_only_the_unfinished_run(tmp_path):
+    started = []
 
-    def killed(name, seed, progress):
-        begun.append(name)
-        if len(begun) == 2:
+    def interrupt_the_second_run(name, seed, progress):
+        started.append(name)
+        if len(started) == 2:
             raise KeyboardInterrupt
-        return run(name, seed, progress)
+        return run_method(name, seed, progress)
 
-    cache = ResultCache(tmp_path, "key", lambda text: None)
+    comparison = replace(COMPARISON, run=interrupt_the_second_run)
+    cache = ResultCache(tmp_path, "key", lambda message: None)
+
     with pytest.raises(KeyboardInterrupt):
-        compare(Comparison(RESULTS, killed), cache=cache)
-    assert len(compare(Comparison(RESULTS, killed), cache=cache).rows) == 2
-    assert begun == ["good", "bad", "bad"]
+        compare(comparison, cache=cache)
+    results = compare(comparison, cache=cache)
+
+    assert len(results.rows) == 2
+    assert started == ["good", "bad", "bad"]

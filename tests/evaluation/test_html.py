@@ -1,160 +1,285 @@
-"""The HTML report is self-contained, sortable and accessible, and contains the results."""
+"""The HTML report is self-contained, sortable and accessible, and its summary opens with the user's agents."""
+
+import re
+from dataclasses import replace
+from html import unescape
+from pathlib import Path
 
 import numpy as np
 import pytest
+from matplotlib.figure import Figure
 
 from allocenv.core.rows import Row
+from allocenv.evaluation import kinds
 from allocenv.evaluation.charts import LearningCurve
 from allocenv.evaluation.html import SavedEvaluation, render_report
 from allocenv.evaluation.result_files import PICTURE
 from allocenv.evaluation.results import Results
 from tests.support.browser import browse
 
-METHODS = {
-    "annealing": "search",
-    "exact": "exact",
-    "planner": "planner",
-    "two_stage": "agent",
-    "greedy": "rule",
-    "oracle_search": "oracle",
-    "first_fit": "rule",
-    "best_fit": "rule",
-    "random <b>": "rule",
-    "peek": "rule",
+PROBLEMS = ("vm", "storage", "task", "budget")
+N_INSTANCES = 12
+TIME_LIMITS = (0.01, 0.1, 1.0)
+N_CHARTS = 3 * len(PROBLEMS) + 2  # three for each problem, and the learning curve by steps and by minutes
+
+# From the best method to the worst.
+KIND_BY_METHOD = {
+    "annealing": kinds.SEARCH,
+    "exact": kinds.EXACT,
+    "planner": kinds.PLANNER,
+    "two_stage": kinds.PRETRAINED,
+    "greedy": kinds.NAIVE,
+    "oracle_search": kinds.ORACLE,
+    "first_fit": kinds.RULE,
+    "best_fit": kinds.RULE,
+    "random <b>": kinds.NAIVE,
+    "peek": kinds.RULE,
 }
 
+SORT_AND_MEASURE = """
+const table = document.querySelector("table.sortable");
+const headers = table.tHead.rows[0].cells;
+const methods = () => [...table.tBodies[0].rows].map((row) => row.cells[0].textContent);
+const sortBy = (column) => {
+  headers[column].querySelector("button").click();
+  return methods();
+};
 
-def made_up(problem, seed):
-    """Ten methods on twelve instances, the searches with three limits."""
+const charts = [...document.querySelectorAll("figure svg")];
+const partsOutside = (svg) => {
+  const frame = svg.getBoundingClientRect();
+  return [...svg.querySelectorAll("text, g:not([clip-path]) > use")].filter((part) => {
+    const box = part.getBoundingClientRect();
+    return box.left < frame.left - 1 || box.right > frame.right + 1
+        || box.top < frame.top - 1 || box.bottom > frame.bottom + 1;
+  }).map((part) => part.outerHTML);
+};
+
+setResult({
+  initial: methods(),
+  byName: sortBy(0),
+  byObjective: sortBy(2),
+  byObjectiveAgain: sortBy(2),
+  nameSort: headers[0].getAttribute("aria-sort"),
+  objectiveSort: headers[2].getAttribute("aria-sort"),
+  tableScrolls: table.offsetWidth > table.parentElement.clientWidth,
+  chartWidths: charts.map((svg) => svg.getBoundingClientRect().width),
+  partsOutside: charts.flatMap(partsOutside),
+  clippedMarkers: charts.flatMap((svg) => [...svg.querySelectorAll("g[clip-path] > use")]).length,
+});
+"""
+
+RUN_AXE = """
+axe.run(document).then((audit) => setResult({
+  dark: matchMedia("(prefers-color-scheme: dark)").matches,
+  passedChecks: audit.passes.length,
+  violations: audit.violations.map(({impact, id, nodes}) => ({impact, id, html: nodes[0].html.slice(0, 200)})),
+}));
+"""
+
+
+def make_row(method, instance, objective, **fields):
+    defaults = {"start": 0.6, "bound": 0.2, "decisions": 5, "legal": True, "wall": 0.1, "cpu": 0.1, "peak_mb": 1.5}
+    return Row(method=method, instance=instance, objective=objective, **defaults | fields)
+
+
+def random_results(problem, seed):
+    """Return noisy results of all methods. Those that use their time are run with several limits."""
     rng = np.random.default_rng(seed)
+    labels = [f"i{index}" for index in range(N_INSTANCES)]
+
     rows = []
-    for limit in (0.01, 0.1, 1.0):
-        for k, (name, kind) in enumerate(METHODS.items()):
-            if limit == 1.0 or kind in ("search", "exact", "planner"):
-                for i in range(12):
-                    objective = 0.3 + 0.02 * k / limit**0.1 + float(rng.normal(0, 0.01))
-                    rows.append(
-                        Row(name, f"i{i}", 0.6, objective, 0.2, 5, True, limit * (k + 1) / 10, limit, 0, limit, 1.5)
-                    )
-    told = {"command": f"allocenv evaluate {problem}", "machine": "2 x something", "seed": 0}
+    for limit in TIME_LIMITS:
+        for rank, (method, kind) in enumerate(KIND_BY_METHOD.items()):
+            if limit < max(TIME_LIMITS) and kind not in kinds.ANYTIME:
+                continue
+
+            for label in labels:
+                objective = 0.3 + 0.02 * rank / limit**0.1 + float(rng.normal(0, 0.01))
+                rows.append(make_row(method, label, objective, wall=limit * (rank + 1) / 10, cpu=limit, limit=limit))
+
     return Results(
-        problem,
-        "default",
-        "an objective, lower is better",
-        rows,
-        METHODS,
-        {"peek": "READS THE FUTURE"},
-        {f"i{i}": f"{i:016x}" for i in range(12)},
-        {},
-        told,
-        {PICTURE: "The instance i0 under the best plan."},
+        problem=problem,
+        instances="test",
+        objective="an objective, lower is better",
+        rows=rows,
+        kinds=KIND_BY_METHOD,
+        warnings={"peek": "READS THE FUTURE"},
+        fingerprints={label: f"{index:016x}" for index, label in enumerate(labels)},
+        provenance={"command": f"allocenv evaluate {problem}", "machine": "2 x something", "seed": 0},
+        pictures={PICTURE: "The instance i0 under the best plan."},
     )
 
 
 @pytest.fixture(scope="module")
 def report(tmp_path_factory):
-    from matplotlib.figure import Figure
-
+    """The file of a report on four evaluations and one training run."""
     folder = tmp_path_factory.mktemp("report")
     Figure(figsize=(6, 3)).savefig(folder / PICTURE)
-    evaluations = [
-        SavedEvaluation(made_up(name, i), folder) for i, name in enumerate(("vm", "storage", "task", "budget"))
-    ]
+
+    evaluations = [SavedEvaluation(random_results(problem, seed), folder) for seed, problem in enumerate(PROBLEMS)]
     curve = LearningCurve(
-        "two_stage", 50_000 * np.arange(3), np.arange(3.0), np.array([[0.5], [0.4], [0.35]]), {"greedy": 0.42}
+        name="two_stage",
+        steps=50_000 * np.arange(3),
+        minutes=np.arange(3.0),
+        values=np.array([[0.5], [0.4], [0.35]]),
+        baselines={"greedy": 0.42},
     )
+
     file = folder / "report.html"
     file.write_text(render_report(evaluations, [curve]))
     return file
 
 
-def test_it_is_small_and_needs_no_network(report):
-    text = report.read_text()
-    assert len(text) < 5e6
-    outside = text.replace("http://www.w3.org", "").replace('src="data:', "").replace('href="data:', "")
-    assert "http:" not in outside
-    assert "https:" not in outside
-    assert "src=" not in outside
+def test_the_report_is_small_and_needs_no_network(report):
+    html = report.read_text()
+    without_local_urls = html.replace("http://www.w3.org", "").replace('src="data:', "").replace('href="data:', "")
+
+    assert len(html) < 5e6
+    assert "http:" not in without_local_urls
+    assert "https:" not in without_local_urls
+    assert "src=" not in without_local_urls
 
 
-def test_it_contains_the_results(report):
-    text = report.read_text()
-    for word in ("annealing", "READS THE FUTURE", "reads the future", "random &lt;b&gt;", "allocenv evaluate storage"):
-        assert word in text
-    assert "<b>" not in text
-    assert text.count("<svg") == 4 * 3 + 2  # three charts a problem, and the learning curve by steps and by minutes
-    assert ">100,000<" in text
-    assert text.count("<img alt=") == 4
+def test_the_report_contains_the_results(report):
+    html = report.read_text()
+
+    for text in ("annealing", "READS THE FUTURE", "reads the future", "random &lt;b&gt;", "allocenv evaluate storage"):
+        assert text in html
+    assert "<b>" not in html
+    assert html.count("<svg") == N_CHARTS
+    assert ">100,000<" in html
+    assert html.count("<img alt=") == len(PROBLEMS)
 
 
-def test_the_summary_names_the_best_method_whatever_the_reference(tmp_path):
-    assert "annealing (search)" in render_report([SavedEvaluation(made_up("vm", 0), tmp_path)], reference="greedy")
+def test_the_report_explains_the_kinds_that_it_shows(report):
+    html = report.read_text()
+
+    assert "Oracle: knows the future." in html
+    assert kinds.DESCRIPTIONS[kinds.PUBLISHED] not in html
 
 
-def test_it_loads_without_errors_and_its_tables_sort_and_its_charts_fit(report):
-    seen = browse(
-        report,
-        """
-        const table = document.querySelector("table.sortable");
-        const names = () => [...table.tBodies[0].rows].map((row) => row.cells[0].textContent);
-        const first = names();
-        const head = table.tHead.rows[0].cells;
-        head[0].querySelector("button").click();
-        const byName = names();
-        head[2].querySelector("button").click();
-        const byObjective = names();
-        head[2].querySelector("button").click();
-        const back = names();
-        const charts = [...document.querySelectorAll("figure svg")];
-        tell({first, byName, byObjective, back,
-              sort: head[2].getAttribute("aria-sort"), other: head[0].getAttribute("aria-sort"),
-              scrolls: table.offsetWidth > table.parentElement.clientWidth,
-              charts: charts.length,
-              wide: charts.every((svg) => svg.getBoundingClientRect().width > 200),
-              cut: charts.flatMap((svg) => {
-                const frame = svg.getBoundingClientRect();
-                return [...svg.querySelectorAll("text, g:not([clip-path]) > use")].filter((part) => {
-                  const box = part.getBoundingClientRect();
-                  return box.left < frame.left - 1 || box.right > frame.right + 1
-                      || box.top < frame.top - 1 || box.bottom > frame.bottom + 1;
-                }).map((part) => part.outerHTML);
-              }),
-              clipped: charts.flatMap((svg) => [...svg.querySelectorAll("g[clip-path] > use")]).length});
-        """,
-    )
-    told = seen.told
-    assert seen.errors == []
-    assert told["byName"] == sorted(told["first"], key=str.lower)
-    assert told["byObjective"] == told["first"]  # the best stands first
-    assert told["back"] == told["first"][::-1]
-    assert (told["sort"], told["other"]) == ("descending", None)
-    assert told["charts"] == 14
-    assert not told["scrolls"]
-    assert told["wide"]
-    assert (told["cut"], told["clipped"]) == ([], 0)
+# The summary
+
+SUMMARY_KINDS = {"mine": kinds.YOURS, "mine_sampled": kinds.YOURS, "oracle_x": kinds.ORACLE, "annealing": kinds.SEARCH}
+
+
+def results_of(**objectives_by_method):
+    rows = [
+        make_row(method, f"i{index}", objective)
+        for method, objectives in objectives_by_method.items()
+        for index, objective in enumerate(objectives)
+    ]
+    return Results("vm", "test", "fragment rate", rows, SUMMARY_KINDS)
+
+
+@pytest.fixture
+def summary_of(tmp_path, monkeypatch):
+    """A function that returns the rows of a report's summary, each as a mapping from header to text."""
+    monkeypatch.setattr("allocenv.evaluation.html._evaluation_charts", lambda results, methods: [])  # they are slow
+
+    def cell_texts(html_row):
+        cells = re.findall(r"<t[hd]\b.*?</t[hd]>", html_row, re.S)
+        return [" ".join(unescape(re.sub(r"<.*?>", "", cell)).split()) for cell in cells]
+
+    def read_summary(results, reference=None):
+        html = render_report([SavedEvaluation(results, tmp_path)], reference=reference)
+        first_table = html.partition('<h2 id="summary">')[2].partition("</table>")[0]
+        headers, *rows = map(cell_texts, re.findall(r"<tr>.*?</tr>", first_table, re.S))
+        return [dict(zip(headers, row, strict=True)) for row in rows]
+
+    return read_summary
+
+
+def test_the_summary_shows_the_users_agent_beside_the_best_method_that_is_no_oracle(summary_of):
+    results = results_of(oracle_x=[0.1, 0.1], annealing=[0.2, 0.2], greedy=[0.3, 0.3], mine=[0.4, 0.4])
+
+    assert summary_of(results) == [
+        {
+            "evaluation": "vm: test",
+            "method": "mine (yours)",
+            "objective (95 %)": "0.4000 [0.4000, 0.4000]",
+            "best other method": "annealing (search)",
+            "its objective": "0.2000 [0.2000, 0.2000]",
+            "result": "behind",
+        }
+    ]
+
+
+@pytest.mark.parametrize(
+    ("objectives", "verdict"),
+    [([0.1, 0.4], "ahead"), ([0.3, 0.6], "behind"), ([0.1, 0.55], "a tie"), ([0.2, 0.5], "a tie")],
+)
+def test_the_verdict_follows_the_interval_of_the_paired_difference(summary_of, objectives, verdict):
+    (row,) = summary_of(results_of(annealing=[0.2, 0.5], mine=objectives))
+    assert row["result"] == verdict
+
+
+def test_the_users_agents_are_not_compared_with_each_other(summary_of):
+    rows = summary_of(results_of(mine=[0.2], mine_sampled=[0.1], annealing=[0.3]))
+
+    assert [row["method"] for row in rows] == ["mine_sampled (yours)", "mine (yours)"]
+    assert [row["best other method"] for row in rows] == ["annealing (search)"] * 2
+
+
+def test_a_method_with_a_warning_neither_wins_nor_is_the_one_to_beat(summary_of):
+    results = results_of(mine=[0.1], annealing=[0.2], greedy=[0.3])
+    (row,) = summary_of(replace(results, warnings=dict.fromkeys(["mine", "annealing"], "READS THE FUTURE")))
+
+    assert row["best other method"] == "greedy (rule)"
+    assert row["result"] == "not valid"
+
+
+def test_an_agent_without_baselines_gets_no_verdict(summary_of):
+    (row,) = summary_of(results_of(mine=[0.1]))
+
+    assert row["best other method"] == "none"
+    assert row["result"] == ""
+
+
+def test_without_an_agent_the_summary_shows_the_best_method_whatever_the_reference(summary_of):
+    results = results_of(oracle_x=[0.1], annealing=[0.2], best_fit=[0.3], greedy=[0.4])
+    (row,) = summary_of(results, reference="greedy")
+
+    assert row["method"] == "annealing (search)"
+    assert row["best other method"] == "best_fit (rule)"
+
+
+# In a browser
+
+
+def test_the_page_loads_without_errors_its_tables_sort_and_its_charts_fit(report):
+    page, errors = browse(report, SORT_AND_MEASURE)
+
+    assert errors == []
+
+    assert page["byName"] == sorted(page["initial"], key=str.lower)
+    assert page["byObjective"] == page["initial"]  # the table starts with the best method
+    assert page["byObjectiveAgain"] == page["initial"][::-1]
+    assert page["objectiveSort"] == "descending"
+    assert page["nameSort"] is None
+    assert not page["tableScrolls"]
+
+    assert len(page["chartWidths"]) == N_CHARTS
+    assert min(page["chartWidths"]) > 200
+    assert page["partsOutside"] == []
+    assert page["clippedMarkers"] == 0
 
 
 @pytest.mark.parametrize("dark", [False, True])
-def test_it_has_no_serious_accessibility_violation(report, dark):
+def test_the_page_has_no_serious_accessibility_violation(report, dark):
     axe = pytest.importorskip("axe_core_python", reason="needs axe-core-python (extra dev)")
-    from pathlib import Path
+    axe_code = (Path(axe.__file__).parent / "axe.min.js").read_text().replace("</script", "<\\/script")
 
-    code = (Path(axe.__file__).parent / "axe.min.js").read_text().replace("</script", "<\\/script")
-    seen = browse(
-        report,
-        f"""{code};
-        axe.run(document).then((found) => tell({{
-          dark: matchMedia("(prefers-color-scheme: dark)").matches, passed: found.passes.length,
-          faults: found.violations.map((v) => [v.impact, v.id, v.nodes.length, v.nodes[0].html.slice(0, 200)]),
-        }}));""",
-        dark,
-    )
-    assert seen.told["dark"] == dark
-    assert seen.told["passed"] > 15
-    assert [fault for fault in seen.told["faults"] if fault[0] in ("serious", "critical")] == []
+    audit = browse(report, f"{axe_code};{RUN_AXE}", dark).result
+
+    assert audit["dark"] == dark
+    assert audit["passedChecks"] > 15
+    assert [violation for violation in audit["violations"] if violation["impact"] in ("serious", "critical")] == []
 
 
 def test_the_browser_helper_reports_script_errors(tmp_path):
     file = tmp_path / "bad.html"
     file.write_text("<html><body><script>nowhere();</script></body></html>")
-    assert "nowhere is not defined" in browse(file, "tell({});").errors[0]
+
+    assert "nowhere is not defined" in browse(file, "setResult({});").errors[0]

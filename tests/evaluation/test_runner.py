@@ -1,4 +1,4 @@
-"""A benchmark: all methods on the same instances, with plans replayed by the environment."""
+"""A benchmark runs all methods on the same instances, and the environment replays their plans."""
 
 import time
 from dataclasses import replace
@@ -7,110 +7,139 @@ import numpy as np
 import pytest
 
 from allocenv.core.clock import perf_counter
-from allocenv.core.rollout import PolicySolver
 from allocenv.core.rows import methods_of
 from allocenv.core.solver import Solution, SolverOptions
-from allocenv.evaluation.runner import (
-    Benchmark,
-    Method,
-    evaluate_method,
-    from_policy,
-    run_benchmark,
-    with_time_limit,
-)
-from allocenv.heuristics import first_fit, random_legal
+from allocenv.evaluation.runner import Benchmark, Method, run_benchmark
+from allocenv.heuristics import GENERAL_SOLVERS
 from allocenv.utils.pool import local_pool
 from allocenv.utils.provenance import machine
 from allocenv.utils.task_cache import ResultCache
 from tests.support.toy_problem import Toy
 
-ROOMS = [("one", np.array([1, 0])), ("three", np.array([2, 1]))]
+ROOM_FOR_ONE = np.array([1, 0])
+ROOM_FOR_THREE = np.array([2, 1])
+INSTANCES = [("one", ROOM_FOR_ONE), ("three", ROOM_FOR_THREE)]
+
+EMPTY_PLAN = Solution(np.zeros((0, 2), np.int32), 0.0)
+POLICIES = {name: GENERAL_SOLVERS[name].solver for name in ("first_fit", "random")}
 
 
-def returning(actions, objective=0.0, bound=-np.inf):
-    return lambda problem, instance, rng: Solution(np.array(actions, np.int32).reshape(-1, 2), objective, bound)
+def fixed_plan(actions, objective=0.0, bound=-np.inf):
+    """Return a solver that always gives this plan."""
+    return lambda problem, instance, options: Solution(np.array(actions, np.int32).reshape(-1, 2), objective, bound)
 
 
-def test_the_objective_comes_from_the_replay():
-    # All three items are placed, which costs -3, whatever the solver claims.
-    row = evaluate_method(Toy(), "three", ROOMS[1][1], "x", returning([[0, 0], [1, 0], [2, 1]], -99.0, -3.5), None)
-    assert (row.start, row.objective, row.decisions, row.legal, row.bound) == (0, -3, 3, True, -3.5)
+def row_of(solver, instance=ROOM_FOR_ONE):
+    (row,) = run_benchmark(Toy(), [("label", instance)], {"solver": solver})
+    return row
+
+
+def without_measurements(rows):
+    return [replace(row, wall=0, cpu=0, peak_mb=0) for row in rows]
+
+
+def test_the_objective_comes_from_the_replay_and_not_from_the_solver():
+    place_all = fixed_plan([[0, 0], [1, 0], [2, 1]], objective=-99.0, bound=-3.5)
+
+    row = row_of(place_all, ROOM_FOR_THREE)
+
+    assert row.legal
+    assert row.start == 0
+    assert row.objective == -3
+    assert row.decisions == 3
+    assert row.bound == -3.5
 
 
 def test_a_plan_that_the_environment_refuses_is_marked_illegal():
-    row = evaluate_method(Toy(), "one", ROOMS[0][1], "x", returning([[0, 0], [0, 0]]), None)
+    row = row_of(fixed_plan([[0, 0], [0, 0]]))
+
     assert not row.legal
     assert row.objective == -1
 
 
 def test_a_row_holds_the_methods_own_time():
-    def slow(problem, instance, rng):
+    def sleep(problem, instance, options):
         time.sleep(0.05)
-        return Solution(np.zeros((0, 2), np.int32), 0.0)
+        return EMPTY_PLAN
 
-    row = evaluate_method(Toy(), "one", ROOMS[0][1], "slow", slow, None)
+    row = row_of(sleep)
+
     assert row.wall >= 0.05
     assert row.cpu < row.wall
 
 
+def test_a_row_holds_the_peak_memory():
+    def allocate_320_mb(problem, instance, options):
+        np.ones(40_000_000)
+        return EMPTY_PLAN
+
+    row = row_of(allocate_320_mb)
+
+    assert np.isnan(row.peak_mb) or 250 < row.peak_mb < 700  # NaN on systems that do not report it
+
+
+def test_a_row_holds_the_problems_metrics():
+    assert row_of(POLICIES["first_fit"], ROOM_FOR_THREE).metrics["placed"] == 3
+
+
 def test_every_method_runs_on_every_instance_in_order():
+    methods = {"a": fixed_plan([]), "b": fixed_plan([[0, 0]])}
     reported_rows = []
-    rows = run_benchmark(Toy(), ROOMS, {"a": returning([]), "b": returning([[0, 0]])}, listener=reported_rows.append)
-    assert [(row.instance, row.method) for row in rows] == [
-        ("one", "a"),
-        ("one", "b"),
-        ("three", "a"),
-        ("three", "b"),
-    ]
+
+    rows = run_benchmark(Toy(), INSTANCES, methods, listener=reported_rows.append)
+
+    assert [(row.instance, row.method) for row in rows] == [("one", "a"), ("one", "b"), ("three", "a"), ("three", "b")]
     assert reported_rows == rows
     assert methods_of(rows) == ["a", "b"]
 
 
-def test_randomness_depends_only_on_seed_and_instance():
-    drawn = {}
+def test_random_numbers_depend_only_on_the_seed_and_the_instance():
+    draws = {}
 
-    def drawing(name):
-        def method(problem, instance, rng):
-            drawn.setdefault(name, []).append(float(rng.random()))
-            return Solution(np.zeros((0, 2), np.int32), 0.0)
+    def record_draws(name):
+        def solve(problem, instance, options):
+            draws.setdefault(name, []).append(float(options.rng.random()))
+            return EMPTY_PLAN
 
-        return method
+        return solve
 
-    run_benchmark(Toy(), ROOMS, {"first": drawing("first"), "second": drawing("second")}, seed=1)
-    run_benchmark(Toy(), ROOMS, {"alone": drawing("alone")}, seed=1)
-    run_benchmark(Toy(), ROOMS, {"other": drawing("other")}, seed=2)
-    assert drawn["first"] == drawn["second"] == drawn["alone"]
-    assert not set(drawn["first"]) & set(drawn["other"])
-    assert len(set(drawn["first"])) == 2
+    run_benchmark(Toy(), INSTANCES, {"first": record_draws("first"), "second": record_draws("second")}, seed=1)
+    run_benchmark(Toy(), INSTANCES, {"alone": record_draws("alone")}, seed=1)
+    run_benchmark(Toy(), INSTANCES, {"other seed": record_draws("other seed")}, seed=2)
+
+    assert draws["first"] == draws["second"] == draws["alone"]
+    assert set(draws["first"]).isdisjoint(draws["other seed"])
+    assert len(set(draws["first"])) == len(INSTANCES)
 
 
 def test_a_policy_acts_to_the_end_of_the_episode():
-    rows = run_benchmark(
-        Toy(), ROOMS, {"first_fit": from_policy(lambda rng: first_fit), "random": from_policy(random_legal)}
-    )
-    assert [row.objective for row in rows] == [-1, -1, -3, -3]  # the toy cannot be played badly, only slowly
+    rows = run_benchmark(Toy(), INSTANCES, POLICIES)
+
+    assert [row.objective for row in rows] == [-1, -1, -3, -3]  # any legal policy fills the bins
     assert all(row.legal for row in rows)
     assert [row.decisions for row in rows if row.method == "first_fit"] == [1, 3]
 
 
 def test_a_solver_gets_its_time_limit():
-    given = []
+    limits = []
 
-    def solver(problem, instance, options):
-        given.append(options.seconds)
-        return Solution(np.zeros((0, 2), np.int32), 0.0)
+    def record_limit(problem, instance, options):
+        limits.append(options.seconds)
+        return EMPTY_PLAN
 
-    run_benchmark(Toy(), ROOMS, {"x": with_time_limit(solver, 0.25)})
-    assert given == [0.25, 0.25]
+    run_benchmark(Toy(), INSTANCES, {"solver": Method([record_limit], limit=0.25)})
+
+    assert limits == [0.25, 0.25]
 
 
-@pytest.mark.parametrize(("objective", "expected"), [(-3.0, "start"), (-2.0, "policy")])
-def test_a_policy_as_a_solver_is_no_worse_than_its_start(objective, expected):
-    start = Solution(np.zeros((0, 2), np.int32), objective, found_by="start")
-    policy = PolicySolver(lambda *_: first_fit)
-    solution = policy(Toy(), ROOMS[1][1], SolverOptions(1.0, np.random.default_rng(0), start))
+@pytest.mark.parametrize(("start_objective", "keeps_the_start"), [(-3.0, True), (-2.0, False)])
+def test_a_policy_as_a_solver_is_no_worse_than_its_warm_start(start_objective, keeps_the_start):
+    start = replace(EMPTY_PLAN, objective=start_objective)
+
+    solution = POLICIES["first_fit"](Toy(), ROOM_FOR_THREE, SolverOptions(1.0, np.random.default_rng(0), start))
+
     assert solution.objective == -3
-    assert (solution is start) == (expected == "start")
+    assert (solution is start) == keeps_the_start
 
 
 def test_the_machine_is_named():
@@ -118,56 +147,45 @@ def test_the_machine_is_named():
 
 
 def test_results_do_not_depend_on_the_number_of_processes():
-    methods = {"first_fit": from_policy(lambda rng: first_fit), "random": from_policy(random_legal)}
-    alone, together = (run_benchmark(Toy(), ROOMS, methods, seed=3, seeds=2, processes=n) for n in (1, 2))
-    timeless = [[replace(row, wall=0, cpu=0, peak_mb=0) for row in rows] for rows in (alone, together)]
-    assert timeless[0] == timeless[1]
-    assert [row.seed for row in alone] == [3, 3, 4, 4, 3, 3, 4, 4]
+    serial_rows = run_benchmark(Toy(), INSTANCES, POLICIES, seed=3, seeds=2, processes=1)
+    parallel_rows = run_benchmark(Toy(), INSTANCES, POLICIES, seed=3, seeds=2, processes=2)
+
+    assert without_measurements(serial_rows) == without_measurements(parallel_rows)
+    assert [row.seed for row in serial_rows] == [3, 3, 4, 4, 3, 3, 4, 4]
 
 
-def test_a_solver_that_looks_at_the_clock_gets_the_same_work_every_time():
-    def searching(problem, instance, rng):
-        looks, began = 0, perf_counter()
-        while perf_counter(0.01) - began < 0.2:
-            looks += 1
-        return Solution(np.tile([[0, 0]], (looks, 1)), 0.0)
+def test_a_solver_that_watches_the_clock_does_the_same_work_every_time():
+    def search_until_the_limit(problem, instance, options):
+        start_time = perf_counter()
+        n_iterations = 0
+        while perf_counter(0.01) - start_time < 0.2:
+            n_iterations += 1
+        return Solution(np.tile([[0, 0]], (n_iterations, 1)), 0.0)
 
-    assert [row.decisions for row in run_benchmark(Toy(), ROOMS, {"x": searching})] == [19, 19]
+    rows = run_benchmark(Toy(), INSTANCES, {"search": search_until_the_limit})
 
-
-def test_a_row_holds_the_peak_memory():
-    def greedy_for_memory(problem, instance, rng):
-        np.ones(40_000_000)
-        return Solution(np.zeros((0, 2), np.int32), 0.0)
-
-    row = evaluate_method(Toy(), "one", ROOMS[0][1], "x", greedy_for_memory, None)
-    assert np.isnan(row.peak_mb) or 250 < row.peak_mb < 700  # 320 MB; NaN where the system does not say
+    assert [row.decisions for row in rows] == [19, 19]
 
 
-def test_a_row_holds_the_problems_metrics():
-    (row,) = run_benchmark(Toy(), ROOMS[1:], {"first_fit": from_policy(lambda rng: first_fit)})
-    assert row.metrics["placed"] == 3
+def test_an_interrupted_benchmark_repeats_only_the_unfinished_tasks(tmp_path):
+    calls = []
 
-
-def test_a_stopped_benchmark_resumes(tmp_path):
-    draws = []
-
-    def stopping(problem, instance, rng):
-        draws.append(float(rng.random()))
-        if len(draws) == 3:
+    def interrupt_the_third_call(problem, instance, options):
+        calls.append(instance)
+        if len(calls) == 3:
             raise KeyboardInterrupt
-        return Solution(np.zeros((0, 2), np.int32), 0.0)
+        return EMPTY_PLAN
 
     def run_with_cache(folder):
-        cache = ResultCache(tmp_path / folder, "key", lambda line: None)
-        rounds = [{"x": Method(stopping)}]
-        with local_pool(benchmark := Benchmark(Toy(), ROOMS, rounds)) as pool:
-            return [replace(row, wall=0, cpu=0, peak_mb=0) for row in benchmark.run(pool, 0, 2, cache=cache)]
+        benchmark = Benchmark(Toy(), INSTANCES, [{"solver": Method([interrupt_the_third_call])}])
+        cache = ResultCache(tmp_path / folder, "key", lambda message: None)
+        with local_pool(benchmark) as pool:
+            return without_measurements(benchmark.run(pool, seed=0, seeds=2, cache=cache))
 
     with pytest.raises(KeyboardInterrupt):
-        run_with_cache("stopped")
-    draws += [0.0]  # never three again
-    rows = run_with_cache("stopped")
-    assert len(draws) == 3 + 1 + 2  # two tasks were cached, and two run now
-    assert rows == run_with_cache("whole")
+        run_with_cache("interrupted")
+    rows = run_with_cache("interrupted")
+
+    assert len(calls) == 3 + 2  # two of the four tasks were cached
+    assert rows == run_with_cache("uninterrupted")
     assert [row.bound for row in rows] == [-np.inf] * 4

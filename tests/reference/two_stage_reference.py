@@ -1,28 +1,48 @@
-"""The two-stage network layer by layer and bin by bin, on one instance: nothing is multiplied out, nothing is kept."""
+"""The two-stage network on one instance, layer by layer and bin by bin, without grouping, fused layers or caches."""
 
 import torch
 
 from allocenv.agents.two_stage.kernels import CLIP, FORBIDDEN
 
 
-def judged(net, slots, bins, slot_bin, context, slot_mask, chosen, features, placement_mask):
+def forward(network, slots, bins, slot_bin, context, slot_mask, chosen, features, placement_mask):
     """Return the logits of the slots [S], those of the chosen slot's placements [L], and the value."""
-    real, scale, nothing = (bins != 0).any(1), net.width**-0.5, torch.zeros(net.width)
-    slots, updated = net.embed_slot(slots), []
-    for n, bin_ in enumerate(net.embed_bin(bins)):
-        key, value = net.slot_key_value(slots[slot_bin == n]).chunk(2, 1)
-        message = (key @ net.bin_query(bin_) * scale).clamp(-CLIP, CLIP).softmax(0) @ value
-        updated.append(bin_ + net.update_bin(torch.cat([bin_, message])))
-    bins = torch.stack(updated)
-    above = torch.stack([bins[n] if n >= 0 else nothing for n in slot_bin])
-    slots = slots + net.update_slot(torch.cat([slots, above], 1))
+    is_real_bin = (bins != 0).any(1)
+    slots, bins = _encode_trees(network, slots, bins, slot_bin)
+    view = _global_view(network, bins, is_real_bin, context)
 
-    key, value = net.bin_key_value(bins).chunk(2, 1)
-    views = [(key @ query * scale).where(real, FORBIDDEN).softmax(0) @ value for query in net.queries]
-    whole = net.view(torch.cat([*views, bins[real].mean(0) if real.any() else nothing, context]))
+    slot_hidden = network.slot_hidden(slots) + network.slot_view(view)
+    slot_logits = network.slot_out(slot_hidden.relu())[:, 0]
 
-    first = net.slot_out((net.slot_hidden(slots) + net.slot_view(whole)).relu())[:, 0]
-    targets = bins.repeat_interleave(len(features) // len(bins), 0)
-    about = net.place_features(features) + net.place_bin(targets) + net.place_slot(slots[chosen])
-    second = net.place_out(net.place_mix((about + net.place_view(whole)).relu()).relu())[:, 0]
-    return first.where(slot_mask, FORBIDDEN), second.where(placement_mask, FORBIDDEN), net.value_out(whole)[0]
+    target_bins = bins.repeat_interleave(len(features) // len(bins), 0)
+    pair_hidden = network.place_features(features) + network.place_bin(target_bins) + network.place_slot(slots[chosen])
+    placement_hidden = network.place_mix((pair_hidden + network.place_view(view)).relu())
+    placement_logits = network.place_out(placement_hidden.relu())[:, 0]
+
+    value = network.value_out(view)[0]
+    return slot_logits.where(slot_mask, FORBIDDEN), placement_logits.where(placement_mask, FORBIDDEN), value
+
+
+def _encode_trees(network, slots, bins, slot_bin):
+    """Let each bin attend to the slots that it holds, and then update each slot from its bin."""
+    scale = network.width**-0.5
+    slots = network.embed_slot(slots)
+
+    updated_bins = []
+    for index, embedding in enumerate(network.embed_bin(bins)):
+        keys, values = network.slot_key_value(slots[slot_bin == index]).chunk(2, 1)
+        attention = (keys @ network.bin_query(embedding) * scale).clamp(-CLIP, CLIP).softmax(0)
+        updated_bins.append(embedding + network.update_bin(torch.cat([embedding, attention @ values])))
+
+    holders = torch.stack([updated_bins[index] if index >= 0 else torch.zeros(network.width) for index in slot_bin])
+    return slots + network.update_slot(torch.cat([slots, holders], 1)), torch.stack(updated_bins)
+
+
+def _global_view(network, bins, is_real_bin, context):
+    """Summarise the real bins by attention and by their mean, together with the context."""
+    scale = network.width**-0.5
+    keys, values = network.bin_key_value(bins).chunk(2, 1)
+
+    summaries = [(keys @ query * scale).where(is_real_bin, FORBIDDEN).softmax(0) @ values for query in network.queries]
+    mean_bin = bins[is_real_bin].mean(0) if is_real_bin.any() else torch.zeros(network.width)
+    return network.view(torch.cat([*summaries, mean_bin, context]))

@@ -1,4 +1,4 @@
-"""Opens a page in a headless browser, runs a script in it, and tells what the page says then and what went wrong."""
+"""Opening a page in a headless browser. A test that uses one is skipped if none is installed."""
 
 import json
 import os
@@ -14,45 +14,49 @@ from tests.support.waiting import HUNG
 
 BROWSERS = ("chromium", "chromium-browser", "google-chrome")
 
-
-class Seen(NamedTuple):
-    """A page after its script."""
-
-    told: dict  # what the script handed to `tell`
-    errors: list[str]  # lines of the console
+# The browser prints only the final document, so a script returns its result in the title.
+RESULT_PREFIX = "RESULT"
+SET_RESULT = f"const setResult = (value) => {{ document.title = '{RESULT_PREFIX}' + JSON.stringify(value); }};"
 
 
-def _headless(folder: Path) -> list[str]:
-    """The browser without a window, its profile in the folder. Skips where there is none."""
-    browser = next((found for name in BROWSERS if (found := shutil.which(name))), None)
-    if browser is None:
-        pytest.skip(f"needs a browser: {', '.join(BROWSERS)}")
-    profile = f"--user-data-dir={folder / 'profile'}"
-    as_root = ["--no-sandbox"] if os.geteuid() == 0 else []  # it does not start as root with one
-    return [browser, "--headless", *as_root, "--disable-gpu", "--window-size=1280,900", profile]
+class ScriptOutput(NamedTuple):
+    """The output of a script that ran in a page."""
+
+    result: dict  # the argument of `setResult`
+    errors: list[str]  # the lines of the browser's console
 
 
-def browse(page: Path, script: str, dark: bool = False) -> Seen:
-    """Open the page; the script calls `tell({...})` once. Skips where there is no browser."""
-    tell = "const tell = (what) => { document.title = 'TOLD' + JSON.stringify(what); };"
-    changed = page.with_name(f"browsed-{page.name}")
-    changed.write_text(page.read_text().replace("</body>", f"<script>{tell}{script}</script></body>"))
-    command = [
-        *_headless(page.parent),
-        "--enable-logging=stderr",
-        "--virtual-time-budget=30000",
-        "--dump-dom",
-        *(["--blink-settings=preferredColorScheme=0"] if dark else []),
-        changed.as_uri(),
-    ]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=HUNG, check=True)
-    title = done.stdout.partition("<title>TOLD")[2].partition("</title>")[0]
-    errors = [line for line in done.stderr.splitlines() if "CONSOLE" in line]
-    assert title, f"the script told nothing: {errors or done.stderr[-500:]}"
-    return Seen(json.loads(unescape(title)), errors)
+def browse(page: Path, script: str, dark: bool = False) -> ScriptOutput:
+    """Open an HTML file and run a script in it, which must call `setResult({...})` once."""
+    scripted_page = page.with_name(f"scripted-{page.name}")
+    scripted_page.write_text(page.read_text().replace("</body>", f"<script>{SET_RESULT}{script}</script></body>"))
+
+    command = [*_browser_command(page.parent), "--enable-logging=stderr", "--virtual-time-budget=30000", "--dump-dom"]
+    if dark:
+        command.append("--blink-settings=preferredColorScheme=0")
+    command.append(scripted_page.as_uri())
+    process = subprocess.run(command, capture_output=True, text=True, timeout=HUNG, check=True)
+
+    result = process.stdout.partition(f"<title>{RESULT_PREFIX}")[2].partition("</title>")[0]
+    errors = [line for line in process.stderr.splitlines() if "CONSOLE" in line]
+    assert result, f"the script set no result: {errors or process.stderr[-500:]}"
+    return ScriptOutput(json.loads(unescape(result)), errors)
 
 
 def visit(address: str, folder: Path, milliseconds: int = 20_000) -> str:
-    """The text of a page of a server once its scripts have run."""
-    command = [*_headless(folder), f"--virtual-time-budget={milliseconds}", "--dump-dom", address]
+    """Return the HTML of a server's page after its scripts have run."""
+    command = [*_browser_command(folder), f"--virtual-time-budget={milliseconds}", "--dump-dom", address]
     return subprocess.run(command, capture_output=True, text=True, timeout=HUNG, check=True).stdout
+
+
+def _browser_command(folder: Path) -> list[str]:
+    """Return the command that starts a headless browser with its profile in the folder."""
+    browser = next(filter(None, map(shutil.which, BROWSERS)), None)
+    if browser is None:
+        pytest.skip(f"needs a browser: {', '.join(BROWSERS)}")
+
+    profile = f"--user-data-dir={folder / 'profile'}"
+    command = [browser, "--headless", "--disable-gpu", "--window-size=1280,900", profile]
+    if os.geteuid() == 0:
+        command.append("--no-sandbox")  # Chromium's sandbox refuses to run as root
+    return command

@@ -1,28 +1,29 @@
-"""A Ray cluster of two raylets of one CPU each on this machine."""
+"""A Ray cluster on this machine, of two nodes with one CPU each."""
 
 import re
 from pathlib import Path
 
 from tests.support.waiting import HUNG
 
+NODE_RESOURCES = {"num_cpus": 1, "object_store_memory": 100_000_000}
+
 
 def two_raylets(tries=3):
-    """Start the cluster; Ray gives a raylet 30 seconds to start, which a busy machine may miss, so try again."""
+    """Start the cluster. Ray gives a raylet 30 seconds to start, which a busy machine may miss, so this retries."""
     from ray.cluster_utils import Cluster
 
-    head = {"num_cpus": 1, "object_store_memory": 100_000_000, "include_dashboard": False}
-    made = None
+    cluster = None
     try:
-        made = Cluster(initialize_head=True, head_node_args=head)
-        made.add_node(num_cpus=1, object_store_memory=100_000_000)
-        made.wait_for_nodes(timeout=HUNG)
+        cluster = Cluster(initialize_head=True, head_node_args=NODE_RESOURCES | {"include_dashboard": False})
+        cluster.add_node(**NODE_RESOURCES)
+        cluster.wait_for_nodes(timeout=HUNG)
     except Exception:
-        if made is not None:
-            made.shutdown()
+        if cluster is not None:
+            cluster.shutdown()
         if tries > 1:
             return two_raylets(tries - 1)
         raise
-    return made
+    return cluster
 
 
 def raylet_of(node):
@@ -31,8 +32,9 @@ def raylet_of(node):
 
 
 def workers_of(cluster, title):
-    """Return the process ids of the cluster's workers whose title, that of their task or actor, contains `title`."""
+    """Return the process ids of the cluster's workers whose task or actor has `title` in its name."""
     raylets = [raylet_of(node) for node in cluster.list_all_nodes()]
+
     workers = []
     for process in Path("/proc").glob("[0-9]*"):
         try:
@@ -40,5 +42,5 @@ def workers_of(cluster, title):
             if parent in raylets and re.match(rf"ray::\S*{title}", (process / "cmdline").read_text()):
                 workers.append(int(process.name))
         except (OSError, TypeError):
-            continue  # it has ended
+            continue  # the process has ended
     return workers

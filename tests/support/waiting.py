@@ -1,18 +1,18 @@
-"""Waiting for what another thread or process does, for as long as a busy machine may need."""
+"""Waiting for another thread or process, for as long as a busy machine may need."""
 
 import time
 from collections.abc import Callable
 from typing import TypeVar
 
 T = TypeVar("T")
-HUNG = 600.0  # seconds, after which a test is taken to hang
+HUNG = 600.0  # the seconds after which a test is assumed to hang
 
 
-def wait_until(happened: Callable[[], T]) -> T:
-    """Return the first true value of `happened()`. Raises TimeoutError where none comes."""
-    until = time.monotonic() + HUNG
-    while time.monotonic() < until:
-        if found := happened():
-            return found
+def wait_until(condition: Callable[[], T]) -> T:
+    """Return the first true value of `condition()`. Raises TimeoutError if there is none within `HUNG` seconds."""
+    deadline = time.monotonic() + HUNG
+    while time.monotonic() < deadline:
+        if value := condition():
+            return value
         time.sleep(0.02)
     raise TimeoutError(f"Waited {HUNG:g} s.")

@@ -1,4 +1,4 @@
-"""Configs that ship with the library, found by name from any folder."""
+"""The built-in configs are found by name from any folder."""
 
 import pytest
 
@@ -7,26 +7,31 @@ from allocenv.problems.registry import REGISTRY
 from allocenv.utils.errors import InputError
 
 
-@pytest.mark.parametrize("problem", REGISTRY)
-def test_every_trainable_config_loads_by_its_name(problem, tmp_path, monkeypatch):
+@pytest.fixture(autouse=True)
+def _in_an_empty_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.parametrize("problem", REGISTRY)
+def test_every_built_in_config_loads_by_its_name(problem):
     for name, agent in configs_for_problem(problem).items():
         config = RunConfig.load(name)
+
         assert (config.problem, config.agent) == (problem, agent)
         assert config == RunConfig.load(CONFIG_FOLDER / f"{name}.toml")
 
 
-def test_a_file_comes_before_a_shipped_config(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+def test_a_file_takes_precedence_over_a_built_in_config(tmp_path):
     name = config_names()[0]
     assert find_config(name) == CONFIG_FOLDER / f"{name}.toml"
+
     (tmp_path / name).parent.mkdir()
     (tmp_path / name).touch()
     assert find_config(name).resolve() == tmp_path / name
 
 
 @pytest.mark.parametrize(
-    ("asked", "hint"),
+    ("name", "hint"),
     [
         ("vm/two_stag", "nearest: vm/two_stage, "),
         ("two_stage", "nearest: .*task/two_stage"),
@@ -34,7 +39,6 @@ def test_a_file_comes_before_a_shipped_config(tmp_path, monkeypatch):
         ("nothing_like_it", "`allocenv list` names them"),
     ],
 )
-def test_an_unknown_name_gets_the_nearest_ones(asked, hint, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+def test_an_unknown_name_gets_suggestions(name, hint):
     with pytest.raises(InputError, match=hint):
-        find_config(asked)
+        find_config(name)

@@ -1,11 +1,11 @@
-"""Run configs: reading, checking, writing."""
+"""Reading, checking and writing run configs."""
 
 import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig, TrainConfig, format_assignments, parse_assignments
 from allocenv.utils.errors import InputError
 
-TEXT = """
+SMALL_CONFIG = """
 problem = "vm"
 agent = "ppo"
 seed = 3
@@ -22,12 +22,13 @@ n_steps = 64
 @pytest.fixture
 def file(tmp_path):
     path = tmp_path / "small.toml"
-    path.write_text(TEXT)
+    path.write_text(SMALL_CONFIG)
     return path
 
 
-def test_a_file_states_only_what_differs(file):
+def test_entries_that_a_file_leaves_out_have_their_defaults(file):
     config = RunConfig.load(file)
+
     assert config.train == TrainConfig(learning_rate=1.0)
     assert isinstance(config.train.learning_rate, float)
     assert config.agent_params.n_steps == 64
@@ -36,22 +37,25 @@ def test_a_file_states_only_what_differs(file):
     assert config.make_problem().sizes.bins == 5
 
 
-def test_a_run_is_called_after_its_file_and_seed(file):
+def test_a_run_is_named_after_its_file_and_seed(file):
     assert RunConfig.load(file).name == "small-seed3"
     assert RunConfig.load(file, ["seed=4"]).folder("here").as_posix() == "here/vm/ppo/small-seed4"
     assert RunConfig.load(file, ["name=mine"]).name == "mine"
 
 
-def test_what_is_written_reads_back_equal(file, tmp_path):
+def test_a_written_config_reads_back_equal(file, tmp_path):
     config = RunConfig.load(file, ["agent_params.target_kl=0.01", "params.objective='0.5*cpu:16 + 0.5*memory:64'"])
+
     written = tmp_path / "config.toml"
     written.write_text(config.to_toml())
+
     assert RunConfig.load(written) == config
 
 
 def test_overrides_are_toml_values_or_else_strings(file):
     overrides = ["train.learning_rate=1e-4", "params.objective=cpu:32", "train.learning_rate_decay=true"]
     config = RunConfig.load(file, overrides)
+
     assert config.train.learning_rate == 1e-4
     assert config.train.learning_rate_decay is True
     assert config.params["objective"] == "cpu:32"
@@ -84,15 +88,17 @@ def test_a_wrong_entry_is_named_with_what_was_expected(file, override, message):
         RunConfig.load(file, [override])
 
 
-def test_parameters_the_problem_refuses_are_an_error_of_the_config(file):
+def test_parameters_that_the_problem_refuses_raise_a_config_error(file):
     config = RunConfig.load(file, ["params.n_pms=0"])
+
     with pytest.raises(ConfigError, match=r"n_pms from 1 to .*, got 0"):
         config.make_problem()
 
 
-def test_a_file_that_is_no_toml_is_named(tmp_path):
+def test_a_file_that_is_not_toml_is_named(tmp_path):
     path = tmp_path / "broken.toml"
     path.write_text("problem = ")
+
     with pytest.raises(ConfigError, match=r"broken.toml: the file"):
         RunConfig.load(path)
 
@@ -123,24 +129,26 @@ def test_a_file_that_is_no_toml_is_named(tmp_path):
         ("ppo", "params.goal=inf", r"finite goal"),
     ],
 )
-def test_what_no_training_could_use_is_refused(tmp_path, agent, override, message):
+def test_a_value_out_of_range_is_refused(tmp_path, agent, override, message):
     path = tmp_path / "config.toml"
     path.write_text(f'problem = "vm"\nagent = "{agent}"')
+
     with pytest.raises(ConfigError, match=message):
         RunConfig.load(path, [override]).make_problem()
 
 
-def test_whatever_is_in_a_lesson_reads_back_equal(tmp_path):
+def test_any_toml_value_in_an_imitation_variant_reads_back_equal(tmp_path):
     path = tmp_path / "config.toml"
     path.write_text(
         'problem = "vm"\nagent = "two_stage"\nagent_params = {imitation_variants = [{}, {"a b" = [1, 2024-01-02]}]}'
     )
     config = RunConfig.load(path)
     path.write_text(config.to_toml())
+
     assert RunConfig.load(path) == config
 
 
-def test_a_file_that_is_not_there_is_one_line(tmp_path):
+def test_a_missing_file_is_named(tmp_path):
     with pytest.raises(InputError, match=r"missing.toml: file: found 'No such file"):
         RunConfig.load(tmp_path / "missing.toml")
 

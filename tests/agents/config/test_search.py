@@ -1,10 +1,10 @@
-"""The table [search] of a config: read as strictly as the rest, left out of what is trained and written."""
+"""A config's [search] table is checked as strictly as the rest, but is no part of a training run."""
 
 import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig, SearchRange
 
-TEXT = """
+CONFIG_WITH_SEARCH = """
 problem = "vm"
 agent = "ppo"
 [train]
@@ -20,22 +20,24 @@ learning_rate = 1e-3
 @pytest.fixture
 def file(tmp_path):
     path = tmp_path / "small.toml"
-    path.write_text(TEXT)
+    path.write_text(CONFIG_WITH_SEARCH)
     return path
 
 
-class Asked:
-    """Stands for an Optuna trial: tells how it was asked."""
+class EchoTrial:
+    """A stand-in for an Optuna trial, whose methods return their name and arguments."""
 
     def __getattr__(self, name):
         return lambda *args, **kwargs: (name, args, kwargs)
 
 
-def test_ranges_are_whole_real_or_choices(file):
+def test_a_range_suggests_floats_integers_or_choices(file):
     search = RunConfig.load(file).search
+
+    calls = [search_range.suggest(EchoTrial(), key) for key, search_range in search.items()]
+
     assert search["train.learning_rate"] == SearchRange(1e-5, 1e-3, log=True)
-    asked = [values.suggest(Asked(), key) for key, values in search.items()]
-    assert asked == [
+    assert calls == [
         ("suggest_float", ("train.learning_rate", 1e-5, 1e-3), {"step": None, "log": True}),
         ("suggest_int", ("agent_params.n_epochs", 1, 7), {"step": 2, "log": False}),
         ("suggest_categorical", ("agent_params.normalize_advantage", (True, False)), {}),
@@ -43,11 +45,13 @@ def test_ranges_are_whole_real_or_choices(file):
     ]
 
 
-def test_a_training_leaves_the_search_out(file, tmp_path):
+def test_a_written_config_leaves_the_search_out(file, tmp_path):
     config = RunConfig.load(file)
-    assert "search" not in config.to_dict()
+
     written = tmp_path / "config.toml"
     written.write_text(config.to_toml())
+
+    assert "search" not in config.to_dict()
     assert RunConfig.load(written, ["name=small-seed0"]) == config
     assert RunConfig.load(written).search == {}
 
@@ -89,12 +93,14 @@ def test_a_training_leaves_the_search_out(file, tmp_path):
 def test_a_wrong_entry_is_named_with_what_was_expected(tmp_path, entry, message):
     path = tmp_path / "config.toml"
     path.write_text(f'problem = "vm"\nagent = "ppo"\n[search]\n{entry}\n')
+
     with pytest.raises(ConfigError, match=message):
         RunConfig.load(path)
 
 
-def test_a_search_that_is_no_table(tmp_path):
+def test_a_search_that_is_not_a_table_is_refused(tmp_path):
     path = tmp_path / "config.toml"
     path.write_text('problem = "vm"\nagent = "ppo"\nsearch = 3\n')
+
     with pytest.raises(ConfigError, match=r"search: found 3, expected a table"):
         RunConfig.load(path)

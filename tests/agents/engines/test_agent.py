@@ -1,14 +1,13 @@
-"""Training on a cluster of two raylets: who is killed on the way changes nothing of what a run is in the end."""
+"""Training on a Ray cluster survives the loss of a runner, a node or the driver."""
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
 import threading
-from dataclasses import replace
 
-import numpy as np
 import pytest
 import torch
 
@@ -16,138 +15,140 @@ from allocenv.agents.engines.builders import ray_builder
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training.checkpoint import Checkpoints, read_header
 from allocenv.agents.training.loop import train
-from allocenv.core.batch import Batch
+from tests.support.training import make_evaluator
 from tests.support.two_raylets import two_raylets, workers_of
 from tests.support.waiting import HUNG, wait_until
 
 ray = pytest.importorskip("ray")
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("ray"), pytest.mark.filterwarnings("default")]
 
-UNIT = 16  # steps: two environments, eight each
-IMITATED = 24  # steps of the three rounds
+ITERATION_STEPS = 16  # two environments, eight steps each
+IMITATION_STEPS = 24  # three rounds of two episodes, four steps each
 
 
 @pytest.fixture
 def cluster():
-    """Two raylets of one CPU each, new for each test: all would wait for a raylet that an old one has lost."""
-    os.environ.setdefault("RAY_worker_niceness", "0")  # or workers wait for whatever else the machine does
-    made = two_raylets()
-    yield made
-    made.shutdown()
+    """A new cluster for each test: Ray would keep waiting for a node that an earlier test has killed."""
+    os.environ.setdefault("RAY_worker_niceness", "0")  # otherwise workers starve on a busy machine
+    ray_cluster = two_raylets()
+    yield ray_cluster
+    ray_cluster.shutdown()
 
 
-def longer(config, total_steps):
-    return replace(config, train=replace(config.train, total_steps=total_steps))
+class FaultInjector:
+    """Kills the env runner on the head node during one rollout, and the other node during a later one."""
 
+    def __init__(self, cluster, runner_iteration, node_iteration):
+        self.cluster = cluster
+        self.fault_by_iteration = {runner_iteration: self.kill_runner, node_iteration: self.kill_node}
 
-class Strikes:
-    """Kills in the middle of the units named: first the runner on the head, then the other raylet."""
+        self.initial_weights = None
+        self.batch_sizes = []
+        self.killed = []
 
-    def __init__(self, cluster, of_runner, of_raylet):
-        self.cluster, self.of_runner, self.of_raylet = cluster, of_runner, of_raylet
-        self.sizes, self.struck = [], []
+    def collect(self, original_collect, algorithm):
+        iteration = len(self.batch_sizes)
+        if iteration == 0:
+            self.initial_weights = {name: weight.clone() for name, weight in algorithm.policy_state()[0].items()}
 
-    def __call__(self, collect, algorithm):
-        unit = len(self.sizes)
-        if unit == 0:
-            self.begun = {name: weight.clone() for name, weight in algorithm.policy_state()[0].items()}
-        kill = {self.of_runner: self.kill_runner, self.of_raylet: self.kill_raylet}.get(unit)
-        if kill is not None:
-            # As a lambda it travels as it is: runners cannot import the tests.
-            where = lambda runner: (ray.get_runtime_context().get_node_id(), os.getpid())  # noqa: E731
-            pids = algorithm.env_runner_group.foreach_env_runner(where, local_env_runner=False)
-            threading.Timer(0.01, kill, [dict(pids)]).start()
-        batch = collect(algorithm)
-        self.sizes.append(len(batch))
+        if iteration in self.fault_by_iteration:
+            # A lambda is pickled by value. A function would be imported, and the runners cannot import the tests.
+            nodes_and_pids = algorithm.env_runner_group.foreach_env_runner(
+                lambda runner: (ray.get_runtime_context().get_node_id(), os.getpid()), local_env_runner=False
+            )
+            threading.Timer(0.01, self.fault_by_iteration[iteration], [dict(nodes_and_pids)]).start()
+
+        batch = original_collect(algorithm)
+        self.batch_sizes.append(len(batch))
         return batch
 
-    def kill_runner(self, pids):
-        os.kill(pids[self.cluster.head_node.node_id], signal.SIGKILL)
-        self.struck.append("runner")
+    def kill_runner(self, pid_by_node):
+        os.kill(pid_by_node[self.cluster.head_node.node_id], signal.SIGKILL)
+        self.killed.append("runner")
 
-    def kill_raylet(self, pids):
-        (other,) = self.cluster.worker_nodes
-        self.cluster.remove_node(other, allow_graceful=False)
-        self.struck.append("raylet")
+    def kill_node(self, pid_by_node):
+        (node,) = self.cluster.worker_nodes
+        self.cluster.remove_node(node, allow_graceful=False)
+        self.killed.append("node")
 
 
-def test_a_run_begun_here_outlives_a_runner_and_a_raylet_on_a_cluster_and_ends_here(
-    cluster, tiny, tmp_path, monkeypatch, cli
-):
+def last_saved_step(run):
+    checkpoint = Checkpoints(run / "checkpoints").find("last")
+    return read_header(checkpoint).step if checkpoint else 0
+
+
+def test_a_run_moves_to_a_cluster_survives_two_faults_and_moves_back(cluster, tiny, tmp_path, monkeypatch, succeeds):
     from allocenv.agents.engines.rllib.algorithm import RolloutPPO
 
-    config, run = tiny("two_stage"), tmp_path / "run"
-    train(longer(config, UNIT), run, progress=False)
-    begun_here = TrainedAgent.from_run(run, "last").weights
-    strikes, collect = Strikes(cluster, of_runner=2, of_raylet=5), RolloutPPO._collect
-    monkeypatch.setattr(RolloutPPO, "_collect", lambda algorithm: strikes(collect, algorithm))
-    units = []
-    with ray_builder(config, cluster.address, n_runners=2) as build:
+    run = tmp_path / "run"
+    train(tiny("two_stage", total_steps=ITERATION_STEPS), run, progress=False)
+    local_weights = TrainedAgent.from_run(run, "last").weights
+
+    faults = FaultInjector(cluster, runner_iteration=2, node_iteration=5)
+    original_collect = RolloutPPO._collect
+    monkeypatch.setattr(RolloutPPO, "_collect", lambda algorithm: faults.collect(original_collect, algorithm))
+
+    config = tiny("two_stage", total_steps=9 * ITERATION_STEPS)
+    evaluated_steps = []
+    with ray_builder(config, cluster.address, n_runners=2) as build_agent_fn:
         result = train(
-            longer(config, 9 * UNIT),
+            config,
             run,
             progress=False,
-            build_agent_fn=build,
-            evaluate_fn=objective(config),
-            score_callback=lambda step, best: units.append(step),
+            build_agent_fn=build_agent_fn,
+            evaluate_fn=make_evaluator(config),
+            score_callback=lambda step, best: evaluated_steps.append(step),
         )
-    assert all(torch.equal(strikes.begun[f"network.{name}"], weight) for name, weight in begun_here.items())
-    assert strikes.struck == ["runner", "raylet"]
-    assert strikes.sizes == [UNIT] * 8
-    assert (result.step, result.finished) == (IMITATED + 9 * UNIT, True)
-    assert units == sorted(set(units))
-    assert train(longer(config, 11 * UNIT), run, progress=False).step == IMITATED + 11 * UNIT
-    tiny_vm = ("--set", "n_pms=3", "--set", "max_moves=4", "--limit", 1, "--against", "greedy")
-    status, out, _ = cli("evaluate", "vm", "--agent", run, *tiny_vm)
-    assert (status, "two_stage:run" in out) == (0, True)
-    assert cli("export", "weights", run, "--name", "exported", "--out", tmp_path)[0] == 0
-    assert cli("compare", run, "--html", tmp_path / "report.html")[0] == 0
+
+    assert all(torch.equal(faults.initial_weights[f"network.{name}"], local_weights[name]) for name in local_weights)
+    assert faults.killed == ["runner", "node"]
+    assert faults.batch_sizes == [ITERATION_STEPS] * 8
+    assert result.finished
+    assert result.step == IMITATION_STEPS + 9 * ITERATION_STEPS
+    assert evaluated_steps == sorted(set(evaluated_steps))
+
+    local_result = train(tiny("two_stage", total_steps=11 * ITERATION_STEPS), run, progress=False)
+    assert local_result.step == IMITATION_STEPS + 11 * ITERATION_STEPS
+
+    # The other commands read the run as if it had been trained locally.
+    small_evaluation = ("--set", "n_pms=3", "--set", "max_moves=4", "--limit", 1, "--against", "greedy")
+    assert re.search(r"\brun +yours", succeeds("evaluate", "vm", "--agent", run, *small_evaluation))
+    succeeds("export", "weights", run, "--name", "exported", "--out", tmp_path)
+    succeeds("compare", run, "--html", tmp_path / "report.html")
 
 
-def objective(config):
-    """The mean objective on two fixed instances."""
-    batch = Batch(config.make_problem(), 2, seed=99)
-
-    def evaluate(policy):
-        batch.reset(99)
-        for _ in range(batch.problem.max_steps):
-            batch.step(policy(batch))
-        return {"objective": float(np.mean(batch.costs()))}
-
-    return evaluate
-
-
-def test_a_killed_runner_is_replaced_and_a_killed_driver_goes_on_by_the_same_command(cluster, tiny, tmp_path):
-    file = tmp_path / "small.toml"
-    file.write_text(longer(tiny("ppo", checkpoint_every=UNIT), 400 * UNIT).to_toml())
-    on = ("--engine", "ray", "--address", cluster.address, "--no-progress", "--out", tmp_path)
+def test_a_killed_runner_is_replaced_and_a_killed_driver_resumes(cluster, tiny_file, tmp_path):
+    file = tiny_file("ppo", checkpoint_every=ITERATION_STEPS, total_steps=400 * ITERATION_STEPS)
+    options = ("--engine", "ray", "--address", cluster.address, "--no-progress", "--out", str(tmp_path))
+    command = [sys.executable, "-m", "allocenv", "train", str(file), *options]
     run = tmp_path / "vm/ppo/default"
-    command = [sys.executable, "-m", "allocenv", "train", str(file), *map(str, on)]
+
     driver = subprocess.Popen(command)
     try:
-        wait_until(lambda: reached(run) >= 2 * UNIT or driver.poll() is not None)
-        (runner,) = workers_of(cluster, "Runner")
-        os.kill(runner, signal.SIGKILL)
-        beyond_its_work = reached(run) + 3 * UNIT
-        wait_until(lambda: reached(run) >= beyond_its_work or driver.poll() is not None)
+        wait_until(lambda: last_saved_step(run) >= 2 * ITERATION_STEPS or driver.poll() is not None)
+        (runner_pid,) = workers_of(cluster, "Runner")
+        os.kill(runner_pid, signal.SIGKILL)
+
+        step_that_needs_a_new_runner = last_saved_step(run) + 3 * ITERATION_STEPS
+        wait_until(lambda: last_saved_step(run) >= step_that_needs_a_new_runner or driver.poll() is not None)
         assert driver.poll() is None
     finally:
         driver.kill()
         driver.wait()
-    saved = reached(run)
-    total = (saved // UNIT + 3) * UNIT
-    longer_still = ["--learners", "1", "--set", f"train.total_steps={total}"]
-    done = subprocess.run([*command, *longer_still], capture_output=True, text=True, timeout=HUNG, check=False)
-    assert (done.returncode, done.stdout.startswith("Finished")) == (0, True), done.stderr
-    assert reached(run) == total
+
+    saved_step = last_saved_step(run)
+    total_steps = (saved_step // ITERATION_STEPS + 3) * ITERATION_STEPS
+    resume_command = [*command, "--learners", "1", "--set", f"train.total_steps={total_steps}"]
+    resumed = subprocess.run(resume_command, capture_output=True, text=True, timeout=HUNG, check=False)
+
+    assert resumed.returncode == 0, resumed.stderr
+    assert resumed.stdout.startswith("Finished")
+    assert last_saved_step(run) == total_steps
+
     sessions = json.loads((run / "run.json").read_text())["sessions"]
-    assert [session["resumed_from"] for session in sessions] == [None, f"step-{saved:010d}"]
-    evaluated = json.loads((run / "results.json").read_text())["evaluations"]
-    steps = [entry["step"] for entry in evaluated]
-    assert steps == sorted(set(steps))
-    assert steps[-1] == total
+    assert [session["resumed_from"] for session in sessions] == [None, f"step-{saved_step:010d}"]
 
-
-def reached(run):
-    last = Checkpoints(run / "checkpoints").find("last")
-    return read_header(last).step if last else 0
+    evaluations = json.loads((run / "results.json").read_text())["evaluations"]
+    evaluated_steps = [evaluation["step"] for evaluation in evaluations]
+    assert evaluated_steps == sorted(set(evaluated_steps))
+    assert evaluated_steps[-1] == total_steps

@@ -1,57 +1,55 @@
-"""Which engine a command gets, and one line where it cannot be had. None of these needs Ray."""
-
-import importlib.util
+"""The engine options of `evaluate`, and the local engine."""
 
 import pytest
 
-from allocenv.utils.imports import EngineOptions
+from allocenv.agents.engines.options import EngineOptions
 
-ADDRESS = ("--engine", "ray", "--address", "127.0.0.1:1")
-COMMANDS = [("evaluate", "vm"), ("evaluate", "storage")]
-
-
-@pytest.fixture
-def without_ray(monkeypatch):
-    """As if Ray were not installed."""
-    found = importlib.util.find_spec
-    for module in ("importlib.util", "allocenv.agents.engines.options"):
-        monkeypatch.setattr(f"{module}.find_spec", lambda name, *more: None if name == "ray" else found(name, *more))
+ADDRESS = ("--address", "127.0.0.1:1")
 
 
-@pytest.mark.parametrize("command", COMMANDS)
-def test_without_ray_a_line_says_what_to_install(fails, without_ray, command):
-    assert "`ray` needs the package ray. In a clone of allocenv: pip install '.[ray]'" in fails(
-        *command, "--engine", "ray"
-    )
+class DoublingJob:
+    """A job that counts how often it is prepared."""
 
-
-@pytest.mark.parametrize("command", COMMANDS)
-def test_an_unknown_engine_is_refused(fails, command):
-    assert "--engine: expected local or ray, got 'spark'" in fails(*command, "--engine", "spark")
-
-
-def test_options_of_a_cluster_belong_to_ray(fails):
-    assert "--address: requires --engine ray" in fails("evaluate", "vm", "--address", "127.0.0.1:1")
-    pytest.importorskip("ray")
-    assert "--processes: cannot be combined with --address" in fails("evaluate", "vm", *ADDRESS, "--processes", 2)
-
-
-class Doubling:
-    """A job that notes how often it is prepared."""
-
-    prepared = 0
+    def __init__(self):
+        self.n_preparations = 0
 
     def prepare(self):
-        Doubling.prepared += 1
+        self.n_preparations += 1
         return lambda task: 2 * task
 
 
-def test_the_local_engine_prepares_once_or_takes_what_is_ready():
-    Doubling.prepared = 0
-    with EngineOptions().pool(Doubling()) as pool:
+@pytest.mark.parametrize("problem", ["vm", "storage"])
+def test_an_unknown_engine_is_refused(fails, problem):
+    assert "--engine: expected local or ray, got 'spark'" in fails("evaluate", problem, "--engine", "spark")
+
+
+def test_an_address_requires_ray(fails):
+    assert "--address: requires --engine ray" in fails("evaluate", "vm", *ADDRESS)
+
+
+def test_an_existing_cluster_takes_no_number_of_processes(fails):
+    pytest.importorskip("ray")
+
+    message = fails("evaluate", "vm", "--engine", "ray", *ADDRESS, "--processes", 2)
+
+    assert "--processes: cannot be combined with --address" in message
+
+
+def test_the_local_engine_prepares_a_job_once():
+    job = DoublingJob()
+
+    with EngineOptions().pool(job) as pool:
         assert pool.submit(["a"]).result().results == ["aa"]
         assert pool.n_workers == 1
-    with EngineOptions(processes=2).pool(Doubling(), lambda: lambda task: task) as pool:
-        assert pool.submit(["a"]).result().results == ["a"]
+
+    assert job.n_preparations == 1
+
+
+def test_the_local_engine_reuses_work_that_is_already_prepared():
+    job = DoublingJob()
+
+    with EngineOptions(processes=2).pool(job, lambda: str.upper) as pool:
+        assert pool.submit(["a"]).result().results == ["A"]
         assert pool.n_workers == 2
-    assert Doubling.prepared == 1
+
+    assert job.n_preparations == 0

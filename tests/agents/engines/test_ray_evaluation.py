@@ -1,4 +1,4 @@
-"""Evaluation on a cluster of two raylets: what one process finds, whoever is killed on the way."""
+"""An evaluation on a Ray cluster gives the results of one process, even if a worker, a node or the driver dies."""
 
 import json
 import os
@@ -11,124 +11,141 @@ from pathlib import Path
 
 import pytest
 
+from allocenv.agents.training.loop import train
 from allocenv.evaluation.result_files import read_results
 from tests.support.two_raylets import raylet_of, two_raylets, workers_of
 from tests.support.waiting import wait_until
 
-ray = pytest.importorskip("ray")
+pytest.importorskip("ray")
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("ray")]
 
-VM = ("vm", "--seconds", 0.3, "--limit", 4, "--against", "annealing,greedy,random", "--seeds", 2)
-MEETINGS = 3 * 4 * 2  # limits, instances, seeds
+VM_ARGUMENTS = ("vm", "--seconds", "0.3", "--limit", "4", "--against", "annealing,greedy,random", "--seeds", "2")
+VM_COMMAND = (sys.executable, "-m", "allocenv", "evaluate", *VM_ARGUMENTS)
+N_TASKS = 3 * 4 * 2  # time limits, instances and seeds
 
 
 @pytest.fixture(scope="module")
 def cluster():
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("RAY_worker_niceness", "0")  # not 15: beside other tests workers would starve
-        made = two_raylets()
-        yield made
-        made.shutdown()
+        patch.setenv("RAY_worker_niceness", "0")  # otherwise workers starve on a busy machine
+        ray_cluster = two_raylets()
+        yield ray_cluster
+        ray_cluster.shutdown()
 
 
 @pytest.fixture
-def on_ray(cluster):
+def ray_options(cluster):
     return ("--engine", "ray", "--address", cluster.address)
 
 
 @pytest.fixture
-def evaluated(cli):
-    """Evaluate into a folder of this name: standard output."""
+def evaluate_into(cli):
+    """A function that evaluates into a folder, and returns the standard output."""
 
-    def call(name, *arguments):
-        status, out, err = cli("evaluate", *arguments, "--out", name)
-        assert (status, err) == (0, "")
+    def evaluate(folder, *arguments):
+        status, out, err = cli("evaluate", *arguments, "--out", folder)
+        assert status == 0
+        assert err == ""
         return out
 
-    return call
+    return evaluate
 
 
-def rows(folder):
-    """What does not depend on the machine's speed."""
+@pytest.fixture(scope="module")
+def local_rows(tmp_path_factory):
+    """The rows of `VM_COMMAND` in a single process."""
+    folder = tmp_path_factory.mktemp("local")
+    subprocess.run([*VM_COMMAND, "--out", str(folder)], check=True, capture_output=True)
+    return rows_in(folder)
+
+
+def rows_in(folder):
+    """Return the rows without their measured time and memory."""
     return [replace(row, wall=0.0, cpu=0.0, peak_mb=0.0) for row in read_results(Path(folder)).rows]
 
 
-def shards(folder):
+def shards_in(folder):
     return list(Path(folder, "shards").glob("*/*.json"))
 
 
 class Killer(threading.Thread):
-    """Kills who `find` finds (the first of them) as soon as a shard is written."""
+    """Kills the first process that `find_pids` returns, as soon as the evaluation has written a shard."""
 
-    def __init__(self, folder, find):
+    def __init__(self, folder, find_pids):
         super().__init__(daemon=True)
-        self.folder, self.find, self.killed, self.finished_by_then = folder, find, None, 0
-        self.start()
+        self.folder = folder
+        self.find_pids = find_pids
+
+        self.killed_pid = None
+        self.n_shards_before = 0
 
     def run(self):
-        found = wait_until(lambda: shards(self.folder) and self.find())
-        self.finished_by_then = len(shards(self.folder))
-        os.kill(found[0], signal.SIGKILL)
-        self.killed = found[0]
+        pids = wait_until(lambda: shards_in(self.folder) and self.find_pids())
+        self.n_shards_before = len(shards_in(self.folder))
+        os.kill(pids[0], signal.SIGKILL)
+        self.killed_pid = pids[0]
 
 
-@pytest.fixture(scope="module")
-def alone(tmp_path_factory):
-    """The rows that one process finds."""
-    folder = tmp_path_factory.mktemp("alone")
-    command = [sys.executable, "-m", "allocenv", "evaluate", *map(str, VM), "--out", str(folder)]
-    subprocess.run(command, check=True, capture_output=True)
-    return rows(folder)
-
-
-def test_a_cluster_finds_what_one_process_finds(evaluated, on_ray, tiny):
-    from allocenv.agents.training.loop import train
-
+def test_a_cluster_gives_the_results_of_one_process(evaluate_into, ray_options, tiny):
     run = train(tiny("maskable_ppo"), "run", progress=False).folder
-    small = ("vm", "--seconds", 0.1, "--limit", 2, "--against", "greedy,annealing", "--agent", run.resolve())
-    evaluated("one", *small)
-    evaluated("many", *small, *on_ray)
-    assert rows("one") == rows("many")
-    assert not shards("many")
+    arguments = ("vm", "--seconds", 0.1, "--limit", 2, "--against", "greedy,annealing", "--agent", run.resolve())
+    small_clusters = ("--set", "n_pms=3", "--set", "max_moves=4")
+
+    evaluate_into("local", *arguments, *small_clusters)
+    evaluate_into("ray", *arguments, *small_clusters, *ray_options)
+
+    assert rows_in("ray") == rows_in("local")
+    assert not shards_in("ray")
 
 
-def test_another_problem_too(evaluated, on_ray):
-    budget = ("budget-episodes", "--seconds", 0.1, "--limit", 2, "--against", "random,even,signal_index")
-    evaluated("one", *budget)
-    evaluated("many", *budget, *on_ray)
-    assert rows("one") == rows("many")
+def test_a_cluster_gives_the_same_results_on_a_problem_with_a_hidden_future(evaluate_into, ray_options):
+    arguments = ("voting", "--seconds", 0.1, "--limit", 2, "--against", "random,self_consistency,index")
+
+    evaluate_into("local", *arguments)
+    evaluate_into("ray", *arguments, *ray_options)
+
+    assert rows_in("ray") == rows_in("local")
 
 
-def test_a_worker_that_is_killed_is_replaced(evaluated, cluster, on_ray, alone):
-    killer = Killer("hit", lambda: workers_of(cluster, "_run_in_worker"))
-    evaluated("hit", *VM, *on_ray)
-    assert killer.killed is not None
-    assert killer.finished_by_then < MEETINGS
-    assert rows("hit") == alone
+def test_a_killed_worker_is_replaced(evaluate_into, cluster, ray_options, local_rows):
+    killer = Killer("out", lambda: workers_of(cluster, "_run_in_worker"))
+    killer.start()
+
+    evaluate_into("out", *VM_ARGUMENTS, *ray_options)
+
+    assert killer.killed_pid is not None
+    assert killer.n_shards_before < N_TASKS
+    assert rows_in("out") == local_rows
 
 
-def test_a_killed_driver_goes_on_where_it_was(evaluated, on_ray, alone, tmp_path):
-    command = [sys.executable, "-m", "allocenv", "evaluate", *map(str, VM), "--out", str(tmp_path / "x")]
-    driver = subprocess.Popen([*command, *on_ray], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    wait_until(lambda: len(shards("x")) >= 2 or driver.poll() is not None)
+def test_a_killed_driver_resumes_without_repeating_finished_tasks(evaluate_into, ray_options, local_rows):
+    command = [*VM_COMMAND, *ray_options, "--out", "out"]
+    driver = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    wait_until(lambda: len(shards_in("out")) >= 2 or driver.poll() is not None)
     driver.kill()
     driver.wait()
-    kept = [json.loads(file.read_text())["results"] for file in shards("x")]
-    before = [row for results in kept for meeting in results.values() for row in meeting]
-    done = sum(map(len, kept))
-    assert 2 <= done < MEETINGS
-    out = evaluated("x", *VM, *on_ray)
-    assert f"{done} of {MEETINGS}." in " ".join(out.split())
-    assert rows("x") == alone
-    walls = {row.wall for row in read_results(Path("x")).rows}
-    assert {row["wall"] for row in before} <= walls  # measured once, so they were not done again
-    assert not shards("x")
+
+    finished_tasks = [rows for shard in shards_in("out") for rows in json.loads(shard.read_text())["results"].values()]
+    assert 2 <= len(finished_tasks) < N_TASKS
+
+    out = evaluate_into("out", *VM_ARGUMENTS, *ray_options)
+
+    assert f"{len(finished_tasks)} of {N_TASKS}." in " ".join(out.split())
+    assert rows_in("out") == local_rows
+    assert not shards_in("out")
+
+    # A task that ran again would have another measured time.
+    earlier_times = {row["wall"] for rows in finished_tasks for row in rows}
+    assert earlier_times <= {row.wall for row in read_results(Path("out")).rows}
 
 
-def test_a_raylet_that_is_killed_is_done_without(evaluated, cluster, on_ray, alone):
+def test_the_remaining_node_takes_over_from_a_killed_one(evaluate_into, cluster, ray_options, local_rows):
     node = next(iter(cluster.worker_nodes))
-    killer = Killer("lost", lambda: [raylet_of(node)])  # on a busy machine its worker may only be starting by then
-    evaluated("lost", *VM, *on_ray)
-    assert killer.killed is not None
-    assert killer.finished_by_then < MEETINGS
-    assert rows("lost") == alone
+    killer = Killer("out", lambda: [raylet_of(node)])
+    killer.start()
+
+    evaluate_into("out", *VM_ARGUMENTS, *ray_options)
+
+    assert killer.killed_pid is not None
+    assert killer.n_shards_before < N_TASKS
+    assert rows_in("out") == local_rows

@@ -7,7 +7,7 @@ pytest.importorskip("ray")
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("ray"), pytest.mark.filterwarnings("default")]
 
 
-def test_every_problem_has_its_names():
+def test_every_problem_is_registered_in_both_forms():
     import allocenv.wrappers.rllib
     from allocenv.problems.registry import REGISTRY
 
@@ -15,7 +15,7 @@ def test_every_problem_has_its_names():
     assert names == [f"allocenv/{name}{form}" for name in REGISTRY for form in ("", "-two-step")]
 
 
-def test_rllibs_own_runner_steps_a_batch_of_environments():
+def test_the_env_runner_of_rllib_steps_a_batch_of_environments():
     from ray.rllib.algorithms.ppo import PPOConfig
     from ray.rllib.connectors.env_to_module import FlattenObservations
     from ray.rllib.env.single_agent_env_runner import SingleAgentEnvRunner
@@ -34,7 +34,9 @@ def test_rllibs_own_runner_steps_a_batch_of_environments():
         )
     )
     runner = SingleAgentEnvRunner(config=config)
+
     episodes = runner.sample(num_timesteps=32)
+
     assert sum(map(len, episodes)) >= 32
     assert all(np.isfinite(episode.get_rewards()).all() for episode in episodes)
     assert type(runner.env.unwrapped).__name__ == "AllocVectorEnv"

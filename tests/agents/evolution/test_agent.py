@@ -1,4 +1,4 @@
-"""The evolution strategy on a known function, and the agent on small missions."""
+"""The evolution strategy on known functions, and the evolution agent on small task allocation problems."""
 
 import numpy as np
 import pytest
@@ -8,36 +8,46 @@ from allocenv.agents.evolution.strategy import EvolutionStrategy
 from allocenv.agents.trained import TrainedAgent
 from allocenv.agents.training.loop import train
 
+GENERATION_STEPS = 30  # the four candidates and their mean each play six episodes
 
-def small(**changes):
-    values = {
+
+def small_config(n_generations=3, **changes):
+    tables = {
         "problem": "task",
         "agent": "evolution",
         "params": {"n_tasks": 6, "action": "entity"},
-        "train": {"total_steps": 90, "figures": False, "checkpoint_every": 30},
+        "train": {"total_steps": n_generations * GENERATION_STEPS, "figures": False},
         "agent_params": {"population": 4, "step_size": 0.2, "fitness": {"n_instances": 6, "patience": 0.05}},
     }
-    return RunConfig.from_dict(values | changes)
+    return RunConfig.from_dict(tables | changes)
 
 
-def test_the_strategy_finds_the_top_of_a_tilted_hill():
-    """-(x - a)' H (x - a) with axes of curvature 1 to 100."""
-    top, curvature = np.array([1.0, -2.0, 0.5, 3.0]), np.logspace(0, 2, 4)
+def last_agent(run):
+    return TrainedAgent.from_run(run, "last").build()
+
+
+def test_the_strategy_finds_the_optimum_of_an_ill_conditioned_quadratic():
+    optimum = np.array([1.0, -2.0, 0.5, 3.0])
+    curvature = np.logspace(0, 2, 4)
     strategy = EvolutionStrategy(np.zeros(4), 0.5, 12, 0.0)
     rng = np.random.default_rng(0)
+
     for _ in range(150):
         population = strategy.sample(rng)
-        strategy.update(population, -(((population - top) ** 2) * curvature).sum(axis=1))
-    np.testing.assert_allclose(strategy.mean, top, atol=1e-3)
+        strategy.update(population, -(((population - optimum) ** 2) * curvature).sum(axis=1))
+
+    np.testing.assert_allclose(strategy.mean, optimum, atol=1e-3)
 
 
-def test_a_step_never_gets_smaller_than_its_floor():
-    strategy = EvolutionStrategy(np.zeros(3), 0.1, 4, 0.05)
+def test_the_step_size_never_falls_below_its_minimum():
+    min_step_size = 0.05
+    strategy = EvolutionStrategy(np.zeros(3), 0.1, 4, min_step_size)
     rng = np.random.default_rng(0)
+
     for _ in range(50):
         population = strategy.sample(rng)
         strategy.update(population, -(population**2).sum(axis=1))
-        assert strategy.step_size >= 0.05
+        assert strategy.step_size >= min_step_size
 
 
 def test_a_restored_strategy_continues_bit_for_bit():
@@ -53,35 +63,38 @@ def test_a_restored_strategy_continues_bit_for_bit():
 
     run(uninterrupted, range(10, 20))
     run(restored, range(10, 20))
+
     np.testing.assert_equal(restored.state_dict(), uninterrupted.state_dict())
 
 
-def test_a_short_training_improves(tmp_path):
-    """It starts at too little patience: few tasks are done in time."""
-    config = small(train={"total_steps": 900, "figures": False})
-    train(config, tmp_path, progress=False)
-    agent = TrainedAgent.from_run(tmp_path, "last").build()
-    both = np.stack([agent.fitness.start(), agent.strategy.mean])
-    start, learned = agent.fitness.returns(both, np.random.default_rng(99)).mean(axis=1)
-    assert learned > start
+def test_a_short_training_improves_on_an_impatient_rule(tmp_path):
+    train(small_config(n_generations=30), tmp_path, progress=False)
+
+    agent = last_agent(tmp_path)
+    candidates = np.stack([agent.fitness.start(), agent.strategy.mean])
+    initial_return, trained_return = agent.fitness.returns(candidates, np.random.default_rng(99)).mean(axis=1)
+
+    assert trained_return > initial_return
 
 
-def test_the_same_seed_gives_the_same_numbers_and_a_resumed_run_too(tmp_path):
-    once = train(small(), tmp_path / "once", progress=False)
-    part = small(train={"total_steps": 30, "figures": False, "checkpoint_every": 30})
-    train(part, tmp_path / "twice", progress=False)
-    train(small(), tmp_path / "twice", progress=False)
-    a, b = (TrainedAgent.from_run(tmp_path / name, "last").build().strategy.mean for name in ("once", "twice"))
-    np.testing.assert_array_equal(a, b)
-    assert once.step == 90
-    other = train(small(seed=1), tmp_path / "other", progress=False)
-    assert other.step == 90
-    assert not np.array_equal(TrainedAgent.from_run(tmp_path / "other", "last").build().strategy.mean, a)
+def test_the_weights_depend_on_the_seed_but_not_on_interruptions(tmp_path):
+    uninterrupted = train(small_config(), tmp_path / "uninterrupted", progress=False)
+    other_seed = train(small_config(seed=1), tmp_path / "other_seed", progress=False)
+
+    train(small_config(n_generations=1), tmp_path / "resumed", progress=False)
+    resumed = train(small_config(), tmp_path / "resumed", progress=False)
+
+    expected = last_agent(uninterrupted.folder).strategy.mean
+    assert uninterrupted.step == other_seed.step == 3 * GENERATION_STEPS
+    assert np.array_equal(last_agent(resumed.folder).strategy.mean, expected)
+    assert not np.array_equal(last_agent(other_seed.folder).strategy.mean, expected)
 
 
-def test_a_problem_without_a_fitness_function_and_wrong_settings_are_named(tmp_path):
+def test_a_problem_without_a_fitness_function_is_refused(tmp_path):
     with pytest.raises(ConfigError, match="no fitness"):
-        train(small(problem="vm", params={}), tmp_path, progress=False)
-    wrong = {"fitness": {"misions": 3}}
+        train(small_config(problem="vm", params={}), tmp_path, progress=False)
+
+
+def test_an_unknown_argument_of_the_fitness_function_is_refused(tmp_path):
     with pytest.raises(ConfigError, match="fitness"):
-        train(small(agent_params=wrong), tmp_path / "b", progress=False)
+        train(small_config(agent_params={"fitness": {"misions": 3}}), tmp_path, progress=False)

@@ -1,4 +1,6 @@
-"""Shipped agents take part wherever their weights fit, act legally, and are better than chance."""
+"""Pretrained agents join an evaluation wherever their weights fit, act legally, and beat random play."""
+
+from itertools import islice
 
 import numpy as np
 import pytest
@@ -7,43 +9,68 @@ import allocenv
 from allocenv.agents.model_cards import model_cards
 from allocenv.agents.pretrained.solvers import _solver_name, pretrained_solvers
 from allocenv.core.replay import replay
-from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import SolverOptions
-from allocenv.heuristics import HEURISTICS
-from allocenv.problems.registry import PROBLEMS
+from allocenv.heuristics import GENERAL_SOLVERS
+from allocenv.problems.registry import PROBLEMS, make_problem, spec_of
+from allocenv.problems.task.problem import Task
 
-OFFERED = {name: card for name, card in model_cards().items() if "offer" in card}
-N = 4  # instances
-
-
-def test_they_are_of_known_problems():
-    assert {card["problem"] for card in OFFERED.values()} <= set(PROBLEMS)
+SINGLE_PROBLEM_CARDS = {name: card for name, card in model_cards().items() if "offer" in card}
+N_INSTANCES = 4
 
 
-@pytest.mark.parametrize("name", OFFERED)
-def test_it_acts_legally_and_better_than_chance(name):
-    card = OFFERED[name]
-    problem = PROBLEMS.find(card["problem"])(**card["offer"]["params"])
-    chosen = [problem.excerpt(instance) for _, instance in list(problem.instance_set("test"))[:N]]
-    problem = problem.for_instances(chosen)
-    agent = pretrained_solvers(problem)[_solver_name(name, card, problem)].solver
-    found = []
-    for solver in (agent, PolicySolver(lambda problem, rng: HEURISTICS["random"](rng))):
-        plans = [solver(problem, each, SolverOptions(1.0, np.random.default_rng(0))).actions for each in chosen]
-        played = [replay(problem, each, plan) for each, plan in zip(chosen, plans, strict=True)]
-        found.append(np.mean([each.costs[-1] for each in played]))
-        assert not any(each.illegal.any() for each in played)
-    assert found[0] < found[1]
+def mean_objective(solver, problem, instances):
+    """Return the mean objective of the solver's plans, and assert that they are legal."""
+    objectives = []
+    for instance in instances:
+        solution = solver(problem, instance, SolverOptions(1.0, np.random.default_rng(0)))
+        replayed = replay(problem, instance, solution.actions)
+        assert not replayed.illegal.any()
+        objectives.append(replayed.costs[-1])
+    return np.mean(objectives)
 
 
-def test_weights_of_another_preset_or_shape_are_not_offered():
-    task = PROBLEMS.find("task")
-    agents = {"preassign", "maskable_ppo"}
-    assert pretrained_solvers(task("rbf", observation="raw")).keys() == {"preassign"}
-    assert "maskable_ppo" in pretrained_solvers(type("Extended", (task,), {})("rbf"))
-    assert pretrained_solvers(task("rbf")).keys() == {"two_stage", "generalist", "maskable_ppo"}
-    assert not pretrained_solvers(task("rbf", teacher_score=True))
-    assert not agents & pretrained_solvers(task("material")).keys()
+def test_every_model_card_names_a_known_problem():
+    assert {card["problem"] for card in SINGLE_PROBLEM_CARDS.values()} <= set(PROBLEMS)
+
+
+@pytest.mark.parametrize("name", SINGLE_PROBLEM_CARDS)
+def test_a_pretrained_agent_acts_legally_and_beats_random_play(name):
+    card = SINGLE_PROBLEM_CARDS[name]
+    problem = make_problem(card["problem"], **card["offer"]["params"])
+    excerpt = spec_of(problem).report.excerpt
+    instances = [excerpt(instance) for _, instance in islice(problem.instance_set("test"), N_INSTANCES)]
+    problem = problem.for_instances(instances)
+
+    agent = pretrained_solvers(problem)[_solver_name(name, card)].solver
+    random_play = GENERAL_SOLVERS["random"].solver
+
+    assert mean_objective(agent, problem, instances) < mean_objective(random_play, problem, instances)
+
+
+def test_weights_for_another_preset_are_not_available():
+    assert pretrained_solvers(Task("rbf")).keys() == {"two_stage", "generalist", "maskable_ppo", "preassign"}
+    assert pretrained_solvers(Task("material")).keys().isdisjoint({"preassign", "maskable_ppo"})
+
+
+def test_weights_for_other_features_are_not_available():
+    assert pretrained_solvers(make_problem("vm"))
+    assert not pretrained_solvers(make_problem("vm", objective="pending"))
+
+
+@pytest.mark.parametrize("params", [{}, {"observation": "raw"}, {"teacher_score": True}])
+def test_a_pretrained_agent_brings_its_own_actions_and_observations(params):
+    solvers = pretrained_solvers(Task("rbf", **params))
+
+    assert solvers["preassign"].interface == {"action": "entity", "observation": "raw"}
+    assert solvers["two_stage"].interface["action"] == "team"
+    assert not solvers["two_stage"].interface["teacher_score"]
+
+
+def test_a_subclass_of_a_problem_inherits_its_pretrained_agents():
+    class ExtendedTask(Task):
+        pass
+
+    assert "maskable_ppo" in pretrained_solvers(ExtendedTask("rbf"))
 
 
 @pytest.mark.parametrize("name", model_cards())

@@ -1,14 +1,14 @@
-"""SB3's algorithms as agents and as policies."""
+"""Stable-Baselines3's algorithms as agents and as policies."""
 
 import numpy as np
 import pytest
-from stable_baselines3.common.logger import Logger
+import torch
 
 from allocenv.agents.acting import ObservationPolicy
-from allocenv.agents.registry import agent_class
 from allocenv.core.batch import Batch
+from tests.support.training import untrained_agent
 
-MASKED = [
+MASKED_AGENTS = [
     "ppo",
     "maskable_ppo",
     "stable_baselines3:A2C",
@@ -16,45 +16,45 @@ MASKED = [
     "sb3_contrib:QRDQN",
     "sb3_contrib:TRPO",
 ]
-SB3 = [*MASKED, "sb3_contrib:RecurrentPPO"]
+ALL_AGENTS = [*MASKED_AGENTS, "sb3_contrib:RecurrentPPO"]
 
 
-def build(config):
-    return agent_class(config.agent)(config, config.make_problem(), Logger(None, []))
-
-
-@pytest.mark.parametrize("name", SB3)
-def test_an_agent_learns_in_units_and_acts_on_a_batch(tiny, name):
-    agent = build(tiny(name))
+@pytest.mark.parametrize("name", ALL_AGENTS)
+def test_an_agent_trains_one_iteration_at_a_time_and_acts_on_a_batch(tiny, name):
+    agent = untrained_agent(tiny(name))
     (phase,) = agent.phases
+
     phase.run_iteration()
+
     assert phase.steps_done() == 16
     assert not phase.is_finished
     assert {"return", "objective"} <= agent.metrics().keys()
+
     batch = Batch(agent.problem, 3)
     batch.reset(1)
     actions = agent.policy()(batch)
+
     assert actions.shape == (3, 2)
     assert actions.dtype == np.int32
 
 
-@pytest.mark.parametrize("name", SB3)
-def test_the_learning_of_an_agent_can_be_saved_and_gone_on_with(tiny, name):
-    agent = build(tiny(name))
+@pytest.mark.parametrize("name", ALL_AGENTS)
+def test_the_training_state_can_be_saved_and_restored(tiny, name):
+    agent = untrained_agent(tiny(name))
     agent.run_iteration()
-    saved = agent.state_dict()
-    other = build(tiny(name))
-    other.load_state_dict(saved)
-    again = other.state_dict()
-    assert {k: v for k, v in again["counters"].items()} == saved["counters"]
-    for key, tensor in agent.weights().items():
-        assert (tensor == other.weights()[key]).all()
-    assert all((agent.model._last_obs[k] == other.model._last_obs[k]).all() for k in agent.model._last_obs)
+    state = agent.state_dict()
+
+    restored = untrained_agent(tiny(name))
+    restored.load_state_dict(state)
+
+    assert restored.state_dict()["counters"] == state["counters"]
+    torch.testing.assert_close(restored.weights(), agent.weights(), rtol=0, atol=0)
+    np.testing.assert_equal(restored.model._last_obs, agent.model._last_obs)
 
 
-@pytest.mark.parametrize("name", MASKED)
+@pytest.mark.parametrize("name", MASKED_AGENTS)
 def test_no_action_is_illegal_in_training_or_after_it(tiny, name):
-    agent = build(tiny(name))
+    agent = untrained_agent(tiny(name))
     agent.run_iteration()
     assert agent.metrics()["illegal"] == 0
 
@@ -65,17 +65,24 @@ def test_no_action_is_illegal_in_training_or_after_it(tiny, name):
         assert not batch.step(policy(batch)).illegal.any()
 
 
-def test_asking_a_policy_leaves_the_last_outcome_alone(tiny):
-    agent = build(tiny("maskable_ppo"))
+def test_calling_a_policy_does_not_change_the_last_outcome(tiny):
+    agent = untrained_agent(tiny("maskable_ppo"))
     batch = Batch(agent.problem, 2)
     batch.reset(0)
+
     outcome = batch.step(np.tile(agent.problem.noop_action, (2, 1)))
-    assert outcome.terminated.any() or outcome.truncated.any()
-    before = outcome.terminated.copy(), outcome.truncated.copy()
+    terminated = outcome.terminated.copy()
+    truncated = outcome.truncated.copy()
+    assert terminated.any() or truncated.any()
+
     agent.policy()(batch)
-    assert all((a == b).all() for a, b in zip(before, (outcome.terminated, outcome.truncated), strict=True))
+
+    assert np.array_equal(outcome.terminated, terminated)
+    assert np.array_equal(outcome.truncated, truncated)
 
 
-def test_the_same_seed_gives_the_same_first_weights(tiny):
-    first, second = build(tiny("ppo")), build(tiny("ppo"))
-    assert all((a == b).all() for a, b in zip(first.weights().values(), second.weights().values(), strict=True))
+def test_the_same_seed_gives_the_same_initial_weights(tiny):
+    first = untrained_agent(tiny("ppo"))
+    second = untrained_agent(tiny("ppo"))
+
+    torch.testing.assert_close(first.weights(), second.weights(), rtol=0, atol=0)

@@ -14,7 +14,7 @@ WIDTH = 8
 
 
 def random_observation(space):
-    """Two rows; in the two-step form, row SLOT is at the first stage and row PLACEMENT at the second."""
+    """Return two rows. In the two-step form, row SLOT is at the first stage and row PLACEMENT at the second."""
     rng = np.random.default_rng(0)
     obs = {name: rng.standard_normal((2, *part.shape)) for name, part in space.items()}
     obs["slot_bin"] = rng.integers(-1, SIZES.bins, obs["slot_bin"].shape)
@@ -96,5 +96,5 @@ def test_one_slot_leaves_only_placements_to_score():
 
 
 def test_pairs_are_refused_since_they_cannot_be_masked():
-    with pytest.raises(ValueError, match="-TwoStep"):
+    with pytest.raises(ValueError, match="without two_step=False"):
         SetExtractor(observation_space(SIZES))

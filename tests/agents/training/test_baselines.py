@@ -1,4 +1,4 @@
-"""Reference lines: of every problem the best rule, search and exact solver, the same at each run."""
+"""The baselines of a training run: the best rule, search and exact solver, which are the same in every run."""
 
 import numpy as np
 import pytest
@@ -9,81 +9,91 @@ from allocenv.agents.training.validation import Validation
 from allocenv.core.solver import Solution, SolverSpec
 from allocenv.problems.registry import make_problem
 from tests.support.toy_problem import Toy
-
-NOWHERE = np.zeros((0, 2), np.int32)
-SMALL = {
-    "vm": {"n_pms": 6, "max_moves": 4},
-    "storage": {"episode": 40},
-    "task": {"n_entities": 6, "n_tasks": 3},
-    "budget": {"prompts": 16, "batch": 4, "updates": 1},
-}
+from tests.support.training import SMALL_PARAMS
 
 
-def reaching(objective, improves=False, bound=-np.inf):
-    """A solver that reaches so much; where it improves, so much less than its start."""
+def solution_with(objective, bound=-np.inf):
+    """Return a solution whose actions differ from those of any solution with another objective."""
+    return Solution(np.full((1, 2), int(100 * abs(objective)), np.int32), objective, bound)
+
+
+def reaching(objective):
+    """Return a solver that reaches this objective, unless its warm start is at least as good."""
 
     def solve(problem, instance, options):
-        start = options.start
-        value = start.objective - objective if improves else objective
-        if start is not None and start.objective <= value:
-            return Solution(start.actions, start.objective, bound)
-        return Solution(np.full((1, 2), int(100 * abs(value)), np.int32), value, bound)
+        if options.start is not None and options.start.objective <= objective:
+            return options.start
+        return solution_with(objective)
 
     return solve
 
 
-def lines_of(solvers, folder=None):
-    kind = type("Solved", (Toy,), {})
-    register(ProblemSpec(kind, solvers=lambda problem: solvers))
-    *before, lines = start_baselines(Validation(kind(), 3), folder)
-    assert not any(before)
-    return {name: figures["objective"] for name, figures in lines.items()}
+def improving_by(gain, bound=-np.inf):
+    """Return a solver that lowers the objective of its warm start by `gain`."""
+    return lambda problem, instance, options: solution_with(options.start.objective - gain, bound)
 
 
-def test_the_best_solver_of_each_part_becomes_a_line():
-    found = lines_of(
-        {
-            "weak": SolverSpec(reaching(-5.0), "quick"),
-            "strong": SolverSpec(reaching(-6.0), "quick"),
-            "trained": SolverSpec(reaching(-5.5), "quick", learned=True),
-            "search": SolverSpec(reaching(1.0, improves=True), "anytime"),
-            "exact": SolverSpec(
-                reaching(2.0, improves=True),
-                "exact",
-            ),
-            "baseline": SolverSpec(reaching(-99.0), "none"),
-        }
-    )
-    assert found == {"strong": -6.0, "trained": -5.5, "search": -7.0, "exact": -9.0}
+def final_baselines(validation, cache_folder=None):
+    """Wait for the baselines, and return their objectives by name."""
+    *while_waiting, baselines = start_baselines(validation, cache_folder)
+    assert not any(while_waiting)
+    return {name: metrics["objective"] for name, metrics in baselines.items()}
 
 
-def test_a_solver_cut_short_is_no_worse_than_what_it_could_fall_back_on():
-    found = lines_of({"rule": SolverSpec(reaching(-6.0), "quick"), "search": SolverSpec(reaching(-1.0), "anytime")})
-    assert found == {"rule": -6.0}  # it added nothing, so it has no line
+def baselines_with(solvers, cache_folder=None):
+    class ToyWithSolvers(Toy):
+        pass
+
+    register(ProblemSpec(ToyWithSolvers, solvers=lambda problem: solvers))
+    return final_baselines(Validation(ToyWithSolvers(), 3), cache_folder)
 
 
-def test_a_bound_is_a_line_where_it_says_more_than_the_solvers():
-    rule = SolverSpec(reaching(-6.0), "quick")
-    assert lines_of({"rule": rule, "exact": SolverSpec(reaching(1.0, True, -8.0), "exact")})["bound"] == -8.0
-    assert "bound" not in lines_of({"rule": rule, "exact": SolverSpec(reaching(1.0, True, -7.0), "exact")})
+RULE = SolverSpec(reaching(-6.0), "quick")
 
 
-def test_finished_work_is_kept(tmp_path):
-    def fails(*arguments):
-        raise AssertionError("It was solved before.")
+def test_the_best_solver_of_each_kind_becomes_a_baseline():
+    solvers = {
+        "weak": SolverSpec(reaching(-5.0), "quick"),
+        "strong": RULE,
+        "trained": SolverSpec(reaching(-5.5), "quick", learned=True),
+        "search": SolverSpec(improving_by(1.0), "anytime"),
+        "exact": SolverSpec(improving_by(2.0), "exact"),
+        "without_a_role": SolverSpec(reaching(-99.0), "none"),
+    }
 
-    first = lines_of({"rule": SolverSpec(reaching(-6.0), "quick")}, tmp_path)
-    assert lines_of({"rule": SolverSpec(fails, "quick")}, tmp_path) == first
+    assert baselines_with(solvers) == {"strong": -6.0, "trained": -5.5, "search": -7.0, "exact": -9.0}
 
 
-@pytest.mark.parametrize("name", SMALL)
-def test_every_problem_has_lines_and_they_repeat(name):
-    validation = Validation(make_problem(name, **SMALL[name]), 1)
-    first, again = ([*start_baselines(validation)][-1] for _ in range(2))
-    assert first == again
-    values = [figures["objective"] for figures in first.values()]
-    assert values
-    assert np.isfinite(values).all()
+def test_a_search_that_never_improves_on_its_warm_start_is_left_out():
+    assert baselines_with({"rule": RULE, "search": SolverSpec(reaching(-1.0), "anytime")}) == {"rule": -6.0}
+
+
+def test_a_bound_is_shown_only_if_no_solver_reaches_it():
+    with_a_gap = baselines_with({"rule": RULE, "exact": SolverSpec(improving_by(1.0, bound=-8.0), "exact")})
+    without_a_gap = baselines_with({"rule": RULE, "exact": SolverSpec(improving_by(1.0, bound=-7.0), "exact")})
+
+    assert with_a_gap[BOUND] == -8.0
+    assert BOUND not in without_a_gap
+
+
+def test_cached_results_are_not_computed_again(tmp_path):
+    def must_not_run(problem, instance, options):
+        raise AssertionError("This instance was solved before.")
+
+    baselines = baselines_with({"rule": RULE}, tmp_path)
+
+    assert baselines_with({"rule": SolverSpec(must_not_run, "quick")}, tmp_path) == baselines
+
+
+@pytest.mark.parametrize("name", SMALL_PARAMS)
+def test_every_problem_has_reproducible_baselines(name):
+    validation = Validation(make_problem(name, **SMALL_PARAMS[name]), 1)
+
+    baselines = final_baselines(validation)
+
+    assert baselines
+    assert np.isfinite(list(baselines.values())).all()
+    assert final_baselines(validation) == baselines
 
 
 @pytest.mark.parametrize(
@@ -93,15 +103,16 @@ def test_every_problem_has_lines_and_they_repeat(name):
         ("storage", {"mode": "admission", "source": "rsrch_0"}, "frequency"),
     ],
 )
-def test_the_strongest_rule_is_the_heuristic_line(name, params, rule):
-    *_, lines = start_baselines(Validation(make_problem(name, **params), 3))
+def test_only_the_strongest_rule_is_a_baseline(name, params, rule):
+    baselines = final_baselines(Validation(make_problem(name, **params), 3))
 
-    assert rule in lines
-    assert not {"greedy", "lru_p05"} & lines.keys()
+    assert rule in baselines
+    assert baselines.keys().isdisjoint({"greedy", "lru_p05"})
 
 
-def test_a_verdict_compares_an_objective_with_each_line():
-    lines = {"greedy": {"objective": -10.0}, "exact": {"objective": -12.5}, BOUND: {"objective": -12.0}}
-    assert (
-        compare_with_baselines(-12.0, lines) == "20.0% better than greedy, 4.0% worse than exact, as good as the bound"
-    )
+def test_an_objective_is_compared_with_each_baseline():
+    baselines = {"greedy": {"objective": -10.0}, "exact": {"objective": -12.5}, BOUND: {"objective": -12.0}}
+
+    text = compare_with_baselines(-12.0, baselines)
+
+    assert text == "20.0% better than greedy, 4.0% worse than exact, as good as the bound"

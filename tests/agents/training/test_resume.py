@@ -1,5 +1,6 @@
-"""A run killed at any moment and resumed ends with the weights of the uninterrupted run, bit by bit."""
+"""A run killed at any moment and resumed ends with the weights of the uninterrupted run, bit for bit."""
 
+import itertools
 import signal
 import subprocess
 import sys
@@ -11,7 +12,7 @@ from allocenv.agents.training.checkpoint import Checkpoints, read_checkpoint, re
 from allocenv.agents.training.loop import train
 from allocenv.wrappers.sb3 import AllocVecEnv
 
-KILLED = """
+TRAIN_AND_DIE = """
 import os, pathlib, signal, sys, warnings
 warnings.simplefilter("error")
 from allocenv.agents.config import RunConfig
@@ -20,7 +21,8 @@ from allocenv.agents.two_stage.imitation import Imitator
 from allocenv.wrappers.sb3 import AllocVecEnv
 
 def kill_at(owner, name, count):
-    method, calls = getattr(owner, name), []
+    method = getattr(owner, name)
+    calls = []
     def counted(*args, **kwargs):
         calls.append(1)
         if len(calls) == count:
@@ -30,7 +32,7 @@ def kill_at(owner, name, count):
 
 moment, config, folder = sys.argv[1:]
 if moment == "in a rollout":
-    kill_at(AllocVecEnv, "step_wait", 8 * 4 + 3)
+    kill_at(AllocVecEnv, "step_wait", 8 * 4 + 3)  # the third step of the fifth iteration
 elif moment == "in a round of imitation":
     kill_at(Imitator, "_learn", 4)  # the second of the second round's two updates
 else:
@@ -39,57 +41,69 @@ train(RunConfig.load(config), folder, progress=False)
 """
 
 
-def final(folder):
-    return read_checkpoint(Checkpoints(folder / "checkpoints").find("last"))
+def last_checkpoint(run):
+    return Checkpoints(run / "checkpoints").find("last")
 
 
-def same(a, b):
-    if hasattr(a, "shape"):
-        return a.shape == b.shape and bool((a == b).all())
-    if isinstance(a, dict):
-        return a.keys() == b.keys() and all(same(a[key], b[key]) for key in a if key != "t")  # t: seconds
-    if isinstance(a, list | tuple):
-        return len(a) == len(b) and all(map(same, a, b))
-    return a == b
+def are_equal(first, second):
+    """Return whether two nested training states are equal, apart from the wall times of their episodes."""
+    if hasattr(first, "shape"):
+        return first.shape == second.shape and bool((first == second).all())
+    if isinstance(first, dict):
+        keys = first.keys() - {"t"}  # SB3's name for an episode's wall time
+        return first.keys() == second.keys() and all(are_equal(first[key], second[key]) for key in keys)
+    if isinstance(first, list | tuple):
+        return len(first) == len(second) and all(map(are_equal, first, second))
+    return first == second
+
+
+def assert_same_training_state(first_run, second_run):
+    assert are_equal(read_checkpoint(last_checkpoint(first_run)), read_checkpoint(last_checkpoint(second_run)))
 
 
 @pytest.mark.parametrize(
-    ("agent", "moment", "every", "saved"),
+    ("agent", "moment", "checkpoint_every", "saved_step", "saved_phase"),
     [
-        ("ppo", "in a rollout", 32, (64, "ppo")),
-        ("ppo", "while a checkpoint is written", 32, (32, "ppo")),
-        ("two_stage", "in a round of imitation", 8, (8, "imitation")),
+        ("ppo", "in a rollout", 32, 64, "ppo"),
+        ("ppo", "while a checkpoint is written", 32, 32, "ppo"),
+        ("two_stage", "in a round of imitation", 8, 8, "imitation"),
     ],
 )
-def test_killed_with_sigkill(tiny, tmp_path, agent, moment, every, saved):
-    file = tmp_path / "config.toml"
-    file.write_text(tiny(agent, total_steps=112, checkpoint_every=every, learning_rate_decay=True).to_toml())
-    config = RunConfig.load(file)
-    killed = subprocess.run([sys.executable, "-c", KILLED, moment, file, tmp_path / "killed"], check=False)
-    assert killed.returncode == -signal.SIGKILL
-    last = read_header(Checkpoints(tmp_path / "killed/checkpoints").find("last"))
-    assert (last.step, last.phase) == saved
-    train(config, tmp_path / "killed", progress=False)
-    train(config, tmp_path / "whole", progress=False)
-    assert same(final(tmp_path / "killed"), final(tmp_path / "whole"))
+def test_a_run_resumes_exactly_after_sigkill(
+    tiny_file, tmp_path, agent, moment, checkpoint_every, saved_step, saved_phase
+):
+    file = tiny_file(agent, total_steps=112, checkpoint_every=checkpoint_every, learning_rate_decay=True)
+    process = subprocess.run([sys.executable, "-c", TRAIN_AND_DIE, moment, file, tmp_path / "killed"], check=False)
+
+    header = read_header(last_checkpoint(tmp_path / "killed"))
+    assert process.returncode == -signal.SIGKILL
+    assert header.step == saved_step
+    assert header.phase == saved_phase
+
+    train(RunConfig.load(file), tmp_path / "killed", progress=False)
+    train(RunConfig.load(file), tmp_path / "uninterrupted", progress=False)
+
+    assert_same_training_state(tmp_path / "killed", tmp_path / "uninterrupted")
 
 
 @pytest.mark.parametrize(
     "agent", ["two_stage", "stable_baselines3:A2C", "maskable_ppo", "stable_baselines3:DQN", "sb3_contrib:QRDQN"]
 )
-def test_an_error_in_the_middle(tiny, tmp_path, monkeypatch, agent):
+def test_a_run_resumes_exactly_after_an_error_in_a_rollout(tiny, tmp_path, monkeypatch, agent):
     config = tiny(agent)
-    whole = train(config, tmp_path / "whole", progress=False)
-    step, calls = AllocVecEnv.step_wait, []
+    train(config, tmp_path / "uninterrupted", progress=False)
 
-    def breaks(self):
-        calls.append(1)
-        if len(calls) == 27:
+    step_wait = AllocVecEnv.step_wait
+    call_numbers = itertools.count(1)
+
+    def fail_once(env):
+        if next(call_numbers) == 27:  # in the fourth iteration
             raise OSError("the disk is full")
-        return step(self)
+        return step_wait(env)
 
-    monkeypatch.setattr(AllocVecEnv, "step_wait", breaks)
+    monkeypatch.setattr(AllocVecEnv, "step_wait", fail_once)
     with pytest.raises(OSError, match="full"):
-        train(config, tmp_path / "broken", progress=False)
-    broken = train(config, tmp_path / "broken", progress=False)
-    assert same(final(broken.folder), final(whole.folder))
+        train(config, tmp_path / "resumed", progress=False)
+    train(config, tmp_path / "resumed", progress=False)
+
+    assert_same_training_state(tmp_path / "resumed", tmp_path / "uninterrupted")

@@ -1,4 +1,4 @@
-"""The real TensorBoard, in a browser: the charts of a run are there, baselines in the same ones, and runs compared."""
+"""A real TensorBoard server shows the charts of runs with their baselines, and compares their hyperparameters."""
 
 import json
 import socket
@@ -12,70 +12,82 @@ from allocenv.agents.training.tensorboard import TensorBoardWriter
 from tests.support.browser import visit
 from tests.support.waiting import HUNG, wait_until
 
-RATES = {"run": 1e-2, "slow": 1e-3}
+LEARNING_RATES = {"run": 1e-2, "slow": 1e-3}
+LAST_STEP = 30
+OBJECTIVE_TAG = "eval/vm/objective"
+
+
+def objective_at(step, learning_rate):
+    return 0.5 - learning_rate * step
+
+
+def write_run(folder, learning_rate):
+    writer = TensorBoardWriter(folder / "two_stage", "vm")
+    for step in (10, 20, LAST_STEP):
+        writer.record("eval", {"objective": objective_at(step, learning_rate)})
+        writer.record("rollout", {"return": step})
+        writer.flush(step)
+
+    writer.draw_baselines(folder, {"greedy": {"objective": 0.4}}, LAST_STEP)
+    writer.record_hparams({"agent": "two_stage", "train": {"learning_rate": learning_rate}}, [OBJECTIVE_TAG])
+    writer.flush(LAST_STEP)
+    writer.close()
+
+
+def free_port():
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return probe.getsockname()[1]
+
+
+def has_loaded_the_runs(address):
+    try:
+        with urllib.request.urlopen(f"{address}data/runs", timeout=60) as response:
+            return b"two_stage" in response.read()
+    except OSError:
+        return False
 
 
 @pytest.fixture
-def board(tmp_path):
-    """The address of a TensorBoard on two small runs."""
-    for name, rate in RATES.items():
-        curves = TensorBoardWriter(tmp_path / name / "two_stage", "vm")
-        for step in (10, 20, 30):
-            curves.record("eval", {"objective": 0.5 - rate * step})
-            curves.record("rollout", {"return": step})
-            curves.flush(step)
-        curves.draw_baselines(tmp_path / name, {"greedy": {"objective": 0.4}}, 30)
-        curves.record_hparams({"agent": "two_stage", "train": {"learning_rate": rate}}, ["eval/vm/objective"])
-        curves.flush(30)
-        curves.close()
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
+def address(tmp_path):
+    """The address of a TensorBoard server with two small runs."""
+    for name, learning_rate in LEARNING_RATES.items():
+        write_run(tmp_path / name, learning_rate)
+
+    port = free_port()
+    url = f"http://127.0.0.1:{port}/"
     command = [sys.executable, "-m", "tensorboard.main", "--logdir", str(tmp_path), "--port", str(port)]
     server = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
-        address = f"http://127.0.0.1:{port}/"
-        wait_until(lambda: _answers(address))
-        yield address
+        wait_until(lambda: has_loaded_the_runs(url))
+        yield url
     finally:
         server.terminate()
         server.wait()
 
 
-def _answers(address):
-    """Whether the server knows the run."""
-    try:
-        with urllib.request.urlopen(f"{address}data/runs", timeout=60) as answer:
-            return b"two_stage" in answer.read()
-    except OSError:
-        return False
+def test_the_charts_show_a_run_and_its_baselines(address, tmp_path):
+    page = visit(f"{address}#timeseries", tmp_path)
+
+    for text in (OBJECTIVE_TAG, "rollout/vm/return", "run/two_stage", "run/greedy"):
+        assert text in page, text
 
 
-def test_its_charts_hold_the_run_and_its_opponents(board, tmp_path):
-    shown = visit(f"{board}#timeseries", tmp_path)
-    for word in ("eval/vm/objective", "rollout/vm/return", "run/two_stage", "run/greedy"):
-        assert word in shown, word
-
-
-def test_its_table_of_hyperparameters_compares_the_runs(board):
-    asked = json.dumps(
-        {
-            "experimentName": "",
-            "allowedStatuses": ["STATUS_SUCCESS", "STATUS_RUNNING", "STATUS_UNKNOWN"],
-            "colParams": [{"hparam": "train.learning_rate"}, {"metric": {"group": "", "tag": "eval/vm/objective"}}],
-            "startIndex": 0,
-            "sliceSize": 10,
-        }
-    ).encode()
-    request = urllib.request.Request(
-        f"{board}data/plugin/hparams/session_groups", asked, {"Content-Type": "application/json"}
-    )
-    with urllib.request.urlopen(request, timeout=HUNG) as answer:
-        groups = json.load(answer)["sessionGroups"]
-    found = {
-        group["hparams"]["train.learning_rate"]: {m["name"]["tag"]: m["value"] for m in group["metricValues"]}
-        for group in groups
+def test_the_table_of_hyperparameters_compares_the_runs(address):
+    query = {
+        "experimentName": "",
+        "allowedStatuses": ["STATUS_SUCCESS", "STATUS_RUNNING", "STATUS_UNKNOWN"],
+        "colParams": [{"hparam": "train.learning_rate"}, {"metric": {"group": "", "tag": OBJECTIVE_TAG}}],
+        "startIndex": 0,
+        "sliceSize": 10,
     }
-    assert found.keys() == set(RATES.values())
-    for rate, metrics in found.items():
-        assert metrics["eval/vm/objective"] == pytest.approx(0.5 - rate * 30)
+    url = f"{address}data/plugin/hparams/session_groups"
+    request = urllib.request.Request(url, json.dumps(query).encode(), {"Content-Type": "application/json"})
+
+    with urllib.request.urlopen(request, timeout=HUNG) as response:
+        rows = json.load(response)["sessionGroups"]
+
+    assert {row["hparams"]["train.learning_rate"] for row in rows} == set(LEARNING_RATES.values())
+    for row in rows:
+        metrics = {metric["name"]["tag"]: metric["value"] for metric in row["metricValues"]}
+        assert metrics[OBJECTIVE_TAG] == pytest.approx(objective_at(LAST_STEP, row["hparams"]["train.learning_rate"]))

@@ -1,4 +1,4 @@
-"""Validation instances: always the same, and never those of a training."""
+"""The validation instances are always the same, and training never samples them."""
 
 import numpy as np
 import pytest
@@ -6,62 +6,69 @@ import pytest
 from allocenv.agents.config import MAX_SEED, ConfigError, RunConfig
 from allocenv.agents.training.validation import Validation
 from allocenv.core.batch import Batch
-from allocenv.core.instance_sets import INSTANCE_SEEDS
+from allocenv.core.instance_sets import TEST_SEED, VALIDATION_SEED
 from allocenv.heuristics import first_fit, random_legal
 from allocenv.problems.vm.problem import VM
-from tests.support.toy_problem import Toy
+from tests.support.toy_problem import ITEMS, Toy
 
 
-class Recorded(Toy):
-    """The toy that notes which generators draw its instances."""
+class RecordingToy(Toy):
+    """The toy problem, which records two numbers from each generator that it samples with."""
 
     def sample_instance(self, rng):
-        self.__dict__.setdefault("drawn", []).append(tuple(rng.integers(2**63, size=2).tolist()))
+        self.__dict__.setdefault("draws", []).append(tuple(rng.integers(2**63, size=2).tolist()))
         return super().sample_instance(np.random.default_rng(0))
 
 
-def test_they_are_always_the_same():
-    first, again = Validation(Toy(), 5), Validation(Toy(), 5)
-    assert [room.tolist() for room in first.instances] == [room.tolist() for room in again.instances]
-    more = Validation(Toy(), 8)
-    assert [room.tolist() for room in more.instances[:5]] == [room.tolist() for room in first.instances]
+def test_the_instances_are_always_the_same_and_a_larger_set_begins_with_them():
+    instances = Validation(Toy(), 5).instances
+
+    np.testing.assert_array_equal(Validation(Toy(), 5).instances, instances)
+    np.testing.assert_array_equal(Validation(Toy(), 8).instances[:5], instances)
 
 
-def test_no_training_draws_from_their_generators():
-    validation, trained = Recorded(), Recorded()
-    Validation(validation, 16)
+def test_training_and_validation_use_different_generators():
+    validation_problem = RecordingToy()
+    training_problem = RecordingToy()
+
+    Validation(validation_problem, 16)
     for seed in (0, 1, 16, MAX_SEED):
-        Batch(trained, 32, seed).reset()
-    assert len(set(validation.drawn)) == 16
-    assert not set(validation.drawn) & set(trained.drawn)
+        Batch(training_problem, 32, seed).reset()
+
+    assert len(set(validation_problem.draws)) == 16
+    assert set(validation_problem.draws).isdisjoint(training_problem.draws)
 
 
-def test_no_training_may_take_a_seed_of_the_instances_that_are_judged_on():
-    assert min(INSTANCE_SEEDS.values()) > MAX_SEED
+def test_a_run_cannot_take_the_seed_of_a_held_out_set():
+    assert min(TEST_SEED, VALIDATION_SEED) > MAX_SEED
     RunConfig.from_dict({"problem": "vm", "agent": "ppo", "seed": MAX_SEED})
-    for seed in (-1, *INSTANCE_SEEDS.values()):
+
+    for seed in (-1, TEST_SEED, VALIDATION_SEED):
         with pytest.raises(ConfigError, match=r"seed: found"):
             RunConfig.from_dict({"problem": "vm", "agent": "ppo", "seed": seed})
 
 
 @pytest.mark.data
-def test_training_on_t1_does_not_begin_with_t1_itself():
-    # NumPy makes the same generator of `seed` and of [seed, 0], the first row of a batch.
+def test_training_on_the_source_t1_does_not_begin_with_an_instance_of_the_set_t1():
     problem = VM(source="t1")
-    _, judged = next(problem.instance_set("t1"))
-    drawn = problem.sample_instance(np.random.default_rng([0, 0]))
-    assert (judged.n_vms, judged.bin_of.tolist()) != (drawn.n_vms, drawn.bin_of.tolist())
+    _, held_out = next(problem.instance_set("t1"))
+
+    # The first row of a batch is seeded with [seed, 0], for which NumPy makes the same generator as for `seed`.
+    sampled = problem.sample_instance(np.random.default_rng([0, 0]))
+
+    assert (held_out.n_vms, held_out.bin_of.tolist()) != (sampled.n_vms, sampled.bin_of.tolist())
 
 
-def test_a_policy_is_judged_by_the_metrics_at_the_end_of_its_episodes():
+def test_validation_averages_the_final_metrics_and_returns_of_the_episodes():
     validation = Validation(Toy(), 6)
-    means = validation(first_fit)
-    rooms = [min(int(room.sum()), 3) for room in validation.instances]
-    assert means["placed"] == pytest.approx(np.mean(rooms))
-    # Items 0, 1, 2 in turn earn 1, 2, 3.
-    assert means["return"] == pytest.approx(np.mean([n * (n + 1) / 2 for n in rooms]))
+    n_placed = np.minimum(np.sum(validation.instances, axis=1), ITEMS)
+
+    metrics = validation(first_fit)
+
+    assert metrics["placed"] == pytest.approx(n_placed.mean())
+    assert metrics["return"] == pytest.approx(np.mean(n_placed * (n_placed + 1) / 2))  # the items earn 1, 2 and 3
 
 
-def test_random_and_first_fit_meet_the_same_instances():
+def test_all_policies_are_validated_on_the_same_instances():
     validation = Validation(Toy(), 6)
     assert validation(random_legal(np.random.default_rng(0)))["placed"] == validation(first_fit)["placed"]

@@ -1,35 +1,44 @@
-"""A search on this machine: trials are run folders, the best is a config, and who is killed goes on."""
+"""Hyperparameter search on this machine: each trial is a run folder, and a killed search resumes."""
 
+import itertools
+import json
 import signal
 import subprocess
 import sys
 from dataclasses import replace
+from pathlib import Path
 
 import optuna
 import pytest
 
 from allocenv.agents.config import ConfigError, RunConfig, SearchRange
-from allocenv.agents.tuning.local import tune_locally
+from allocenv.agents.tuning.local import _trial_lock, tune_locally
 from allocenv.agents.tuning.report import read_trials, write_trials
 from allocenv.agents.tuning.run import validate_same_search
 from allocenv.agents.tuning.trials import COMPLETE, FAILED, PRUNED, best_trial
 
 SEARCH = {"train.learning_rate": SearchRange(1e-4, 1e-2, log=True), "agent_params.n_epochs": SearchRange(1, 3)}
+SEARCH_TOML = """
+[search]
+"train.learning_rate" = { low = 1e-4, high = 1e-2, log = true }
+"agent_params.n_epochs" = { low = 1, high = 3 }
+"""
+EVALUATIONS_PER_TRIAL = 4  # at the steps 0, 32, 64 and 80
 
-KILLED = """
-import os, signal, sys
+TUNE_AND_DIE = """
+import itertools, os, signal, sys
 from pathlib import Path
 from allocenv.agents.config import RunConfig
 from allocenv.agents.tuning.local import tune_locally
 
-judged = []
+call_numbers = itertools.count(1)
+
 def evaluate(policy):
-    judged.append(1)
-    if len(judged) == 6:  # of four a trial: in the middle of the second
+    if next(call_numbers) == 6:  # in the middle of the second trial
         os.kill(os.getpid(), signal.SIGKILL)
     return {"objective": 1.0}
 
-tune_locally(RunConfig.load(sys.argv[1]), Path(sys.argv[2]), 3, evaluate, False)
+tune_locally(RunConfig.load(sys.argv[1]), Path(sys.argv[2]), 3, evaluate, progress=False)
 """
 
 
@@ -40,111 +49,121 @@ def config(tiny):
 
 @pytest.fixture
 def folder(tmp_path):
-    made = tmp_path / "search"
-    made.mkdir()
-    return made
+    (tmp_path / "search").mkdir()
+    return tmp_path / "search"
 
 
-def judged_by(*objectives):
-    """Gives one objective after the other, four to a trial (steps 0, 32, 64, 80), then the last for ever."""
-    left = list(objectives)
-    return lambda policy: {"objective": left.pop(0) if len(left) > 1 else left[0]}
+def tune(config, folder, n_trials, objectives=(1.0,)):
+    """Run a search whose evaluations return these objectives in turn, and then repeat the last one."""
+    remaining = itertools.chain(objectives, itertools.repeat(objectives[-1]))
+    return tune_locally(config, folder, n_trials, lambda policy: {"objective": next(remaining)}, progress=False)
 
 
-def test_trials_are_run_folders_and_the_best_is_a_config(config, folder):
-    trials = tune_locally(config, folder, 2, judged_by(4.0, 4.0, 3.0, 4.0, 9.0), progress=False)
-    assert [(t.name, t.state, t.objective, t.step) for t in trials] == [
+def states_of(trials):
+    return [trial.state for trial in trials]
+
+
+def test_each_trial_is_a_run_and_the_best_one_is_written_as_a_config(config, folder):
+    trials = tune(config, folder, n_trials=2, objectives=[4.0, 4.0, 3.0, 4.0, 9.0])
+    write_trials(folder, config, trials)
+
+    assert [(trial.name, trial.state, trial.objective, trial.step) for trial in trials] == [
         ("trial-0000", COMPLETE, 3.0, 80),
         ("trial-0001", COMPLETE, 9.0, 80),
     ]
-    write_trials(folder, config, trials)
-    best = RunConfig.load(folder / "best.toml")
-    tried = RunConfig.load(folder / "trial-0000/config.toml")
-    assert best == replace(tried, name=best.name)
-    assert best.train.learning_rate == trials[0].values["train.learning_rate"]
-    assert best.name == f"{config.name}-best"
-    head, rows = read_trials(folder)
-    assert head == ["trial", "state", "objective", "step", *SEARCH]
+
+    best_config = RunConfig.load(folder / "best.toml")
+    assert best_config == replace(RunConfig.load(folder / "trial-0000/config.toml"), name=f"{config.name}-best")
+    assert best_config.train.learning_rate == trials[0].values["train.learning_rate"]
+
+    headers, rows = read_trials(folder)
+    assert headers == ["trial", "state", "objective", "step", *SEARCH]
     assert [row[:4] for row in rows] == [["trial-0000", "complete", "3", "80"], ["trial-0001", "complete", "9", "80"]]
     assert (folder / "trials.png").read_bytes().startswith(b"\x89PNG")
 
 
-def test_what_is_worse_than_the_median_is_given_up(config, folder):
-    good = [1.0] * 4
-    trials = tune_locally(config, folder, 4, judged_by(*good, *good, *good, 7.0), progress=False)
-    assert [t.state for t in trials] == [COMPLETE] * 3 + [PRUNED]
-    assert (trials[3].objective, trials[3].step) == (7.0, 32)
+def test_a_trial_that_is_worse_than_the_median_is_pruned(config, folder):
+    three_good_trials = [1.0] * 3 * EVALUATIONS_PER_TRIAL
+
+    trials = tune(config, folder, n_trials=4, objectives=[*three_good_trials, 7.0])
+
+    assert states_of(trials) == [COMPLETE] * 3 + [PRUNED]
+    assert trials[3].objective == 7.0
+    assert trials[3].step == 32
     assert best_trial(trials) == trials[0]
 
 
-def test_the_same_search_asks_the_same(config, folder, tmp_path):
-    other = tmp_path / "other"
-    other.mkdir()
-    once = tune_locally(config, folder, 2, judged_by(1.0), progress=False)
-    tune_locally(config, other, 1, judged_by(1.0), progress=False)
-    assert tune_locally(config, other, 2, judged_by(1.0), progress=False) == once
+def test_a_continued_search_tries_the_same_values_as_an_uninterrupted_one(config, folder, tmp_path):
+    uninterrupted = tune(config, folder, n_trials=2)
+
+    other_folder = tmp_path / "other"
+    other_folder.mkdir()
+    tune(config, other_folder, n_trials=1)
+
+    assert tune(config, other_folder, n_trials=2) == uninterrupted
 
 
-def test_a_killed_trial_goes_on_where_it_was(config, folder, tmp_path):
-    file = tmp_path / "small.toml"
-    table = '\n[search]\n"train.learning_rate" = { low = 1e-4, high = 1e-2, log = true }\n'
-    file.write_text(config.to_toml() + table + '"agent_params.n_epochs" = { low = 1, high = 3 }\n')
-    killed = subprocess.run([sys.executable, "-c", KILLED, file, folder], check=False)
-    assert killed.returncode == -signal.SIGKILL
-    trials = tune_locally(RunConfig.load(file), folder, 3, judged_by(1.0), progress=False)
-    assert [t.state for t in trials] == [COMPLETE] * 3
-    assert (folder / "trial-0001/run.json").read_text().count('"resumed_from"') == 2  # sessions
+def test_a_killed_trial_resumes(tiny_file, folder):
+    file = tiny_file("ppo", SEARCH_TOML, total_steps=80)
+    process = subprocess.run([sys.executable, "-c", TUNE_AND_DIE, file, folder], check=False)
+    assert process.returncode == -signal.SIGKILL
+
+    trials = tune(RunConfig.load(file), folder, n_trials=3)
+
+    assert states_of(trials) == [COMPLETE] * 3
+    assert len(json.loads((folder / "trial-0001/run.json").read_text())["sessions"]) == 2
 
 
-def test_values_that_do_not_go_together_fail_and_the_search_goes_on(tiny, folder):
-    search = {"agent_params.batch_size": SearchRange(choices=(8, 16))}
-    config = replace(tiny("ppo"), search=search)
-
-    def build_fails(*args, **kwargs):
+def test_a_trial_with_an_invalid_config_fails_and_the_search_continues(tiny, folder, monkeypatch):
+    def refuse_the_config(*args, **kwargs):
         raise ConfigError("trial", "agent_params", 8, "another")
 
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("allocenv.agents.tuning.local.train", build_fails)
-        trials = tune_locally(config, folder, 2, judged_by(1.0), progress=False)
-    assert [t.state for t in trials] == [FAILED] * 2
+    monkeypatch.setattr("allocenv.agents.tuning.local.train", refuse_the_config)
+    config = replace(tiny("ppo"), search={"agent_params.batch_size": SearchRange(choices=(8, 16))})
+
+    trials = tune(config, folder, n_trials=2)
+
+    assert states_of(trials) == [FAILED] * 2
     assert best_trial(trials) is None
 
 
-def test_a_folder_with_another_search_is_refused(config, folder):
+@pytest.mark.parametrize(("changes", "engine"), [({"seed": 4}, "local"), ({"search": {}}, "local"), ({}, "ray")])
+def test_a_folder_with_another_search_is_refused(config, folder, changes, engine):
+    validate_same_search(folder, config, "local")  # records the search
     validate_same_search(folder, config, "local")
-    validate_same_search(folder, config, "local")
-    for other, engine in ((replace(config, seed=4), "local"), (config, "ray"), (replace(config, search={}), "local")):
-        with pytest.raises(ConfigError, match="expected the search that was started there"):
-            validate_same_search(folder, other, engine)
+
+    with pytest.raises(ConfigError, match="expected the search that was started there"):
+        validate_same_search(folder, replace(config, **changes), engine)
 
 
-def test_a_trial_that_another_process_works_at_is_left_alone(config, folder):
-    from allocenv.agents.tuning.local import _trial_lock
+def test_a_trial_that_another_process_is_running_is_left_alone(config, folder):
+    tune(config, folder, n_trials=1)
 
-    tune_locally(config, folder, 1, judged_by(1.0), progress=False)
+    # Start and lock the second trial, as another process would.
     storage = optuna.storages.JournalStorage(optuna.storages.journal.JournalFileBackend(str(folder / "journal.log")))
-    optuna.load_study(study_name="study", storage=storage).ask()  # as another process would
+    optuna.load_study(study_name="study", storage=storage).ask()
     lock = _trial_lock(folder, 1)
     lock.acquire()
-    trials = tune_locally(config, folder, 2, judged_by(1.0), progress=False)
-    assert [t.state for t in trials] == [COMPLETE, "running"]
+    assert states_of(tune(config, folder, n_trials=2)) == [COMPLETE, "running"]
+
     lock.release()
-    assert [t.state for t in tune_locally(config, folder, 2, judged_by(1.0), progress=False)] == [COMPLETE] * 2
+    assert states_of(tune(config, folder, n_trials=2)) == [COMPLETE] * 2
 
 
-def test_a_search_from_the_command_line_to_the_report(tiny, cli, tmp_path):
-    file = tmp_path / "small.toml"
-    file.write_text(tiny("ppo", total_steps=16).to_toml() + '\n[search]\n"train.learning_rate" = {low=1e-4, high=1e-2}')
-    status, out, err = cli("tune", file, "--trials", 2, "--no-progress", "--out", tmp_path)
-    assert (status, err) == (0, "")
+def test_the_results_of_the_command_can_be_trained_and_compared(tiny_file, cli, succeeds):
+    file = tiny_file("ppo", SEARCH_TOML, total_steps=16)
+    folder = Path("runs/vm/ppo/default-tune")
+
+    status, out, err = cli("tune", file, "--trials", 2, "--no-progress")
+
+    assert status == 0
+    assert err == ""
     assert "trial-0001" in out
-    made = tmp_path / "vm/ppo/default-tune"
-    assert cli("train", made / "best.toml", "--no-progress", "--out", tmp_path)[0] == 0
-    assert cli("compare", made, "--html", tmp_path / "report.html")[0] == 0
-    assert "Trials of the search default-tune" in (tmp_path / "report.html").read_text()
+
+    succeeds("train", folder / "best.toml", "--no-progress")
+    succeeds("compare", folder, "--html", "report.html")
+    assert "Trials of the search default-tune" in Path("report.html").read_text()
 
 
-def test_a_config_without_a_search_is_refused(tiny, tmp_path, fails):
-    file = tmp_path / "small.toml"
-    file.write_text(tiny("ppo").to_toml())
-    assert "search: found None, expected a table [search]" in fails("tune", file)
+def test_a_config_without_a_search_is_refused(tiny_file, fails):
+    assert "search: found None, expected a table [search]" in fails("tune", tiny_file())

@@ -1,4 +1,4 @@
-"""A search on a cluster: Ray Tune's trials are run folders too."""
+"""Hyperparameter search with Ray Tune, whose trials are run folders too."""
 
 import pytest
 
@@ -8,22 +8,26 @@ from allocenv.agents.tuning.report import read_trials
 pytest.importorskip("ray")
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("ray"), pytest.mark.filterwarnings("default")]
 
+SEARCH_TOML = """
+[search]
+"train.learning_rate" = { low = 1e-4, high = 1e-2, log = true }
+"""
 
-def test_trials_on_a_cluster_and_the_finished_search_again(tiny, cli, tmp_path, monkeypatch):
-    monkeypatch.setenv("RAY_worker_niceness", "0")
-    file = tmp_path / "small.toml"
-    search = '\n[search]\n"train.learning_rate" = { low = 1e-4, high = 1e-2, log = true }\n'
-    file.write_text(tiny("ppo", total_steps=32, eval_every=16).to_toml() + search)
+
+def test_ray_tune_writes_run_folders_and_does_not_repeat_a_finished_search(tiny_file, succeeds, tmp_path, monkeypatch):
+    monkeypatch.setenv("RAY_worker_niceness", "0")  # otherwise workers starve on a busy machine
+    file = tiny_file("ppo", SEARCH_TOML, total_steps=32, eval_every=16)
     command = ("tune", file, "--engine", "ray", "--trials", 2, "--no-progress", "--out", tmp_path)
-    status, out, _ = cli(*command)
-    assert (status, "Best: trial-" in out) == (0, True)
-    made = tmp_path / "vm/ppo/default-tune"
-    _, rows = read_trials(made)
+    folder = tmp_path / "vm/ppo/default-tune"
+
+    assert "Best: trial-" in succeeds(*command)
+
+    _, rows = read_trials(folder)
     assert len(rows) == 2
-    assert {row[1] for row in rows} <= {"complete", "pruned"}
-    for row in rows:
-        run = RunConfig.load(made / row[0] / "config.toml")
-        assert f"{run.train.learning_rate:.6g}" == row[4]
-    assert RunConfig.load(made / "best.toml").name == "default-best"
-    assert cli(*command)[0] == 0
-    assert read_trials(made)[1] == rows
+    for name, state, _, _, learning_rate in rows:
+        assert state in ("complete", "pruned")
+        assert f"{RunConfig.load(folder / name / 'config.toml').train.learning_rate:.6g}" == learning_rate
+    assert RunConfig.load(folder / "best.toml").name == "default-best"
+
+    succeeds(*command)
+    assert read_trials(folder)[1] == rows

@@ -10,13 +10,13 @@ from allocenv.problems.registry import make_problem
 
 @pytest.fixture
 def problem():
-    """Twelve machines: two of them, touched by a move, are few enough to encode alone."""
+    """A cluster that is large enough for a move to leave most machines unchanged."""
     return make_problem("vm", n_pms=12, max_moves=8)
 
 
 @pytest.fixture
 def network_for():
-    """A network with random weights for a problem."""
+    """A function that returns a network with random weights for a problem."""
 
     def make(problem):
         torch.manual_seed(0)

@@ -1,4 +1,4 @@
-"""An agent that takes nothing back, and stops only where it is nearly sure."""
+"""The agent never disbands a team that it has started, and stops only if that is by far its likeliest action."""
 
 import numpy as np
 import pytest
@@ -25,51 +25,62 @@ def network(problem):
     return TwoStageNetwork(Widths.of(problem.sizes), 16, 2)
 
 
-def test_no_team_that_was_begun_is_given_up(problem, network):
-    batch = Batch(problem, 4, 0)
-    batch.reset()
+def test_the_policy_never_disbands_a_team(problem, network):
+    stop_slot, wait_placement = problem.noop_action  # the stop slot's other placements disband a team
     policy = TwoStagePolicy(network.for_decoding(), np.random.default_rng(0))
-    slot, placement = problem.noop_action
-    stops = possible = 0
-    for _ in range(60):
-        legal = batch.placement_mask(np.full(batch.n, slot, np.int32))
-        actions = policy(batch)
-        stopping = actions[:, 0] == slot
-        assert (actions[stopping, 1] == placement).all()
-        stops += int(stopping.sum())
-        possible += int((legal[stopping].sum(axis=1) > 1).sum())  # the environment would allow it
-        batch.step(actions)
-    assert stops > possible > 0
-
-
-def test_other_slots_keep_their_placements(problem):
-    batch = Batch(problem, 3, 0)
+    batch = Batch(problem, 4, seed=0)
     batch.reset()
-    stop, placement = problem.noop_action
-    slots = np.array([0, stop, 1], np.int32)
-    legal, allowed = batch.placement_mask(slots), allowed_placements(batch, slots)
+
+    n_stops = 0
+    n_chances_to_disband = 0
+    for _ in range(60):
+        stop_mask = batch.placement_mask(np.full(batch.n, stop_slot, np.int32))
+        actions = policy(batch)
+        is_stop = actions[:, 0] == stop_slot
+        assert (actions[is_stop, 1] == wait_placement).all()
+
+        n_stops += int(is_stop.sum())
+        n_chances_to_disband += int((stop_mask[is_stop].sum(axis=1) > 1).sum())
+        batch.step(actions)
+
+    assert n_stops > n_chances_to_disband > 0
+
+
+def test_only_the_stop_slot_loses_placements(problem):
+    stop_slot, wait_placement = problem.noop_action
+    slots = np.array([0, stop_slot, 1], np.int32)
+    batch = Batch(problem, 3, seed=0)
+    batch.reset()
+
+    legal = batch.placement_mask(slots)
+    allowed = allowed_placements(batch, slots)
+
     assert np.array_equal(allowed[[0, 2]], legal[[0, 2]])
-    assert np.flatnonzero(allowed[1]).tolist() == [placement]
+    assert np.flatnonzero(allowed[1]).tolist() == [wait_placement]
 
 
-def test_imitation_learns_nothing_that_gives_a_team_up(problem, network):
-    learned = []
+def test_imitation_never_learns_to_disband_a_team(problem, network):
+    stop_slot, wait_placement = problem.noop_action
+    minibatches = []
 
-    class Watched(Imitator):
+    class RecordingImitator(Imitator):
         def _learn(self, examples):
-            learned.append(examples.actions)
+            minibatches.append(examples.actions)
             return super()._learn(examples)
 
-    Watched(network, [problem], Imitation(rounds=1, rows=4)).run_round()
-    actions = np.concatenate(learned)
-    slot, placement = problem.noop_action
+    RecordingImitator(network, [problem], Imitation(rounds=1, rows=4)).run_round()
+
+    actions = np.concatenate(minibatches)
     assert len(actions) > 20
-    assert (actions[actions[:, 0] == slot, 1] == placement).all()
+    assert (actions[actions[:, 0] == stop_slot, 1] == wait_placement).all()
 
 
-def test_a_stop_is_held_back_unless_it_is_likely_or_alone():
-    scores = np.log(np.array([[0.7, 0.2, 0.1], [0.9, 0.06, 0.04], [1.0, 1.0, 1.0]]))
-    scores[2, 1:] = FORBIDDEN
-    _mask_unlikely_stop(scores, 0)
-    assert (scores[:, 0] == FORBIDDEN).tolist() == [True, False, False]
-    assert scores.argmax(-1).tolist() == [1, 0, 0]
+def test_a_stop_is_masked_unless_it_is_very_likely_or_the_only_choice():
+    stop_slot = 0
+    logits = np.log(np.array([[0.7, 0.2, 0.1], [0.9, 0.06, 0.04], [1.0, 1.0, 1.0]]))
+    logits[2, 1:] = FORBIDDEN
+
+    _mask_unlikely_stop(logits, stop_slot)
+
+    assert (logits[:, stop_slot] == FORBIDDEN).tolist() == [True, False, False]
+    assert logits.argmax(-1).tolist() == [1, stop_slot, stop_slot]

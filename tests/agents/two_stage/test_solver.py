@@ -1,121 +1,153 @@
-"""Planning with the network: the best prefix, never worse than the start, on time."""
+"""Planning with the network returns the best prefix, is never worse than the warm start, and ends on time."""
 
 import numpy as np
 import pytest
 
-import allocenv.agents.two_stage.solver as module
 from allocenv.agents.two_stage import GuidedSolver, TwoStagePolicy, TwoStageSolver
 from allocenv.agents.two_stage.solver import best_trajectory
+from allocenv.core.batch import Batch
 from allocenv.core.replay import replay
-from allocenv.core.solver import Solution, SolverOptions
-
-RANDOM = np.random.default_rng
+from allocenv.core.solver import Solution, SolverOptions, never
 
 
 @pytest.fixture
 def network(network):
-    """The network in the form that plans."""
+    """The network, compiled for decoding."""
     return network.for_decoding()
 
 
 @pytest.fixture
 def instance(problem):
-    return problem.sample_instance(RANDOM(5))
+    return problem.sample_instance(np.random.default_rng(5))
+
+
+@pytest.fixture
+def stepped_slots(monkeypatch):
+    """A list that receives the slots [B] of every step of any batch."""
+    history = []
+    step = Batch.step
+
+    def recording_step(batch, actions):
+        history.append(actions[:, 0].copy())
+        return step(batch, actions)
+
+    monkeypatch.setattr(Batch, "step", recording_step)
+    return history
+
+
+def options(seconds=60, seed=0, **fields):
+    return SolverOptions(seconds, np.random.default_rng(seed), **fields)
 
 
 def greedy_episode(problem, instance, network):
-    """Every action of the trajectory that is greedy and acts on no item twice, and the objective along it."""
-    actions, policy = [], TwoStagePolicy(network)
+    """Return all actions of the greedy episode that moves no item twice."""
+    stop_slot, _ = problem.noop_action
+    policy = TwoStagePolicy(network)
     policy.excluded_slots = np.zeros((1, problem.sizes.slots), np.bool_)
-    batch = module.Batch(problem, 1)
+    batch = Batch(problem, 1)
     batch.load([instance])
+
+    actions = []
     for _ in range(problem.max_steps):
-        actions.append(policy(batch)[0])
-        outcome = batch.step(actions[-1][None])
-        policy.excluded_slots[0, actions[-1][0]] = actions[-1][0] != problem.noop_action[0]
+        (action,) = policy(batch)
+        actions.append(action)
+        policy.excluded_slots[0, action[0]] = action[0] != stop_slot
+
+        outcome = batch.step(action[None])
         if outcome.terminated[0] or outcome.truncated[0]:
             break
-    return np.array(actions), replay(problem, instance, np.array(actions)).costs
+    return np.array(actions)
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_a_trajectory_is_cut_where_it_stood_best(problem, network, seed):
-    instance = problem.sample_instance(RANDOM(seed))
-    actions, costs = greedy_episode(problem, instance, network)
-    objective, taken = best_trajectory(network, problem, instance, 1, None, lambda: False)
-    assert objective == costs.min()
-    assert np.array_equal(taken, actions[: int(costs.argmin())])
+def test_a_trajectory_is_cut_at_its_best_step(problem, network, seed):
+    instance = problem.sample_instance(np.random.default_rng(seed))
+    all_actions = greedy_episode(problem, instance, network)
+    costs = replay(problem, instance, all_actions).costs
+
+    trajectory = best_trajectory(network, problem, instance, n_rows=1, rng=None, stop=never)
+
+    assert trajectory.objective == costs.min()
+    assert np.array_equal(trajectory.actions, all_actions[: costs.argmin()])
 
 
-def test_no_item_is_acted_on_twice(problem, instance, network, monkeypatch):
-    slots, step = [], module.Batch.step
-    monkeypatch.setattr(
-        module.Batch, "step", lambda self, actions: (slots.append(actions[:, 0].copy()), step(self, actions))[1]
+def test_no_item_is_moved_twice(problem, instance, network, stepped_slots):
+    stop_slot, _ = problem.noop_action
+
+    best_trajectory(network, problem, instance, n_rows=8, rng=np.random.default_rng(0), stop=never)
+
+    assert len(stepped_slots) == problem.max_steps
+    for slots in np.array(stepped_slots).T:
+        moved_items = slots[slots != stop_slot].tolist()
+        assert len(set(moved_items)) == len(moved_items)
+
+
+def test_the_plan_reaches_the_objective_that_it_states(problem, instance, network):
+    solution = TwoStageSolver(network, trajectories=25)(problem, instance, options())
+
+    replayed = replay(problem, instance, solution.actions)
+    assert not replayed.illegal.any()
+    assert replayed.costs[-1] == solution.objective <= replayed.costs[0]
+    assert solution.found_by == "two_stage"
+
+
+def test_more_trajectories_are_never_worse_and_sometimes_better(problem, network):
+    solvers = [TwoStageSolver(network, trajectories) for trajectories in (1, 5, 49)]
+    instances = [problem.sample_instance(np.random.default_rng(seed)) for seed in range(4)]
+
+    greedy, best_of_5, best_of_49 = np.array(
+        [[solver(problem, instance, options()).objective for instance in instances] for solver in solvers]
     )
-    best_trajectory(network, problem, instance, 8, RANDOM(0), lambda: False)
-    for row in np.array(slots).T:
-        acted_on = row[row != problem.noop_action[0]].tolist()
-        assert len(set(acted_on)) == len(acted_on)
-    assert len(slots) == problem.max_steps
+
+    assert (best_of_5 <= greedy).all()
+    assert (best_of_49 <= greedy).all()
+    assert best_of_49.sum() < greedy.sum()
 
 
-def test_the_plan_leads_to_the_objective_it_states(problem, instance, network):
-    found = TwoStageSolver(network, trajectories=25)(problem, instance, SolverOptions(60, RANDOM(0)))
-    again = replay(problem, instance, found.actions)
-    assert not again.illegal.any()
-    assert again.costs[-1] == found.objective <= again.costs[0]
-    assert found.found_by == "two_stage"
+def test_the_same_seed_gives_the_same_plan(problem, instance, network):
+    first = TwoStageSolver(network, trajectories=49)(problem, instance, options(seed=3))
+    second = TwoStageSolver(network, trajectories=49)(problem, instance, options(seed=3))
+
+    assert np.array_equal(first.actions, second.actions)
 
 
-def test_more_trajectories_are_never_worse(problem, network):
-    objectives = np.zeros(3)
-    for seed in range(4):
-        instance = problem.sample_instance(RANDOM(seed))
-        solutions = [TwoStageSolver(network, n)(problem, instance, SolverOptions(60, RANDOM(0))) for n in (1, 5, 49)]
-        assert solutions[0].objective >= max(solutions[1].objective, solutions[2].objective)
-        objectives += [solution.objective for solution in solutions]
-    assert objectives[-1] < objectives[0]
-
-
-def test_the_same_generator_gives_the_same_plan(problem, instance, network):
-    plans = [TwoStageSolver(network, 49)(problem, instance, SolverOptions(60, RANDOM(3))).actions for _ in range(2)]
-    assert np.array_equal(*plans)
-
-
-def test_it_is_never_worse_than_the_start(problem, instance, network):
+def test_the_plan_is_never_worse_than_the_warm_start(problem, instance, network):
+    solver = TwoStageSolver(network, trajectories=5)
     unbeatable = Solution(np.zeros((0, 2), np.int32), -1.0, found_by="another")
-    assert TwoStageSolver(network, 5)(problem, instance, SolverOptions(60, RANDOM(0), unbeatable)) is unbeatable
     poor = Solution(np.zeros((0, 2), np.int32), 2.0, found_by="another")
-    assert TwoStageSolver(network, 5)(problem, instance, SolverOptions(60, RANDOM(0), poor)).found_by == "two_stage"
+
+    assert solver(problem, instance, options(start=unbeatable)) is unbeatable
+    assert solver(problem, instance, options(start=poor)).found_by == "two_stage"
 
 
-def test_it_ends_when_the_time_is_up(problem, instance, network):
-    found = TwoStageSolver(network)(problem, instance, SolverOptions(0.2, RANDOM(0)))
-    assert 0.2 <= found.seconds < 0.3
+def test_sampling_ends_at_the_limit_of_the_counted_clock(problem, instance, network):
+    solution = TwoStageSolver(network)(problem, instance, options(seconds=0.2))
+    assert 0.2 <= solution.seconds < 0.3
 
 
-@pytest.mark.parametrize("asked_at", [0, 3, 20])
-def test_it_ends_within_a_step_when_asked_to(problem, instance, network, monkeypatch, asked_at):
-    steps, step = [], module.Batch.step
-    monkeypatch.setattr(module.Batch, "step", lambda self, actions: (steps.append(1), step(self, actions))[1])
-    found = TwoStageSolver(network)(
-        problem, instance, SolverOptions(60, RANDOM(0), stop=lambda: len(steps) >= asked_at)
-    )
-    assert len(steps) == asked_at
-    assert replay(problem, instance, found.actions).costs[-1] == found.objective
+@pytest.mark.parametrize("n_steps", [0, 3, 20])
+def test_the_solver_takes_no_further_step_once_it_is_stopped(problem, instance, network, stepped_slots, n_steps):
+    solution = TwoStageSolver(network)(problem, instance, options(stop=lambda: len(stepped_slots) >= n_steps))
+
+    assert len(stepped_slots) == n_steps
+    assert replay(problem, instance, solution.actions).costs[-1] == solution.objective
 
 
-def test_a_guided_search_begins_at_the_greedy_trajectory(problem, instance, network):
-    starts = []
+def test_a_guided_search_starts_from_the_greedy_trajectory(problem, instance, network):
+    greedy = best_trajectory(network, problem, instance, n_rows=1, rng=None, stop=never)
+    warm_starts = []
 
-    def search(problem, instance, options):
-        starts.append(options.start)
-        return options.start
+    def keep_the_warm_start(problem, instance, search_options):
+        warm_starts.append(search_options.start)
+        return search_options.start
 
-    found = GuidedSolver(network, search)(problem, instance, SolverOptions(60, RANDOM(0)))
-    objective, actions = best_trajectory(network, problem, instance, 1, None, lambda: False)
-    assert found is starts[0]
-    assert found.objective == objective
-    assert np.array_equal(found.actions, actions)
-    assert GuidedSolver(network, search)(problem, instance, SolverOptions(1e-9, RANDOM(0))).objective >= objective
-    assert len(starts) == 1  # no time was left to search
+    solver = GuidedSolver(network, keep_the_warm_start)
+    solution = solver(problem, instance, options())
+
+    assert solution is warm_starts[0]
+    assert solution.objective == greedy.objective
+    assert np.array_equal(solution.actions, greedy.actions)
+
+    # Without any time, the search is not even started.
+    assert solver(problem, instance, options(seconds=1e-9)).objective >= greedy.objective
+    assert len(warm_starts) == 1

@@ -14,11 +14,11 @@ from allocenv.agents.two_stage import TwoStageSolver
 from allocenv.agents.two_stage.agent import TwoStageAgent, TwoStageParams
 from allocenv.agents.two_stage.expert_episodes import ExpertEpisodes
 from allocenv.core.batch import Batch
-from allocenv.core.clock import counted
 from allocenv.core.replay import replay
 from allocenv.core.solver import SolverOptions
 
 JOBS = np.array([1.0, 4.0, 3.0, 2.0])
+OPTIMAL_MAKESPAN = 5
 
 
 class State(NamedTuple):
@@ -29,35 +29,42 @@ class State(NamedTuple):
 
 @dataclass(frozen=True)
 class Makespan(Problem):
+    """Four jobs on two machines. The expert always follows `plan`."""
+
     plan: tuple = ((1, 0), (2, 1), (3, 1), (0, 0))
     context: int = 0
+
     max_steps = 4
     sizes = property(lambda self: Sizes(4, 2, 1, slot_features=1, bin_features=1, context=self.context))
 
     def sample_instance(self, rng):
         return JOBS
 
-    def allocate_state(self, n):
-        return State(np.zeros((n, 4)), np.zeros((n, 2)), np.zeros(n, int))
+    def allocate_state(self, n_rows):
+        return State(np.zeros((n_rows, 4)), np.zeros((n_rows, 2)), np.zeros(n_rows, int))
 
-    def reset_row(self, state, b, instance):
-        state.jobs[b], state.loads[b], state.steps[b] = instance, 0, 0
+    def reset_row(self, state, row, instance):
+        state.jobs[row] = instance
+        state.loads[row] = 0
+        state.steps[row] = 0
 
     def placement_mask(self, state, slots, out, lo, hi):
         out[lo:hi] = state.jobs[range(lo, hi), slots[lo:hi], None] > 0
 
-    def act(self, state, b, slot, placement):
-        state.loads[b, placement] += state.jobs[b, slot]
-        state.jobs[b, slot] = 0
+    def act(self, state, row, slot, placement):
+        state.loads[row, placement] += state.jobs[row, slot]
+        state.jobs[row, slot] = 0
 
-    def is_over(self, state, b):
-        return not state.jobs[b].any()
+    def is_over(self, state, row):
+        return not state.jobs[row].any()
 
-    def cost(self, state, b):
-        return float(state.loads[b].max())
+    def cost(self, state, row):
+        return float(state.loads[row].max())
 
     def observe(self, state, out, lo, hi):
-        out.slots[..., 0], out.slot_mask[:], out.bins[..., 0] = state.jobs, state.jobs > 0, state.loads
+        out.slots[..., 0] = state.jobs
+        out.slot_mask[:] = state.jobs > 0
+        out.bins[..., 0] = state.loads
 
     def fixed_plan(self, instance, steps, rng):
         return self.plan, [-1.0] * len(self.plan)
@@ -75,19 +82,23 @@ def first_step(problem):
 @pytest.mark.parametrize("seconds", [1e-6, 0.1])
 def test_a_plan_finishes_the_episode(network_for, seconds):
     solver = TwoStageSolver(network_for(Makespan()).for_decoding())
-    with counted():
-        found = solver(Makespan(), JOBS, SolverOptions(seconds, np.random.default_rng(0)))
-    checked = replay(Makespan(), JOBS, found.actions)
-    assert not checked.refused
-    assert found.objective == checked.costs[-1] >= 5
+
+    solution = solver(Makespan(), JOBS, SolverOptions(seconds, np.random.default_rng(0)))
+
+    replayed = replay(Makespan(), JOBS, solution.actions)
+    assert not replayed.refused
+    assert solution.objective == replayed.costs[-1] >= OPTIMAL_MAKESPAN
 
 
-def test_a_plan_that_is_interrupted_is_none(network_for):
+def test_an_interrupted_plan_has_an_infinite_objective(network_for):
     solver = TwoStageSolver(network_for(Makespan()).for_decoding())
-    assert solver(Makespan(), JOBS, SolverOptions(1.0, np.random.default_rng(0), stop=lambda: True)).objective == np.inf
+
+    solution = solver(Makespan(), JOBS, SolverOptions(1.0, np.random.default_rng(0), stop=lambda: True))
+
+    assert solution.objective == np.inf
 
 
-def test_the_experts_order_is_learnt():
+def test_only_the_experts_next_job_is_acceptable():
     assert first_step(Makespan()).acceptable().tolist() == [[False, True, False, False]]
 
 
@@ -98,13 +109,14 @@ def test_an_expert_without_a_legal_plan_is_refused(plan):
 
 
 @pytest.mark.parametrize(
-    ("params", "told"),
+    ("params", "message"),
     [
         ({}, "no `snapshot`"),
         ({"imitation_rollin_prob": 0.0, "imitation_variants": ({"context": 1},)}, "imitation_variants"),
     ],
 )
-def test_what_cannot_be_imitated_is_refused_before_the_training(params, told):
+def test_impossible_imitation_settings_are_refused_before_training(params, message):
     config = RunConfig("makespan", "two_stage", agent_params=TwoStageParams(imitation_rounds=1, **params))
-    with pytest.raises(ConfigError, match=told):
+
+    with pytest.raises(ConfigError, match=message):
         _ = TwoStageAgent(config, Makespan(), Logger(None, [])).phases

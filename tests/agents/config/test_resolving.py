@@ -1,0 +1,62 @@
+"""`PROBLEM/AGENT` and `--set agent=...`: what a config keeps when its agent is replaced."""
+
+import pytest
+
+from allocenv.agents.config import ConfigError, RunConfig, TrainConfig
+from allocenv.agents.registry import agent_class
+
+DQN = "stable_baselines3:DQN"
+
+
+@pytest.fixture
+def original():
+    return RunConfig.load("vm/maskable_ppo")
+
+
+def test_an_agent_that_has_all_the_hyperparameters_keeps_them(original):
+    config = RunConfig.load("vm/maskable_ppo", {"agent": "ppo"})
+
+    assert config.agent == "ppo"
+    assert config.agent_params == original.agent_params != agent_class("ppo").Params()
+    assert config.search == original.search != {}
+
+
+def test_an_agent_that_lacks_a_hyperparameter_starts_from_its_own_defaults(original):
+    config = RunConfig.load("vm/maskable_ppo", {"agent": DQN})
+
+    assert config.agent_params == agent_class(DQN).Params()  # also for `gamma` and `batch_size`, which it has
+    assert config.search == {}
+    assert config.params == original.params
+    assert config.train == original.train
+
+
+def test_a_dictionary_changes_its_agent_as_a_file_does(original):
+    config = RunConfig.load(original.to_dict(), {"agent": DQN})
+    assert config == RunConfig.load("vm/maskable_ppo", {"agent": DQN})
+
+
+def test_overrides_apply_to_the_new_agent():
+    config = RunConfig.load("vm/maskable_ppo", {"agent_params.buffer_size": 500, "agent": DQN})
+    assert config.agent_params.buffer_size == 500
+
+    with pytest.raises(ConfigError, match=r"agent_params\.n_epochs"):
+        RunConfig.load("vm/maskable_ppo", {"agent_params.n_epochs": 2, "agent": DQN})
+
+
+def test_an_agent_without_a_config_borrows_the_environment_and_names_the_run(original):
+    config = RunConfig.load(f"vm/{DQN}")
+
+    assert config.params == original.params
+    assert config.train == original.train
+    assert config.folder().as_posix() == "runs/vm/DQN/DQN-seed0"
+
+
+def test_training_settings_that_the_new_agent_does_not_use_are_dropped():
+    borrowed = RunConfig.load("missions/two_stage").train
+    assert borrowed.n_envs != TrainConfig().n_envs
+
+    config = RunConfig.load("missions/evolution")
+
+    assert config.train.total_steps == borrowed.total_steps
+    for name in agent_class("evolution").unused_settings:
+        assert getattr(config.train, name) == getattr(TrainConfig(), name)

@@ -1,0 +1,68 @@
+"""`allocenv train` ends with the command that evaluates the run on the problem that it was trained for."""
+
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+
+from allocenv.agents.config import RunConfig
+from allocenv.evaluation.result_files import read_results
+from tests.support.paths import DATA
+
+HINT = "Compare it with the baselines: allocenv "
+QUICK_EVALUATION = ("--limit", 1, "--against", "random", "--out", "out")
+
+
+def suggested_arguments(train_output):
+    return shlex.split(train_output.partition(HINT)[2])
+
+
+@pytest.fixture
+def hint_for(succeeds, monkeypatch):
+    """A function that returns the suggested arguments after `train`, which here only writes the run's config."""
+
+    def write_config(config, seed, overrides, out, **options):
+        run_config = RunConfig.load(config, overrides or (), seed)
+        run = run_config.folder(out)
+        run.mkdir(parents=True)
+        (run / "config.toml").write_text(run_config.to_toml())
+        return run
+
+    monkeypatch.setattr("allocenv.train", write_config)
+    return lambda *arguments: suggested_arguments(succeeds("train", *arguments))
+
+
+def test_the_suggested_command_evaluates_the_run_with_its_parameters(succeeds, tiny_file):
+    out = succeeds("train", tiny_file(total_steps=16, n_eval_episodes=1), "--no-progress")
+
+    succeeds(*suggested_arguments(out), *QUICK_EVALUATION)
+
+    results = read_results(Path("out"))
+    assert results.kinds["default"] == "yours"
+    assert results.params == {"n_pms": "3", "max_moves": "4"}
+
+
+def test_the_recommended_config_is_evaluated_on_the_default_problem(hint_for):
+    assert hint_for("vm") == ["evaluate", "vm", "--agent", "runs/vm/two_stage/two_stage-seed0"]
+
+
+def test_several_seeds_are_evaluated_together(hint_for):
+    assert hint_for("vm", "--seeds", 2) == ["evaluate", "vm", "--agent", "runs/vm/two_stage"]
+
+
+def test_a_run_on_a_trace_is_evaluated_on_its_held_out_half(hint_for):
+    Path("my trace.csv").touch()
+
+    arguments = hint_for("storage", "--set", "params.source=my trace.csv")
+
+    assert arguments[-2:] == ["--set", 'source="my trace.csv"']
+
+
+def test_a_run_on_a_snapshot_is_evaluated_on_other_data(hint_for):
+    shutil.copy(DATA / "vm" / "bytedance.json", "snapshot.json")
+
+    arguments = hint_for("vm/maskable_ppo", "--set", "params.source=snapshot.json")
+
+    # The config's `n_pms` is left out: it has no effect on a file, so `evaluate` would refuse it.
+    assert arguments[4:] == ["--instances", "OTHER_DATA", "--set", "max_moves=4"]

@@ -1,0 +1,49 @@
+"""Helpers for the tests that train agents."""
+
+from pathlib import Path
+
+import torch
+from stable_baselines3.common.logger import Logger
+
+from allocenv.agents.base import Trainable, build_agent
+from allocenv.agents.config import RunConfig
+from allocenv.agents.trained import TrainedAgent
+from allocenv.agents.training.validation import PolicyEvaluator
+from allocenv.core.batch import Batch
+
+EVALUATION_SEED = 99
+
+#: Parameters that make each problem's episodes short.
+SMALL_PARAMS = {
+    "vm": {"n_pms": 4, "max_moves": 3},
+    "storage": {"episode": 60, "warm": 200, "max_requests": 400},
+    "task": {"n_entities": 8, "n_tasks": 3, "step_limit": 30},
+    "missions": {"n_entities": 6, "n_tasks": 8},
+    "budget": {"updates": 1},
+    "voting": {"questions": 4, "budget": 2},
+}
+
+
+def untrained_agent(config: RunConfig) -> Trainable:
+    """Return the config's agent with its initial weights, and without a logger."""
+    return build_agent(config, config.make_problem(), Logger(folder=None, output_formats=[]))
+
+
+def make_evaluator(config: RunConfig) -> PolicyEvaluator:
+    """Return a function that gives a policy's mean objective on two fixed instances."""
+    batch = Batch(config.make_problem(), 2, seed=EVALUATION_SEED)
+
+    def evaluate(policy):
+        batch.reset(EVALUATION_SEED)
+        for _ in range(batch.problem.max_steps):
+            batch.step(policy(batch))
+        return {"objective": float(batch.costs().mean())}
+
+    return evaluate
+
+
+def assert_same_weights(first_run: Path, second_run: Path) -> None:
+    """Assert that the last checkpoints of two runs hold exactly the same weights."""
+    first = TrainedAgent.from_run(first_run, "last").weights
+    second = TrainedAgent.from_run(second_run, "last").weights
+    torch.testing.assert_close(first, second, rtol=0, atol=0)
