@@ -14,12 +14,15 @@ from allocenv.agents.training.validation import Validation, validation_score
 from allocenv.core.batch import Batch
 from allocenv.core.rollout import PolicySolver
 from allocenv.core.solver import SolverSpec
+from allocenv.planner import run_portfolio
+from allocenv.problems.registry import solvers_of
 from allocenv.utils.hashing import fingerprint
 from tests.support.paths import DOCS
 
 GUIDE = (DOCS / "problems.md").read_text()
 (PACKING_CODE,) = re.findall(r"```python\n(from dataclasses.*?)```", GUIDE, re.S)
 (FITTING_CODE,) = re.findall(r"```python\n(import numpy.*?)```", GUIDE, re.S)
+(PLANNING_CODE,) = re.findall(r"```python\n(import allocenv\n.*?)```", GUIDE, re.S)
 (REPORTING_CODE,) = re.findall(r"```python\n(import math.*?)```", GUIDE, re.S)
 
 PACKING = "packing:Packing"
@@ -185,36 +188,52 @@ def test_a_name_that_is_not_a_problem_is_refused(fails):
 
 # Planning
 
-TIME_LIMIT = ("--time", 0.5)
+
+def plan_late(module):
+    problem = allocenv.make_problem(f"{module}:Late")
+    instance = problem.sample_instance(np.random.default_rng(0))
+    return run_portfolio(problem, instance, solvers_of(problem), seconds=0.2)
 
 
-def test_the_problem_is_planned_with_and_without_an_agent(run, succeeds):
-    command = ("plan", PACKING, "--set", "n_bins=6", *TIME_LIMIT)
+def test_the_portfolio_plans_an_instance_as_the_guide_shows():
+    variables = {}
+    exec(PLANNING_CODE, variables)
 
-    assert "bins used 8.0000 -> " in succeeds(*command, *EIGHT_ITEMS)
-    assert "bins used 8.0000 -> " in succeeds(*command, "--agent", run)  # eight items, as in its training
+    result = variables["result"]
+    assert result.solution.objective < result.start == 30
+    assert len(result.solution.actions) == 30
 
 
-def test_a_plan_must_finish_the_episode(succeeds):
-    assert "cost 0.0000 -> 3.0000, 3 actions" in succeeds("plan", "late:Late", *TIME_LIMIT)
+def test_a_plan_must_finish_the_episode():
+    result = plan_late("late")
+
+    assert result.start == 0
+    assert result.solution.objective == len(result.solution.actions) == 3
+    assert not result.cut_off
 
 
 @pytest.mark.parametrize(
-    ("module", "correct_code", "wrong_code", "message"),
-    [
-        ("too_short", "max_steps = 5", "max_steps = 2", "cut off after 2 actions"),
-        ("never_over", "state.done[row] == 3", "False", "cut off after 5 actions"),
-        ("nan_cost", "float(state.done[row])", "float('nan')", "Late.cost: expected a number, got nan"),
-    ],
+    ("module", "correct_code", "wrong_code", "n_actions"),
+    [("too_few_steps", "max_steps = 5", "max_steps = 2", 2), ("never_over", "state.done[row] == 3", "False", 5)],
 )
-def test_planning_is_refused_if_the_episode_cannot_be_finished(fails, module, correct_code, wrong_code, message):
+def test_a_plan_is_marked_if_the_episode_cannot_be_finished(module, correct_code, wrong_code, n_actions):
     Path(f"{module}.py").write_text(LATE_CODE.replace(correct_code, wrong_code))
 
-    assert message in fails("plan", f"{module}:Late", *TIME_LIMIT)
+    result = plan_late(module)
+
+    assert result.cut_off
+    assert len(result.solution.actions) == n_actions
+
+
+def test_a_cost_that_is_not_a_number_is_refused():
+    Path("nan_cost.py").write_text(LATE_CODE.replace("float(state.done[row])", "float('nan')"))
+
+    with pytest.raises(ValueError, match=r"Late\.cost: expected a number, got nan"):
+        plan_late("nan_cost")
 
 
 def test_a_state_that_does_not_count_its_steps_is_refused_at_the_start(fails):
     code = LATE_CODE.replace("    steps: np.ndarray\n", "").replace("State(np.zeros(n, int), ", "State(")
     Path("uncounted.py").write_text(code)
 
-    assert "Late.allocate_state: the state needs a field `steps`" in fails("plan", "uncounted:Late", *TIME_LIMIT)
+    assert "Late.allocate_state: the state needs a field `steps`" in fails("evaluate", "uncounted:Late")
