@@ -57,13 +57,20 @@ def with_agent(config: ConfigTables, agent: str | None) -> ConfigTables:
     """Return the config for another agent, which keeps the hyperparameters only if it has all of them.
 
     A variant of PPO thus inherits PPO's. For DQN they would be harmful, even those with a name that it shares.
+    Settings under [train] that the agent does not use are dropped, because training would refuse them.
     """
     if agent is None or agent == config.tables.get("agent") or not is_agent(agent):
         return config
 
+    trainable_class = agent_class(agent)
     tables = config.tables | {"agent": agent}
+
+    settings = tables.get("train")
+    if isinstance(settings, Mapping):
+        tables["train"] = {name: settings[name] for name in settings if name not in trainable_class.unused_settings}
+
     hyperparameters = tables.get("agent_params")
-    known_names = {field.name for field in fields(agent_class(agent).Params)}
+    known_names = {field.name for field in fields(trainable_class.Params)}
     if isinstance(hyperparameters, Mapping) and not known_names.issuperset(hyperparameters):
         del tables["agent_params"]
         tables.pop("search", None)

@@ -25,7 +25,7 @@ from typing import Any
 from allocenv.agents.config.errors import ConfigError
 from allocenv.agents.config.overrides import apply_override, parse_assignments, to_plain
 from allocenv.agents.config.problem_params import build_problem, read_problem_params
-from allocenv.agents.config.resolving import ConfigTables, is_agent, resolve_config
+from allocenv.agents.config.resolving import ConfigTables, is_agent, resolve_config, with_agent
 from allocenv.agents.config.search import SearchRange, read_search
 from allocenv.agents.config.tables import get_table, read_table, read_value, validate_keys
 from allocenv.agents.config.toml import format_toml
@@ -99,10 +99,10 @@ class RunConfig:
         if not isinstance(overrides, Mapping):
             overrides = parse_assignments(overrides)
 
+        agent = str(to_plain(overrides["agent"])) if "agent" in overrides else None
         if isinstance(config, Mapping):
-            tables, source, short_name = ConfigTables(to_plain(config), "config", "run")
+            tables, source, short_name = with_agent(ConfigTables(to_plain(config), "config", "run"), agent)
         else:
-            agent = str(to_plain(overrides["agent"])) if "agent" in overrides else None
             tables, source, short_name = resolve_config(os.fspath(config), agent)
 
         for dotted_key, value in overrides.items():
