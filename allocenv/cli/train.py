@@ -87,18 +87,23 @@ def train_command(
 def _evaluate_command(run: Path, agent_folder: Path) -> str:
     """Return the command that evaluates a run on the problem that it was trained for."""
     from allocenv.agents.config import RunConfig, format_assignments
-    from allocenv.problems.registry import PROBLEMS
+    from allocenv.evaluation.instances import is_ignored_by_source
 
     config = RunConfig.load(run / "config.toml")
-    problem_class = PROBLEMS.find(config.problem)
+    problem = config.make_problem()
     arguments = ["allocenv", "evaluate", config.problem, "--agent", str(agent_folder)]
 
     # The recommended config may train on smaller instances, but is meant for the problem as it is by default.
     recommended_params = RunConfig.load(config.problem).params
     params = {name: value for name, value in config.params.items() if recommended_params.get(name) != value}
 
+    # A file decides its own sizes, so `evaluate` would refuse those of the config.
+    for name in problem.sampling_params:
+        if name in params and is_ignored_by_source(problem, name, params[name]):
+            del params[name]
+
     # Problems whose instances share data hold out a part of each file. The others train on all of it.
-    if config.source_paths and not problem_class.instances_share_data:
+    if config.source_paths and not problem.instances_share_data:
         arguments += ["--instances", "OTHER_DATA"]
         del params["source"]
 

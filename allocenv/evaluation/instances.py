@@ -50,12 +50,12 @@ def validate_params_used(problem: Problem, params: Mapping[str, Any], set_name: 
                 f"{name}={value} has no effect on the fixed instances `{set_name}`. "
                 f"Leave it out, or use the instances `{TEST}`, which are sampled with it."
             )
-        if _is_ignored_by_source(problem, name, value):
+        if is_ignored_by_source(problem, name, value):
             source = getattr(problem, "source", None)
             raise UserError(f"{name}={value} has no effect with source={source}. Leave it out.")
 
 
-def _is_ignored_by_source(problem: Any, name: str, value: object) -> bool:
+def is_ignored_by_source(problem: Any, name: str, value: object) -> bool:
     """Return whether the problem has a custom source that ignores this non-default parameter."""
     defaults = {field.name: field.default for field in fields(problem)}
     has_default_source = getattr(problem, "source", None) == defaults.get("source")
