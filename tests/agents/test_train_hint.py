@@ -8,6 +8,8 @@ import pytest
 
 from allocenv.agents.config import RunConfig
 from allocenv.evaluation.result_files import read_results
+from allocenv.problems.storage.instances.sources import find_trace
+from allocenv.problems.storage.readers.write import write_trace
 from tests.support.paths import DATA
 
 HINT = "Compare it with the baselines: allocenv "
@@ -52,7 +54,7 @@ def test_several_seeds_are_evaluated_together(hint_for):
 
 
 def test_a_run_on_a_trace_is_evaluated_on_its_held_out_half(hint_for):
-    Path("my trace.csv").touch()
+    write_trace(find_trace("phased").head(20_000), Path("my trace.csv"), "msr")
 
     arguments = hint_for("storage", "--set", "params.source=my trace.csv")
 
