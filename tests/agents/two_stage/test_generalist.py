@@ -139,7 +139,7 @@ def test_a_run_resumes_exactly_in_imitation_and_in_ppo(config, tmp_path):
 
 
 def test_a_run_and_its_export_act_on_its_second_problem(config, tmp_path, monkeypatch):
-    run = train(config, tmp_path / "run", progress=False).folder
+    run = train(config, tmp_path / "run", progress=False, evaluate_fn=Validation(config.make_problem(), 2)).folder
     agent = TrainedAgent.from_run(run)
 
     assert allocenv.evaluate("task", run, against=[], limit=1, n_tasks=3).rows[0].legal
