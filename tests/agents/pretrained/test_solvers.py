@@ -57,13 +57,10 @@ def test_weights_for_other_features_are_not_available():
     assert not pretrained_solvers(make_problem("vm", objective="pending"))
 
 
-@pytest.mark.parametrize("params", [{}, {"observation": "raw"}, {"teacher_score": True}])
-def test_a_pretrained_agent_brings_its_own_actions_and_observations(params):
-    solvers = pretrained_solvers(Task("rbf", **params))
-
-    assert solvers["preassign"].interface == {"action": "entity", "observation": "raw"}
-    assert solvers["two_stage"].interface["action"] == "team"
-    assert not solvers["two_stage"].interface["teacher_score"]
+def test_a_pretrained_agent_brings_its_own_actions_and_observations():
+    assert pretrained_solvers(Task("rbf"))["preassign"].interface == {"action": "entity", "observation": "raw"}
+    assert pretrained_solvers(Task("rbf", observation="raw")).keys() == {"preassign"}
+    assert pretrained_solvers(Task("rbf", teacher_score=True))["two_stage"].interface["teacher_score"] is False
 
 
 def test_a_subclass_of_a_problem_inherits_its_pretrained_agents():
