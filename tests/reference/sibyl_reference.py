@@ -1,60 +1,93 @@
-"""Sibyl's decision and reward, one request at a time, written from the paper with numpy matrices."""
+"""Sibyl's features, network and reward, one request at a time. Written from the paper, with NumPy matrices."""
 
 from itertools import pairwise
 
 import numpy as np
 
-ATOMS = 51
+N_ATOMS = 51
+LAST_SHORT_BIN = 7  # of the request's size and of a device's free space
+LAST_LONG_BIN = 63  # of the access interval and of the access count
+PENALTY_PER_EVICTION_US = 0.001
 
 
-def octave_bin(value):
-    """Exact below 8, then four bins per power of two, at most 63."""
+def long_bin(value):
+    """Return the bin of a count. Bins are exact below 8, and then there are four for each power of two."""
     if value < 8:
         return int(value)
-    octave = int(np.log2(value)) - 2
-    return min(4 * octave + int(value) // 2**octave, 63)
+
+    shift = int(np.log2(value)) - 2
+    return min(4 * shift + int(value) // 2**shift, LAST_LONG_BIN)
+
+
+def split_layers(sizes, weights):
+    """Return the (matrix, bias) of each layer, as views of a flat NumPy array or tensor of weights."""
+    layers = []
+    start = 0
+    for n_inputs, n_outputs in pairwise(sizes):
+        bias_start = start + n_inputs * n_outputs
+        end = bias_start + n_outputs
+        layers.append((weights[start:bias_start].reshape(n_inputs, n_outputs), weights[bias_start:end]))
+        start = end
+    return layers
+
+
+def swish(values):
+    return values / (1 + np.exp(-values))
+
+
+def perceptron(layers, inputs, activation=swish):
+    """Return the outputs of a multilayer perceptron whose last layer is linear."""
+    *hidden_layers, (output_matrix, output_bias) = layers
+
+    values = inputs
+    for matrix, bias in hidden_layers:
+        values = activation(values @ matrix + bias)
+    return values @ output_matrix + output_bias
 
 
 class SlowSibyl:
-    """Looks at the trace and at where pages are, keeps its own counts, decides by a plain perceptron."""
+    """Sibyl with fixed weights. It keeps its own record of the accesses."""
 
-    def __init__(self, sizes, weights, levels):
-        self.levels, self.layers, w = levels, [], 0
-        for n_in, n_out in pairwise(sizes):
-            matrix = weights[w : w + n_in * n_out].reshape(n_in, n_out)
-            self.layers.append((matrix, weights[w + n_in * n_out : w + (n_in + 1) * n_out]))
-            w += (n_in + 1) * n_out
-        self.count, self.last = {}, {}
+    def __init__(self, sizes, weights, n_bins):
+        self.layers = split_layers(sizes, weights)
+        self.n_bins = n_bins
+        self.n_accesses = {}
+        self.last_access = {}
 
-    def see(self, requests, t, capacity, device_of):
-        page, n = int(requests.first_page[t]), int(requests.n_pages[t])
-        free = [c - int((device_of == d).sum()) for d, c in enumerate(capacity[:-1])]
+    def observe(self, requests, index, capacities, device_of):
+        """Return the binned features of a request, and record its accesses."""
+        first_page = int(requests.first_page[index])
+        n_pages = int(requests.n_pages[index])
+
+        free_bins = []
+        for device, capacity in enumerate(capacities[:-1]):
+            n_free = capacity - int((device_of == device).sum())
+            free_bins.append(min(8 * n_free // capacity, LAST_SHORT_BIN))
+
         bins = [
-            min(int(np.log2(n)), 7),
-            int(requests.is_write[t]),
-            octave_bin(t - self.last[page]) if page in self.last else 63,
-            octave_bin(self.count.get(page, 0)),
-            *[min(8 * f // c, 7) for f, c in zip(free, capacity, strict=False)],
-            int(device_of[page]),
+            min(int(np.log2(n_pages)), LAST_SHORT_BIN),
+            int(requests.is_write[index]),
+            long_bin(index - self.last_access[first_page]) if first_page in self.last_access else LAST_LONG_BIN,
+            long_bin(self.n_accesses.get(first_page, 0)),
+            *free_bins,
+            int(device_of[first_page]),
         ]
-        for touched in range(page, page + n):
-            self.count[touched] = self.count.get(touched, 0) + 1
-            self.last[touched] = t
+
+        for page in range(first_page, first_page + n_pages):
+            self.n_accesses[page] = self.n_accesses.get(page, 0) + 1
+            self.last_access[page] = index
         return bins
 
     def values(self, bins):
-        """Expected return of each device, as a share of the highest."""
-        h = np.array(bins) / (self.levels - 1)
-        for i, (matrix, bias) in enumerate(self.layers):
-            h = h @ matrix + bias
-            h = h / (1 + np.exp(-h)) if i < len(self.layers) - 1 else h
-        p = np.exp(h.reshape(-1, ATOMS))
-        return p @ np.linspace(0, 1, ATOMS) / p.sum(axis=1)
+        """Return the expected return of each device, as a fraction of the highest possible return."""
+        logits = perceptron(self.layers, np.array(bins) / (self.n_bins - 1))
+        weights = np.exp(logits.reshape(-1, N_ATOMS))
+        return weights @ np.linspace(0, 1, N_ATOMS) / weights.sum(axis=1)
 
 
-def reward(latency_us, evicted, eviction_us, fast_us, gamma):
-    """1 / latency, less 0.001 a microsecond of eviction, never below 0; the fastest read earns 1 - gamma."""
-    earned = 1 / latency_us
-    if evicted:
-        earned = max(0, earned - 0.001 * eviction_us)
-    return (1 - gamma) * fast_us * earned
+def reward(latency_us, has_evicted, eviction_us, fast_read_us, gamma):
+    """Return 1 / latency, less a penalty for evictions. It is scaled so that the fastest read earns 1 - gamma."""
+    unscaled = 1 / latency_us
+    if has_evicted:
+        unscaled = max(0, unscaled - PENALTY_PER_EVICTION_US * eviction_us)
+    return (1 - gamma) * fast_read_us * unscaled

@@ -1,144 +1,198 @@
-"""What an admission is worth, the slow and obvious way, beside `storage_reference.SlowStorage`; SSDs only.
+"""The expected gain of an admission, the slow and obvious way, beside a `SlowStorage` of SSDs.
 
-Written from the docstrings of `admission.py` and `reuse.py` in `problems/storage`.
+Written from the docstrings of `admission.py` and `reuse.py` in `problems/storage/simulator`.
 """
 
 from collections import defaultdict
 from dataclasses import dataclass, field
 from math import log2
 
+from tests.reference.storage_reference import READ, WRITE, SlowStorage
+
+FASTEST = 0
+SLOWEST = -1
+
+PRIOR_ACCESSES = 20.0
+PRIOR_USES_PER_ACCESS = 3.0
+GAP_LIMITS = (1 / 16, 1 / 4, 1, 4)  # in multiples of the eviction age
+SIZE_LIMITS = (2, 8, 15)  # in pages
+MAX_COUNT_CLASS = 7
+MAX_RUN_PAGES = 32
+
 
 @dataclass
-class Kind:
-    """What followed the accesses of a kind: 20 accesses with three uses each to begin with."""
+class ClassCounts:
+    """The reuse that has followed the accesses of one class."""
 
-    count: float = 20.0
-    soon: float = 0.0
-    uses: float = 60.0
-    late: float = 0.0
+    n_accesses: float = PRIOR_ACCESSES
+    n_reused: float = 0.0  # within the eviction age
+    uses: float = PRIOR_ACCESSES * PRIOR_USES_PER_ACCESS
+    late_uses: float = 0.0  # those that began after the eviction age
+
+    @property
+    def mean_uses(self):
+        return self.uses / self.n_accesses
 
 
 @dataclass
 class SlowReuse:
-    storage: object  # SlowStorage
-    kinds: dict = field(default_factory=lambda: defaultdict(Kind))
-    last: dict = field(default_factory=dict)  # page -> the kind of its last access
+    """Counts reuse online, and computes the features of the next request from it."""
 
-    def age(self):
-        fast = self.storage.devices[0]
-        if not fast.pages:
-            return 1e9
-        return (self.storage.at - self.storage.last_access[fast.pages[-1]]) * fast.capacity / len(fast.pages)
+    storage: SlowStorage
+    counts: dict = field(default_factory=lambda: defaultdict(ClassCounts))
+    last_class: dict = field(default_factory=dict)  # the class of each page's last access
 
     def request(self):
-        _, first, n, write = self.storage.requests[self.storage.at]
-        return range(first, first + n), bool(write)
+        """Return the pages of the next request, and whether it is a write."""
+        _, first_page, n_pages, is_write = self.storage.requests[self.storage.next_request]
+        return range(first_page, first_page + n_pages), bool(is_write)
+
+    def gap(self, page):
+        """Return the number of requests since a page's last access, or None if it has had none."""
+        if page not in self.storage.last_access:
+            return None
+        return self.storage.next_request - self.storage.last_access[page]
+
+    def eviction_age(self):
+        """Return the number of requests for which an unused page is expected to stay on the fastest device."""
+        fastest = self.storage.devices[FASTEST]
+        if not fastest.pages:
+            return 1e9
+        return self.gap(fastest.pages[-1]) * fastest.capacity / len(fastest.pages)
 
     def record(self):
-        """Sort each access into its kind, and credit the page's kind before."""
-        pages, write = self.request()
-        age = self.age()
-        for page in pages:
-            before = self.storage.accesses.get(page, 0)
-            gap = self.storage.at - self.storage.last_access[page] if before else None
-            old = None if gap is None else sum(gap > share * age for share in (1 / 16, 1 / 4, 1, 4))
-            size = sum(len(pages) > limit for limit in (2, 8, 15))
-            new = write, min(int(log2(1 + before)), 7), old, size
-            if gap is not None and gap <= 2 * age:
-                earlier, further = self.kinds[self.last[page]], 1 + self.kinds[new].uses / self.kinds[new].count
-                if gap <= age:
-                    earlier.soon += 1
-                    earlier.uses += further
-                else:
-                    earlier.late += further
-            self.kinds[new].count += 1
-            self.last[page] = new
+        """Classify each access of the next request, and credit the class of that page's previous access."""
+        pages, is_write = self.request()
+        age = self.eviction_age()
+        size_class = sum(len(pages) > limit for limit in SIZE_LIMITS)
 
-    def io(self, device, write, n):
-        d = self.storage.devices[device].device
-        return (d.write_us + (n - 1) * d.write_page_us) if write else (d.read_us + (n - 1) * d.read_page_us)
+        for page in pages:
+            gap = self.gap(page)
+            gap_class = None if gap is None else sum(gap > limit * age for limit in GAP_LIMITS)
+            count_class = min(int(log2(1 + self.storage.accesses.get(page, 0))), MAX_COUNT_CLASS)
+            new_class = (is_write, count_class, gap_class, size_class)
+
+            if gap is not None and gap <= 2 * age:
+                previous = self.counts[self.last_class[page]]
+                uses = 1 + self.counts[new_class].mean_uses
+                if gap <= age:
+                    previous.n_reused += 1
+                    previous.uses += uses
+                else:
+                    previous.late_uses += uses
+
+            self.counts[new_class].n_accesses += 1
+            self.last_class[page] = new_class
 
     def features(self):
-        """The features of a request of which not all pages are on the fastest device."""
-        pages, write = self.request()
-        fast, n, at = self.storage.devices[0], len(pages), self.storage.at
-        missing = sum(page not in fast.pages for page in pages)
-        uses = sum(self.kinds[self.last[page]].uses / self.kinds[self.last[page]].count for page in pages) / n
-        saving = max(self.io(max(map(self.storage.where, pages)), write, missing) - self.io(0, write, n), 1e-3)
-        moves = lost = 0.0
-        if fast.pages:
-            run = self.run_around(fast.pages[-1], leaving=())
-            share = missing / len(run) * (len(fast.pages) / fast.capacity) ** 4
-            moves, lost = share * self.evicting(len(run)), share * sum(map(self.worth, run))
-            for index, middle in enumerate(self.storage.devices[1:-1], start=1):  # a full one passes the run on
-                share *= (len(middle.pages) / middle.capacity) ** 4
-                moves += share * (self.io(index, False, len(run)) + self.io(index + 1, True, len(run)))
-        if not write:
-            moves += self.io(0, True, missing)
-        if self.storage.accounting == "free":
-            moves = 0.0
-        gain, first = (uses + write) * saving, pages[0]
-        since = at - self.storage.last_access[first] if self.storage.accesses.get(first) else None
-        _, before, length, _ = self.storage.requests[at - 1] if at else (0, -9, 0, 0)
-        address = self.storage.address
+        """Return the features of the next request. Some of its pages must be missing from the fastest device."""
+        storage = self.storage
+        fastest = storage.devices[FASTEST]
+        pages, is_write = self.request()
+        n_missing = sum(page not in fastest.pages for page in pages)
+
+        operation = WRITE if is_write else READ
+        holder = max(map(storage.device_of, pages))
+        saving = max(self.io_time(holder, operation, n_missing) - self.io_time(FASTEST, operation, len(pages)), 1e-3)
+        uses = sum(self.counts[self.last_class[page]].mean_uses for page in pages) / len(pages)
+        gain = (uses + is_write) * saving
+
+        move_time, loss = self.eviction_costs(n_missing)
+        if not is_write:
+            move_time += self.io_time(FASTEST, WRITE, n_missing)
+        if storage.accounting == "free":
+            move_time = 0.0
+
+        gap = self.gap(pages[0])
         return [
-            (gain - moves - lost) / max(gain + moves + lost, 1e-9),
+            (gain - move_time - loss) / max(gain + move_time + loss, 1e-9),
             uses / (1 + uses),
-            moves / (moves + saving),
-            lost / (lost + saving),
-            log2(1 + self.storage.accesses.get(first, 0)) / 16,
-            1.0 if since is None else since / (since + self.age()),
-            log2(n) / 16,
-            float(write),
-            float(at > 0 and address[first] == address[before] + length),
-            1 - missing / n,
-            1 - len(fast.pages) / fast.capacity,
+            move_time / (move_time + saving),
+            loss / (loss + saving),
+            log2(1 + storage.accesses.get(pages[0], 0)) / 16,
+            1.0 if gap is None else gap / (gap + self.eviction_age()),
+            log2(len(pages)) / 16,
+            float(is_write),
+            float(self.follows_previous_request(pages[0])),
+            1 - n_missing / len(pages),
+            1 - len(fastest.pages) / fastest.capacity,
             1.0,
         ]
 
-    def evicting(self, n):
-        """Time to move n neighbours down."""
-        return self.io(0, False, n) + self.io(1, True, n)
+    def follows_previous_request(self, page):
+        storage = self.storage
+        if storage.next_request == 0:
+            return False
 
-    def worth(self, page):
-        """What a page that leaves would save if it stayed."""
-        kind = self.kinds[self.last[page]]
-        return kind.late / (kind.count - kind.soon + 20) * (self.io(-1, False, 1) - self.io(0, False, 1))
+        _, first_page, n_pages, _ = storage.requests[storage.next_request - 1]
+        return storage.address[page] == storage.address[first_page] + n_pages
 
-    def run_around(self, page, leaving):
-        """The page and its neighbours, the least worth first, while each lowers the cost per page."""
-        own, _ = self.request()
-        address, run = self.storage.address, [page]
+    def eviction_costs(self, n_pages):
+        """Return the expected time to make room for some pages, and the time that the victims would have saved."""
+        fastest = self.storage.devices[FASTEST]
+        if not fastest.pages:
+            return 0.0, 0.0
 
-        def cost(pages):
-            return (self.evicting(len(pages)) + sum(map(self.worth, pages))) / len(pages)
+        run = self.run_around(fastest.pages[-1], victims=())
+        n_runs = n_pages / len(run) * (len(fastest.pages) / fastest.capacity) ** 4
+        move_time = n_runs * self.eviction_time(FASTEST, len(run))
+        loss = n_runs * sum(map(self.value, run))
 
-        while len(run) < 32:
-            beside = [(run[0] - 1, run[0]), (run[-1] + 1, run[-1])]
-            able = [
-                new
-                for new, old in beside
-                if 0 <= new < len(address) and abs(address[new] - address[old]) == 1
-                if new in self.storage.devices[0].pages and new not in own and new not in leaving
+        for index, device in enumerate(self.storage.devices[1:-1], start=1):  # a full device has to evict in turn
+            n_runs *= (len(device.pages) / device.capacity) ** 4
+            move_time += n_runs * self.eviction_time(index, len(run))
+        return move_time, loss
+
+    def io_time(self, index, operation, n_pages):
+        return self.storage.devices[index].transfer_time(operation, n_pages)
+
+    def eviction_time(self, index, n_pages):
+        """Return the time to move neighbouring pages from a device to the next one."""
+        return self.io_time(index, READ, n_pages) + self.io_time(index + 1, WRITE, n_pages)
+
+    def value(self, page):
+        """Return the time that a victim would save if it stayed."""
+        counts = self.counts[self.last_class[page]]
+        late_uses = counts.late_uses / (counts.n_accesses - counts.n_reused + PRIOR_ACCESSES)
+        return late_uses * (self.io_time(SLOWEST, READ, 1) - self.io_time(FASTEST, READ, 1))
+
+    def run_around(self, page, victims):
+        """Return the page and its neighbours, adding the least valuable one for as long as the cost per page falls."""
+        address = self.storage.address
+        request_pages, _ = self.request()
+        evictable = set(self.storage.devices[FASTEST].pages) - {*request_pages, *victims}
+
+        def cost_per_page(pages):
+            return (self.eviction_time(FASTEST, len(pages)) + sum(map(self.value, pages))) / len(pages)
+
+        run = [page]
+        while len(run) < MAX_RUN_PAGES:
+            candidates = [
+                neighbour
+                for neighbour, end in [(run[0] - 1, run[0]), (run[-1] + 1, run[-1])]
+                if neighbour in evictable and abs(address[neighbour] - address[end]) == 1
             ]
-            best = min(able, key=self.worth, default=None)
-            if best is None or cost([*run, best]) >= cost(run) - 1e-9:
+            best = min(candidates, key=self.value, default=None)
+            if best is None or cost_per_page([*run, best]) >= cost_per_page(run) - 1e-9:
                 return run
             run = sorted([*run, best])
         return run
 
-    def make_way(self):
-        """Put what leaves last in the list; the places free after the request."""
-        own, _ = self.request()
-        fast = self.storage.devices[0]
-        free = fast.capacity - len(fast.pages) - sum(page not in fast.pages for page in own)
-        leaving = []
-        for page in fast.pages[::-1]:
-            if free < 0 and page not in leaving and page not in own:
-                run = self.run_around(page, leaving)
-                leaving += run
-                free += len(run)
-                for each in run[::-1]:
-                    fast.pages.remove(each)
-                    fast.pages.append(each)
-        return max(free, 0)
+    def choose_victims(self):
+        """Put the victims last in the LRU list, and return the number of free pages after the request."""
+        fastest = self.storage.devices[FASTEST]
+        request_pages, _ = self.request()
+        n_free = fastest.n_free - sum(page not in fastest.pages for page in request_pages)
+
+        victims = []
+        for page in fastest.pages[::-1]:
+            if n_free >= 0 or page in victims or page in request_pages:
+                continue
+
+            run = self.run_around(page, victims)
+            victims += run
+            n_free += len(run)
+            for victim in reversed(run):
+                fastest.pages.remove(victim)
+                fastest.pages.append(victim)
+        return max(n_free, 0)

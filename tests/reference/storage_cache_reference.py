@@ -1,148 +1,190 @@
-"""A cache before a slower device the slow and obvious way, and what bcache and Open CAS admit to it.
+"""A cache in front of a slower device, and the admission rules of bcache and Open CAS, the slow and obvious way.
 
-Written from the docstrings of `dynamics.serve_cached` and `stacks/admission.py`, not from the kernels.
+Written from the docstrings of `serve_cached` and `tools/storage/plan/cache_admission.py`, not from the kernels.
 """
 
-from tests.reference.storage_reference import READ, WRITE, SlowDevice
+from tests.reference.storage_reference import PAGE_BYTES, READ, WRITE, SlowDevice, split_into_runs
+
+FULL_MARGIN_PAGES = 512  # a cache counts as full if no more than this would be free after the request
 
 
 class SlowCache:
-    """`held` maps each page in the cache to whether it is dirty, least recently used first."""
+    """A cache that serves one trace. `held` maps each cached page to whether it is dirty, least recently used first."""
 
     def __init__(self, devices, capacity, requests, address, accounting, open_loop, write_through):
-        self.fast, self.slow = (SlowDevice(device, capacity, float("inf")) for device in devices)
-        self.capacity, self.requests, self.address = capacity, requests, address
-        self.accounting, self.open_loop, self.write_through = accounting, open_loop, write_through
-        self.span = max(address[-1] - address[0], 1)
+        fast_device, slow_device = devices
+        self.fast = SlowDevice(fast_device, capacity)
+        self.slow = SlowDevice(slow_device, len(address))
+        self.capacity = capacity
         self.held = {}
-        self.clock = self.done = 0.0
-        self.at = self.promoted = self.demoted = 0
+
+        self.requests = requests
+        self.address = address
+        self.span = max(address[-1] - address[0], 1)
+        self.accounting = accounting
+        self.open_loop = open_loop
+        self.write_through = write_through
+
+        self.next_request = 0
+        self.clock = 0.0
+        self.finish_time = 0.0
+        self.promoted = 0
+        self.demoted = 0
 
     def serve(self, admitted):
-        """Serve the next request; its latency."""
-        time, first, n, write = self.requests[self.at]
-        pages = range(first, first + n)
-        self.clock = time / 1000 if self.open_loop else self.done
-        admitted = admitted and n <= self.capacity
+        """Serve the next request, and return its latency."""
+        time_ns, first_page, n_pages, is_write = self.requests[self.next_request]
+        pages = range(first_page, first_page + n_pages)
+        self.clock = time_ns / 1000 if self.open_loop else self.finish_time
+        admitted = admitted and n_pages <= self.capacity
+
         for page in pages:
             if page in self.held:
                 self.held[page] = self.held.pop(page)
-        if not write:
-            finish = max(
-                self.request_io(self.fast if cached else self.slow, READ, run)
-                for cached, run in runs(pages, lambda page: page in self.held)
-            )
-        else:
-            targets = [self.fast] * admitted + [self.slow] * (self.write_through or not admitted)
-            finish = max(self.request_io(device, WRITE, pages) for device in targets)
-        moving = 0.0
-        missing = [page for page in pages if page not in self.held]
-        if admitted and missing:
-            moving += self.evict(len(self.held) + len(missing) - self.capacity, finish)
-            written_back = moving > 0
-            for cached, run in runs(pages, lambda page: page in self.held):
-                if not cached:
-                    moving += 0.0 if write else self.fill(run, finish)
-            for page in missing:
-                self.held[page] = False
-                self.promoted += 1
-            if written_back and self.accounting == "charged":
-                moving = max(moving, self.slow.free_at - finish)
-            elif written_back:  # the cache has no room for more than its capacity of pages to write back
-                d = self.slow.device
-                seek = d.track_us + (d.seek_us - d.track_us) * min(self.span * 4096 / (d.gigabytes * 1e9), 1) ** 0.5
-                finish = max(finish, self.slow.free_at - self.capacity * (d.write_us + seek + d.rotation_us))
-        if write:
+
+        finish_time = self.write(pages, admitted) if is_write else self.read(pages)
+        if admitted:
+            finish_time = self.admit(pages, is_write, finish_time)
+
+        if is_write:
             for page in pages:
                 if admitted:
                     self.held[page] = not self.write_through
                 else:
                     self.held.pop(page, None)
-        self.done = finish + (moving if self.accounting == "charged" else 0.0)
-        self.at += 1
-        return self.done - self.clock
 
-    def request_io(self, device, op, pages):
-        device.written += len(pages) if op == WRITE else 0
-        device.free_at = max(self.clock, device.free_at) + device.io(op, self.address[pages[0]], len(pages), self.span)
-        return device.free_at
+        self.finish_time = finish_time
+        self.next_request += 1
+        return finish_time - self.clock
+
+    def read(self, pages):
+        runs = split_into_runs(pages, self.held.__contains__)
+        return max(self.request_io(self.fast if is_cached else self.slow, READ, run) for is_cached, run in runs)
+
+    def write(self, pages, admitted):
+        targets = [self.fast] if admitted else []
+        if self.write_through or not admitted:
+            targets.append(self.slow)
+        return max(self.request_io(device, WRITE, pages) for device in targets)
+
+    def admit(self, pages, is_write, now):
+        """Add the missing pages of a request that has just been served. Return the time at which the request ends."""
+        missing = [page for page in pages if page not in self.held]
+        if not missing:
+            return now
+
+        move_time = self.evict(len(self.held) + len(missing) - self.capacity, now)
+        has_written_back = move_time > 0
+
+        for is_cached, run in split_into_runs(pages, self.held.__contains__):
+            if not is_cached and not is_write:
+                move_time += self.fill(run, now)
+        self.held |= dict.fromkeys(missing, False)
+        self.promoted += len(missing)
+
+        if self.accounting == "charged":
+            return now + (max(move_time, self.slow.free_at - now) if has_written_back else move_time)
+        return max(now, self.slow.free_at - self.max_backlog_us()) if has_written_back else now
+
+    def max_backlog_us(self):
+        """Return the time to write back a full cache. It has no room for a longer backlog."""
+        device = self.slow.device
+        used_fraction = min(self.span * PAGE_BYTES / (device.gigabytes * 1e9), 1)
+        seek_us = device.track_us + (device.seek_us - device.track_us) * used_fraction**0.5
+        return self.capacity * (device.write_us + seek_us + device.rotation_us)
 
     def fill(self, run, now):
-        """Copy pages that were read into the cache. Only where moves are charged does that keep the device."""
+        """Copy pages that have been read into the cache. This keeps the device busy only if moves are charged."""
         self.fast.written += len(run)
-        return self.move_io(self.fast, WRITE, run, now, keeps=self.accounting == "charged")
+        return self.move_io(self.fast, WRITE, run, now, keeps_busy=self.accounting == "charged")
 
-    def evict(self, n, now):
-        victims = list(self.held)[: max(n, 0)]
+    def evict(self, n_pages, now):
+        """Drop the least recently used pages, and return the time to write back the dirty ones."""
+        victims = list(self.held)[: max(n_pages, 0)]
         dirty = [page for page in victims if self.held.pop(page)]
         self.slow.written += len(dirty)
         self.demoted += len(dirty)
-        moving = 0.0
+
+        move_time = 0.0
         while dirty:
             run = [dirty.pop(0)]
             while dirty and self.address[dirty[0]] == self.address[run[-1]] + 1:
                 run.append(dirty.pop(0))
-            read = self.move_io(self.fast, READ, run, now)
-            moving += read + self.move_io(self.slow, WRITE, run, now + read)
-        return moving
 
-    def move_io(self, device, op, pages, now, keeps=True):
+            read_time = self.move_io(self.fast, READ, run, now)
+            move_time += read_time + self.move_io(self.slow, WRITE, run, now + read_time)
+        return move_time
+
+    def request_io(self, device, operation, pages):
+        """Queue an I/O of the request on a device, and return the time at which it ends."""
+        if operation == WRITE:
+            device.written += len(pages)
+
+        duration = device.perform_io(operation, self.address[pages[0]], len(pages), self.span)
+        device.free_at = max(self.clock, device.free_at) + duration
+        return device.free_at
+
+    def move_io(self, device, operation, pages, now, keeps_busy=True):
+        """Queue an I/O that moves neighbouring pages, and return its duration."""
         if self.accounting == "free":
             return 0.0
-        time = device.io(op, self.address[pages[0]], len(pages), self.span)
-        if keeps:
-            device.free_at = max(device.free_at, now) + time
-        return time
 
-
-def runs(pages, key):
-    """[(key, consecutive pages with that key)]"""
-    found = []
-    for page in pages:
-        if found and found[-1][0] == key(page):
-            found[-1][1].append(page)
-        else:
-            found.append((key(page), [page]))
-    return found
+        duration = device.perform_io(operation, self.address[pages[0]], len(pages), self.span)
+        if keeps_busy:
+            device.free_at = max(device.free_at, now) + duration
+        return duration
 
 
 class SlowAdmission:
-    """What a stack admits; `rule` as `stacks.admission.Admission`. Up to 128 runs, so that none is forgotten."""
+    """The decisions of an `AdmissionRule`. It forgets no sequential stream, so it is valid for up to 128 of them."""
 
     def __init__(self, rule):
         self.rule = rule
-        self.seen = {}  # page -> requests, the page that came first in front
-        self.ends = {}  # (page after a run, kind) -> pages of the run
-        self.task = self.average = 0.0
+        self.hits = {}  # the number of requests for each page, oldest page first
+        self.streams = {}  # (address after a stream, its direction) -> its number of pages
+        self.stream_pages = 0.0  # of the latest stream
+        self.mean_stream_pages = 0.0
 
     def admits(self, cache):
-        """Whether the cache admits its next request."""
-        rule, (_, first, n, write) = self.rule, cache.requests[cache.at]
-        pages, free = range(first, first + n), cache.capacity - len(cache.held)
-        if rule.cutoff and self.run_passes(cache.address[first], n, write, free <= 512 + n):
+        """Return whether the cache admits its next request."""
+        rule = self.rule
+        _, first_page, n_pages, is_write = cache.requests[cache.next_request]
+        is_full = cache.capacity - len(cache.held) <= FULL_MARGIN_PAGES + n_pages
+
+        if rule.cutoff and self.is_cut_off(cache.address[first_page], n_pages, is_write, is_full):
             return False
-        if n > rule.max_pages or not (rule.writes if write else rule.reads):
+        if n_pages > rule.max_pages or not (rule.writes if is_write else rule.reads):
             return False
         if not rule.hits or len(cache.held) < rule.min_fill * cache.capacity:
             return True
-        cached = sum(page in cache.held for page in pages)
-        if cached == n:
-            self.seen.update((page, 0) for page in pages if page in self.seen)
-            return True
-        often = True
-        for page in pages:
-            if page not in self.seen and len(self.seen) == 2 * cache.capacity:
-                self.seen.pop(next(iter(self.seen)))
-            self.seen[page] = self.seen.get(page, 0) + 1
-            often &= self.seen[page] >= rule.hits
-        return cached > 0 or often
+        return self.has_enough_hits(cache, range(first_page, first_page + n_pages))
 
-    def run_passes(self, begin, n, write, full):
-        kind = None if self.rule.by_task else write
-        before = self.ends.pop((begin, kind), 0)
-        if not before:
-            self.average = (7 * self.average + self.task) / 8
-        self.ends[begin + n, kind] = self.task = before + n
-        if self.rule.by_task:
-            return max(self.task, self.average) >= self.rule.cutoff
-        return before > 0 and self.task >= self.rule.cutoff and (full or not self.rule.when_full)
+    def has_enough_hits(self, cache, pages):
+        """Count a request for each page, and return whether the pages have been requested often enough."""
+        n_cached = sum(page in cache.held for page in pages)
+        if n_cached == len(pages):
+            self.hits.update((page, 0) for page in pages if page in self.hits)
+            return True
+
+        are_all_frequent = True
+        for page in pages:
+            if page not in self.hits and len(self.hits) == 2 * cache.capacity:
+                self.hits.pop(next(iter(self.hits)))
+            self.hits[page] = self.hits.get(page, 0) + 1
+            are_all_frequent &= self.hits[page] >= self.rule.hits
+        return n_cached > 0 or are_all_frequent
+
+    def is_cut_off(self, address, n_pages, is_write, is_full):
+        """Add a request to its sequential stream, and return whether that stream bypasses the cache."""
+        rule = self.rule
+        direction = None if rule.by_task else is_write
+        n_earlier_pages = self.streams.pop((address, direction), 0)
+        if n_earlier_pages == 0:
+            self.mean_stream_pages = (7 * self.mean_stream_pages + self.stream_pages) / 8
+
+        self.stream_pages = n_earlier_pages + n_pages
+        self.streams[address + n_pages, direction] = self.stream_pages
+
+        if rule.by_task:
+            return max(self.stream_pages, self.mean_stream_pages) >= rule.cutoff
+        return n_earlier_pages > 0 and self.stream_pages >= rule.cutoff and (is_full or not rule.when_full)

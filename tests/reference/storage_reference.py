@@ -1,18 +1,28 @@
 """Hybrid storage the slow and obvious way: dicts and lists, one page at a time.
 
-Written from the docstring of `problems/storage/model.py` and Sibyl (ISCA 2022, sections 2 and 5), not from the
-kernels. A device is a list of pages, most recently used first. All times in microseconds.
+Written from the docstring of `problems/storage/simulator/model.py` and Sibyl (ISCA 2022, sections 2 and 5), not from
+the kernels. All times are in microseconds.
 """
 
 from dataclasses import dataclass, field
+from itertools import groupby
 
-READ, WRITE = 0, 1
+READ = 0
+WRITE = 1
 STAY = -1
+
+PAGE_BYTES = 4096
+MEAN_ROOT_DISTANCE = 8 / 15  # the mean of sqrt|x - y| for two random points of the unit interval
+
+
+def split_into_runs(pages, key):
+    """Return (key, pages) for each run of consecutive pages that have the same key."""
+    return [(value, list(run)) for value, run in groupby(pages, key)]
 
 
 @dataclass
 class SlowDevice:
-    """Timing, capacity, and what it holds and does."""
+    """The state of one device. `pages` lists its pages, most recently used first."""
 
     device: object
     capacity: int
@@ -21,166 +31,195 @@ class SlowDevice:
     head: int = 0
     written: int = 0
 
-    def io(self, op, address, n, span):
-        """Time of one I/O; its head ends behind it."""
-        d = self.device
-        one, further = (d.read_us, d.read_page_us) if op == READ else (d.write_us, d.write_page_us)
-        time = one + (n - 1) * further
-        if d.seek_us > 0:
-            if address != self.head:
-                # E[sqrt|x - y|] = 8/15 over a unit interval: so long is the mean seek
-                full = d.track_us + (d.seek_us - d.track_us) * 15 / 8
-                distance = min(abs(address - self.head), span) / max(span, d.gigabytes * 1e9 / 4096)
-                time += d.track_us + (full - d.track_us) * distance**0.5 + d.rotation_us
-            self.head = address + n
+    @property
+    def n_free(self):
+        return self.capacity - len(self.pages)
+
+    def transfer_time(self, operation, n_pages):
+        """Return the time of an I/O without its seek."""
+        device = self.device
+        if operation == READ:
+            return device.read_us + (n_pages - 1) * device.read_page_us
+        return device.write_us + (n_pages - 1) * device.write_page_us
+
+    def perform_io(self, operation, address, n_pages, span):
+        """Return the time of an I/O. A disk's head ends up behind its last page."""
+        device = self.device
+        time = self.transfer_time(operation, n_pages)
+        if device.seek_us == 0:
+            return time
+
+        if address != self.head:
+            full_seek_us = device.track_us + (device.seek_us - device.track_us) / MEAN_ROOT_DISTANCE
+            distance = min(abs(address - self.head), span) / max(span, device.gigabytes * 1e9 / PAGE_BYTES)
+            time += device.track_us + (full_seek_us - device.track_us) * distance**0.5 + device.rotation_us
+
+        self.head = address + n_pages
         return time
 
 
 class SlowStorage:
-    """One system over one trace: requests (time ns, first page, pages, write) and the addresses of the pages."""
+    """A storage system that serves one trace.
+
+    A request is (time in ns, first page, number of pages, is_write). `address` holds the address of each page.
+    """
 
     def __init__(self, devices, shares, requests, address, accounting, open_loop):
-        sizes = [max(1, int(share * len(address))) for share in shares] + [len(address)]
-        self.devices = [SlowDevice(device, size) for device, size in zip(devices, sizes, strict=True)]
-        self.devices[-1].pages = list(range(len(address)))[::-1]
-        self.requests, self.address = requests, address
-        self.accounting, self.open_loop = accounting, open_loop
+        n_pages = len(address)
+        capacities = [max(1, int(share * n_pages)) for share in shares] + [n_pages]
+        self.devices = [SlowDevice(device, capacity) for device, capacity in zip(devices, capacities, strict=True)]
+        self.devices[-1].pages = list(reversed(range(n_pages)))
+
+        self.requests = requests
+        self.address = address
         self.span = max(address[-1] - address[0], 1)
-        self.clock = self.done = 0.0
-        self.at = 0
-        self.accesses, self.last_access = {}, {}
-        self.promoted = self.demoted = self.migrated = self.evictions = 0
+        self.accounting = accounting
+        self.open_loop = open_loop
 
-    def where(self, page):
-        """The device that holds the page."""
-        return next(d for d, device in enumerate(self.devices) if page in device.pages)
+        self.next_request = 0
+        self.clock = 0.0
+        self.finish_time = 0.0
+        self.accesses = {}  # the number of accesses of each page
+        self.last_access = {}  # the index of each page's last request
 
-    def may_target(self, d, n):
-        return n <= self.devices[d].capacity
+        self.promoted = 0
+        self.demoted = 0
+        self.migrated = 0
+        self.evictions = 0  # of the last request or migration
 
-    def serve(self, target, spare=0):
-        """Serve the next request; its latency. Where pages move, `spare` more places are free afterwards."""
-        time, first, n, write = self.requests[self.at]
-        pages = list(range(first, first + n))
-        self.clock = time / 1000 if self.open_loop else self.done
+    def device_of(self, page):
+        """Return the index of the device that holds the page."""
+        return next(index for index, device in enumerate(self.devices) if page in device.pages)
+
+    def serve(self, target, n_extra_evictions=0):
+        """Serve the next request, and return its latency."""
+        time_ns, first_page, n_pages, is_write = self.requests[self.next_request]
+        pages = range(first_page, first_page + n_pages)
+        self.clock = time_ns / 1000 if self.open_loop else self.finish_time
         self.evictions = 0
-        last = len(self.devices) - 1
-        if target != STAY:
-            target = next(d for d in range(target, last + 1) if self.may_target(d, n))
+
+        while target != STAY and n_pages > self.devices[target].capacity:
+            target += 1
         for page in pages:
-            self.accesses[page] = self.accesses.get(page, 0) + 1
-            self.last_access[page] = self.at
-            held = self.devices[self.where(page)].pages
-            held.remove(page)
-            held.insert(0, page)
-        if write and target != STAY:
-            finish = self.queue(target, WRITE, first, n)
+            self.record_access(page)
+
+        if is_write and target != STAY:
+            finish_time = self.request_io(target, WRITE, pages)
         else:
-            op = WRITE if write else READ
-            ends = [self.queue(d, op, run[0], len(run)) for d, run in self.runs(pages, self.where)]
-            finish = max(ends)
-        moving = 0.0
-        if target != STAY and any(self.where(page) != target for page in pages):
-            missing = [page for page in pages if self.where(page) != target]
-            moving += self.make_room(target, len(missing) + spare, finish)
-            # what making room has moved down meanwhile is missing all the same
-            for inside, run in self.runs(pages, lambda page: self.where(page) == target):
-                if inside:
-                    continue
-                for page in run:
-                    self.relocate(page, target)
-                if not write:
-                    self.devices[target].written += len(run)
-                    moving += self.move_io(target, WRITE, run, finish)
-        if self.accounting == "charged":
-            finish += moving
-        self.done = finish
-        self.at += 1
-        return finish - self.clock
+            operation = WRITE if is_write else READ
+            runs = split_into_runs(pages, self.device_of)
+            finish_time = max(self.request_io(index, operation, run) for index, run in runs)
 
-    def runs(self, pages, key):
-        """[(key, consecutive pages with that key)]"""
-        found = []
-        for page in pages:
-            if found and found[-1][0] == key(page):
-                found[-1][1].append(page)
-            else:
-                found.append((key(page), [page]))
-        return found
+        if target != STAY:
+            move_time = self.bring_to(target, pages, is_write, n_extra_evictions, finish_time)
+            if self.accounting == "charged":
+                finish_time += move_time
 
-    def queue(self, d, op, first, n):
-        """An I/O of the request behind what the device has to do; when it is done."""
-        device = self.devices[d]
-        if op == WRITE:
-            device.written += n
-        device.free_at = max(self.clock, device.free_at) + device.io(op, self.address[first], n, self.span)
+        self.finish_time = finish_time
+        self.next_request += 1
+        return finish_time - self.clock
+
+    def migrate(self, page, target):
+        """Move a page between two requests, and return the time that this takes."""
+        now = self.clock if self.open_loop else self.finish_time
+        self.evictions = 0
+
+        move_time = self.make_room(target, 1, now)
+        move_time += self.move_run(self.device_of(page), target, [page], now)
+        self.relocate(page, target)
+        self.devices[target].written += 1
+        self.migrated += 1 + self.evictions
+
+        if self.accounting == "charged" and not self.open_loop:
+            self.finish_time += move_time
+        return move_time
+
+    def record_access(self, page):
+        self.accesses[page] = self.accesses.get(page, 0) + 1
+        self.last_access[page] = self.next_request
+
+        lru_list = self.devices[self.device_of(page)].pages
+        lru_list.remove(page)
+        lru_list.insert(0, page)
+
+    def request_io(self, index, operation, pages):
+        """Queue an I/O of the request on a device, and return the time at which it ends."""
+        device = self.devices[index]
+        if operation == WRITE:
+            device.written += len(pages)
+
+        duration = device.perform_io(operation, self.address[pages[0]], len(pages), self.span)
+        device.free_at = max(self.clock, device.free_at) + duration
         return device.free_at
 
-    def move_io(self, d, op, pages, now):
-        """An I/O that moves neighbouring pages; its time, nothing where moves are free."""
+    def move_io(self, index, operation, pages, now):
+        """Queue an I/O that moves neighbouring pages, and return its duration."""
         if self.accounting == "free":
             return 0.0
-        device = self.devices[d]
-        time = device.io(op, self.address[pages[0]], len(pages), self.span)
-        device.free_at = max(device.free_at, now) + time
-        return time
+
+        device = self.devices[index]
+        duration = device.perform_io(operation, self.address[pages[0]], len(pages), self.span)
+        device.free_at = max(device.free_at, now) + duration
+        return duration
+
+    def move_run(self, source, destination, run, now):
+        read_time = self.move_io(source, READ, run, now)
+        return read_time + self.move_io(destination, WRITE, run, now + read_time)
 
     def relocate(self, page, target):
-        source = self.where(page)
+        source = self.device_of(page)
         if target < source:
             self.promoted += 1
         else:
             self.demoted += 1
+
         self.devices[source].pages.remove(page)
         self.devices[target].pages.insert(0, page)
 
-    def make_room(self, target, n, now):
-        """Least recently used pages go down, from the slowest full device up to the target; the time of it."""
-        leave = {}
-        for d in range(target, len(self.devices) - 1):
-            n = max(n - (self.devices[d].capacity - len(self.devices[d].pages)), 0)
-            leave[d] = min(n, len(self.devices[d].pages))  # what finds no room below goes by it
-        moving = 0.0
-        for d in sorted(leave, reverse=True):
-            moving += self.move_down(d, leave[d], now)
-        return moving
+    def bring_to(self, target, pages, is_write, n_extra_evictions, now):
+        """Move the pages of a request that has just been served to the target, and return the time that this takes."""
+        n_missing = sum(self.device_of(page) != target for page in pages)
+        if n_missing == 0:
+            return 0.0
+        move_time = self.make_room(target, n_missing + n_extra_evictions, now)
 
-    def move_down(self, d, n, now):
-        groups = []  # [destination, neighbouring pages]
-        moving = 0.0
-        for _ in range(n):
-            victim = self.devices[d].pages[-1]
-            dest = next(
-                k for k in range(d + 1, len(self.devices)) if len(self.devices[k].pages) < self.devices[k].capacity
-            )
-            near = groups and groups[-1][0] == dest and self.address[victim] == self.address[groups[-1][1][-1]] + 1
-            if near:
-                groups[-1][1].append(victim)
+        # Making room may have moved pages of this request, so they are located again.
+        for is_there, run in split_into_runs(pages, lambda page: self.device_of(page) == target):
+            if is_there:
+                continue
+
+            for page in run:
+                self.relocate(page, target)
+            if not is_write:
+                self.devices[target].written += len(run)
+                move_time += self.move_io(target, WRITE, run, now)
+        return move_time
+
+    def make_room(self, target, n_pages, now):
+        """Evict from the slowest full device up to the target, and return the time that this takes."""
+        n_victims = {}
+        overflow = n_pages
+        for index in range(target, len(self.devices) - 1):
+            overflow = max(overflow - self.devices[index].n_free, 0)
+            n_victims[index] = min(overflow, len(self.devices[index].pages))  # the other pages bypass this device
+
+        return sum(self.evict(index, n_victims[index], now) for index in reversed(n_victims))
+
+    def evict(self, source, n_pages, now):
+        """Move a device's least recently used pages to the next devices with room, and return the time."""
+        moves = []  # (destination, neighbouring pages)
+        for _ in range(n_pages):
+            victim = self.devices[source].pages[-1]
+            destination = next(index for index in range(source + 1, len(self.devices)) if self.devices[index].n_free)
+
+            last_destination, last_run = moves[-1] if moves else (None, [])
+            if destination == last_destination and self.address[victim] == self.address[last_run[-1]] + 1:
+                last_run.append(victim)
             else:
-                groups.append((dest, [victim]))
-            self.relocate(victim, dest)
-            self.devices[dest].written += 1
+                moves.append((destination, [victim]))
+
+            self.relocate(victim, destination)
+            self.devices[destination].written += 1
             self.evictions += 1
-        for dest, run in groups:
-            moving += self.move_run(d, dest, run, now)
-        return moving
 
-    def move_run(self, source, dest, run, now):
-        read = self.move_io(source, READ, run, now)
-        return read + self.move_io(dest, WRITE, run, now + read)
-
-    def now(self):
-        """When the last request was done; where requests come by the clock, when it came."""
-        return self.clock if self.open_loop else self.done
-
-    def migrate(self, page, target):
-        """Move a page in the background; its time."""
-        now, self.evictions = self.now(), 0
-        moving = self.make_room(target, 1, now)
-        moving += self.move_run(self.where(page), target, [page], now)
-        self.relocate(page, target)
-        self.devices[target].written += 1
-        self.migrated += 1 + self.evictions
-        if self.accounting == "charged" and not self.open_loop:
-            self.done += moving
-        return moving
+        return sum(self.move_run(source, destination, run, now) for destination, run in moves)

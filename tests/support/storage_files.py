@@ -1,4 +1,4 @@
-"""Small traces, and files of every format made of them."""
+"""Small traces, and writers for the file formats that the library only reads."""
 
 from functools import partial
 
@@ -9,10 +9,10 @@ from allocenv.problems.storage.readers.blktrace import MAGIC, QUEUE_EVENT, WRITE
 from allocenv.problems.storage.readers.raw import SECTOR_BYTES
 from allocenv.problems.storage.readers.records import VSCSI_DTYPES
 from allocenv.problems.storage.readers.write import UINT32_LIMIT, WRITERS, Writer, format_lines
-from allocenv.problems.storage.simulator.trace import Trace
+from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 
-ENDS = ("", ".gz", ".xz")
-BLKTRACE = np.dtype(
+COMPRESSION_SUFFIXES = ("", ".gz", ".xz")
+BLKTRACE_DTYPE = np.dtype(
     [
         ("magic", "<u4"),
         ("sequence", "<u4"),
@@ -27,7 +27,7 @@ BLKTRACE = np.dtype(
         ("pdu_len", "<u2"),
     ]
 )
-NAMES = {
+FILE_NAMES = {
     "oracle_general": "t.oracleGeneral",
     "vscsi1": "t.vscsi1",
     "vscsi2": "t.vscsi2",
@@ -35,46 +35,59 @@ NAMES = {
     "blkparse": "t.blkparse",
 }
 
-pages = st.lists(
+BLKTRACE_READ_FLAG = 1 << 16
+BLKTRACE_QUEUE_FLAG = 1 << 20
+BLKTRACE_DEVICE = 8 << 20  # major number 8, minor number 0
+SCSI_READ_10 = 0x28
+SCSI_WRITE_10 = 0x2A
+
+trace_rows = st.lists(
     st.tuples(st.integers(0, 10**12), st.integers(0, 2**35), st.integers(1, 300), st.booleans()),
     min_size=1,
     max_size=20,
 )
 
 
-def trace_of(rows, page_bytes=4096, timed=True):
-    """A trace of rows (ns since the row before, page, pages, write)."""
-    gap, page, count, write = (np.array(column, np.int64) for column in zip(*rows, strict=True))
-    time = np.cumsum(gap) if timed else None
-    return Trace.from_bytes("t", time, page * page_bytes, count * page_bytes, write, None, page_bytes)
+def trace_of_rows(rows, page_bytes=PAGE_BYTES, timed=True):
+    """Return a trace, given (ns since the previous request, first page, number of pages, is_write) for each request."""
+    gap_ns, first_page, n_pages, is_write = (np.array(column, np.int64) for column in zip(*rows, strict=True))
+    time = np.cumsum(gap_ns) if timed else None
+    return Trace.from_bytes("t", time, first_page * page_bytes, n_pages * page_bytes, is_write, None, page_bytes)
 
 
-def example(n=200, seed=0):
-    """A trace of n requests."""
-    rng = np.random.default_rng(seed)
-    rows = np.stack(
-        [rng.integers(0, 10**9, n), rng.integers(0, 5000, n), rng.integers(1, 9, n), rng.integers(0, 2, n)], 1
-    )
-    return trace_of(rows)
+def example_trace(n_requests=200):
+    """Return a random trace, the same one in every call."""
+    rng = np.random.default_rng(0)
+    gap_ns = rng.integers(0, 10**9, n_requests)
+    first_page = rng.integers(0, 5000, n_requests)
+    n_pages = rng.integers(1, 9, n_requests)
+    is_write = rng.integers(0, 2, n_requests)
+    return trace_of_rows(zip(gap_ns, first_page, n_pages, is_write, strict=True))
 
 
-def file_name(format, end=""):
-    """A name that a file of the format has."""
-    return NAMES.get(format, "t.csv") + end
+def file_name(format, suffix=""):
+    """Return a typical name for a file of the format."""
+    return FILE_NAMES.get(format, "t.csv") + suffix
 
 
-def as_kept(trace, format):
-    """Time, first page, pages and write as a file of the format can hold them."""
-    unit, losses, r = WRITERS[format].time_ns, WRITERS[format].losses, trace.requests
-    time = (r.time // unit - r.time[0] // unit) * unit if unit else 0 * r.time
-    write = np.zeros_like(r.is_write) if "writes" in losses else r.is_write
-    return time.tolist(), r.first_page.tolist(), r.n_pages.tolist(), write.tolist()
+def columns_of(trace):
+    """Return the lists of times, first pages, numbers of pages and write flags."""
+    requests = trace.requests
+    return [column.tolist() for column in (requests.time, requests.first_page, requests.n_pages, requests.is_write)]
 
 
-def as_read(trace):
-    """The same of a trace that was read."""
-    r = trace.requests
-    return r.time.tolist(), r.first_page.tolist(), r.n_pages.tolist(), r.is_write.tolist()
+def columns_kept(trace, format):
+    """Return `columns_of(trace)`, without the details that the format cannot store."""
+    writer = WRITERS[format]
+    requests = trace.requests
+
+    time = np.zeros_like(requests.time)
+    if writer.time_ns:
+        ticks = requests.time // writer.time_ns
+        time = (ticks - ticks[0]) * writer.time_ns
+
+    is_write = np.zeros_like(requests.is_write) if "writes" in writer.losses else requests.is_write
+    return [column.tolist() for column in (time, requests.first_page, requests.n_pages, is_write)]
 
 
 def _encode_blkparse(requests):
@@ -93,49 +106,43 @@ def _encode_spc(requests):
     return format_lines("0,%d,%d,%s,%d.%09d", sectors, requests.size, operations, seconds, nanoseconds)
 
 
-def blktrace_bytes(time, offset, size, write):
-    """Requests as little-endian Q records."""
-    records = np.zeros(len(offset), BLKTRACE)
-    records["magic"], records["sequence"] = MAGIC, np.arange(1, len(offset) + 1)
-    records["time"], records["sector"], records["bytes"] = time, offset // SECTOR_BYTES, size
-    records["action"] = QUEUE_EVENT | (1 << 20) | np.where(write, WRITE_FLAG, 1 << 16)
-    records["device"] = 8 << 20
-    return records.tobytes()
-
-
-def iolog2_text(time, offset, size, write):
-    """Requests as version 2; `time` in microseconds."""
-    lines = ["fio version 2 iolog", "/dev/trace add", "/dev/trace open"]
-    before = 0
-    times = [0] * len(offset) if time is None else time.tolist()
-    for t, o, s, w in zip(times, offset.tolist(), size.tolist(), write.tolist(), strict=True):
-        if t > before:
-            lines.append(f"/dev/trace wait {t - before} 0")
-            before = t
-        lines.append(f"/dev/trace {'write' if w else 'read'} {o} {s}")
-    return "\n".join([*lines, "/dev/trace close", ""])
-
-
-def vscsi_bytes(time, offset, size, write, version):
-    """Requests, `time` in microseconds, as READ(10) and WRITE(10)."""
-    records = np.zeros(len(offset), VSCSI_DTYPES[int(version[-1])])
-    records["sn"] = np.arange(len(offset))
-    records["ver"], records["nSG"] = int(version[-1]) << 8, 1
-    records["cmd"] = np.where(write, 0x2A, 0x28)
-    records["ts"], records["lbn"], records["len"] = time, offset // SECTOR_BYTES, size
-    return records.tobytes()
-
-
 def _encode_blktrace(requests):
-    return blktrace_bytes(requests.time, requests.offset, requests.size, requests.is_write)
+    """Return the requests as little-endian Q records."""
+    records = np.zeros(len(requests.offset), BLKTRACE_DTYPE)
+    records["magic"] = MAGIC
+    records["sequence"] = np.arange(1, len(records) + 1)
+    records["time"] = requests.time
+    records["sector"] = requests.offset // SECTOR_BYTES
+    records["bytes"] = requests.size
+    records["action"] = QUEUE_EVENT | BLKTRACE_QUEUE_FLAG | np.where(requests.is_write, WRITE_FLAG, BLKTRACE_READ_FLAG)
+    records["device"] = BLKTRACE_DEVICE
+    return records.tobytes()
 
 
 def _encode_iolog2(requests):
-    return iolog2_text(requests.time if requests.timed else None, requests.offset, requests.size, requests.is_write)
+    """Return the requests as a fio log of version 2, which has waits in place of timestamps."""
+    waits_us = np.diff(requests.time, prepend=0) if requests.timed else np.zeros_like(requests.offset)
+
+    lines = ["fio version 2 iolog", "/dev/trace add", "/dev/trace open"]
+    for wait_us, offset, size, is_write in zip(
+        waits_us, requests.offset, requests.size, requests.is_write, strict=True
+    ):
+        if wait_us > 0:
+            lines.append(f"/dev/trace wait {wait_us} 0")
+        lines.append(f"/dev/trace {'write' if is_write else 'read'} {offset} {size}")
+    return "\n".join([*lines, "/dev/trace close", ""])
 
 
 def _encode_vscsi(version, requests):
-    return vscsi_bytes(requests.time, requests.offset, requests.size, requests.is_write, version)
+    records = np.zeros(len(requests.offset), VSCSI_DTYPES[version])
+    records["sn"] = np.arange(len(records))
+    records["ver"] = version << 8
+    records["nSG"] = 1
+    records["cmd"] = np.where(requests.is_write, SCSI_WRITE_10, SCSI_READ_10)
+    records["ts"] = requests.time
+    records["lbn"] = requests.offset // SECTOR_BYTES
+    records["len"] = requests.size
+    return records.tobytes()
 
 
 # Formats that only tests write
@@ -143,5 +150,5 @@ WRITERS["blkparse"] = Writer(1, _encode_blkparse, alignment=SECTOR_BYTES)
 WRITERS["blktrace"] = Writer(1, _encode_blktrace, alignment=SECTOR_BYTES, size_limit=UINT32_LIMIT)
 WRITERS["fio_iolog2"] = Writer(1000, _encode_iolog2, ("times below 1 us",))
 WRITERS["spc"] = Writer(1, _encode_spc, alignment=SECTOR_BYTES)
-for name in ("vscsi1", "vscsi2"):
-    WRITERS[name] = Writer(1000, partial(_encode_vscsi, name), ("times below 1 us",), SECTOR_BYTES, UINT32_LIMIT)
+WRITERS["vscsi1"] = Writer(1000, partial(_encode_vscsi, 1), ("times below 1 us",), SECTOR_BYTES, UINT32_LIMIT)
+WRITERS["vscsi2"] = Writer(1000, partial(_encode_vscsi, 2), ("times below 1 us",), SECTOR_BYTES, UINT32_LIMIT)

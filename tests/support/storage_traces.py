@@ -5,6 +5,10 @@ import numpy as np
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from tests.reference.storage_reference import SlowStorage
 
+# The last field of a request in `trace_of_requests`
+READ = False
+WRITE = True
+
 
 def trace_of(first_pages, n_pages=1, is_write=False, time_us=None):
     """Return a trace of requests that begin at these page addresses. Without `time_us` it has no clock."""
@@ -16,6 +20,11 @@ def trace_of(first_pages, n_pages=1, is_write=False, time_us=None):
         np.broadcast_to(n_pages, len(first_pages)) * PAGE_BYTES,
         np.broadcast_to(is_write, len(first_pages)),
     )
+
+
+def trace_of_requests(requests):
+    """Return a trace without a clock, given (first page, number of pages, is_write) for each request."""
+    return trace_of(*zip(*requests, strict=True))
 
 
 def random_trace(n_requests, rng, n_addresses=150):
@@ -35,9 +44,9 @@ def slow_twin(trace, system):
     requests = list(zip(*columns, strict=True))
     addresses = trace.requests.address.tolist()
 
-    twin = SlowStorage(
-        system.devices, system.shares, requests, addresses, system.accounting, system.loop == "open", None, None
-    )
-    for device, capacity in zip(twin.devices, system.rules(trace).capacity.tolist(), strict=True):
-        device.capacity = capacity  # untouched pages do not count
+    twin = SlowStorage(system.devices, system.shares, requests, addresses, system.accounting, system.loop == "open")
+
+    if trace.original_footprint:  # the pages that were added for reading ahead do not count for the capacities
+        for device, capacity in zip(twin.devices, system.rules(trace).capacity.tolist(), strict=True):
+            device.capacity = capacity
     return twin

@@ -1,7 +1,7 @@
-"""Two problems of a few lines, to test what is generic: one with pairs, one with a single slot.
+"""A tiny problem in plain Python, for tests of the code that works on any problem.
 
-Items wait to be placed into bins of room 2; each placement earns its item's number plus one, episodes end when
-all are placed or after `steps`. With `single`, the items come one after the other in the only slot.
+Three items are placed into two bins, each with room for one or two. A placement earns its item's index plus one. An
+episode ends when no item can be placed, or after `steps`. With `single`, the items take turns in the only slot.
 """
 
 from dataclasses import dataclass
@@ -11,7 +11,9 @@ import numpy as np
 
 from allocenv.core import Problem, Sizes
 
-ITEMS, BINS, ROOM = 3, 2, 2
+ITEMS = 3
+BINS = 2
+ROOM = 2  # the largest capacity of a bin
 
 
 class State(NamedTuple):
@@ -31,79 +33,91 @@ class Toy(Problem):
 
     @property
     def sizes(self):
-        return Sizes(1 if self.single else ITEMS, BINS, 1, 1, 1, 1, 1)
+        return Sizes(
+            slots=1 if self.single else ITEMS, bins=BINS, variants=1, slot_features=1, bin_features=1, context=1
+        )
 
     @property
     def max_steps(self):
         return self.steps
 
-    def allocate_state(self, n):
-        return State(np.full((n, ITEMS), -1, np.int32), np.zeros((n, BINS), np.int32), np.zeros(n, np.int32))
+    def allocate_state(self, n_rows):
+        return State(
+            np.full((n_rows, ITEMS), -1, np.int32), np.zeros((n_rows, BINS), np.int32), np.zeros(n_rows, np.int32)
+        )
 
     def sample_instance(self, rng):
-        """The room of the two bins."""
+        """Return the room of the two bins."""
         return rng.integers(1, ROOM + 1, BINS)
 
-    def reset_row(self, state, b, instance):
-        state.bin_of[b], state.room[b], state.steps_left[b] = -1, instance, self.steps
+    def reset_row(self, state, row, instance):
+        state.bin_of[row] = -1
+        state.room[row] = instance
+        state.steps_left[row] = self.steps
 
-    def item(self, state, b, slot):
-        """The item of the slot, or -1."""
+    def item(self, state, row, slot):
+        """Return the item in the slot, or -1."""
         if not self.single:
             return slot if 0 <= slot < ITEMS else -1
-        waiting = np.flatnonzero(state.bin_of[b] < 0)
+
+        waiting = np.flatnonzero(state.bin_of[row] < 0)
         return int(waiting[0]) if slot == 0 and len(waiting) else -1
 
-    def legal(self, state, b, slot, placement):
-        item = self.item(state, b, slot)
-        return bool(item >= 0 and 0 <= placement < BINS and state.bin_of[b, item] < 0 and state.room[b, placement] > 0)
+    def legal(self, state, row, slot, placement):
+        item = self.item(state, row, slot)
+        return bool(
+            item >= 0 and 0 <= placement < BINS and state.bin_of[row, item] < 0 and state.room[row, placement] > 0
+        )
 
     def step(self, state, actions, out, lo, hi):
-        for b in range(lo, hi):
-            slot, placement = actions[b].tolist()
-            state.steps_left[b] -= 1
-            out.illegal[b] = not self.legal(state, b, slot, placement)
-            out.rewards[b] = -1
-            if not out.illegal[b]:
-                item = self.item(state, b, slot)
-                state.bin_of[b, item] = placement
-                state.room[b, placement] -= 1
-                out.rewards[b] = item + 1
-            out.terminated[b] = (state.bin_of[b] >= 0).all() or state.room[b].sum() == 0
-            out.truncated[b] = state.steps_left[b] <= 0 and not out.terminated[b]
+        for row in range(lo, hi):
+            slot, placement = actions[row].tolist()
+            state.steps_left[row] -= 1
+
+            out.illegal[row] = not self.legal(state, row, slot, placement)
+            out.rewards[row] = -1
+            if not out.illegal[row]:
+                item = self.item(state, row, slot)
+                state.bin_of[row, item] = placement
+                state.room[row, placement] -= 1
+                out.rewards[row] = item + 1
+
+            out.terminated[row] = (state.bin_of[row] >= 0).all() or state.room[row].sum() == 0
+            out.truncated[row] = state.steps_left[row] <= 0 and not out.terminated[row]
 
     def observe(self, state, out, lo, hi):
-        for b in range(lo, hi):
-            out.bins[b, :, 0] = state.room[b] / ROOM
-            out.context[b, 0] = state.steps_left[b] / self.steps
+        for row in range(lo, hi):
+            out.bins[row, :, 0] = state.room[row] / ROOM
+            out.context[row, 0] = state.steps_left[row] / self.steps
+
             for slot in range(self.sizes.slots):
-                item = self.item(state, b, slot)
-                out.slots[b, slot, 0] = (item + 1) / ITEMS
-                out.slot_bin[b, slot] = state.bin_of[b, item] if item >= 0 else -1
-                out.slot_mask[b, slot] = any(self.legal(state, b, slot, p) for p in range(BINS))
+                item = self.item(state, row, slot)
+                out.slots[row, slot, 0] = (item + 1) / ITEMS
+                out.slot_bin[row, slot] = state.bin_of[row, item] if item >= 0 else -1
+                out.slot_mask[row, slot] = any(self.legal(state, row, slot, placement) for placement in range(BINS))
 
     def placement_mask(self, state, slots, out, lo, hi):
-        for b in range(lo, hi):
-            out[b] = [self.legal(state, b, int(slots[b]), p) for p in range(BINS)]
+        for row in range(lo, hi):
+            out[row] = [self.legal(state, row, int(slots[row]), placement) for placement in range(BINS)]
 
     def placement_features(self, state, slots, out, lo, hi):
         out[lo:hi, :, 0] = state.room[lo:hi] / ROOM
 
-    def cost(self, state, b):
-        return -float((state.bin_of[b] >= 0).sum())
+    def cost(self, state, row):
+        return -float((state.bin_of[row] >= 0).sum())
 
     def sort_key(self, costs, rewards):
         return (float(costs[-1]),)
 
-    def metrics(self, state, b):
-        return {"placed": float((state.bin_of[b] >= 0).sum()), "illegal": 0.0}
+    def metrics(self, state, row):
+        return {"placed": float((state.bin_of[row] >= 0).sum()), "illegal": 0.0}
 
-    def render_text(self, state, b):
-        return str(state.bin_of[b].tolist())
+    def render_text(self, state, row):
+        return str(state.bin_of[row].tolist())
 
-    def render_figure(self, state, b):
+    def render_figure(self, state, row):
         from matplotlib.figure import Figure
 
         figure = Figure(figsize=(1, 1), dpi=20)
-        figure.subplots().bar(range(BINS), state.room[b])
+        figure.subplots().bar(range(BINS), state.room[row])
         return figure

@@ -26,6 +26,7 @@ CASES = DATA / "cases" / "storage"
 )
 def test_well_known_traces_are_read_by_their_layout(name, layout, pages, seconds):
     trace = read_requests(CASES / name, layout).trace
+
     assert (len(trace), trace.n_pages, trace.timed) == (200, pages, seconds > 0)
     assert trace.requests.time[-1] // 10**9 == seconds
     assert trace.requests.is_write[:2].tolist() == [name != "arc.lis", False]
@@ -54,6 +55,7 @@ def test_bare_numbers_are_neither_guessed_nor_read_by_another_layout(name, layou
 )
 def test_one_option_reads_every_line(name, options, header_lines):
     lines = (CASES / name).read_text().splitlines()
+
     assert len(read_requests(CASES / name, **options).trace) == len(lines) - header_lines
 
 
@@ -87,6 +89,7 @@ TWO_VOLUMES = {
 def test_no_clock_operation_or_volume_is_dropped(name, tmp_path):
     (tmp_path / "trace").write_text(TWO_VOLUMES[name])
     trace = read_requests(tmp_path / "trace", "fiu" if name == "fiu" else None).trace
+
     assert trace.requests.time.tolist() == [0, 10**9]
     assert trace.requests.is_write.tolist() == [False, True]
     assert trace.n_pages == 2
@@ -102,6 +105,7 @@ def test_no_clock_operation_or_volume_is_dropped(name, tmp_path):
 )
 def test_what_could_be_misread_is_refused(content, columns, message, tmp_path):
     (tmp_path / "trace").write_text(content)
+
     with pytest.raises(ValueError, match=message):
         read_requests(tmp_path / "trace", columns=columns)
 
@@ -121,6 +125,7 @@ def test_runs_that_show_no_device_are_refused(name, reason):
 
 def test_a_failed_job_is_named():
     _, [(_, reason)] = read_fio(CASES / "fio_failed.json")
+
     assert reason.startswith("failed with error")
 
 
@@ -147,6 +152,7 @@ def test_a_run_without_direct_is_refused_at_the_speed_of_memory_and_else_gets_a_
 )
 def test_jobs_that_measured_something_else_are_refused(options, fields, reason, tmp_path):
     run = json.loads((CASES / "fio_gtod_reduce.json").read_text())
+
     for job in run["jobs"]:
         job["job options"].update(options)
         job.update(fields)
@@ -158,6 +164,7 @@ def test_jobs_that_measured_something_else_are_refused(options, fields, reason, 
 def test_runs_appended_to_one_file_are_all_read_with_their_measured_sizes(tmp_path):
     original = CASES / "fio_libaio_slat.json"
     run = json.loads(original.read_text())
+
     for job in run["jobs"]:
         del job["job options"]["bs"]
     (tmp_path / "fio.json").write_text("\n".join(json.dumps({**run, "jobs": [job]}) for job in run["jobs"]))

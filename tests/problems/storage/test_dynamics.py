@@ -1,4 +1,4 @@
-"""The kernels and their slow twin agree on random traces, systems, targets and migrations."""
+"""The kernels agree with the reference implementation on random traces, systems, targets and migrations."""
 
 from dataclasses import replace
 
@@ -16,132 +16,140 @@ from allocenv.problems.storage.simulator.state import current_time, empty_state,
 from allocenv.problems.storage.simulator.system import System
 from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.problems.storage.solvers.heuristics import FixedTarget
-from tests.reference.storage_reference import SlowStorage
+from tests.support.storage_traces import slow_twin, trace_of
 
-SMALL_SSD = Device("small", 20, 30, 3, 4, gigabytes=0.0041)
-KINDS = (
-    DEVICES["H"],
-    DEVICES["M"],
-    SMALL_SSD,
-    DEVICES["L_SSD"],
-    replace(DEVICES["L"], gigabytes=0.004),
-)  # disk: about 1,000 pages
+# The small devices hold about 1,000 pages, so that the distance of a seek matters.
+SMALL_SSD = Device("small", read_us=20, write_us=30, read_page_us=3, write_page_us=4, gigabytes=0.0041)
+SMALL_DISK = replace(DEVICES["L"], gigabytes=0.004)
+DEVICE_CHOICES = (DEVICES["H"], DEVICES["M"], SMALL_SSD, DEVICES["L_SSD"], SMALL_DISK)
 
-
-@kernel
-def serve_one(x, rules, s, b, target):
-    return serve(x, rules, s, b, target)
+REGION_PAGES = 15
+MIGRATION_PROBABILITY = 0.3
+NORMAL_P99 = 2.3263  # the 99th percentile of the standard normal distribution
 
 
 @kernel
-def migrate_one(x, rules, s, b, page, target):
-    """Migrate where that is legal; whether it is."""
-    allowed = s.alloc.bin_of[b, page] != target
-    if allowed:
-        migrate(x, rules, s, b, page, target, current_time(rules, s, b))
-    return allowed
+def serve_next(requests, rules, state, target):
+    return serve(requests, rules, state, 0, target)
+
+
+@kernel
+def migrate_now(requests, rules, state, page, target):
+    migrate(requests, rules, state, 0, page, target, current_time(rules, state, 0))
 
 
 @st.composite
 def systems(draw):
-    devices = tuple(draw(st.lists(st.sampled_from(KINDS), min_size=2, max_size=4)))
+    devices = tuple(draw(st.lists(st.sampled_from(DEVICE_CHOICES), min_size=2, max_size=4)))
     shares = tuple(draw(st.sampled_from((0.05, 0.1, 0.3, 0.6))) for _ in devices[1:])
-    return System(
-        devices,
-        shares,
-        accounting=draw(st.sampled_from(("charged", "background", "free"))),
-        loop=draw(st.sampled_from(("open", "closed"))),
-    )
+    accounting = draw(st.sampled_from(("charged", "background", "free")))
+    return System(devices, shares, accounting=accounting, loop=draw(st.sampled_from(("open", "closed"))))
 
 
 @st.composite
 def traces(draw):
-    """Up to 60 requests of up to 6 pages over 40 pages with gaps, so that neighbours are not always near."""
-    n = draw(st.integers(1, 60))
+    """Draw up to 60 requests in three separate regions, so that consecutive pages are not always adjacent."""
+    n_requests = draw(st.integers(1, 60))
     rng = np.random.default_rng(draw(st.integers(0, 2**32)))
-    page = rng.integers(0, 40, n)
-    offset = (page + 100 * (page // 15)) * PAGE_BYTES
-    size = np.minimum(rng.integers(1, 7, n), 15 - page % 15) * PAGE_BYTES
-    time = np.cumsum(rng.integers(0, draw(st.sampled_from((1, 200_000, 30_000_000))), n))
-    return Trace.from_bytes("random", time, offset, size, rng.random(n) < 0.5)
+
+    region, offset = np.divmod(rng.integers(0, 40, n_requests), REGION_PAGES)
+    first_pages = (REGION_PAGES + 100) * region + offset
+    n_pages = np.minimum(rng.integers(1, 7, n_requests), REGION_PAGES - offset)
+
+    max_gap_ns = draw(st.sampled_from((1, 200_000, 30_000_000)))
+    time_ns = np.cumsum(rng.integers(0, max_gap_ns, n_requests))
+    is_write = rng.random(n_requests) < 0.5
+    return Trace.from_bytes("random", time_ns, first_pages * PAGE_BYTES, n_pages * PAGE_BYTES, is_write)
 
 
-def twin_of(system, trace):
-    r = trace.requests
-    requests = list(zip(r.time.tolist(), r.first_page.tolist(), r.n_pages.tolist(), r.is_write.tolist(), strict=True))
-    return SlowStorage(
-        system.devices,
-        system.shares,
-        requests,
-        r.address.tolist(),
-        system.accounting,
-        system.loop == "open",
-    )
+def assert_same_state(state, twin):
+    resource_state.check(state.alloc, 0)
+    assert state.alloc.bin_of[0].tolist() == [twin.device_of(page) for page in range(len(twin.address))]
+    for index, device in enumerate(twin.devices):
+        assert resource_state._linked_items(state.alloc, 0, index) == device.pages  # in order of recency
+
+    assert state.free_at[0] == pytest.approx([device.free_at for device in twin.devices])
+    assert state.finish_time[0] == pytest.approx(twin.finish_time)
+
+    assert state.pages_written[0].tolist() == [device.written for device in twin.devices]
+    assert state.n_promoted[0] == twin.promoted
+    assert state.n_demoted[0] == twin.demoted
+    assert state.n_migrated[0] == twin.migrated
 
 
-def assert_agree(twin, rules, s):
-    assert s.alloc.bin_of[0].tolist() == [twin.where(page) for page in range(len(twin.address))]
-    for d, device in enumerate(twin.devices):
-        assert resource_state._linked_items(s.alloc, 0, d) == device.pages  # in order of recency
-    assert s.pages_written[0].tolist() == [device.written for device in twin.devices]
-    assert s.free_at[0] == pytest.approx([device.free_at for device in twin.devices])
-    assert (s.n_promoted[0], s.n_demoted[0], s.n_migrated[0]) == (twin.promoted, twin.demoted, twin.migrated)
-    assert s.finish_time[0] == pytest.approx(twin.done)
-    resource_state.check(s.alloc, 0)
+def serve_in_place(trace, system, n_requests, seed=0):
+    simulation = Simulation(trace, system, seed)
+    simulation.run(FixedTarget(STAY), n_requests)
+    return simulation
+
+
+def noisy_reads(sigma, seed):
+    """Simulate random reads of single pages from M, whose service times get lognormal noise."""
+    trace = trace_of(np.random.default_rng(0).integers(0, 1000, 40_000))
+    system = System((DEVICES["H"], replace(DEVICES["M"], read_sigma=sigma)), (0.1,))
+    return serve_in_place(trace, system, len(trace), seed)
 
 
 @settings(max_examples=150)
-@given(systems(), traces(), st.integers(0, 2**32))
-def test_the_kernels_do_what_the_slow_twin_does(system, trace, seed):
-    rules, twin, rng = system.rules(trace), twin_of(system, trace), np.random.default_rng(seed)
-    s = empty_state(1, trace.n_pages, len(system.devices))
-    reset_state(rules, s, 0, 0)
-    x, latency = trace.requests, 0.0
+@given(system=systems(), trace=traces(), seed=st.integers(0, 2**32))
+def test_random_requests_and_migrations_match_the_reference(system, trace, seed):
+    n_devices = len(system.devices)
+    are_migrations_charged = system.accounting == "charged" and system.loop == "closed"
+
+    rules = system.rules(trace)
+    state = empty_state(1, trace.n_pages, n_devices)
+    reset_state(rules, state, 0, 0)
+    twin = slow_twin(trace, system)
+
+    rng = np.random.default_rng(seed)
+    total_latency = 0.0
     for _ in range(len(trace)):
-        target = int(rng.integers(STAY, len(system.devices)))
-        took = twin.serve(target)
-        latency += took
-        assert serve_one(x, rules, s, 0, target) == pytest.approx(took)
-        assert s.last_evictions[0] == twin.evictions
-        if rng.random() < 0.3:
-            page, target = int(rng.integers(trace.n_pages)), int(rng.integers(len(system.devices)))
-            allowed = twin.where(page) != target
-            assert migrate_one(x, rules, s, 0, page, target) == allowed
-            if allowed:
-                moving = twin.migrate(page, target)
-                latency += moving if system.accounting == "charged" and system.loop == "closed" else 0.0
-        assert_agree(twin, rules, s)
-    assert s.latency[0] == pytest.approx(latency)
-    assert s.accesses[0].tolist() == [twin.accesses.get(page, 0) for page in range(trace.n_pages)]
-    assert s.last_access[0].tolist() == [twin.last_access.get(page, -1) for page in range(trace.n_pages)]
+        target = int(rng.integers(STAY, n_devices))
+        latency = twin.serve(target)
+        total_latency += latency
+        assert serve_next(trace.requests, rules, state, target) == pytest.approx(latency)
+        assert state.last_evictions[0] == twin.evictions
+
+        if rng.random() < MIGRATION_PROBABILITY:
+            page = int(rng.integers(trace.n_pages))
+            target = int(rng.integers(n_devices))
+            assert state.alloc.bin_of[0, page] == twin.device_of(page)
+
+            if twin.device_of(page) != target:
+                migrate_now(trace.requests, rules, state, page, target)
+                move_time = twin.migrate(page, target)
+                total_latency += move_time if are_migrations_charged else 0.0
+
+        assert_same_state(state, twin)
+
+    assert state.latency[0] == pytest.approx(total_latency)
+    assert state.accesses[0].tolist() == [twin.accesses.get(page, 0) for page in range(trace.n_pages)]
+    assert state.last_access[0].tolist() == [twin.last_access.get(page, -1) for page in range(trace.n_pages)]
 
 
-def test_a_device_spreads_its_times_as_fitted():
-    """One-page reads at random from a device of sigma 0.5: the same mean, p99 by the lognormal's formula."""
-    n, sigma = 40_000, 0.5
-    pages = np.random.default_rng(0).integers(0, 1000, n)
-    trace = Trace.from_bytes("reads", None, pages * 4096, np.full(n, 4096), np.zeros(n, bool))
-    devices = (DEVICES["H"], replace(DEVICES["M"], read_sigma=sigma))
-    run = Simulation(trace, System(devices, (0.1,)), seed=3)
-    run.run(FixedTarget(STAY))
-    found = run.summary()
-    assert found.mean == pytest.approx(37, rel=0.01)
-    assert found.p99 == pytest.approx(37 * np.exp(2.3263 * sigma - sigma**2 / 2), rel=0.03)
-    again = Simulation(trace, System(devices, (0.1,)), seed=3)
-    again.run(FixedTarget(STAY))
-    np.testing.assert_array_equal(run.latency, again.latency)
+def test_noise_keeps_the_mean_latency_and_has_a_lognormal_tail():
+    sigma = 0.5
+    read_us = 37
+
+    summary = noisy_reads(sigma, seed=3).summary()
+
+    assert summary.mean == pytest.approx(read_us, rel=0.01)
+    assert summary.p99 == pytest.approx(read_us * np.exp(NORMAL_P99 * sigma - sigma**2 / 2), rel=0.03)
 
 
-def test_seeks_depend_on_the_distance_on_the_disk_and_not_on_the_rest_of_the_trace():
-    near = np.random.default_rng(0).integers(0, 10**6, 2000)  # 4 GB of 1,000
-    far = np.append(near, 200_000_000)
-    mean = []
-    for pages in (near, far):
-        n = len(pages)
-        trace = Trace.from_bytes("reads", None, pages * 4096, np.full(n, 4096), np.zeros(n, bool))
-        run = Simulation(trace, System.from_names("H&L"))
-        run.run(FixedTarget(STAY), 2000)
-        mean.append(run.summary().mean)
-    assert mean[0] == pytest.approx(mean[1], rel=1e-3)
+def test_the_same_seed_gives_the_same_noise():
+    np.testing.assert_array_equal(noisy_reads(sigma=0.5, seed=3).latency, noisy_reads(sigma=0.5, seed=3).latency)
+
+
+def test_seek_times_depend_on_the_distance_on_the_disk_and_not_on_later_requests():
+    nearby_pages = np.random.default_rng(0).integers(0, 10**6, 2000)
+    used_fraction = 10**6 * PAGE_BYTES / 1e12  # of a disk of 1 TB
+    far_page = 200_000_000
+
+    def mean_latency(pages):
+        return serve_in_place(trace_of(pages), System.from_names("H&L"), len(nearby_pages)).summary().mean
+
     disk = DEVICES["L"]
-    assert mean[0] == pytest.approx(100 + 1000 + (disk.seek_us - 1000) * 0.004096**0.5 + disk.rotation_us, rel=0.02)
+    seek_us = disk.track_us + (disk.seek_us - disk.track_us) * used_fraction**0.5
+    assert mean_latency(nearby_pages) == pytest.approx(disk.read_us + seek_us + disk.rotation_us, rel=0.02)
+    assert mean_latency(nearby_pages) == pytest.approx(mean_latency([*nearby_pages, far_page]), rel=1e-3)

@@ -14,6 +14,8 @@ from allocenv.problems.storage.solvers.registry import POLICIES
 from allocenv.problems.storage.solvers.replay import ReplayPolicy
 from tests.support.storage_traces import random_trace, trace_of
 
+MAX_SLOWDOWN = 1.02
+
 
 def admit_all(batch):
     return np.array([[0, batch.state.obs.legal[0].argmax()]])
@@ -32,22 +34,24 @@ def slowdown(trace, policy, **params):
 
 @settings(max_examples=25, deadline=None)
 @given(
-    st.sampled_from(("H,M", "H,L", "H,M,L_SSD", "H,M,L_SSD,L")),
-    st.sampled_from(("charged", "background")),
-    st.booleans(),
-    st.integers(0, 2**32),
+    devices=st.sampled_from(("H,M", "H,L", "H,M,L_SSD", "H,M,L_SSD,L")),
+    accounting=st.sampled_from(("charged", "background")),
+    is_random=st.booleans(),
+    seed=st.integers(0, 2**32),
 )
 def test_no_policy_is_more_than_two_percent_slower(devices, accounting, is_random, seed):
     rng = np.random.default_rng(seed)
     trace = random_trace(int(rng.integers(100, 3000)), rng, n_addresses=int(rng.choice([100, 3000])))
     policy = random_legal(rng) if is_random else admit_all
-    assert slowdown(trace, policy, devices=devices, accounting=accounting) <= 1.02
+
+    assert slowdown(trace, policy, devices=devices, accounting=accounting) <= MAX_SLOWDOWN
 
 
 def test_without_the_guard_a_scan_is_far_slower():
     scan = trace_of(2 * np.arange(2000))
+
     assert slowdown(scan, admit_all, guard=False) > 2
-    assert 1 < slowdown(scan, admit_all) <= 1.02
+    assert 1 < slowdown(scan, admit_all) <= MAX_SLOWDOWN
 
 
 def test_pages_that_have_already_moved_cannot_break_the_bound():
@@ -59,17 +63,19 @@ def test_pages_that_have_already_moved_cannot_break_the_bound():
         return admit_all(batch) if batch.state.model.next_request[0] < 16 else np.array([[0, 1]])
 
     assert slowdown(trace, admit_writes, shares=0.5, guard=False) > 2
-    assert slowdown(trace, admit_writes, shares=0.5) <= 1.02
+    assert slowdown(trace, admit_writes, shares=0.5) <= MAX_SLOWDOWN
 
 
 @pytest.mark.parametrize("loop", ["closed", "open"])
-def test_its_baseline_is_the_latency_of_slow_only(loop):
+def test_the_baseline_of_the_guard_is_the_latency_of_slow_only(loop):
     window = replay_of(random_trace(200, np.random.default_rng(0)))
     problem = Storage.on(window, devices="H,L", loop=loop)
     batch = Batch(problem, 1)
     batch.reset()
+
     while not batch.outcome.truncated[0]:
         batch.step(admit_all(batch))
 
     baseline = ReplayPolicy(POLICIES["slow_only"].make).simulate(problem, window)
-    assert batch.state.guard.baseline_us[0] / 100 == pytest.approx(baseline.metrics["mean_latency_us"])
+    n_measured = window.end - window.measure_from
+    assert batch.state.guard.baseline_us[0] / n_measured == pytest.approx(baseline.metrics["mean_latency_us"])

@@ -13,7 +13,8 @@ from allocenv.problems.storage.solvers.registry import EXPERTS, POLICIES
 from allocenv.problems.storage.solvers.replay import ReplayPolicy
 from tests.support.storage_traces import random_trace, trace_of
 
-FAST, SLOW = 0, 1
+FAST = 0
+SLOW = 1
 
 
 def tiny(n_pages=10):
@@ -40,6 +41,7 @@ def act(batch, *placements):
 def test_the_return_is_the_objective_but_for_scale():
     """Six reads in place take 37 us each on M, and would take 10 us on H."""
     batch = begin()
+
     assert batch.costs()[0] == pytest.approx(3.7)  # what is to come counts as served by M
     assert act(batch, *[SLOW] * 6) == pytest.approx([-1.0] * 6)
     assert batch.costs()[0] == pytest.approx(3.7)
@@ -49,6 +51,7 @@ def test_the_return_is_the_objective_but_for_scale():
 def test_a_request_waits_for_the_moves_that_it_causes():
     """Page 0 is read on M in 37 us and written to H in 10. Page 1 also has to evict it, in 10 + 37 us."""
     batch = begin()
+
     assert act(batch, FAST, FAST) == pytest.approx([-47 / 37, -94 / 37])
 
 
@@ -58,6 +61,7 @@ def test_a_request_waits_for_the_moves_that_it_causes():
 )
 def test_the_accounting_and_the_wear_decide_what_a_promotion_costs(params, cost_us):
     batch = begin(end=1, **params)
+
     assert act(batch, FAST) == pytest.approx([-cost_us / 37])
     assert batch.costs()[0] == pytest.approx(cost_us / 10)
 
@@ -65,6 +69,7 @@ def test_the_accounting_and_the_wear_decide_what_a_promotion_costs(params, cost_
 def test_a_middle_device_can_be_chosen():
     batch = begin(devices="H,M,L_SSD", shares=(0.1, 0.3), end=4)
     act(batch, 1, 2, 2)
+
     assert batch.placement_mask(np.array([0])).tolist() == [[True, False, True]]  # page 0 is there already
     assert act(batch, 2) == pytest.approx([-37 / 150])
 
@@ -72,6 +77,7 @@ def test_a_middle_device_can_be_chosen():
 def test_a_request_larger_than_a_device_may_not_go_there():
     batch = begin(trace_of([0, 0], [2, 10], True), end=1)
     outcome = batch.step(np.array([[0, FAST]]))
+
     assert outcome.illegal[0]
     assert outcome.rewards[0] < -1
     assert batch.state.model.n_served[0] == 0
@@ -93,6 +99,7 @@ def test_a_window_begins_as_lru_left_the_devices():
     batch = Batch(Storage.on(Window(tiny(), 3, 6, warm=3)), 1)
     batch.reset()
     state = batch.state.model
+
     assert state.alloc.bin_of[0].tolist() == [1, 1, 0] + [1] * 7
     assert (state.clock[0], state.latency[0], state.pages_written[0].sum()) == (0, 0, 0)
 
@@ -123,6 +130,7 @@ def test_doing_nothing_is_slow_only_and_the_first_half_does_not_count(mode):
 def test_the_relative_reward_is_zero_for_the_rule_and_negative_for_doing_nothing():
     scan = trace_of(np.arange(2000), time_us=5000 * np.arange(2000))
     batch = begin(scan, end=200, mode="migration", reward="relative")
+
     assert act(batch, migration.RULE_VARIANT, migration.RULE_VARIANT) == [0.0, 0.0]
     assert act(batch, migration.NO_MOVES)[0] < 0
 
@@ -165,7 +173,8 @@ def test_invariants_hold_and_features_stay_within_one(mode, devices):
 
 
 def test_rows_of_several_traces_do_not_mix():
-    small, large = tiny(), tiny(n_pages=20)
+    small = tiny()
+    large = tiny(n_pages=20)
     windows = (Window(small, 0, 6), Window(large, 0, 6), Window(large, 1, 6), Window(small, 2, 6))
 
     def admit(batch):
@@ -202,7 +211,7 @@ def test_training_and_validation_never_touch_the_half_that_the_test_measures(epi
 @pytest.mark.parametrize(
     ("params", "message"),
     [
-        ({"mode": "placement"}, "replacement is `admission`"),
+        ({"mode": "placement"}, "mode among admission, migration, joint"),
         ({"mode": "joint", "loop": "closed"}, "idle time is unknown"),
         ({"stride": 0}, "stride from 1"),
         ({"reserve": 1.5}, "reserve from 0 to 1"),

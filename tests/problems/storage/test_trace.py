@@ -1,48 +1,82 @@
-"""Pages are numbered without gaps, neighbours stay neighbours, volumes stay apart."""
+"""A trace numbers its pages without gaps. Neighbouring pages stay adjacent, and volumes stay apart."""
 
-import itertools
+from itertools import pairwise
+from typing import NamedTuple
 
 import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from allocenv.problems.storage.simulator.trace import Trace
+from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 
-requests = st.lists(
-    st.tuples(st.integers(0, 60_000), st.integers(1, 20_000), st.booleans(), st.integers(0, 2)), min_size=1, max_size=30
+
+class Request(NamedTuple):
+    offset: int
+    size: int
+    is_write: bool = False
+    volume: int = 0
+
+
+random_requests = st.lists(
+    st.builds(Request, st.integers(0, 60_000), st.integers(1, 20_000), st.booleans(), st.integers(0, 2)),
+    min_size=1,
+    max_size=30,
 )
 
 
-def trace_of(rows, volumes=True):
-    offset, size, write, volume = (np.array(column) for column in zip(*rows, strict=True))
-    return Trace.from_bytes("t", None, offset, size, write, volume if volumes else None)
+def make_trace(requests):
+    offset, size, is_write, volume = (np.array(column) for column in zip(*requests, strict=True))
+    return Trace.from_bytes("hand-made", None, offset, size, is_write, volume)
 
 
-@given(requests)
-def test_numbers_follow_the_sorted_distinct_pages(rows):
-    """The obvious way: collect every (volume, page) that is touched, sort, and number."""
-    touched = [{(v, p) for p in range(o // 4096, (o + s - 1) // 4096 + 1)} for o, s, _, v in rows]
-    number = {page: i for i, page in enumerate(sorted(set().union(*touched)))}
-    r = trace_of(rows).requests
-    for t, pages in enumerate(touched):
-        assert sorted(number[p] for p in pages) == list(range(r.first_page[t], r.first_page[t] + r.n_pages[t]))
-    ordered = sorted(number)
-    for i, ((v, p), (w, q)) in enumerate(itertools.pairwise(ordered)):
-        assert (r.address[i + 1] == r.address[i] + 1) == (v == w and q == p + 1)
+def touched_pages(request):
+    """Return (volume, page) for each page that a request touches."""
+    first_page = request.offset // PAGE_BYTES
+    last_page = (request.offset + request.size - 1) // PAGE_BYTES
+    return [(request.volume, page) for page in range(first_page, last_page + 1)]
 
 
-def test_every_page_of_every_request_is_an_access():
-    # 0..4095 is page 0; 4095..8192 touches pages 0, 1 and 2
-    trace = trace_of([(0, 4096, False, 0), (4095, 4098, True, 0)])
+def distinct_pages(requests):
+    return sorted({page for request in requests for page in touched_pages(request)})
+
+
+@given(requests=random_requests)
+def test_pages_are_numbered_by_volume_and_address(requests):
+    number_of = {page: number for number, page in enumerate(distinct_pages(requests))}
+
+    numbered = make_trace(requests).requests
+
+    for request, first_page, n_pages in zip(requests, numbered.first_page, numbered.n_pages, strict=True):
+        assert [number_of[page] for page in touched_pages(request)] == list(range(first_page, first_page + n_pages))
+
+
+@given(requests=random_requests)
+def test_addresses_are_adjacent_only_for_neighbours_on_the_same_volume(requests):
+    are_neighbours = [
+        following == (volume, page + 1) for (volume, page), following in pairwise(distinct_pages(requests))
+    ]
+
+    addresses = make_trace(requests).requests.address
+
+    assert (np.diff(addresses) == 1).tolist() == are_neighbours
+
+
+def test_every_page_that_a_request_touches_is_an_access():
+    trace = make_trace([Request(0, PAGE_BYTES), Request(PAGE_BYTES - 1, PAGE_BYTES + 2, is_write=True)])
+
     assert trace.page_accesses.tolist() == [0, 0, 1, 2]
     assert trace.requests.is_write.tolist() == [False, True]
 
 
-def test_the_halves_share_their_pages():
-    one, two = trace_of([(4096 * i, 1, False, 0) for i in range(5)]).halves()
-    assert (len(one), len(two), one.n_pages, two.n_pages) == (2, 3, 5, 5)
-    assert two.requests.first_page.tolist() == [2, 3, 4]
+def test_the_halves_of_a_trace_share_its_page_numbers():
+    trace = make_trace([Request(page * PAGE_BYTES, 1) for page in range(5)])
+
+    first_half, second_half = trace.halves()
+
+    assert (len(first_half), len(second_half)) == (2, 3)
+    assert first_half.n_pages == second_half.n_pages == 5
+    assert second_half.requests.first_page.tolist() == [2, 3, 4]
 
 
 @pytest.mark.parametrize(
@@ -55,7 +89,9 @@ def test_the_halves_share_their_pages():
         ({"offset": [], "size": [], "write": [], "time": None}, "at least one request"),
     ],
 )
-def test_what_is_no_trace_is_refused(changes, message):
-    given_ = {"time": [0, 1], "offset": [0, 0], "size": [1, 1], "write": [0, 0]} | changes
+def test_invalid_requests_are_refused(changes, message):
+    columns = {"time": [0, 1], "offset": [0, 0], "size": [1, 1], "write": [0, 0]} | changes
+    arrays = {name: None if values is None else np.array(values, np.int64) for name, values in columns.items()}
+
     with pytest.raises(ValueError, match=message):
-        Trace.from_bytes("bad", **{k: None if v is None else np.array(v, np.int64) for k, v in given_.items()})
+        Trace.from_bytes("invalid", **arrays)

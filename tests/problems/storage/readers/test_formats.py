@@ -1,15 +1,22 @@
-"""Files as tools write them are read as their documentation says."""
+"""The output of tracing tools is read as the tools' documentation describes it."""
 
 import struct
 
 import numpy as np
 import pytest
 
-from allocenv.problems.storage.instances.sources import find_trace
+from allocenv.problems.storage.instances.sources import TraceOptions, find_trace
 from allocenv.problems.storage.readers import detect_format, read_requests, read_trace
 from allocenv.tools.storage.trace_statistics import statistics
 
-# Every sample is: a read of 8 KiB at byte 4096, then, 1 s later, a write of 4 KiB at byte 12288.
+# From blktrace_api.h
+BLKTRACE_MAGIC = 0x65617407
+QUEUE_READ = 0x10001
+QUEUE_WRITE = 0x20001
+ISSUE_READ = 0x10007
+MESSAGE = 0x4000002
+
+# Every sample holds a read of 8 KiB at byte 4096 and, 1 s later, a write of 4 KiB at byte 12288.
 SAMPLES = {
     "msr": "128166372003061629,hm,1,Read,4096,8192,151\n128166372013061629,hm,1,Write,12288,4096,99\n",
     "spc": "0,8,8192,r,0.5\n0,24,4096,W,1.500000\n",
@@ -34,63 +41,135 @@ SAMPLES = {
 }
 
 
+def blktrace_record(time_ns, sector, n_bytes, action, payload=b""):
+    """Return a big-endian record."""
+    header = struct.pack(">IIQQIIIIIHH", BLKTRACE_MAGIC, 1, time_ns, sector, n_bytes, action, 0, 8, 0, 0, len(payload))
+    return header + payload
+
+
+def blkparse_line(action, flags, second, n_sectors=8, device="8,16", end="[postgres]"):
+    """Return an event. Its action is Q (queued), A (remapped), D (issued to the device) or C (completed)."""
+    return f"  {device}   1  7  {second}.000000000  4001  {action}  {flags} 8 + {n_sectors} {end}\n"
+
+
 @pytest.mark.parametrize("format", SAMPLES)
-def test_samples_are_read_as_documented(format, tmp_path):
-    path = tmp_path / "sample"
-    path.write_text(SAMPLES[format])
-    read = read_requests(path)
-    r = read.trace.requests
-    assert read.format == format
-    assert r.time.tolist() == [0, 10**9]
-    assert r.n_pages.tolist() == [2, 1]
-    assert r.first_page.tolist() == [0, 2]
-    assert r.address.tolist() == [1, 2, 3]
-    assert r.is_write.tolist() == [False, True]
+def test_a_sample_of_each_format_is_detected_and_read(format, write_file):
+    result = read_requests(write_file(SAMPLES[format]))
+
+    requests = result.trace.requests
+    assert result.format == format
+    assert requests.time.tolist() == [0, 10**9]
+    assert requests.n_pages.tolist() == [2, 1]
+    assert requests.first_page.tolist() == [0, 2]
+    assert requests.address.tolist() == [1, 2, 3]
+    assert requests.is_write.tolist() == [False, True]
 
 
-def test_lines_may_end_as_windows_ends_them(tmp_path):
-    path = tmp_path / "sample"
-    path.write_text(SAMPLES["msr"].replace("\n", "\r\n"), newline="")
+def test_an_unknown_format_is_refused(write_file):
+    path = write_file("once upon a time\n")
+
+    with pytest.raises(ValueError, match="content: found"):
+        detect_format(str(path))
+
+
+def test_windows_line_endings_are_accepted(tmp_path):
+    path = tmp_path / "trace"
+    path.write_text(SAMPLES["msr"], newline="\r\n")
+
     assert len(read_trace(path)) == 2
 
 
-def test_big_endian_blktrace_with_notes_is_read(tmp_path):
-    def record(time, sector, size, action, note=b""):
-        head = struct.pack(">IIQQIIIIIHH", 0x65617407, 1, time, sector, size, action, 0, 8, 0, 0, len(note))
-        return head + note
+def test_blank_lines_are_not_counted_as_skipped(write_file):
+    path = write_file("fio version 2 iolog\n/dev/a add\n\n/dev/a read 0 4096\n\n/dev/a write 0 4096\n\n")
 
-    queue_write, queue_read, issue_read, message = 0x20001, 0x10001, 0x10007, 0x4000002
-    path = tmp_path / "t"
+    result = read_requests(path)
+
+    assert len(result.trace) == 2
+    assert result.n_non_requests == 1
+
+
+def test_pages_of_different_volumes_are_never_adjacent(write_file):
+    path = write_file("0,hm,0,Read,0,4096,1\n1,hm,1,Read,4096,4096,1\n1,src,0,Read,4096,4096,1\n2,hm,0,Read,0,4096,1\n")
+
+    requests = read_trace(path).requests
+
+    assert requests.first_page.tolist() == [0, 1, 2, 0]
+    assert (np.diff(requests.address) > 1).all()
+
+
+def test_requests_can_be_sorted_by_time(write_file):
+    path = write_file("300,hm,0,Read,0,4096,1\n100,hm,0,Read,4096,4096,1\n200,hm,0,Write,0,4096,1\n")
+
+    requests = read_trace(path, sort=True).requests
+
+    assert requests.time.tolist() == [0, 10_000, 20_000]
+    assert requests.first_page.tolist() == [1, 0, 0]
+
+
+# blktrace and blkparse
+
+
+def test_a_big_endian_blktrace_with_payloads_is_read(tmp_path):
+    path = tmp_path / "trace"
     path.write_bytes(
-        record(7, 0, 0, message, b"hello")
-        + record(2000, 24, 4096, queue_write)
-        + record(1000, 8, 8192, queue_read, b"xy")
-        + record(1500, 8, 8192, issue_read)
+        blktrace_record(7, 0, 0, MESSAGE, payload=b"hello")
+        + blktrace_record(2000, 24, 4096, QUEUE_WRITE)
+        + blktrace_record(1000, 8, 8192, QUEUE_READ, payload=b"xy")
+        + blktrace_record(1500, 8, 8192, ISSUE_READ)
     )
-    read = read_requests(path)
-    assert read.trace.requests.time.tolist() == [0, 1000]
-    assert read.trace.requests.is_write.tolist() == [False, True]
-    assert read.n_non_requests == 2
+
+    result = read_requests(path)
+
+    assert result.trace.requests.time.tolist() == [0, 1000]
+    assert result.trace.requests.is_write.tolist() == [False, True]
+    assert result.n_non_requests == 2
 
 
-def test_volumes_lie_apart(tmp_path):
-    path = tmp_path / "t"
-    path.write_text("0,hm,0,Read,0,4096,1\n1,hm,1,Read,4096,4096,1\n1,src,0,Read,4096,4096,1\n2,hm,0,Read,0,4096,1\n")
-    r = read_trace(path).requests
-    assert r.first_page.tolist() == [0, 1, 2, 0]
-    assert (np.diff(r.address) > 1).all()
+def test_an_empty_flush_is_not_a_request(write_file):
+    flush = blkparse_line("Q", "FWFS", 2, n_sectors=0)
+
+    result = read_requests(write_file(blkparse_line("Q", "R", 1) + flush + blkparse_line("Q", "W", 3)))
+
+    assert len(result.trace) == 2
+    assert result.n_non_requests == 1
+    assert result.note == ""
 
 
-def test_requests_are_put_in_order_when_asked(tmp_path):
-    path = tmp_path / "t"
-    path.write_text("300,hm,0,Read,0,4096,1\n100,hm,0,Read,4096,4096,1\n200,hm,0,Write,0,4096,1\n")
-    r = read_trace(path, sort=True).requests
-    assert r.time.tolist() == [0, 10_000, 20_000]
-    assert r.first_page.tolist() == [1, 0, 0]
+def test_issue_events_are_used_if_there_are_no_queue_events(write_file):
+    path = write_file(blkparse_line("D", "R", 1) + blkparse_line("C", "R", 2) + blkparse_line("D", "WS", 3))
+
+    result = read_requests(path)
+
+    assert len(result.trace) == 2
+    assert "issued to the device" in result.note
 
 
-# of the data folder's README
-TABLE = {
+# A read that the device 253,0 passes on to a disk, and a write straight to that disk
+STACKED_DEVICE_EVENTS = blkparse_line("Q", "R", 1, device="253,0")
+DISK_EVENTS = blkparse_line("A", "R", 1, end="<- (253,0) 0") + blkparse_line("Q", "R", 1) + blkparse_line("Q", "W", 2)
+
+
+def test_a_request_that_a_stacked_device_passes_on_is_read_once(write_file):
+    result = read_requests(write_file(STACKED_DEVICE_EVENTS + DISK_EVENTS))
+
+    assert result.trace.requests.is_write.tolist() == [False, True]
+    assert "read once" in result.note
+
+
+def test_a_remapped_request_is_kept_if_only_the_disk_was_traced(write_file):
+    assert len(read_requests(write_file(DISK_EVENTS)).trace) == 2
+
+
+def test_the_report_explains_that_later_events_of_a_request_are_skipped(write_file, capsys):
+    path = write_file(blkparse_line("Q", "R", 1) + blkparse_line("D", "R", 2) + blkparse_line("C", "R", 3))
+
+    TraceOptions(str(path)).read()
+
+    assert "Skipped 2 other lines or records: later steps of the same requests" in capsys.readouterr().out
+
+
+# The statistics of the real traces, in the order of `statistics`. None stands for a figure that is not known.
+PUBLISHED_STATISTICS = {
     "cloudphysics": (113_872, 7200, 0.587, 40.1, 1_141_869, 269_210, 4.24, 0.267),
     "financial1": (10_000, 260, 0.592, 9.0, 22_511, 7_322, 3.07, 0.041),
     "tpcc": (6_999, 0.14, 0.374, 11.8, 20_669, 20_470, 1.01, 0.001),
@@ -103,20 +182,16 @@ TABLE = {
 
 
 @pytest.mark.data
-@pytest.mark.parametrize("name", TABLE)
-def test_the_statistics_of_the_real_traces_are_those_published(name):
-    found = statistics(find_trace(name))
-    for (key, value), expected in zip(found.items(), TABLE[name], strict=True):
+@pytest.mark.parametrize("name", PUBLISHED_STATISTICS)
+def test_real_traces_have_their_published_statistics(name):
+    measured = statistics(find_trace(name))
+
+    for (key, value), expected in zip(measured.items(), PUBLISHED_STATISTICS[name], strict=True):
         if expected is None:
             continue
+
         if isinstance(expected, int) and key != "seconds":
             assert value == expected, key
         else:
-            assert value == pytest.approx(expected, abs=0.051 if expected > 1 else 0.0051, rel=0.002), key
-
-
-def test_an_unknown_file_is_refused(tmp_path):
-    path = tmp_path / "t"
-    path.write_text("once upon a time\n")
-    with pytest.raises(ValueError, match="content: found"):
-        detect_format(str(path))
+            rounding_error = 0.051 if expected > 1 else 0.0051
+            assert value == pytest.approx(expected, abs=rounding_error, rel=0.002), key

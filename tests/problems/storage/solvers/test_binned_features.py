@@ -1,4 +1,4 @@
-"""What the published agents see, on cases made by hand."""
+"""The binned features of Sibyl and Harmonia, on cases computed by hand."""
 
 import numpy as np
 import pytest
@@ -6,7 +6,6 @@ import pytest
 from allocenv.problems.storage.simulator.model import serve
 from allocenv.problems.storage.simulator.state import NEVER, empty_state, reset_state
 from allocenv.problems.storage.simulator.system import System
-from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.problems.storage.solvers.binned_features import (
     count_bin,
     harmonia_bin_counts,
@@ -16,56 +15,72 @@ from allocenv.problems.storage.solvers.binned_features import (
     sibyl_bin_counts,
     size_bin,
 )
+from tests.support.storage_traces import READ, WRITE, trace_of_requests
+
+LAST_BIN = 63
+N_FEATURES = 7
 
 
-@pytest.mark.parametrize(("pages", "found"), [(1, 0), (2, 1), (3, 1), (4, 2), (127, 6), (128, 7), (10_000, 7)])
-def test_a_size_has_a_bin_per_power_of_two(pages, found):
-    assert size_bin(pages) == found
+@pytest.mark.parametrize(("n_pages", "expected"), [(1, 0), (2, 1), (3, 1), (4, 2), (127, 6), (128, 7), (10_000, 7)])
+def test_sizes_have_one_bin_per_power_of_two(n_pages, expected):
+    assert size_bin(n_pages) == expected
 
 
-def test_long_bins_are_exact_below_eight_and_then_four_per_power_of_two():
-    assert [count_bin(v) for v in range(8)] == list(range(8))
-    assert [count_bin(v) for v in (8, 9, 10, 12, 14, 15, 16, 20)] == [8, 8, 9, 10, 11, 11, 12, 13]
-    assert [count_bin(v) for v in (98_304, 114_687, 114_688, 10**9)] == [62, 62, 63, 63]
+def test_counts_are_exact_below_eight_and_then_have_four_bins_per_power_of_two():
+    assert [count_bin(count) for count in range(8)] == list(range(8))
+    assert [count_bin(count) for count in (8, 9, 10, 12, 14, 15, 16, 20)] == [8, 8, 9, 10, 11, 11, 12, 13]
+    assert [count_bin(count) for count in (98_304, 114_687, 114_688, 10**9)] == [62, 62, LAST_BIN, LAST_BIN]
 
 
-def test_never_is_the_last_bin_of_an_interval():
-    assert interval_bin(7, NEVER) == 63
+def test_a_page_that_was_never_accessed_has_the_last_interval_bin():
+    assert interval_bin(7, NEVER) == LAST_BIN
     assert interval_bin(7, 4) == 3
 
 
 @pytest.fixture
-def served():
-    """Three devices of 2, 4 and 16 pages; request 0 wrote pages 0 and 1 to the fastest device."""
-    page = np.array([0, 5, 0, *range(16)]) * 4096
-    size = np.array([2, 1, 1, *[1] * 16]) * 4096
-    trace = Trace.from_bytes("toy", None, page, size, np.array([1, 0, 0, *[0] * 16]))
+def after_two_requests():
+    """Devices of 2, 4 and 16 pages. Pages 0 and 1 have been written to device 0, and page 5 read into device 1."""
+    trace = trace_of_requests([(0, 2, WRITE), (5, 1, READ), (0, 1, READ), *((page, 1, READ) for page in range(16))])
     rules = System.from_names("H&M&L_SSD", shares=(2 / 16, 4 / 16)).rules(trace)
-    state = empty_state(1, trace.n_pages, 3)
+    state = empty_state(n_rows=1, n_pages=trace.n_pages, n_devices=3)
     reset_state(rules, state, 0, 0)
+
     serve(trace.requests, rules, state, 0, 0)
     serve(trace.requests, rules, state, 0, 1)
     return trace.requests, rules, state
 
 
-def test_sibyl_sees_the_next_request(served):
-    # request 2 reads page 0 (one page: bin 0), accessed 2 requests ago and once, on device 0;
-    # device 0 is full (0 of 2 free), 3 of the 4 pages of device 1 are free: bin 8 * 3 // 4 = 6
-    bins = np.zeros(7, np.uint8)
-    observe_for_sibyl(*served, 0, bins)
-    assert bins.tolist() == [0, 0, 2, 1, 0, 6, 0]
+def test_sibyl_observes_the_next_request(after_two_requests):
+    bins = np.zeros(N_FEATURES, np.uint8)
+
+    observe_for_sibyl(*after_two_requests, 0, bins)
+
+    assert bins.tolist() == [
+        0,  # one page
+        0,  # a read
+        2,  # page 0 was accessed two requests ago
+        1,  # and only once
+        0,  # device 0 is full
+        8 * 3 // 4,  # three of the four pages of device 1 are free
+        0,  # the page is on device 0
+    ]
 
 
-def test_harmonia_sees_a_page(served):
-    # page 5 was read by request 1, which also moved it to device 1; page 9 was never touched
-    bins = np.zeros(7, np.uint8)
-    observe_for_harmonia(*served[1:], 0, 5, 0, 3, bins)
-    assert bins.tolist() == [0, 3, 1, 1, 0, 1, 1]
-    observe_for_harmonia(*served[1:], 0, 9, 1, 0, bins)
-    assert bins.tolist() == [1, 0, 63, 0, 0, 2, 63]
+@pytest.mark.parametrize(
+    ("page", "is_write", "request_size_bin", "expected"),
+    [(5, 0, 3, [0, 3, 1, 1, 0, 1, 1]), (9, 1, 0, [1, 0, LAST_BIN, 0, 0, 2, LAST_BIN])],
+    ids=["read and moved by the last request", "never accessed"],
+)
+def test_harmonia_observes_a_page(page, is_write, request_size_bin, expected, after_two_requests):
+    _, rules, state = after_two_requests
+    bins = np.zeros(N_FEATURES, np.uint8)
+
+    observe_for_harmonia(rules, state, 0, page, is_write, request_size_bin, bins)
+
+    assert bins.tolist() == expected
 
 
-def test_there_is_a_feature_more_for_each_further_device():
+def test_only_sibyl_has_another_feature_for_each_further_device():
     assert sibyl_bin_counts(2).tolist() == [8, 2, 64, 64, 8, 2]
     assert sibyl_bin_counts(3).tolist() == [8, 2, 64, 64, 8, 8, 3]
-    assert len(harmonia_bin_counts(4)) == 7
+    assert len(harmonia_bin_counts(4)) == N_FEATURES

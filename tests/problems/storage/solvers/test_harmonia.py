@@ -1,137 +1,176 @@
-"""Harmonia: who decides what, which pages are candidates, what a batch earns."""
+"""Harmonia: when its two agents act, which pages are candidates for migration, and the reward of a batch."""
 
 from dataclasses import replace
 
 import numpy as np
 import pytest
 
-from allocenv.core.resource_state import check
 from allocenv.jit.random import make_rng
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.system import System
-from allocenv.problems.storage.simulator.trace import Trace
 from allocenv.problems.storage.solvers.binned_features import harmonia_bin_counts
 from allocenv.problems.storage.solvers.harmonia import MIGRATION_PARAMS, PLACEMENT_PARAMS, Harmonia
 from allocenv.problems.storage.solvers.q_learning import dqn_step, new_q_network, update_acting_weights
 from allocenv.problems.storage.solvers.replay_buffer import empty_buffer
-from tests.support import storage_traces
+from tests.support.storage_systems import simulate
+from tests.support.storage_traces import READ, WRITE, trace_of
 
-EAGER = replace(PLACEMENT_PARAMS, learning_rate=1e-2, epsilon=0.05)  # than published: the toys are short
+FAST = 0
+SLOW = 1
+N_DEVICES = 2
+NEVER_BIN = 63
 
+H_READ_US = 10
+H_WRITE_US = 10
+M_READ_US = 37
+BATCH_PERIOD = 50  # the number of requests between two batches of migrations
 
-def trace_of(pages, write):
-    pages = np.asarray(pages)
-    write = np.full(len(pages), write) if isinstance(write, bool) else np.array(write)
-    return Trace.from_bytes("toy", None, pages * 4096, np.full(len(pages), 4096), write)
-
-
-def test_the_placement_agent_decides_on_writes_and_first_touches_only():
-    # page 0: first touch, read, write; page 1: first touch (a write)
-    trace, system = trace_of([0, 0, 0, 1], [False, False, True, True]), System.from_names("H&M")
-    harmonia = Harmonia(trace, system)
-    Simulation(trace, system).run(harmonia)
-    buffer = harmonia.state.placement.buffer
-    assert buffer.n_added[0] == 3
-    # write, size, interval, count: the third request comes 1 after the second, its page has 2 accesses
-    assert buffer.obs[:3, :4].tolist() == [[0, 0, 63, 0], [1, 0, 1, 2], [1, 0, 63, 0]]
+# The published settings learn too slowly for these short traces.
+FAST_LEARNING = replace(PLACEMENT_PARAMS, learning_rate=1e-2, epsilon=0.05)
 
 
-def always(q_net, device):
-    """Let an agent want the same device for everything."""
-    q_net.network.training_weights[:] = 0.0
-    q_net.network.training_weights[device - 2] = 1.0  # the last weights are the biases of the two devices
+def prefer_device(q_net, device):
+    """Set a network's weights so that it always chooses the device."""
+    weights = q_net.network.training_weights
+    weights[:] = 0.0
+    output_biases = weights[-N_DEVICES:]
+    output_biases[device] = 1.0
     update_acting_weights(q_net)
 
 
-def frozen(trace, system, place, migrate):
-    """Both agents want one device each."""
+def fixed_harmonia(trace, system, place_on, migrate_to):
+    """Return a Harmonia that does not explore, and whose agents each always choose one device."""
     harmonia = Harmonia(
-        trace, system, 0, replace(PLACEMENT_PARAMS, epsilon=0.0), replace(MIGRATION_PARAMS, epsilon=0.0)
+        trace,
+        system,
+        placement=replace(PLACEMENT_PARAMS, epsilon=0.0),
+        migration=replace(MIGRATION_PARAMS, epsilon=0.0),
     )
-    always(harmonia.state.placement.q_net, place)
-    always(harmonia.state.migration.q_net, migrate)
+    prefer_device(harmonia.state.placement.q_net, place_on)
+    prefer_device(harmonia.state.migration.q_net, migrate_to)
     return harmonia
 
 
-def test_a_batch_holds_the_coldest_of_the_fastest_and_the_most_accessed_of_the_slow():
-    # 8 of 10 pages are written, then read, then 8 and 9 read often: 50 requests, then a batch. Writes and first touches
-    # go to the fastest device, where 6 pages fit: the writes leave 2..7, then 8 drives out 2, and 9 drives out 3.
-    trace = trace_of([*range(8), *range(8), *[8] * 14, *[9] * 20], [True] * 8 + [False] * 42)
+def last_candidates(harmonia):
+    migration = harmonia.state.migration
+    return migration.candidates[: migration.n_candidates[0]].tolist()
+
+
+def test_the_placement_agent_decides_only_on_writes_and_first_accesses():
+    trace = trace_of([0, 0, 0, 1], is_write=[READ, READ, WRITE, WRITE])
+    system = System.from_names("H&M")
+    harmonia = Harmonia(trace, system)
+
+    simulate(trace, system, harmonia)
+
+    buffer = harmonia.state.placement.buffer
+    assert buffer.n_added[0] == 3
+    assert buffer.obs[:3, :4].tolist() == [  # is_write, size, interval, access count
+        [0, 0, NEVER_BIN, 0],
+        [1, 0, 1, 2],
+        [1, 0, NEVER_BIN, 0],
+    ]
+
+
+def test_a_batch_holds_the_coldest_fast_pages_and_the_hottest_slow_ones():
+    """The fast device holds six pages. The writes leave pages 2 to 7 on it, and then 8 and 9 evict 2 and 3."""
+    writes = [*range(8)]
+    reads = [*range(8), *[8] * 14, *[9] * 20]
+    trace = trace_of(writes + reads, is_write=[WRITE] * len(writes) + [READ] * len(reads))
     system = System.from_names("H&M", shares=(0.6,))
-    harmonia, run = frozen(trace, system, place=0, migrate=1), Simulation(trace, system)
-    run.run(harmonia)
-    batch = harmonia.state.migration
-    # cold: 5 of 4..9; hot: 0, 1 (queued again by their reads) and 2, 3, of equal counts those queued last
-    assert batch.candidates[: batch.n_candidates[0]].tolist() == [4, 5, 6, 7, 8, 1, 0, 3, 2]
-    assert np.flatnonzero(run.state.alloc.bin_of[0] == 0).tolist() == [9]
-    check(run.state.alloc, 0)
+    harmonia = fixed_harmonia(trace, system, place_on=FAST, migrate_to=SLOW)
+
+    simulation = simulate(trace, system, harmonia)
+
+    cold_pages = [4, 5, 6, 7, 8]
+    hot_pages = [1, 0, 3, 2]  # 0 and 1 were queued again by their reads; of equal counts, the latest comes first
+    assert last_candidates(harmonia) == cold_pages + hot_pages
+    assert np.flatnonzero(simulation.state.alloc.bin_of[0] == FAST).tolist() == [9]
 
 
-def test_hot_candidates_come_in_order_of_accesses():
-    # all stays on the slow device; accesses: page 3 five times, page 1 three times, the others once
-    pages = [3, 1, 0, 2, 3, 1, 3, 4, 3, 1, 3, *range(5, 44)]
-    trace, system = trace_of(pages, False), System.from_names("H&M")
-    harmonia = frozen(trace, system, place=1, migrate=1)
-    Simulation(trace, system).run(harmonia)
-    batch = harmonia.state.migration
-    # the fastest device is empty, so no cold ones; of equal ones the latest
-    assert batch.candidates[: batch.n_candidates[0]].tolist() == [3, 1, 43, 42, 41, 40, 39, 38, 37, 36]
+def test_hot_candidates_are_ordered_by_access_count_and_then_by_recency():
+    """Page 3 is read five times, page 1 three times, and the others once. The empty fast device has no cold pages."""
+    trace = trace_of([3, 1, 0, 2, 3, 1, 3, 4, 3, 1, 3, *range(5, 44)])
+    system = System.from_names("H&M")
+    harmonia = fixed_harmonia(trace, system, place_on=SLOW, migrate_to=SLOW)
+
+    simulate(trace, system, harmonia)
+
+    assert last_candidates(harmonia) == [3, 1, 43, 42, 41, 40, 39, 38, 37, 36]
 
 
-def test_a_batch_earns_the_latencies_that_follow_it_less_a_penalty():
-    # one page is read 101 times, first from the slow device (37 us); the first batch moves it up for 37 + 10 us
-    trace, system = trace_of([0] * 101, False), System.from_names("H&M", shares=(1.0,))
-    harmonia = frozen(trace, system, place=1, migrate=0)
-    Simulation(trace, system).run(harmonia)
+def test_a_batch_is_rewarded_for_the_following_latencies_less_a_penalty():
+    """One page is read again and again. The first batch promotes it, and is rewarded when the second one begins."""
+    trace = trace_of([0] * (2 * BATCH_PERIOD + 1))
+    system = System.from_names("H&M", shares=(1.0,))
+    harmonia = fixed_harmonia(trace, system, place_on=SLOW, migrate_to=FAST)
+
+    simulate(trace, system, harmonia)
+
+    fast_only_us = BATCH_PERIOD * H_READ_US
+    latency_us = fast_only_us + M_READ_US + H_WRITE_US
+    access_interval = 1
+    migration_interval = BATCH_PERIOD + 1  # the page has never moved before
+    reward = fast_only_us / latency_us - 1 / (access_interval + migration_interval)
+
     buffer = harmonia.state.migration.buffer
-    # 50 reads at 10 us and the charge of 47; the page was accessed 1 request ago and never moved (50 requests + 1)
-    earned = 10 * 50 / (50 * 10 + 47) - 1 / (1 + 51)
     assert buffer.n_added[0] == 1
-    assert buffer.action[0] == 0
-    assert buffer.reward[0] == pytest.approx((1 - MIGRATION_PARAMS.gamma) * earned)
-    # 50 accesses: 50 = 6 * 2**3 and a rest, bin 4 * 3 + 6
-    assert buffer.obs[0].tolist() == [0, 0, 1, 18, 7, 1, 63]
+    assert buffer.action[0] == FAST
+    assert buffer.reward[0] == pytest.approx((1 - MIGRATION_PARAMS.gamma) * reward)
+    assert buffer.obs[0].tolist() == [0, 0, 1, 18, 7, SLOW, NEVER_BIN]  # 18 is the bin of 48 to 55 accesses
 
 
-def test_q_learning_reaches_the_reward_of_each_action():
-    q_net = new_q_network(harmonia_bin_counts(2), (10,), 2, np.random.default_rng(0))
-    buffer = empty_buffer(100, 7)
-    buffer.action[:] = np.arange(100) % 2
-    buffer.reward[:] = np.where(buffer.action == 0, 0.2, 0.6)
+def test_with_gamma_zero_q_learning_fits_the_reward_of_each_action():
+    gamma = 0.0
+    learning_rate = 1e-2
+    batch_size = 32
+
+    buffer = empty_buffer(capacity=100, n_features=7)
+    buffer.action[:] = np.arange(100) % N_DEVICES
+    buffer.reward[:] = np.where(buffer.action == FAST, 0.2, 0.6)
     buffer.n_added[0] = 100
-    random = make_rng(0)
-    losses = [dqn_step(q_net, buffer, 0.0, 1e-2, 32, random) for _ in range(500)]
+
+    q_net = new_q_network(harmonia_bin_counts(N_DEVICES), (10,), N_DEVICES, np.random.default_rng(0))
+    rng = make_rng(0)
+    losses = [dqn_step(q_net, buffer, gamma, learning_rate, batch_size, rng) for _ in range(500)]
+
     assert losses[-1] < 1e-5 < losses[0]
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_it_learns_to_write_to_a_fast_device_that_holds_all(seed):
-    trace, system = trace_of(np.arange(25_000) % 1000, True), System.from_names("H&M", shares=(1.0,), accounting="free")
-    run, harmonia = Simulation(trace, system, seed), Harmonia(trace, system, seed, EAGER)
-    run.run(harmonia, 20_000)
-    run.measure_from_here()
-    run.run(harmonia)
-    assert run.summary().mean < 20  # 10 us on the fastest device, 37 on the other
+def test_harmonia_learns_to_write_to_a_fast_device_that_holds_every_page(seed):
+    trace = trace_of(np.arange(25_000) % 1000, is_write=True)
+    system = System.from_names("H&M", shares=(1.0,), accounting="free")
+    simulation = Simulation(trace, system, seed)
+    harmonia = Harmonia(trace, system, seed, FAST_LEARNING)
+
+    simulation.run(harmonia, 20_000)
+    simulation.measure_from_here()
+    simulation.run(harmonia)
+
+    assert simulation.summary().mean < 2 * H_WRITE_US  # a write to M takes 37 us
 
 
-def test_the_seed_decides_everything_and_chunks_nothing():
+@pytest.mark.parametrize("devices", ["H&M", "H&M&L_SSD&L"])
+def test_pausing_a_simulation_does_not_change_its_latencies(devices):
     rng = np.random.default_rng(0)
-    trace = trace_of(rng.integers(0, 300, 5000), rng.random(5000) < 0.5)
-    for system in (System.from_names("H&M"), System.from_names("H&M&L_SSD&L")):
-        whole, parts = Simulation(trace, system), Simulation(trace, system)
-        whole.run(Harmonia(trace, system, 1))
-        agent = Harmonia(trace, system, 1)
-        parts.run(agent, 1733)
-        parts.run(agent)
-        assert np.array_equal(whole.latency, parts.latency)
-        check(whole.state.alloc, 0)
+    trace = trace_of(rng.integers(0, 300, 5000), is_write=rng.random(5000) < 0.5)
+    system = System.from_names(devices)
+    uninterrupted = simulate(trace, system, Harmonia(trace, system, seed=1))
+
+    paused = Simulation(trace, system)
+    harmonia = Harmonia(trace, system, seed=1)
+    paused.run(harmonia, 1733)
+    paused.run(harmonia)
+
+    assert np.array_equal(paused.latency, uninterrupted.latency)
 
 
 @pytest.mark.parametrize(("gap_us", "migrates"), [(1, False), (10_000, True)])
-def test_in_an_open_loop_it_migrates_only_in_idle_time(gap_us, migrates):
-    trace = storage_traces.trace_of(np.arange(600) % 200, time_us=gap_us * np.arange(600))
+def test_in_an_open_loop_harmonia_migrates_only_in_idle_time(gap_us, migrates):
+    trace = trace_of(np.arange(600) % 200, time_us=gap_us * np.arange(600))
     system = System.from_names("H&M", loop="open", accounting="background")
-    run = Simulation(trace, system)
-    run.run(Harmonia(trace, system, migration=replace(MIGRATION_PARAMS, epsilon=1.0)))
 
-    assert (run.state.n_migrated[0] > 0) == migrates
+    simulation = simulate(trace, system, Harmonia(trace, system, migration=replace(MIGRATION_PARAMS, epsilon=1.0)))
+
+    assert (simulation.state.n_migrated[0] > 0) == migrates

@@ -1,11 +1,9 @@
-"""Tuning finds the best of the grid, and reports it."""
+"""Tuning the admission rule of selective LRU on a grid."""
 
 import numpy as np
-import pytest
 
 from allocenv.problems.storage.simulator.simulation import measure
 from allocenv.problems.storage.simulator.system import System
-from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.problems.storage.solvers.heuristics import (
     HITS,
     PROBABILITIES,
@@ -13,32 +11,32 @@ from allocenv.problems.storage.solvers.heuristics import (
     SelectiveLru,
     tune_admission_rule,
 )
-
-SYSTEM = System.from_names("H&M")
-
-
-def trace_of(pages):
-    pages = np.asarray(pages)
-    return Trace.from_bytes(
-        "hand-made", None, pages * PAGE_BYTES, np.full(len(pages), PAGE_BYTES), np.zeros(len(pages), bool)
-    )
+from tests.support.storage_traces import trace_of
 
 
-@pytest.fixture(scope="module")
-def skewed():
-    """Two thirds of the reads go to 10 pages of 110, the rest each to another one."""
-    rng = np.random.default_rng(3)
-    hot = rng.integers(0, 10, 1200)
-    return trace_of(np.where(np.arange(1200) % 3 < 2, hot, 10 + np.arange(1200) // 3 % 100))
+def skewed_trace(n_requests):
+    """Return reads of which two thirds go to 10 hot pages. The others cycle through 100 cold pages."""
+    index = np.arange(n_requests)
+    hot_pages = np.random.default_rng(3).integers(0, 10, n_requests)
+    cold_pages = 10 + index // 3 % 100
+    return trace_of(np.where(index % 3 < 2, hot_pages, cold_pages))
 
 
-def test_the_tuned_setting_is_no_worse_than_any_of_the_grid(skewed):
-    best = measure(skewed, SYSTEM, SelectiveLru(tune_admission_rule(skewed, SYSTEM, 600)), 600).mean
-    grid = [AdmissionRule(probability=p) for p in PROBABILITIES] + [AdmissionRule(hits=k) for k in HITS]
-    assert best <= min(measure(skewed, SYSTEM, SelectiveLru(rule), 600).mean for rule in grid)
+def test_the_tuned_rule_is_the_best_of_the_grid():
+    trace = skewed_trace(1200)
+    system = System.from_names("H&M")
+    grid = [AdmissionRule(probability=probability) for probability in PROBABILITIES]
+    grid += [AdmissionRule(hits=hits) for hits in HITS]
+
+    def latency(rule):
+        return measure(trace, system, SelectiveLru(rule), begin=600).mean
+
+    tuned_rule = tune_admission_rule(trace, system, begin=600)
+
+    assert latency(tuned_rule) <= min(map(latency, grid))
 
 
-def test_where_moves_are_free_everything_may_be_admitted():
-    """Pages that are read twice at once and then never again: who waits for the second read has lost."""
-    twice = trace_of(np.repeat(np.arange(400), 2))
-    assert tune_admission_rule(twice, System.from_names("H&M", accounting="free")) == AdmissionRule()
+def test_tuning_admits_everything_if_that_is_free_and_waiting_misses_all_reuse():
+    each_page_twice = trace_of(np.repeat(np.arange(400), 2))
+
+    assert tune_admission_rule(each_page_twice, System.from_names("H&M", accounting="free")) == AdmissionRule()

@@ -1,74 +1,80 @@
-"""S3-FIFO holds what its paper says, and pays for every page it moves."""
+"""S3-FIFO caches the pages that its paper says, and pays for every page that it moves."""
 
 import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from allocenv.core.resource_state import check
 from allocenv.problems.storage.instances.sources import find_trace
-from allocenv.problems.storage.simulator.devices import Device
 from allocenv.problems.storage.simulator.simulation import Simulation
 from allocenv.problems.storage.simulator.system import System
-from allocenv.problems.storage.simulator.trace import PAGE_BYTES, Trace
 from allocenv.problems.storage.solvers.s3_fifo import MAIN, SMALL, S3Fifo, access, empty_queues
-from tests.reference.cache_reference import S3Fifo as SlowS3Fifo
+from tests.reference.cache_reference import SlowS3Fifo
+from tests.support.storage_systems import FAST_DEVICE, SLOW_DEVICE, simulate, two_devices
+from tests.support.storage_traces import READ, WRITE, trace_of, trace_of_requests
 
-FAST, SLOW = Device("fast", 10, 20, 1, 2), Device("slow", 100, 300, 5, 7)
-
-
-def replayed(requests, share, **options):
-    first, pages, write = (np.array(column) for column in zip(*requests, strict=True))
-    trace = Trace.from_bytes("hand-made", None, first * PAGE_BYTES, pages * PAGE_BYTES, write.astype(bool))
-    run = Simulation(trace, System((FAST, SLOW), (share,), **options))
-    run.run(S3Fifo())
-    check(run.state.alloc, 0)
-    return run
+N_PAGES = 14
 
 
 @settings(max_examples=200)
-@given(accesses=st.lists(st.integers(0, 13), max_size=150), capacity=st.integers(1, 8))
-def test_it_holds_and_drops_what_the_slow_twin_does(accesses, capacity):
-    queues, slow = empty_queues(14, capacity, 1), SlowS3Fifo(capacity)
-    for page in accesses:
-        assert int(access(queues, page)) == slow.access(page)
-        assert set(np.flatnonzero((queues.queue_of == SMALL) | (queues.queue_of == MAIN))) == slow.held
+@given(pages=st.lists(st.integers(0, N_PAGES - 1), max_size=150), capacity=st.integers(1, 8))
+def test_the_queues_hold_and_evict_the_same_pages_as_the_reference(pages, capacity):
+    queues = empty_queues(N_PAGES, capacity, max_request_pages=1)
+    reference = SlowS3Fifo(capacity)
 
-
-def test_reads_of_single_pages_are_fast_where_it_hits():
-    pages = np.random.default_rng(1).zipf(1.3, 400) % 60
-    run, slow = replayed([(page, 1, 0) for page in pages], 0.2, accounting="free"), None
-    slow, hits = SlowS3Fifo(int(run.rules.capacity[0])), 0
     for page in pages:
-        hits += page in slow.held
-        slow.access(page)
-    assert run.state.fast_pages[0] == hits
-    assert run.state.latency[0] == hits * 10 + (400 - hits) * 100
+        assert int(access(queues, page)) == reference.access(page)
+        assert set(np.flatnonzero(np.isin(queues.queue_of, (SMALL, MAIN)))) == reference.held
 
 
-def test_the_first_in_leaves_first_and_is_paid_for():
-    # 2 places of 4; 0-1 enter together: 105 + 22; 0 is hit: 10; 2 comes for 0: 100 + 20, and 10 + 300 for 0
-    run = replayed([(0, 2, 0), (0, 1, 0), (2, 1, 0), (3, 1, 1)], 0.5)
-    # 3 is written above, 20, while 1 goes down: 10 + 300
-    assert run.latency.tolist() == [127, 10, 430, 330]
+def test_exactly_the_hits_are_served_by_the_fast_device():
+    pages = np.random.default_rng(1).zipf(1.3, 400) % 60
+    simulation = simulate(trace_of(pages), two_devices(0.2, accounting="free"), S3Fifo())
+
+    reference = SlowS3Fifo(int(simulation.rules.capacity[0]))
+    n_hits = 0
+    for page in pages:
+        n_hits += page in reference.held
+        reference.access(page)
+
+    assert simulation.state.fast_pages[0] == n_hits
+    assert simulation.state.latency[0] == n_hits * FAST_DEVICE.read_us + (len(pages) - n_hits) * SLOW_DEVICE.read_us
 
 
-def test_requests_of_many_pages_fill_the_device():
+def test_the_oldest_page_is_evicted_and_the_request_waits_for_that():
+    trace = trace_of_requests([(0, 2, READ), (0, 1, READ), (2, 1, READ), (3, 1, WRITE)])
+
+    simulation = simulate(trace, two_devices(0.5), S3Fifo())
+
+    eviction_us = FAST_DEVICE.read_us + SLOW_DEVICE.write_us
+    assert simulation.latency.tolist() == [
+        (100 + 5) + (20 + 2),  # pages 0 and 1 are read, and then fill the fast device
+        10,
+        100 + 20 + eviction_us,  # page 2 replaces page 0
+        20 + eviction_us,  # page 3 replaces page 1
+    ]
+
+
+def test_requests_of_several_pages_fill_the_fast_device():
     rng = np.random.default_rng(2)
-    requests = [(int(rng.zipf(1.3) % 60), int(rng.integers(1, 10)), int(rng.integers(2))) for _ in range(400)]
-    run = replayed(requests, 0.1)
-    assert run.state.alloc.used[0, 0, 0] == run.rules.capacity[0]
+    trace = trace_of_requests([(rng.zipf(1.3) % 60, rng.integers(1, 10), rng.integers(2) == 1) for _ in range(400)])
+
+    simulation = simulate(trace, two_devices(0.1), S3Fifo())
+
+    assert simulation.state.alloc.used[0, 0, 0] == simulation.rules.capacity[0]
 
 
-def test_it_refuses_a_run_that_has_begun():
-    run = Simulation(Trace.from_bytes("x", None, [0, 0], [1, 1], [0, 0]), System((FAST, SLOW), (1.0,)))
-    run.run(S3Fifo(), 1)
+def test_s3_fifo_refuses_a_simulation_that_has_already_begun():
+    simulation = Simulation(trace_of([0, 0]), two_devices(1.0))
+    simulation.run(S3Fifo(), 1)
+
     with pytest.raises(ValueError, match="first request"):
-        run.run(S3Fifo())
+        simulation.run(S3Fifo())
 
 
 @pytest.mark.data
-def test_its_miss_ratio_is_libcachesims():
-    run = Simulation(find_trace("w106"), System.from_names("H&M", accounting="free"))
-    run.run(S3Fifo())
-    assert f"{1 - run.state.fast_pages[0] / run.state.pages_served[0]:.4f}" == "0.0783"
+def test_the_miss_ratio_matches_libcachesim():
+    state = simulate(find_trace("w106"), System.from_names("H&M", accounting="free"), S3Fifo()).state
+
+    miss_ratio = 1 - state.fast_pages[0] / state.pages_served[0]
+    assert f"{miss_ratio:.4f}" == "0.0783"
