@@ -1,4 +1,4 @@
-"""How fast is hybrid storage? `pytest -o python_files='bench_*.py' benchmarks/bench_storage.py`"""
+"""The speed of hybrid storage: `pytest -o python_files='bench_*.py' benchmarks/bench_storage.py`"""
 
 import numpy as np
 import pytest
@@ -15,9 +15,9 @@ ROWS = 64
 
 @pytest.fixture(scope="module")
 def batch():
-    made = Batch(Storage(), ROWS)
-    made.reset()
-    return made
+    batch = Batch(Storage(), ROWS)
+    batch.reset()
+    return batch
 
 
 def test_reset(benchmark, batch):
@@ -25,7 +25,7 @@ def test_reset(benchmark, batch):
 
 
 def test_step(benchmark, batch):
-    """A step of every row; ended episodes do nothing, so each round begins anew."""
+    """Step every row once. Each round starts with a reset, because a step of an ended episode does nothing."""
     actions = np.zeros((ROWS, 2), np.int32)
     benchmark.pedantic(batch.step, (actions,), setup=batch.reset, rounds=200)
 
@@ -36,10 +36,13 @@ def test_observe(benchmark, batch):
 
 @pytest.mark.parametrize("name", ["lru_p05", "s3fifo"])
 def test_simulation(benchmark, name):
-    """A made-up trace under a policy, its learning included."""
-    trace, system = find_trace("prxy_1").part(0, 20_000), System.from_names("H&M")
+    """Serve a synthetic trace under a compiled policy."""
+    trace = find_trace("prxy_1").part(0, 20_000)
+    system = System.from_names("H&M")
 
-    def fresh():
+    def new_policy():
         return (POLICIES[name].make(trace, system, 0),), {}
 
-    benchmark.pedantic(lambda policy: Simulation(trace, system).run(policy), setup=fresh, rounds=3, warmup_rounds=1)
+    benchmark.pedantic(
+        lambda policy: Simulation(trace, system).run(policy), setup=new_policy, rounds=3, warmup_rounds=1
+    )

@@ -29,7 +29,7 @@ ReplayerFactory: TypeAlias = Callable[[Trace, System, int], Replayer]
 
 @dataclass(frozen=True)
 class ReplayPolicy(SimulatedPolicy):
-    """A `Replayer` as a policy for replays; see `instance_sets.replay_of`.
+    """A `Replayer` as a policy for replays; see `instances.sets.replay_of`.
 
     Args:
         make: builds the replayer.
@@ -44,7 +44,7 @@ class ReplayPolicy(SimulatedPolicy):
     def simulate(self, problem: Storage, window: Window) -> Measurement:
         """Serve the window and measure its second half. Raises ValueError if it is a training window."""
         if not window.is_replay:
-            raise UserError("Expected a replay of a trace, got a training window. Use `instance_sets.replay_of`.")
+            raise UserError("Expected a replay of a trace, got a training window. Use `instances.sets.replay_of`.")
 
         trace = with_room_to_read_ahead(window.trace) if self.reads_ahead else window.trace
         trace = trace.part(0, window.end)
