@@ -1,4 +1,4 @@
-"""What `import allocenv` offers, and what it costs."""
+"""The public names of `allocenv`, and the packages that importing it loads."""
 
 import subprocess
 import sys
@@ -11,8 +11,8 @@ from allocenv.lazy_exports import MODULE_OF
 from allocenv.problems.registry import REGISTRY
 
 
-def run(code):
-    """In a fresh interpreter, since this one has imported everything already."""
+def run_python(code):
+    """Return the output of a new interpreter. This one has already imported everything."""
     return subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.strip()
 
 
@@ -31,36 +31,43 @@ def test_lazy_names_are_public():
     assert set(MODULE_OF) < set(allocenv.__all__)
 
 
-def test_importing_it_loads_no_learning_framework_and_no_plotting():
-    loaded = run("import sys, allocenv; print(sorted({'torch', 'stable_baselines3', 'matplotlib'} & set(sys.modules)))")
+def test_the_import_loads_no_learning_framework_and_no_plotting():
+    loaded = run_python(
+        "import sys, allocenv; print(sorted({'torch', 'stable_baselines3', 'matplotlib'} & set(sys.modules)))"
+    )
+
     assert loaded == "[]"
 
 
-def test_a_trainer_needs_little_for_an_allocator():
-    """The light form of README.md: numba, NumPy and three small packages."""
-    others = ["gymnasium", "torch", "stable_baselines3", "sb3_contrib", "tensorboard", "optuna", "scipy", "pandas"]
-    others += ["ortools", "google", "rich", "typer", "tqdm", "matplotlib", "safetensors", "fsspec", "msgspec"]
-    told = run(f"""
+def test_the_allocator_works_without_the_large_dependencies():
+    """The README's light installation has only numba, NumPy and three small packages."""
+    blocked = ["gymnasium", "torch", "stable_baselines3", "sb3_contrib", "tensorboard", "optuna", "scipy", "pandas"]
+    blocked += ["ortools", "google", "rich", "typer", "tqdm", "matplotlib", "safetensors", "fsspec", "msgspec"]
+    output = run_python(f"""
 import sys
-sys.modules.update(dict.fromkeys({others}))  # as if they were not installed
+sys.modules.update(dict.fromkeys({blocked}))  # as if they were not installed
 from allocenv import Allocator
 allocator = Allocator()
 counts = allocator.allocate(["a", "b"], total=16)
 allocator.observe(["a", "b"], [0, 4], counts)
 print(allocator.allocate(["a", "b"], total=16).sum())
 """)
-    assert told == "16"
+
+    assert output == "16"
 
 
 def test_the_id_with_its_module_works_in_a_fresh_interpreter():
-    made = run("import gymnasium; print(gymnasium.make('allocenv:allocenv/VMRescheduling-v1', n_pms=2).unwrapped)")
-    assert "AllocEnv" in made
+    output = run_python(
+        "import gymnasium; print(gymnasium.make('allocenv:allocenv/VMRescheduling-v1', n_pms=2).unwrapped)"
+    )
+
+    assert "TwoStepEnv" in output
 
 
 def test_make_passes_parameters_on():
     assert allocenv.make("vm", n_pms=3).problem.n_pms == 3
     assert allocenv.make_vec("vm", 2, n_pms=3).num_envs == 2
-    assert allocenv.make("vm", n_pms=3).problem.n_pms == 3
+    assert allocenv.make_vec("vm", 2, n_pms=3).problem.n_pms == 3
 
 
 @pytest.mark.parametrize("make", [allocenv.make, lambda name: allocenv.make_vec(name, 2), allocenv.make_problem])
@@ -70,7 +77,7 @@ def test_an_unknown_problem_gets_a_hint(make):
 
 
 def test_every_problem_is_registered_with_both_entry_points():
-    for line in REGISTRY.values():
-        spec = gymnasium.spec(f"allocenv/{line.env_name}")
+    for entry in REGISTRY.values():
+        spec = gymnasium.spec(f"allocenv/{entry.env_name}")
         assert spec.entry_point
         assert spec.vector_entry_point

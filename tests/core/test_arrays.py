@@ -1,4 +1,4 @@
-"""NamedTuples of arrays are allocated by what their fields say."""
+"""NamedTuples of arrays are allocated from the annotations of their fields."""
 
 from typing import Annotated, NamedTuple
 
@@ -18,21 +18,25 @@ class Rows(NamedTuple):
 
 
 def test_arrays_have_the_sizes_and_types_of_their_fields():
-    made = allocate_arrays(Rows, B=3, M=4)
-    assert made.inner is None
-    assert [(array.shape, array.dtype.name) for array in made[1:]] == [
+    arrays = allocate_arrays(Rows, B=3, M=4)
+
+    assert arrays.inner is None
+    assert [(array.shape, array.dtype.name) for array in arrays[1:]] == [
         ((3, 5), "int32"),
         ((3, 4, 2), "float64"),
         ((3,), "bool"),
         ((1,), "uint64"),
     ]
-    assert not any(array.any() for array in made[1:])
+    assert not any(array.any() for array in arrays[1:])
 
 
-def test_a_padded_copy_overwrites_the_whole_target_and_never_broadcasts():
+def test_a_padded_copy_overwrites_the_whole_target():
     target = np.full((2, 3), 9)
     copy_padded(target, np.array([[1, 2]]), padding=-1)
+
     assert target.tolist() == [[1, 2, -1], [-1, -1, -1]]
 
+
+def test_a_padded_copy_refuses_a_source_that_is_too_large():
     with pytest.raises(ValueError, match=r"fits into the shape \(2, 3\), got \(3, 1\)"):
-        copy_padded(target, np.ones((3, 1)))
+        copy_padded(np.zeros((2, 3)), np.ones((3, 1)))

@@ -1,8 +1,8 @@
-"""The clock that solvers look at: by the counted one, limits are work and results repeat."""
+"""The solvers' clock. When it is counted, time limits measure work, so that results repeat exactly."""
 
 import signal
-import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 
 import numpy as np
@@ -18,38 +18,42 @@ from allocenv.utils.profiling import Usage
 
 
 @pytest.mark.wall_clock
-def test_by_default_it_is_the_machines():
-    began = time.perf_counter() - paused.seconds()
-    assert began <= perf_counter(100.0) <= time.perf_counter() - paused.seconds()
+def test_the_default_is_the_wall_clock():
+    start = time.perf_counter() - paused.seconds()
+
+    assert start <= perf_counter(100.0) <= time.perf_counter() - paused.seconds()
 
 
-def test_it_stands_still_while_kernels_are_compiled():
+def test_the_clock_stops_while_kernels_are_compiled():
     with paused(), paused():
-        began = perf_counter()
+        start = perf_counter()
         time.sleep(0.01)
-        assert perf_counter() == pytest.approx(began, abs=1e-3)
+        assert perf_counter() == pytest.approx(start, abs=1e-3)
+
     assert paused.seconds() >= 0.01
 
 
 @pytest.mark.wall_clock
-def test_compiling_is_not_time_that_a_solver_used():
-    with Usage() as used, paused():
-        began = time.thread_time()
-        while (compiled := time.thread_time() - began) < 0.05:
+def test_compile_time_does_not_count_as_usage():
+    with Usage() as usage, paused():
+        start = time.thread_time()
+        while (busy_seconds := time.thread_time() - start) < 0.05:
             pass
-    assert used.cpu < compiled
-    assert used.wall < compiled
+
+    assert usage.cpu < busy_seconds
+    assert usage.wall < busy_seconds
 
 
 @pytest.mark.wall_clock
-def test_counted_looks_move_it_by_what_they_stand_for():
+def test_each_reading_advances_the_counted_clock_by_its_work():
     with counted():
         assert perf_counter() == pytest.approx(SECONDS_PER_CHECK)
         assert perf_counter(0.25) == pytest.approx(SECONDS_PER_CHECK + 0.25)
+
     assert not is_counted()
 
 
-def test_a_new_count_begins_at_zero_and_the_outer_one_goes_on():
+def test_a_nested_count_starts_at_zero_and_leaves_the_outer_one_unchanged():
     with counted():
         perf_counter(1.0)
         with counted():
@@ -57,46 +61,56 @@ def test_a_new_count_begins_at_zero_and_the_outer_one_goes_on():
         assert perf_counter(1.0) == 2.0
 
 
-def test_other_threads_keep_the_machines_clock_unless_they_copy_the_context():
-    seen = []
+def in_new_thread(function):
+    with ThreadPoolExecutor(1) as executor:
+        return executor.submit(function).result()
+
+
+def test_other_threads_keep_the_wall_clock():
     with counted():
-        for target in (is_counted, lambda: copy_context().run(is_counted)):
-            thread = threading.Thread(target=lambda: seen.append(target()))  # noqa: B023 (joined at once)
-            thread.start()
-            thread.join()
-        inherited = copy_context()
-    thread = threading.Thread(target=lambda: seen.append(inherited.run(is_counted)))
-    thread.start()
-    thread.join()
-    assert seen == [False, False, True]
+        assert not in_new_thread(is_counted)
+        assert not in_new_thread(lambda: copy_context().run(is_counted))  # a copy of that thread's own context
+
+
+def test_a_thread_that_runs_in_a_copied_context_uses_the_counted_clock():
+    with counted():
+        context = copy_context()
+
+    assert in_new_thread(lambda: context.run(is_counted))
 
 
 @pytest.mark.parametrize("name", ["annealing", "exact", "pop", "filter_score", "vector_packing", "planner"])
-def test_by_the_counted_clock_a_solver_finds_the_same_again(name):
+def test_solvers_repeat_their_results_under_the_counted_clock(name):
     problem = VM(n_pms=12, max_moves=6)
     instance = problem.sample_instance(np.random.default_rng(3))
     solver = as_solver(solvers_of(problem)) if name == "planner" else solvers_of(problem)[name].solver
-    found = []
-    for _ in range(2):
+
+    def solve():
         with counted():
-            found.append(solver(problem, instance, SolverOptions(0.05, np.random.default_rng(5))))
-    assert found[0].actions.tolist() == found[1].actions.tolist()
-    assert found[0].bound == found[1].bound
+            return solver(problem, instance, SolverOptions(0.05, np.random.default_rng(5)))
+
+    first = solve()
+    second = solve()
+
+    assert first.actions.tolist() == second.actions.tolist()
+    assert first.bound == second.bound
+
+
+@pytest.fixture
+def default_interrupt_handler():
+    """Install Python's own handler. A shell makes its background jobs ignore interrupts."""
+    previous_handler = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield
+    signal.signal(signal.SIGINT, previous_handler)
 
 
 @pytest.mark.wall_clock
-def test_the_first_interrupt_ends_all_limits_and_the_second_the_program():
-    usual = signal.signal(signal.SIGINT, signal.default_int_handler)  # shells let background jobs ignore it
-    try:
-        interrupt_twice()
-    finally:
-        signal.signal(signal.SIGINT, usual)
-
-
-def interrupt_twice():
+@pytest.mark.usefixtures("default_interrupt_handler")
+def test_the_first_interrupt_ends_all_time_limits_and_the_second_the_program():
     with ended_by_interrupt():
-        until = perf_counter() + 1e5
+        deadline = perf_counter() + 1e5
         signal.raise_signal(signal.SIGINT)
-        assert perf_counter() > until
+        assert perf_counter() > deadline
+
         with pytest.raises(KeyboardInterrupt):
             signal.raise_signal(signal.SIGINT)

@@ -1,4 +1,4 @@
-"""place, remove, move and fits against a plain-Python twin; check notices what they would never do."""
+"""The kernels of `ResourceState` agree with the reference, and `check` detects an inconsistent state."""
 
 import numpy as np
 import pytest
@@ -20,166 +20,188 @@ from allocenv.core.resource_state import (
     touch,
     touch_last,
 )
-from tests.reference.resource_state_reference import Twin
+from tests.reference.resource_state_reference import SlowResourceState
 
-RESOURCES, BINS, ITEMS = 2, 3, 4
-TOUCHES = ("no", "front", "end")
+N_RESOURCES = 2
+N_BINS = 3
+N_ITEMS = 4
+N_UNIT_ITEMS = 8  # for the test of runs
 
+ROW = 1  # the second of two rows, so that a kernel that ignores its row fails
 
-def build(capacities, demands, shapes):
-    """Row 1 of a state of two rows, so that a kernel that wrote to the wrong row would be seen."""
-    s = empty_resource_state(2, ITEMS, BINS, RESOURCES, len(demands), 2)
-    s.n_items[1], s.n_bins[1] = ITEMS, BINS
-    s.capacity[1] = np.array(capacities).T
-    s.n_variants[1] = [len(variants) for variants in demands]
-    for k, variants in enumerate(demands):
-        for v, amounts in enumerate(variants):
-            s.demand[1, k, v] = amounts
-    s.shape_of[1] = shapes
-    return s
+amounts = st.lists(st.integers(0, 5), min_size=N_RESOURCES, max_size=N_RESOURCES)
+bins = st.integers(0, N_BINS - 1)
+variants = st.integers(0, 1)
 
 
-amounts = st.lists(st.integers(0, 5), min_size=RESOURCES, max_size=RESOURCES)
+def make_state(capacities, demands, shapes):
+    """Return a state without placed items. The arguments are those of `SlowResourceState`."""
+    state = empty_resource_state(2, len(shapes), N_BINS, len(capacities[0]), len(demands), variants=2)
+    state.n_items[ROW] = len(shapes)
+    state.n_bins[ROW] = N_BINS
+    state.capacity[ROW] = np.transpose(capacities)
+    state.shape_of[ROW] = shapes
 
-
-@settings(max_examples=60)
-@given(
-    capacities=st.lists(amounts, min_size=BINS, max_size=BINS),
-    demands=st.lists(st.lists(amounts, min_size=1, max_size=2), min_size=2, max_size=2),
-    shapes=st.lists(st.integers(0, 1), min_size=ITEMS, max_size=ITEMS),
-    tries=st.lists(
-        st.tuples(st.integers(0, ITEMS - 1), st.integers(0, BINS - 1), st.integers(0, 1), st.sampled_from(TOUCHES)),
-        max_size=12,
-    ),
-)
-def test_any_sequence_of_moves_goes_as_in_the_twin(capacities, demands, shapes, tries):
-    state, twin = build(capacities, demands, shapes), Twin(capacities, demands, shapes)
-    for item, bin_, variant, touching in tries:
-        if touching == "front" and item in twin.held:
-            twin.touch(item)
-            touch(state, 1, item, 1)
-        if touching == "end" and item in twin.held:
-            twin.touch_last(item)
-            touch_last(state, 1, item)
-        allowed = twin.fits(item, bin_, variant)
-        assert fits(state, 1, item, bin_, variant) == allowed
-        if not allowed:
-            if item in twin.held:
-                twin.remove(item)
-                remove(state, 1, item)
-        elif item in twin.held:
-            twin.place(item, bin_, variant)
-            move(state, 1, item, bin_, variant)
-        else:
-            twin.place(item, bin_, variant)
-            place(state, 1, item, bin_, variant)
-        check(state, 1)
-        assert state.used[1].T.tolist() == [twin.used(b) for b in range(BINS)]
-        assert [linked(state, b) for b in range(BINS)] == [twin.latest_first(b) for b in range(BINS)]
-        assert [int(b) for b in state.bin_of[1]] == [twin.held.get(i, (UNPLACED,))[0] for i in range(ITEMS)]
-    assert not state.used[0].any()
-    clear(state, 1)
-    check(state, 1)
-    assert (state.bin_of[1] == UNPLACED).all()
-
-
-@settings(max_examples=60)
-@given(st.lists(st.tuples(st.integers(0, BINS - 1), st.integers(0, 1)), min_size=ITEMS, max_size=ITEMS))
-def test_placing_all_at_once_is_placing_one_after_the_other(where):
-    demands = [[[1, 2], [3, 0]], [[0, 1], [2, 2]]]
-    one, other = (build([[99, 99]] * BINS, demands, [0, 1, 1, 0]) for _ in range(2))
-    for item, (bin_, variant) in enumerate(where):
-        place(one, 1, item, bin_, variant)
-    place_all(other, 1, np.zeros(ITEMS, np.int32), np.zeros(ITEMS, np.int32))  # what was there before is forgotten
-    place_all(other, 1, *np.array(where, np.int32).T)
-    for name, array, expected in zip(one._fields, other, one, strict=True):
-        np.testing.assert_array_equal(array, expected, name)
-
-
-@settings(max_examples=60)
-@given(
-    tries=st.lists(
-        st.tuples(st.integers(0, 7), st.integers(1, 8), st.integers(0, BINS - 1), st.booleans()), max_size=20
-    )
-)
-def test_pieces_of_a_list_move_and_come_forward_as_their_items_would_one_by_one(tries):
-    # eight items of 1 in three bins of 8
-    state, twin = empty_resource_state(1, 8, BINS, 1, 1, 1), Twin([[8]] * BINS, [[[1]]], [0] * 8)
-    state.n_items[0], state.n_bins[0], state.capacity[0], state.n_variants[0] = 8, BINS, 8, 1
-    state.demand[0] = 1
-    for item in range(8):
-        place(state, 0, item, item % 2, 0)
-        twin.place(item, item % 2, 0)
-    for item, n, bin_, forward in tries:
-        if forward:
-            n = min(n, 8 - item)
-            touch(state, 0, item, n)
-            for i in range(item, item + n):
-                twin.touch(i)
-        else:
-            line = twin.latest_first(twin.held[item][0])
-            piece = line[line.index(item) :][:n]
-            if twin.held[item][0] != bin_:
-                move_run(state, 0, piece[0], piece[-1], len(piece), bin_)
-                for i in reversed(piece):
-                    twin.place(i, bin_, 0)
-        check(state, 0)
-        assert [linked(state, b, row=0) for b in range(BINS)] == [twin.latest_first(b) for b in range(BINS)]
-
-
-def linked(state, bin_, row=1):
-    """The items of a bin in the order of its links."""
-    items, item = [], state.first_held[row, bin_]
-    while item != NO_ITEM:
-        items.append(int(item))
-        item = state.next_held[row, item]
-    return items
-
-
-def placed():
-    """Items of 2 and 1 in bin 0 of capacity 4."""
-    state = build([[4, 4], [4, 4], [1, 1]], [[[2, 0]], [[1, 0]]], [0, 1, 1, 1])
-    place(state, 1, 0, 0, 0)
-    place(state, 1, 1, 0, 0)
+    for shape, demand_by_variant in enumerate(demands):
+        state.n_variants[ROW, shape] = len(demand_by_variant)
+        state.demand[ROW, shape, : len(demand_by_variant)] = demand_by_variant
     return state
 
 
-def test_an_item_touched_last_ends_its_list():
-    state = placed()
-    assert linked(state, 0) == [1, 0]
-    touch_last(state, 1, 1)
-    check(state, 1)
-    assert linked(state, 0) == [0, 1]
+def items_of(state, bin_index):
+    """Return the items of a bin, in the order of its linked list."""
+    items = []
+    item = state.first_held[ROW, bin_index]
+    while item != NO_ITEM:
+        items.append(int(item))
+        item = state.next_held[ROW, item]
+    return items
 
 
-def test_removing_an_item_frees_its_bin():
-    state = placed()
-    remove(state, 1, 0)
-    assert state.used[1, 0, 0] == 1
-    assert state.n_held[1, 0] == 1
+def assert_same_state(state, twin):
+    check(state, ROW)
+    for bin_index in range(N_BINS):
+        assert state.used[ROW, :, bin_index].tolist() == twin.used(bin_index)
+        assert items_of(state, bin_index) == twin.items_of(bin_index)
+
+    for item, bin_index in enumerate(state.bin_of[ROW]):
+        assert bin_index == (twin.held[item][0] if item in twin.held else UNPLACED)
 
 
-def test_an_item_fits_where_it_is_though_the_bin_is_full():
-    state = placed()
-    place(state, 1, 2, 0, 0)  # 2 + 1 + 1 of 4
-    assert fits(state, 1, 0, 0, 0)
-    assert not fits(state, 1, 3, 0, 0)
+@settings(max_examples=60)
+@given(
+    capacities=st.lists(amounts, min_size=N_BINS, max_size=N_BINS),
+    demands=st.lists(st.lists(amounts, min_size=1, max_size=2), min_size=2, max_size=2),
+    shapes=st.lists(st.integers(0, 1), min_size=N_ITEMS, max_size=N_ITEMS),
+    steps=st.lists(
+        st.tuples(st.integers(0, N_ITEMS - 1), bins, variants, st.sampled_from((None, "first", "last"))), max_size=12
+    ),
+)
+def test_any_sequence_of_operations_matches_the_reference(capacities, demands, shapes, steps):
+    state = make_state(capacities, demands, shapes)
+    twin = SlowResourceState(capacities, demands, shapes)
+
+    for item, bin_index, variant, touched_position in steps:
+        is_placed = item in twin.held
+        if is_placed and touched_position == "first":
+            twin.touch(item)
+            touch(state, ROW, item, 1)
+        if is_placed and touched_position == "last":
+            twin.touch_last(item)
+            touch_last(state, ROW, item)
+
+        does_fit = twin.fits(item, bin_index, variant)
+        assert fits(state, ROW, item, bin_index, variant) == does_fit
+
+        if does_fit:
+            twin.place(item, bin_index, variant)
+            (move if is_placed else place)(state, ROW, item, bin_index, variant)
+        elif is_placed:
+            twin.remove(item)
+            remove(state, ROW, item)
+        assert_same_state(state, twin)
+
+    assert not state.used[0].any()
+
+    clear(state, ROW)
+    check(state, ROW)
+    assert (state.bin_of[ROW] == UNPLACED).all()
+
+
+@settings(max_examples=60)
+@given(placements=st.lists(st.tuples(bins, variants), min_size=N_ITEMS, max_size=N_ITEMS))
+def test_placing_all_items_at_once_equals_placing_them_one_by_one(placements):
+    setup = {"capacities": [[99, 99]] * N_BINS, "demands": [[[1, 2], [3, 0]], [[0, 1], [2, 2]]], "shapes": [0, 1, 1, 0]}
+    one_by_one = make_state(**setup)
+    for item, (bin_index, variant) in enumerate(placements):
+        place(one_by_one, ROW, item, bin_index, variant)
+
+    at_once = make_state(**setup)
+    place_all(at_once, ROW, np.zeros(N_ITEMS, np.int32), np.zeros(N_ITEMS, np.int32))  # must leave no trace
+    place_all(at_once, ROW, *np.array(placements, np.int32).T)
+
+    np.testing.assert_equal(at_once._asdict(), one_by_one._asdict())
+
+
+@settings(max_examples=60)
+@given(
+    steps=st.lists(
+        st.tuples(st.integers(0, N_UNIT_ITEMS - 1), st.integers(1, N_UNIT_ITEMS), bins, st.booleans()), max_size=20
+    )
+)
+def test_touching_or_moving_a_run_equals_doing_so_item_by_item(steps):
+    setup = {"capacities": [[N_UNIT_ITEMS]] * N_BINS, "demands": [[[1]]], "shapes": [0] * N_UNIT_ITEMS}
+    state = make_state(**setup)
+    twin = SlowResourceState(**setup)
+    for item in range(N_UNIT_ITEMS):
+        place(state, ROW, item, item % 2, 0)
+        twin.place(item, item % 2, 0)
+
+    for first_item, max_length, destination, is_touch in steps:
+        source, _ = twin.held[first_item]
+
+        if is_touch:
+            run = range(first_item, min(first_item + max_length, N_UNIT_ITEMS))
+            touch(state, ROW, first_item, len(run))
+            for item in run:
+                twin.touch(item)
+        elif source != destination:
+            source_items = twin.items_of(source)
+            run = source_items[source_items.index(first_item) :][:max_length]
+            move_run(state, ROW, run[0], run[-1], len(run), destination)
+            for item in reversed(run):
+                twin.place(item, destination, 0)
+
+        assert_same_state(state, twin)
+
+
+@pytest.fixture
+def state():
+    """Bin 0 has a capacity of 4, and holds item 0 of size 2 and item 1 of size 1. Items 2 and 3 have size 1."""
+    state = make_state(capacities=[[4, 4], [4, 4], [1, 1]], demands=[[[2, 0]], [[1, 0]]], shapes=[0, 1, 1, 1])
+    place(state, ROW, 0, 0, 0)
+    place(state, ROW, 1, 0, 0)
+    return state
+
+
+def test_touch_last_moves_an_item_to_the_end_of_its_list(state):
+    assert items_of(state, 0) == [1, 0]
+
+    touch_last(state, ROW, 1)
+
+    check(state, ROW)
+    assert items_of(state, 0) == [0, 1]
+
+
+def test_removing_an_item_frees_its_resources(state):
+    remove(state, ROW, 0)
+
+    assert state.used[ROW, 0, 0] == 1
+    assert state.n_held[ROW, 0] == 1
+
+
+def test_a_full_bin_fits_only_the_items_that_it_already_holds(state):
+    place(state, ROW, 2, 0, 0)
+
+    assert fits(state, ROW, 0, 0, 0)
+    assert not fits(state, ROW, 3, 0, 0)
 
 
 @pytest.mark.parametrize(
     ("field", "index", "value"),
     [
-        ("used", (1, 0, 0), 1),
-        ("capacity", (1, 0, 0), 2),
-        ("n_held", (1, 0), 1),
-        ("first_held", (1, 0), 0),
-        ("last_held", (1, 0), 1),
-        ("bin_of", (1, 0), 1),
+        ("used", (ROW, 0, 0), 1),
+        ("capacity", (ROW, 0, 0), 2),
+        ("n_held", (ROW, 0), 1),
+        ("first_held", (ROW, 0), 0),
+        ("last_held", (ROW, 0), 1),
+        ("bin_of", (ROW, 0), 1),
     ],
 )
-def test_check_refuses_a_state_written_by_others(field, index, value):
-    state = placed()
-    check(state, 1)
+def test_check_detects_a_corrupted_field(field, index, value, state):
+    check(state, ROW)
+
     getattr(state, field)[index] = value
-    with pytest.raises(ValueError, match="Row 1"):
-        check(state, 1)
+
+    with pytest.raises(ValueError, match=f"Row {ROW}"):
+        check(state, ROW)

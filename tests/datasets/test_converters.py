@@ -1,4 +1,4 @@
-"""Published files become those that the readers take: each converter on a file small enough to check by eye."""
+"""The converters from published files to the readers' formats, each on a file small enough to check by eye."""
 
 import json
 import os
@@ -11,7 +11,8 @@ from allocenv.datasets.converters import budget, common, storage, task, voting
 from allocenv.datasets.converters.safe_pickle import load_pickle
 
 
-def text(contents):
+def only_text(contents):
+    """Return the text of a converter's only output file."""
     (content,) = contents
     return content.decode()
 
@@ -23,29 +24,35 @@ def test_json_loses_its_whitespace():
 def test_a_vscsi_trace_begins_at_0():
     records = [(1, 4096, 1, 0x28, 256, 8, 1_000_000), (2, 512, 1, 0x2A, 256, 7, 1_000_250)]
     packed = b"".join(struct.pack("<IIIHHQQ", *record) for record in records)
-    assert text(storage.vscsi_trace({"x": packed})) == "ts_us,op,offset_sector,size_bytes\n0,R,8,4096\n250,W,7,512\n"
+
+    assert (
+        only_text(storage.vscsi_trace({"x": packed})) == "ts_us,op,offset_sector,size_bytes\n0,R,8,4096\n250,W,7,512\n"
+    )
 
 
 def test_in_disksim_traces_1_is_a_read():
-    table = text(storage.disksim_trace({"x": b"10 0 303567 7 0\n20 1 55590 6 1\n"}))
+    table = only_text(storage.disksim_trace({"x": b"10 0 303567 7 0\n20 1 55590 6 1\n"}))
+
     assert table == "ts_ns,device,op,offset_sector,size_sectors\n10,0,W,303567,7\n20,1,R,55590,6\n"
 
 
-def test_traces_of_arc_keep_two_of_four_numbers():
+def test_an_arc_trace_keeps_only_the_start_and_the_length():
     zstandard = pytest.importorskip("zstandard")
     packed = zstandard.ZstdCompressor().compress(b"5 2 0 0\n9 1 0 1\n")
-    assert text(storage.arc_trace({"x": packed})) == "start_block,num_blocks\n5,2\n9,1\n"
+
+    assert only_text(storage.arc_trace({"x": packed})) == "start_block,num_blocks\n5,2\n9,1\n"
 
 
-def test_makespans_are_those_of_the_routes():
-    """Robots at 0 and 1, tasks at 0.2 and 0.8, speed 0.2. Both first do task 1 (there after 1 and 4, done at 6).
+def test_reference_makespans_are_computed_from_the_published_routes():
+    """Two robots at x = 0 and 1 travel at a speed of 0.2 to tasks at x = 0.2 and 0.8.
 
-    Then robot 1 does task 2 (there after 3 more, done at 10) and is home 1 later; robot 0 is home at 7.
+    They reach the first task at times 1 and 4, and finish it together at 6. The first robot is home at 7. The other
+    reaches the second task at 9, finishes it at 10, and is home at 11.
     """
-    robots = {str(r): {"pose": {"x": r, "y": 0}, "skillset": {"0": 1}} for r in (0, 1)}
+    robots = {str(x): {"pose": {"x": x, "y": 0}, "skillset": {"0": 1}} for x in (0, 1)}
     tasks = {
-        str(k): {"pos": {"x": x, "y": 0}, "skillset": {"0": 1}, "duration": time}
-        for k, (x, time) in enumerate([(0.2, 2), (0.8, 1)])
+        "0": {"pos": {"x": 0.2, "y": 0}, "skillset": {"0": 1}, "duration": 2},
+        "1": {"pos": {"x": 0.8, "y": 0}, "skillset": {"0": 1}, "duration": 1},
     }
     originals = {
         "a/env_4/config.json": json.dumps({"robots": robots, "tasks": tasks}).encode(),
@@ -53,38 +60,46 @@ def test_makespans_are_those_of_the_routes():
         "a/env_4/taco.solution": pickle.dumps([[0, 1, 0], [0, 1, 2, 0]]),
         "a/env_4/sas.solution": pickle.dumps([[0, 0], [0, 0]]),
     }
-    (problem,) = json.loads(text(task.heteromrta_problems(originals)))
-    expected = {"CTASD_600s": 12.345, "CTASD_lower_bound": 10.0, "TACO": 11.0, "SAS": 0.0}
-    assert (problem["id"], problem["reference_makespan"]) == (4, expected)
+
+    (problem,) = json.loads(only_text(task.heteromrta_problems(originals)))
+
+    assert problem["id"] == 4
+    assert problem["reference_makespan"] == {"CTASD_600s": 12.345, "CTASD_lower_bound": 10.0, "TACO": 11.0, "SAS": 0.0}
 
 
 def test_robots_that_wait_for_each_other_are_an_error():
     problem = {"robot_xy": [[0, 0]] * 2, "task_xy": [[0, 0]] * 2, "task_time": [1, 1], "velocity": 0.2}
+
     with pytest.raises(ValueError, match="wait for each other"):
         task.makespan(problem, [[0, 1, 2, 0], [0, 2, 1, 0]])
 
 
-class Evil:
+class RunsACommand:
     def __reduce__(self):
         return os.system, ("exit 1",)
 
 
-def test_pickles_hold_numbers_or_are_refused():
+def test_a_pickle_of_plain_data_is_loaded():
     assert load_pickle(pickle.dumps({"x": [1, 2.5]}), {}) == {"x": [1, 2.5]}
-    for known in ({}, task.DCMRTA_GLOBALS):
-        with pytest.raises(pickle.UnpicklingError, match=r"Expected numbers, got .*\.system"):
-            load_pickle(pickle.dumps(Evil()), known)
 
 
-def test_tables_are_read_from_python_text_in_comments_too():
+@pytest.mark.parametrize("allowed_globals", [{}, task.DCMRTA_GLOBALS])
+def test_a_pickle_that_would_run_code_is_refused(allowed_globals):
+    with pytest.raises(pickle.UnpicklingError, match=r"Expected numbers, got .*\.system"):
+        load_pickle(pickle.dumps(RunsACommand()), allowed_globals)
+
+
+def test_tables_are_read_from_python_source_including_its_comments():
     source = "# self.a = np.array([[1,2],\n#     [3,4]])\nself.a = [[5.,6],\n   [7,8]]\nself.ab = [9]\n"
+
     assert task.assigned_list(source, "a") == [[1, 2], [3, 4]]
     assert task.assigned_list(source, "a", 1) == [[5, 6], [7, 8]]
 
 
-def test_a_run_becomes_counts_of_8_for_two_of_three_prompts():
+def test_success_rates_become_counts_out_of_eight_for_two_thirds_of_the_prompts():
     shares = {"4": [0.125], "0": [1.0, 0.5], "2": [0.0, 0.0, 0.0]}
-    table = text(budget.grpo_run({"x": json.dumps(shares).encode()}))
+    table = only_text(budget.grpo_run({"x": json.dumps(shares).encode()}))
+
     assert table == "problem_id,n_visits,k0,k1,k2\n0,2,8,4,\n4,1,1,,\n"
 
 
@@ -98,7 +113,8 @@ def test_equal_answers_share_a_number():
         "score": [True, False, True],
         "pred_score": [[0.5], [-1.25], [2.0]],
     }
-    rows = text(voting.math_samples({"x": json.dumps(problem).encode()})).splitlines()
+    rows = only_text(voting.math_samples({"x": json.dumps(problem).encode()})).splitlines()
+
     assert rows[1:] == ["3,5,0,1,0.5,0,7,3,4", "3,5,1,0,-1.25,1,1,1,4", "3,5,2,1,2.0,0,1,1,4"]
 
 
@@ -111,7 +127,7 @@ def test_answers_of_all_models_are_numbered_together():
         "jsonl/analysis_gpqa_diamond_second.jsonl": line([None, 30], ["7", 40]),
     }
     correct, cut, unanswered, other_model = [
-        row.split(",") for row in text(voting.boinf_samples(originals)).split()[1:]
+        row.split(",") for row in only_text(voting.boinf_samples(originals)).split()[1:]
     ]
 
     number = correct[3]

@@ -1,4 +1,4 @@
-"""Downloads from a server on this machine: what is right is written, anything else leaves the folder as it was."""
+"""Downloads from a local server. Only intact files are written, and a failure leaves the folder unchanged."""
 
 import gzip
 import io
@@ -6,6 +6,7 @@ import tarfile
 import threading
 from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import NamedTuple
 
 import pytest
 
@@ -14,200 +15,284 @@ from allocenv.datasets.commands import select_datasets
 from allocenv.datasets.download import content_checksum, download, is_downloaded, joined_checksum
 from allocenv.datasets.fetch import DownloadError, HostError
 from allocenv.datasets.registry import DATASETS, Dataset
+from allocenv.utils.paths import data_file
 
 CONTENT = {f"{name}.txt": f"{name} {'x' * 1000}\n".encode() for name in "abcd"}
-PLACE = "/owner/name/c0ffee"
+COMMIT_PATH = "/owner/name/c0ffee"
+ARCHIVE_PATH = "/owner/name/archive/c0ffee.tar.gz"
+PATH_A = f"{COMMIT_PATH}/a.txt"
+PATH_B = f"{COMMIT_PATH}/b.txt"
+
+NOW = 1_000_000.0
 
 
-def dataset(names="a", folder="small"):
-    """A data set of the first files of CONTENT."""
-    originals = tuple(f"{name}.txt" for name in names)
-    files = tuple(f"{folder}/{name}.gz" for name in originals)
-    content = joined_checksum(CONTENT[name] for name in originals)
-    return Dataset("vm", "letters", "MIT", "nobody", "owner/name", "c0ffee", originals, content, files, content)
+class Response(NamedTuple):
+    status: int
+    headers: dict
+    content: bytes = b""
 
 
-class Host(BaseHTTPRequestHandler):
-    """Answers as `answers[path]` says, a list of (status, headers, content); the last one again and again."""
+NOT_FOUND = Response(404, {})
 
-    answers: dict
-    asked: list
 
+def ok(content):
+    return Response(200, {}, content)
+
+
+def broken_off(content):
+    return Response(200, {"Content-Length": 5000}, content[:100])
+
+
+def too_many_requests(retry_after):
+    return Response(429, {"Retry-After": retry_after})
+
+
+def dataset(letters="a", folder="small"):
+    """Return a data set with one file of `CONTENT` for each letter."""
+    originals = tuple(f"{letter}.txt" for letter in letters)
+    checksum = joined_checksum(CONTENT[name] for name in originals)
+    return Dataset(
+        problem="vm",
+        description="letters",
+        licence="MIT",
+        cite="nobody",
+        repository="owner/name",
+        commit="c0ffee",
+        originals=originals,
+        sha256=checksum,
+        files=tuple(f"{folder}/{name}.gz" for name in originals),
+        content_sha256=checksum,
+    )
+
+
+def archive(letters):
+    """Return a tar.gz file of the repository, with one file of `CONTENT` for each letter."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w:gz") as tar:
+        for letter in letters:
+            content = CONTENT[f"{letter}.txt"]
+            member = tarfile.TarInfo(f"name-c0ffee/{letter}.txt")
+            member.size = len(content)
+            tar.addfile(member, io.BytesIO(content))
+    return buffer.getvalue()
+
+
+class Host(ThreadingHTTPServer):
+    """A server that sends the `responses` of each path in order, and then repeats the last one."""
+
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.responses = {f"{COMMIT_PATH}/{name}": [ok(content)] for name, content in CONTENT.items()}
+        self.requested_paths = []
+
+
+class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
-        self.asked.append(self.path)
-        left = self.answers.get(self.path, [(404, {}, b"")])
-        status, headers, content = left.pop(0) if len(left) > 1 else left[0]
-        self.send_response(status)
-        for name, value in {"Content-Length": len(content), **headers}.items():
+        self.server.requested_paths.append(self.path)
+        responses = self.server.responses.get(self.path, [NOT_FOUND])
+        response = responses.pop(0) if len(responses) > 1 else responses[0]
+
+        self.send_response(response.status)
+        for name, value in {"Content-Length": len(response.content), **response.headers}.items():
             self.send_header(name, str(value))
         self.end_headers()
-        self.wfile.write(content)
+        self.wfile.write(response.content)
 
     def log_message(self, *_): ...
+
+
+class FakeTime:
+    """A replacement for the module `time`, which records each sleep and returns at once."""
+
+    def __init__(self):
+        self.sleeps = []
+
+    def time(self):
+        return NOW
+
+    def sleep(self, seconds):
+        self.sleeps.append(seconds)
 
 
 @pytest.fixture
 def host(monkeypatch):
     monkeypatch.setenv("no_proxy", "127.0.0.1")
-    monkeypatch.setattr(fetch, "time", Clock())
-    handler = type("Handler", (Host,), {"answers": {}, "asked": []})
-    handler.answers.update({f"{PLACE}/{name}": [(200, {}, content)] for name, content in CONTENT.items()})
-    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+    monkeypatch.setattr(fetch, "time", FakeTime())
+
+    with Host() as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        handler.base = f"http://127.0.0.1:{server.server_port}"
-        yield handler
+        yield server
         server.shutdown()
 
 
-class Clock:
-    """A clock that waits at once and notes for how long."""
-
-    def __init__(self):
-        self.waited = []
-
-    def time(self):
-        return 1_000_000.0
-
-    def sleep(self, seconds):
-        self.waited.append(seconds)
-
-
-def test_a_download_is_compressed_and_intact(host, tmp_path):
-    come = []
-    download(dataset("ab"), tmp_path, host.base, lambda n, wait: come.append(n))
-    assert gzip.decompress((tmp_path / "small/b.txt.gz").read_bytes()) == CONTENT["b.txt"]
-    assert is_downloaded(dataset("ab"), tmp_path)
-    assert sum(come) == len(CONTENT["a.txt"] + CONTENT["b.txt"])
-
-
-def test_a_local_folder_can_be_the_mirror(tmp_path):
-    path = tmp_path / "mirror" / PLACE[1:] / "a.txt"
+@pytest.fixture
+def mirror(tmp_path):
+    """The URL of a local folder that holds only a.txt."""
+    path = tmp_path / "mirror" / PATH_A.removeprefix("/")
     path.parent.mkdir(parents=True)
     path.write_bytes(CONTENT["a.txt"])
-    mirror = (tmp_path / "mirror").as_uri()
-    download(dataset(), tmp_path, mirror)
-    assert is_downloaded(dataset(), tmp_path)
+    return (tmp_path / "mirror").as_uri()
+
+
+def test_a_download_is_stored_compressed_and_reports_its_progress(host, tmp_path):
+    chunk_sizes = []
+
+    download(dataset("ab"), tmp_path, host.url, lambda n_bytes, wait: chunk_sizes.append(n_bytes))
+
+    assert gzip.decompress((tmp_path / "small/b.txt.gz").read_bytes()) == CONTENT["b.txt"]
+    assert is_downloaded(dataset("ab"), tmp_path)
+    assert sum(chunk_sizes) == len(CONTENT["a.txt"] + CONTENT["b.txt"])
+
+
+def test_a_local_folder_can_be_the_mirror(mirror, tmp_path):
+    download(dataset("a"), tmp_path, mirror)
+
+    assert is_downloaded(dataset("a"), tmp_path)
+
+
+def test_a_file_that_the_mirror_lacks_is_named(mirror, tmp_path):
     with pytest.raises(DownloadError, match=r"b\.txt"):
         download(dataset("b"), tmp_path, mirror)
 
 
 def test_a_wrong_checksum_is_reported_and_keeps_the_old_file(host, tmp_path):
-    old = tmp_path / "small/a.txt.gz"
-    old.parent.mkdir()
-    old.write_bytes(b"old")
-    host.answers[f"{PLACE}/a.txt"] = [(200, {}, b"another")]
+    old_file = tmp_path / "small/a.txt.gz"
+    old_file.parent.mkdir()
+    old_file.write_bytes(b"old")
+    host.responses[PATH_A] = [ok(b"another")]
+
     with pytest.raises(DownloadError, match=f"{dataset().sha256}.*{joined_checksum([b'another'])}"):
-        download(dataset(), tmp_path, host.base)
-    assert [path.read_bytes() for path in old.parent.iterdir()] == [b"old"]
+        download(dataset(), tmp_path, host.url)
+
+    assert [path.read_bytes() for path in old_file.parent.iterdir()] == [b"old"]
 
 
-def test_a_broken_connection_is_retried_then_reported(host, tmp_path):
-    broken = (200, {"Content-Length": 5000}, CONTENT["a.txt"][:100])
-    host.answers[f"{PLACE}/a.txt"] = [broken, (200, {}, CONTENT["a.txt"])]
-    download(dataset(), tmp_path, host.base)
+def test_a_broken_connection_is_retried(host, tmp_path):
+    host.responses[PATH_A].insert(0, broken_off(CONTENT["a.txt"]))
+
+    download(dataset(), tmp_path, host.url)
+
     assert is_downloaded(dataset(), tmp_path)
-    host.answers[f"{PLACE}/b.txt"] = [broken]
+
+
+def test_a_connection_that_keeps_breaking_is_reported(host, tmp_path):
+    host.responses[PATH_A] = [broken_off(CONTENT["a.txt"])]
+
     with pytest.raises(DownloadError, match="broke after 100 of 5000 bytes"):
-        download(dataset("b"), tmp_path, host.base)
-    assert not (tmp_path / "small/b.txt.gz").exists()
+        download(dataset(), tmp_path, host.url)
+
+    assert not (tmp_path / "small/a.txt.gz").exists()
 
 
 def test_a_missing_file_is_not_retried(host, tmp_path):
-    del host.answers[f"{PLACE}/a.txt"]
+    host.responses[PATH_A] = [NOT_FOUND]
+
     with pytest.raises(DownloadError, match=r"a\.txt: 404"):
-        download(dataset(), tmp_path, host.base)
-    assert host.asked == [f"{PLACE}/a.txt"]
+        download(dataset(), tmp_path, host.url)
+
+    assert host.requested_paths == [PATH_A]
 
 
-@pytest.mark.parametrize("after", ["7", formatdate(1_000_007, usegmt=True)])
-def test_a_host_that_asks_for_a_pause_gets_it(host, tmp_path, after):
-    host.answers[f"{PLACE}/a.txt"].insert(0, (429, {"Retry-After": after}, b""))
-    download(dataset(), tmp_path, host.base)
-    assert fetch.time.waited == [7.0]
+@pytest.mark.parametrize("retry_after", ["7", formatdate(NOW + 7, usegmt=True)], ids=["seconds", "date"])
+def test_a_short_retry_after_is_waited_for(retry_after, host, tmp_path):
+    host.responses[PATH_A].insert(0, too_many_requests(retry_after))
+
+    download(dataset(), tmp_path, host.url)
+
+    assert fetch.time.sleeps == [7.0]
 
 
-def test_a_long_pause_ends_the_command_with_what_to_do(host, tmp_path):
-    host.answers[f"{PLACE}/a.txt"] = [(429, {"Retry-After": "3000"}, b"")]
+def test_a_long_retry_after_ends_the_download_with_a_hint(host, tmp_path):
+    host.responses[PATH_A] = [too_many_requests("3000")]
+
     with pytest.raises(HostError, match="Run the same command again in 50 min"):
-        download(dataset(), tmp_path, host.base)
-    assert fetch.time.waited == []
+        download(dataset(), tmp_path, host.url)
+
+    assert fetch.time.sleeps == []
 
 
-def archive(names):
-    packed = io.BytesIO()
-    with tarfile.open(fileobj=packed, mode="w:gz") as members:
-        for name in names:
-            member = tarfile.TarInfo(f"name-c0ffee/{name}")
-            member.size = len(CONTENT[name])
-            members.addfile(member, io.BytesIO(CONTENT[name]))
-    return packed.getvalue()
+@pytest.mark.parametrize(
+    ("response", "missing_letters"),
+    [(ok(archive("dcba")), ""), (ok(archive("abc")), "d"), (ok(archive("dcba")[:50]), "abcd"), (NOT_FOUND, "abcd")],
+    ids=["complete", "incomplete", "truncated", "absent"],
+)
+def test_many_files_come_from_the_archive_and_the_rest_one_by_one(response, missing_letters, host, tmp_path):
+    host.responses[ARCHIVE_PATH] = [response]
+
+    download(dataset("abcd"), tmp_path, host.url)
+
+    assert is_downloaded(dataset("abcd"), tmp_path)
+    assert host.requested_paths == [ARCHIVE_PATH, *(f"{COMMIT_PATH}/{letter}.txt" for letter in missing_letters)]
 
 
-def test_many_files_come_as_one_archive_and_single_where_it_lacks_them(host, tmp_path):
-    address = "/owner/name/archive/c0ffee.tar.gz"
-    whole = archive(["d.txt", "c.txt", "b.txt", "a.txt"])
-    singles = [f"{PLACE}/{name}" for name in CONTENT]
-    for answer, asked in (
-        ((200, {}, whole), []),
-        ((200, {}, archive(["a.txt", "b.txt", "c.txt"])), singles[3:]),
-        ((200, {}, whole[:50]), singles),
-        ((404, {}, b""), singles),
-    ):
-        host.answers[address], host.asked[:] = [answer], []
-        download(dataset("abcd"), tmp_path, host.base)
-        assert is_downloaded(dataset("abcd"), tmp_path)
-        assert host.asked == [address, *asked]
+# allocenv data get
 
 
 @pytest.fixture
-def get(host, monkeypatch, tmp_path, capsys):
-    """`allocenv data get NAME...` with two small data sets."""
+def two_datasets(monkeypatch, tmp_path):
+    """Replace the registry by two small data sets, and the data folder by an empty one."""
     monkeypatch.setenv("ALLOCENV_DATA", str(tmp_path))
-    known = {"one": dataset("a", "first"), "two": dataset("b", "second")}
-    monkeypatch.setattr(commands, "DATASETS", known)
-
-    def run(*names, base=None):
-        done = commands.get_datasets(names, base or host.base)
-        return done, capsys.readouterr().out
-
-    return run
+    monkeypatch.setattr(commands, "DATASETS", {"one": dataset("a", "first"), "two": dataset("b", "second")})
 
 
-def test_the_command_resumes_and_replaces_damaged_files(get, host, tmp_path):
-    good, host.answers[f"{PLACE}/a.txt"] = host.answers[f"{PLACE}/a.txt"], [(404, {}, b"")]
-    done, out = get()
-    assert not done
-    assert "Not downloaded: one. To retry: allocenv data get one" in out
-    assert "Licence: MIT. Cite: nobody." in out
-    host.answers[f"{PLACE}/a.txt"], host.asked[:] = good, []
+@pytest.mark.usefixtures("two_datasets")
+def test_the_command_continues_after_a_failure_and_says_how_to_retry(host, capsys):
+    host.responses[PATH_A] = [NOT_FOUND]
+
+    is_complete = commands.get_datasets((), host.url)
+
+    output = capsys.readouterr().out
+    assert not is_complete
+    assert "Not downloaded: one. To retry: allocenv data get one" in output
+    assert "Licence: MIT. Cite: nobody." in output
+
+
+@pytest.mark.usefixtures("two_datasets")
+def test_the_command_fetches_missing_and_damaged_files_and_then_nothing_more(host, tmp_path, capsys):
+    (tmp_path / "second").mkdir()
     (tmp_path / "second/b.txt.gz").write_bytes(b"\x1f\x8bbroken")
-    assert get()[0]
-    assert host.asked == [f"{PLACE}/a.txt", f"{PLACE}/b.txt"]
-    assert get()[1].count("already downloaded") == 2
+
+    assert commands.get_datasets((), host.url)
+    assert host.requested_paths == [PATH_A, PATH_B]
+
+    capsys.readouterr()
+    assert commands.get_datasets((), host.url)
+    assert capsys.readouterr().out.count("already downloaded") == 2
 
 
-def test_without_a_network_one_line_says_what_to_do(get):
+@pytest.mark.usefixtures("two_datasets", "host")
+def test_an_unreachable_host_is_reported_with_a_hint():
     with pytest.raises(HostError, match=r"127\.0\.0\.1:9 cannot be reached .*--base"):
-        get(base="http://127.0.0.1:9")
+        commands.get_datasets((), "http://127.0.0.1:9")
 
 
-def test_data_sets_are_chosen_by_name_problem_and_path():
-    assert list(select_datasets(["OLTP"])) == ["OLTP"]
-    assert set(select_datasets(["vm"])) == {"medium", "large", "openb"}
-    assert list(select_datasets(["task/dcmrta_20a50t.json"])) == ["dcmrta"]
-    assert list(select_datasets(["vm/bytedance"])) == ["medium", "large"]
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("OLTP", ["OLTP"]),
+        ("vm", ["medium", "large", "openb"]),
+        ("vm/bytedance", ["medium", "large"]),
+        ("task/dcmrta_20a50t.json", ["dcmrta"]),
+        ("task/taskalloc_presets.json", ["taskalloc"]),
+    ],
+)
+def test_data_sets_are_selected_by_name_problem_or_path(query, expected):
+    assert list(select_datasets([query])) == expected
+
+
+def test_only_the_opt_in_data_set_is_left_out_by_default():
     assert set(DATASETS) - set(select_datasets([])) == {"taskalloc"}
-    assert list(select_datasets(["task/taskalloc_presets.json"])) == ["taskalloc"]
+
+
+def test_an_unknown_data_set_is_refused():
     with pytest.raises(ValueError, match=r"among medium, .*got 'mediun'"):
         select_datasets(["mediun"])
 
 
 @pytest.mark.data
-@pytest.mark.parametrize(
-    "name", [name for name in select_datasets([]) if name != "grpo"]
-)  # whose file may have a column more
-def test_the_data_folder_holds_what_is_published(name):
-    from allocenv.utils.paths import data_file
-
+@pytest.mark.parametrize("name", [name for name in select_datasets([]) if name != "grpo"])  # may have an extra column
+def test_the_data_folder_matches_the_published_checksums(name):
     contents = [data_file(file).read_bytes() for file in DATASETS[name].files]
+
     assert content_checksum(contents) == DATASETS[name].content_sha256

@@ -1,4 +1,4 @@
-"""Compiled kernels: cached under the name of all that is frozen in them, and compiled no more than needed."""
+"""A kernel's cache key covers everything that is compiled into it, and nothing is compiled more often than needed."""
 
 import json
 import os
@@ -11,12 +11,13 @@ from types import ModuleType
 import numpy as np
 import pytest
 
-from allocenv.jit import decorators as kernels
-from allocenv.jit import interpreted, kernel
+from allocenv.jit import decorators, interpreted, kernel
 from allocenv.jit.cache_key import source_digest
 from allocenv.utils.pause import paused
+from tests.support.paths import ROOT
 
-MODULE = """
+# The script prints its result, followed by 1 if the kernel came from the cache.
+SCRIPT = """
 from typing import NamedTuple
 import numpy as np
 from allocenv.jit import inlined, kernel
@@ -38,7 +39,7 @@ def entry(rules, x):
 
 print(entry(Rules(weight=2, price=5), 7), *entry.stats.cache_hits.values())
 """
-AS_IT_WAS = {
+ORIGINAL_PARTS = {
     "fields": "weight: int\n    price: int",
     "chunk": 3,
     "cell": 10,
@@ -47,68 +48,77 @@ AS_IT_WAS = {
 }
 
 
-def run(folder: Path, **changes: object) -> list[str]:
-    """What a fresh process prints that imports the module after these changes: the result, and a 1 for a cache hit."""
-    (folder / "edited.py").write_text(MODULE.format(**{**AS_IT_WAS, **changes}))
-    environment = {**os.environ, "NUMBA_CACHE_DIR": str(folder / "cache"), "PYTHONDONTWRITEBYTECODE": "1"}
-    environment["PYTHONPATH"] = os.pathsep.join(
-        [str(Path(kernels.__file__).parents[2]), os.environ.get("PYTHONPATH", "")]
-    )
-    done = subprocess.run([sys.executable, "edited.py"], cwd=folder, env=environment, capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
-    return done.stdout.split()
+def environment_with_cache(cache_folder: Path, **variables: str) -> dict[str, str]:
+    """Return the environment variables for a new process that imports this checkout and has its own kernel cache."""
+    python_path = os.pathsep.join([str(ROOT), os.environ.get("PYTHONPATH", "")])
+    return {**os.environ, "PYTHONPATH": python_path, "NUMBA_CACHE_DIR": str(cache_folder), **variables}
 
 
-def test_whatever_a_kernel_has_frozen_decides_whether_the_cache_is_used(tmp_path):
-    assert run(tmp_path) == ["25"]
-    assert run(tmp_path) == ["25", "1"]
-    assert run(tmp_path, comment="# another comment") == ["25", "1"]
-    assert run(tmp_path, fields="price: int\n    weight: int") == ["25"]  # numba's own cache says -29
-    assert run(tmp_path, chunk=4) == ["27"]
-    assert run(tmp_path, cell=11) == ["26"]
-    assert run(tmp_path, operator="-") == ["13"]
-    assert run(tmp_path) == ["25", "1"]
+def run_python(*arguments: object, environment: dict[str, str]) -> str:
+    process = subprocess.run([sys.executable, *arguments], env=environment, capture_output=True, text=True)
+    assert process.returncode == 0, process.stderr
+    return process.stdout.strip()
 
 
-def test_processes_that_need_the_same_kernel_compile_it_once(tmp_path):
-    (tmp_path / "edited.py").write_text(MODULE.format(**AS_IT_WAS))
-    root = str(Path(kernels.__file__).parents[2])
-    environment = {**os.environ, "NUMBA_CACHE_DIR": str(tmp_path / "cache"), "PYTHONPATH": root}
-    started = [
-        subprocess.Popen(
-            [sys.executable, "edited.py"], cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True
-        )
-        for _ in range(3)
-    ]
-    told = sorted(each.communicate()[0].split() for each in started)
-    assert told == [["25"], ["25", "1"], ["25", "1"]]
+def write_script(folder: Path, **changes: object) -> Path:
+    path = folder / "script.py"
+    path.write_text(SCRIPT.format(**ORIGINAL_PARTS | changes))
+    return path
+
+
+def run_script(folder: Path, **changes: object) -> str:
+    return run_python(write_script(folder, **changes), environment=environment_with_cache(folder / "cache"))
+
+
+def test_the_cache_is_used_unless_something_that_is_compiled_in_has_changed(tmp_path):
+    assert run_script(tmp_path) == "25"
+    assert run_script(tmp_path) == "25 1"
+    assert run_script(tmp_path, comment="# another comment") == "25 1"
+
+    assert run_script(tmp_path, fields="price: int\n    weight: int") == "25"  # numba's own cache gives -29
+    assert run_script(tmp_path, chunk=4) == "27"
+    assert run_script(tmp_path, cell=11) == "26"
+    assert run_script(tmp_path, operator="-") == "13"
+
+    assert run_script(tmp_path) == "25 1"
+
+
+def test_concurrent_processes_compile_a_kernel_only_once(tmp_path):
+    command = [sys.executable, write_script(tmp_path)]
+    environment = environment_with_cache(tmp_path / "cache")
+
+    processes = [subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) for _ in range(3)]
+    outputs = [process.communicate()[0].strip() for process in processes]
+
+    assert sorted(outputs) == ["25", "25 1", "25 1"]
     assert not list((tmp_path / "cache").rglob("*.lock"))
 
 
-def test_a_folder_that_cannot_be_written_costs_only_time(tmp_path):
+def test_kernels_work_without_a_writable_cache(tmp_path):
     (tmp_path / "cache").write_text("a file where the folder should be")
-    assert run(tmp_path) == ["25"]
-    assert run(tmp_path) == ["25"]
+
+    assert run_script(tmp_path) == "25"
+    assert run_script(tmp_path) == "25"
 
 
-def test_a_helper_is_compiled_once_for_all_numbers_that_its_callers_pass(monkeypatch, tmp_path):
-    monkeypatch.setenv("NUMBA_CACHE_DIR", str(tmp_path))  # else an entry of an earlier run spares the helper
+def test_a_helper_is_compiled_once_for_all_integers_and_once_for_floats(monkeypatch, tmp_path):
+    monkeypatch.setenv("NUMBA_CACHE_DIR", str(tmp_path))  # with a warm cache, the helper would not be compiled
 
     @kernel
     def helper(x, y):
         return x * y
 
     @kernel
-    def entry(a, i):
-        return helper(a[0], 1) + helper(3, i) + helper(np.int64(2), -1) + helper(0.5, 2.0)
+    def entry(values, factor):
+        return helper(values[0], 1) + helper(3, factor) + helper(np.int64(2), -1) + helper(0.5, 2.0)
 
     assert entry(np.array([4], np.int32), 5) == 4 + 15 - 2 + 1
     assert len(helper.twin.overloads) == 2
     assert not helper.overloads
 
 
-def test_with_another_numba_kernels_are_compiled_the_plain_way(monkeypatch, tmp_path):
-    monkeypatch.setattr(kernels, "OLDEST_TESTED_NUMBA", (99, 0))
+def test_an_untested_version_of_numba_gets_the_fallback(monkeypatch, tmp_path):
+    monkeypatch.setattr(decorators, "OLDEST_TESTED_NUMBA", (99, 0))
     monkeypatch.setenv("NUMBA_CACHE_DIR", str(tmp_path))
 
     @kernel
@@ -125,9 +135,9 @@ def test_with_another_numba_kernels_are_compiled_the_plain_way(monkeypatch, tmp_
     assert paused.seconds() > paused_before  # compiling does not count against time limits
 
 
-@pytest.mark.parametrize(("problem", "most"), [("vm", 45), ("storage", 95)])
-def test_a_first_step_compiles_few_functions(problem, most, tmp_path):
-    """An update of numba that undid what `jit/dispatcher.py` saves would show here, not in any result."""
+@pytest.mark.parametrize(("problem", "max_compilations"), [("vm", 45), ("storage", 95)])
+def test_a_first_step_compiles_few_functions(problem, max_compilations, tmp_path):
+    """Only this test would notice if a new version of numba defeated the savings of `jit/dispatcher.py`."""
     code = f"""
 import numpy as np
 from numba.core import event
@@ -147,12 +157,12 @@ batch.step(np.zeros((1, 2), np.int32))
 batch.observe()
 print(count.n)
 """
-    environment = {**os.environ, "NUMBA_CACHE_DIR": str(tmp_path)}
-    done = subprocess.run([sys.executable, "-c", code], env=environment, capture_output=True, text=True, check=True)
-    assert 0 < int(done.stdout) <= most
+    n_compilations = int(run_python("-c", code, environment=environment_with_cache(tmp_path)))
+
+    assert 0 < n_compilations <= max_compilations
 
 
-def test_the_digest_of_a_kernel_ignores_where_it_stands():
+def test_the_digest_ignores_the_file_the_line_and_the_docstring():
     def one(x):
         return x + 1
 
@@ -160,6 +170,7 @@ def test_the_digest_of_a_kernel_ignores_where_it_stands():
     elsewhere: dict[str, object] = {"__name__": one.__module__}
     exec(compile(text, "elsewhere.py", "exec"), elsewhere)
     elsewhere["one"].__qualname__ = one.__qualname__  # type: ignore[attr-defined]
+
     assert source_digest(kernel(one)) == source_digest(kernel(elsewhere["one"]))
 
 
@@ -175,9 +186,10 @@ def half_and_one(x):
 
 def test_an_interpreted_kernel_compiles_nothing_and_takes_arrays():
     plain = interpreted(half_and_one)
+
     assert plain(7) == 4
     assert plain(np.array([7, 8, 9])).tolist() == [4, 5, 5]
-    assert (half_and_one.signatures, half.signatures) == ([], [])
+    assert half_and_one.signatures == half.signatures == []
     assert half_and_one(7) == 4
 
 
@@ -224,11 +236,10 @@ except IndexError:
 def test_bounds_checks_can_be_switched_on_and_off_with_a_warm_cache(plain, tmp_path):
     script = tmp_path / "script.py"
     script.write_text(OUT_OF_RANGE)
-    environment = {**os.environ, "NUMBA_CACHE_DIR": str(tmp_path), "ALLOCENV_PLAIN_NUMBA": plain}
 
     for checks, expected in (("0", "5"), ("1", "IndexError"), ("0", "5")):
-        environment["NUMBA_BOUNDSCHECK"] = checks
-        assert subprocess.check_output([sys.executable, script], env=environment, text=True).strip() == expected
+        environment = environment_with_cache(tmp_path, ALLOCENV_PLAIN_NUMBA=plain, NUMBA_BOUNDSCHECK=checks)
+        assert run_python(script, environment=environment) == expected
 
 
 EPISODES = """
@@ -240,15 +251,14 @@ for name in ("vm", "storage", "task", "budget"):
     env = allocenv.make(name)
     env.reset(seed=0)
     env.action_space.seed(0)
-    steps = [env.step(env.action_space.sample()) for _ in range(3)]
-    rewards[name] = [float(step[1]) for step in steps]
+    rewards[name] = [env.step(env.action_space.sample())[1] for _ in range(3)]
 print(json.dumps(rewards))
 """
 
 
-def test_environments_step_alike_without_the_compiler(tmp_path, capsys):
-    environment = {**os.environ, "NUMBA_CACHE_DIR": str(tmp_path), "NUMBA_DISABLE_JIT": "1"}
-    as_python = json.loads(subprocess.check_output([sys.executable, "-c", EPISODES], env=environment))
+def test_environments_give_the_same_rewards_without_the_compiler(tmp_path, capsys):
+    environment = environment_with_cache(tmp_path, NUMBA_DISABLE_JIT="1")
+    as_python = json.loads(run_python("-c", EPISODES, environment=environment))
     assert not list(tmp_path.iterdir())
 
     exec(EPISODES, {})

@@ -1,39 +1,44 @@
-"""The resource state in plain Python: which bin holds which item, and nothing kept beside it."""
+"""The resource state in plain Python. It stores only which bin holds each item, and recomputes everything else."""
 
 
-class Twin:
-    """One row. `demands[shape][variant]` and `capacities[bin]` are lists with one amount a resource."""
+class SlowResourceState:
+    """One row. `demands[shape][variant]` and `capacities[bin]` are lists with one amount for each resource."""
 
     def __init__(self, capacities, demands, shapes):
-        self.capacities, self.demands, self.shapes = capacities, demands, shapes
-        self.held = {}  # item -> (bin, variant); placed or touched last comes last
+        self.capacities = capacities
+        self.demands = demands
+        self.shapes = shapes
+        self.held = {}  # item -> (bin, variant), least recently placed or touched first
 
-    def takes(self, item, variant):
+    def demand(self, item, variant):
         return self.demands[self.shapes[item]][variant]
 
-    def used(self, bin_, without=None):
-        held = [self.takes(i, v) for i, (b, v) in self.held.items() if b == bin_ and i != without]
-        return [sum(amounts) for amounts in zip(*held, strict=True)] or [0] * len(self.capacities[bin_])
+    def used(self, bin_index, ignored_item=None):
+        demands = [self.demand(item, self.held[item][1]) for item in self.items_of(bin_index) if item != ignored_item]
+        n_resources = len(self.capacities[bin_index])
+        return [sum(demand[resource] for demand in demands) for resource in range(n_resources)]
 
-    def fits(self, item, bin_, variant):
-        """What the item holds in the bin now does not count against it; a demand of 0 always fits."""
+    def fits(self, item, bin_index, variant):
+        """Return whether the item fits. Its own use of the bin does not count, and a demand of 0 always fits."""
         if variant >= len(self.demands[self.shapes[item]]):
             return False
-        rows = zip(self.takes(item, variant), self.used(bin_, without=item), self.capacities[bin_], strict=True)
-        return all(need == 0 or taken + need <= capacity for need, taken, capacity in rows)
 
-    def place(self, item, bin_, variant):
+        amounts = zip(self.demand(item, variant), self.used(bin_index, item), self.capacities[bin_index], strict=True)
+        return all(demand == 0 or used + demand <= capacity for demand, used, capacity in amounts)
+
+    def items_of(self, bin_index):
+        """Return the items of a bin, most recently placed or touched first."""
+        return [item for item, (holder, _) in reversed(self.held.items()) if holder == bin_index]
+
+    def place(self, item, bin_index, variant):
         self.held.pop(item, None)
-        self.held[item] = (bin_, variant)
+        self.held[item] = (bin_index, variant)
+
+    def remove(self, item):
+        del self.held[item]
 
     def touch(self, item):
         self.place(item, *self.held[item])
 
     def touch_last(self, item):
         self.held = {item: self.held.pop(item), **self.held}
-
-    def latest_first(self, bin_):
-        return [i for i, (b, _) in reversed(self.held.items()) if b == bin_]
-
-    def remove(self, item):
-        del self.held[item]

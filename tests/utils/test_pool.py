@@ -8,7 +8,7 @@ import pytest
 
 from allocenv.utils.pool import ChunkResult, local_pool, run_tasks
 
-TASKS = [f"{i}" for i in range(20)]
+TASKS = [str(number) for number in range(20)]
 
 
 def squared(task):
@@ -16,6 +16,7 @@ def squared(task):
 
 
 def collected(chunks):
+    """Merge the results of all chunks, and assert that no task has two."""
     merged = {}
     for results in chunks:
         assert not set(results) & set(merged)
@@ -29,22 +30,23 @@ def test_every_task_is_done_once(processes):
         assert collected(run_tasks(pool, TASKS)) == {task: squared(task) for task in TASKS}
 
 
-def test_quick_tasks_go_out_together_and_the_last_ones_alone():
-    sizes = []
+def test_quick_tasks_are_submitted_in_chunks_that_shrink_towards_the_end():
+    chunk_sizes = []
 
     class Pool:
         n_workers = 1
 
         def submit(self, tasks):
-            sizes.append(len(tasks))
+            chunk_sizes.append(len(tasks))
             future = Future()
             future.set_result(ChunkResult(0.001 * len(tasks), [squared(task) for task in tasks]))
             return future
 
-    collected(run_tasks(Pool(), [f"{i}" for i in range(400)]))
-    # One task while their time is unknown; then a quarter of what is left: 399 // 4, 300 // 4 ...
-    assert sizes[:4] == [1, 99, 75, 56]
-    assert sizes[-3:] == [1, 1, 1]
+    collected(run_tasks(Pool(), [str(number) for number in range(400)]))
+
+    # The first task measures their speed. Each later chunk is a quarter of the rest: 399 // 4, 300 // 4 ...
+    assert chunk_sizes[:4] == [1, 99, 75, 56]
+    assert chunk_sizes[-3:] == [1, 1, 1]
 
 
 def test_a_dead_process_is_reported_in_one_line():

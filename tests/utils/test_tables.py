@@ -16,10 +16,11 @@ from allocenv.utils.tables import read_cells, read_records
 )
 def test_separators_decimal_commas_and_empty_lines_make_no_difference(text: str) -> None:
     expected = [(2, {"id": "a", "km": "7.5", "place": "Basel, Süd"}), (4, {"id": "b", "km": "1234.5", "place": ""})]
+
     assert list(read_records("a.csv", text)) == expected
 
 
-def test_cells_can_be_had_as_they_are_written() -> None:
+def test_cells_can_be_read_verbatim() -> None:
     assert next(read_records("a.csv", "km\tid\n7,5\ta", as_written=True))[1]["km"] == "7,5"
 
 
@@ -53,5 +54,5 @@ def test_a_mark_that_may_separate_thousands_is_refused(text: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["id\tkm\na\t1,200\nb\t7,5\n", "id;km\na;1,200\n", "id;km\na;1.200\nb;7.5\n"])
-def test_a_mark_that_the_table_explains_is_a_decimal_mark(text: str) -> None:
+def test_a_mark_is_a_decimal_mark_if_the_rest_of_the_table_shows_it(text: str) -> None:
     assert float(next(read_records("a.csv", text))[1]["km"]) == 1.2

@@ -20,16 +20,17 @@ PARAMS = {"mode": "joint", "source": "usr_0", "episode": 40, "devices": "H,M,L_S
 
 
 @pytest.mark.filterwarnings("ignore::UserWarning")  # the tests warn of observations that are dictionaries
-def test_it_passes_pettingzoos_tests():
+def test_pettingzoos_api_tests_pass():
     parallel_api_test(MultiAgentEnv("storage", **PARAMS), num_cycles=150)
     parallel_seed_test(lambda: MultiAgentEnv("storage", **PARAMS), num_cycles=50)
     api_test(parallel_to_aec(MultiAgentEnv("storage", **PARAMS)), num_cycles=100)
 
 
-def test_the_loop_in_its_help_runs():
+def test_the_example_in_the_docstring_runs():
     code = getdoc(MultiAgentEnv).partition("at random:\n")[2].partition("\n\nAn agent observes")[0]
     variables = {}
     exec(dedent(code), variables)
+
     assert variables["truncations"] == {"placement": True, "migration": True}
 
 

@@ -1,4 +1,4 @@
-"""The page of every environment: all that a user asks, in Gymnasium's order."""
+"""Every environment's reference page is complete, and has its sections in the order of Gymnasium's pages."""
 
 import dataclasses
 import re
@@ -10,7 +10,7 @@ from allocenv.core import FeatureNames
 from allocenv.problems.registry import PROBLEMS, REGISTRY
 from allocenv.wrappers.page import environment_page, split_sections
 
-ORDER = [
+SECTIONS = [
     "Action space",
     "Observation space",
     "Rewards",
@@ -22,20 +22,22 @@ ORDER = [
 
 
 @pytest.mark.parametrize("name", PROBLEMS)
-def test_it_has_every_section_in_order(name):
+def test_a_page_has_every_section_in_order(name):
     page = environment_page(name)
+
     assert page.startswith(f"# allocenv/{REGISTRY[name].env_name}\n")
-    assert re.findall(r"^## (.*)$", page, re.M) == ORDER
+    assert re.findall(r"^## (.*)$", page, re.M) == SECTIONS
 
 
 @pytest.mark.parametrize("name", PROBLEMS)
-def test_it_names_the_two_step_form_where_there_is_one(name):
-    assert ("TwoStep" in environment_page(name)) == REGISTRY[name].two_step
-    assert REGISTRY[name].two_step == (PROBLEMS[name]().sizes.slots > 1)
+def test_a_page_explains_the_two_steps_if_there_is_a_slot_to_choose(name):
+    has_several_slots = PROBLEMS[name]().sizes.slots > 1
+
+    assert ("`two_step=False`" in environment_page(name)) == has_several_slots
 
 
 @pytest.mark.parametrize("name", PROBLEMS)
-def test_it_describes_every_array_and_column_that_the_environment_returns(name):
+def test_a_page_describes_every_array_and_column_that_the_environment_returns(name):
     page = environment_page(name)
     env = allocenv.make(name)
     observation, _ = env.reset(seed=0)
@@ -50,13 +52,15 @@ def test_it_describes_every_array_and_column_that_the_environment_returns(name):
 
 
 @pytest.mark.parametrize("name", PROBLEMS)
-def test_it_explains_every_argument_with_its_default(name):
+def test_a_page_explains_every_argument_with_its_default(name):
     arguments = dict(re.findall(r"^- `(\w+)=(.*?)`: \S", environment_page(name), re.M))
+
     assert arguments == {field.name: repr(field.default) for field in dataclasses.fields(PROBLEMS[name])}
 
 
 def test_a_docstring_is_split_into_sections():
     text = "What it is.\n\nAction: a pair\n    of two.\n\nArgs:\n    a: one\n        more.\n\nSource: somebody."
-    before, told = split_sections(text)
-    assert before == "What it is."
-    assert told == {"Action": "a pair\nof two.", "Args": "a: one\n    more.", "Source": "somebody."}
+    description, sections = split_sections(text)
+
+    assert description == "What it is."
+    assert sections == {"Action": "a pair\nof two.", "Args": "a: one\n    more.", "Source": "somebody."}

@@ -14,26 +14,30 @@ SIZES = Sizes(slots=3, bins=2, variants=2, slot_features=5, bin_features=4, cont
 
 def test_an_observation_has_the_arrays_of_its_sizes():
     shapes = {name: space.shape for name, space in observation_space(SIZES).items()}
+
     assert shapes == {"slots": (3, 5), "bins": (2, 4), "context": (6,), "slot_mask": (3,), "slot_bin": (3,)}
+
     blank = copy_row(as_dict(Observation.zeros(2, SIZES)), 1)
     assert observation_space(SIZES).contains(blank)
     assert blank["slot_mask"].dtype == np.int8  # what Discrete.sample takes
 
 
-def test_a_row_is_a_copy_and_the_whole_is_not():
+def test_copy_row_copies_and_as_dict_does_not():
     observation = Observation.zeros(2, SIZES)
     arrays = as_dict(observation)
+
     assert np.shares_memory(arrays["slot_mask"], observation.slot_mask)
     assert not np.shares_memory(copy_row(arrays, 0)["slots"], observation.slots)
 
 
-def test_one_slot_makes_pairs_of_plain_numbers():
+def test_actions_become_pairs_with_slot_zero_if_there_is_only_one():
     assert as_pairs(np.array([3, 1]), 2, SIZES._replace(slots=1)).tolist() == [[0, 3], [0, 1]]
     assert as_pairs([[2, 3], [0, 1]], 2, SIZES).tolist() == [[2, 3], [0, 1]]
 
 
-def test_a_problem_is_found_by_name_or_taken_as_it_is():
+def test_a_problem_is_given_by_name_or_as_an_object():
     toy = Toy()
+
     assert as_problem(toy, {}) is toy
     assert as_problem("vm", {"n_pms": 3}) == VM(n_pms=3)
 

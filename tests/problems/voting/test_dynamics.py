@@ -70,10 +70,12 @@ def test_random_episodes_match_the_reference(instance, method, pass_at, placemen
 )
 def test_each_selection_has_its_own_winner(selection, is_solved):
     instance = make_instance(["bbbaac"], 1, tokens=[[100, 100, 100, 9, 9, 100]], scores=[[0, 0, 3, 2, 2, 5]])
+
     assert submission_history(instance.samples, selection).solved[0, -1] == is_solved
 
 
 def test_the_tally_is_accurate_for_the_most_samples():
     instance = make_instance(["ab" * (MAX_SAMPLES // 2), "a" * MAX_SAMPLES], 1)
     log_upset = tally_history(instance.samples, 1.0).log_upset[:, -1]
+
     assert log_upset == pytest.approx([np.log(0.5), (MAX_SAMPLES + 1) * np.log(0.5)])

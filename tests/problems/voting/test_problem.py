@@ -49,7 +49,7 @@ def test_observations_do_not_reveal_correctness_or_undrawn_samples():
     assert np.array_equal(first.placement_features(np.zeros(1)), second.placement_features(np.zeros(1)))
 
 
-def test_another_future_keeps_the_drawn_samples_and_the_padding():
+def test_resampling_the_future_keeps_the_drawn_samples_and_the_padding():
     instance = make_instance(["abcdefgh", "abc"], budget=100)._replace(n_drawn=np.array([3, 0], np.int32))
     answers = instance.samples.answers
     shuffled = Voting().resample_future(instance, np.random.default_rng(0)).samples.answers
@@ -74,6 +74,7 @@ def test_training_and_testing_share_no_question_even_across_models():
 def test_budgets_cover_their_range():
     instances = [Voting(questions=5).sample_instance(np.random.default_rng(seed)) for seed in range(100)]
     budgets = [instance.budget / instance.mean_tokens / 5 for instance in instances]
+
     assert 1.99 < min(budgets) < 2.2
     assert 14 < max(budgets) < 16.01
 

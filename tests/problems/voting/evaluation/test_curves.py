@@ -14,6 +14,7 @@ from tests.support.voting import make_instance
 
 def test_tokens_are_interpolated_where_the_accuracy_is_first_reached():
     curve = Curve(accuracy=np.array([0.5, 0.7, 0.6, 0.8]), tokens=np.array([1.0, 4.0, 8.0, 16.0]))
+
     assert [curve.tokens_for(accuracy) for accuracy in (0.4, 0.6, 0.8, 0.9)] == pytest.approx([1, 2, 16, np.inf])
 
 
@@ -33,22 +34,26 @@ def test_a_rule_without_a_budget_meets_it_by_a_mix_of_two_settings():
     assert accuracy[BUDGETS.index(2.5), 0] == pytest.approx(0.5)  # wrong with two samples, and correct with three
 
 
-def test_the_command_on_a_file_without_scores(cli, fails, tmp_path, monkeypatch):
+@pytest.fixture
+def command_without_scores(tmp_path, monkeypatch):
+    """The command for a small file of samples that have neither labels nor scores."""
     monkeypatch.setattr("allocenv.problems.voting.evaluation.curves.QUESTIONS_PER_RECORDING", 20)
     lines = [f"{question},{answer},10" for question in range(4) for answer in "aaabbc"]
     (tmp_path / "samples.csv").write_text("\n".join(["question,answer,tokens", *lines]))
-    command = ("evaluate", "voting-curves", "--samples", "samples.csv")
+    return ("evaluate", "voting-curves", "--samples", "samples.csv")
 
-    assert "best_of_majority needs a `score`" in fails(*command, "--methods", "best_of_majority")
 
-    status, out, _ = cli(*command, "--agent", "voting_evolution", "--out", "out")
+def test_the_command_refuses_a_method_that_needs_missing_scores(command_without_scores, fails):
+    assert "best_of_majority needs a `score`" in fails(*command_without_scores, "--methods", "best_of_majority")
+
+
+def test_the_command_compares_an_agent_with_all_methods_that_need_no_scores(command_without_scores, cli, tmp_path):
+    status, out, _ = cli(*command_without_scores, "--agent", "voting_evolution", "--out", "out")
+
+    expected_methods = {*METHODS, "voting_evolution"} - {"best_of_n", "best_of_majority"}
     assert status == 0
     assert "agreement with the majority" in out
-    assert {*METHODS} ^ {*read_results(tmp_path / "out").methods} == {
-        "best_of_n",
-        "best_of_majority",
-        "voting_evolution",
-    }
+    assert set(read_results(tmp_path / "out").methods) == expected_methods
     assert (tmp_path / "out" / "accuracy_against_tokens.png").exists()
 
 

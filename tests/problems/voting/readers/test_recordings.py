@@ -25,6 +25,7 @@ def test_a_table_with_two_models(read):
         "model,question,answer,tokens,correct,cut,score\n"
         "m1,q1,-1,10,1,0,0.5\nm1,q1,7,20,0,0,1\nm1,q1,-1,30,1,1,\nm1,q2,,40,0,0,\nm2,q2,x,50,true,false,2\n"
     )
+
     assert first.samples.n_samples.tolist() == [3, 1]
     assert first.samples.answers[0].tolist() == [1, 2, NO_ANSWER]  # -1 is an ordinary answer, and the last is cut off
     assert first.samples.correct[0].tolist() == [True, False, False]
@@ -35,6 +36,7 @@ def test_a_table_with_two_models(read):
 
 def test_in_the_published_format_minus_one_is_no_answer(read):
     (recording,) = read("dataset,model,question,answer,correct,tokens,cut\nd,m,0,-1,0,5,0\nd,m,0,0,1,5,0\n")
+
     assert recording.samples.answers.tolist() == [[NO_ANSWER, 1]]
 
 

@@ -51,6 +51,7 @@ def test_where_a_rule_stops(rule, answers, expected):
 def test_ttspm_with_the_true_rate_stops_at_the_saturation_point(n_correct):
     rate = n_correct / 40
     saturation_point = math.ceil(math.log(0.01 / rate) / math.log(1 - rate))
+
     assert n_samples_taken(oracle_ttspm, "a" * n_correct + "b" * (40 - n_correct), price=0.01) == saturation_point
 
 
@@ -58,6 +59,7 @@ def test_the_index_prefers_close_votes_then_few_and_short_samples():
     instance = make_instance(["ab", "ab", "abab", "aa"], 1, tokens=[[5, 5], [9, 9], [9] * 4, [5, 5]])
     history = tally_history(instance.samples, instance.mean_tokens)
     priorities = rules.index(history)[np.arange(4), instance.samples.n_samples]
+
     assert (np.diff(priorities) < 0).all()
 
 
@@ -113,4 +115,5 @@ def test_the_fitness_is_the_return_in_the_environment():
 def test_the_pretrained_network_reproduces_its_model_card():
     problem = Voting()
     episodes = rollout(problem, Validation(problem, 3).instances, policies_for(problem)["network"])
+
     assert [episode.cost for episode in episodes] == pytest.approx(model_cards()["voting_evolution"]["reproduce"])
