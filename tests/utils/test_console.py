@@ -6,11 +6,16 @@ import re
 import pytest
 
 from allocenv.utils import console as console_module
-from allocenv.utils.console import WIDTH, progress_bar, report_console, summary_table
+from allocenv.utils.console import WIDTH, progress_bar, report_console, spinner, summary_table
 from tests.support.paths import ROOT
 
 NAMES_LIKE_MARKUP = ("[prod] web-1", "[/b] x", ":smile:", "[link=x]y")
 SOURCES = [*ROOT.glob("allocenv/**/*.py"), *ROOT.glob("agents/**/*.py")]
+
+
+class Terminal(io.StringIO):
+    def isatty(self):
+        return True
 
 
 def printed(renderable, **options):
@@ -24,8 +29,10 @@ def test_names_are_printed_verbatim(name):
     assert name in printed(name)
     assert name in printed(summary_table(name, ("name", "figure"), [(name, "1")]))
 
-    with report_console(file=io.StringIO()).status(name) as status:
-        status.update(name)
+    terminal = Terminal()
+    with spinner(report_console(file=terminal, force_terminal=True)) as show:
+        show(name)
+    assert name in terminal.getvalue()
 
 
 @pytest.mark.parametrize("width", [80, 100])

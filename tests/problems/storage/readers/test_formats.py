@@ -5,7 +5,7 @@ import struct
 import numpy as np
 import pytest
 
-from allocenv.problems.storage.instances.sources import TraceOptions, find_trace
+from allocenv.problems.storage.instances.sources import TraceOptions, find_trace, reading_notes
 from allocenv.problems.storage.readers import detect_format, read_requests, read_trace
 from allocenv.tools.storage.trace_statistics import statistics
 
@@ -160,12 +160,12 @@ def test_a_remapped_request_is_kept_if_only_the_disk_was_traced(write_file):
     assert len(read_requests(write_file(DISK_EVENTS)).trace) == 2
 
 
-def test_the_report_explains_that_later_events_of_a_request_are_skipped(write_file, capsys):
+def test_the_report_explains_that_later_events_of_a_request_are_skipped(write_file):
     path = write_file(blkparse_line("Q", "R", 1) + blkparse_line("D", "R", 2) + blkparse_line("C", "R", 3))
 
-    TraceOptions(str(path)).read()
+    notes = reading_notes(TraceOptions(str(path)).read())
 
-    assert "Skipped 2 other lines or records: later steps of the same requests" in capsys.readouterr().out
+    assert "Skipped 2 other lines or records: later steps of the same requests" in notes[-1]
 
 
 # The statistics of the real traces, in the order of `statistics`. None stands for a figure that is not known.

@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+import allocenv
 from allocenv.evaluation.comparisons import compare
 from allocenv.evaluation.result_files import read_results
 from allocenv.problems.voting.evaluation.comparison import compare_methods
@@ -40,18 +41,21 @@ def command_without_scores(tmp_path, monkeypatch):
     monkeypatch.setattr("allocenv.problems.voting.evaluation.curves.QUESTIONS_PER_RECORDING", 20)
     lines = [f"{question},{answer},10" for question in range(4) for answer in "aaabbc"]
     (tmp_path / "samples.csv").write_text("\n".join(["question,answer,tokens", *lines]))
-    return ("evaluate", "voting-curves", "--samples", "samples.csv")
+    return ("evaluate", "voting-curves", "--instances", "samples.csv")
 
 
 def test_the_command_refuses_a_method_that_needs_missing_scores(command_without_scores, fails):
-    assert "best_of_majority needs a `score`" in fails(*command_without_scores, "--methods", "best_of_majority")
+    assert "best_of_majority needs a `score`" in fails(*command_without_scores, "--against", "best_of_majority")
 
 
 def test_the_command_compares_an_agent_with_all_methods_that_need_no_scores(command_without_scores, cli, tmp_path):
-    status, out, _ = cli(*command_without_scores, "--agent", "voting_evolution", "--out", "out")
+    overrides = {"name": "mine", "train.total_steps": 32, "train.n_eval_episodes": 2, "train.figures": False}
+    allocenv.train("voting/evolution", overrides=overrides | {"agent_params.fitness.n_instances": 2}, progress=False)
 
-    expected_methods = {*METHODS, "voting_evolution"} - {"best_of_n", "best_of_majority"}
-    assert status == 0
+    status, out, err = cli(*command_without_scores, "--agent", "runs/voting/evolution/mine", "--out", "out")
+
+    expected_methods = {*METHODS, "mine"} - {"best_of_n", "best_of_majority"}
+    assert status == 0, err
     assert "agreement with the majority" in out
     assert set(read_results(tmp_path / "out").methods) == expected_methods
     assert (tmp_path / "out" / "accuracy_against_tokens.png").exists()
