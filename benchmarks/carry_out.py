@@ -89,7 +89,7 @@ def count_pods(plane: ControlPlane) -> Counter[tuple[str, str]]:
 
 def carry_out(plane: ControlPlane, seed: int, folder: Path, count: Counter[str]) -> str:
     """Return what went wrong with the plan for a cluster; empty if nothing did."""
-    options = [*fill(plane, seed), "--max-moves", "6", "--time", "1s", "--export", "kubectl", "--out", folder]
+    options = [*fill(plane, seed), "--max-moves", "6", "--seconds", "1s", "--export", "kubectl", "--out", folder]
     expected = count_pods(plane)
     before = plane.snapshot(folder / "before.json")
 

@@ -1,4 +1,4 @@
-"""Wall time and gap of `allocenv plan vm --time 5s --max-moves 500` on large clusters, reading and writing included.
+"""Wall time and gap of `allocenv plan vm --seconds 5s --max-moves 500` on large clusters, reading and writing included.
 
 python -m benchmarks.large [SHARE]     (of 10,000 machines with 68,000 VMs, and of 5,000 nodes with 50,000 pods)
 """
@@ -191,7 +191,7 @@ def children_cpu_seconds() -> float:
 
 def time_plan(snapshot: Path) -> None:
     """Run `plan vm` in a process of its own, and print its times and its report."""
-    options = ["--time", "5s", "--max-moves", "500", "--no-table", "--out", snapshot.with_name("plan")]
+    options = ["--seconds", "5s", "--max-moves", "500", "--no-table", "--out", snapshot.with_name("plan")]
     start_time = time.perf_counter()
     start_cpu = children_cpu_seconds()
     process = subprocess.run([*ALLOCENV, "plan", "vm", "--input", snapshot, *options], capture_output=True, text=True)

@@ -7,8 +7,8 @@ Of the instances in which pods are still pending after the default scheduler, it
 runs more pods, compared by priority from the highest; those in which this is proven to be impossible; and the plans
 proven optimal in both aims. Every move is replayed in millicores and bytes.
 
-`methods` compares the learned agent, one greedy trajectory, with the default scheduler, the search and the exact
-solver on COUNT instances of each number of nodes.
+`methods` compares the default scheduler, the rule `ejection`, the search and the exact solver on COUNT instances of
+each number of nodes.
 """
 
 import json
@@ -22,7 +22,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from allocenv.agents.pretrained.solvers import pretrained_solvers
 from allocenv.core.clock import counted
 from allocenv.core.replay import replay
 from allocenv.core.solver import SolverOptions
@@ -37,7 +36,7 @@ from tests.support.priority_matters import Cell, Scheduled, scheduled, snapshot
 
 NODE_COUNTS = (4, 8, 16, 32)
 CELLS = [Cell(*cell) for cell in product(NODE_COUNTS, (4, 8), (1, 2, 4), (0.9, 0.95, 1.0, 1.05))]
-METHODS = ("two_stage_pruned", "ejection", "room", "exact")
+METHODS = ("ejection", "room", "exact")
 MAX_MOVES = 50  # of running pods
 
 
@@ -160,7 +159,7 @@ def run_methods(instance: Scheduled, methods: Sequence[str]) -> dict[str, Outcom
 
     is_pending = waiting_mask(cluster).tolist()
     problem = VM.on(cluster, objective="pending", max_moves=MAX_MOVES + sum(is_pending))
-    solvers = {**solvers_of(problem), **pretrained_solvers(problem)}
+    solvers = solvers_of(problem)
     for method in methods:
         start_time = time.process_time()
         with counted():

@@ -39,7 +39,7 @@ def tune_vm():
     """Tune one setting for all kinds of clusters, as there is one pretrained agent for them."""
     varied = VM(source="varied", n_pms=150, max_moves=20)
     validation_sets = {"varied": (varied, varied.validation_instances(64))}  # as in configs/vm/varied.toml
-    for name in ("validation", "odd_validation", "pods_validation"):
+    for name in ("t1_validation", "odd_validation", "pods_validation"):
         clusters = [cluster for _, cluster in VM().instance_set(name)]
         validation_sets[name] = (VM(**spec_of(VM).params_for(name)).for_instances(clusters), clusters)
 

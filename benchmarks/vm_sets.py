@@ -21,14 +21,15 @@ from allocenv.planner import as_solver
 from allocenv.problems.registry import spec_of
 from allocenv.problems.vm.problem import VM
 
-SETS = ("t1", "medium", "large", "odd", "pods", "pods_large", "openb")
+SETS = ("t1", "test", "medium", "large", "odd", "pods", "pods_large", "openb")
 SOLVERS = ("greedy", "nearest_chunk", "annealing", "exact")
 SECONDS = 1.0
+N_PMS = 100  # in each cluster of the set `test`; the other sets have fixed sizes
 
 
 def evaluate_set(name: str, agents: list[allocenv.Agent], with_solvers: bool) -> list[Row]:
     """Return one row for each method, training run and cluster of the set."""
-    instances = list(VM().instance_set(name))
+    instances = list(VM(n_pms=N_PMS).instance_set(name))
     problem = VM(**spec_of(VM).params_for(name)).for_instances([cluster for _, cluster in instances])
 
     methods = {"agent": Method([episode_solver(agent) for agent in agents])}
@@ -78,7 +79,9 @@ def main() -> None:
         cells = format_cells(evaluate_set(name, agents, with_solvers=not arguments.agent_only))
         if position == 0:
             print(f"| set | {' | '.join(cells)} |\n| --- |{' ---: |' * len(cells)}")
-        print(f"| `{name}` | {' | '.join(cells.values())} |", flush=True)
+
+        label = f"`{name}`, `n_pms={N_PMS}`" if name == "test" else f"`{name}`"
+        print(f"| {label} | {' | '.join(cells.values())} |", flush=True)
 
 
 if __name__ == "__main__":
